@@ -131,7 +131,7 @@ fn otlp_posts() -> Vec<Post> {
             json_span("zz", "0102030405060708"),
             400,
         ),
-        post("excessive nesting", &[PROTOBUF], nested, 400),
+        post("excessive nesting", &[PROTOBUF], nested, 200),
     ]
 }
 

@@ -89,7 +89,7 @@ impl<'a> ValueRef<'a> {
 }
 
 impl Value {
-    /// The maximum nesting of lists and maps that [`Value::from_any_value`] decodes. Ingest rejects deeper values.
+    /// The maximum nesting of lists and maps that [`Value::from_any_value`] decodes. Ingest empties deeper values.
     pub const DEPTH_MAX: usize = 33;
 
     /// Decodes an `AnyValue` message recursively. Ingest rejects invalid UTF-8, so here it is replaced without an

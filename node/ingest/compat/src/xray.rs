@@ -89,11 +89,12 @@ impl<'de> Visitor<'de> for Documents {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Vec<String>, A::Error> {
         let mut documents = Vec::new();
-        while let Some(document) = list.next_element()? {
+        while let Some(document) = list.next_element::<&RawValue>()? {
             if documents.len() == DOCUMENTS_MAX {
                 return Err(serde::de::Error::invalid_length(DOCUMENTS_MAX + 1, &self));
             }
-            documents.push(document);
+            // An element that is no string is judged as a document, and so fails alone.
+            documents.push(serde_json::from_str(document.get()).unwrap_or_else(|_| document.get().to_owned()));
         }
         Ok(documents)
     }

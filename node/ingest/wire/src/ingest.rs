@@ -1,8 +1,8 @@
 //! Parses and validates an OTLP export request in one pass, and sorts its spans by shard.
 //!
 //! [`scan`] borrows the decompressed body: every byte is checked before any span is accepted, so malformed input (wire
-//! types, nesting, number of values) refuses the request as a whole, while invalid spans (bad ids, too old, too large)
-//! are rejected individually and counted. Repairable spans are repaired ([`rewrite`], [`times`]): one bad character
+//! types, number of values) refuses the request as a whole, while invalid spans (bad ids, too old, too large)
+//! are rejected individually and counted. Repairable spans are repaired ([`rewrite`], [`times`]): one bad value
 //! must not lose the other spans in a Collector's batch. Nothing is left out or changed silently:
 //! [`Outcome::partial_success`] reports it to the exporter, and the counters in [`Outcome`] report it to the operator.
 //!

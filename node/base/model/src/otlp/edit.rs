@@ -252,7 +252,8 @@ impl<'a, E: Editor<'a>> Walk<'_, E> {
             Edit::Remove => Edit::Remove,
             of_value => Edit::from(edit_fields(pair, |entry| match entry.number {
                 1 => Ok(self.editor.text(&self.place, entry.bytes()?).into()),
-                2 if of_value == Edit::Keep => self.value(entry.bytes()?, depth).map(Edit::from),
+                // A malformed value is emptied, as ingest would do.
+                2 if of_value == Edit::Keep => Ok(self.value(entry.bytes()?, depth).unwrap_or(Some(Vec::new())).into()),
                 2 => Ok(of_value.clone()),
                 _ => Ok(Edit::Keep),
             })?),
@@ -262,7 +263,7 @@ impl<'a, E: Editor<'a>> Walk<'_, E> {
     }
 
     fn value(&mut self, value: &'a [u8], depth: usize) -> Result<Option<Vec<u8>>, Malformed> {
-        // Ingest refuses such a value. It is emptied here, so that it cannot pass unread.
+        // Ingest empties such a value. It is emptied here too, so that it cannot pass unread.
         if depth > Value::DEPTH_MAX {
             return Ok(Some(Vec::new()));
         }

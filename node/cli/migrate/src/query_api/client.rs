@@ -43,7 +43,12 @@ impl Client {
             Protocol::Jaeger => compat::jaeger::from_json_trace,
             Protocol::Zipkin => compat::zipkin::from_json,
         };
-        let to_otlp = |trace: Box<RawValue>| anyhow::Ok(convert(trace.get().as_bytes(), TRACE_BYTES_MAX)?.request);
+        let mut skipped = 0;
+        let to_otlp = |trace: Box<RawValue>| {
+            let converted = convert(trace.get().as_bytes(), TRACE_BYTES_MAX)?;
+            skipped += converted.skipped.iter().map(|(_, count)| count).sum::<u64>();
+            anyhow::Ok(converted.request)
+        };
         // The source may match spans at the window's end too.
         let matched = Window {
             end: window.end.next_multiple_of(self.protocol.tick()) + self.protocol.tick(),
@@ -52,7 +57,10 @@ impl Client {
         if !self.is_v3 {
             match self.search_json(service, window, limit).await {
                 Err(error) if self.protocol == Protocol::Jaeger && not_found(&error).is_some() => self.is_v3 = true,
-                traces => return Ok(Page::new(traces?.into_iter().map(to_otlp), service, matched)),
+                traces => {
+                    let page = Page::new(traces?.into_iter().map(to_otlp), service, matched);
+                    return Ok(Page { skipped, ..page });
+                }
             }
         }
         let traces = jaeger_v3::search(&self.api, service.unwrap_or_default(), window, limit).await?;

@@ -26,6 +26,8 @@ pub(super) struct Page {
     pub(super) traces: Vec<Trace>,
     /// The traces that cannot be converted.
     pub(super) errors: Vec<anyhow::Error>,
+    /// The invalid spans that were left out of `traces`.
+    pub(super) skipped: u64,
     pub(super) services: BTreeSet<String>,
 }
 

@@ -228,6 +228,9 @@ impl Searcher<'_, '_> {
             self.seen.insert(trace.id, trace.spans);
         }
         self.services.extend(page.services.iter().cloned());
+        if page.skipped > 0 {
+            self.report(service, window, &format!("{} invalid spans are left out", page.skipped))?;
+        }
         for error in &page.errors {
             self.sink
                 .report(&format!("a trace of {} from {window}: {error}", name(service)))?;

@@ -16,6 +16,7 @@ use std::io::BufRead;
 use anyhow::Result;
 use compat::Converted;
 use serde_json::Value;
+use wire::json::repaired;
 
 use super::scanner::{Scanner, Syntax};
 use super::{FORMATS, Reader, console, otlp_json};
@@ -61,9 +62,11 @@ fn value(scanner: &mut Scanner<'_>, reader: &mut Reader<'_>, depth: u32) -> Resu
         return Ok(());
     }
     match serde_json::from_slice::<String>(&text) {
-        Ok(document) if document.trim_start().starts_with('{') => {
-            pass_on(compat::xray::from_document(&document, TRACE_BYTES_MAX), line, reader)
-        }
+        Ok(document) if document.trim_start().starts_with('{') => pass_on(
+            compat::xray::from_document(&repaired(document.as_bytes()), TRACE_BYTES_MAX),
+            line,
+            reader,
+        ),
         _ => reader.problem(&format!("line {line}: no trace or span; expected {FORMATS}")),
     }
 }
@@ -139,7 +142,7 @@ fn object(scanner: &mut Scanner<'_>, reader: &mut Reader<'_>, depth: u32) -> Res
         compat::zipkin::from_json(list.as_bytes(), TRACE_BYTES_MAX)
             .or_else(|error| compat::zipkin::from_json_v1(list.as_bytes(), TRACE_BYTES_MAX).map_err(|_| error))
     } else if keys.has_id && keys.has_xray_trace_id {
-        compat::xray::from_document(object, TRACE_BYTES_MAX)
+        compat::xray::from_document(&repaired(object.as_bytes()), TRACE_BYTES_MAX)
     } else {
         return reader.problem(&format!("line {line}: an object without spans; expected {FORMATS}"));
     };

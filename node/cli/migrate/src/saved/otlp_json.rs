@@ -13,7 +13,7 @@ use model::otlp::span_field;
 use model::proto::{Fields, write_bytes};
 use serde_json::Value;
 use wire::json::Dialect;
-use wire::schema::{Kind, Message};
+use wire::schema::{Kind, Message, Shape};
 use wire::tempopb::table;
 
 use super::Reader;
@@ -239,7 +239,7 @@ fn convert(message: &'static Message, text: &str) -> Result<Vec<u8>> {
         text.len() <= REWRITTEN_BYTES_MAX,
         "larger than 2 MiB, and not in OTLP's own form"
     );
-    let mut json = serde_json::from_str(text).map_err(compat::Error::from)?;
+    let mut json = serde_json::from_str(&wire::json::repaired(text.as_bytes())).map_err(compat::Error::from)?;
     conform(message, &mut json);
     Ok(wire::json::read(message, json.to_string().as_bytes(), Dialect::Otlp)?)
 }
@@ -298,6 +298,21 @@ fn conform(message: &'static Message, json: &mut Value) {
                 known.into_iter().for_each(|(_, name)| *text = (*name).to_owned());
             }
             _ => {}
+        }
+        // An odd value must not cost its span, or all spans their resource.
+        if field.shape == Shape::Oneof
+            && !matches!(field.kind, Kind::Message(_) | Kind::Text)
+            && wire::json::read(
+                message,
+                serde_json::json!({name: value}).to_string().as_bytes(),
+                Dialect::Otlp,
+            )
+            .is_err()
+        {
+            (name, value) = (
+                "stringValue",
+                value.as_str().map_or_else(|| value.to_string(), str::to_owned).into(),
+            );
         }
         members.insert(name.to_owned(), value);
     }

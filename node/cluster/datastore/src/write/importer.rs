@@ -112,12 +112,7 @@ impl Importer {
             0 => 0,
             _ => self.store_new_spans(&tenant, overlap).await?,
         };
-        let changed = outcome
-            .cut
-            .parts()
-            .into_iter()
-            .chain(outcome.repaired.parts())
-            .filter(|(_, count)| *count > 0);
+        let changed = outcome.changes();
         Ok(Receipt {
             tenant: tenant.to_string(),
             oldest_unix_nanos,

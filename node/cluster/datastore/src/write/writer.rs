@@ -128,9 +128,7 @@ impl Writer {
                 .reasons()
                 .map(|(reason, count)| (reason.label(), count))
                 .collect(),
-            cut: Iterator::chain(outcome.cut.parts().into_iter(), outcome.repaired.parts())
-                .filter(|(_, count)| *count > 0)
-                .collect(),
+            cut: outcome.changes().collect(),
         })
     }
 }

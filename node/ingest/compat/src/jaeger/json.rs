@@ -18,7 +18,7 @@ type List<T> = Option<Vec<T>>;
 
 #[derive(Deserialize)]
 struct JsonTrace {
-    spans: List<JsonSpan>,
+    spans: List<Box<RawValue>>,
     processes: BTreeMap<String, JsonProcess>,
 }
 
@@ -141,7 +141,8 @@ pub fn from_json_trace(text: &[u8], bytes_max: usize) -> Result<Converted> {
         };
         resources.insert(id, process.resource(&mut builder)?);
     }
-    for span in trace.spans.iter().flatten() {
+    let push = |span: &RawValue, builder: &mut RequestBuilder| {
+        let span: JsonSpan = serde_json::from_str(span.get())?;
         let resource = resources
             .get(&span.process_id)
             .ok_or_else(|| Error::malformed("a span has an unknown processID"))?;
@@ -166,9 +167,13 @@ pub fn from_json_trace(text: &[u8], bytes_max: usize) -> Result<Converted> {
             logs: logs.collect(),
             ..Span::default()
         };
-        builder.push(*resource, &span.to_otlp())?;
+        builder.push(*resource, &span.to_otlp())
+    };
+    for span in trace.spans.iter().flatten() {
+        let pushed = push(span, &mut builder);
+        builder.skip_invalid(pushed)?;
     }
-    Ok(builder.finish())
+    builder.finish_valid()
 }
 
 fn attributes(tags: &List<Tag>) -> Vec<Attribute<'_>> {

@@ -63,19 +63,40 @@ struct Segment<'a> {
     error: Json,
     fault: Json,
     throttle: Json,
+    #[serde(deserialize_with = "lenient")]
     cause: Json,
+    #[serde(deserialize_with = "lenient")]
     http: Json,
+    #[serde(deserialize_with = "lenient")]
     sql: Json,
+    #[serde(deserialize_with = "lenient")]
     aws: Json,
+    #[serde(deserialize_with = "lenient")]
     service: Json,
     origin: Json,
+    #[serde(deserialize_with = "lenient")]
     user: Json,
+    #[serde(deserialize_with = "lenient")]
     annotations: Json,
+    #[serde(deserialize_with = "lenient")]
     links: Json,
     #[serde(borrow)]
     metadata: Option<&'a RawValue>,
     #[serde(borrow)]
     subsegments: Option<&'a RawValue>,
+}
+
+/// Reads a member that users fill. A value in it that is no [`Json`], such as `1e999`, stays text, so that it costs neither the
+/// segment nor its subsegments.
+fn lenient<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Json, D::Error> {
+    let text = <&RawValue>::deserialize(deserializer)?.get();
+    Ok(serde_json::from_str(text).unwrap_or_else(|_| {
+        let value = |raw: &RawValue| serde_json::from_str(raw.get()).unwrap_or_else(|_| Json::from(raw.get()));
+        let members = serde_json::from_str::<BTreeMap<String, &RawValue>>(text);
+        members.map_or(Json::Null, |members| {
+            members.into_iter().map(|(name, raw)| (name, value(raw))).collect()
+        })
+    }))
 }
 
 struct Document {

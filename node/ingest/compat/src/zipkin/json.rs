@@ -95,7 +95,7 @@ fn convert(body: &[u8], bytes_max: usize, push: Push) -> Result<Converted> {
         Err(_) => builder = new_builder(),
     }
     // Finding the end of each span before it is parsed takes a second pass, so only flawed requests are read this way.
-    each_element(&text, |raw: &RawValue| {
+    each_element(&wire::json::repaired(text.as_bytes()), |raw: &RawValue| {
         let span = serde_json::from_str(raw.get()).map_err(Error::from);
         let pushed = span.and_then(|span| push(span, &mut builder));
         builder.skip_invalid(pushed)

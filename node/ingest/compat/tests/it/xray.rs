@@ -196,6 +196,22 @@ fn an_open_part_has_no_end_and_an_invalid_one_costs_only_itself() {
 }
 
 #[test]
+fn a_number_out_of_range_costs_no_segment() {
+    let document = segment(json!({"annotations": {"n": 1, "odd": "ODD"}, "subsegments": [segment(json!({}))]}));
+    let (_, spans) = otlp(document.to_string().replace("\"ODD\"", "1e999"));
+    assert_eq!(
+        json!([spans[0]["attributes"], spans[1]["name"]]),
+        json!([{"n": 1, "odd": "1e999"}, "shop"])
+    );
+    let request = json!({"TraceSegmentDocuments": [null, document.to_string()]}).to_string();
+    let (converted, unprocessed) = from_request(request.as_bytes(), 1 << 20).unwrap();
+    assert_eq!(
+        (converted.request, unprocessed.len()),
+        (convert(document).unwrap().request, 1)
+    );
+}
+
+#[test]
 fn invalid_and_oversized_documents_are_refused() {
     let nested = |depth| (0..depth).fold(segment(json!({})), |inner, _| segment(json!({"subsegments": [inner]})));
     assert_eq!(convert(nested(64)).unwrap().skipped, []);

@@ -26,6 +26,8 @@ pub(super) struct Findings {
     pub(super) excess: Excess,
     /// The number of strings that are not UTF-8.
     pub(super) invalid_texts: u64,
+    /// Attribute values that are malformed or nested too deeply.
+    pub(super) invalid_values: u64,
     pub(super) has_repeated_keys: bool,
 }
 
@@ -183,7 +185,13 @@ impl<'l> Checker<'l> {
                     self.text(key);
                     self.findings.excess.keys += u64::from(key.len() > self.limits.key_bytes_max);
                 }
-                2 => self.any_value(entry.bytes()?, depth)?,
+                2 => match (self.findings, self.any_value(entry.bytes()?, depth)) {
+                    (before, Err(error)) if depth == 1 && error != Malformed::TooMany => {
+                        self.findings = before;
+                        self.findings.invalid_values += 1;
+                    }
+                    (_, checked) => checked?,
+                },
                 field::KEY_INDEX => drop(entry.varint()?),
                 _ => {}
             }
@@ -275,6 +283,11 @@ impl<'l> Checker<'l> {
         self.nodes_left = self.nodes_left.checked_sub(1).ok_or(Malformed::TooMany)?;
         Ok(())
     }
+}
+
+/// Whether the `AnyValue` message of an attribute can be stored.
+pub(super) fn is_valid_value(value: &[u8], limits: &IngestLimits) -> bool {
+    Checker::new(limits).any_value(value, 1).is_ok()
 }
 
 /// Fast path for the common `KeyValue`: a short key, then one short string, small integer, bool or double. Returns the key,

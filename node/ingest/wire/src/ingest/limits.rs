@@ -237,6 +237,8 @@ pub struct Outcome {
     pub cut: Excess,
     /// Other changes to the accepted spans.
     pub repaired: Repaired,
+    /// Attribute values that were emptied, because they were malformed or nested too deeply.
+    pub invalid_values: u64,
     /// The first trace that had a span rejected for the trace's size, and the limit that it reached.
     pub full_trace: Option<(TraceId, Limit)>,
     /// The first trace that had values truncated for the trace's size, and its limit.
@@ -255,6 +257,14 @@ impl Outcome {
         counted.filter(|(_, count)| *count > 0)
     }
 
+    /// The changes to accepted spans that occurred, by their names in metrics.
+    pub fn changes(&self) -> impl Iterator<Item = (&'static str, u64)> + use<> {
+        let parts = self.cut.parts().into_iter().chain(self.repaired.parts());
+        parts
+            .chain([("invalid_values", self.invalid_values)])
+            .filter(|(_, count)| *count > 0)
+    }
+
     /// Counts the changes to an accepted message. `shortened` is the number of values truncated because the whole
     /// message was too large; it includes those over the per-value limit.
     pub(super) fn count(&mut self, findings: Findings, shortened: u64) {
@@ -264,6 +274,7 @@ impl Outcome {
         }
         self.cut.add(&excess);
         self.repaired.texts += findings.invalid_texts;
+        self.invalid_values += findings.invalid_values;
         self.repaired.large += shortened;
     }
 

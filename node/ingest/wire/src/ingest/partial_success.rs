@@ -5,7 +5,7 @@
 
 use model::limit::{Grouped, Limit};
 
-use super::limits::{IngestLimits, Outcome, Rejection, Repaired};
+use super::limits::{IngestLimits, Outcome, Rejection, Repaired, VALUE_DEPTH_MAX};
 
 impl Outcome {
     /// The contents of `partial_success`: the number of rejected spans and a message. `None` when every span was stored
@@ -53,6 +53,12 @@ impl Outcome {
             parts.push(format!(
                 "replaced invalid UTF-8 by U+FFFD in {}",
                 counted(texts, "text")
+            ));
+        }
+        if self.invalid_values > 0 {
+            let values = counted(self.invalid_values, "attribute value");
+            parts.push(format!(
+                "emptied {values}: malformed, or nested deeper than {VALUE_DEPTH_MAX}"
             ));
         }
         if starts > 0 {

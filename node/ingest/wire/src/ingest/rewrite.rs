@@ -5,6 +5,7 @@
 //!   Attributes with numbered keys go before all others, from the middle of their list.
 //! - An overlong string keeps both ends. A marker replaces its middle: `… [cut: 81,234 bytes, limit
 //!   attribute_value_bytes_max 65,536] …`, or only `…` if the limit is too small for that. The result never exceeds the limit.
+//! - A value that is malformed or nested too deeply becomes empty.
 //! - Each invalid UTF-8 sequence becomes one U+FFFD.
 //! - A message that is still too large has its values cut further before it is rejected.
 
@@ -14,11 +15,12 @@ use std::ops::Range;
 
 use model::key_pattern::is_numbered;
 use model::limit::{Grouped, Limit};
+use model::otlp::edit::{Edit, edit_fields};
 use model::otlp::{self, span_field};
 use model::proto::{self, Entry, Field, Fields, Malformed};
 use model::value::field;
 
-use super::check::is_utf8;
+use super::check::{is_utf8, is_valid_value};
 use super::limits::{IngestLimits, Oversize};
 use super::repeated_keys::with_last_values;
 
@@ -163,7 +165,7 @@ impl<'l> Rewriter<'l> {
             match entry.number {
                 // Protobuf merges repeated occurrences of a message field.
                 span_field::STATUS => status.get_or_insert_default().extend_from_slice(entry.bytes()?),
-                span_field::ATTRIBUTES => attributes.keep(&mut out, entry, |pair| self.key_value(pair))?,
+                span_field::ATTRIBUTES => attributes.keep(&mut out, entry, |pair| self.attribute(pair))?,
                 span_field::EVENTS => events.keep(&mut out, entry, |event| self.owner(event, &EVENT))?,
                 span_field::LINKS => links.keep(&mut out, entry, |link| self.owner(link, &LINK))?,
                 span_field::DROPPED_ATTRIBUTES => attributes.add_sender_count(entry)?,
@@ -207,7 +209,7 @@ impl<'l> Rewriter<'l> {
         let mut fields = Fields::new(message);
         while let Some(entry) = fields.next_field()? {
             if entry.number == numbers.attributes {
-                quota.keep(&mut out, entry, |pair| self.key_value(pair))?;
+                quota.keep(&mut out, entry, |pair| self.attribute(pair))?;
             } else if entry.number == numbers.dropped {
                 quota.add_sender_count(entry)?;
             } else if numbers.texts.contains(&entry.number) {
@@ -226,6 +228,15 @@ impl<'l> Rewriter<'l> {
             true => self.text(out, entry),
             false => verbatim(out, entry),
         })
+    }
+
+    /// A `KeyValue` outside any map.
+    fn attribute(&self, message: &[u8]) -> Result<Vec<u8>, Malformed> {
+        let emptied = edit_fields(message, |entry| match (entry.number, entry.value) {
+            (2, Field::Bytes(value)) if !is_valid_value(value, self.limits) => Ok(Edit::Replace(Vec::new())),
+            _ => Ok(Edit::Keep),
+        })?;
+        self.key_value(emptied.as_deref().unwrap_or(message))
     }
 
     fn key_value(&self, message: &[u8]) -> Result<Vec<u8>, Malformed> {

@@ -3,9 +3,13 @@
 //! A sender may not retry a refused request, so the parser accepts as much as it can and warns the sender of
 //! deviations ([`ExportRequest::note`], returned as OTLP's partial success warning): a byte order mark, UTF-16, several
 //! documents in one body, misspelt fields, the JSON of another product. A body that is not JSON at all is refused.
+//!
+//! A value that does not fit its field costs no span. An attribute's scalar is kept with its JSON type, so `2**64` as a double,
+//! and any other value is left out. The request is refused only if it then has no span with ids.
 
 use model::limit::Grouped;
 use model::otlp;
+use model::proto::Fields;
 
 use super::Dialect;
 use super::read::Reader;
@@ -55,6 +59,7 @@ pub fn export(text: &[u8]) -> Result<ExportRequest, Error> {
     let mut reader = Reader::new(&text, Dialect::Otlp, Some(Tolerated::default()));
     let documents = documents(&mut reader).map_err(|reason| reader.error(reason))?;
     let (message, tolerated) = (reader.out, reader.tolerated.unwrap_or_default());
+    tolerated.check_usable(&message, otlp::span_field::SPAN_ID)?;
     let note = tolerated.note(documents, || otlp::spans(&message).next().is_some());
     Ok(ExportRequest { message, note })
 }
@@ -100,9 +105,29 @@ pub(super) struct Tolerated {
     misspelt: Option<(String, &'static str)>,
     /// The first unknown field.
     unknown: Option<String>,
+    /// The position and the flaw of the first value that did not fit its field, and the number of such values.
+    invalid: Option<(usize, JsonReason, u64)>,
 }
 
 impl Tolerated {
+    pub(super) fn invalid(&mut self, position: usize, reason: JsonReason) {
+        self.invalid.get_or_insert((position, reason, 0)).2 += 1;
+    }
+
+    /// Errors: that of the first invalid value, if no span or log record of `request` has a span id in the field `id_number`.
+    pub(super) fn check_usable(&self, request: &[u8], id_number: u32) -> Result<(), Error> {
+        let has_id = |message| {
+            let mut fields = Fields::new(message);
+            std::iter::from_fn(|| fields.next_field().ok()?).any(|field| field.number == id_number)
+        };
+        match self.invalid {
+            Some((position, reason, _)) if !otlp::spans(request).flatten().any(has_id) => {
+                Err(Error::Json { position, reason })
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Records an unknown field of `message`. Newer senders may add fields, so it is reported only if it is a likely mistake.
     pub(super) fn unknown(&mut self, message: &'static Message, key: &[u8]) {
         if self.misspelt.is_some() {
@@ -150,6 +175,12 @@ impl Tolerated {
             parts.push(format!(
                 "{} attribute values have several members, of which the last one was taken",
                 Grouped(self.values_with_members)
+            ));
+        }
+        if let Some((position, reason, count)) = self.invalid {
+            parts.push(format!(
+                "invalid values were converted or left out: {}, first at byte {position}: {reason}",
+                Grouped(count)
             ));
         }
         if count > 1 {

@@ -1,10 +1,12 @@
 //! The JSON tokenizer.
 //!
-//! Strict: RFC 8259 and nothing more. Strings without escapes are borrowed. Invalid text (half a surrogate pair, or
+//! Strict: RFC 8259 and nothing more, except in [`Lexer::skip_unreadable`].
+//! Strings without escapes are borrowed. Invalid text (half a surrogate pair, or
 //! bytes that are not UTF-8) is an error or left to the reader, depending on [`InvalidText`].
 
 use std::borrow::Cow;
 
+use super::text::NOT_FINITE;
 use crate::error::JsonReason;
 
 /// Maximum nesting depth of objects and arrays. An attribute nested to [`crate::ingest::VALUE_DEPTH_MAX`] takes four
@@ -28,7 +30,7 @@ const NO_CHARACTER: u8 = 0xff;
 pub(super) struct Lexer<'a> {
     text: &'a [u8],
     pub(super) at: usize,
-    depth: usize,
+    pub(super) depth: usize,
     invalid_text: InvalidText,
 }
 
@@ -268,6 +270,33 @@ impl<'a> Lexer<'a> {
             b'n' => self.literal(b"null"),
             b'-' | b'0'..=b'9' => self.number().map(drop),
             _ => Err(JsonReason::Character),
+        }
+    }
+
+    /// Skips a value that could not be read, and returns its text. It may be of any depth, and have `NaN` and `Infinity`.
+    pub(super) fn skip_unreadable(&mut self) -> Result<&'a [u8], JsonReason> {
+        self.peek()?;
+        let (start, mut closing) = (self.at, Vec::new());
+        loop {
+            let first = self.peek()?;
+            let mut is_first = matches!(first, b'{' | b'[');
+            if is_first {
+                closing.push(if first == b'{' { b'}' } else { b']' });
+                (self.at, self.depth) = (self.at + 1, self.depth + 1);
+            } else if !NOT_FINITE.iter().any(|word| self.literal(word.as_bytes()).is_ok()) {
+                self.skip()?;
+            }
+            while let Some(bracket) = closing.last()
+                && !self.next_member(*bracket, is_first)?
+            {
+                closing.pop();
+                is_first = false;
+            }
+            match closing.last() {
+                None => return Ok(&self.text[start..self.at]),
+                Some(b'}') => drop(self.key()?),
+                Some(_) => {}
+            }
         }
     }
 

@@ -9,6 +9,8 @@ use crate::schema::Shape::{Repeated, Singular};
 use crate::schema::{Field, Kind, Message, Shape};
 use crate::tempopb::table::{ANY_VALUE, INSTRUMENTATION_SCOPE, KEY_VALUE, RESOURCE};
 
+const SPAN_ID: u32 = 10;
+
 const fn field(number: u32, json: &'static str, kind: Kind, shape: Shape) -> Field {
     Field {
         number,
@@ -46,7 +48,7 @@ static LOG_RECORD: Message = Message {
         field(7, "droppedAttributesCount", Kind::Uint32, Singular),
         field(8, "flags", Kind::Fixed32, Singular),
         field(9, "traceId", Kind::Id, Singular),
-        field(10, "spanId", Kind::Id, Singular),
+        field(SPAN_ID, "spanId", Kind::Id, Singular),
         field(11, "observedTimeUnixNano", Kind::Fixed64, Singular),
         field(12, "eventName", Kind::Text, Singular),
     ],
@@ -57,5 +59,9 @@ pub fn logs_request(text: &[u8]) -> Result<Vec<u8>, Error> {
     let text = as_utf8(text);
     let mut reader = Reader::new(&text, Dialect::Otlp, Some(Tolerated::default()));
     reader.document(&REQUEST).map_err(|reason| reader.error(reason))?;
+    reader
+        .tolerated
+        .unwrap_or_default()
+        .check_usable(&reader.out, SPAN_ID)?;
     Ok(reader.out)
 }

@@ -8,7 +8,7 @@
 
 use std::borrow::Cow;
 
-use model::proto;
+use model::{proto, value};
 
 use super::export::Tolerated;
 use super::lexer::{InvalidText, Lexer};
@@ -84,7 +84,7 @@ impl<'t> Reader<'t> {
                 if let Some(tolerated) = &mut self.tolerated {
                     tolerated.unknown(message, &key);
                 }
-                self.lexer.skip()?;
+                self.recovering(None, |reader| reader.lexer.skip())?;
                 continue;
             };
             let field = &message.fields[index];
@@ -103,14 +103,66 @@ impl<'t> Reader<'t> {
                         tolerated.values_with_members += 1;
                         self.out.truncate(oneof_start);
                     }
-                    _ => return Err(JsonReason::Duplicate(field.json)),
+                    // Protobuf's rules then apply: lists are joined, and the last scalar wins.
+                    Some(tolerated) => tolerated.invalid(self.lexer.at, JsonReason::Duplicate(field.json)),
+                    None => return Err(JsonReason::Duplicate(field.json)),
                 }
             }
             seen |= bit;
             if field.shape == Shape::Oneof {
                 oneof_start = self.out.len();
             }
-            self.field(field)?;
+            self.recovering(Some(field), |reader| reader.field(field))?;
+        }
+        Ok(())
+    }
+
+    /// Reads one value. In tolerant mode, JSON that does not fit its field costs only that field.
+    #[inline]
+    fn recovering(
+        &mut self,
+        field: Option<&Field>,
+        read: impl FnOnce(&mut Self) -> Result<(), JsonReason>,
+    ) -> Result<(), JsonReason> {
+        let before = (self.lexer.at, self.lexer.depth, self.out.len());
+        read(self).or_else(|reason| self.recover(field, before, reason))
+    }
+
+    #[cold]
+    fn recover(
+        &mut self,
+        field: Option<&Field>,
+        (at, depth, written): (usize, usize, usize),
+        reason: JsonReason,
+    ) -> Result<(), JsonReason> {
+        // A syntax error leaves the reader strict, so that the enclosing values are not skipped one after the other.
+        let mut tolerated = self.tolerated.take().ok_or(reason)?;
+        tolerated.invalid(self.lexer.at, reason);
+        (self.lexer.at, self.lexer.depth) = (at, depth);
+        self.out.truncate(written);
+        let text = self.lexer.skip_unreadable()?;
+        self.tolerated = Some(tolerated);
+        if field.is_some_and(|field| field.shape == Shape::Oneof) {
+            self.scalar_as_written(text)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the member of an `AnyValue` that has the JSON type of `text`; none for a list or an object.
+    fn scalar_as_written(&mut self, text: &[u8]) -> Result<(), JsonReason> {
+        let (out, word) = (&mut self.out, str::from_utf8(text).unwrap_or_default());
+        if text.starts_with(b"\"") {
+            proto::write_bytes(
+                out,
+                value::field::STRING,
+                &Lexer::new(text, InvalidText::Kept).string()?,
+            );
+        } else if let Ok(flag) = word.parse::<bool>() {
+            proto::write_varint_field(out, value::field::BOOL, flag.into());
+        } else if let Ok(integer) = word.parse::<i64>() {
+            proto::write_varint_field(out, value::field::INT, integer.cast_unsigned());
+        } else if let Ok(double) = word.parse::<f64>() {
+            proto::write_fixed64(out, value::field::DOUBLE, double.to_bits());
         }
         Ok(())
     }
@@ -132,7 +184,7 @@ impl<'t> Reader<'t> {
         let mut is_first = true;
         while self.lexer.next_member(b']', is_first)? {
             is_first = false;
-            self.value(field, true)?;
+            self.recovering(None, |reader| reader.value(field, true))?;
         }
         Ok(())
     }

@@ -29,7 +29,7 @@ fn from_utf16(text: &[u8], unit: fn([u8; 2]) -> u16) -> Vec<u8> {
 }
 
 /// The numbers that Python writes although JSON has none for them.
-const NOT_FINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
+pub(super) const NOT_FINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
 
 /// [`as_utf8`] for a strict parser: invalid UTF-8 and escapes of half a surrogate pair become U+FFFD, and `NaN` and
 /// `Infinity` become strings.

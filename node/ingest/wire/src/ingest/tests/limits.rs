@@ -437,7 +437,12 @@ fn nesting_and_the_number_of_values_are_limited() {
     ] {
         let body = nested(depth);
         let scanned = scan(&body, &IngestLimits::default(), one_shard);
-        assert_eq!(scanned.is_ok(), accepted, "{depth}");
+        let scanned = scanned.unwrap();
+        assert_eq!(scanned.outcome().invalid_values, u64::from(!accepted), "{depth}");
+        assert_eq!(
+            stored(scanned)[0].attributes[0].value != Some(AnyValue::default()),
+            accepted
+        );
     }
     for (nodes, accepted) in [(99, true), (100, true), (101, false)] {
         let attributes = (0..nodes).map(|_| pair("k", Value::IntValue(1))).collect();

@@ -286,8 +286,8 @@ fn every_field() -> ExportTraceServiceRequest {
     request
 }
 
-/// prost reads every input that we accept, except text that we repair. We refuse input that prost reads only for legacy
-/// groups or deep nesting. prost always reads the stored form.
+/// prost reads every input that we accept, except text and values that we repair. We refuse input that prost reads only for legacy
+/// groups. prost always reads the stored form.
 fn agrees_with_prost(body: &[u8]) -> Result<(), TestCaseError> {
     let reference = ExportTraceServiceRequest::decode(body);
     match scan(body, &IngestLimits::default(), one_shard) {
@@ -298,14 +298,14 @@ fn agrees_with_prost(body: &[u8]) -> Result<(), TestCaseError> {
                     let count: usize = scopes.map(|s| s.spans.len()).sum();
                     prop_assert_eq!(scan.outcome().received, count as u64);
                 }
+                Err(error) if error.to_string().contains("KeyValue.value") => {}
                 Err(error) => prop_assert!(error.to_string().contains("UTF-8"), "{}", error),
             }
             let (count, kept) = (scan.span_count(), stored(scan));
             prop_assert_eq!(kept.len(), count);
         }
         Err(Error::Otlp {
-            source: Malformed::Tag | Malformed::TooDeep,
-            ..
+            source: Malformed::Tag, ..
         }) => {}
         Err(error) => prop_assert!(reference.is_err(), "{}", error),
     }

@@ -177,3 +177,52 @@ fn invalid_text_is_repaired_by_ingest() {
     }
     assert_eq!(name(br"\ud83d\ude00"), ("😀".to_owned(), 0));
 }
+
+#[test]
+fn an_invalid_value_costs_no_span() {
+    let between_others =
+        |members: &str| request_with(&format!("{SPAN},{},{members}}},{SPAN}", SPAN.trim_end_matches('}')));
+    let attribute = |value: &str| format!(r#""attributes":[{{"key":"k","value":{{{value}}}}}]"#);
+    let deep = format!(r#""new":{}{}"#, "[".repeat(100_000), "]".repeat(100_000));
+    let values = [
+        (
+            r#""intValue":18446744073709551616"#,
+            r#""doubleValue":18446744073709551616"#,
+        ),
+        (
+            r#""intValue":"18446744073709551615""#,
+            r#""stringValue":"18446744073709551615""#,
+        ),
+        (r#""intValue":1.5"#, r#""doubleValue":1.5"#),
+        (r#""doubleValue":-Infinity"#, r#""doubleValue":"-Infinity""#),
+        (r#""doubleValue":1e999"#, r#""doubleValue":"Infinity""#),
+        (r#""stringValue":7"#, r#""intValue":7"#),
+        (r#""doubleValue":{"a":[NaN,{}],"b":1}"#, ""),
+        (
+            r#""arrayValue":{"values":[null,{"intValue":true}]}"#,
+            r#""arrayValue":{"values":[{"boolValue":true}]}"#,
+        ),
+    ];
+    let fields = [
+        r#""kind":"CLIENT""#,
+        r#""flags":-1"#,
+        r#""events":[7]"#,
+        r#""name":"x""#,
+        &deep,
+    ];
+    let values = values.map(|(sent, kept)| (attribute(sent), attribute(kept)));
+    for (sent, kept) in values
+        .into_iter()
+        .chain(fields.map(|sent| (sent.to_owned(), r#""kind":0"#.to_owned())))
+    {
+        let [read, expected] = [&sent, &kept].map(|members| export(between_others(members).as_bytes()).unwrap());
+        assert_eq!(canonical(&read.message), canonical(&expected.message), "{sent:.80}");
+        assert!(
+            read.note.starts_with("invalid values") && expected.note.is_empty(),
+            "{sent:.80}"
+        );
+    }
+    for broken in [r#""kind":[1,]"#, r#""kind":{"a"}"#, r#""kind":[}"#, r#""kind":Nan"#] {
+        assert!(export(between_others(broken).as_bytes()).is_err(), "{broken}");
+    }
+}
