@@ -17,7 +17,7 @@ mod write;
 pub use export::{ExportRequest, export};
 pub use logs::logs_request;
 pub use read::read;
-pub use text::{as_utf8, repaired};
+pub use text::{as_utf8, repaired, repaired_with};
 pub use write::{growth, quote, write, write_as};
 
 use crate::error::Error;

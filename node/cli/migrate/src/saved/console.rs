@@ -4,9 +4,13 @@
 
 use serde_json::{Value, json};
 
+/// Python prints `NaN` and `Infinity` bare. Each is parsed as an object with this key.
+const NOT_FINITE: &str = "$notFinite";
+
 /// One `ResourceSpans` with the span; `None` if `text` is no such span.
 pub(super) fn to_resource_spans(text: &str) -> Option<Value> {
-    let span: Value = serde_json::from_str(text).ok()?;
+    let text = wire::json::repaired_with(text.as_bytes(), [&format!("{{\"{NOT_FINITE}\":\""), "\"}"]);
+    let span: Value = serde_json::from_str(&text).ok()?;
     if span["SpanContext"].is_object() {
         of_go(&span)
     } else {
@@ -99,6 +103,7 @@ fn any_value(value: &Value, is_float: bool) -> Value {
         Value::Array(items) => {
             json!({"arrayValue": {"values": Vec::from_iter(items.iter().map(|item| any_value(item, is_float)))}})
         }
+        Value::Object(members) if members.contains_key(NOT_FINITE) => json!({"doubleValue": value[NOT_FINITE]}),
         Value::Object(_) => json!({"kvlistValue": {"values": attributes(value)}}),
     }
 }

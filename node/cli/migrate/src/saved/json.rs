@@ -10,6 +10,8 @@
 //! | Jaeger | `{"data":[{"spans":[…],"processes":{…}}]}`, or one trace |
 //! | Zipkin, v1 and v2 | spans with `traceId` and `id`, in lists of any depth |
 //! | X-Ray | `{"Traces":[{"Segments":[{"Document":"…"}]}]}`, or segments |
+//!
+//! A console also has an application's log. Its lines are passed over, unless they hold a document or a part of a span.
 
 use std::io::BufRead;
 
@@ -26,20 +28,86 @@ const DEPTH_MAX: u32 = 16;
 /// Larger notes about missing data are not parsed.
 const NOTE_BYTES_MAX: usize = 64 << 10;
 
+/// The start of OTLP's documents, with or without their envelope.
+const OTLP_STARTS: [&str; 3] = [r#"{"resource":{"#, r#"{"resourceSpans""#, r#"{"resourceLogs""#];
+/// A key of every format's spans, which the logs of applications do not have.
+const SPAN_KEYS: [&str; 7] = [
+    "startTimeUnixNano",
+    "start_time_unix_nano",
+    "\"parent_id\"",
+    "\"SpanContext\"",
+    "\"processID\"",
+    "\"localEndpoint\"",
+    "\"subsegments\"",
+];
+
 pub(super) fn read(input: &mut dyn BufRead, reader: &mut Reader<'_>) -> Result<()> {
-    let mut scanner = Scanner::new(input);
-    while let Some(first) = scanner.peek()? {
-        let read = match first {
-            b'{' | b'[' => value(&mut scanner, reader, 0),
-            _ => Err(scanner.error("this is not JSON")),
-        };
-        match read {
-            Err(error) if error.is::<Syntax>() => {
-                reader.problem(&format!("{error}; expected {FORMATS}"))?;
-                scanner.resynchronize()?;
+    let (mut scanner, mut has_documents, mut first_text) = (Scanner::new(input), false, None);
+    while scanner.peek()?.is_some() {
+        // A logger's prefix may begin with a bracket too.
+        let (line, is_list) = (scanner.line, scanner.enter(b'[')?);
+        let read = match (is_list, scanner.peek()?) {
+            (false, Some(b'{')) => value(&mut scanner, reader, 0),
+            (true, None | Some(b'{' | b'[' | b'"' | b']')) => list(&mut scanner, reader, 0),
+            (true, _) if scanner.line > line => list(&mut scanner, reader, 0),
+            _ => {
+                first_text.get_or_insert(line);
+                has_documents |= log_line(&scanner.rest_of_line()?, line, reader)?;
+                continue;
             }
-            read => read?,
+        };
+        has_documents = true;
+        if !is_well_formed(read, reader)? {
+            scanner.resynchronize()?;
         }
+    }
+    first_text
+        .filter(|_| !has_documents)
+        .map_or(Ok(()), |line| not_json(line, reader))
+}
+
+fn not_json(line: u64, reader: &mut Reader<'_>) -> Result<()> {
+    reader.problem(&format!("line {line}: this is not JSON; expected {FORMATS}"))
+}
+
+/// Reports a syntax error, after which reading continues.
+fn is_well_formed(read: Result<()>, reader: &mut Reader<'_>) -> Result<bool> {
+    match read {
+        Err(error) if error.is::<Syntax>() => reader.problem(&format!("{error}; expected {FORMATS}")).map(|()| false),
+        read => read.map(|()| true),
+    }
+}
+
+/// Reads the documents behind a logger's prefix, and reports a line with the remains of a span. Returns false for other text.
+fn log_line(mut text: &[u8], line: u64, reader: &mut Reader<'_>) -> Result<bool> {
+    let find = |text: &[u8], words: &[&str]| {
+        (0..text.len()).find(|at| words.iter().any(|word| text[*at..].starts_with(word.as_bytes())))
+    };
+    let has_spans = |text: &[u8]| find(text, &SPAN_KEYS).is_some();
+    let starts = match find(text, &OTLP_STARTS) {
+        Some(_) => &OTLP_STARTS[..],
+        None if has_spans(text) => &["{\""],
+        None if text.contains(&0) => return not_json(line, reader).map(|()| true),
+        None => return Ok(false),
+    };
+    loop {
+        let (prefix, rest) = text.split_at(find(text, starts).unwrap_or(text.len()));
+        if has_spans(prefix) {
+            not_json(line, reader)?;
+        }
+        text = rest;
+        let mut scanner = Scanner::new(&mut text);
+        scanner.line = line;
+        if rest.is_empty() || !is_well_formed(value(&mut scanner, reader, 0), reader)? {
+            return Ok(true);
+        }
+    }
+}
+
+/// Reads the elements of a list that has been entered.
+fn list(scanner: &mut Scanner<'_>, reader: &mut Reader<'_>, depth: u32) -> Result<()> {
+    while scanner.next_element()? {
+        value(scanner, reader, depth + 1)?;
     }
     Ok(())
 }
@@ -49,10 +117,7 @@ fn value(scanner: &mut Scanner<'_>, reader: &mut Reader<'_>, depth: u32) -> Resu
         return Err(scanner.error("the JSON is nested too deeply"));
     }
     if scanner.enter(b'[')? {
-        while scanner.next_element()? {
-            value(scanner, reader, depth + 1)?;
-        }
-        return Ok(());
+        return list(scanner, reader, depth);
     }
     if scanner.enter(b'{')? {
         return object(scanner, reader, depth);
@@ -80,6 +145,7 @@ struct Keys {
     has_xray_trace_id: bool,
     has_id: bool,
     is_resource_spans: bool,
+    is_resource_logs: bool,
     is_console_span: bool,
     is_partial: bool,
     message: String,
@@ -101,7 +167,7 @@ fn object(scanner: &mut Scanner<'_>, reader: &mut Reader<'_>, depth: u32) -> Res
             | b"Document"
             | b"TraceSegmentDocuments" => value(scanner, reader, depth + 1)?,
             // The Collector's file exporter writes all signals into one file.
-            b"resourceMetrics" | b"resourceProfiles" => drop(scanner.value()?),
+            b"resourceMetrics" | b"resourceProfiles" | b"scopeMetrics" => drop(scanner.value()?),
             b"resourceLogs" => log_events(scanner, reader)?,
             _ => {
                 text.extend_from_slice(&key);
@@ -128,6 +194,12 @@ fn object(scanner: &mut Scanner<'_>, reader: &mut Reader<'_>, depth: u32) -> Res
     let object = &list[1..list.len() - 1];
     if keys.is_resource_spans {
         return resource_spans(list.as_bytes(), line, reader);
+    }
+    if keys.is_resource_logs {
+        let mut list = list.as_bytes();
+        let mut scanner = Scanner::new(&mut list);
+        scanner.line = line;
+        return log_events(&mut scanner, reader);
     }
     if let Some(resource) = keys
         .is_console_span
@@ -184,6 +256,7 @@ impl Keys {
             b"trace_id" => self.has_xray_trace_id = true,
             b"id" => self.has_id = true,
             b"scopeSpans" | b"scope_spans" => self.is_resource_spans = true,
+            b"scopeLogs" => self.is_resource_logs = true,
             b"context" | b"SpanContext" => self.is_console_span = true,
             b"status" => self.is_partial = value == b"\"PARTIAL\"",
             b"message" => self.message = parsed().ok()?.as_str()?.to_owned(),

@@ -1,7 +1,7 @@
 //! Walks a stream of JSON without holding it. The caller descends into lists and objects, and copies the values that it
 //! converts; their syntax is checked by the converters.
 
-use std::io::BufRead;
+use std::io::{BufRead, Read as _};
 
 use anyhow::Result;
 
@@ -134,11 +134,26 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Skips to the next line that begins with a bracket, which in JSON lines is the next document.
+    /// Reads up to the end of the line.
+    pub(super) fn rest_of_line(&mut self) -> Result<Vec<u8>> {
+        let mut text = Vec::new();
+        (&mut *self.input)
+            .take(VALUE_BYTES_MAX as u64)
+            .read_until(b'\n', &mut text)?;
+        self.line += u64::from(text.ends_with(b"\n"));
+        Ok(text)
+    }
+
+    /// Skips to the next line that does not continue a document: the next one of JSON lines, or of a log.
     pub(super) fn resynchronize(&mut self) -> Result<()> {
         while self.input.skip_until(b'\n')? > 0 {
             self.line += 1;
-            if matches!(self.input.fill_buf()?.first(), Some(b'{' | b'[')) {
+            if self
+                .input
+                .fill_buf()?
+                .first()
+                .is_some_and(|first| !b" \t\r\n\"}],".contains(first))
+            {
                 break;
             }
         }

@@ -276,7 +276,11 @@ fn what_is_left_out_is_reported_and_costs_nothing_else() {
             2,
             "line 2: the JSON is cut short",
         ),
-        (format!("$ curl tempo\n{line}").into(), 1, "line 1: this is not JSON"),
+        (
+            format!("1,\"startTimeUnixNano\":2}}\n{line}").into(),
+            1,
+            "line 1: this is not JSON",
+        ),
         (bad_span.to_string().into(), 1, "line 1: invalid"),
         (
             json!({"trace": otlp_json(), "status": "PARTIAL", "message": "too large"})
@@ -325,6 +329,40 @@ fn what_is_left_out_is_reported_and_costs_nothing_else() {
             "{problem}: {lines:?}"
         );
     }
+}
+
+#[test]
+fn console_output_is_read_as_it_is_printed() {
+    let java = otlp_json()["resourceSpans"][0].to_string();
+    let log = [
+        "Jan 31, 2026 1:00:00 PM LoggerJsonWriter write\n".repeat(200),
+        format!("INFO: {java}"),
+        format!("[otel.javaagent 2026-01-31] [worker-1] INFO {{\"user\":1}} Exporter - {java} \x1b[0m"),
+        format!("INFO: {}", json!({"resource": resource(), "scopeMetrics": []})),
+        format!("INFO: {}", json!({"resource": resource(), "scopeLogs": []})),
+        format!("app-1 | {}", go_console()),
+        format!("{:#}", python_console()),
+    ]
+    .join("\r\n");
+    assert_eq!(lines(log.as_bytes()), [SPAN; 4]);
+    for prefix in ["", "INFO: "] {
+        let cut = lines(format!("{prefix}{}\nINFO: {java}", &java[..20]).as_bytes());
+        assert!(
+            cut.len() == 2 && cut[0] == SPAN && cut[1].contains("line 1: the JSON is cut short"),
+            "{cut:?}"
+        );
+    }
+    let python = python_console()
+        .to_string()
+        .replace(r#"["a"]"#, r#"[NaN,-Infinity,"NaN"]"#);
+    let values = json!([{"doubleValue": "NaN"}, {"doubleValue": "-Infinity"}, {"stringValue": "NaN"}]);
+    assert!(
+        as_json(&items(python.as_bytes()).0)
+            .to_string()
+            .contains(&values.to_string())
+    );
+    let odd = java.replace(r#""shop"}}"#, r#""shop"}},{"key":"k","value":{"doubleValue":{}}}"#);
+    assert_eq!(lines(odd.as_bytes()), [SPAN]);
 }
 
 /// An endless file: a start, then one element again and again.

@@ -34,6 +34,11 @@ pub(super) const NOT_FINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
 /// [`as_utf8`] for a strict parser: invalid UTF-8 and escapes of half a surrogate pair become U+FFFD, and `NaN` and
 /// `Infinity` become strings.
 pub fn repaired(body: &[u8]) -> String {
+    repaired_with(body, ["\"", "\""])
+}
+
+/// [`repaired`] with `NaN` and `Infinity` between these two texts, for a reader that tells them from strings.
+pub fn repaired_with(body: &[u8], [before, after]: [&str; 2]) -> String {
     let text = String::from_utf8_lossy(&as_utf8(body)).into_owned();
     if !["\\ud", "\\uD", "NaN", "Infinity"]
         .iter()
@@ -56,7 +61,7 @@ pub fn repaired(body: &[u8]) -> String {
             _ if is_quoted => {}
             _ => {
                 if let Some(word) = NOT_FINITE.into_iter().find(|word| rest.starts_with(word)) {
-                    out.extend(["\"", word, "\""]);
+                    out.extend([before, word, after]);
                     rest = &rest[word.len()..];
                     continue;
                 }
