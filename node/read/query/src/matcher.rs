@@ -23,9 +23,9 @@ pub(crate) enum Matcher {
     /// The value is one of these strings (`a = "x" || a = "y"`).
     OneOf(HashSet<String>),
     /// The whole text matches.
-    Regex(Regex),
+    Regex(Box<Regex>),
     /// The whole text does not match.
-    NotRegex(Regex),
+    NotRegex(Box<Regex>),
 }
 
 /// A compiled pattern: a set of values, a regular expression, or the union of both.
@@ -94,8 +94,8 @@ fn is_same(text: &[u8], literal: &[u8]) -> bool {
 impl Matcher {
     pub(crate) fn new(op: CompareOp, value: &Static) -> Result<Matcher> {
         Ok(match (op, value) {
-            (CompareOp::Match, Static::Str(pattern)) => Matcher::Regex(compile_regex(pattern)?),
-            (CompareOp::NotMatch, Static::Str(pattern)) => Matcher::NotRegex(compile_regex(pattern)?),
+            (CompareOp::Match, Static::Str(pattern)) => Matcher::Regex(compile_regex(pattern)?.into()),
+            (CompareOp::NotMatch, Static::Str(pattern)) => Matcher::NotRegex(compile_regex(pattern)?.into()),
             (op, value) => Matcher::Compare(op, value.clone()),
         })
     }

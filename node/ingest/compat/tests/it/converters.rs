@@ -452,14 +452,10 @@ fn an_odd_number_in_json_costs_no_other_span() {
     let count = |converted: compat::Result<compat::Converted>| model::otlp::spans(&converted.unwrap().request).count();
     for odd in ["NaN", "-Infinity", "1e999", "18446744073709551616"] {
         let list = format!(r#"[{{"traceId":"1","id":"1","tags":{{"n":{odd}}}}},{{"traceId":"1","id":"2"}}]"#);
-        assert_eq!(count(compat::zipkin::from_json(list.as_bytes(), 1 << 20)), 2, "{odd}");
+        assert_eq!(count(zipkin::from_json(list.as_bytes(), 1 << 20)), 2, "{odd}");
         let span = r#""traceID":"1","spanID":"1","processID":"p","operationName":"a","startTime":1,"duration":1"#;
         let trace =
             format!(r#"{{"processes":{{"p":{{"serviceName":"s"}}}},"spans":[{{{span},"flags":{odd}}},{{{span}}}]}}"#);
-        assert_eq!(
-            count(compat::jaeger::from_json_trace(trace.as_bytes(), 1 << 20)),
-            1,
-            "{odd}"
-        );
+        assert_eq!(count(jaeger::from_json_trace(trace.as_bytes(), 1 << 20)), 1, "{odd}");
     }
 }

@@ -19,6 +19,7 @@ use super::sketch::Sketch;
 use super::{Intervals, Leg, MetricsPlan};
 use crate::ast::Function;
 use crate::budget::Budget;
+use crate::elements::Choices;
 use crate::engine::context::Context;
 use crate::engine::filter::filter;
 use crate::engine::llm::token_position;
@@ -275,7 +276,7 @@ impl SummaryPipeline {
         let mut series = vec![None; ctx.rows];
         if ctx.rows > 0 {
             let rows = filter(&ctx, &self.filter, &RowSet::full(ctx.rows))?;
-            let (numbers, keys) = group_rows(&ctx, &self.by, &rows)?;
+            let (numbers, keys) = group_rows(&ctx, &Choices::default(), &self.by, &rows)?;
             for row in rows.iter().map(|row| row as usize) {
                 series[row] = Some(keys[numbers.by_row().map_or(0, |numbers| numbers[row] as usize)].clone());
             }

@@ -14,7 +14,7 @@ use crate::test_server::open;
 #[tokio::test]
 async fn response_sizes_around_the_limit() {
     let server = open("query: {response_bytes_max: 64KiB}").await;
-    for (length, status) in [(echo, 65_535, 200), (65_536, 200), (65_537, 422)] {
+    for (length, status) in [(65_535, 200), (65_536, 200), (65_537, 422)] {
         // One unknown field, whose tag and length take four bytes.
         let mut unknown = Vec::new();
         model::proto::write_bytes(&mut unknown, 2, &vec![0; length - 4]);
@@ -107,7 +107,7 @@ async fn request_lines_that_are_too_long_are_refused() {
     for (path, length, status, reason) in [
         (echo, 65_533, 200, "echo"),
         (echo, 65_534, 200, "echo"),
-        (65_535, 414, "the request line is longer than 65534 bytes"),
+        (echo, 65_535, 414, "the request line is longer than 65534 bytes"),
         (search, 1 << 20, 400, "limit"),
         (search, (1 << 20) + 1, 414, "1 MiB"),
         (echo, 2 << 20, 431, "the head of the request is too large"),

@@ -139,6 +139,7 @@ fn a_duplicate_field_is_validated_and_merged_by_protobuf_rules() {
         let reference = Span::decode(&bytes[..]);
         assert_eq!(reference.is_ok(), is_valid, "{case}");
         match scan(&body, &IngestLimits::default(), one_shard) {
+            Ok(scan) if scan.outcome().invalid_values > 0 => assert!(!is_valid && stored(scan).len() == 1, "{case}"),
             Ok(scan) => {
                 // The accepted span also survives the span table.
                 let kept = stored(scan);
