@@ -92,8 +92,8 @@ fn any_span() -> impl Strategy<Value = Span> {
                 0 => vec![],
                 1 => vec![service("a"), ("x".to_owned(), Value::Int(1))],
                 _ => vec![
-                    service("a"),
                     service("b"),
+                    ("yy".to_owned(), Value::Int(1)),
                     ("yy".to_owned(), Value::String("b".to_owned())),
                 ],
             };

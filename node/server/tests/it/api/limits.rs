@@ -119,8 +119,8 @@ async fn request_lines_that_are_too_long_are_refused() {
         );
         let stream = tokio::net::TcpStream::connect(server.api).await.unwrap();
         let (mut reading, mut writing) = stream.into_split();
-        // The server responds before it has read the whole request.
-        let writing = tokio::spawn(async move { writing.write_all(head.as_bytes()).await });
+        // The server responds before it has read the whole request. It drops a request whose sender has closed its half.
+        let writing = tokio::spawn(async move { (writing.write_all(head.as_bytes()).await, writing) });
         let mut response = Vec::new();
         let _ = reading.read_to_end(&mut response).await;
         writing.abort();
