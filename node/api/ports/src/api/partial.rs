@@ -1,6 +1,7 @@
 //! Adapts partial metrics results for clients that do not show the status PARTIAL, such as Grafana's Tempo data source.
 
 use ::http::{HeaderMap, HeaderValue, header};
+use query::ast::{ArithOp, Body, MetricsExpr};
 use query::metrics::{MetricsPlan, Series};
 use query::value::Static;
 
@@ -50,6 +51,19 @@ impl Audience {
         }
     }
 
+    /// The audience for which a query without any series is run again. A rule's ratio has none while all its spans are recent, which
+    /// Grafana reports as "No data". Both sides of a ratio lack the same batches, so those spans may stand in.
+    pub(super) fn fallback(self, plan: &MetricsPlan) -> Option<Self> {
+        let is_ratio = |body| match body {
+            Body::Metrics(expr @ MetricsExpr::Math { op: ArithOp::Div, .. }) => expr.single_pipeline().is_none(),
+            _ => false,
+        };
+        let applies = self == Self::AlertRule
+            && self.prepare(plan.clone()).intervals() != plan.intervals()
+            && query::parse(plan.text()).is_ok_and(|query| is_ratio(query.body));
+        applies.then_some(Self::Scrape)
+    }
+
     /// Errors: [`Kind::Unavailable`] for a partial answer to an alert rule.
     pub(super) fn adapt(
         self,
@@ -78,5 +92,30 @@ impl Audience {
             }
         }
         Ok(answer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use query::metrics::{Intervals, MetricsRequest};
+
+    use super::*;
+
+    #[test]
+    fn only_a_ratio_falls_back_on_recent_spans() {
+        let now = 10 * ALERT_DELAY_NANOS;
+        for (text, end, falls_back) in [
+            ("({ status = error } | rate()) / ({ } | rate())", now, true),
+            ("({ status = error } | rate()) / ({ } | rate())", now / 2, false),
+            ("({ } | rate() by(name)) / 2", now, false),
+            ("{ } | rate() by(name)", now, false),
+        ] {
+            let request = MetricsRequest {
+                intervals: Intervals::instant(now / 4, end).unwrap(),
+                exemplars: 0,
+            };
+            let plan = MetricsPlan::new(&query::parse(text).unwrap(), request).unwrap().at(now);
+            assert_eq!(Audience::AlertRule.fallback(&plan).is_some(), falls_back, "{text}");
+        }
     }
 }

@@ -250,13 +250,35 @@ impl Api {
         series_max: u32,
         on_progress: OnProgress<MetricsAnswer>,
     ) -> Result<MetricsAnswer, ApiError> {
+        let run =
+            |audience, on_progress| self.run_metrics_for(audience, caller, Arc::clone(&plan), series_max, on_progress);
+        let answer = run(caller.audience, on_progress).await?;
+        match answer
+            .series
+            .is_empty()
+            .then(|| caller.audience.fallback(&plan))
+            .flatten()
+        {
+            Some(audience) => run(audience, None).await,
+            None => Ok(answer),
+        }
+    }
+
+    async fn run_metrics_for(
+        &self,
+        audience: Audience,
+        caller: &Caller,
+        plan: Arc<MetricsPlan>,
+        series_max: u32,
+        on_progress: OnProgress<MetricsAnswer>,
+    ) -> Result<MetricsAnswer, ApiError> {
         let mut limits = budget_limits(&caller.limits);
         limits.series_max = series_max as usize;
         let asked = Asked::new("metrics", Some(plan.text().to_owned()), Some(plan.intervals().window()));
         let asked = asked.with_stats(|answer: &mut MetricsAnswer| &mut answer.stats);
         caller.edit_previews(&on_progress, |preview| preview.stats.hide_cost());
         let advice = params::long_scan_advice(&plan);
-        let plan = Arc::new(caller.audience.prepare(Arc::unwrap_or_clone(plan)));
+        let plan = Arc::new(audience.prepare(Arc::unwrap_or_clone(plan)));
         let query = MetricsQuery {
             view: caller.view.clone(),
             tenants: caller.tenants.clone(),
