@@ -256,6 +256,11 @@ impl Access {
         self.metrics.access_open.set(i64::from(is_open));
     }
 
+    /// The keys of the resource attributes by which a tenant's views select; `None` if there are none.
+    pub fn view_keys(&self, tenant: &TenantId) -> Option<Arc<[String]>> {
+        self.policy.load().as_ref()?.view_keys.of(tenant.as_str())
+    }
+
     /// Authorizes a write. Returns its sender, and whether it used an ambient credential (one that browsers send
     /// automatically).
     pub async fn authorize_write(

@@ -20,7 +20,7 @@ use super::identity::Identity;
 use super::jwt::{self, Claims};
 use super::keys::IssuerKeys;
 use super::verifier::Verifier;
-use super::view::{FixedResource, GrantView, Restriction};
+use super::view::{FixedResource, GrantView, Restriction, ViewKeys};
 use net::client_identity::{Client, ClientCertificate};
 use telemetry::metrics::Count;
 
@@ -90,6 +90,7 @@ pub(super) struct Policy {
     certificates: Cache<[u8; 32], Arc<Identity>>,
     /// Headers other than `Authorization` that carry tokens.
     pub(super) token_headers: Vec<HeaderName>,
+    pub(super) view_keys: ViewKeys,
 }
 
 impl Policy {
@@ -111,6 +112,7 @@ impl Policy {
             by_certificate: Vec::new(),
             certificates: Cache::new(CERTIFICATES_MAX),
             token_headers: Vec::new(),
+            view_keys: ViewKeys::new(&settings.grants),
         };
         let headers = settings
             .issuers

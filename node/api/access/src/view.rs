@@ -3,11 +3,11 @@
 //! A reader's view travels from authorization to the query in a header that [`crate::Access::authorize_request`] always
 //! overwrites, as the tenant does.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue};
-use query::view::{split_at_claim, with_claims};
+use query::view::{owner_keys, split_at_claim, with_claims};
 use serde::{Deserialize, Serialize};
 
 use api_error::{ApiError, Kind};
@@ -16,6 +16,47 @@ pub(crate) const VIEW_HEADER: &str = "x-vivace-view";
 
 /// The resource attributes that a grant fixes.
 pub type FixedResource = Arc<BTreeMap<String, String>>;
+
+/// The keys of the resource attributes by which each tenant's views select.
+#[derive(Debug)]
+pub(crate) struct ViewKeys {
+    of_all: Arc<[String]>,
+    by_tenant: HashMap<String, Arc<[String]>>,
+}
+
+impl ViewKeys {
+    pub(crate) fn new(grants: &[settings::Grant]) -> Self {
+        let (mut of_all, mut by_tenant) = (BTreeSet::new(), HashMap::<_, BTreeSet<_>>::new());
+        for grant in grants {
+            let Some(keys) = grant.spans.as_deref().map(owner_keys) else {
+                continue;
+            };
+            if grant.tenants.is_empty()
+                || grant
+                    .tenants
+                    .iter()
+                    .any(|tenant| tenant == settings::access::ANY_TENANT)
+            {
+                of_all.extend(keys.iter().cloned());
+            }
+            for tenant in &grant.tenants {
+                by_tenant.entry(tenant).or_default().extend(keys.iter().cloned());
+            }
+        }
+        let by_tenant = by_tenant
+            .into_iter()
+            .map(|(tenant, keys)| (tenant.clone(), keys.union(&of_all).cloned().collect()));
+        Self {
+            by_tenant: by_tenant.collect(),
+            of_all: of_all.into_iter().collect(),
+        }
+    }
+
+    pub(crate) fn of(&self, tenant: &str) -> Option<Arc<[String]>> {
+        let keys = self.by_tenant.get(tenant).unwrap_or(&self.of_all);
+        (!keys.is_empty()).then(|| Arc::clone(keys))
+    }
+}
 
 /// One grant's part of a reader's view.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

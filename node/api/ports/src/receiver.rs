@@ -218,12 +218,18 @@ impl Receiver {
             let part = rate.bytes().div_ceil(self.ingest.gateways() as u64);
             self.rates.take(tenant, bytes, part, burst, self.clock.monotonic())?;
         }
-        let message = self
+        let (message, outlines) = self
             .edit(sender, message, permit)
             .await
             .inspect_err(|refusal| self.count_shed(refusal))?;
         let outcome = self.ingest.ingest(tenant.clone(), message).await;
-        let outcome = outcome.inspect_err(|refusal| self.count_shed(refusal))?;
+        let mut outcome = outcome.inspect_err(|refusal| self.count_shed(refusal))?;
+        if outlines > 0 {
+            outcome.rejected_spans += outlines;
+            self.metrics
+                .count_left_out(tenant, &[(model::ownership::OUTLINE_REASON, outlines)], &[]);
+            outcome = outcome.with_note(format!("outlines of foreign spans are not stored: left out {outlines}"));
+        }
         self.metrics.refusals.accept(tenant, self.clock.monotonic());
         self.metrics.count_acknowledged(transport, tenant, bytes, &outcome);
         let ingest_stats = &self.metrics.ingest_stats;

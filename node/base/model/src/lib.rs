@@ -23,6 +23,7 @@ pub mod llm;
 pub mod llm_messages;
 pub mod log_buckets;
 pub mod otlp;
+pub mod ownership;
 pub mod parts;
 pub mod proto;
 pub mod table;

@@ -49,7 +49,7 @@ pub fn spans(body: &[u8]) -> impl Iterator<Item = Result<&[u8], Malformed>> {
 }
 
 /// The elements of repeated field `number`, which must be messages.
-fn members(message: &[u8], number: u32) -> impl Iterator<Item = Result<&[u8], Malformed>> {
+pub fn members(message: &[u8], number: u32) -> impl Iterator<Item = Result<&[u8], Malformed>> {
     let mut fields = Fields::new(message);
     let mut failed = false;
     std::iter::from_fn(move || {

@@ -7,8 +7,9 @@
 //! copy        id 7  "job"  start, end        {attempt: 2}  ─┘
 //! ```
 //! Receivers turn every protocol's form of a part into a span without an end. The block writer folds the rows that it
-//! has together, and queries and imports compare the others, all by [`groups`]:
+//! has together, and queries and imports compare the others, all by [`groups_by_owner`]:
 //! - rows of one span have its trace id and span id, and agree in kind, service and host;
+//! - they have one owner ([`crate::ownership`]), which only an addition may leave unstated;
 //! - two finished rows are *copies* if they also agree in name, start and duration ([`Member::is_copy_of`]). Folding
 //!   changes none of these fields but to fill an absent one, so the verdict is the same before and after a flush;
 //! - the finished version is the *main* row; without one it is the running version, and else the earliest addition;
@@ -21,6 +22,7 @@ use std::hash::Hash;
 use hashbrown::{HashMap, HashSet};
 
 use crate::otlp::{self, Repeated, span_field};
+use crate::ownership::Ownership;
 use crate::proto::{self, Fields, Malformed};
 
 /// Parts add events, or links, only while a span has fewer. The others are counted as dropped.
@@ -29,6 +31,8 @@ pub const MESSAGES_MAX: usize = 1024;
 pub const ADDRESS_KEY: &str = "network.local.address";
 /// The number of spans with one id among which a row looks for its own.
 const MAINS_MAX: usize = 64;
+/// The number of remembered comparisons of owners.
+const RESOURCE_PAIRS_MAX: usize = 4096;
 /// The times of copies differ by less than this: Zipkin and Jaeger round them to microseconds.
 const ROUNDING_NANOS: u64 = 1_000;
 /// `SPAN_KIND_CLIENT`
@@ -177,8 +181,28 @@ pub struct Group {
     pub parts: Vec<u32>,
 }
 
-/// The spans that have several rows among `members`, ascending by their main rows.
-pub fn groups(mut members: Vec<Member<'_>>) -> Vec<Group> {
+/// [`groups_by_owner`] for rows of one owner.
+pub fn groups(members: Vec<Member<'_>>) -> Vec<Group> {
+    groups_by_owner(members, |_| &[])
+}
+
+/// The spans that have several rows among `members`, ascending by their main rows. `resource` gives the `Resource` message of a
+/// [`Member::row`].
+pub fn groups_by_owner<'r>(mut members: Vec<Member<'_>>, resource: impl Fn(u32) -> &'r [u8]) -> Vec<Group> {
+    // Resources are interned, so their addresses identify them.
+    let mut known = HashMap::new();
+    let mut ownership = |row: &Member<'_>, main: &Member<'_>| {
+        let pair = [resource(row.row), resource(main.row)];
+        if known.len() == RESOURCE_PAIRS_MAX {
+            known.clear();
+        }
+        let found = *known
+            .entry(pair.map(std::ptr::from_ref))
+            .or_insert_with(|| Ownership::of(pair[0], pair[1]));
+        // An addition that joined another would take its owner, and might then miss its span.
+        let may_be_unstated = row.completion == Completion::Addition && main.completion != Completion::Addition;
+        (found == Ownership::Same || (found == Ownership::Unstated && may_be_unstated)).then_some(found)
+    };
     members.sort_unstable_by(Member::order);
     let mut groups = Vec::new();
     for same_id in members.chunk_by(|a, b| (a.trace, a.id) == (b.trace, b.id)) {
@@ -187,11 +211,16 @@ pub fn groups(mut members: Vec<Member<'_>>) -> Vec<Group> {
             let tried = mains.iter().enumerate();
             let own = if member.completion.is_part() {
                 let fits = tried.take(MAINS_MAX);
-                let fits = fits.filter_map(|(at, (main, _))| Some((member.fit(main)?, Reverse(at))));
+                let fits = fits.filter_map(|(at, (main, _))| {
+                    let fit = member.fit(main)?;
+                    Some(((ownership(member, main)?, fit), Reverse(at)))
+                });
                 fits.max().map(|(_, Reverse(at))| at)
             } else {
                 let mut nearest = tried.rev().take(MAINS_MAX);
-                nearest.find_map(|(at, (main, _))| member.is_copy_of(main).then_some(at))
+                nearest.find_map(|(at, (main, _))| {
+                    (member.is_copy_of(main) && ownership(member, main).is_some()).then_some(at)
+                })
             };
             match own.map(|at| &mut mains[at]) {
                 Some((main, others)) if !member.completion.is_part() && member.rank() > main.rank() => {

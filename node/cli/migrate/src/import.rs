@@ -48,6 +48,7 @@ pub(crate) struct TenantImport<'a> {
     spans: u64,
     /// Whether the current part has skipped data that a later run could import.
     is_part_incomplete: bool,
+    outlines: u64,
     /// The first trace of the current part, and of finished parts.
     part_sample: Option<Sample>,
     samples: Vec<Sample>,
@@ -88,6 +89,7 @@ impl<'a> TenantImport<'a> {
             traces: 0,
             spans: 0,
             is_part_incomplete: false,
+            outlines: 0,
             part_sample: None,
             samples: Vec::new(),
             problems: 0,
@@ -102,6 +104,10 @@ impl<'a> TenantImport<'a> {
 
     /// Adds spans of any traces, which the caller counts.
     pub(crate) async fn push_spans(&mut self, trace: &[u8]) -> Result<()> {
+        // A team's export has outlines, which nodes reject. They are no loss, so they do not fail the import.
+        let without = model::ownership::without_outlines(trace).ok().flatten();
+        let (trace, outlines) = without.as_ref().map_or((trace, 0), |(rest, count)| (rest, *count));
+        self.outlines += outlines;
         if self.batch.len() + trace.len() > self.import.batch_bytes {
             self.send_batch().await?;
         }
@@ -174,6 +180,9 @@ impl<'a> TenantImport<'a> {
             "tenant {tenant}: read {} traces with {} spans",
             self.traces, self.spans
         )?;
+        if self.outlines > 0 {
+            write!(self.out, ", and left out {} outlines of foreign spans", self.outlines)?;
+        }
         if self.destination.is_none() {
             writeln!(self.out, "; dry run, nothing was sent")?;
             return Ok(self.problems);

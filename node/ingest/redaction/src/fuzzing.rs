@@ -22,9 +22,13 @@ pub fn redaction(bytes: &[u8]) {
     if let Ok(Some(redacted)) = REDACTOR.request(bytes, |_| {}) {
         assert!(REDACTOR.request(&redacted, |_| {}).is_ok());
     }
+    if let Ok(Some((rest, _))) = model::ownership::without_outlines(bytes) {
+        assert_eq!(model::ownership::without_outlines(&rest), Ok(None));
+    }
+    let view_keys = ["c".to_owned()];
     let fixed = [("a".to_owned(), "b".to_owned())].into();
-    if let Ok(edited) = with_resource(bytes, &fixed) {
-        assert_eq!(with_resource(&edited, &fixed).as_ref(), Ok(&edited));
+    if let Ok(edited) = with_resource(bytes, &fixed, &view_keys) {
+        assert_eq!(with_resource(&edited, &fixed, &view_keys).as_ref(), Ok(&edited));
     }
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     drop(REDACTOR.text(text));

@@ -9,6 +9,7 @@ use hashbrown::DefaultHashBuilder;
 use model::Value;
 use model::otlp::edit::{self, Edit, Editor, Message, Place, edit_fields, string_value};
 use model::otlp::read_key_value;
+use model::ownership::{self, FIXED_KEYS_FIELD, VIEW_KEYS_FIELD};
 use model::proto::{Malformed, write_bytes};
 
 use crate::Redactor;
@@ -189,8 +190,12 @@ impl<'a, F: FnMut(Hit<'_>)> Editor<'a> for RequestEditor<'a, '_, F> {
 }
 
 /// The request with these attributes in every resource, instead of any that the sender has under their keys. They come first,
-/// so that no limit on the number of attributes removes them.
-pub fn with_resource(request: &[u8], fixed: &BTreeMap<String, String>) -> Result<Vec<u8>, Malformed> {
+/// so that no limit on the number of attributes removes them. Their keys and `view_keys` become the resource's owner keys.
+pub fn with_resource(
+    request: &[u8],
+    fixed: &BTreeMap<String, String>,
+    view_keys: &[String],
+) -> Result<Vec<u8>, Malformed> {
     let mut first = Vec::new();
     for (key, value) in fixed {
         write_bytes(
@@ -211,7 +216,8 @@ pub fn with_resource(request: &[u8], fixed: &BTreeMap<String, String>) -> Result
                 return Ok(Edit::Keep);
             }
             let own = edit_fields(piece.bytes()?, |pair| {
-                Ok(if pair.number == 1 && is_fixed(pair.bytes()?)? {
+                let is_owner_key = matches!(pair.number, FIXED_KEYS_FIELD | VIEW_KEYS_FIELD);
+                Ok(if is_owner_key || (pair.number == 1 && is_fixed(pair.bytes()?)?) {
                     Edit::Remove
                 } else {
                     Edit::Keep
@@ -220,7 +226,8 @@ pub fn with_resource(request: &[u8], fixed: &BTreeMap<String, String>) -> Result
             resource.extend_from_slice(own.as_deref().unwrap_or(piece.bytes()?));
             Ok(Edit::Remove)
         })?;
-        let mut out = Vec::with_capacity(spans.raw.len() + first.len());
+        ownership::list_keys(&mut resource, fixed.keys(), view_keys);
+        let mut out = Vec::with_capacity(spans.raw.len() + resource.len());
         write_bytes(&mut out, 1, &resource);
         out.extend_from_slice(others.as_deref().unwrap_or(spans.bytes()?));
         Ok(Edit::Replace(out))

@@ -227,6 +227,8 @@ fn a_fixed_attribute_replaces_the_senders_in_every_piece_of_a_resource() {
         (1, &resource(&[pair("team", "c")])),
     ]);
     let fixed = [("team".to_owned(), "a".to_owned())].into();
+    let keys = message(&[(model::ownership::FIXED_KEYS_FIELD, b"team")]);
+    let resource = |pairs: &[Vec<u8>]| [resource(pairs), keys.clone()].concat();
     let expected = message(&[
         (
             1,
@@ -234,7 +236,10 @@ fn a_fixed_attribute_replaces_the_senders_in_every_piece_of_a_resource() {
         ),
         (1, &message(&[(1, &resource(&[pair("team", "a")]))])),
     ]);
-    assert_eq!(with_resource(&message(&[(1, &forged), (1, b"")]), &fixed), Ok(expected));
+    assert_eq!(
+        with_resource(&message(&[(1, &forged), (1, b"")]), &fixed, &[]),
+        Ok(expected)
+    );
 }
 
 #[test]

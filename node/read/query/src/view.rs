@@ -28,7 +28,7 @@ pub const SERVICE_KEY: &str = "service.name";
 /// The name of a foreign span.
 pub const FOREIGN_NAME: &str = "(hidden)";
 /// The name of a foreign span's instrumentation scope, by which clients recognise it.
-pub const FOREIGN_SCOPE: &str = "vivace.foreign";
+pub const FOREIGN_SCOPE: &str = model::ownership::OUTLINE_SCOPE;
 const CLAIM_START: &str = "{claim.";
 
 /// A set of a view's grants, one bit each. Grants that hide the same attributes share a bit. Empty for a foreign span.
@@ -255,6 +255,19 @@ fn parse_filter(text: &str) -> Result<Option<Expr>> {
         ))),
         None => Ok(filter.clone()),
     }
+}
+
+/// The keys by which a grant's filter tells owners apart ([`model::ownership`]). Rows of different services never fold anyway.
+pub fn owner_keys(filter: &str) -> Vec<String> {
+    let mut fields = Vec::new();
+    if let Ok(Some(filter)) = parse_filter(filter) {
+        expr_fields(&filter, &mut fields);
+    }
+    let keys = fields.into_iter().filter_map(|field| match field.name {
+        Name::Attribute(_, key) if &*key != SERVICE_KEY => Some(key.to_string()),
+        _ => None,
+    });
+    keys.collect()
 }
 
 /// A text with one `{claim.NAME}` in it: the text before, the claim's name, and the text after.

@@ -194,6 +194,15 @@ pub(crate) fn corrupt(what: &str, error: Malformed) -> query::Error {
     }
 }
 
+impl folded::Foldable for TableChunk<'_> {
+    fn resource_messages(&self, rows: &[u32]) -> query::Result<Vec<&[u8]>> {
+        let (ids, blobs) = (self.table.resource(), Vec::from_iter(interned(self.table.resources())));
+        let message = |row: &u32| model::ownership::resource_message(blobs[ids[*row as usize] as usize]);
+        let messages: Result<_, _> = rows.iter().map(message).collect();
+        messages.map_err(|error| corrupt("live spans", error))
+    }
+}
+
 impl Chunk for TableChunk<'_> {
     fn row_count(&self) -> usize {
         self.table.extent().rows

@@ -1,8 +1,9 @@
 //! Non-interference: two stores that differ only in what a view hides give that view the same answers, on every route.
 //!
 //! A reader with all rights asks first, so every cache holds foreign data. A route of the OpenAPI document, a gRPC method or an MCP
-//! tool that [`requests`] does not ask fails the test.
+//! tool that [`requests`] does not ask fails the test. The reader also writes: [`forgeries`] of the foreign spans that it is shown.
 
+mod forgeries;
 mod requests;
 mod spans;
 
@@ -32,7 +33,7 @@ fn with_view(settings: &mut settings::NodeSettings) {
     let more = settings::parse(&format!(
         r#"{{query: {{zipkin: {{autocomplete_keys: [x, z]}}, jaeger: {{address: 0}}, mcp_enabled: true, share_after: 0s}}, access: {{grants: [
             {{name: all, token_sha256: ['{all}'], roles: [read, write, metrics]}},
-            {{name: shop, token_sha256: ['{team}'], roles: [read], spans: '{{ resource.team = "shop" }}', hide: [z, user.email, 'gen_ai.*']}}]}}}}"#
+            {{name: shop, token_sha256: ['{team}'], roles: [read, write], resource: {{team: shop}}, spans: '{{ resource.team = "shop" }}', hide: [z, user.email, 'gen_ai.*']}}]}}}}"#
     ));
     let more = more.unwrap();
     (settings.query, settings.access) = (more.query, more.access);
@@ -117,6 +118,17 @@ async fn ask(node: &Member, token: &str, ask: &Ask) -> Answer {
     answer.unwrap()
 }
 
+fn spans_in_blocks(node: &Member) -> u64 {
+    let ring = node.observer.ring();
+    let blocks = ring
+        .state
+        .catalog
+        .view()
+        .tenants()
+        .flat_map(|(_, blocks)| blocks.iter());
+    blocks.map(|block| block.spans).sum()
+}
+
 async fn start(nodes: u32, is_flushed: bool, bucket: &std::path::Path, spans: &Value) -> Vec<Member> {
     let shape = Shape {
         tail_age: if is_flushed { "1s" } else { "1h" },
@@ -135,16 +147,6 @@ async fn start(nodes: u32, is_flushed: bool, bucket: &std::path::Path, spans: &V
         members.iter().all(|member| member.observer.is_settled(nodes as usize))
     })
     .await;
-    let in_blocks = || -> u64 {
-        let ring = members[0].observer.ring();
-        let blocks = ring
-            .state
-            .catalog
-            .view()
-            .tenants()
-            .flat_map(|(_, blocks)| blocks.iter());
-        blocks.map(|block| block.spans).sum()
-    };
     // Two flushes split some traces, and give other nodes enough blocks to help with a scan.
     let (spans, mut sent) = (spans["resourceSpans"].as_array().unwrap(), 0);
     for is_late in [false, true] {
@@ -153,7 +155,10 @@ async fn start(nodes: u32, is_flushed: bool, bucket: &std::path::Path, spans: &V
         sent += batch.len() as u64;
         let request = post(members[0].otlp_http, "/v1/traces", &json!({"resourceSpans": batch}));
         assert_eq!(send(request.bearer_auth(ALL)).await, json!({}));
-        until("all spans are in blocks", async || !is_flushed || in_blocks() >= sent).await;
+        until("all spans are in blocks", async || {
+            !is_flushed || spans_in_blocks(&members[0]) >= sent
+        })
+        .await;
     }
     members
 }
@@ -203,6 +208,15 @@ async fn check(nodes: u32, is_flushed: bool) {
         Box::pin(start(nodes, is_flushed, buckets[0].path(), &stores.with_secrets)),
         Box::pin(start(nodes, is_flushed, buckets[1].path(), &stores.without))
     );
+    let receipts = tokio::join!(forgeries::send_all(&one[0]), forgeries::send_all(&other[0]));
+    assert_eq!(receipts.0, receipts.1);
+    for (node, sent) in [(&one[0], &stores.with_secrets), (&other[0], &stores.without)] {
+        let sent = sent["resourceSpans"].as_array().unwrap().len() as u64 + forgeries::SPANS;
+        until("all forgeries are in blocks", async || {
+            !is_flushed || spans_in_blocks(node) >= sent
+        })
+        .await;
+    }
     let (mut asked, mut answered, mut telling) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     let mut leaks = Vec::new();
     for (at, request) in requests::all(&mut runner, now).iter().enumerate() {

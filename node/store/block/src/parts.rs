@@ -2,6 +2,7 @@
 
 use model::column::{DictView, Rows, Values, slice_at};
 use model::otlp::span_field;
+use model::ownership::resource_message;
 use model::parts::{self, Completion, Member};
 use model::table::read_owner;
 use model::{SpanTable, ValueRef};
@@ -56,6 +57,13 @@ impl RowsView<'_> {
             service: service_name(self.resources.get(self.resource[row] as usize))?.unwrap_or_default(),
             address: self.address(row),
         })
+    }
+
+    /// The `Resource` message of a row.
+    ///
+    /// Errors: `Corrupt` if it is malformed.
+    pub fn resource_message(&self, row: usize) -> Result<&[u8]> {
+        Ok(resource_message(self.resources.get(self.resource[row] as usize))?)
     }
 
     fn address(&self, row: usize) -> &[u8] {
@@ -133,7 +141,9 @@ impl Folded {
             source.write_span(row as u32, &mut span);
             span
         };
-        for group in parts::groups(members) {
+        let resources = places.iter().map(|(_, (source, row))| source.resource_message(*row));
+        let resources = resources.collect::<Result<Vec<_>>>()?;
+        for group in parts::groups_by_owner(members, |number| resources[number as usize]) {
             let (of_parts, mut span): (Vec<_>, _) = (group.parts.iter().map(message).collect(), Vec::new());
             parts::fold(&message(&group.main), of_parts.iter().map(Vec::as_slice), &mut span)?;
             let (_, (source, row)) = places[group.main as usize];

@@ -1,4 +1,4 @@
-//! The edits of a request before it is stored: the resource attributes that its grant fixes, and redaction.
+//! The edits of a request before it is stored: outlines are removed, resources get their owners, and secrets are redacted.
 
 use std::sync::Arc;
 
@@ -12,19 +12,32 @@ use net::admission::Permit;
 use telemetry::metrics::RedactionLabels;
 
 impl Receiver {
-    /// The OTLP request as it may be stored. `permit` covers `message`, and grows if the request does.
+    /// The OTLP request as it may be stored, and the number of outlines that it had. `permit` covers `message`, and grows if the request does.
     ///
     /// Errors: the rules or their key cannot be read, or the request is not OTLP.
-    pub(super) async fn edit(&self, sender: &Sender, message: Bytes, permit: &mut Permit) -> Result<Bytes, ApiError> {
+    pub(super) async fn edit(
+        &self,
+        sender: &Sender,
+        message: Bytes,
+        permit: &mut Permit,
+    ) -> Result<(Bytes, u64), ApiError> {
+        // This reads only the headers of spans. Later steps refuse a malformed request, and say where the fault is.
+        let (message, outlines) = match model::ownership::without_outlines(&message) {
+            Ok(Some((rest, outlines))) => (rest.into(), outlines),
+            Ok(None) | Err(_) => (message, 0),
+        };
         let (redactor, fixed) = (self.redaction.for_spans(&sender.tenant)?, sender.resource.clone());
-        if redactor.is_none() && fixed.is_none() {
-            return Ok(message);
+        let view_keys = self.access.view_keys(&sender.tenant);
+        let has_owner = fixed.is_some() || view_keys.is_some();
+        if redactor.is_none() && !has_owner {
+            return Ok((message, outlines));
         }
         let (bytes, rules) = (message.len(), redactor.as_ref().map(Arc::clone));
         let work = move || -> Result<_, Malformed> {
-            let message = match fixed {
-                Some(fixed) => redaction::with_resource(&message, &fixed)?.into(),
-                None => message,
+            let message = match has_owner {
+                true => redaction::with_resource(&message, &fixed.unwrap_or_default(), &view_keys.unwrap_or_default())?
+                    .into(),
+                false => message,
             };
             let mut hits = vec![0; rules.as_ref().map_or(0, |rules| rules.labels().count())];
             let redacted = rules.map(|rules| rules.request(&message, |hit| hits[hit.rule] += 1));
@@ -46,6 +59,6 @@ impl Receiver {
             };
             self.metrics.redactions.get_or_create(&labels).inc_by(count);
         }
-        Ok(message)
+        Ok((message, outlines))
     }
 }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use http::header::CONTENT_ENCODING;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
+use model::ownership::OUTLINE_REASON;
 
 use super::{JSON, Receiver, respond};
 use backend::api_error::{ApiError, Kind};
@@ -34,8 +35,12 @@ async fn import(receiver: &Receiver, request: Request<Received>) -> Result<Recei
     let sender = receiver.sender("otlp-http", headers, &body.client()).await?;
     let mut permit = receiver.in_flight.permit();
     let body = collect(body, &receiver.body_limits, &mut permit).await?;
-    let body = receiver.edit(&sender, body, &mut permit).await?;
+    let (body, outlines) = receiver.edit(&sender, body, &mut permit).await?;
     // The importer holds at most one request, so the in-flight budget is released for live traffic.
     drop(permit);
-    receiver.ingest.import(sender.tenant, body).await
+    let mut receipt = receiver.ingest.import(sender.tenant, body).await?;
+    receipt
+        .rejected
+        .extend((outlines > 0).then(|| (OUTLINE_REASON.to_owned(), outlines)));
+    Ok(receipt)
 }

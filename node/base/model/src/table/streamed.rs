@@ -9,11 +9,12 @@ use std::hash::BuildHasher as _;
 use hashbrown::HashMap;
 
 use super::SpanTable;
+use crate::ownership::{Ownership, resource_message};
 
 /// A resource whose only attribute is this one, with the value `true`, stands for the resource of the span's parent.
 pub const STREAMED_KEY: &str = "aws.xray.streamed";
 /// The encoded `Resource` message with only [`STREAMED_KEY`].
-pub(super) const STREAMED_RESOURCE: &[u8] = b"\x0a\x17\x0a\x11aws.xray.streamed\x12\x02\x10\x01";
+pub(crate) const STREAMED_RESOURCE: &[u8] = b"\x0a\x17\x0a\x11aws.xray.streamed\x12\x02\x10\x01";
 
 /// The index of a trace, and a span id.
 type SpanKey = (u32, [u8; 8]);
@@ -35,6 +36,12 @@ impl Streamed {
 }
 
 impl SpanTable {
+    /// Whether a marked row may take a resource. One with attributes that a grant has fixed is another sender's.
+    fn is_inheritable(&self, resource: u32) -> bool {
+        resource_message(self.resources.get(resource))
+            .is_ok_and(|parent| Ownership::of(&[], parent) != Ownership::Different)
+    }
+
     /// Gives a marked row the resource of its parent, if the table has it.
     pub(super) fn take_parents_resource(&mut self, row: u32) {
         let at = row as usize;
@@ -43,8 +50,10 @@ impl SpanTable {
         }
         let (trace, parent) = (self.trace[at], self.parent_span_id[at]);
         let hash = self.hasher.hash_one((trace, u64::from_le_bytes(parent)));
-        let is_parent =
-            |other: &&u32| (self.trace[**other as usize], self.span_id[**other as usize]) == (trace, parent);
+        let is_parent = |other: &&u32| {
+            (self.trace[**other as usize], self.span_id[**other as usize]) == (trace, parent)
+                && self.is_inheritable(self.resource[**other as usize])
+        };
         // The earliest row, because the order of the index differs between processes.
         if let Some(parent) = self.span_index.iter_hash(hash).filter(is_parent).min().copied() {
             self.resource[at] = self.resource[parent as usize];
@@ -60,11 +69,11 @@ impl SpanTable {
             let siblings = self.streamed.waiting.entry((trace, self.parent_span_id[at]));
             return siblings.or_default().push(row);
         }
-        let mut rows = self
-            .streamed
-            .waiting
-            .remove(&(trace, self.span_id[at]))
-            .unwrap_or_default();
+        let key = (trace, self.span_id[at]);
+        if !self.streamed.waiting.contains_key(&key) || !self.is_inheritable(resource) {
+            return;
+        }
+        let mut rows = self.streamed.waiting.remove(&key).unwrap_or_default();
         while let Some(marked) = rows.pop() {
             self.resource[marked as usize] = resource;
             self.streamed.replaced.push((row, marked));

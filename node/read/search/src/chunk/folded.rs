@@ -22,6 +22,12 @@ use super::nested;
 /// `STATUS_CODE_ERROR`
 pub(super) const ERROR: i64 = 2;
 
+/// A chunk whose rows can be folded.
+pub(crate) trait Foldable: Chunk {
+    /// The `Resource` messages of ascending rows, which name their owners.
+    fn resource_messages(&self, rows: &[u32]) -> query::Result<Vec<&[u8]>>;
+}
+
 /// A stored value, as far as folding has to know it.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Cell<'a> {
@@ -88,7 +94,7 @@ pub(super) fn unfinished_column(rows: impl Iterator<Item = (u32, Completion)>) -
 }
 
 /// The spans of `chunk` that have several rows. Copies are looked for in the traces `with_copies`.
-pub(super) fn groups(chunk: &dyn Chunk, with_copies: &HashSet<TraceId>) -> query::Result<Vec<Group>> {
+pub(super) fn groups(chunk: &dyn Foldable, with_copies: &HashSet<TraceId>) -> query::Result<Vec<Group>> {
     let unfinished = chunk.columns(&ColumnRef::Unfinished)?;
     let part_rows = unfinished.iter().flat_map(|column| match column.view().rows {
         Rows::All => (0..chunk.row_count() as u32).collect(),
@@ -144,12 +150,14 @@ pub(super) fn groups(chunk: &dyn Chunk, with_copies: &HashSet<TraceId>) -> query
         service: Cell::at(&services, row).bytes(),
         address: Cell::at(&addresses, row).bytes(),
     });
-    Ok(parts::groups(members.collect()))
+    let resources = chunk.resource_messages(&rows)?;
+    let resource = |row| resources[rows.partition_point(|other| *other < row)];
+    Ok(parts::groups_by_owner(members.collect(), resource))
 }
 
 /// Calls `visit` with `chunk`, folded. `chunk` must not be in preorder.
 pub(crate) fn with_folded<T>(
-    chunk: &dyn Chunk,
+    chunk: &dyn Foldable,
     with_copies: &HashSet<TraceId>,
     budget: &Budget,
     visit: impl FnOnce(&dyn Chunk) -> query::Result<T>,

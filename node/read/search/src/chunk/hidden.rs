@@ -6,7 +6,7 @@ use model::TraceId;
 use query::budget::Budget;
 use query::source::Chunk;
 
-use super::folded::{self, with_folded};
+use super::folded::{self, Foldable, with_folded};
 use super::joined::{InputChunk, JoinedChunk, Run, Source};
 
 /// Calls `visit` with the chunk's rows that belong to no trace in `hidden`, and to one in `only` if that is given. Both
@@ -34,7 +34,7 @@ pub(crate) fn without<T>(
             )
         }
     };
-    let visit = |chunk: &dyn Chunk| match (is_table && folds) || is_unfolded_group {
+    let visit = |chunk: &dyn Foldable| match (is_table && folds) || is_unfolded_group {
         true => with_folded(chunk, &with_copies, budget, visit),
         false => visit(chunk),
     };

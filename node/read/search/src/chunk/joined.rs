@@ -24,6 +24,7 @@ use query::source::{Chunk, ColumnRef, Expected, Resources, TimeRange, TraceRows}
 use query::value::Static;
 
 use super::TableChunk;
+use super::folded::Foldable;
 use super::gather::{ColumnGather, RowRun};
 use super::row_group::{RowGroupChunk, prefetch_all};
 use crate::error::is_unreadable;
@@ -52,7 +53,7 @@ pub(crate) struct Source<'a> {
 }
 
 impl InputChunk<'_> {
-    pub(crate) fn chunk(&self) -> &dyn Chunk {
+    pub(crate) fn chunk(&self) -> &dyn Foldable {
         match self {
             InputChunk::Group(chunk) => *chunk,
             InputChunk::Table(chunk) => chunk,
@@ -389,6 +390,24 @@ fn id_at(columns: &[ColumnCow<'_>], row: u32) -> Option<[u8; 8]> {
         Values::Fixed8(ids) => ids.get(position(column.rows, row)?).copied(),
         _ => None,
     })
+}
+
+impl Foldable for JoinedChunk<'_> {
+    fn resource_messages(&self, rows: &[u32]) -> query::Result<Vec<&[u8]>> {
+        let (mut messages, mut rows) = (Vec::with_capacity(rows.len()), rows.iter().peekable());
+        for (number, (source, runs)) in self.sources.iter().zip(&self.runs).enumerate() {
+            let mut stored = Vec::new();
+            for run in runs {
+                while let Some(row) = rows.next_if(|row| **row < run.at + run.rows.len() as u32) {
+                    stored.push(run.rows.start + (row - run.at));
+                }
+            }
+            if !stored.is_empty() {
+                messages.extend(self.reading(number, source.input.chunk().resource_messages(&stored))?);
+            }
+        }
+        Ok(messages)
+    }
 }
 
 impl Chunk for JoinedChunk<'_> {

@@ -45,7 +45,26 @@ fn text(column: &Column, row: u32) -> Option<&[u8]> {
     }
 }
 
+impl BlockIndex {
+    /// The `Resource` message with one of [`RowGroup::resource_ids`].
+    pub fn resource_message(&self, id: u32) -> Result<&[u8]> {
+        Ok(model::ownership::resource_message(
+            self.owners().resources.view().get(id as usize),
+        )?)
+    }
+}
+
 impl RowGroup {
+    /// The resources of ascending rows.
+    pub fn resource_ids(&self, rows: &[u32]) -> Result<Vec<u32>> {
+        let count = self.index.owners().resources.view().len();
+        let ids = self.numbers_at(Field::Resource, rows)?.into_iter();
+        let ids: Option<_> = ids
+            .map(|id| u32::try_from(id).ok().filter(|id| (*id as usize) < count))
+            .collect();
+        ids.ok_or_else(|| self.corrupt_field(Field::Resource, "resource id"))
+    }
+
     /// The file columns that [`RowGroup::visit_members`] reads.
     pub fn member_columns(index: &BlockIndex, group: usize) -> Vec<usize> {
         use Field::{Duration, Kind, Name, Resource, SpanId, Start, TraceStart};
@@ -65,6 +84,15 @@ impl RowGroup {
 
     /// Calls `visit` with the identity of each row whose trace `is_wanted`.
     pub fn visit_members(&self, is_wanted: impl Fn(&TraceId) -> bool, mut visit: impl FnMut(Member<'_>)) -> Result<()> {
+        self.visit_members_with_resources(is_wanted, |member, _| visit(member))
+    }
+
+    /// [`RowGroup::visit_members`], with each row's `Resource` message.
+    pub fn visit_members_with_resources(
+        &self,
+        is_wanted: impl Fn(&TraceId) -> bool,
+        mut visit: impl FnMut(Member<'_>, &[u8]),
+    ) -> Result<()> {
         let (ordinals, traces) = self.traces()?;
         let wanted: Vec<bool> = traces.iter().map(is_wanted).collect();
         let rows = Vec::from_iter((0..ordinals.len() as u32).filter(|row| wanted[ordinals[*row as usize] as usize]));
@@ -77,7 +105,7 @@ impl RowGroup {
         let services = self.index.owner_values(Scope::Resource, b"service.name")?;
         let services = services.map(|services| self.owner_column_at(Field::Resource, services, &rows));
         let (services, addresses) = (services.transpose()?, self.attribute_at(ADDRESS_KEY.as_bytes(), &rows)?);
-        for row in rows.iter().copied() {
+        for (row, resource) in rows.iter().copied().zip(self.resource_ids(&rows)?) {
             let number = |column, field| integer(column, row).ok_or_else(|| self.corrupt_field(field, "numbers"));
             let id = match (ids.view().values, position(&ids, row)) {
                 (Values::Fixed8(ids), Some(at)) if at < ids.len() => ids[at],
@@ -89,7 +117,7 @@ impl RowGroup {
             );
             let start_unix_nanos = number(&starts, Field::Start)?.cast_unsigned();
             let duration_nanos = number(&durations, Field::Duration)?;
-            visit(Member {
+            let member = Member {
                 row,
                 trace: traces[ordinals[row as usize] as usize].to_u128(),
                 id,
@@ -103,7 +131,8 @@ impl RowGroup {
                     .iter()
                     .find_map(|column| text(column, row))
                     .unwrap_or_default(),
-            });
+            };
+            visit(member, self.index.resource_message(resource)?);
         }
         Ok(())
     }

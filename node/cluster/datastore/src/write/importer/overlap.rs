@@ -16,8 +16,9 @@ use std::sync::Arc;
 use block::{Columns, RowGroup, RowsView};
 use catalog::{BlockRecord, CatalogView};
 use futures::stream::{self, StreamExt as _};
+use model::ownership::{Ownership, resource_message};
 use model::parts::{Completion, Member};
-use model::proto::Malformed;
+use model::proto::{Fields, Malformed};
 use model::table::read_owner;
 use model::tree::substitute_id;
 use model::{BlockId, SpanTable, TenantId, TimeCoverage, TraceId, otlp};
@@ -118,13 +119,25 @@ impl Overlap {
 
     /// Takes the finished spans that a lookup of `trace` has shown, as OTLP, for stored.
     pub(super) fn check_shown(&mut self, trace: TraceId, shown: &[u8]) -> Result<(), Malformed> {
+        let mut fields = Fields::new(shown);
+        while let Some(group) = fields.next_field()? {
+            let resource = otlp::members(group.bytes()?, 1).next().transpose()?;
+            self.check_shown_of(trace, resource.unwrap_or_default(), group.raw)?;
+        }
+        Ok(())
+    }
+
+    fn check_shown_of(&mut self, trace: TraceId, resource: &[u8], shown: &[u8]) -> Result<(), Malformed> {
         for span in otlp::spans(shown) {
             let span = otlp::read_span(span?, |_| Ok::<_, Malformed>(()))?;
             let id = span.span_id.try_into().unwrap_or_default();
             for row in self.by_id.get(&(trace.to_u128(), id)).into_iter().flatten() {
                 let (start, duration) = (self.table.start_unix_nanos()[*row], self.table.duration_nanos()[*row]);
                 let end = start.wrapping_add_signed(duration);
-                if end > 0 && (start, end) == (span.start_unix_nanos, span.end_unix_nanos) {
+                if end > 0
+                    && (start, end) == (span.start_unix_nanos, span.end_unix_nanos)
+                    && self.has_owner_of(*row, resource)
+                {
                     self.new.remove(row);
                 }
             }
@@ -187,9 +200,9 @@ impl Overlap {
             let columns = RowGroup::member_columns(open.index(), group);
             let compare = |rows: &RowGroup| {
                 let (request, mut found) = (RowsView::of_table(&self.table), Found::default());
-                rows.visit_members(
+                rows.visit_members_with_resources(
                     |trace| ids.binary_search(trace).is_ok(),
-                    |stored| self.add_held(&request, &stored, &mut found),
+                    |stored, resource| self.add_held(&request, &stored, resource, &mut found),
                 )?;
                 Ok(found)
             };
@@ -204,7 +217,7 @@ impl Overlap {
     }
 
     /// Adds the trace of a stored row, and the rows of the request that it stands for.
-    fn add_held(&self, request: &RowsView<'_>, stored: &Member<'_>, found: &mut Found) {
+    fn add_held(&self, request: &RowsView<'_>, stored: &Member<'_>, resource: &[u8], found: &mut Found) {
         let trace = TraceId(stored.trace.to_be_bytes());
         if found.traces.last() != Some(&trace) {
             found.traces.push(trace);
@@ -227,9 +240,16 @@ impl Overlap {
             Completion::Addition => false,
         };
         let rows = ids.filter_map(|id| self.by_id.get(&(stored.trace, id))).flatten();
-        found
-            .rows
-            .extend(rows.filter(|row| request.member(**row, 0).is_ok_and(is_held)));
+        found.rows.extend(
+            rows.filter(|row| request.member(**row, 0).is_ok_and(is_held) && self.has_owner_of(**row, resource)),
+        );
+    }
+
+    /// Whether a row of the request has the owner of a stored `Resource`. Otherwise a receipt would confirm a guess at a foreign
+    /// span, and a forged span would keep the real one out.
+    fn has_owner_of(&self, row: usize, stored: &[u8]) -> bool {
+        let own = resource_message(self.table.resources().get(self.table.resource()[row]));
+        own.is_ok_and(|own| Ownership::of(own, stored) == Ownership::Same)
     }
 
     /// The request's table without the spans that are stored already.

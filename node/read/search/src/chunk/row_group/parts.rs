@@ -11,7 +11,15 @@ use query::source::{Chunk as _, ColumnRef, Distinct};
 
 use super::{RowGroupChunk, read_error};
 use crate::caches::decoded_cache::{Decoded, Part};
-use crate::chunk::folded::{Cell, unfinished_column};
+use crate::chunk::folded::{Cell, Foldable, unfinished_column};
+
+impl Foldable for RowGroupChunk {
+    fn resource_messages(&self, rows: &[u32]) -> query::Result<Vec<&[u8]>> {
+        let ids = self.fetch_fields(&[Field::Resource], |group| group.resource_ids(rows))?;
+        let message = |id| self.block.index().resource_message(id).map_err(read_error);
+        ids.into_iter().map(message).collect()
+    }
+}
 
 impl RowGroupChunk {
     /// Whether the block's writer has left each span one row.
