@@ -533,6 +533,11 @@ impl MetricsPlan {
         self.legs.iter().any(Leg::needs_whole_trace)
     }
 
+    /// False only if the chunk has no part of a span that can make the span match.
+    pub fn may_gain_from(&self, chunk: &dyn Chunk) -> bool {
+        self.legs.iter().any(|leg| leg.spans.may_gain_from(chunk))
+    }
+
     /// False only if nothing in the chunk can contribute. Reads no columns. `has_split` as for
     /// [`crate::SearchPlan::may_match`].
     pub fn may_match(&self, chunk: &dyn Chunk, has_split: bool) -> bool {
@@ -546,7 +551,7 @@ impl MetricsPlan {
         if self.legs.iter().all(Leg::counts_only_steps) && (has_split || !may_have_steps(chunk)) {
             return may_have_steps(chunk);
         }
-        if has_split && self.legs.iter().any(|leg| leg.spans.may_gain_from(chunk)) {
+        if has_split && self.may_gain_from(chunk) {
             return true;
         }
         let lacks_links = || !chunk.may_contain(&ColumnRef::Links, &Static::Nil);

@@ -550,6 +550,11 @@ impl SearchPlan {
             || (has_split && self.plan.part_may_match(chunk))
     }
 
+    /// False only if the chunk has no part of a span that can make the span match.
+    pub fn may_gain_from(&self, chunk: &dyn Chunk) -> bool {
+        self.plan.may_gain_from(chunk)
+    }
+
     /// The only trace that can match, if the query filters on `trace:id = "…"`: then a lookup by id is cheaper than a
     /// scan.
     pub fn only_trace(&self) -> Option<TraceId> {

@@ -95,6 +95,18 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
         budget: &Budget,
     ) -> query::Result<ChunkOutcome>;
 
+    /// Asks for joins of the traces whose parts in a chunk may make a span match. Only the join tells whose span a part belongs
+    /// to, so under a view this gets the chunk as it is stored. Nothing but the choice of joins may depend on it.
+    fn join_parts(
+        &self,
+        _job: &Job,
+        _stored: &dyn Chunk,
+        _part: &mut Self::Part,
+        _budget: &Budget,
+    ) -> query::Result<()> {
+        Ok(())
+    }
+
     /// Whether to report a partial result now. Called once after every job.
     fn wants_progress(&self) -> bool {
         false
@@ -470,6 +482,9 @@ impl<W: ScanOperator> Shared<W> {
         part: &mut W::Part,
         budget: &Budget,
     ) -> query::Result<ChunkOutcome> {
+        if self.context.view.is_some() && !job.is_whole() && chunk.may_add_to_spans() {
+            self.operator.join_parts(job, chunk, part, budget)?;
+        }
         let mut scan = |chunk: &dyn Chunk| self.operator.scan_chunk(job, chunk, part, budget);
         match self.context.view.as_ref().filter(|_| !W::IGNORES_VIEW) {
             None => scan(chunk),
@@ -496,7 +511,9 @@ impl<W: ScanOperator> Shared<W> {
                 let outcome = chunk.grown_by(SeededBug::ScansLaterSpans).read(|table| {
                     let expansion = Expansion::new(budget);
                     let input = InputChunk::Table(TableChunk::from(table).expanding_into(&expansion));
-                    hidden::without(&self.snapshot.hidden, None, W::FOLDS_PARTS, input, budget, visit)
+                    // A view selects a part by the resource of its span.
+                    let folds = W::FOLDS_PARTS || (self.context.view.is_some() && !W::IGNORES_VIEW);
+                    hidden::without(&self.snapshot.hidden, None, folds, input, budget, visit)
                 });
                 slot.release();
                 if let ChunkOutcome::Inspected(inspected) = outcome? {

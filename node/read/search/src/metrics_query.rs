@@ -15,6 +15,7 @@ use query::metrics::{Elsewhere, MetricsPartial, MetricsPlan, metrics_chunk_sampl
 use query::source::{Chunk, TimeRange};
 
 use crate::block_aggregates::{Aggregates, BlockAggregates};
+use crate::chunk::folded::split_traces_with_parts;
 use crate::context::QueryContext;
 use crate::copies::CopyFinder;
 use crate::error::Result;
@@ -412,6 +413,18 @@ impl ScanOperator for MetricsScan {
             self.merge(part, budget)?;
         }
         Ok(ChunkOutcome::Inspected(found.inspected))
+    }
+
+    fn join_parts(&self, job: &Job, stored: &dyn Chunk, part: &mut Part, _: &Budget) -> query::Result<()> {
+        if self.has_split(job) && self.plan.may_gain_from(stored) {
+            let stage = self.stages.current();
+            let joins = split_traces_with_parts(stored, |trace| stage.may_be_split(trace, job))?;
+            if let Some((cache, block)) = self.cache.as_ref().zip(job.home()) {
+                cache.record(block, &MetricsPartial::new(&self.plan), &joins);
+            }
+            part.joins.extend(joins);
+        }
+        Ok(())
     }
 
     fn wants_progress(&self) -> bool {

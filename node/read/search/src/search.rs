@@ -37,6 +37,7 @@ pub use self::cross_tenant::{RankedPage, SearchPage};
 use self::cutoff::Cutoff;
 use self::deferred::{DeferredFinds, RowGroupFinds};
 use self::part_sizes::PartSizes;
+use crate::chunk::folded::split_traces_with_parts;
 use crate::chunk::row_group::{RowGroupChunk, prefetch_all};
 use crate::context::QueryContext;
 use crate::error::{Result, is_unreadable};
@@ -302,7 +303,7 @@ impl Search {
     fn is_cut_off(&self, latest_start: u64, is_join: bool) -> bool {
         self.cutoff
             .as_ref()
-            .is_some_and(|cutoff| cutoff.leaves_out(latest_start, is_join))
+            .is_some_and(|cutoff| cutoff.leaves_out(latest_start.min(self.plan.window().end_unix_nanos), is_join))
     }
 
     /// Memory charged per split candidate. No floor limits their number in [`Order::Slowest`], so the budget has to.
@@ -322,7 +323,9 @@ impl Search {
             .filter(|(_, candidate)| self.plan.may_join(candidate.marks) && candidate.spans_max >= spans_min)
             .map(|(trace, candidate)| (Place::new(candidate.start_unix_nanos, trace), candidate.stages))
             .collect();
-        candidates.sort_unstable_by_key(|(place, _)| *place);
+        candidates.sort_unstable_by_key(|(place, stages)| {
+            (std::cmp::Reverse(place.start_unix_nanos()), stages.first(), *place)
+        });
         let mut jobs = Vec::new();
         let (mut rest, mut before) = (candidates.as_slice(), 0);
         while let Some((first, stages)) = rest.first() {
@@ -495,6 +498,28 @@ impl ScanOperator for Search {
         self.merge(finds, Some(chunk), budget)?;
         self.defer(block, group, whole, budget)?;
         Ok(ChunkOutcome::Inspected(inspected))
+    }
+
+    fn join_parts(&self, job: &Job, stored: &dyn Chunk, (): &mut (), budget: &Budget) -> query::Result<()> {
+        if !self.plan.may_gain_from(stored) {
+            return Ok(());
+        }
+        let stage = self.stages.current();
+        let traces = split_traces_with_parts(stored, |trace| stage.may_be_split(trace, job))?;
+        let split = traces.into_iter().map(|trace_id| query::SplitCandidate {
+            trace_id,
+            // The part may be foreign, and then is no bound for the start of the own spans.
+            start_unix_nanos: u64::MAX,
+            marks: Marks::ALL,
+        });
+        self.merge(
+            ChunkFinds {
+                split: split.collect(),
+                ..ChunkFinds::default()
+            },
+            None,
+            budget,
+        )
     }
 
     fn wants_progress(&self) -> bool {

@@ -54,7 +54,7 @@ impl Marks {
     const BITS: usize = 64;
 
     /// The marks of a trace with parts of spans, which may add anything.
-    pub(crate) const ALL: Marks = Marks(u64::MAX);
+    pub const ALL: Marks = Marks(u64::MAX);
 
     fn of(leaf: usize) -> Marks {
         Marks(1 << leaf.min(Self::BITS - 1))

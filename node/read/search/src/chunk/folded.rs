@@ -93,14 +93,35 @@ pub(super) fn unfinished_column(rows: impl Iterator<Item = (u32, Completion)>) -
     Vec::from_iter(Some(column).filter(|column| !column.view().values.is_empty()))
 }
 
-/// The spans of `chunk` that have several rows. Copies are looked for in the traces `with_copies`.
-pub(super) fn groups(chunk: &dyn Foldable, with_copies: &HashSet<TraceId>) -> query::Result<Vec<Group>> {
-    let unfinished = chunk.columns(&ColumnRef::Unfinished)?;
-    let part_rows = unfinished.iter().flat_map(|column| match column.view().rows {
+fn part_rows(chunk: &dyn Chunk, unfinished: &[ColumnCow<'_>]) -> Vec<u32> {
+    let rows = unfinished.iter().flat_map(|column| match column.view().rows {
         Rows::All => (0..chunk.row_count() as u32).collect(),
         Rows::Sparse(rows) => rows.to_vec(),
     });
-    let part_rows: Vec<u32> = part_rows.collect();
+    rows.collect()
+}
+
+/// The distinct traces that have a part of a span in `chunk`, among those that `is_split` accepts.
+pub(crate) fn split_traces_with_parts(
+    chunk: &dyn Chunk,
+    is_split: impl Fn(&TraceId) -> bool,
+) -> query::Result<Vec<TraceId>> {
+    let rows = part_rows(chunk, &chunk.columns(&ColumnRef::Unfinished)?);
+    if rows.is_empty() {
+        return Ok(Vec::new());
+    }
+    let TraceRows { ordinals, ids, .. } = chunk.traces()?;
+    let mut traces = Vec::from_iter(rows.iter().map(|row| ids[ordinals[*row as usize] as usize]));
+    traces.sort_unstable();
+    traces.dedup();
+    traces.retain(is_split);
+    Ok(traces)
+}
+
+/// The spans of `chunk` that have several rows. Copies are looked for in the traces `with_copies`.
+pub(super) fn groups(chunk: &dyn Foldable, with_copies: &HashSet<TraceId>) -> query::Result<Vec<Group>> {
+    let unfinished = chunk.columns(&ColumnRef::Unfinished)?;
+    let part_rows = part_rows(chunk, &unfinished);
     if part_rows.is_empty() && with_copies.is_empty() {
         return Ok(Vec::new());
     }

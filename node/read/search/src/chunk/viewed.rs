@@ -7,7 +7,8 @@
 //! Columns are copied, with dictionaries of their own, so no operator has a foreign or hidden value in reach. Copies of a row
 //! group's columns are cached under the view's key, and so is whatever operators derive from them.
 //!
-//! Invariant: only the prefetch and the pruning by metadata see the stored chunk, and they change no result.
+//! Invariant: only the prefetch, the pruning by metadata and the choice of traces to join see the stored chunk. No result
+//! depends on its foreign rows.
 
 mod selection;
 mod values;

@@ -31,6 +31,7 @@ mod model_usage;
 mod module_graph;
 #[path = "../../../query/tests/suite/naive.rs"]
 mod naive;
+mod owners;
 mod parts_and_links;
 mod queries;
 #[path = "../../../query/tests/suite/random.rs"]
