@@ -69,6 +69,9 @@ fn run(command: Command) -> anyhow::Result<()> {
                 for exposure in of_clients.into_iter().chain(Exposure::of_admin_port(&settings)) {
                     eprintln!("{exposure}");
                 }
+                for warning in context::protection::warnings(&settings) {
+                    eprintln!("warning: {warning}");
+                }
                 return Ok(writeln!(out, "settings are valid")?);
             }
             #[cfg(feature = "jemalloc")]

@@ -216,7 +216,7 @@ impl ActiveGrant {
         };
         Self {
             name: grant.name.clone(),
-            roles: grant.roles.clone(),
+            roles: grant.roles_in_effect(),
             expires: grant.expires,
             usage,
             others: Vec::new(),

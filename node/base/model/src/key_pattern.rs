@@ -1,6 +1,6 @@
 //! Patterns for attribute keys, as redaction rules and views name them: `user.email`, `gen_ai.input.*`.
 
-use crate::llm_messages;
+use crate::{Scope, llm_messages};
 
 /// A key in which `*` stands for any text. ASCII case is ignored, because keys are often made from header names.
 /// The pattern `llm:messages` matches the keys of [`llm_messages`].
@@ -9,6 +9,7 @@ pub struct KeyPattern {
     /// The texts between the stars; never empty.
     pieces: Vec<Box<[u8]>>,
     is_llm_messages: bool,
+    scope: Option<Scope>,
 }
 
 impl KeyPattern {
@@ -16,7 +17,26 @@ impl KeyPattern {
         Self {
             pieces: pattern.split('*').map(|piece| piece.as_bytes().into()).collect(),
             is_llm_messages: pattern.eq_ignore_ascii_case(conventions::llm_messages::NAME),
+            scope: None,
         }
+    }
+
+    /// This pattern for the attributes of one scope. [`KeyPattern::matches`] goes by the key alone.
+    #[must_use]
+    pub fn within(self, scope: Scope) -> Self {
+        Self {
+            scope: Some(scope),
+            ..self
+        }
+    }
+
+    pub fn has_scope(&self) -> bool {
+        self.scope.is_some()
+    }
+
+    /// Whether the pattern holds in the scope with this [`Scope::word`]. It does in an unknown one, whose word is empty.
+    pub fn applies_to(&self, word: &str) -> bool {
+        self.scope.is_none_or(|scope| word.is_empty() || scope.word() == word)
     }
 
     /// Whether the pattern matches the key only in the events that [`llm_messages::is_event`] accepts.

@@ -4,6 +4,7 @@
 //! this section is reloaded while the node runs. Grants are enforced by the server (`access`).
 
 mod issuer;
+pub(crate) mod slips;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -17,6 +18,7 @@ use crate::problem::Problems;
 use crate::section::{named, section};
 use issuer::ISSUERS_MAX;
 pub use issuer::{IssuerSettings, JwtProof, SignInSettings};
+pub use slips::{NO_VALUE, Slip};
 
 /// More grants would not fit into a ConfigMap.
 const GRANTS_MAX: usize = 5_000;
@@ -129,7 +131,7 @@ section! {
         /// `write`, `read`, `metrics`, `admin`.
         roles: Vec<Role> = Vec::new(),
         /// The spans that the role `read` shows: a TraceQL filter on resource attributes. In a grant with `jwt`, a literal
-        /// `"{claim.NAME}"` stands for the values of a claim. Absent: all spans.
+        /// `"{claim.NAME}"` stands for the values of a claim. Absent: all spans. Without a value: none.
         #[serde(skip_serializing_if = "Option::is_none")]
         spans: Option<String> = None,
         /// The keys of the attributes that the role `read` does not show. `*` stands for any text.

@@ -46,6 +46,18 @@ section! {
     }
 }
 
+impl RedactRule {
+    /// Whether `with` is [`HASH`], in any letter case.
+    pub fn hashes(&self) -> bool {
+        self.with.trim().eq_ignore_ascii_case(HASH)
+    }
+
+    /// Whether `with` is [`DROP`], in any letter case.
+    pub fn drops(&self) -> bool {
+        self.with.trim().eq_ignore_ascii_case(DROP)
+    }
+}
+
 /// A tenant's effective `redact`: both lists, so that no tenant escapes the cluster's.
 pub fn inherit(defaults: &[RedactRule], own: &[RedactRule]) -> Vec<RedactRule> {
     let own = own.iter().filter(|rule| !defaults.contains(rule));
@@ -76,6 +88,7 @@ pub(crate) fn check(rules: &[RedactRule], has_key: bool, problems: &mut Problems
                 refuse(field, "must be 1 to 1024 bytes");
             }
         }
+        // Earlier releases took other spellings without a key, so those only get a warning.
         if rule.with == HASH && !has_key {
             refuse(".with", "hash needs a key: set limits.redact_key_file");
         }

@@ -21,7 +21,7 @@ const READ_AGAIN_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) fn read(text: &str) -> Result<NodeSettings, Vec<Problem>> {
     let first = match read_part(text, None, &mut Vec::new()) {
-        Ok(settings) => return Ok(settings),
+        Ok(settings) => return with_emptied_fields(text, settings),
         Err(problem) => problem,
     };
     if text.len() > READ_AGAIN_BYTES_MAX {
@@ -40,6 +40,15 @@ pub(crate) fn read(text: &str) -> Result<NodeSettings, Vec<Problem>> {
         }
     }
     Err(problems)
+}
+
+fn with_emptied_fields(text: &str, mut settings: NodeSettings) -> Result<NodeSettings, Vec<Problem>> {
+    if let Some(access) = settings.access.as_mut().filter(|access| !access.grants.is_empty()) {
+        let field = "access.grants".to_owned();
+        crate::access::slips::mark_emptied(text, &mut access.grants)
+            .map_err(|message| vec![Problem { field, message }])?;
+    }
+    Ok(settings)
 }
 
 fn read_part(text: &str, only: Option<&str>, seen: &mut Vec<String>) -> Result<NodeSettings, Problem> {

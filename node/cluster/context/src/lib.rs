@@ -6,6 +6,7 @@
 )]
 
 pub mod policies;
+pub mod protection;
 pub mod redactors;
 pub mod reload;
 pub mod span_counters;
@@ -88,6 +89,7 @@ impl NodeContext {
         metrics.register(|registry| {
             registry.register_collector(Box::new(OwnMetrics(Arc::clone(&span_counters))));
         });
+        protection::report(&settings, &notices);
         let access = Access::new(
             &settings,
             Arc::clone(&clock),

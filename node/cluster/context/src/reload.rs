@@ -73,6 +73,7 @@ pub fn reload(path: &Path, context: &NodeContext) -> Reload {
     // Before access: a new tenant's first span must meet its rules.
     let limits = settings.limits.clone();
     let has_new_limits = context.set_limits(Written { limits, emptied });
+    crate::protection::report(&settings, &context.notices);
     let was_open = context.access.is_open();
     let policy = context.access.configure(&settings);
     context.access.set_stale(policy.err());

@@ -21,6 +21,7 @@ mod named;
 mod request;
 mod rule;
 mod search;
+mod warnings;
 
 #[cfg(test)]
 mod tests;
@@ -32,6 +33,7 @@ pub use self::hash::Keys;
 pub use self::request::{Hit, with_resource};
 use self::rule::{Action, Rule};
 pub use self::search::{Purpose, Rewritten, rewrite, without_secrets};
+pub use self::warnings::warnings;
 
 /// One tenant's rules.
 #[derive(Debug, Clone)]
@@ -49,7 +51,7 @@ impl Redactor {
     pub fn new(written: &[RedactRule], keys: Keys) -> Result<Self, String> {
         let rules = written.iter().enumerate().map(|(at, rule)| Rule::new(at, rule));
         let rules = rules.collect::<Result<Vec<_>, _>>()?;
-        let patterns = || rules.iter().filter_map(|rule| rule.pattern.as_ref());
+        let patterns = || rules.iter().flat_map(|rule| &rule.patterns);
         let mut set = RegexSetBuilder::new(patterns().map(|pattern| pattern.regex.as_str()));
         // Each pattern is within the limit by itself.
         let set = set.dot_matches_new_line(true).size_limit(usize::MAX);
@@ -73,7 +75,7 @@ impl Redactor {
 
     /// Whether a rule needs the key, and there is none.
     pub fn lacks_key(&self) -> bool {
-        self.keys.is_empty() && self.hashes()
+        self.keys.is_empty() && self.rules.iter().any(|rule| rule.needs_key)
     }
 
     /// A text as it is stored in a span's name.
@@ -105,7 +107,11 @@ pub fn problems(settings: &NodeSettings) -> Vec<Problem> {
 pub fn grant_problems(grant: &settings::Grant) -> Vec<(&'static str, String)> {
     use query::view::{names_claim, split_at_claim, with_claims};
     let mut problems = Vec::new();
-    let spans = grant.spans.iter().map(|text| ("spans", text));
+    let spans = grant
+        .spans
+        .iter()
+        .filter(|text| *text != settings::access::NO_VALUE)
+        .map(|text| ("spans", text));
     for (field, text) in spans.chain(grant.resource.values().map(|text| ("resource", text))) {
         let problem = match field {
             _ if names_claim(text) && grant.jwt.is_none() => {

@@ -68,6 +68,8 @@ struct RequestEditor<'a, 'r, F> {
     kept_texts: Memo<'a, ()>,
     /// The rule for each key outside a map.
     rules_by_key: Memo<'a, Option<usize>>,
+    /// Whether the fate of the current attribute depends on its scope, which the memos do not know.
+    depends_on_scope: bool,
 }
 
 impl Redactor {
@@ -81,6 +83,7 @@ impl Redactor {
             kept_pairs: Memo::new(request, 4_096),
             kept_texts: Memo::new(request, 1_024),
             rules_by_key: Memo::new(request, 1_024),
+            depends_on_scope: false,
         };
         edit::edit(Message::Request, request, &mut editor)
     }
@@ -131,12 +134,15 @@ impl<'a, F: FnMut(Hit<'_>)> Editor<'a> for RequestEditor<'a, '_, F> {
     fn attribute(&mut self, place: &Place, key: &'a [u8], value: &'a [u8]) -> Result<Edit, Malformed> {
         let rules = &self.redactor.rules;
         let memo_key = place.top_key().filter(|_| place.is_decided_by_key());
+        self.depends_on_scope &= place.top_key().is_none();
         let known = memo_key.and_then(|key| self.rules_by_key.get(key).copied());
         let rule = known.unwrap_or_else(|| {
             let rule = rules
                 .iter()
                 .position(|rule| rule.keys.iter().any(|pattern| place.matches(pattern)));
-            if memo_key.is_some() {
+            let mut patterns = rules.iter().flat_map(|rule| &rule.keys);
+            self.depends_on_scope |= patterns.any(|pattern| pattern.has_scope() && place.matches_in_any_scope(pattern));
+            if memo_key.is_some() && !self.depends_on_scope {
                 self.rules_by_key.insert(key, rule);
             }
             rule
@@ -185,7 +191,9 @@ impl<'a, F: FnMut(Hit<'_>)> Editor<'a> for RequestEditor<'a, '_, F> {
     }
 
     fn note_kept(&mut self, pair: &'a [u8]) {
-        self.kept_pairs.insert(pair, ());
+        if !self.depends_on_scope {
+            self.kept_pairs.insert(pair, ());
+        }
     }
 }
 

@@ -4,9 +4,10 @@ use std::ops::Range;
 
 use aws_lc_rs::hmac;
 use model::key_pattern::KeyPattern;
+use query::view::WrittenKey;
 use regex::bytes::{Regex, RegexBuilder};
 use settings::RedactRule;
-use settings::redaction::{DROP, HASH, NamedRule};
+use settings::redaction::{HASH, NamedRule};
 
 use crate::hash::{HASH_BYTES, begins_with_hash, hash};
 use crate::named;
@@ -26,8 +27,11 @@ pub(crate) struct Rule {
     pub(crate) label: String,
     /// The attributes whose whole value is redacted.
     pub(crate) keys: Vec<KeyPattern>,
-    pub(crate) pattern: Option<Pattern>,
+    /// The pattern as it is written, and as it was before YAML changed it.
+    pub(crate) patterns: Vec<Pattern>,
     pub(crate) action: Action,
+    /// Whether spans are refused without the key. Earlier releases took `with: Hash` without one.
+    pub(crate) needs_key: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -54,13 +58,21 @@ impl Rule {
             (None, None) => (format!("pattern-{at}"), Vec::new(), written.pattern.clone()),
         };
         let is_card = written.named == Some(NamedRule::CardNumbers);
+        let mut patterns = Vec::new();
+        if let Some(pattern) = pattern {
+            patterns.push(Pattern::new(&pattern, is_card)?);
+            let meant =
+                Some(pattern.trim_matches(['\r', '\n']).replace('\x08', r"\b")).filter(|meant| *meant != pattern);
+            patterns.extend(meant.and_then(|meant| Pattern::new(&meant, is_card).ok()));
+        }
         Ok(Self {
             label: written.name.clone().unwrap_or(label),
-            keys: keys.iter().map(|key| KeyPattern::new(key)).collect(),
-            pattern: pattern.map(|pattern| Pattern::new(&pattern, is_card)).transpose()?,
+            keys: keys.iter().flat_map(|key| WrittenKey::new(key).patterns).collect(),
+            patterns,
+            needs_key: written.with == HASH,
             action: match written.with.as_str() {
-                DROP => Action::Drop,
-                HASH => Action::Hash,
+                _ if written.drops() => Action::Drop,
+                _ if written.hashes() => Action::Hash,
                 text => Action::Replace(text.to_owned()),
             },
         })
@@ -81,7 +93,8 @@ impl Pattern {
         let regex = builder.dot_matches_new_line(true).size_limit(PATTERN_BYTES_MAX).build();
         let regex = regex.map_err(|_| "is too large: use smaller repetitions")?;
         let names = regex.capture_names().enumerate();
-        let secrets = names.filter_map(|(group, name)| name?.starts_with("secret").then_some(group));
+        let secrets =
+            names.filter_map(|(group, name)| name?.to_ascii_lowercase().starts_with("secret").then_some(group));
         Ok(Self {
             secrets: secrets.collect(),
             regex,
@@ -123,7 +136,7 @@ pub(crate) fn redact_text<'r>(
     let hashes = (0..text.len()).filter(|at| text[*at] == b'h' && begins_with_hash(&text[*at..]));
     let mut matches = Vec::from_iter(hashes.map(|at| (at..at + HASH_BYTES, None)));
     for (at, rule) in rules.into_iter().enumerate() {
-        for pattern in rule.pattern.iter().filter(|pattern| pattern.bytes_min <= text.len()) {
+        for pattern in rule.patterns.iter().filter(|pattern| pattern.bytes_min <= text.len()) {
             pattern.find(text, |found| matches.push((found, Some((at, &rule.action)))));
         }
     }

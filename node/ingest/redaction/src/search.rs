@@ -108,8 +108,9 @@ impl<'r> Rewriter<'r> {
         let (spelt, mut forms) = (Spelt::by(op, literal), BTreeSet::new());
         for redactor in self.redactors.iter().filter(|redactor| !redactor.keys.is_lost()) {
             for form in spelt.texts.iter().flat_map(|text| redactor.stored_forms(field, text)) {
-                self.lacks_key |= redactor.keys.is_empty();
-                forms.insert(form);
+                self.lacks_key |= redactor.lacks_key();
+                // Without a key all values have one form.
+                forms.extend((!redactor.keys.is_empty()).then_some(form));
             }
         }
         if forms.is_empty() {
@@ -203,7 +204,7 @@ impl<'r> Rewriter<'r> {
                     " under a key that limits.redact_key_file lacks: add that key, or erase all values with != nil",
                 );
             }
-            let is_in_part = self.purpose == Purpose::View && redactor.hashing().any(|rule| rule.pattern.is_some());
+            let is_in_part = self.purpose == Purpose::View && redactor.hashing().any(|rule| !rule.patterns.is_empty());
             (!is_decided && (is_whole || is_in_part)).then_some(", which only = and != can test: name the whole value")
         })
     }

@@ -280,6 +280,57 @@ fn wrong_patterns_and_filters_are_refused_with_their_place() {
     );
 }
 
+#[test]
+fn a_scoped_key_holds_in_its_scope_alone_and_keywords_in_any_case() {
+    let plain = request("a", &[("user.id", text("ada")), ("user", map(&[("id", text("ada"))]))]);
+    for (scope, lists) in [("resource", 1), ("span", 2), ("event", 2), ("", 8)] {
+        let mut hits = 0;
+        let redacted = redactor(&format!("{{attribute: {scope}.user.id, with: Drop}}")).request(&plain, |hit| {
+            assert!(hit.place.to_string().starts_with(scope));
+            hits += 1;
+        });
+        assert_eq!(hits, 2 * lists, "{scope}");
+        assert!(redacted.unwrap().unwrap().len() < plain.len());
+    }
+    let rule = "{pattern: 'to (?P<Secret>.+)', with: HASH}";
+    assert_eq!(redactor(rule).text("to a@b.example"), format!("to {HASH}"));
+    let keyless = redactor_with(rule, Keys::default());
+    assert_eq!(
+        (keyless.lacks_key(), &*keyless.text("to a@b.example")),
+        (false, "to hmac:")
+    );
+}
+
+#[test]
+fn doubtful_rules_and_grants_are_taken_with_one_warning() {
+    let rules = [
+        r#"pattern: "\bhunter2""#,
+        r"pattern: 'hunter\\d'",
+        "pattern: /hunter2/i",
+        "attribute: card-numbers",
+        "attribute: 'span:name'",
+        "attribute: a, with: Hash",
+        "attribute: a, with: delete",
+    ];
+    let grants = [
+        "spans: ",
+        "hide: ",
+        "resource: ",
+        "expires: ",
+        "hide: [resource.service.name]",
+        "resource: {a: '{Claim.b}'}",
+    ];
+    let rules = rules.map(|rule| format!("limits: {{defaults: {{redact: [{{{rule}}}]}}}}"));
+    let grants = grants
+        .map(|field| format!("access:\n grants:\n - name: a\n   {field}\n   anonymous: true\n   roles: [read, write]"));
+    for text in rules.iter().chain(&grants) {
+        let settings = settings::parse(text).unwrap();
+        let warnings = warnings(&settings);
+        assert_eq!((problems(&settings).len(), warnings.len()), (0, 1), "{text}");
+        assert!(!warnings[0].message.contains("hunter"));
+    }
+}
+
 proptest! {
     #[test]
     fn damaged_requests_are_edited_or_refused(damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4)) {

@@ -5,12 +5,15 @@
 //!
 //! Out of scope: applying a view to stored rows (`search::chunk::viewed`), and finding a reader's grants (`access`).
 
+mod keys;
+
 use std::collections::BTreeMap;
 
 use model::Scope;
 use model::key_pattern::KeyPattern;
 use model::otlp::edit::{self, Edit, Editor, Message, Place};
 
+pub use self::keys::WrittenKey;
 use crate::ast::{Body, Expr, LogicOp, SpansetExpr, Stage};
 use crate::budget::Budget;
 use crate::codec::{Codec, Malformed};
@@ -89,7 +92,10 @@ impl View {
             ));
         }
         let compile = |(hidden, filters): (&Vec<String>, _)| {
-            (or(filters), hidden.iter().map(|key| KeyPattern::new(key)).collect())
+            (
+                or(filters),
+                hidden.iter().flat_map(|key| WrittenKey::new(key).patterns).collect(),
+            )
         };
         Ok(Self {
             grants: by_hidden.into_iter().map(compile).collect(),
@@ -147,14 +153,23 @@ impl View {
         (self.showing(key).count_ones() as usize) < self.grants.len()
     }
 
-    /// The grants that show the attribute with this key.
+    /// The grants that show the attribute with this key in every scope.
     pub fn showing(&self, key: &str) -> Grants {
         self.not_hiding(|pattern| key != SERVICE_KEY && pattern.matches(key.as_bytes()))
     }
 
-    /// The grants that show numbers and booleans under this key, which may be more than [`View::showing`].
-    pub fn showing_numbers(&self, key: &str) -> Grants {
-        self.showing(key) | self.not_hiding(|pattern| pattern.matches_number(key.as_bytes()))
+    /// The grants that show the attribute with this key in one scope.
+    pub fn showing_in(&self, scope: Scope, key: &str) -> Grants {
+        self.not_hiding(|pattern| {
+            key != SERVICE_KEY && pattern.applies_to(scope.word()) && pattern.matches(key.as_bytes())
+        })
+    }
+
+    /// The grants that show numbers and booleans under this key, which may be more than [`View::showing_in`].
+    pub fn showing_numbers(&self, scope: Scope, key: &str) -> Grants {
+        self.not_hiding(|pattern| {
+            key != SERVICE_KEY && pattern.applies_to(scope.word()) && pattern.matches_number(key.as_bytes())
+        })
     }
 
     /// Whether a grant hides the key in some events only. Its values must then be read from whole events, after

@@ -53,6 +53,7 @@ mod revision;
 mod shown_and_found;
 mod sign_in;
 mod single_node;
+mod slips;
 #[path = "../../../read/query/tests/suite/spans.rs"]
 #[allow(dead_code, reason = "the tests of `query` use the rest")]
 mod spans;

@@ -111,6 +111,10 @@ impl Place {
 
     /// Whether the pattern matches the last key, alone or joined with any number of the keys before it.
     pub fn matches(&self, pattern: &KeyPattern) -> bool {
+        pattern.applies_to(self.field) && self.matches_in_any_scope(pattern)
+    }
+
+    pub fn matches_in_any_scope(&self, pattern: &KeyPattern) -> bool {
         let matches = if self.is_number {
             KeyPattern::matches_number
         } else {

@@ -159,7 +159,7 @@ impl ViewedChunk<'_> {
     fn showing(&self, column: &ColumnRef) -> Option<Grants> {
         match column {
             ColumnRef::Attribute(Scope::Resource, key) if &**key == query::view::SERVICE_KEY => None,
-            ColumnRef::Attribute(_, key) => Some(self.view.showing(key)),
+            ColumnRef::Attribute(scope, key) => Some(self.view.showing_in(*scope, key)),
             ColumnRef::Kind
             | ColumnRef::Status
             | ColumnRef::Start
@@ -188,7 +188,9 @@ impl ViewedChunk<'_> {
     /// [`Self::showing`] for the column's numbers and booleans.
     fn showing_numbers(&self, column: &ColumnRef) -> Option<Grants> {
         match column {
-            ColumnRef::Attribute(Scope::Span | Scope::Event, key) => Some(self.view.showing_numbers(key)),
+            ColumnRef::Attribute(scope @ (Scope::Span | Scope::Event), key) => {
+                Some(self.view.showing_numbers(*scope, key))
+            }
             _ => self.showing(column),
         }
     }

@@ -1,0 +1,149 @@
+//! Reads a key of `hide`, or the `attribute` of a `redact` rule, in every way that its author may have meant.
+//!
+//! The text as it is written always counts, because `event.name` and `a, b` are valid keys too. Further readings only add to it.
+
+use conventions::llm_messages;
+use model::key_pattern::KeyPattern;
+
+use crate::field::{Intrinsic, scope_from_word};
+
+/// The largest edit distance at which a name stands for one of `llm:`.
+const TYPOS_MAX: usize = 2;
+
+/// The attributes that a written key names.
+#[derive(Debug)]
+pub struct WrittenKey {
+    pub patterns: Vec<KeyPattern>,
+    /// The reason why the key may not protect what was meant.
+    pub warning: Option<String>,
+}
+
+impl WrittenKey {
+    pub fn new(written: &str) -> Self {
+        let mut key = Self {
+            patterns: vec![KeyPattern::new(written)],
+            warning: None,
+        };
+        for member in written.split([',', ';', '|', '\n']) {
+            // A space separates keys with dots, but is a part of `first name`.
+            let words = Vec::from_iter(member.split_whitespace().filter(|word| *word != "-"));
+            if words.iter().all(|word| word.contains(['.', ':'])) {
+                words.iter().for_each(|word| key.read(word));
+                continue;
+            }
+            if words.len() > 1 && !member.contains('"') {
+                key.warning =
+                    Some("is read as one key with a space: put it in double quotes if that is meant".to_owned());
+            }
+            key.read(member.trim());
+        }
+        let is_syntax = |character: char| "^$\\(){}?+=".contains(character) || character.is_control();
+        if written.trim().contains(is_syntax) || written.starts_with(".*") || written.contains("attributes[") {
+            key.warning = Some("is read as a key, in which only * has a meaning, and not as an expression".to_owned());
+        }
+        key
+    }
+
+    fn add(&mut self, pattern: KeyPattern) {
+        if !self.patterns.contains(&pattern) {
+            self.patterns.push(pattern);
+        }
+    }
+
+    fn read(&mut self, text: &str) {
+        let unquoted = |text: &str| text.trim_matches(['"', '\'', '`', '[', ']']).to_ascii_lowercase();
+        let text = unquoted(text);
+        if text.is_empty() {
+            return;
+        }
+        self.add(KeyPattern::new(&text));
+        self.read_intrinsic(&text);
+        let field = ["parent.", "root."]
+            .into_iter()
+            .find_map(|span| text.strip_prefix(span));
+        let Some((word, key)) = field.unwrap_or(&text).split_once(['.', ':']) else {
+            return;
+        };
+        let key = KeyPattern::new(&unquoted(key.strip_prefix("attributes.").unwrap_or(key)));
+        match scope_from_word(if word == "scope" { "instrumentation" } else { word }) {
+            Some(scope) => self.add(key.within(scope)),
+            None if matches!(word, "" | "attributes") => self.add(key),
+            None => {}
+        }
+    }
+
+    /// `text` is in lower case.
+    fn read_intrinsic(&mut self, text: &str) {
+        if !text.contains(':') && !matches!(text, "statusmessage" | "llm.messages") {
+            return;
+        }
+        let names = Intrinsic::ALL
+            .iter()
+            .filter_map(|which| Some((which.scoped()?, which.attribute_keys())));
+        let names = names
+            .filter(|(_, keys)| !keys.is_empty())
+            .chain([(llm_messages::NAME, &[llm_messages::NAME][..])]);
+        let (pattern, mut is_known) = (KeyPattern::new(text), false);
+        for (name, keys) in names {
+            let typos = strsim::levenshtein(text, &name.to_ascii_lowercase());
+            let is_named = typos == 0 || (text.contains('*') && pattern.matches(name.as_bytes()));
+            if is_named || typos <= TYPOS_MAX {
+                keys.iter().for_each(|key| self.add(KeyPattern::new(key)));
+                self.warning = self
+                    .warning
+                    .take()
+                    .or((!is_named).then(|| format!("is read as {name}")));
+                is_known = true;
+            }
+        }
+        let word = text.split(':').next().unwrap_or_default();
+        if !is_known && (matches!(word, "llm" | "trace" | "statusmessage") || scope_from_word(word).is_some()) {
+            self.warning =
+                Some("is no attribute: names and status messages need a rule of redact with a pattern".to_owned());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_understood_or_warned_of() {
+        let reading = |written, scope, key: &str| {
+            let WrittenKey { patterns, warning } = WrittenKey::new(written);
+            let matches = |pattern: &KeyPattern| pattern.applies_to(scope) && pattern.matches(key.as_bytes());
+            (patterns.iter().any(matches), warning.is_some())
+        };
+        for written in [
+            "span.user.id",
+            ".user.id",
+            "SPAN.\"user.id\"",
+            "span.user.*",
+            "span.attributes.user.id",
+            " user.id\n",
+            "a, user.id",
+            "a.b - user.id",
+            "[a, user.id]",
+            "LLM:User",
+            "llm:*",
+        ] {
+            assert_eq!(reading(written, "span", "user.id"), (true, false), "{written}");
+        }
+        for written in [
+            r"user\.id",
+            "^user.id$",
+            "attributes[\"user.id\"]",
+            "span:name",
+            "llm:cost",
+            "llm:prompts",
+            "pin user.id",
+        ] {
+            assert_eq!(reading(written, "span", "user.id"), (false, true), "{written}");
+        }
+        assert_eq!(reading("llm:message", "span", "input.value"), (true, true));
+        assert_eq!(reading("resource.name", "span", "resource.name"), (true, false));
+        assert_eq!(reading("resource.name", "span", "name"), (false, false));
+        assert_eq!(reading("\"first name\"", "span", "first name"), (true, false));
+    }
+}
