@@ -35,7 +35,7 @@ pub use self::prefix::{Extent, Prefix, RawRows};
 pub use self::sparse::{SparseBytes, SparseCounts};
 pub use self::streamed::STREAMED_KEY;
 pub(crate) use self::streamed::STREAMED_RESOURCE;
-use self::streamed::{STREAMED_RESOURCE, Streamed};
+use self::streamed::Streamed;
 use crate::ids::TraceId;
 use crate::otlp::{self, SpanParts, span_field};
 use crate::parts::Completion;

@@ -506,7 +506,7 @@ impl ScanOperator for Search {
         }
         let stage = self.stages.current();
         let traces = split_traces_with_parts(stored, |trace| stage.may_be_split(trace, job))?;
-        let split = traces.into_iter().map(|trace_id| query::SplitCandidate {
+        let split = traces.into_iter().map(|trace_id| SplitCandidate {
             trace_id,
             // The part may be foreign, and then is no bound for the start of the own spans.
             start_unix_nanos: u64::MAX,

@@ -81,7 +81,12 @@ async fn check(fixture: &mut Fixture) -> Result<(), TestCaseError> {
             for _ in 0..2 {
                 let around = Intervals::instant(NOW - 60_000_000_000, NOW + 60_000_000_000).unwrap();
                 let (counted, _) = fixture.measure(&format!("{filter} | count_over_time()"), around).await;
-                let count: f64 = counted.series.iter().flat_map(|series| &series.values).flatten().sum();
+                let count: f64 = counted
+                    .series
+                    .iter()
+                    .flat_map(|series| &series.samples)
+                    .map(|(_, count)| count)
+                    .sum();
                 prop_assert_eq!(count, f64::from(is_own), "{} {}", reader, filter);
             }
         }

@@ -15,9 +15,18 @@ use crate::chunk::folded::{Cell, Foldable, unfinished_column};
 
 impl Foldable for RowGroupChunk {
     fn resource_messages(&self, rows: &[u32]) -> query::Result<Vec<&[u8]>> {
-        let ids = self.fetch_fields(&[Field::Resource], |group| group.resource_ids(rows))?;
+        const NOTE: &str = "resource ids";
+        let ids: Arc<Vec<u32>> = match self.recall(NOTE)?.and_then(|note| note.downcast().ok()) {
+            Some(known) => known,
+            None => {
+                let all = Vec::from_iter(0..self.row_count() as u32);
+                let ids = Arc::new(self.fetch_fields(&[Field::Resource], |group| group.resource_ids(&all))?);
+                self.remember(NOTE, Arc::clone(&ids) as _, size_of_val(ids.as_slice()));
+                ids
+            }
+        };
         let message = |id| self.block.index().resource_message(id).map_err(read_error);
-        ids.into_iter().map(message).collect()
+        rows.iter().map(|row| message(ids[*row as usize])).collect()
     }
 }
 
