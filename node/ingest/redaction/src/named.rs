@@ -1,8 +1,25 @@
-//! The built-in rules: their keys and patterns, and the check of a card number.
+//! The built-in rules: finds credentials and card numbers in a text, through any layers of JSON and URL encoding.
+//!
+//! ```text
+//! text ─► prefilter ─┬► JSON strings ─► by their key, or unescaped ─────────► the same again
+//!                    └► the rest ─┬► credentials, cards
+//!                                 └► without backslashes, or without %XX ──► the same again
+//! ```
+//! Invariant: a secret lies within one JSON string or is a whole number, and never splits an escape. So valid JSON stays valid,
+//! and all other bytes stay as they were sent.
+
+mod cards;
+mod credentials;
+mod escapes;
+#[cfg(test)]
+mod tests;
 
 use std::ops::Range;
 
+use regex::bytes::Regex;
 use settings::redaction::NamedRule;
+
+use self::escapes::{Decoded, Encoding};
 
 /// The ends of the names of headers that carry a credential.
 const HEADERS: [&str; 9] = [
@@ -16,61 +33,161 @@ const HEADERS: [&str; 9] = [
     "-secret",
     "_secret",
 ];
-/// A credential in a dump of headers. A bearer token is also found without its header's name.
-const HEADER_TEXT: &str =
-    r#"(?i-u:authorization["']?\s*[:=]\s*[\["']*[a-z]+|\bbearer) +(?P<secret>[A-Za-z0-9._~+/=-]{8,})"#;
-/// The user and password before a host; a password may hold an `@` that nobody has escaped.
-const URL_USER: &str = r#"://(?P<secret>[^/?#\s"'@:]*:[^/?#\s"']+)@"#;
-/// A parameter of a query string or a connection string.
-const URL_PARAMETER: &str = r#"(?:^|[?&;#])(?i-u:[a-z_-]*(?:token|secret|password|passwd|signature|credential|api[_-]?key|accesskeyid)|sig|pwd)=(?P<secret>[^&#;\s"']+)"#;
-/// Digits in a row, or in the groups in which they are printed.
-const CARD: &str = r"[2-6]\d{3}(?:\d{9,15}|(?:[ -]\d{4}){3}|[ -]\d{6}[ -]\d{4,5})";
+/// Layers of encoding. Each costs one more pass over the text.
+const DEPTH_MAX: usize = 8;
 
-/// A rule's label, the patterns of its keys, and its pattern for texts.
-pub(crate) fn definition(rule: NamedRule) -> (&'static str, Vec<String>, String) {
+/// A rule's label, and the patterns of its keys.
+pub(crate) fn definition(rule: NamedRule) -> (&'static str, Vec<String>) {
     match rule {
         NamedRule::HeaderCredentials => {
             let keys = HEADERS
                 .iter()
                 .flat_map(|end| [format!("*header*.*{end}"), format!("*metadata.*{end}")]);
-            ("header-credentials", keys.collect(), HEADER_TEXT.to_owned())
+            ("header-credentials", keys.collect())
         }
-        NamedRule::UrlCredentials => {
-            let pattern = format!("{URL_USER}|{}", URL_PARAMETER.replace("<secret>", "<secret2>"));
-            ("url-credentials", Vec::new(), pattern)
-        }
-        NamedRule::CardNumbers => ("card-numbers", Vec::new(), CARD.to_owned()),
+        NamedRule::UrlCredentials => ("url-credentials", Vec::new()),
+        NamedRule::CardNumbers => ("card-numbers", Vec::new()),
     }
 }
 
-/// Whether the digits at `found` stand alone, begin as an issuer's numbers of their length do, and end in their check digit
-/// (ISO/IEC 7812). One in ten other numbers has the check digit too, so it is not enough.
-pub(crate) fn is_card_number(text: &[u8], found: Range<usize>) -> bool {
-    let is_inside = matches!(text[..found.start], [.., b'0'..=b'9', b'.'])
-        || text[..found.start]
-            .last()
-            .into_iter()
-            .chain(text.get(found.end))
-            .any(u8::is_ascii_alphanumeric);
-    let digits = Vec::from_iter(
-        text[found]
+/// A pattern that every text with a secret matches in any encoding, and the length of the shortest such text.
+pub(crate) fn prefilter(rule: NamedRule) -> (&'static Regex, usize) {
+    match rule {
+        NamedRule::HeaderCredentials => (&credentials::HEADER_PREFILTER, 8),
+        NamedRule::UrlCredentials => (&credentials::URL_PREFILTER, 5),
+        NamedRule::CardNumbers => (&cards::PREFILTER, 13),
+    }
+}
+
+fn compile(pattern: &str) -> Regex {
+    Regex::new(&format!("(?i-u){pattern}")).expect("the built-in patterns are valid")
+}
+
+/// The place of a secret in a text.
+#[derive(Debug)]
+pub(crate) struct Secret {
+    pub(crate) range: Range<usize>,
+    /// Whether it is a number in JSON, whose replacement needs quotes.
+    is_number: bool,
+    /// The encodings around it, the innermost first.
+    encodings: Vec<Encoding>,
+}
+
+impl From<Range<usize>> for Secret {
+    fn from(range: Range<usize>) -> Self {
+        Self {
+            range,
+            is_number: false,
+            encodings: Vec::new(),
+        }
+    }
+}
+
+impl Secret {
+    /// A replacement as it has to be written in this place.
+    pub(crate) fn encode(&self, mut text: Vec<u8>) -> Vec<u8> {
+        if self.is_number {
+            text = [b"\"", &Encoding::Json.encode(&text)[..], b"\""].concat();
+        }
+        self.encodings
             .iter()
-            .filter(|byte| byte.is_ascii_digit())
-            .map(|digit| u32::from(digit - b'0')),
-    );
-    let prefix = digits.iter().take(4).fold(0, |number, digit| 10 * number + digit);
-    let is_issued = matches!(
-        (prefix, digits.len()),
-        (4000..=4999, 13 | 16 | 19)
-            | (2200..=2204 | 2221..=2720 | 5000..=5899, 16)
-            | (3400..=3499 | 3700..=3799, 15)
-            | (3000..=3059 | 3600..=3699 | 3800..=3999, 14 | 16)
-            | (3528..=3589 | 6000..=6999, 16..=19)
-    );
-    let weighted = digits
-        .iter()
-        .rev()
-        .enumerate()
-        .map(|(at, digit)| digit * (1 + at as u32 % 2));
-    !is_inside && is_issued && weighted.map(|product| product / 10 + product % 10).sum::<u32>() % 10 == 0
+            .fold(text, |text, encoding| encoding.encode(&text))
+    }
+}
+
+/// The secrets in a text, ascending and disjoint.
+pub(crate) fn find(rule: NamedRule, text: &[u8]) -> Vec<Secret> {
+    let mut found = Layer::search(rule, text, 0);
+    // Several layers may each see a piece of one secret. The deepest knows best how to replace it.
+    found.sort_by_key(|secret| (secret.range.start, std::cmp::Reverse(secret.encodings.len())));
+    found.dedup_by(|next, first| {
+        let overlaps = next.range.start < first.range.end;
+        if overlaps {
+            first.range.end = first.range.end.max(next.range.end);
+        }
+        overlaps
+    });
+    found
+}
+
+/// The search in a text from which `depth` encodings are removed.
+struct Layer<'t> {
+    rule: NamedRule,
+    text: &'t [u8],
+    depth: usize,
+    found: Vec<Secret>,
+}
+
+impl<'t> Layer<'t> {
+    fn search(rule: NamedRule, text: &'t [u8], depth: usize) -> Vec<Secret> {
+        let mut layer = Self {
+            rule,
+            text,
+            depth,
+            found: Vec::new(),
+        };
+        if depth > DEPTH_MAX || !layer.may_match(text) {
+            return layer.found;
+        }
+        let (mut done, mut name, mut is_in_list) = (0, None, false);
+        for string in escapes::json_strings(text) {
+            let before = text[done..string.start - 1].trim_ascii();
+            if !(is_in_list && before == b",") {
+                (name, is_in_list) = (credentials::member_name(rule, before), before.ends_with(b"["));
+            }
+            layer.outside_strings(done..string.start - 1);
+            done = text.len().min(string.end + 1);
+            if name.is_some() || layer.may_match(&text[string.clone()]) {
+                let decoded = Encoding::Json.decode(text, string);
+                let whole = name.and_then(|name| credentials::in_member(name, &decoded.text));
+                layer.add_decoded(&decoded, whole);
+            }
+        }
+        layer.outside_strings(done..text.len());
+        layer.found
+    }
+
+    fn may_match(&self, text: &[u8]) -> bool {
+        let (prefilter, bytes_min) = prefilter(self.rule);
+        text.len() >= bytes_min && prefilter.is_match(text)
+    }
+
+    fn outside_strings(&mut self, part: Range<usize>) {
+        let (all, text) = (self.text, &self.text[part.clone()]);
+        if !self.may_match(text) {
+            return;
+        }
+        let found = match self.rule {
+            NamedRule::CardNumbers => cards::find(text),
+            rule => credentials::find(rule, text),
+        };
+        self.found.extend(found.into_iter().map(|range| {
+            let range = part.start + range.start..part.start + range.end;
+            let number = escapes::json_number(all, range.clone());
+            Secret {
+                is_number: number.is_some(),
+                ..number.unwrap_or(range).into()
+            }
+        }));
+        let unescaped = text.contains(&b'\\').then(|| Encoding::Json.decode(all, part.clone()));
+        if let Some(unescaped) = unescaped.filter(Decoded::had_escapes) {
+            return self.add_decoded(&unescaped, None);
+        }
+        for value in escapes::url_values(all, part) {
+            let decoded = Encoding::Url.decode(all, value);
+            if decoded.had_escapes() {
+                self.add_decoded(&decoded, None);
+            }
+        }
+    }
+
+    /// Adds the `known` secret of a decoded part, or else those that a search finds.
+    fn add_decoded(&mut self, decoded: &Decoded, known: Option<Range<usize>>) {
+        let search = || Layer::search(self.rule, &decoded.text, self.depth + 1);
+        for mut secret in known.map_or_else(search, |range| vec![range.into()]) {
+            secret.range = decoded.source(secret.range.start)..decoded.source(secret.range.end);
+            secret.encodings.push(decoded.encoding);
+            self.found.push(secret);
+        }
+    }
 }

@@ -1,7 +1,5 @@
 //! A compiled rule, and the redaction of one text.
 
-use std::ops::Range;
-
 use aws_lc_rs::hmac;
 use model::key_pattern::KeyPattern;
 use query::view::WrittenKey;
@@ -10,7 +8,7 @@ use settings::RedactRule;
 use settings::redaction::{HASH, NamedRule};
 
 use crate::hash::{HASH_BYTES, begins_with_hash, hash};
-use crate::named;
+use crate::named::{self, Secret};
 
 /// The memory of one compiled pattern.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
@@ -41,7 +39,8 @@ pub(crate) struct Pattern {
     pub(crate) bytes_min: usize,
     /// The groups whose names begin with `secret`.
     secrets: Vec<usize>,
-    is_card: bool,
+    /// The built-in rule for which `regex` is only the prefilter.
+    named: Option<NamedRule>,
 }
 
 impl Rule {
@@ -51,19 +50,18 @@ impl Rule {
     pub(crate) fn new(at: usize, written: &RedactRule) -> Result<Self, String> {
         let (label, keys, pattern) = match (written.named, &written.attribute) {
             (Some(named), _) => {
-                let (label, keys, pattern) = named::definition(named);
-                (label.to_owned(), keys, Some(pattern))
+                let (label, keys) = named::definition(named);
+                (label.to_owned(), keys, None)
             }
             (None, Some(key)) => (key.clone(), vec![key.clone()], None),
             (None, None) => (format!("pattern-{at}"), Vec::new(), written.pattern.clone()),
         };
-        let is_card = written.named == Some(NamedRule::CardNumbers);
-        let mut patterns = Vec::new();
+        let mut patterns = Vec::from_iter(written.named.map(Pattern::named));
         if let Some(pattern) = pattern {
-            patterns.push(Pattern::new(&pattern, is_card)?);
+            patterns.push(Pattern::new(&pattern)?);
             let meant =
                 Some(pattern.trim_matches(['\r', '\n']).replace('\x08', r"\b")).filter(|meant| *meant != pattern);
-            patterns.extend(meant.and_then(|meant| Pattern::new(&meant, is_card).ok()));
+            patterns.extend(meant.and_then(|meant| Pattern::new(&meant).ok()));
         }
         Ok(Self {
             label: written.name.clone().unwrap_or(label),
@@ -80,7 +78,17 @@ impl Rule {
 }
 
 impl Pattern {
-    fn new(written: &str, is_card: bool) -> Result<Self, String> {
+    fn named(rule: NamedRule) -> Self {
+        let (regex, bytes_min) = named::prefilter(rule);
+        Self {
+            regex: regex.clone(),
+            bytes_min,
+            secrets: Vec::new(),
+            named: Some(rule),
+        }
+    }
+
+    fn new(written: &str) -> Result<Self, String> {
         let text = query::translate_pattern(written);
         let parsed = regex_syntax::Parser::new().parse(&text).map_err(|error| match error {
             regex_syntax::Error::Parse(error) => error.kind().to_string(),
@@ -99,25 +107,25 @@ impl Pattern {
             secrets: secrets.collect(),
             regex,
             bytes_min,
-            is_card,
+            named: None,
         })
     }
 
     /// The secrets in a text, ascending.
-    fn find(&self, text: &[u8], mut each: impl FnMut(Range<usize>)) {
+    fn find(&self, text: &[u8], mut each: impl FnMut(Secret)) {
+        if let Some(rule) = self.named {
+            return named::find(rule, text).into_iter().for_each(each);
+        }
         let mut from = 0;
         while let Some(found) = self.regex.find_at(text, from) {
             from = found.end();
-            if self.is_card && !named::is_card_number(text, found.range()) {
-                // The card's number may begin at a later group of these digits.
-                from = found.start() + 1;
-            } else if self.secrets.is_empty() {
-                each(found.range());
+            if self.secrets.is_empty() {
+                each(found.range().into());
             } else if let Some(groups) = self.regex.captures_at(text, found.start()) {
                 self.secrets
                     .iter()
                     .filter_map(|group| groups.get(*group))
-                    .for_each(|secret| each(secret.range()));
+                    .for_each(|secret| each(secret.range().into()));
             }
         }
     }
@@ -134,31 +142,31 @@ pub(crate) fn redact_text<'r>(
 ) -> Option<Vec<u8>> {
     // A hash counts as a match of no rule, which is kept.
     let hashes = (0..text.len()).filter(|at| text[*at] == b'h' && begins_with_hash(&text[*at..]));
-    let mut matches = Vec::from_iter(hashes.map(|at| (at..at + HASH_BYTES, None)));
+    let mut matches = Vec::from_iter(hashes.map(|at| (Secret::from(at..at + HASH_BYTES), None)));
     for (at, rule) in rules.into_iter().enumerate() {
         for pattern in rule.patterns.iter().filter(|pattern| pattern.bytes_min <= text.len()) {
             pattern.find(text, |found| matches.push((found, Some((at, &rule.action)))));
         }
     }
-    matches.sort_by_key(|(found, _)| (found.start, std::cmp::Reverse(found.end)));
+    matches.sort_by_key(|(found, _)| (found.range.start, std::cmp::Reverse(found.range.end)));
     let (mut out, mut done) = (Vec::with_capacity(text.len()), 0);
     for (found, rule) in matches {
-        let start = found.start.max(done);
-        let Some(secret) = text.get(start..found.end).filter(|secret| !secret.is_empty()) else {
+        let start = found.range.start.max(done);
+        let Some(secret) = text.get(start..found.range.end).filter(|secret| !secret.is_empty()) else {
             continue;
         };
         out.extend_from_slice(&text[done..start]);
         let before = out.len();
         match rule.map(|(_, action)| action) {
             None => out.extend_from_slice(secret),
-            Some(Action::Drop) => {}
-            Some(Action::Hash) => out.extend(hash(key, secret)),
-            Some(Action::Replace(with)) => out.extend_from_slice(with.as_bytes()),
+            Some(Action::Drop) => out.extend(found.encode(Vec::new())),
+            Some(Action::Hash) => out.extend(found.encode(hash(key, secret))),
+            Some(Action::Replace(with)) => out.extend(found.encode(with.clone().into_bytes())),
         }
         rule.into_iter()
             .filter(|_| out[before..] != *secret)
             .for_each(|(at, _)| on_hit(at));
-        done = found.end;
+        done = found.range.end;
     }
     out.extend_from_slice(&text[done..]);
     (out != text).then_some(out)

@@ -16,7 +16,7 @@ fn redactor_with(rules: &str, keys: Keys) -> Redactor {
     Redactor::new(&settings::parse(&text).unwrap().limits.defaults.redact, keys).unwrap()
 }
 
-fn redactor(rules: &str) -> Redactor {
+pub(crate) fn redactor(rules: &str) -> Redactor {
     redactor_with(rules, Keys::parse(KEY).unwrap())
 }
 
