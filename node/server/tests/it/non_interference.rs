@@ -208,7 +208,10 @@ async fn check(nodes: u32, is_flushed: bool) {
         Box::pin(start(nodes, is_flushed, buckets[0].path(), &stores.with_secrets)),
         Box::pin(start(nodes, is_flushed, buckets[1].path(), &stores.without))
     );
-    let receipts = tokio::join!(forgeries::send_all(&one[0]), forgeries::send_all(&other[0]));
+    let receipts = tokio::join!(
+        forgeries::send_all(&one[0], &stores.without),
+        forgeries::send_all(&other[0], &stores.without)
+    );
     assert_eq!(receipts.0, receipts.1);
     for (node, sent) in [(&one[0], &stores.with_secrets), (&other[0], &stores.without)] {
         let sent = sent["resourceSpans"].as_array().unwrap().len() as u64 + forgeries::SPANS;

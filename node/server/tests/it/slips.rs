@@ -14,8 +14,10 @@ use serde_json::{Value, json};
 use settings::Role;
 
 use crate::issuer::{Issuer, SigningKey};
-use crate::parts_and_links::{attribute, merged, now_unix_nanos, root};
+use crate::parts_and_links::{attribute, merged, root};
 
+/// In seconds.
+const NOW: u64 = 1_800_000_000;
 const TOKENS: [&str; 3] = ["shop", "support", "former"];
 const ATTRIBUTES: [(&str, &str); 7] = [
     ("plain", "for-all"),
@@ -137,7 +139,7 @@ async fn seen(file: &Value, tokens: &[String]) -> Option<BTreeSet<(usize, [&'sta
     let settings = settings::parse(&file.to_string()).ok()?;
     context::reload::check_rules(&settings).ok()?;
     assert_eq!(settings::parse(&settings.to_yaml()).unwrap(), settings);
-    let context = NodeContext::new(settings, Arc::new(ManualClock::at(now_unix_nanos())));
+    let context = NodeContext::new(settings, Arc::new(ManualClock::at(NOW * 1_000_000_000)));
     let mut seen = BTreeSet::new();
     for (reader, token) in tokens.iter().enumerate() {
         for (tenant, team) in [("a", "shop"), ("a", "pay"), ("b", "shop")] {
@@ -172,7 +174,7 @@ async fn seen(file: &Value, tokens: &[String]) -> Option<BTreeSet<(usize, [&'sta
     Some(seen)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn no_reader_sees_more_after_any_one_slip() {
     let (issuer, key, folder) = (
         Issuer::start(None).await,
@@ -183,7 +185,10 @@ async fn no_reader_sees_more_after_any_one_slip() {
     std::fs::write(folder.path().join("key"), "k".repeat(32)).unwrap();
     let mut tokens = Vec::from(TOKENS.map(|name| format!("{name:x<40}")));
     tokens.extend([
-        key.sign(&merged(issuer.claims(0), &json!({"groups": "shop"}))),
+        key.sign(&merged(
+            issuer.claims(0),
+            &json!({"groups": "shop", "iat": NOW, "exp": NOW + 60}),
+        )),
         "x".repeat(40),
     ]);
     let valid = valid(&issuer, folder.path());

@@ -22,16 +22,16 @@ async fn write(node: &Member, path: &str, message: Vec<u8>) -> Value {
     .await
 }
 
-/// Sends each kind of forgery as live spans and as an import. Returns the answers.
-pub(super) async fn send_all(node: &Member) -> Vec<Value> {
+/// Sends each kind of forgery as live spans and as an import. Those with a name guess the one in the request `guessed`,
+/// which is right in one store. Returns the answers.
+pub(super) async fn send_all(node: &Member, guessed: &Value) -> Vec<Value> {
     let outranking = json!([attribute(model::parts::ADDRESS_KEY, "x")]);
     let changes = [
         json!({"name": "", "attributes": outranking}),
         json!({"name": ""}),
         json!({"name": "", "endTimeUnixNano": 0, "status": {"code": 2}}),
-        json!({"name": "running", "endTimeUnixNano": 0}),
-        // A guess that is right in one store: names of copies agree in any case.
-        json!({"name": format!("charge {SECRET}").to_uppercase()}),
+        json!({"kind": 0, "attributes": outranking}),
+        json!({}),
     ];
     let mut answers = Vec::new();
     for (at, change) in (0..SPANS).zip(changes.iter().cycle()) {
@@ -44,7 +44,16 @@ pub(super) async fn send_all(node: &Member) -> Vec<Value> {
             .unwrap();
         let ids = json!({"traceId": format!("{trace:032x}"), "spanId": format!("{:016x}", 3), "parentSpanId": format!("{:016x}", 2)});
         let span = merged(outline["scopeSpans"][0]["spans"][0].clone(), &ids);
-        let mut request = traces("pay", &[merged(span.clone(), change)]);
+        let mut real = guessed["resourceSpans"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|group| &group["scopeSpans"][0]["spans"][0]);
+        let real = real
+            .find(|real| real["traceId"] == ids["traceId"] && real["spanId"] == ids["spanId"])
+            .unwrap();
+        let named = merged(span.clone(), &json!({"name": real["name"]}));
+        let mut request = traces("pay", &[merged(named, change)]);
         let scopes = request["resourceSpans"][0]["scopeSpans"].as_array_mut().unwrap();
         scopes.push(json!({"scope": outline["scopeSpans"][0]["scope"], "spans": [span]}));
         if at < SPANS / 2 {
