@@ -62,7 +62,11 @@ pub(super) fn rule_problem(rules: &[RedactRule]) -> Option<Problem> {
 }
 
 fn key_problem(rules: &[RedactRule], spec: &TracingClusterSpec) -> Option<Problem> {
-    let at = rules.iter().position(|rule| rule.with.as_deref() == Some(HASH))?;
+    let at = rules.iter().position(|rule| {
+        rule.with
+            .as_ref()
+            .is_some_and(|with| with.trim().eq_ignore_ascii_case(HASH))
+    })?;
     let message = "hash needs a key: write spec.limits.redactKeySecretName in the TracingCluster";
     spec.limits
         .redact_key_secret_name
@@ -112,7 +116,7 @@ pub(crate) fn without_hashes(limits: &mut settings::LimitSettings) {
         .tenants
         .values_mut()
         .flat_map(|patch| patch.redact.iter_mut().flatten());
-    for rule in own.chain(&mut limits.defaults.redact).filter(|rule| rule.with == HASH) {
+    for rule in own.chain(&mut limits.defaults.redact).filter(|rule| rule.hashes()) {
         rule.with = settings::RedactRule::default().with;
     }
 }

@@ -106,7 +106,7 @@ pub(super) fn settings_of(cluster: &Cluster, redact_key_waits: bool) -> Result<N
         .limits
         .redact_lists()
         .flat_map(|(_, rules)| rules)
-        .any(|rule| rule.with == settings::redaction::HASH);
+        .any(|rule| rule.hashes());
     settings.limits.redact_key_file =
         (hashes || (has_key && cluster.has_safeguards)).then(|| PathBuf::from(format!("{REDACT_KEY}/key")));
     settings.span_metrics = cluster.span_metrics.settings.clone();
