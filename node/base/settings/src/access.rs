@@ -18,7 +18,7 @@ use crate::problem::Problems;
 use crate::section::{named, section};
 use issuer::ISSUERS_MAX;
 pub use issuer::{IssuerSettings, JwtProof, SignInSettings};
-pub use slips::{NO_VALUE, Slip};
+pub use slips::{NO_VALUE, Slip, is_emptied};
 
 /// More grants would not fit into a ConfigMap.
 const GRANTS_MAX: usize = 5_000;

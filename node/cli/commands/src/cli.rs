@@ -168,6 +168,12 @@ impl StandaloneArgs {
             settings.log.level.clone_from(level);
         }
         check(&settings)?;
+        // A pipe cannot be read twice.
+        let file = self.config.as_ref().filter(|path| path.is_file());
+        if file.is_some_and(|path| settings::read_text(path).is_ok_and(|text| settings::access::is_emptied(&text))) {
+            eprintln!("access: has no value, so nothing is granted: write its grants, or access: {{mode: open}}");
+            settings.access = Some(settings::AccessSettings::default());
+        }
         Ok(settings)
     }
 }
@@ -233,6 +239,19 @@ mod tests {
     #[test]
     fn without_flags_the_settings_are_the_defaults() {
         assert_eq!(settings_of("standalone"), NodeSettings::default());
+    }
+
+    #[test]
+    fn a_section_of_access_without_a_value_grants_nothing() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (text, expected) in [
+            ("access:", Some((settings::AccessMode::Required, 0))),
+            ("limits:", None),
+        ] {
+            std::fs::write(&file, text).unwrap();
+            let access = settings_of(&format!("standalone --config {}", file.path().display())).access;
+            assert_eq!(access.map(|access| (access.mode, access.grants.len())), expected);
+        }
     }
 
     #[test]

@@ -100,7 +100,11 @@ pub fn reload(path: &Path, context: &NodeContext) -> Reload {
 
 /// Notes at startup which limits the file leaves without a value. Without a file, all are.
 pub fn note_emptied(path: Option<&Path>, context: &NodeContext) {
-    let text = path.and_then(|path| settings::read_text(path).ok()).unwrap_or_default();
+    // A pipe cannot be read twice.
+    let text = path
+        .filter(|path| path.is_file())
+        .and_then(|path| settings::read_text(path).ok())
+        .unwrap_or_default();
     context.set_limits(Written {
         limits: context.settings.limits.clone(),
         emptied: Emptied::of(&text),

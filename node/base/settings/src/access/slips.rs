@@ -68,6 +68,16 @@ pub(crate) fn mark_emptied(text: &str, grants: &mut [Grant]) -> Result<(), Strin
     Ok(())
 }
 
+/// Whether a settings file has the section's name and nothing below it.
+pub fn is_emptied(text: &str) -> bool {
+    #[derive(Deserialize)]
+    struct File {
+        #[serde(default)]
+        access: IsNull,
+    }
+    serde_saphyr::from_str::<File>(text).is_ok_and(|file| file.access.0)
+}
+
 /// Whether a text has `{Claim.a}`, `{claims.a}` or `{ claim.a }`, which would be taken literally.
 fn misspells_claim(text: &str) -> bool {
     text.split('{').skip(1).any(|rest| {
