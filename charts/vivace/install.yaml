@@ -2609,6 +2609,14 @@ spec:
                       description: The prices of a million tokens of some models,
                         in any one currency.
                       properties:
+                        cacheWrite:
+                          description: 'The price of a million input tokens that are
+                            written to the provider''s cache. Default: input. Change:
+                            live.'
+                          format: double
+                          maximum: 1000000000
+                          minimum: 0
+                          type: number
                         cachedInput:
                           description: 'The price of a million input tokens from the
                             provider''s cache. Default: input. Change: live.'
