@@ -125,11 +125,12 @@ fn otlp_posts() -> Vec<Post> {
         post("larger than the wire limit", &[PROTOBUF], vec![0; 65 << 20], 413),
         post("not JSON", &[JSON], "{\"resourceSpans\": [", 400),
         post("JSON of another shape, which gets a warning", &[JSON], "[1, 2]", 200),
+        post("JSON without any id in hex", &[JSON], json_span("zz", "zz"), 400),
         post(
-            "JSON ids that are not hex",
+            "a JSON id that is not hex, which costs only its span",
             &[JSON],
             json_span("zz", "0102030405060708"),
-            400,
+            200,
         ),
         post("excessive nesting", &[PROTOBUF], nested, 200),
     ]
