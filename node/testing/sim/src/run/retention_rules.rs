@@ -72,7 +72,8 @@ impl Run {
         for more in 1..=2 {
             self.step_clocks(steps + more)?;
         }
-        let thinning = format!("{{defaults: {{thin_after: 1h, {keep}}}}}");
+        // Without its entry the tenant would keep its last policy.
+        let thinning = format!("{{defaults: {{thin_after: 1h, {keep}}}, tenants: {{{tenant}: {{}}}}}}");
         self.restart_with(&thinning)?;
         let others = self
             .clients
