@@ -193,10 +193,25 @@ fn cause(observed: &Observed, suspect: &Suspect<'_>, windows: Windows, rules: &R
 
 /// The typical affected trace, and a typical earlier one of the same endpoint.
 fn examples(requests: &Requests, effect: &Effect<'_>, typical: Sides<String>) -> Sides<String> {
-    let Some(affected) = hits(effect).find(|row| row.trace.to_string() == typical.new) else {
+    let Some(mut affected) = hits(effect).find(|row| row.trace.to_string() == typical.new) else {
         return typical;
     };
     let roots: HashMap<_, _> = requests.traces().map(|trace| (trace[0].trace, &trace[0])).collect();
+    let has_failed = |row: &Request| requests.value_of(roots[&row.trace], Measure::Failed).is_some();
+    let by_duration = |row: &&Request| {
+        (
+            requests
+                .value_of(roots[&row.trace], Measure::Duration)
+                .map(f32::to_bits),
+            row.trace,
+        )
+    };
+    // A request that failed for another reason differs from a usual one in more than the change.
+    let mut succeeded: Vec<_> = hits(effect).filter(|row| !has_failed(row)).collect();
+    if has_failed(affected) && 2 * succeeded.len() > hits(effect).count() {
+        succeeded.sort_by_cached_key(by_duration);
+        affected = succeeded[succeeded.len() / 2];
+    }
     let endpoint = |row: &Request| {
         let mut routes = requests.facts_of(roots[&row.trace], Measure::Route);
         (
@@ -205,22 +220,14 @@ fn examples(requests: &Requests, effect: &Effect<'_>, typical: Sides<String>) ->
         )
     };
     let (table, wanted) = (effect.difference.table, endpoint(affected));
-    let is_usual =
-        |row: &&Request| endpoint(row) == wanted && requests.value_of(roots[&row.trace], Measure::Failed).is_none();
+    let is_usual = |row: &&Request| endpoint(row) == wanted && !has_failed(row);
     let mut usual = Vec::from_iter(table.old_rows().map(|at| table.requests[at]).filter(is_usual));
-    usual.sort_by_cached_key(|row| {
-        (
-            requests
-                .value_of(roots[&row.trace], Measure::Duration)
-                .map(f32::to_bits),
-            row.trace,
-        )
-    });
+    usual.sort_by_cached_key(by_duration);
     Sides {
         old: usual
             .get(usual.len() / 2)
             .map_or(typical.old, |row| row.trace.to_string()),
-        new: typical.new,
+        new: affected.trace.to_string(),
     }
 }
 
