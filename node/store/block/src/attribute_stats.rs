@@ -99,18 +99,27 @@ pub(crate) struct AttributeStats {
     others: OtherKeys,
 }
 
+/// A borrowed [`AttributeKey`], which hashes like it.
+#[derive(Hash)]
+struct KeyRef<'a>(&'a [u8], ValueType);
+
+impl hashbrown::Equivalent<AttributeKey> for KeyRef<'_> {
+    fn equivalent(&self, other: &AttributeKey) -> bool {
+        *self.0 == *other.key && self.1 == other.value_type
+    }
+}
+
 impl AttributeStats {
     /// The number of an attribute's entry, which is created if needed; `None` if the statistics are full.
     pub(crate) fn number(&mut self, key: &[u8], value_type: ValueType) -> Option<u32> {
-        let attribute = AttributeKey::new(key, value_type);
-        if let Some(number) = self.by_key.get(&attribute) {
+        if let Some(number) = self.by_key.get(&KeyRef(key, value_type)) {
             return Some(*number);
         }
         if self.entries.len() >= CATALOGUE_KEYS_MAX {
             self.others.add(key);
             return None;
         }
-        let number = self.entries.len() as u32;
+        let (attribute, number) = (AttributeKey::new(key, value_type), self.entries.len() as u32);
         let listed = (value_type == ValueType::String).then(DistinctTexts::default);
         let summary = AttributeSummary {
             attribute: attribute.clone(),

@@ -2,6 +2,8 @@
 //!
 //! This order keeps only one column's values in memory besides the encoded bytes: about a tenth of the OTLP bytes for
 //! the chunks, and eight bytes per span for the current column.
+//!
+//! Invariant: the section's index records nothing of a row that the layout leaves out. Erasure finds a block by its rows.
 
 mod attribute;
 mod tail;
@@ -34,6 +36,7 @@ pub(crate) struct GroupStats {
     pub min_start: u64,
     pub max_start: u64,
     pub max_end: u64,
+    pub longest_trace: u64,
     pub tail_keys: Vec<u32>,
     pub tail_is_open: bool,
 }
@@ -96,6 +99,11 @@ pub(crate) fn encode_batch<'a>(
 }
 
 impl<'a> Batch<'a> {
+    /// Whether the layout has this row of the source that begins at `base`.
+    fn is_written(&self, base: u32, row: u32) -> bool {
+        self.layout.position[(base + row) as usize] != NONE
+    }
+
     /// Encodes a column: one chunk per row group.
     fn column(
         &mut self,
@@ -208,6 +216,15 @@ impl<'a> Batch<'a> {
                     .max(start.max(start.wrapping_add_signed(durations[at])));
             }
         }
+        for (group, group_stats) in self.layout.groups.iter().zip(&mut self.group_stats) {
+            for slot in self.layout.traces_of(group) {
+                let end = |at: usize| starts[at].saturating_add_signed(durations[at].max(0));
+                let last = (slot.start as usize..slot.end as usize)
+                    .map(end)
+                    .fold(slot.min_start, u64::max);
+                group_stats.longest_trace = group_stats.longest_trace.max(last - slot.min_start);
+            }
+        }
         self.per_trace(Field::TraceStart, |slot| slot.min_start.to_le_bytes())?;
         self.field(Field::Start, |batch, group| {
             batch.numbers.clear();
@@ -241,8 +258,8 @@ impl<'a> Batch<'a> {
 
     fn names_and_resources(&mut self) -> Result<()> {
         let global = GlobalText::merge(self.sources.iter().map(|s| Some(s.names)));
-        self.section.add_names(global.values.iter().copied());
         let names = dense(self.sources, self.layout, |s| s.name, |s, id| global.map(s, id));
+        self.section.add_names(global.used_by(&names).into_iter());
         self.field(Field::Name, |batch, group| {
             let (extent, ids) = (Extent::required(group.rows()), &names[group.positions()]);
             Ok(batch.chunker.interned(extent, ids, &global.values, Heat::Hot, None)?.0)
@@ -269,10 +286,11 @@ impl<'a> Batch<'a> {
         mut number: impl FnMut(&mut Section, &[u8]) -> Result<u32>,
     ) -> Result<Vec<u32>> {
         let mut maps: Vec<Vec<u32>> = Vec::with_capacity(self.sources.len());
-        for source in self.sources {
+        for (source, base) in self.sources.iter().zip(&self.bases) {
             let (ids, blobs) = column(source);
             let mut map = vec![NONE; blobs.len()];
-            for id in ids.iter().map(|id| *id as usize) {
+            let placed = ids.iter().zip(&self.layout.position[*base as usize..]);
+            for id in placed.filter(|(_, at)| **at != NONE).map(|(id, _)| *id as usize) {
                 let slot = map.get_mut(id).ok_or_else(|| Error::no_such("resource", id))?;
                 if *slot == NONE {
                     *slot = number(self.section, blobs.get(id))?;
@@ -322,9 +340,14 @@ impl<'a> Batch<'a> {
                 batch.chunker.numbers(extent, &batch.numbers, field.form(), Heat::Cold)
             })?;
         }
-        for source in self.sources {
-            self.section.nested.add(Nested::Events, source.events);
-            self.section.nested.add(Nested::Links, source.links);
+        for (source, base) in self.sources.iter().zip(&self.bases) {
+            for (nested, raw) in [(Nested::Events, source.events), (Nested::Links, source.links)] {
+                for (row, fields) in raw.rows.iter().zip(raw.text.iter()) {
+                    if self.is_written(*base, *row) {
+                        self.section.nested.add(nested, fields);
+                    }
+                }
+            }
         }
         self.events()?;
         self.sparse_text(Field::Links, |s| s.links)?;
@@ -354,14 +377,7 @@ impl<'a> Batch<'a> {
                 if let Some((column, row)) = messages {
                     let mut bytes = Vec::new();
                     column.write(row, &mut bytes);
-                    let text = TextView {
-                        offsets: &[0, bytes.len() as u32],
-                        bytes: &bytes,
-                    };
-                    batch
-                        .section
-                        .nested
-                        .add(Nested::Events, SparseView { rows: &[row], text });
+                    batch.section.nested.add(Nested::Events, &bytes);
                 }
                 rows.push(RawFields { ordinary, messages });
             }
@@ -424,6 +440,14 @@ impl<'a> GlobalText<'a> {
             |text: Option<TextView<'a>>| text.map_or_else(Vec::new, |text| text.iter().map(&mut intern).collect());
         let maps = Some(texts.into_iter().map(map).collect());
         Self { values, maps }
+    }
+
+    /// The values that these global ids refer to, each once.
+    fn used_by(&self, ids: &[u32]) -> Vec<&'a [u8]> {
+        let mut is_used = vec![false; self.values.len()];
+        ids.iter().for_each(|id| is_used[*id as usize] = true);
+        let used = self.values.iter().zip(is_used);
+        used.filter_map(|(value, is_used)| is_used.then_some(*value)).collect()
     }
 
     #[inline]

@@ -4,10 +4,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::lock::Mutex;
 use model::TraceId;
 
 use crate::bloom;
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 use crate::format::TRACE_FILTER_BITS;
 use crate::index::BlockIndex;
 use crate::range::{RangeReader, read_checked};
@@ -42,31 +43,7 @@ pub struct TraceFilter {
 impl TraceFilter {
     /// Reads the start of a bloom section with about `traces` traces: one request, rarely two.
     pub async fn read(reader: &Arc<dyn RangeReader>, object: &str, section: Range<u64>, traces: u64) -> Result<Self> {
-        let object: Arc<str> = object.into();
-        let traces = usize::try_from(traces).unwrap_or(usize::MAX / 64);
-        let expected = DIRECTORY_BYTES_MAX + 2 * bloom::bytes_for(traces, TRACE_FILTER_BITS);
-        let front = section.start..section.end.min(section.start.saturating_add(expected as u64));
-        let corrupt = || Error::corrupt(&object, section.start, "bloom section");
-        // `None`: the filters extend beyond these bytes.
-        let open = |bytes: Bytes| {
-            let directory = read_directory(&bytes).ok_or_else(corrupt)?;
-            let is_fetched = |place: &FilterLocation| place.range.end <= bytes.len();
-            let is_trace_filter = |place: &FilterLocation| [TRACE_SEED, TRACE_CHECK_SEED].contains(&place.seed);
-            if !directory.iter().filter(|place| is_trace_filter(place)).all(is_fetched) {
-                return Ok(None);
-            }
-            let part = |seed| match directory.iter().find(|place| place.seed == seed) {
-                None => Ok(Bytes::new()),
-                Some(place) => place.of(&bytes).map(|part| bytes.slice_ref(part)).ok_or_else(corrupt),
-            };
-            let (ids, checks) = (part(TRACE_SEED)?, part(TRACE_CHECK_SEED)?);
-            Ok(Some(Self { ids, checks }))
-        };
-        if let Some(filter) = read_checked(reader, &object, front, open).await? {
-            return Ok(filter);
-        }
-        let whole = read_checked(reader, &object, section.clone(), open).await?;
-        whole.ok_or_else(corrupt)
+        Ok(ValueFilters::open(reader, object, section, traces).await?.0)
     }
 
     /// False only if the trace is not in the section.
@@ -78,6 +55,111 @@ impl TraceFilter {
     pub fn memory_bytes(&self) -> usize {
         self.ids.len() + self.checks.len()
     }
+}
+
+/// The filters of a section's attribute values. Each is read when it is first probed, and then kept.
+#[derive(Debug)]
+pub struct ValueFilters {
+    reader: Arc<dyn RangeReader>,
+    object: Arc<str>,
+    offset: u64,
+    filters: Vec<(FilterLocation, Mutex<Option<Bytes>>)>,
+}
+
+impl ValueFilters {
+    /// [`TraceFilter::read`], which also learns where the other filters are.
+    pub async fn open(
+        reader: &Arc<dyn RangeReader>,
+        object: &str,
+        section: Range<u64>,
+        traces: u64,
+    ) -> Result<(TraceFilter, Self)> {
+        let object: Arc<str> = object.into();
+        let traces = usize::try_from(traces).unwrap_or(usize::MAX / 64);
+        let expected = DIRECTORY_BYTES_MAX + 2 * bloom::bytes_for(traces, TRACE_FILTER_BITS);
+        let front = section.start..section.end.min(section.start.saturating_add(expected as u64));
+        let corrupt = || Error::corrupt(&object, section.start, "bloom section");
+        // `None`: the trace filters extend beyond these bytes.
+        let open = |bytes: Bytes| {
+            let (mut ids, mut checks, mut filters) = (Bytes::new(), Bytes::new(), Vec::new());
+            for place in read_directory(&bytes).ok_or_else(corrupt)? {
+                let fetched = (place.range.end <= bytes.len()).then(|| place.of(&bytes).ok_or_else(corrupt));
+                match (place.seed, fetched.transpose()?.map(|part| bytes.slice_ref(part))) {
+                    (TRACE_SEED | TRACE_CHECK_SEED, None) => return Ok(None),
+                    (TRACE_SEED, Some(filter)) => ids = filter,
+                    (TRACE_CHECK_SEED, Some(filter)) => checks = filter,
+                    (_, filter) => filters.push((place, Mutex::new(filter))),
+                }
+            }
+            let values = Self {
+                reader: Arc::clone(reader),
+                object: Arc::clone(&object),
+                offset: section.start,
+                filters,
+            };
+            Ok(Some((TraceFilter { ids, checks }, values)))
+        };
+        if let Some(opened) = read_checked(reader, &object, front, open).await? {
+            return Ok(opened);
+        }
+        let whole = read_checked(reader, &object, section.clone(), open).await?;
+        whole.ok_or_else(corrupt)
+    }
+
+    /// See [`Filters::may_contain`]. A filter that cannot be read rules nothing out.
+    pub async fn may_contain(&self, index: &BlockIndex, attribute: &AttributeKey, value: &[u8]) -> bool {
+        let Some(seeds) = deciding_seeds(index, attribute, value) else {
+            return true;
+        };
+        let hash = bloom::hash(attribute.seed(), value);
+        for seed in seeds {
+            if self
+                .filter(seed)
+                .await
+                .is_none_or(|filter| bloom::may_contain(&filter, hash))
+            {
+                return true;
+            }
+        }
+        false
+    }
+
+    async fn filter(&self, seed: u64) -> Option<Bytes> {
+        let (place, known) = self.filters.iter().find(|(place, _)| place.seed == seed)?;
+        let mut known = known.lock().await;
+        if known.is_none() {
+            let [start, end] = [place.range.start, place.range.end].map(|at| self.offset + at as u64);
+            let check = |bytes: Bytes| match place.is_intact(&bytes) {
+                true => Ok(bytes),
+                false => Err(Error::corrupt(&self.object, start, "bloom section")),
+            };
+            *known = match read_checked(&self.reader, &self.object, start..end, check).await {
+                // An empty filter accepts every value, and spares each row group two more reads.
+                Err(error) if error.kind() == Kind::Corrupt => Some(Bytes::new()),
+                read => read.ok(),
+            };
+        }
+        known.clone()
+    }
+
+    /// The bytes of all filters, read or not.
+    pub fn memory_bytes_max(&self) -> usize {
+        self.filters.iter().map(|(place, _)| place.range.len() + 128).sum()
+    }
+}
+
+/// The filters of which one has to accept a string that the section holds; `None` if no filter can rule it out.
+fn deciding_seeds(index: &BlockIndex, attribute: &AttributeKey, value: &[u8]) -> Option<Vec<u64>> {
+    let Some(number) = index.catalogue_number(attribute) else {
+        return index.lacks_key(&attribute.key).then(Vec::new);
+    };
+    if let Some(is_listed) = index.lists_value(number, value) {
+        return (!is_listed).then(Vec::new);
+    }
+    let mut fences = index.fences().iter();
+    let is_in_tail = fences.any(|f| f.tail_is_open || f.tail_keys.binary_search(&number).is_ok());
+    let own = index.attribute_column(attribute).map(|_| attribute.seed());
+    Some(own.into_iter().chain(is_in_tail.then_some(TAIL_SEED)).collect())
 }
 
 /// All Bloom filters of a section. Meant to be cached; 4 bytes per trace and about 0.5 per span.
@@ -128,23 +210,9 @@ impl Filters {
     /// False only if no span of the section has `attribute` with the string `value`. Uses the filter of the attribute's
     /// column, the list of its values, or the filter of the tail, whichever applies.
     pub fn may_contain(&self, index: &BlockIndex, attribute: &AttributeKey, value: &[u8]) -> bool {
-        let Some(number) = index.catalogue_number(attribute) else {
-            return !index.lacks_key(&attribute.key);
-        };
-        if let Some(is_listed) = index.lists_value(number, value) {
-            return is_listed;
-        }
-        let seed = attribute.seed();
-        let hash = bloom::hash(seed, value);
+        let hash = bloom::hash(attribute.seed(), value);
         let may_hold = |seed| self.filter(seed).is_none_or(|f| bloom::may_contain(f, hash));
-        let in_column = index.attribute_column(attribute).is_some() && may_hold(seed);
-        let is_in_tail = || {
-            index
-                .fences()
-                .iter()
-                .any(|f| f.tail_is_open || f.tail_keys.binary_search(&number).is_ok())
-        };
-        in_column || (is_in_tail() && may_hold(TAIL_SEED))
+        deciding_seeds(index, attribute, value).is_none_or(|seeds| seeds.into_iter().any(may_hold))
     }
 
     /// Bytes held on the heap.

@@ -18,7 +18,8 @@
 //!                │ part 2 attributes attribute keys with counts and, when few, their distinct values
 //!                │ part 3 chunks     per row group and column: where the pages lie and how to decode them
 //!                │ if flag 1 is set: { stored:u32 plain:u32 crc:u32 } and the keys of events' and links' attributes
-//!                └ if flag 8 is set: the same head, and the keys of spans' attributes that do not fit in part 2
+//!                │ if flag 8 is set: the same head, and the keys of spans' attributes that do not fit in part 2
+//!                └ if flag 512 is set: the same head, and per row group the nanoseconds of its longest trace
 //!
 //! bloom section ── "VBLM" version:u16 count:u16 { seed:u64 offset:u32 length:u32 crc:u32 } x count, crc:u32, filters
 //! ```
@@ -169,7 +170,7 @@ pub(crate) const SECONDS_ARE_ROUNDED_UP: u16 = 2;
 /// A flag of an index section: a server span is stored as the child of the client span whose id it shares. In blocks
 /// without the flag they are siblings, and their children may be below either.
 pub(crate) const SERVERS_STAND_BELOW_CLIENTS: u16 = 4;
-/// A flag of an index section: its last part lists the span attribute keys that do not fit in the catalogue. Without
+/// A flag of an index section: a part lists the span attribute keys that do not fit in the catalogue. Without
 /// it, a reader that needs all keys must read the spans.
 pub(crate) const HAS_OTHER_KEYS: u16 = 8;
 /// A flag of an index section: a [`crate::summary`] ends where the section begins.
@@ -182,6 +183,8 @@ pub(crate) const HAS_PARTS: u16 = 64;
 pub(crate) const COPIES_ARE_FOLDED: u16 = 128;
 /// A flag of an index section: some span was folded from several rows that may have differed.
 pub(crate) const HAS_FOLDED_PARTS: u16 = 256;
+/// A flag of an index section: a part has the duration of each row group's longest trace.
+pub(crate) const HAS_LONGEST_TRACES: u16 = 512;
 /// The magic bytes of a bloom section.
 pub(crate) const BLOOM_MAGIC: [u8; 4] = *b"VBLM";
 /// Bytes of an index section's head.

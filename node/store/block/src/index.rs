@@ -20,9 +20,9 @@ pub(crate) use self::parts::{IndexParts, put_chunks, put_list};
 use self::stats::StoredStats;
 use crate::error::{Error, Result};
 use crate::format::{
-    CATALOGUE_KEYS_MAX, CATALOGUE_VALUES_MAX, COLUMNS_MAX, COPIES_ARE_FOLDED, HAS_FOLDED_PARTS, HAS_NESTED_KEYS,
-    HAS_OTHER_KEYS, HAS_PARTS, HAS_SUMMARY, INDEX_HEAD_BYTES, INDEX_MAGIC, PARTS_ARE_FOLDED, ROW_GROUPS_MAX,
-    SECONDS_ARE_ROUNDED_UP, SERVERS_STAND_BELOW_CLIENTS, TRACE_ROWS_MAX, VERSION, part_is_sane,
+    CATALOGUE_KEYS_MAX, CATALOGUE_VALUES_MAX, COLUMNS_MAX, COPIES_ARE_FOLDED, HAS_FOLDED_PARTS, HAS_LONGEST_TRACES,
+    HAS_NESTED_KEYS, HAS_OTHER_KEYS, HAS_PARTS, HAS_SUMMARY, INDEX_HEAD_BYTES, INDEX_MAGIC, PARTS_ARE_FOLDED,
+    ROW_GROUPS_MAX, SECONDS_ARE_ROUNDED_UP, SERVERS_STAND_BELOW_CLIENTS, TRACE_ROWS_MAX, VERSION, part_is_sane,
 };
 use crate::nested::{self, Nested};
 use crate::page::{ChunkMeta, Encoding, PageMeta, crc32};
@@ -92,6 +92,8 @@ pub struct BlockIndex {
     schema: Schema,
     columns: HashMap<AttributeKey, usize>,
     fences: Vec<Fence>,
+    /// Empty for blocks of earlier releases.
+    longest_traces: Vec<u64>,
     owners: Arc<Owners>,
     services: Vec<Box<[u8]>>,
     names: Option<Vec<Box<[u8]>>>,
@@ -228,6 +230,13 @@ impl BlockIndex {
             let keys = read_list(&mut ByteReader::new(&part)).ok_or_else(|| malformed(what))?;
             index.other_keys = Some(keys);
         }
+        if flags & HAS_LONGEST_TRACES != 0 {
+            let what = "index longest traces";
+            let part = read_next(what)?;
+            let mut c = ByteReader::new(&part);
+            let longest: Option<_> = index.fences.iter().map(|_| c.varint()).collect();
+            index.longest_traces = longest.ok_or_else(|| malformed(what))?;
+        }
         Ok(index)
     }
 
@@ -277,6 +286,7 @@ impl BlockIndex {
             schema: Schema::of(attributes),
             columns,
             fences,
+            longest_traces: Vec::new(),
             owners: Arc::default(),
             services: Vec::new(),
             names: None,
@@ -352,6 +362,16 @@ impl BlockIndex {
 
     pub fn fences(&self) -> &[Fence] {
         &self.fences
+    }
+
+    /// An upper bound on the nanoseconds from the first start to the last end of a trace in the row group.
+    pub fn longest_trace(&self, group: usize) -> Option<u64> {
+        let of_all = || {
+            self.fences
+                .get(group)
+                .map(|fence| fence.max_end.saturating_sub(fence.min_start))
+        };
+        self.longest_traces.get(group).copied().or_else(of_all)
     }
 
     /// Resources and scopes, as received.

@@ -56,10 +56,11 @@ pub mod tindex {
 pub type CatalogueEntry = AttributeSummary;
 
 pub use error::{Error, Kind, Result};
-pub use filter::{Filters, TraceFilter, TraceHash};
+pub use filter::{Filters, TraceFilter, TraceHash, ValueFilters};
 pub use footer::{NamedSection, sections};
 pub use format::PAGE_ROWS;
 pub use index::{AttributeSummary, BlockIndex, Fence, Totals};
+pub use merge::seam::{Separated, Separation, merge_separating};
 pub use merge::{MERGE_INPUTS_MAX, MERGE_READS_IN_FLIGHT, MergeOptions, merge};
 pub use range::{GAP_BYTES_MAX, JoiningReader, MemoryReader, RangeReader, StoreReader};
 pub use reader::sizes::{OperationSize, RowGroupSizes, SpanPart};

@@ -10,6 +10,8 @@
 //! LLM messages are deduplicated as they are decoded, and a batch in which they take as much again gets fewer rows.
 //! A merge is CPU-bound and may run for seconds without yielding, so run it on a blocking thread.
 
+pub(crate) mod seam;
+
 use std::collections::VecDeque;
 use std::io::Write;
 
@@ -17,6 +19,7 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use model::TraceId;
 use seeded_bugs::SeededBug;
 
+use self::seam::Seam;
 use crate::error::{Error, Result, check_limit};
 use crate::format::MERGED_ROW_GROUP_ROWS;
 use crate::order;
@@ -54,6 +57,18 @@ impl Default for MergeOptions {
 /// Errors: `Corrupt` ([`Error::WrongTenant`]) if the tenants differ, `Rejected` if there are too many inputs, and read
 /// and write errors. After an error the output is unusable. Cancel: the sink holds a partial block without a footer.
 pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOptions) -> Result<(W, BlockSummary)> {
+    let (mut writer, summary) = begin(inputs, sink, None).await?;
+    write_rows(inputs, &mut writer, None, options).await?;
+    writer.set_summaries(summary);
+    writer.finish()
+}
+
+/// A writer with an open section, and the sum of the inputs' summaries.
+async fn begin<W: Write + Send>(
+    inputs: &[Block],
+    sink: W,
+    schema: Option<Schema>,
+) -> Result<(BlockWriter<W>, Summaries)> {
     let Some(first) = inputs.first() else {
         return Err(Error::no_such("input of a merge", 0));
     };
@@ -67,7 +82,7 @@ pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOpt
     }
     let mut stats = BlockStats::default();
     inputs.iter().for_each(|block| block.index().add_stats(&mut stats));
-    let mut writer = BlockWriter::new(sink, Schema::choose(&stats))?;
+    let mut writer = BlockWriter::new(sink, schema.unwrap_or_else(|| Schema::choose(&stats)))?;
     let mut summary = Summaries::default();
     let reading: Vec<_> = inputs.iter().map(Summaries::of_block).collect();
     let mut summaries = stream::iter(reading).buffered(MERGE_READS_IN_FLIGHT);
@@ -77,8 +92,17 @@ pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOpt
             break;
         }
     }
-    writer.begin(&tenant, summary);
+    writer.begin(&tenant, Summaries::default());
     writer.note_folded_parts(inputs.iter().any(|input| input.index().has_folded_parts()));
+    Ok((writer, summary))
+}
+
+async fn write_rows<W: Write + Send>(
+    inputs: &[Block],
+    writer: &mut BlockWriter<W>,
+    mut seam: Option<&mut Seam<'_, W>>,
+    options: MergeOptions,
+) -> Result<()> {
     // With many inputs a batch must span at least a page of each, or pages are decoded repeatedly.
     let rows_max = u64::from(options.batch_rows).max(inputs.len() as u64 * u64::from(crate::format::PAGE_ROWS));
     let mut target = rows_max;
@@ -114,13 +138,12 @@ pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOpt
         if message_bytes <= bytes_max / 4 {
             target = rows_max.min(2 * target);
         }
-        let consumed = write_batch(&mut writer, &decoded, is_last)?.or(bound);
+        let consumed = write_batch(writer, seam.as_deref_mut(), &decoded, is_last)?.or(bound);
         for input in &mut inputs {
             input.consume(consumed);
         }
     }
-    writer.end();
-    writer.finish()
+    Ok(())
 }
 
 /// An exclusive upper bound on trace ids; `None` is unbounded.
@@ -212,14 +235,28 @@ fn decode_batch(schema: &Schema, inputs: &[Input<'_>], bound: Bound, bytes_max: 
 }
 
 /// Sorts and writes the rows, except a small last row group, whose first trace it returns.
-fn write_batch<W: Write + Send>(writer: &mut BlockWriter<W>, decoded: &[SpanRows], is_last: bool) -> Result<Bound> {
+fn write_batch<W: Write + Send>(
+    writer: &mut BlockWriter<W>,
+    mut seam: Option<&mut Seam<'_, W>>,
+    decoded: &[SpanRows],
+    is_last: bool,
+) -> Result<Bound> {
     let views: Vec<RowsView<'_>> = decoded.iter().map(SpanRows::view).collect();
     let folded = Folded::of(&views)?;
     writer.note_folded_parts(folded.has_parts);
     let views = folded.after(&views);
-    let mut layout = order::lay_out(&views, &folded.replaced, MERGED_ROW_GROUP_ROWS);
+    let moved = seam.as_mut().map(|seam| seam.runs_in(decoded)).unwrap_or_default();
+    let stays = |trace: &TraceId| moved.binary_search_by_key(trace, |run| run.0).is_err();
+    let mut layout = order::lay_out_only(&views, &folded.replaced, MERGED_ROW_GROUP_ROWS, &stays);
     let deferred = if is_last { None } else { layout.defer_small_group() };
     writer.append_laid_out(&views, &layout)?;
+    if let Some(seam) = seam {
+        seam.note_names(&views, &layout, &folded.replaced, &stays)?;
+        let done = moved
+            .into_iter()
+            .take_while(|run| deferred.is_none_or(|bound| run.0 < bound));
+        seam.writer.append(decoded, done)?;
+    }
     Ok(deferred)
 }
 

@@ -9,7 +9,6 @@ use model::{ByteReader, otlp};
 use crate::attribute_stats::DistinctTexts;
 use crate::format::{OTHER_KEYS_BYTES_MAX, OTHER_KEYS_MAX};
 use crate::index::{put_list, read_list};
-use crate::rows::SparseView;
 
 /// Field numbers of `attributes` in the messages `Event` and `Link`.
 const ATTRIBUTES_OF: [u32; 2] = [3, 4];
@@ -34,7 +33,7 @@ impl Default for NestedKeys {
 impl NestedKeys {
     /// Records the keys in raw events or links, tags included. Malformed input discards the list but does not fail the
     /// block.
-    pub(crate) fn add(&mut self, nested: Nested, raw: SparseView<'_>) {
+    pub(crate) fn add(&mut self, nested: Nested, raw: &[u8]) {
         let list = &mut self.0[nested as usize];
         if let Some(listed) = list
             && !matches!(add_all(listed, ATTRIBUTES_OF[nested as usize], raw), Ok(true))
@@ -57,14 +56,12 @@ impl NestedKeys {
 }
 
 /// Adds the attribute keys of raw events or links; false if the list became too long.
-fn add_all(listed: &mut DistinctTexts, number: u32, raw: SparseView<'_>) -> Result<bool, Malformed> {
-    for row in 0..raw.rows.len() {
-        let mut messages = Fields::new(raw.text.get(row));
-        while let Some(message) = messages.next_field()? {
-            for pair in otlp::attributes(message.bytes()?, number) {
-                if !listed.add(std::iter::once(pair?.0), OTHER_KEYS_MAX, OTHER_KEYS_BYTES_MAX) {
-                    return Ok(false);
-                }
+fn add_all(listed: &mut DistinctTexts, number: u32, raw: &[u8]) -> Result<bool, Malformed> {
+    let mut messages = Fields::new(raw);
+    while let Some(message) = messages.next_field()? {
+        for pair in otlp::attributes(message.bytes()?, number) {
+            if !listed.add(std::iter::once(pair?.0), OTHER_KEYS_MAX, OTHER_KEYS_BYTES_MAX) {
+                return Ok(false);
             }
         }
     }

@@ -120,6 +120,16 @@ struct Scratch {
 
 /// Sorts the rows of `sources`, except the ascending `left_out`, and divides them into row groups of `group_rows`.
 pub(crate) fn lay_out(sources: &[RowsView<'_>], left_out: &[u32], group_rows: u32) -> Layout {
+    lay_out_only(sources, left_out, group_rows, &|_| true)
+}
+
+/// [`lay_out`] for the traces that `keeps` accepts.
+pub(crate) fn lay_out_only(
+    sources: &[RowsView<'_>],
+    left_out: &[u32],
+    group_rows: u32,
+    keeps: &dyn Fn(&TraceId) -> bool,
+) -> Layout {
     let total: usize = sources.iter().map(RowsView::len).sum();
     let (ids, ranks) = rank_traces(sources);
     let (buckets, bounds) = bucket_rows(sources, &ranks, ids.len(), total);
@@ -140,7 +150,7 @@ pub(crate) fn lay_out(sources: &[RowsView<'_>], left_out: &[u32], group_rows: u3
         if !left_out.is_empty() {
             scratch.nodes.retain(|node| left_out.binary_search(&node.row).is_err());
         }
-        if scratch.nodes.is_empty() {
+        if scratch.nodes.is_empty() || !keeps(id) {
             continue;
         }
         let kind = |node: &Node| {

@@ -10,6 +10,7 @@ mod assemble;
 mod attribute;
 mod former;
 mod identity;
+mod pages;
 pub(crate) mod sizes;
 mod streamed;
 mod tail;

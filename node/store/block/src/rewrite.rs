@@ -7,17 +7,17 @@
 //! Memory: one decoded row group of the input, and one of the result.
 
 use std::io::Write;
+use std::ops::Range;
 
-use hashbrown::HashSet;
 use model::{SpanTable, TenantId, TraceId};
 use seeded_bugs::SeededBug;
 
 use crate::error::Result;
 use crate::format::{ROW_GROUP_ROWS, ROW_GROUP_TEXT_BYTES};
 use crate::reader::{Block, Columns, RowGroup};
-use crate::rows::RowsView;
+use crate::rows::{RowsView, SpanRows};
 use crate::schema::{BlockStats, Schema};
-use crate::summary::{Operation, Summaries, service_of};
+use crate::summary::{Names, Summaries};
 use crate::writer::{BlockSummary, BlockWriter};
 
 /// Writes the traces of `input` that `keeps` accepts, and a summary of all its spans, to `sink`. The section has no rows if none is
@@ -41,86 +41,98 @@ pub async fn rewrite_forgetting<W: Write + Send>(
 ) -> Result<(W, BlockSummary)> {
     let tenant = input.index().tenant();
     let mut summaries = Summaries::of_block(input).await?;
-    let mut unseen = summaries.operations();
-    let mut output = Output::Waiting(sink);
-    let mut table = SpanTable::new();
-    let mut last = None;
+    let (mut output, mut unseen) = (CopyingWriter::new(sink, tenant), Names::of(&summaries));
     for group in 0..input.index().fences().len() {
         if !input.trace_ids(group).await?.iter().any(keeps) {
             continue;
         }
         let spans = input.read_row_group(group, Columns::All, RowGroup::all_spans).await?;
-        let (mut rows, mut end) = (Vec::new(), 0);
-        let mut is_over_byte_limit = table.heap_bytes() as u64 > ROW_GROUP_TEXT_BYTES / 2;
-        for run in spans.trace.chunk_by(|a, b| a == b) {
-            let start = end;
-            end += run.len() as u32;
-            let trace = spans.trace_id(start);
-            if !keeps(&trace) {
-                continue;
-            }
-            // The pieces of a trace that fills several row groups have to be appended together.
-            let is_next_trace = last.replace(trace).is_some_and(|last| last != trace);
-            if is_next_trace && (is_over_byte_limit || table.len() + rows.len() + run.len() > ROW_GROUP_ROWS as usize) {
-                spans.append_rows_to(rows.drain(..), &mut table)?;
-                remove_operations(&mut unseen, &table)?;
-                output = Output::Writing(output.append(tenant, &table)?);
-                (table, is_over_byte_limit) = (SpanTable::new(), false);
-            }
-            rows.extend(start..end);
-        }
-        spans.append_rows_to(rows.into_iter(), &mut table)?;
+        let runs: Vec<_> = spans.runs().filter(|(trace, _)| keeps(trace)).collect();
+        unseen.remove(
+            &spans.view(),
+            runs.iter().flat_map(|(_, rows)| rows.start as usize..rows.end as usize),
+        )?;
+        output.append(
+            std::slice::from_ref(&spans),
+            runs.into_iter().map(|(trace, rows)| (trace, 0, rows)),
+        )?;
     }
-    remove_operations(&mut unseen, &table)?;
-    summaries.forget(&unseen, forgets);
-    if seeded_bugs::is(SeededBug::ThinWithoutSummary) {
-        summaries = Summaries::of_rows(&[RowsView::of_table(&table)], &[], &mut Default::default())?;
+    let mut writer = output.into_writer()?;
+    summaries.forget(&unseen.into_operations(), forgets);
+    if !seeded_bugs::is(SeededBug::ThinWithoutSummary) {
+        writer.set_summaries(summaries);
     }
-    let mut writer = output.append(tenant, &table)?;
-    writer.set_summaries(summaries);
     writer.note_folded_parts(input.index().has_folded_parts());
     writer.finish()
 }
 
-/// Removes the operations that a span of `table` has.
-fn remove_operations(operations: &mut HashSet<Operation>, table: &SpanTable) -> Result<()> {
-    let pairs: HashSet<(u32, u32)> = table
-        .resource()
-        .iter()
-        .copied()
-        .zip(table.name().iter().copied())
-        .collect();
-    for (resource, name) in pairs {
-        let operation: Operation = (
-            service_of(table.resources().get(resource))?,
-            table.names().get(name).into(),
-        );
-        operations.remove(&operation);
+/// Writes a section of spans that are copied one by one. It chooses the columns from the first row group, which is a fair sample,
+/// because trace ids are random.
+pub(crate) struct CopyingWriter<W: Write + Send> {
+    tenant: TenantId,
+    /// Moves into `writer` with the first row group.
+    sink: Option<W>,
+    writer: Option<BlockWriter<W>>,
+    table: SpanTable,
+    last: Option<TraceId>,
+}
+
+impl<W: Write + Send> CopyingWriter<W> {
+    pub(crate) fn new(sink: W, tenant: &TenantId) -> Self {
+        Self {
+            tenant: tenant.clone(),
+            sink: Some(sink),
+            writer: None,
+            table: SpanTable::new(),
+            last: None,
+        }
     }
-    Ok(())
-}
 
-/// The writer is created with the first row group, from which it chooses the columns. That is a fair sample, because
-/// trace ids are random.
-enum Output<W: Write + Send> {
-    Waiting(W),
-    Writing(Box<BlockWriter<W>>),
-}
+    /// Copies runs of rows, each with its trace and the position of its source. Traces ascend, also from call to call.
+    pub(crate) fn append(
+        &mut self,
+        sources: &[SpanRows],
+        runs: impl Iterator<Item = (TraceId, usize, Range<u32>)>,
+    ) -> Result<()> {
+        let (mut waiting, mut count) = (vec![Vec::new(); sources.len()], self.table.len());
+        let mut is_over_byte_limit = self.table.heap_bytes() as u64 > ROW_GROUP_TEXT_BYTES / 2;
+        for (trace, source, rows) in runs {
+            // The pieces of a trace have to be written together.
+            let is_next_trace = self.last.replace(trace).is_some_and(|last| last != trace);
+            if is_next_trace && (is_over_byte_limit || count + rows.len() > ROW_GROUP_ROWS as usize) {
+                self.copy(sources, &mut waiting)?;
+                self.writer = Some(self.write_table()?);
+                (count, is_over_byte_limit) = (0, false);
+            }
+            count += rows.len();
+            waiting[source].extend(rows);
+        }
+        self.copy(sources, &mut waiting)
+    }
 
-impl<W: Write + Send> Output<W> {
-    fn append(self, tenant: &TenantId, table: &SpanTable) -> Result<Box<BlockWriter<W>>> {
-        let rows = [RowsView::of_table(table)];
-        let mut writer = match self {
-            Self::Writing(writer) => writer,
-            Self::Waiting(sink) => {
+    fn copy(&mut self, sources: &[SpanRows], rows: &mut [Vec<u32>]) -> Result<()> {
+        let mut wanted = sources.iter().zip(rows).filter(|(_, rows)| !rows.is_empty());
+        wanted.try_for_each(|(source, rows)| source.append_rows_to(rows.drain(..), &mut self.table))
+    }
+
+    fn write_table(&mut self) -> Result<BlockWriter<W>> {
+        let table = std::mem::replace(&mut self.table, SpanTable::new());
+        let mut writer = match self.sink.take() {
+            None => self.writer.take().expect("the sink has moved into the writer"),
+            Some(sink) => {
                 let mut stats = BlockStats::default();
-                stats.add_table(table);
-                let mut writer = Box::new(BlockWriter::new(sink, Schema::choose(&stats))?);
-                writer.begin(tenant, Summaries::default());
+                stats.add_table(&table);
+                let mut writer = BlockWriter::new(sink, Schema::choose(&stats))?;
+                writer.begin(&self.tenant, Summaries::default());
                 writer
             }
         };
-        writer.append(&rows)?;
+        writer.append(&[RowsView::of_table(&table)])?;
         Ok(writer)
+    }
+
+    /// The writer with all rows and an empty summary.
+    pub(crate) fn into_writer(mut self) -> Result<BlockWriter<W>> {
+        self.write_table()
     }
 }

@@ -406,6 +406,14 @@ impl SpanRows {
         self.owners.scopes.view().get(self.scope[row as usize] as usize)
     }
 
+    /// Each trace with its rows.
+    pub(crate) fn runs(&self) -> impl Iterator<Item = (TraceId, std::ops::Range<u32>)> {
+        self.trace.chunk_by(|a, b| a == b).scan(0, |end, run| {
+            let start = std::mem::replace(end, *end + run.len() as u32);
+            Some((self.trace_id(start), start..*end))
+        })
+    }
+
     /// The row's trace.
     pub fn trace_id(&self, row: u32) -> TraceId {
         self.traces[self.trace[row as usize] as usize]
@@ -490,8 +498,9 @@ impl SpanRows {
         let mut columns: Vec<(AttributeKey, Builder)> = Vec::new();
         let mut rest = Sparse::default();
         let view = self.tail.view();
+        let mut left: Vec<u8> = Vec::new();
         for (at, &row) in view.rows.iter().enumerate() {
-            let mut left: Vec<u8> = Vec::new();
+            left.clear();
             let mut fields = model::proto::Fields::new(view.text.get(at));
             while let Some(entry) = fields.next_field()? {
                 let pair = otlp::read_key_value(entry.bytes()?)?;

@@ -209,8 +209,7 @@ impl AttributeKey {
 
     /// The seed of its filter keys ([`crate::bloom::hash`]). Part of the format.
     pub fn seed(&self) -> u64 {
-        // Seeds 0 and 1 are reserved for the filters of trace ids and of the tail.
-        twox_hash::XxHash3_64::oneshot_with_seed(self.value_type as u64, &self.key).max(2)
+        seed_of(&self.key, self.value_type)
     }
 
     pub(crate) fn form(&self) -> Form {
@@ -222,6 +221,12 @@ impl AttributeKey {
             ValueType::Raw => Form::Bytes,
         }
     }
+}
+
+/// [`AttributeKey::seed`] without an allocation.
+pub(crate) fn seed_of(key: &[u8], value_type: ValueType) -> u64 {
+    // Seeds 0 and 1 are reserved for the filters of trace ids and of the tail.
+    twox_hash::XxHash3_64::oneshot_with_seed(value_type as u64, key).max(2)
 }
 
 /// One attribute column of a block.

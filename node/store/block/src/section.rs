@@ -33,6 +33,10 @@ pub(crate) struct Section {
     pub first_group: usize,
     pub totals: Totals,
     pub fences: Vec<Fence>,
+    /// Per row group.
+    pub longest_traces: Vec<u64>,
+    /// Per attribute column of the schema: whether a row has a value in it.
+    pub used_columns: Vec<bool>,
     pub chunk_lists: Vec<Vec<u8>>,
     pub resources: Interner,
     pub scopes: Interner,
@@ -67,6 +71,8 @@ impl Section {
                 ..Totals::default()
             },
             fences: Vec::new(),
+            longest_traces: Vec::new(),
+            used_columns: vec![false; schema.attributes().len()],
             chunk_lists: Vec::new(),
             resources: Interner::default(),
             scopes: Interner::default(),
@@ -166,6 +172,7 @@ impl Section {
             totals: totals.clone(),
             schema,
             fences: &self.fences,
+            longest_traces: &self.longest_traces,
             owners: &owners,
             services,
             names: self.names.as_ref().map(|n| n.iter().collect()),
@@ -236,8 +243,11 @@ pub(crate) struct FilterLocation {
 impl FilterLocation {
     /// The filter's bytes; `None` if they are missing or corrupt.
     pub(crate) fn of<'a>(&self, section: &'a [u8]) -> Option<&'a [u8]> {
-        let filter = section.get(self.range.clone())?;
-        (crc32(filter) == self.crc).then_some(filter)
+        section.get(self.range.clone()).filter(|filter| self.is_intact(filter))
+    }
+
+    pub(crate) fn is_intact(&self, filter: &[u8]) -> bool {
+        crc32(filter) == self.crc
     }
 }
 

@@ -11,6 +11,7 @@
 
 mod counting;
 pub mod model_usage;
+mod names;
 mod stored;
 pub mod totals;
 
@@ -22,6 +23,7 @@ use model::cells::{Cell, CellTable};
 use model::llm::recent::RecentCalls;
 
 use self::model_usage::{Caveats, ModelUsage};
+pub(crate) use self::names::{Name, Names};
 pub(crate) use self::stored::fuzz;
 pub use self::stored::{Detail, StoredSummary};
 use crate::error::{Error, Result};
@@ -217,11 +219,6 @@ impl Summaries {
         self.hours.add(&other.hours);
         self.caveats.add(other.caveats);
         self.usage = self.usage.take().and_then(|usage| usage.plus(other.usage.clone()?));
-    }
-
-    /// The operations that are listed by name.
-    pub(crate) fn operations(&self) -> HashSet<Operation> {
-        self.hours.groups.iter().filter_map(Group::operation).collect()
     }
 
     /// Counts the spans of `operations` without their name, and those of the erased services without their service.

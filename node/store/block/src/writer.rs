@@ -192,6 +192,19 @@ impl<W: Write + Send> BlockWriter<W> {
         &self.schema
     }
 
+    /// The schema without the attribute columns in which the open section has no value; `None` if there are none.
+    pub(crate) fn narrower_schema(&self) -> Option<Schema> {
+        let used = &self.open.as_ref()?.used_columns;
+        let kept = self
+            .schema
+            .attributes()
+            .iter()
+            .zip(used)
+            .filter(|(_, is_used)| **is_used);
+        used.contains(&false)
+            .then(|| Schema::of(kept.map(|(def, _)| def.clone()).collect()))
+    }
+
     /// Ends the open section, if any.
     pub(crate) fn end(&mut self) {
         self.done.extend(self.open.take());
@@ -317,6 +330,7 @@ fn record_group(
     totals.min_start = totals.min_start.min(group_stats.min_start);
     totals.max_start = totals.max_start.max(group_stats.max_start);
     totals.max_end = totals.max_end.max(group_stats.max_end);
+    section.longest_traces.push(group_stats.longest_trace);
     section.fences.push(Fence {
         first_trace: slots.first().map_or(TraceId::default(), |s| s.id),
         last_trace: slots.last().map_or(TraceId::default(), |s| s.id),

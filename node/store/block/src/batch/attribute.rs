@@ -20,7 +20,9 @@ impl<'a> Batch<'a> {
         let found: Vec<Option<AttributeView<'a>>> = self.sources.iter().map(find).collect();
         let heat = if def.hot { Heat::Hot } else { Heat::Cold };
         // A column of another tenant in the same object does not belong in this section's catalogue.
-        let occurs = found.iter().flatten().any(|a| !a.rows().is_empty());
+        let occurs =
+            rows_of(&self.bases, &found).any(|(base, rows)| rows.iter().any(|row| self.is_written(base, *row)));
+        self.section.used_columns[at] |= occurs;
         let number = if occurs {
             self.section.attribute_stats.number(&key.key, key.value_type)
         } else {
@@ -66,17 +68,18 @@ impl<'a> Batch<'a> {
                 Some((*base, a.rows(), ids.iter().map(move |id| global.map(s, *id))))
             });
             let reordered = Reordered::new(self.layout, columns);
-            let (mut count, mut distinct) = (0u64, 0u64);
+            let (mut written, mut distinct) = (Vec::new(), 0u64);
             let column = self.column(|batch, group| {
                 let extent = reordered.group(group, &mut batch.rows, &mut batch.payloads);
                 let sink: OnDistinct<'_> = if def.id_like { Some(&mut add_hash) } else { None };
                 let ids = &batch.payloads;
                 let (chunk, in_chunk) = batch.chunker.interned(extent, ids, &global.values, heat, sink)?;
                 distinct += in_chunk as u64;
-                count += ids.len() as u64;
+                written.extend_from_slice(ids);
                 Ok(chunk)
             })?;
-            let texts = global.values.iter().copied();
+            let (count, texts) = (written.len() as u64, global.used_by(&written));
+            let texts = texts.iter().copied();
             self.section.attribute_stats.count_texts(number, count, distinct, texts);
             column
         } else {
@@ -107,10 +110,10 @@ impl<'a> Batch<'a> {
     ) -> Result<EncodedColumn> {
         let reordered = Reordered::new(self.layout, numbered(rows_of(&self.bases, found)));
         let values = OtherValues::collect(value_type, found);
-        let mut count = 0;
+        let mut written = Vec::new();
         let column = self.column(|batch, group| {
             let extent = reordered.group(group, &mut batch.rows, &mut batch.payloads);
-            count += batch.payloads.len() as u64;
+            written.extend_from_slice(&batch.payloads);
             match &values {
                 OtherValues::Int(bits) | OtherValues::Double(bits) => {
                     batch.numbers.clear();
@@ -128,7 +131,9 @@ impl<'a> Batch<'a> {
                 OtherValues::Raw(values) => batch.chunker.blobs(extent, &batch.payloads, values),
             }
         })?;
-        self.section.attribute_stats.count_others(number, count, values.range());
+        self.section
+            .attribute_stats
+            .count_others(number, written.len() as u64, values.range(&written));
         Ok(column)
     }
 }
@@ -181,7 +186,8 @@ impl<'a> OtherValues<'a> {
         all
     }
 
-    fn range(&self) -> Option<(f64, f64)> {
+    /// The range of the values at these indexes.
+    fn range(&self, indexes: &[u32]) -> Option<(f64, f64)> {
         let fold = |range: Option<(f64, f64)>, v: f64| {
             if v.is_nan() {
                 return range;
@@ -190,12 +196,15 @@ impl<'a> OtherValues<'a> {
         };
         match self {
             Self::Int(values) => {
-                let low = values.iter().map(|v| v.cast_signed()).min()?;
-                let high = values.iter().map(|v| v.cast_signed()).max()?;
+                let low = indexes.iter().map(|at| values[*at as usize].cast_signed()).min()?;
+                let high = indexes.iter().map(|at| values[*at as usize].cast_signed()).max()?;
                 // Rounded outwards, so that the range is never narrower than the values.
                 Some(((low as f64).next_down(), (high as f64).next_up()))
             }
-            Self::Double(values) => values.iter().map(|v| f64::from_bits(*v)).fold(None, fold),
+            Self::Double(values) => indexes
+                .iter()
+                .map(|at| f64::from_bits(values[*at as usize]))
+                .fold(None, fold),
             Self::Bool(_) | Self::Raw(_) => None,
         }
     }

@@ -10,7 +10,7 @@ use crate::error::Result;
 use crate::order::NONE;
 use crate::page::{Compress, Data, Extent, RawFields};
 use crate::rows::{AttributeView, TextView, value_at};
-use crate::schema::{AttributeKey, Schema};
+use crate::schema::{Schema, seed_of};
 
 /// An attribute column of one source that is stored in the tail.
 struct TailColumn<'a> {
@@ -127,10 +127,11 @@ impl<'a> Batch<'a> {
                 .attributes
                 .iter()
                 .filter(|a| !promoted.contains(&(a.key, a.value_type)));
-            found.extend(tail.filter(|a| !a.rows().is_empty()).map(|a| (*base, *a)));
+            let written = tail.filter(|a| a.rows().iter().any(|row| self.is_written(*base, *row)));
+            found.extend(written.map(|a| (*base, *a)));
         }
         found.sort_by(|(_, a), (_, b)| (a.key, a.value_type).cmp(&(b.key, b.value_type)));
-        let attribute_stats = &mut self.section.attribute_stats;
+        let (attribute_stats, positions) = (&mut self.section.attribute_stats, &self.layout.position);
         found
             .into_iter()
             .map(|(base, view)| {
@@ -142,9 +143,21 @@ impl<'a> Batch<'a> {
                 | Values::Bytes { offsets, bytes } = view.column.values
                 {
                     let text = TextView { offsets, bytes };
-                    attribute_stats.count_texts(number, 0, text.len() as u64, text.iter());
+                    let mut is_used = vec![false; text.len()];
+                    for (at, row) in view.rows().iter().enumerate() {
+                        let id = match view.column.values {
+                            Values::Dict { ids, .. } => ids[at] as usize,
+                            _ => at,
+                        };
+                        is_used[id] |= positions[(base + row) as usize] != NONE;
+                    }
+                    let used: Vec<_> = (0..text.len())
+                        .filter(|id| is_used[*id])
+                        .map(|id| text.get(id))
+                        .collect();
+                    attribute_stats.count_texts(number, 0, used.len() as u64, used.iter().copied());
                 }
-                let seed = AttributeKey::new(view.key, view.value_type).seed();
+                let seed = seed_of(view.key, view.value_type);
                 TailColumn {
                     base,
                     view,
@@ -187,7 +200,7 @@ impl<'a> Batch<'a> {
                     }
                     self.section
                         .tail_hashes
-                        .push(bloom::hash(AttributeKey::new(key, value_type).seed(), text));
+                        .push(bloom::hash(seed_of(key, value_type), text));
                 }
                 _ => self.section.attribute_stats.count_others(number, 1, None),
             }

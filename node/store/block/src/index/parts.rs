@@ -8,9 +8,9 @@ use model::proto::{write_sized, write_varint};
 use super::{AttributeSummary, Fence, Totals};
 use crate::error::{Result, check_limit};
 use crate::format::{
-    COPIES_ARE_FOLDED, HAS_FOLDED_PARTS, HAS_NESTED_KEYS, HAS_OTHER_KEYS, HAS_PARTS, HAS_SUMMARY, INDEX_HEAD_BYTES,
-    INDEX_MAGIC, PART_BYTES_MAX, PARTS_ARE_FOLDED, SECONDS_ARE_ROUNDED_UP, SERVERS_STAND_BELOW_CLIENTS, VERSION,
-    ZSTD_LEVEL, part_stored_min,
+    COPIES_ARE_FOLDED, HAS_FOLDED_PARTS, HAS_LONGEST_TRACES, HAS_NESTED_KEYS, HAS_OTHER_KEYS, HAS_PARTS, HAS_SUMMARY,
+    INDEX_HEAD_BYTES, INDEX_MAGIC, PART_BYTES_MAX, PARTS_ARE_FOLDED, SECONDS_ARE_ROUNDED_UP,
+    SERVERS_STAND_BELOW_CLIENTS, VERSION, ZSTD_LEVEL, part_stored_min,
 };
 use crate::nested::NestedKeys;
 use crate::page::{ChunkMeta, Encoding, crc32, pad};
@@ -24,6 +24,7 @@ pub(crate) struct IndexParts<'a> {
     pub totals: Totals,
     pub schema: &'a Schema,
     pub fences: &'a [Fence],
+    pub longest_traces: &'a [u64],
     pub owners: &'a Owners,
     pub services: Vec<&'a [u8]>,
     /// `None` when there were too many to list.
@@ -56,6 +57,7 @@ impl IndexParts<'_> {
         let mut flags = HAS_NESTED_KEYS | HAS_SUMMARY | SECONDS_ARE_ROUNDED_UP | SERVERS_STAND_BELOW_CLIENTS;
         flags |= PARTS_ARE_FOLDED | if self.has_parts { HAS_PARTS } else { 0 };
         flags |= COPIES_ARE_FOLDED | if self.has_folded_parts { HAS_FOLDED_PARTS } else { 0 };
+        flags |= HAS_LONGEST_TRACES;
         if other_keys.is_some() {
             flags |= HAS_OTHER_KEYS;
         }
@@ -74,7 +76,14 @@ impl IndexParts<'_> {
             put_list(&mut out, keys);
             out
         });
-        for plain in [Some(self.nested.encode()), other_keys].into_iter().flatten() {
+        let mut longest = Vec::new();
+        self.longest_traces
+            .iter()
+            .for_each(|nanos| write_varint(&mut longest, *nanos));
+        for plain in [Some(self.nested.encode()), other_keys, Some(longest)]
+            .into_iter()
+            .flatten()
+        {
             let stored = compressed(&plain)?;
             put_u32s(&mut head, [stored.len(), plain.len()]);
             head.extend_from_slice(&crc32(&stored).to_le_bytes());

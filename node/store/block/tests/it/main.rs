@@ -12,6 +12,7 @@ mod old_trace_indexes;
 mod pages;
 mod read_retries;
 mod round_trip;
+mod seams;
 mod shared_ids;
 mod summaries;
 mod support;

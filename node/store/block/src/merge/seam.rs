@@ -1,0 +1,150 @@
+//! A merge with two results: the traces that other blocks share go into a small block of their own, the *seam*.
+//!
+//! Invariants:
+//! - Each trace is in one of the results, and nothing of it is in the other: no listed value, key, resource or name.
+//! - One result has the whole summary: the main block, unless every trace has moved. A trace stays in the main block if the
+//!   summary would otherwise name a service or an operation that none of its rows has.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::ops::Range;
+
+use model::TraceId;
+
+use super::{MergeOptions, begin, write_rows};
+use crate::error::Result;
+use crate::order::{Layout, NONE, bases};
+use crate::reader::Block;
+use crate::rewrite::CopyingWriter;
+use crate::rows::{RowsView, SpanRows};
+use crate::schema::Schema;
+use crate::summary::{Name, Names};
+use crate::writer::BlockSummary;
+
+/// The traces that go into the seam.
+#[derive(Debug, Clone, Default)]
+pub struct Separation {
+    /// Ascending.
+    pub traces: Vec<TraceId>,
+    /// A trace with a span that starts before this time stays in the main block.
+    pub from_unix_nanos: u64,
+}
+
+/// A result of [`merge_separating`].
+#[derive(Debug)]
+pub struct Separated<W> {
+    pub sink: W,
+    pub summary: BlockSummary,
+    /// The traces of the [`Separation`] that it holds.
+    pub traces: BTreeSet<TraceId>,
+}
+
+/// The trace of some rows, and the position of their source.
+type Run = (TraceId, usize, Range<u32>);
+
+pub(super) struct Seam<'a, W: Write + Send> {
+    separation: &'a Separation,
+    staying: BTreeSet<TraceId>,
+    moved: BTreeSet<TraceId>,
+    pub(super) writer: CopyingWriter<W>,
+    /// Of the summary's names.
+    absent_from_main: Names,
+    absent_from_seam: Names,
+    /// One of the seam's traces for each other name.
+    witnesses: Vec<(Name, TraceId)>,
+    has_main_rows: bool,
+}
+
+/// [`super::merge()`] into a main block and a seam, either of which may be without spans. `sinks` gives an empty sink for each.
+/// It is called again, and the merge repeated, if a name of the summary or a whole column has left the main block.
+pub async fn merge_separating<W: Write + Send>(
+    inputs: &[Block],
+    mut sinks: impl FnMut() -> std::io::Result<[W; 2]>,
+    separation: &Separation,
+    options: MergeOptions,
+) -> Result<[Separated<W>; 2]> {
+    let (mut schema, mut staying): (Option<Schema>, _) = (None, BTreeSet::new());
+    loop {
+        let [main, seam] = sinks()?;
+        let (mut main, summary) = begin(inputs, main, schema).await?;
+        let mut seam = Seam {
+            separation,
+            staying,
+            moved: BTreeSet::new(),
+            writer: CopyingWriter::new(seam, inputs[0].index().tenant()),
+            absent_from_main: Names::of(&summary),
+            absent_from_seam: Names::of(&summary),
+            witnesses: Vec::new(),
+            has_main_rows: false,
+        };
+        write_rows(inputs, &mut main, Some(&mut seam), options).await?;
+        seam.witnesses
+            .retain(|(name, _)| seam.absent_from_main.0.contains(name));
+        schema = main.narrower_schema();
+        if seam.has_main_rows && (schema.is_some() || !seam.witnesses.is_empty()) {
+            staying = seam.staying;
+            staying.extend(seam.witnesses.iter().map(|(_, trace)| *trace));
+            continue;
+        }
+        let mut writer = seam.writer.into_writer()?;
+        writer.note_folded_parts(inputs.iter().any(|input| input.index().has_folded_parts()));
+        match seam.has_main_rows || inputs.iter().all(|input| input.index().totals().spans == 0) {
+            true => main.set_summaries(summary),
+            false => writer.set_summaries(summary),
+        }
+        let results = [(main.finish()?, seam.staying), (writer.finish()?, seam.moved)];
+        return Ok(results.map(|((sink, summary), traces)| Separated { sink, summary, traces }));
+    }
+}
+
+impl<W: Write + Send> Seam<'_, W> {
+    /// The rows of a batch that go into the seam, ascending by trace.
+    pub(super) fn runs_in(&mut self, batch: &[SpanRows]) -> Vec<Run> {
+        let Separation {
+            traces,
+            from_unix_nanos,
+        } = self.separation;
+        let mut runs = Vec::new();
+        for (at, source) in batch.iter().enumerate() {
+            let shared = source.runs().filter(|(trace, _)| traces.binary_search(trace).is_ok());
+            runs.extend(shared.map(|(trace, rows)| (trace, at, rows)));
+        }
+        runs.sort_by_key(|run| run.0);
+        let is_recent = |(_, at, rows): &Run| {
+            rows.clone()
+                .all(|row| batch[*at].start[row as usize] >= *from_unix_nanos)
+        };
+        self.staying
+            .extend(runs.iter().filter(|run| !is_recent(run)).map(|run| run.0));
+        runs.retain(|run| !self.staying.contains(&run.0));
+        self.moved.extend(runs.iter().map(|run| run.0));
+        runs
+    }
+
+    /// Notes which result each name of a batch goes to. The rows in `replaced` go to neither.
+    pub(super) fn note_names(
+        &mut self,
+        sources: &[RowsView<'_>],
+        layout: &Layout,
+        replaced: &[u32],
+        stays: &dyn Fn(&TraceId) -> bool,
+    ) -> Result<()> {
+        self.has_main_rows |= layout.rows() > 0;
+        for (source, base) in sources.iter().zip(bases(sources)) {
+            let is_written = |row: &usize| layout.position[base as usize + row] != NONE;
+            self.absent_from_main
+                .remove(source, (0..source.len()).filter(is_written))?;
+            self.absent_from_seam
+                .0
+                .retain(|name| self.absent_from_main.0.contains(name));
+            let trace = |row: usize| source.traces[source.trace[row] as usize];
+            let moves = |row: &usize| {
+                !is_written(row) && !stays(&trace(*row)) && replaced.binary_search(&(base + *row as u32)).is_err()
+            };
+            let found = self.absent_from_seam.remove(source, (0..source.len()).filter(moves))?;
+            self.witnesses
+                .extend(found.into_iter().map(|(name, row)| (name, trace(row))));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,83 @@
+//! Reads the trace ids and starts of a few rows, from only the pages that hold them.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use model::TraceId;
+use model::column::OwnedValues;
+
+use super::{Block, RowGroup};
+use crate::error::{Error, Result};
+use crate::format::PAGE_ROWS;
+use crate::range::ReadAttempt;
+use crate::schema::Field;
+
+/// In file order.
+const FIELDS: [Field; 3] = [Field::TraceId, Field::TraceStart, Field::Start];
+
+impl Block {
+    /// The trace and the start of each of the ascending `rows` of a row group, and the bytes that were read for them.
+    pub async fn identify(&self, group: usize, rows: &[u32]) -> Result<(Vec<(TraceId, u64)>, u64)> {
+        let first = self.try_identify(group, rows, ReadAttempt::First).await;
+        if !ReadAttempt::First.should_retry(&self.reader, &first) {
+            return first;
+        }
+        let again = self.try_identify(group, rows, ReadAttempt::Again).await;
+        self.report(&again);
+        again
+    }
+
+    async fn try_identify(
+        &self,
+        group: usize,
+        rows: &[u32],
+        attempt: ReadAttempt,
+    ) -> Result<(Vec<(TraceId, u64)>, u64)> {
+        let (fetched, bytes) = self.fetch_pages(group, rows, attempt).await?;
+        let (ids, starts) = (
+            fetched.field_at(Field::TraceId, rows)?,
+            fetched.field_at(Field::Start, rows)?,
+        );
+        let (OwnedValues::Fixed16(ids), OwnedValues::Int(starts)) = (ids.values, starts.values) else {
+            return Err(fetched.corrupt_field(Field::TraceId, "trace ids"));
+        };
+        let both = ids.into_iter().zip(starts);
+        Ok((
+            both.map(|(id, start)| (TraceId(id), start.cast_unsigned())).collect(),
+            bytes,
+        ))
+    }
+
+    /// The columns of [`FIELDS`] with zeros in place of the other pages, whose checksums would fail if they were decoded.
+    async fn fetch_pages(&self, group: usize, rows: &[u32], attempt: ReadAttempt) -> Result<(RowGroup, u64)> {
+        let missing = || Error::no_such("row group", group);
+        let base = self.index.fences().get(group).ok_or_else(missing)?.offset;
+        let (mut columns, mut ranges) = (Vec::new(), Vec::<Range<u64>>::new());
+        for field in FIELDS {
+            let (start, meta) = self.index.chunk(group, field.ordinal()).ok_or_else(missing)?;
+            let has_row = |number| rows.iter().any(|row| row / PAGE_ROWS == number);
+            let data = meta.pages.iter().zip((0..).map(has_row));
+            let (mut at, before) = (base + u64::from(start), ranges.len());
+            for (page, is_wanted) in meta.dictionary.iter().zip([true]).chain(data) {
+                ranges.extend(is_wanted.then(|| at..at + u64::from(page.len())));
+                at += u64::from(page.len());
+            }
+            columns.push((u64::from(start), meta.len() as usize, before..ranges.len()));
+        }
+        let pages = attempt.read(&self.reader, &self.object, &ranges).await?;
+        let parts = columns.into_iter().map(|(start, length, own)| {
+            let mut column = vec![0; length];
+            for (range, page) in ranges.iter().zip(&pages).take(own.end).skip(own.start) {
+                column[(range.start - base - start) as usize..][..page.len()].copy_from_slice(page);
+            }
+            (start, Bytes::from(column))
+        });
+        let fetched = RowGroup {
+            object: self.object.clone(),
+            index: self.index.clone(),
+            group,
+            parts: parts.collect(),
+        };
+        Ok((fetched, pages.iter().map(|page| page.len() as u64).sum()))
+    }
+}
