@@ -12,7 +12,7 @@ use model::{BlockId, Generation, LogIndex, ShardId, TenantId, TimeCoverage, Trac
 
 use super::{
     BlockExtent, BlockRecord, ByteRange, CatalogView, Command, DeleteReason, GroupKey, LogRange, ObjectId,
-    ObjectRecord, PendingObject, SplitTraces, TraceIndexRecord,
+    ObjectRecord, PendingObject, Settlement, SplitTraces, TraceIndexRecord,
 };
 
 mod tombstones;
@@ -527,6 +527,7 @@ fn put_block(out: &mut Vec<u8>, block: &BlockRecord) {
         hashes,
         is_thinned,
         arrived_unix_nanos,
+        settlement,
     } = &block.extent;
     if !times.is_empty() {
         put_times(out, 20, times);
@@ -543,6 +544,14 @@ fn put_block(out: &mut Vec<u8>, block: &BlockRecord) {
     }
     if let Some(arrived) = arrived_unix_nanos {
         write_fixed64(out, 25, *arrived);
+    }
+    match settlement {
+        Settlement::Pending => {}
+        Settlement::Settled => write_varint_field(out, 26, 1),
+        Settlement::Seam { holders } => {
+            let ids: Vec<u8> = holders.iter().flat_map(|id| id.0.to_be_bytes()).collect();
+            write_bytes(out, 27, &ids);
+        }
     }
 }
 
@@ -597,6 +606,12 @@ fn get_block(bytes: &[u8]) -> Result<BlockRecord> {
             23 => hashes.1 = Some(entry.fixed64()?),
             24 => extent.is_thinned = entry.varint()? != 0,
             25 => extent.arrived_unix_nanos = Some(entry.fixed64()?),
+            26 => extent.settlement = Settlement::Settled,
+            27 => {
+                let ids = entry.bytes()?.as_chunks().0.iter();
+                let holders = ids.map(|id| BlockId(u128::from_be_bytes(*id))).collect();
+                extent.settlement = Settlement::Seam { holders };
+            }
             _ => {}
         }
         Ok(())

@@ -34,7 +34,8 @@ mod view;
 
 pub use self::command::{CatalogError, Change, Command, DeleteReason};
 pub use self::record::{
-    AHEAD_NANOS, BlockExtent, BlockRecord, ByteRange, LogRange, ObjectId, ObjectRecord, SplitTraces, TraceIndexRecord,
+    AHEAD_NANOS, BlockExtent, BlockRecord, ByteRange, LogRange, ObjectId, ObjectRecord, Settlement, SplitTraces,
+    TraceIndexRecord,
 };
 pub use self::tombstones::{Cause, TOMBSTONES_MAX, TOMBSTONES_PER_COMMAND, Tombstones};
 pub use self::view::{CatalogView, PendingObject, TenantBlocks};

@@ -85,6 +85,18 @@ impl Default for SplitTraces {
     }
 }
 
+/// How far merges have separated a block's split traces from its whole ones. Only the planning of merges reads it, so a node of an
+/// earlier release may drop it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Settlement {
+    #[default]
+    Pending,
+    /// Any traces that the block still lists are there to stay.
+    Settled,
+    /// The block has only split traces. `holders` had other parts of them when it was written, and are no seams.
+    Seam { holders: Vec<BlockId> },
+}
+
 /// The times and hashes that a block covers, for pruning without opening it. Empty for blocks of releases that did not
 /// write it; the other fields of the record then give the bounds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -101,6 +113,7 @@ pub struct BlockExtent {
     pub is_thinned: bool,
     /// Of a merged or rewritten block: the latest [`BlockRecord::arrived_unix_nanos`] of its inputs.
     pub arrived_unix_nanos: Option<u64>,
+    pub settlement: Settlement,
 }
 
 impl BlockExtent {
@@ -121,6 +134,7 @@ impl BlockExtent {
             shared_times: None,
             is_thinned,
             arrived_unix_nanos,
+            settlement: Settlement::Pending,
         }
     }
 }
@@ -190,6 +204,15 @@ impl TraceIndexRecord {
 }
 
 impl BlockRecord {
+    pub fn is_seam(&self) -> bool {
+        matches!(self.extent.settlement, Settlement::Seam { .. })
+    }
+
+    /// Whether the record says that any of the block's traces may be split.
+    pub fn lists_traces(&self) -> bool {
+        !matches!(&self.split_traces, SplitTraces::Listed(traces) if traces.is_empty())
+    }
+
     /// The times that the block's spans cover.
     pub fn times(&self) -> TimeCoverage {
         match self.extent.times.is_empty() {

@@ -12,7 +12,7 @@ use std::sync::{Arc, OnceLock};
 
 use block::summary::{Detail, Grain, StoredSummary};
 use block::trace_index::{Place, TraceIndex};
-use block::{Block, BlockIndex, Filters, RangeReader, SectionLocation, SectionSummary, TraceFilter};
+use block::{Block, BlockIndex, RangeReader, SectionLocation, SectionSummary, TraceFilter, ValueFilters};
 use catalog::{BlockRecord, CatalogView, ObjectId, TraceIndexRecord};
 use hashbrown::HashMap;
 use model::{BlockId, TenantId, TraceId};
@@ -27,7 +27,7 @@ use crate::store::Store;
 #[derive(Debug)]
 pub struct OpenBlock {
     block: Block,
-    filters: Filters,
+    value_filters: ValueFilters,
     trace_filter: Arc<TraceFilter>,
     attachment: OnceLock<Box<dyn Any + Send + Sync>>,
     /// Keeps the file of a spooled block from being deleted.
@@ -49,8 +49,8 @@ impl OpenBlock {
     }
 
     /// The block's filters, which rule out absent values.
-    pub fn filters(&self) -> &Filters {
-        &self.filters
+    pub fn value_filters(&self) -> &ValueFilters {
+        &self.value_filters
     }
 
     /// Whether the block is still in the spool; after its upload it is read under another name.
@@ -68,7 +68,7 @@ impl OpenBlock {
 
     /// Whether the block may contain the trace.
     pub fn may_contain_trace(&self, trace: &TraceId) -> bool {
-        !self.index().groups_of_trace(trace).is_empty() && self.filters.may_contain_trace(trace)
+        !self.index().groups_of_trace(trace).is_empty() && self.trace_filter.may_contain(trace.into())
     }
 }
 
@@ -79,7 +79,8 @@ impl Weighter<BlockId, Arc<OpenBlock>> for ByBytes {
     fn weight(&self, _: &BlockId, block: &Arc<OpenBlock>) -> u64 {
         // The index's own estimate leaves out its fixed part and its attribute columns, each of which it names twice.
         let columns = block.index().schema().attributes().len() * 160;
-        (block.index().memory_bytes() + block.filters.memory_bytes() + columns + 2048) as u64
+        let filters = block.trace_filter.memory_bytes() + block.value_filters.memory_bytes_max();
+        (block.index().memory_bytes() + filters + columns + 2048) as u64
     }
 }
 
@@ -228,8 +229,14 @@ impl Blocks {
     pub async fn open(&self, view: &CatalogView, record: &BlockRecord) -> Result<Arc<OpenBlock>> {
         let load = async {
             let path = self.path_of(view, record)?;
-            self.open_at(&self.reader, path.as_ref(), &location_of(record), &record.tenant, None)
-                .await
+            self.open_at(
+                &self.reader,
+                path.as_ref(),
+                (&location_of(record), record.traces),
+                &record.tenant,
+                None,
+            )
+            .await
         };
         self.open.get_or_insert_async(&record.id, load).await
     }
@@ -251,7 +258,7 @@ impl Blocks {
         self.open_at(
             &self.spool,
             spooled.file_name(),
-            &location,
+            (&location, section.totals.traces),
             &section.tenant,
             Some(Arc::clone(spooled)),
         )
@@ -262,17 +269,17 @@ impl Blocks {
         &self,
         reader: &Arc<dyn RangeReader>,
         path: &str,
-        location: &SectionLocation,
+        (location, traces): (&SectionLocation, u64),
         tenant: &TenantId,
         spooled: Option<Arc<SpooledBlock>>,
     ) -> Result<Arc<OpenBlock>> {
         let block = Block::open(Arc::clone(reader), path, location, tenant);
-        let filters = Filters::read(reader, path, location.bloom.clone());
-        let (block, filters) = futures::try_join!(block, filters)?;
+        let filters = ValueFilters::open(reader, path, location.bloom.clone(), traces);
+        let (block, (trace_filter, value_filters)) = futures::try_join!(block, filters)?;
         Ok(Arc::new(OpenBlock {
             block,
-            trace_filter: Arc::new(filters.of_traces()),
-            filters,
+            trace_filter: Arc::new(trace_filter),
+            value_filters,
             attachment: OnceLock::new(),
             spooled,
         }))

@@ -5,10 +5,11 @@
 //!
 //! ```text
 //! Compactor   plan ─► claim ─┐                                                          ┌► Replace{inputs, result}
-//! Merger                     └► open ─► merge into a file ─► split traces ─► Announce, upload
+//! Merger                     └► open ─► split traces ─► merge into files ─► Announce, upload
 //! ```
 //!
-//! A rewrite takes the same steps with one input, and removes traces from it.
+//! A merge that settles has a second result, the seam of its split traces. A rewrite takes the same steps with one input,
+//! and removes traces from it.
 //!
 //! Invariants:
 //! - Concurrent merges need no coordination. [`catalog::Command::Replace`] is all or nothing, so of two merges that

@@ -44,6 +44,8 @@ pub const TRACES_MAX: usize = 1 << 20;
 pub enum JobSpec {
     /// Merge these blocks into one.
     Merge { inputs: Vec<BlockId> },
+    /// Merge these blocks into one of whole traces and a seam. Nodes of version 0.2 refuse it, and another node gets it.
+    Settle { inputs: Vec<BlockId> },
     /// Build a trace-id index of `blocks` that replaces the indexes `old`.
     Index {
         tenant: TenantId,

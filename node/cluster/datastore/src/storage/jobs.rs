@@ -54,7 +54,7 @@ impl JobRunner for LocalJobs {
     fn run(&self, job: JobSpec) -> BoxFuture<'_, shard::Result<JobOutput>> {
         let merger = self.compactor.merger();
         match job {
-            JobSpec::Merge { .. } => merger.run(job),
+            JobSpec::Merge { .. } | JobSpec::Settle { .. } => merger.run(job),
             JobSpec::Index { tenant, old, blocks } => {
                 Box::pin(async move { self.indexer.build(&tenant, old, &blocks).await })
             }

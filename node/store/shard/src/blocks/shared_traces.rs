@@ -39,8 +39,10 @@ pub struct FoundShared {
     traces: HashSet<TraceId>,
     /// The times of the other blocks that hold these traces.
     times: TimeCoverage,
+    /// Further traces, by the block whose filter accepted them.
+    pub(crate) holders: Vec<(Arc<BlockRecord>, Vec<TraceId>)>,
     /// Whether there were too many blocks to compare with.
-    is_truncated: bool,
+    pub(crate) is_truncated: bool,
 }
 
 impl FoundShared {
@@ -55,7 +57,10 @@ impl FoundShared {
     }
 
     /// The fields for the new block's catalog record.
-    pub fn into_record(self, extent: BlockExtent) -> (SplitTraces, BlockExtent) {
+    pub fn into_record(mut self, extent: BlockExtent) -> (SplitTraces, BlockExtent) {
+        for (record, traces) in std::mem::take(&mut self.holders) {
+            self.add(traces, &record.times());
+        }
         if self.is_truncated || self.traces.len() > SPLIT_TRACES_MAX {
             let shared_times = None;
             return (SplitTraces::All, BlockExtent { shared_times, ..extent });
@@ -113,8 +118,12 @@ impl Blocks {
                 record.may_contain(trace) && filter.as_ref().is_none_or(|filter| filter.may_contain(**hash))
             };
             let shared = traces.iter().zip(&hashes).filter(may_hold);
-            found.add(shared.map(|(trace, _)| *trace), &record.times());
+            let shared: Vec<_> = shared.map(|(trace, _)| *trace).collect();
+            if !shared.is_empty() {
+                found.holders.push((record, shared));
+            }
         }
+        found.holders.sort_by_key(|(record, _)| record.id);
         Ok(found)
     }
 }

@@ -12,7 +12,7 @@ use settings::CompactionSettings;
 
 use super::backoff::{self, Backoff};
 use super::merger::Merger;
-use super::picker::{Job, Rules, due};
+use super::picker::{Job, Rules, due_except};
 use crate::blocks::Blocks;
 use crate::catalog_client::CatalogClient;
 use crate::error::{Error, Kind, Result};
@@ -91,7 +91,7 @@ impl Drop for Claim {
 /// The outcome of a merge that did not fail.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// The block with this id has replaced the inputs.
+    /// The block with this id has replaced the inputs, perhaps together with a seam.
     Merged(BlockId),
     /// Another merge or retention removed an input first; the result was discarded.
     Lost,
@@ -134,8 +134,11 @@ impl Compactor {
         tenants.rotate_left(first);
         let mut jobs = Vec::new();
         for (tenant, rules) in tenants {
-            let free = view.blocks_of(tenant).filter(|record| !taken.contains(&record.id));
-            jobs.extend(due(free, &rules, ring_now).into_iter().enumerate());
+            jobs.extend(
+                due_except(view.blocks_of(tenant), &taken, &rules, ring_now)
+                    .into_iter()
+                    .enumerate(),
+            );
         }
         jobs.sort_by_key(|(turn, _)| *turn);
         let backlog = jobs.iter().map(|(_, job)| job.inputs.len()).sum::<usize>() + taken.len();
@@ -180,6 +183,7 @@ impl Compactor {
         self.claim_job(Job {
             tenant: record.tenant.clone(),
             inputs: vec![record],
+            settles: false,
         })
     }
 
@@ -202,9 +206,20 @@ impl Compactor {
     pub async fn merge(&self, claim: Claim, runner: &dyn JobRunner) -> Result<Outcome> {
         let job = &claim.job;
         let inputs = job.inputs.iter().map(|input| input.id).collect();
-        let done = match runner.run(JobSpec::Merge { inputs }).await {
+        let spec = if job.settles {
+            JobSpec::Settle { inputs }
+        } else {
+            JobSpec::Merge { inputs }
+        };
+        let mut results = 0;
+        let done = match runner.run(spec).await {
             Ok(JobOutput::Obsolete) => Ok(Outcome::Lost),
-            Ok(JobOutput::Change { command, .. }) => self.replace(job, *command).await,
+            Ok(JobOutput::Change { command, .. }) => {
+                if let Command::Replace { records, .. } = &*command {
+                    results = records.len() as u64;
+                }
+                self.replace(job, *command).await
+            }
             Ok(JobOutput::Held(_) | JobOutput::Thinned { .. }) => Err(JobFailure::unexpected()),
             Err(error) => Err(error),
         };
@@ -213,7 +228,7 @@ impl Compactor {
             Ok(Outcome::Merged(_)) => {
                 count(&metrics.merges_done, 1);
                 count(&metrics.merged_blocks_in, job.inputs.len() as u64);
-                count(&metrics.merged_blocks_out, 1);
+                count(&metrics.merged_blocks_out, results);
             }
             Ok(_) => count(&metrics.merges_lost, 1),
             Err(error) => {
@@ -250,10 +265,11 @@ impl Compactor {
         let Command::Replace { objects, records, .. } = &command else {
             return Err(JobFailure::unexpected());
         };
-        let ([object], [record]) = (&objects[..], &records[..]) else {
+        let ([object, ..], [record, ..]) = (&objects[..], &records[..]) else {
             return Err(JobFailure::unexpected());
         };
-        let (id, object_id, key) = (record.id, object.id, Arc::clone(&object.path));
+        let (id, object_id) = (record.id, object.id);
+        let keys: Vec<_> = objects.iter().map(|object| Arc::clone(&object.path)).collect();
         let outcome = self.options.catalog.change(command).await;
         let view = self.options.catalog.view();
         if outcome.is_ok() || view.knows_object(object_id) {
@@ -261,8 +277,10 @@ impl Compactor {
         }
         if is_certainly_lost(&view, job, object_id) {
             // Best effort: the garbage collector would delete the object a day later.
-            if let Err(error) = self.options.store.delete(&key).await {
-                tracing::debug!(%key, %error, "cannot delete the result of a merge that lost to a concurrent change");
+            for key in keys {
+                if let Err(error) = self.options.store.delete(&key).await {
+                    tracing::debug!(%key, %error, "cannot delete the result of a merge that lost to a concurrent change");
+                }
             }
             return Ok(Outcome::Lost);
         }

@@ -1,18 +1,20 @@
 //! A worker's part of a merge or a rewrite: reads the inputs, writes and uploads the result, and commits nothing.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use block::{Block, BlockSummary, MERGE_READS_IN_FLIGHT, MergeOptions, SectionSummary};
-use catalog::{BlockRecord, CatalogView, Command, DeleteReason, ObjectId, ObjectRecord};
+use block::{Block, BlockSummary, MERGE_READS_IN_FLIGHT, MergeOptions, Separated, Separation};
+use catalog::{BlockExtent, BlockRecord, CatalogView, Command, DeleteReason, ObjectId, ObjectRecord, Settlement};
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use model::{BlockId, TraceId};
+use model::{BlockId, TimeCoverage, TraceId};
 use tokio::sync::watch;
 
 use super::CompactorOptions;
 use super::picker::{Job, ROW_BYTES};
 use super::splits;
+use crate::blocks::shared_traces::FoundShared;
 use crate::blocks::{Blocks, OpenBlock};
 use crate::catalog_client::CatalogClient;
 use crate::error::{Error, Result};
@@ -68,9 +70,12 @@ impl std::fmt::Debug for Merger {
 
 /// A merged block on local disk.
 struct Merged {
+    object: ObjectId,
     file: ScratchFile,
     checksum: u64,
     summary: BlockSummary,
+    /// See [`Separated::traces`].
+    traces: BTreeSet<TraceId>,
 }
 
 /// Runs merges, and refuses other jobs.
@@ -78,7 +83,8 @@ impl JobRunner for Merger {
     fn run(&self, job: JobSpec) -> BoxFuture<'_, Result<JobOutput>> {
         Box::pin(async move {
             match job {
-                JobSpec::Merge { inputs } => self.merge(&inputs).await,
+                JobSpec::Merge { inputs } => self.merge(&inputs, false).await,
+                JobSpec::Settle { inputs } => self.merge(&inputs, true).await,
                 _ => Err(JobFailure::unexpected()),
             }
         })
@@ -103,18 +109,22 @@ impl Merger {
         }
     }
 
-    /// Merges blocks of one tenant.
-    pub async fn merge(&self, inputs: &[BlockId]) -> Result<JobOutput> {
+    /// Merges blocks of one tenant; see [`Job::settles`].
+    async fn merge(&self, inputs: &[BlockId], settles: bool) -> Result<JobOutput> {
         let view = self.catalog.view();
-        let Some(job) = job_of(&view, inputs) else {
+        let Some(job) = job_of(&view, inputs).map(|job| Job { settles, ..job }) else {
             return Ok(JobOutput::Obsolete);
         };
-        let Some((record, merged)) = self.write(&view, &job, None).await? else {
+        let results = self.write(&view, &job, None).await?;
+        if results.is_empty() {
             return Err(Error::Ring("a merge of blocks with spans has none".to_owned()));
-        };
+        }
         count(&self.metrics.merged_bytes_in, job.bytes());
-        count(&self.metrics.merged_bytes_out, record.bytes);
-        self.upload(inputs, record, &merged).await
+        count(
+            &self.metrics.merged_bytes_out,
+            results.iter().map(|(record, _)| record.bytes).sum(),
+        );
+        self.upload(inputs, results).await
     }
 
     /// Writes a block again with some of its traces, and with its summary and times. Below feature level 2 a block must
@@ -125,7 +135,7 @@ impl Merger {
             return Ok(JobOutput::Obsolete);
         };
         let thins = matches!(rewrite, Rewrite::Thin { .. });
-        let written = self.write(&view, &job, Some(rewrite)).await?;
+        let written = self.write(&view, &job, Some(rewrite)).await?.pop();
         count(&self.metrics.rewritten_bytes_in, job.bytes());
         let Some((mut record, merged)) = written else {
             return Ok(JobOutput::change(Command::Delete {
@@ -134,124 +144,204 @@ impl Merger {
             }));
         };
         record.extent.is_thinned |= thins;
-        self.upload(&[block], record, &merged).await
+        record.extent.settlement.clone_from(&job.inputs[0].extent.settlement);
+        self.upload(&[block], vec![(record, merged)]).await
     }
 
-    /// Writes the result into a scratch file; `None` if the catalog cannot record it.
+    /// Writes the results into scratch files: the main block and the seam, as far as the catalog needs and can record them.
     async fn write(
         &self,
         view: &CatalogView,
         job: &Job,
         rewrite: Option<Rewrite>,
-    ) -> Result<Option<(BlockRecord, Merged)>> {
+    ) -> Result<Vec<(BlockRecord, Merged)>> {
         let opening: Vec<_> = job.inputs.iter().map(|record| self.blocks.open(view, record)).collect();
         let opening = stream::iter(opening).buffered(MERGE_READS_IN_FLIGHT);
         let inputs: Vec<_> = opening.try_collect().await?;
-        let object = ObjectId((self.new_block_id)());
-        let merged = self.merge_rows(object, &inputs, rewrite).await?;
-        let record = self.record(job, object, &inputs, &merged.summary).await?;
-        Ok(record.map(|record| (record, merged)))
+        let shared = splits::find(&self.blocks, view, job, &inputs).await?;
+        let separation = Arc::new(splits::separation(job, &shared));
+        let written = self.merge_rows(&inputs, rewrite, Arc::clone(&separation)).await?;
+        let has_spans = |at: usize| {
+            written
+                .get(at)
+                .is_some_and(|merged| merged.summary.sections.iter().any(|section| section.traces.is_some()))
+        };
+        let (has_main_spans, has_seam) = (has_spans(0), has_spans(1));
+        let has_main = has_main_spans || (!has_seam && self.catalog.is_scaled_out());
+        let mut results = Vec::new();
+        for (merged, is_seam) in written.into_iter().zip([false, true]) {
+            let mut shared = shared.clone();
+            shared.holders.retain_mut(|(_, traces)| {
+                traces.retain(|trace| {
+                    merged.traces.contains(trace) || (!is_seam && separation.traces.binary_search(trace).is_err())
+                });
+                !traces.is_empty()
+            });
+            let role = match (is_seam, has_main, has_seam) {
+                (false, true, _) => Role::Main,
+                (true, true, true) => Role::Seam,
+                (true, false, true) => Role::SeamWithSummary,
+                _ => continue,
+            };
+            let record = self.record(job, &merged, shared, role);
+            results.push((record.ok_or_else(JobFailure::unexpected)?, merged));
+        }
+        Ok(results)
     }
 
-    async fn upload(&self, inputs: &[BlockId], record: BlockRecord, merged: &Merged) -> Result<JobOutput> {
-        let id = record.object;
-        self.catalog.change(Command::Announce { object: id }).await?;
+    async fn upload(&self, inputs: &[BlockId], results: Vec<(BlockRecord, Merged)>) -> Result<JobOutput> {
+        let ids: Vec<_> = results.iter().map(|(record, _)| record.object).collect();
+        for &object in &ids {
+            self.catalog.change(Command::Announce { object }).await?;
+        }
         // The view now includes every change before the announcement. So spans of a block that was erased are never
         // uploaded under an announcement that erasure has not seen, however long this node was cut off.
         if job_of(&self.catalog.view(), inputs).is_none() {
-            self.catalog.change(Command::Withdraw { objects: vec![id] }).await?;
+            self.catalog.change(Command::Withdraw { objects: ids }).await?;
             return Ok(JobOutput::Obsolete);
         }
-        let (key, bytes) = (Store::merged_key(&record.tenant, id), merged.summary.bytes);
-        let etag = self.store.upload_file(&key, merged.file.path(), bytes).await?;
-        let object = ObjectRecord {
-            id,
-            path: Arc::from(key),
-            bytes,
-            // The footer follows the index section to the end of the object.
-            footer: (record.index.range().end..bytes).into(),
-            checksum: merged.checksum,
-            etag,
-        };
-        Ok(JobOutput::change(Command::Replace {
-            old: inputs.to_vec(),
-            objects: vec![object],
-            records: vec![record],
-        }))
+        let (mut objects, mut records) = (Vec::new(), Vec::new());
+        for (record, merged) in results {
+            let (key, bytes) = (Store::merged_key(&record.tenant, record.object), merged.summary.bytes);
+            let etag = self.store.upload_file(&key, merged.file.path(), bytes).await?;
+            objects.push(ObjectRecord {
+                id: record.object,
+                path: Arc::from(key),
+                bytes,
+                // The footer follows the index section to the end of the object.
+                footer: (record.index.range().end..bytes).into(),
+                checksum: merged.checksum,
+                etag,
+            });
+            records.push(record);
+        }
+        let old = inputs.to_vec();
+        Ok(JobOutput::change(Command::Replace { old, objects, records }))
     }
 
-    /// Merges into a scratch file, on a blocking thread.
+    /// Merges into scratch files, on a blocking thread. A seam is the second result.
     async fn merge_rows(
         &self,
-        object: ObjectId,
         inputs: &[Arc<OpenBlock>],
         rewrite: Option<Rewrite>,
-    ) -> Result<Merged> {
+        separation: Arc<Separation>,
+    ) -> Result<Vec<Merged>> {
         let inputs: Vec<Block> = inputs.iter().map(|open| open.block().clone()).collect();
-        let (dir, options) = (self.scratch_dir.clone(), self.options);
-        // Dropping this future drops `cancel_guard`, which cancels the thread.
-        let (cancel_guard, mut cancelled) = watch::channel(());
-        let runtime = tokio::runtime::Handle::current();
-        let thread = tokio::task::spawn_blocking(move || {
-            let (file, sink) = ScratchFile::create(dir.join(format!("{}.parquet", object.0)))?;
-            let writing = async {
-                match rewrite {
-                    Some(Rewrite::Thin { keeps }) => block::rewrite(&inputs[0], &*keeps, sink).await,
-                    Some(Rewrite::Erase { keeps, forgets }) => {
-                        block::rewrite_forgetting(&inputs[0], &*keeps, &*forgets, sink).await
-                    }
-                    None => block::merge(&inputs, sink, options).await,
+        let (dir, options, new_id) = (self.scratch_dir.clone(), self.options, Arc::clone(&self.new_block_id));
+        let writing = async move {
+            let mut files = Vec::new();
+            let mut create = || {
+                let object = ObjectId(new_id());
+                let (file, sink) = ScratchFile::create(dir.join(format!("{}.parquet", object.0)))?;
+                // A merge that begins again discards its files.
+                if files.len() == 2 {
+                    files.clear();
+                }
+                files.push((object, file));
+                Ok::<_, Error>(sink)
+            };
+            let alone = |(sink, summary)| {
+                vec![Separated {
+                    sink,
+                    summary,
+                    traces: BTreeSet::new(),
+                }]
+            };
+            let written = match rewrite {
+                Some(Rewrite::Thin { keeps }) => alone(block::rewrite(&inputs[0], &*keeps, create()?).await?),
+                Some(Rewrite::Erase { keeps, forgets }) => {
+                    alone(block::rewrite_forgetting(&inputs[0], &*keeps, &*forgets, create()?).await?)
+                }
+                None if separation.traces.is_empty() => alone(block::merge(&inputs, create()?, options).await?),
+                None => {
+                    let sinks = || {
+                        create()
+                            .and_then(|main| Ok([main, create()?]))
+                            .map_err(std::io::Error::other)
+                    };
+                    block::merge_separating(&inputs, sinks, &separation, options)
+                        .await?
+                        .into()
                 }
             };
-            let merged = runtime.block_on(async {
+            let finished =
+                files
+                    .into_iter()
+                    .zip(written)
+                    .map(|((object, file), Separated { sink, summary, traces })| {
+                        let checksum = file.finish(sink)?;
+                        Ok(Merged {
+                            object,
+                            file,
+                            checksum,
+                            summary,
+                            traces,
+                        })
+                    });
+            finished.collect::<Result<Vec<_>>>()
+        };
+        // Dropping this future drops `cancel_guard`, which cancels the thread.
+        let (cancel_guard, mut cancelled) = watch::channel(());
+        let (runtime, writing) = (tokio::runtime::Handle::current(), Box::pin(writing));
+        let thread = tokio::task::spawn_blocking(move || {
+            runtime.block_on(async {
                 tokio::select! {
                     biased;
                     _ = cancelled.changed() => None,
                     merged = writing => Some(merged),
                 }
-            });
-            let Some(merged) = merged else { return Ok(None) };
-            let (sink, summary) = merged?;
-            let checksum = file.finish(sink)?;
-            Ok::<_, Error>(Some(Merged {
-                file,
-                checksum,
-                summary,
-            }))
+            })
         });
-        let merged = thread.await.expect("a merge does not panic")?;
+        let merged = thread.await.expect("a merge does not panic");
         drop(cancel_guard);
-        Ok(merged.expect("a merge ends early only when its future is dropped"))
+        merged.expect("a merge ends early only when its future is dropped")
     }
 
-    async fn record(
-        &self,
-        job: &Job,
-        object: ObjectId,
-        inputs: &[Arc<OpenBlock>],
-        summary: &BlockSummary,
-    ) -> Result<Option<BlockRecord>> {
-        let is_recordable = |section: &&SectionSummary| section.traces.is_some() || self.catalog.is_scaled_out();
-        let Some(mut section) = summary.sections.first().filter(is_recordable).cloned() else {
-            return Ok(None);
-        };
+    fn record(&self, job: &Job, merged: &Merged, mut shared: FoundShared, role: Role) -> Option<BlockRecord> {
+        let mut section = merged.summary.sections.first()?.clone();
         if section.traces.is_none() {
             (section.traces, section.totals.min_start) = (Some(Default::default()), u64::MAX);
         }
-        let view = self.catalog.view();
-        let listed = splits::of_result(&self.blocks, &view, job, inputs, &section.split_traces).await?;
-        let level = job.inputs.iter().map(|input| input.level).max().unwrap_or(0);
-        let record = record_of_section(&section, (self.new_block_id)(), object, listed);
-        Ok(record.map(|mut record| {
-            record.level = level.saturating_add(1);
-            // The block's summary still counts removed spans, so queries and retention need the inputs' time range.
-            for input in &job.inputs {
-                record.min_unix_nanos = record.min_unix_nanos.min(input.min_unix_nanos);
-                record.max_unix_nanos = record.max_unix_nanos.max(input.max_unix_nanos);
-            }
-            record
-        }))
+        let mut extent = BlockExtent::merged(job.inputs.iter().map(|input| &**input));
+        let holders = shared.holders.iter().filter(|(holder, _)| !holder.is_seam());
+        extent.settlement = match role {
+            Role::Main if !job.settles => Settlement::Pending,
+            Role::Main => Settlement::Settled,
+            Role::Seam | Role::SeamWithSummary => Settlement::Seam {
+                holders: holders.map(|(holder, _)| holder.id).collect(),
+            },
+        };
+        // A summary still counts removed spans, so queries and retention need the inputs' time range. Each seam is made from an
+        // earlier one, and would cover all times if it kept their beginning.
+        let from = if role == Role::Seam {
+            section.totals.min_start
+        } else {
+            0
+        };
+        let later = extent.times.intervals().iter().filter(|(_, end)| from <= *end);
+        extent.times = later.map(|(start, end)| (from.max(*start), *end)).collect();
+        shared.add(section.split_traces.iter().copied(), &TimeCoverage::default());
+        let mut record = record_of_section(
+            &section,
+            (self.new_block_id)(),
+            merged.object,
+            shared.into_record(extent),
+        )?;
+        for input in &job.inputs {
+            record.level = record.level.max(input.level.saturating_add(1));
+            record.min_unix_nanos = record.min_unix_nanos.min(input.min_unix_nanos.max(from));
+            record.max_unix_nanos = record.max_unix_nanos.max(input.max_unix_nanos);
+        }
+        Some(record)
     }
+}
+
+/// Which of a job's results a block is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Main,
+    Seam,
+    SeamWithSummary,
 }
 
 /// The job of these blocks; `None` if one has left the catalog.
@@ -259,5 +349,9 @@ fn job_of(view: &CatalogView, inputs: &[BlockId]) -> Option<Job> {
     let records = inputs.iter().map(|id| view.block(*id).map(Arc::clone));
     let inputs: Vec<_> = records.collect::<Option<_>>()?;
     let tenant = inputs.first()?.tenant.clone();
-    Some(Job { tenant, inputs })
+    Some(Job {
+        tenant,
+        inputs,
+        settles: false,
+    })
 }

@@ -19,12 +19,16 @@
 //! tenant that sends much stays divided. In a busy cluster the others are divided only while flushes are compared with
 //! the window; then the cells' remainders are merged with each other.
 //!
+//! Blocks with split traces have further rules ([`settling`]).
+//!
 //! Thinned blocks are merged only with each other, per day, once no block of that day is left to be thinned.
 //!
 //! Closed windows come first, oldest first. They receive only stragglers, so this work ends, and an open window waits
 //! at most until it closes.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod settling;
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +38,8 @@ use settings::CompactionSettings;
 
 use catalog::{BlockRecord, CatalogView};
 
+pub(super) use self::settling::SEAM_REACH_NANOS;
+use self::settling::Settling;
 use crate::hash_cell::{HashCell, depth_for, depth_of_shards};
 
 /// Maximum number of spans per block. A trace lookup costs the same in a block of any size; with ten million spans a
@@ -43,7 +49,7 @@ pub const BLOCK_SPANS_MAX: u64 = 10_000_000;
 /// window closes.
 const FAN_IN: usize = 8;
 /// In a closed window, a block is rewritten if the smaller blocks together reach its size divided by this.
-const STRAGGLER_DIVISOR: u64 = 4;
+pub(super) const STRAGGLER_DIVISOR: u64 = 4;
 /// Blocks with fewer spans are rewritten whenever that saves a block, because it takes only milliseconds.
 const SMALL_SPANS: u64 = 32 << 10;
 /// Blocks with fewer spans form one size class, so that a quiet tenant does not keep blocks of several tiny classes.
@@ -82,17 +88,29 @@ pub struct Rules {
     pub depth: u32,
     /// The same while new blocks are still compared with the window's, if that is deeper.
     pub recent_depth: u32,
+    /// A tenant counts as sending for this long after a flush.
+    pub sending_nanos: u64,
 }
 
-/// Blocks of one tenant and one window to be merged into one.
+/// Blocks of one tenant to be merged: those of one window, or seams.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Job {
     pub tenant: TenantId,
-    /// Oldest id first; at least two, except for a rewrite.
+    /// Oldest id first.
     pub inputs: Vec<Arc<BlockRecord>>,
+    /// Whether the traces that other blocks share go into a seam.
+    pub settles: bool,
 }
 
 impl Job {
+    /// See [`BlockRecord::ages_from_unix_nanos`].
+    pub(super) fn ages_from_unix_nanos(&self) -> u64 {
+        self.inputs
+            .iter()
+            .map(|input| input.ages_from_unix_nanos())
+            .fold(0, u64::max)
+    }
+
     /// Bytes of the inputs' row groups.
     pub fn bytes(&self) -> u64 {
         self.inputs.iter().map(|input| input.bytes).sum()
@@ -120,6 +138,7 @@ impl Rules {
             input_memory: settings.job_memory_bytes() / 2,
             depth: 0,
             recent_depth: 0,
+            sending_nanos: u64::try_from(2 * settings.interval.duration().as_nanos()).unwrap_or(u64::MAX),
         }
     }
 
@@ -209,29 +228,43 @@ impl Rules {
 /// The merges that are due among the blocks of one tenant, the most urgent first. No two share an input. The result
 /// does not depend on the order of the blocks.
 pub fn due<'a>(blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>, rules: &Rules, now_unix_nanos: u64) -> Vec<Job> {
-    let jobs = due_jobs(blocks, rules, now_unix_nanos).map(|sized| {
+    due_except(blocks, &HashSet::new(), rules, now_unix_nanos)
+}
+
+/// [`due`] without the blocks that other jobs have `taken`.
+pub(super) fn due_except<'a>(
+    blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>,
+    taken: &HashSet<BlockId>,
+    rules: &Rules,
+    now_unix_nanos: u64,
+) -> Vec<Job> {
+    let mut blocks: Vec<_> = blocks.into_iter().collect();
+    let settling = Settling::new(&blocks, rules, now_unix_nanos);
+    blocks.retain(|record| !taken.contains(&record.id) && !settling.waits(record));
+    let mut jobs = settling.jobs_of_seams(&mut blocks);
+    let windows = windows(blocks.iter().copied(), rules, now_unix_nanos).into_iter();
+    let (closed, open): (Vec<_>, Vec<_>) =
+        windows.partition(|((window, _), _)| rules.is_closed(*window, now_unix_nanos));
+    jobs.extend(closed.into_iter().flat_map(|(_, blocks)| jobs_of_closed(blocks, rules)));
+    jobs.extend(open.into_iter().flat_map(|(_, blocks)| jobs_of_open(blocks, rules)));
+    let planned: HashSet<BlockId> = jobs.iter().flatten().map(|sized| sized.record.id).collect();
+    blocks.retain(|record| !planned.contains(&record.id));
+    jobs.extend(settling.jobs_of_unsettled(&blocks));
+    let jobs = jobs.into_iter().map(|sized| {
+        let settles = settling.applies_to(&sized);
         let mut inputs: Vec<_> = sized.into_iter().map(|sized| Arc::clone(sized.record)).collect();
         inputs.sort_by_key(|record| record.id);
         let tenant = inputs[0].tenant.clone();
-        Job { tenant, inputs }
+        Job {
+            tenant,
+            inputs,
+            settles,
+        }
     });
     jobs.collect()
 }
 
-/// The inputs of each merge that is due, closed windows first.
-fn due_jobs<'a>(
-    blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>,
-    rules: &Rules,
-    now_unix_nanos: u64,
-) -> impl Iterator<Item = Vec<Sized<'a>>> {
-    let windows = windows(blocks, rules, now_unix_nanos).into_iter();
-    let (closed, open): (Vec<_>, Vec<_>) =
-        windows.partition(|((window, _), _)| rules.is_closed(*window, now_unix_nanos));
-    let closed = closed.into_iter().flat_map(|(_, blocks)| jobs_of_closed(blocks, rules));
-    closed.chain(open.into_iter().flat_map(|(_, blocks)| jobs_of_open(blocks, rules)))
-}
-
-/// A block that is not full.
+/// A block with its [`Rules::size`].
 #[derive(Debug, Clone, Copy)]
 struct Sized<'a> {
     size: u64,

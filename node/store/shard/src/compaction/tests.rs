@@ -1,5 +1,7 @@
 //! Tests of the compactor with real blocks: every span survives a merge, despite concurrent changes.
 
+mod settling;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -19,6 +21,7 @@ use crate::housekeeping::fixture::{DAY, Fixture, HOUR, START, Span, tenant, trac
 async fn merge_all(compactor: &Compactor) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
     while let Some(claim) = compactor.next() {
+        assert!(outcomes.len() < 200, "the merges do not end");
         outcomes.push(compactor.merge(claim, compactor.merger()).await.unwrap());
     }
     outcomes
@@ -139,47 +142,6 @@ async fn the_checksum_is_that_of_the_object() {
         .unwrap();
     let bytes = stored.bytes().await.unwrap();
     assert_eq!(twox_hash::XxHash3_64::oneshot(&bytes), object.checksum);
-}
-
-#[tokio::test]
-async fn traces_shared_with_other_blocks_stay_listed() {
-    let fixture = Fixture::new();
-    let a = tenant("a");
-    // Trace 1 ends in the next window; trace 2 is in two blocks of this one.
-    fixture.flush(&[(&a, &[(1, 1, START), (2, 1, START)])]).await;
-    fixture
-        .flush(&[(&a, &[(1, 2, START + 1), (2, 2, START + 1), (3, 1, START)])])
-        .await;
-    let later = fixture
-        .flush(&[(&a, &[(1, 3, START + HOUR), (4, 1, START + HOUR)])])
-        .await[0];
-    assert_eq!(listed(&fixture, later), [trace(1)]);
-    let before = fixture.traces(&a).await;
-    fixture.advance(HOUR + HOUR / 2);
-    let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    let outcomes = merge_all(&compactor).await;
-    let [Outcome::Merged(merged)] = outcomes[..] else {
-        panic!("{outcomes:?}")
-    };
-    assert_eq!(listed(&fixture, merged), [trace(1)]);
-    assert_eq!(before, fixture.traces(&a).await);
-}
-
-#[tokio::test]
-async fn all_traces_of_an_input_without_a_split_list_are_checked() {
-    let fixture = Fixture::new();
-    let a = tenant("a");
-    let first = fixture.flush(&[(&a, &[(1, 1, START), (2, 1, START)])]).await[0];
-    fixture.flush(&[(&a, &[(3, 1, START)])]).await;
-    let other = fixture.flush(&[(&a, &[(2, 2, START + HOUR)])]).await[0];
-    set_split(&fixture, first, SplitTraces::All);
-    set_split(&fixture, other, SplitTraces::default());
-    fixture.advance(HOUR + HOUR / 2);
-    let outcomes = merge_all(&fixture.compactor(CompactionSettings::default(), "scratch")).await;
-    let [Outcome::Merged(merged)] = outcomes[..] else {
-        panic!("{outcomes:?}")
-    };
-    assert_eq!(listed(&fixture, merged), [trace(2)]);
 }
 
 async fn two_small_blocks(fixture: &Fixture) {
@@ -378,7 +340,11 @@ async fn a_damaged_block_does_not_keep_its_neighbours_from_being_merged() {
         panic!("{outcome:?}")
     };
     assert!(fixture.view().block(damaged).is_some());
-    assert_eq!(listed(&fixture, merged), [trace(1)]);
+    let seam = fixture.view().blocks_of(&a).find(|record| record.is_seam()).unwrap().id;
+    assert_eq!(
+        (listed(&fixture, merged), listed(&fixture, seam)),
+        (vec![], vec![trace(1)])
+    );
     assert!(compactor.next().is_none());
     fixture.clock.advance(backoff::BACKOFF_MAX);
     assert!(
@@ -613,10 +579,15 @@ async fn run_steps(steps: Vec<Step>) {
         assert_eq!(fixture.traces(&a).await, before);
         check_splits(&fixture, &a).await;
     }
+    let before = fixture.traces(&a).await;
+    fixture.advance(DAY);
+    merge_all(&compactors[0]).await;
+    assert_eq!(fixture.traces(&a).await, before);
+    check_splits(&fixture, &a).await;
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
     fn merges_preserve_traces_under_any_order_of_operations(steps in proptest::collection::vec(step(), 1..20)) {

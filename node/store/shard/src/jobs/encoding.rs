@@ -65,6 +65,9 @@ impl LeaseRequest {
             7 => JobSpec::Delete {
                 objects: message.ids(4)?.into_iter().map(ObjectId).collect(),
             },
+            8 => JobSpec::Settle {
+                inputs: message.ids(4)?,
+            },
             _ => return Err(DecodeError::OutOfRange("kind")),
         };
         let revision = message.varint(3)?;
@@ -109,6 +112,10 @@ fn put_job(out: &mut Vec<u8>, job: &JobSpec) -> u64 {
         JobSpec::Delete { objects } => {
             put_ids(out, 4, objects.iter().map(|object| &object.0));
             7
+        }
+        JobSpec::Settle { inputs } => {
+            put_ids(out, 4, inputs);
+            8
         }
     }
 }

@@ -106,7 +106,7 @@ impl Scheduler {
 
     fn input_bytes(&self, job: &JobSpec) -> u64 {
         let inputs = match job {
-            JobSpec::Merge { inputs } => &inputs[..],
+            JobSpec::Merge { inputs } | JobSpec::Settle { inputs } => &inputs[..],
             JobSpec::Thin { block, .. } | JobSpec::Erase { block, .. } => std::slice::from_ref(block),
             JobSpec::Index { .. } | JobSpec::Probe { .. } | JobSpec::Delete { .. } => &[],
         };

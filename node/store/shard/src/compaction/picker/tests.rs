@@ -70,6 +70,27 @@ const OPEN: u64 = START + HOUR / 2;
 const CLOSED: u64 = START + HOUR + CLOSING_NANOS;
 
 #[test]
+fn flushes_with_split_traces_wait_for_their_late_spans() {
+    let flushes = |count: u64, seconds: u64| {
+        let listing = |n: u64| BlockRecord {
+            split_traces: SplitTraces::Listed([TraceId([1; 16])].into()),
+            ..(*record(n.into(), 100_000, n * seconds * SECOND)).clone()
+        };
+        let blocks: Vec<_> = (0..count).map(listing).map(Arc::new).collect();
+        let job = choose(&blocks, &rules(), blocks.last().unwrap().created_unix_nanos);
+        assert!(job.as_ref().is_none_or(|job| job.settles));
+        ids(job).len()
+    };
+    assert_eq!([flushes(17, 30), flushes(18, 30)], [0, 8], "those of five minutes wait");
+    assert_eq!([flushes(31, 1), flushes(32, 1)], [0, 8], "at most 24 wait");
+    assert_eq!(
+        [flushes(5, 120), flushes(6, 120)],
+        [0, 3],
+        "rare ones do not wait for eight"
+    );
+}
+
+#[test]
 fn an_open_window_merges_once_a_size_class_has_eight_blocks() {
     let mut blocks: Vec<_> = (0..7).map(|n| record(n, 100_000, SECOND)).collect();
     blocks.push(record(7, 5_000, SECOND));
