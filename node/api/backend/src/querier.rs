@@ -174,7 +174,7 @@ pub struct MetricsQuery {
     pub tenants: Tenants,
     pub view: OptionalView,
     pub consistency: Consistency,
-    /// If the answer has more than `series_max` series, those with the smallest labels are kept.
+    /// If the answer has more than `series_max` series, the largest are kept.
     pub limits: Limits,
     pub plan: Arc<MetricsPlan>,
 }

@@ -45,3 +45,6 @@ pub const SHOWN_BYTES_MAX: usize = 2048;
 pub const COMPARE_VALUES_MAX: usize = 1_000;
 /// Maximum number of traces that one query leaves out as too expensive; with more, the query fails.
 pub const LEFT_OUT_MAX: u64 = 100;
+/// The groups that a metrics scan keeps, to return the largest of them: 20,000 pods, and those of their next release. Beyond that
+/// it drops the last by their labels.
+pub const RANKED_GROUPS_MAX: usize = 50_000;

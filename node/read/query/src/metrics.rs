@@ -4,7 +4,8 @@
 //! [`MetricsPartial::finish`]. A partial result is exact except for quantiles (relative error at most
 //! [`sketch::RELATIVE_ERROR`]) and does not depend on how spans are divided into chunks: counts are integers, sums of
 //! integers and durations are exact, exemplars are chosen by hash, and if there are too many series, those with the
-//! smallest labels are kept. The exception is `compare()` of an attribute with very many values ([`attributes`]).
+//! smallest labels are kept for [`MetricsPartial::keep_largest`] to choose from.
+//! The exception is `compare()` of an attribute with very many values ([`attributes`]).
 //!
 //! Hints: `exemplars`, `sample`, `span_sample`, `trace_sample`, `extrapolate` ([`weight`]) and `running`; others are ignored here.
 //!
@@ -15,6 +16,7 @@ pub mod attributes;
 pub mod exemplars;
 pub mod finish;
 mod groups;
+mod largest;
 pub mod partial;
 mod present;
 pub mod scan;
@@ -47,7 +49,9 @@ pub use finish::{Series, SeriesExemplar, SeriesSet};
 pub use partial::MetricsPartial;
 use weight::Sampling;
 
-pub use scan::{ChunkMetrics, Elsewhere, SpanKey, metrics_chunk, metrics_chunk_joining, metrics_chunk_sampling};
+#[expect(deprecated)]
+pub use scan::metrics_chunk_sampling;
+pub use scan::{ChunkMetrics, Elsewhere, SpanKey, metrics_chunk, metrics_chunk_at, metrics_chunk_joining};
 
 /// The time intervals of a metrics query, one per sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -221,7 +225,7 @@ pub struct MetricsPlan {
     now_unix_nanos: u64,
     /// See [`MetricsPlan::drawn`].
     is_drawn: bool,
-    is_for_dashboard: bool,
+    prefers_estimate: bool,
     /// See [`MetricsPlan::with_sliding_window`]; 0 for none.
     sliding_nanos: u64,
     text: String,
@@ -310,7 +314,7 @@ impl MetricsPlan {
             has_sample_hint: query.hints.iter().any(|hint| hint.key == "sample"),
             now_unix_nanos: 0,
             is_drawn: false,
-            is_for_dashboard: false,
+            prefers_estimate: false,
             sliding_nanos: 0,
             text: query.to_string(),
             links: query.follows_links().then(Links::default),
@@ -407,16 +411,22 @@ impl MetricsPlan {
     /// The plan for a client that prefers an estimate to a refusal, and cannot say so: Drilldown's breakdowns have no hints.
     #[must_use]
     pub fn for_dashboard(self) -> MetricsPlan {
+        self.drawn().preferring_estimate()
+    }
+
+    /// [`MetricsPlan::for_dashboard`] without [`MetricsPlan::drawn`].
+    #[must_use]
+    pub fn preferring_estimate(self) -> MetricsPlan {
         MetricsPlan {
-            is_for_dashboard: true,
-            ..self.drawn()
+            prefers_estimate: true,
+            ..self
         }
     }
 
     /// The plan that estimates the result, for a query whose scan has exceeded its budget. `None` if this plan is one already,
     /// or unless the query has the hint `sample=true`, or has no such hint and the plan is [`MetricsPlan::for_dashboard`].
     pub fn estimate(&self) -> Option<MetricsPlan> {
-        let is_allowed = self.may_estimate || (self.is_for_dashboard && !self.has_sample_hint);
+        let is_allowed = self.may_estimate || (self.prefers_estimate && !self.has_sample_hint);
         (is_allowed && !(self.may_estimate && self.is_long_range)).then(|| MetricsPlan {
             may_estimate: true,
             is_long_range: true,
@@ -452,11 +462,15 @@ impl MetricsPlan {
         functions.any(|function| matches!(function, Function::HistogramOverTime(_)))
     }
 
-    /// How many series of each pipeline must be kept for a result of `series_max`. Unlimited if the query selects among
+    /// How many series of each pipeline must be kept to find the `series_max` largest. Unlimited if the query selects among
     /// series, because a dropped series could be the selected one. Then only memory and samples are bounded, and a
     /// query that exceeds those limits is refused.
     pub fn kept_series_max(&self, series_max: usize) -> usize {
-        if self.chooses_series() { usize::MAX } else { series_max }
+        if self.chooses_series() {
+            usize::MAX
+        } else {
+            series_max.max(limits::RANKED_GROUPS_MAX)
+        }
     }
 
     /// Whether a series' presence in the result depends on its values or on other series.

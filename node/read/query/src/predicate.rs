@@ -231,6 +231,12 @@ pub(crate) fn may_match_field(field: &Field, matcher: &Matcher, chunk: &dyn Chun
     if is_running(field) {
         return matcher.accepts_bool(false) || chunk.may_contain(&ColumnRef::Unfinished, &Static::Bool(true));
     }
+    if let Name::Intrinsic(Intrinsic::Duration | Intrinsic::TraceDuration, _) = field.name
+        && !field.of_parent
+        && let Some(longest) = chunk.longest_trace_nanos()
+    {
+        return matcher.accepts_range(0, i64::try_from(longest).unwrap_or(i64::MAX)) != model::column::Verdict::No;
+    }
     match (matcher.wanted(field.ty() == Type::Unknown), probed_columns(field)) {
         (Some(values), Some(columns)) => columns.iter().any(|column| {
             let may_contain = |value: &Static| {

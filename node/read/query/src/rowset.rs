@@ -176,6 +176,18 @@ impl RowSet {
             .map(|(words, first)| RowBatch { first, words })
     }
 
+    /// The first row of the set that is not below `from`.
+    #[inline]
+    pub(crate) fn first_from(&self, from: u32) -> Option<u32> {
+        let mut at = from as usize / 64;
+        let mut word = self.words.get(at)? & (u64::MAX << (from % 64));
+        while word == 0 {
+            at += 1;
+            word = *self.words.get(at)?;
+        }
+        Some(at as u32 * 64 + word.trailing_zeros())
+    }
+
     /// Ascending.
     pub(crate) fn iter(&self) -> impl Iterator<Item = u32> + '_ {
         self.words.iter().enumerate().flat_map(|(w, word)| {

@@ -143,6 +143,16 @@ pub trait Chunk: Send + Sync {
         Ok(None)
     }
 
+    /// A bitmap of the rows whose [`Preorder::parent_distance`] is 0, if that is cheaper to read than the trees.
+    fn tops(&self) -> Result<Option<Vec<u64>>> {
+        Ok(None)
+    }
+
+    /// An upper bound on the duration of the chunk's spans, and of its traces as far as it holds them. Must be cheap.
+    fn longest_trace_nanos(&self) -> Option<u64> {
+        None
+    }
+
     /// By trace ordinal: the earliest start of the trace's spans in this chunk or, for a split trace, possibly an
     /// earlier one from another chunk. `None` if storage does not know; the engine then computes it from the starts.
     fn trace_starts(&self) -> Result<Option<Cow<'_, [u64]>>> {

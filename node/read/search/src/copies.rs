@@ -16,7 +16,6 @@ use hashbrown::{HashMap, HashSet};
 use model::parts::kinds_agree;
 use model::{BlockId, TimeCoverage, TraceId};
 use parking_lot::Mutex;
-use query::Inspected;
 use query::budget::Budget;
 use query::source::{Chunk, ColumnRef, Expected, TimeRange};
 use seeded_bugs::SeededBug;
@@ -24,9 +23,10 @@ use seeded_bugs::SeededBug;
 use crate::caches::shared_traces::{FilteredBlock, Pair, pair};
 use crate::chunk::folded::Cell;
 use crate::context::QueryContext;
+use crate::driver::Driver;
 use crate::error::Result;
-use crate::executor::{self, ChunkOutcome, ScanOperator};
 use crate::job::{Job, row_group_jobs};
+use crate::operator::{ChunkOutcome, ScanOperator, Site};
 use crate::scan_plan::{open_blocks, read_filters, report, tail_jobs};
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
@@ -229,14 +229,16 @@ impl<'a> CopyFinder<'a> {
         }
         let mut homes = Vec::from_iter(shared);
         homes.sort_by_key(|(home, _)| *home);
-        let (ids, mut cost) = (
-            Arc::new(SpanIds {
+        let mut driver = Driver::new(
+            &self.snapshot,
+            context,
+            SpanIds {
                 homes,
                 rows: Mutex::default(),
-            }),
-            ScanStats::default(),
+            },
         );
-        executor::run(&self.snapshot, context, &ids, jobs, &mut cost).await?;
+        driver.run(jobs).await?;
+        let (ids, cost) = (driver.operator, driver.stats);
         // The query's own scan counts these row groups.
         stats.add(ScanStats { row_groups: 0, ..cost });
         Ok(context
@@ -285,9 +287,15 @@ impl ScanOperator for SpanIds {
     const FOLDS_PARTS: bool = false;
     const IGNORES_VIEW: bool = true;
 
-    fn scan_chunk(&self, job: &Job, chunk: &dyn Chunk, (): &mut (), budget: &Budget) -> query::Result<ChunkOutcome> {
-        let Ok(home) = self.homes.binary_search_by_key(&job.home(), |(home, _)| *home) else {
-            return Ok(ChunkOutcome::Skipped);
+    fn scan_chunk(
+        &self,
+        site: &Site<'_>,
+        chunk: &dyn Chunk,
+        (): &mut (),
+        budget: &Budget,
+    ) -> query::Result<ChunkOutcome> {
+        let Ok(home) = self.homes.binary_search_by_key(&site.job.home(), |(home, _)| *home) else {
+            return Ok(ChunkOutcome::default());
         };
         chunk.expect(&Expected {
             columns: vec![ColumnRef::SpanId, ColumnRef::Kind],
@@ -310,10 +318,6 @@ impl ScanOperator for SpanIds {
                 (trace.to_u128(), id, Cell::at(&kinds, *row).int() as u8, home as u32)
             }));
         }
-        Ok(ChunkOutcome::Inspected(Inspected::default()))
-    }
-
-    fn merge_part(&self, (): (), _: &Budget) -> query::Result<()> {
-        Ok(())
+        Ok(ChunkOutcome::default())
     }
 }

@@ -37,6 +37,8 @@ use crate::stats::ScanStats;
 pub const NOTE: &str = "estimated from a sample of";
 /// The spans of a sample: a quarter of a second for a rate.
 const SAMPLE_SPANS: u64 = 10_000_000;
+/// A count of so many sampled traces is within a tenth of the truth in 19 of 20 samples: (1.96 / 0.1)².
+const TRACES_FOR_A_TENTH: u64 = 384;
 /// The spans of a sample for `compare()`, and the most that it reads in full.
 const COMPARED_SPANS: u64 = 1_000_000;
 const COMPARED_IN_FULL_MAX: u64 = 4 * COMPARED_SPANS;
@@ -171,7 +173,12 @@ pub async fn answer(
         }
     }
     answer.partial.merge(sum, budget.limits().series_max);
+    crate::exemplars::identify(&mut answer.partial, snapshot, context, &mut answer.stats).await;
     if sampled < spans || plan.needs_whole_trace() {
+        if (1..spans).contains(&sampled) && !plan.is_comparison() {
+            let traces = (TRACES_FOR_A_TENTH * (spans - sampled)).div_ceil(sampled);
+            note = format!("{note}, so a count of {traces} traces is within about 10 %");
+        }
         // The numbers include foreign spans.
         if context.view.is_some() {
             note = format!("{NOTE} the stored spans");

@@ -1,7 +1,7 @@
 //! The query executor: a query's threads scan its chunks in parallel, newest first, one job at a time.
 //!
-//! Every kind of query goes through [`run`]: searches, metrics queries and tag lookups differ only in their
-//! [`ScanOperator`]. Threads may block; a computing thread holds a [`crate::fair_scheduler::CpuSlot`]. A query starts
+//! [`crate::driver`] calls [`run`] for each batch of jobs.
+//! Threads may block; a computing thread holds a [`crate::fair_scheduler::CpuSlot`]. A query starts
 //! one thread per CPU slot, and another whenever a thread waits for the object store, up to a [`ThreadLimit`]. For cached
 //! data, more threads would only produce more partial results to merge.
 //!
@@ -14,18 +14,18 @@ mod thread_limit;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::{BlockId, TraceId};
+use model::TraceId;
 use parking_lot::Mutex;
 use query::Inspected;
 use query::budget::Budget;
 use query::source::Chunk;
 use seeded_bugs::SeededBug;
-use shard::blocks::OpenBlock;
 use tokio::sync::Notify;
 
 use self::remote::PendingJobs;
 use self::thread_limit::ThreadLimit;
 use crate::chunk::expansion::Expansion;
+use crate::chunk::folded::split_traces_with_parts;
 use crate::chunk::joined::InputChunk;
 use crate::chunk::row_group::{FetchContext, RowGroupChunk, traces_in_row_group};
 use crate::chunk::{TableChunk, hidden, viewed};
@@ -33,142 +33,17 @@ use crate::context::QueryContext;
 use crate::error::{Result, chain, is_unreadable};
 use crate::fair_scheduler::CpuSlot;
 use crate::job::Job;
-use crate::remote_scan::{RemoteMatches, RemoteQuery};
+pub use crate::operator::ProgressObserver;
+use crate::operator::{DeferredReads, ScanOperator, ScanProgress, Site};
 use crate::snapshot::Snapshot;
 use crate::split_traces::{Joiner, open_places};
+use crate::stage::{Piece, Stages};
 use crate::stats::ScanStats;
 use crate::trace::{TraceSources, whole_trace};
 
-/// Receives partial results while a query runs.
-pub trait ProgressObserver<T>: Send + Sync {
-    /// Whether to report a partial result now. Called after every job, so it must be cheap.
-    fn wants_progress(&self) -> bool;
-    /// Receives the partial result.
-    fn show(&self, so_far: T);
-}
-
-/// The progress of a running query.
-pub(crate) struct ScanProgress {
-    pub(crate) stats: ScanStats,
-    /// An upper bound on the span start times in unscanned chunks. `None`: all chunks were scanned.
-    pub(crate) horizon: Option<u64>,
-}
-
-/// The result of scanning one chunk.
-pub(crate) enum ChunkOutcome {
-    /// The chunk was pruned by its metadata, without being read.
-    Skipped,
-    Inspected(Inspected),
-}
-
-/// The logic of one kind of query. Called from several threads at once.
-pub(crate) trait ScanOperator: Send + Sync + 'static {
-    /// One thread's partial result.
-    type Part: Default + Send;
-
-    /// Whether the parts and copies of a span have to be one row.
-    const FOLDS_PARTS: bool = true;
-
-    /// Whether the operator reads the rows that the query's view hides. Its result must then reach no answer.
-    const IGNORES_VIEW: bool = false;
-
-    /// A trace with fewer spans cannot match, and need not be joined.
-    fn spans_min(&self) -> usize {
-        0
-    }
-
-    /// Whether the job can no longer change the result.
-    fn can_skip(&self, _job: &Job) -> bool {
-        false
-    }
-
-    /// False only if the chunk's metadata rules out any match.
-    fn may_match(&self, _job: &Job, _chunk: &dyn Chunk) -> bool {
-        true
-    }
-
-    fn scan_chunk(
-        &self,
-        job: &Job,
-        chunk: &dyn Chunk,
-        part: &mut Self::Part,
-        budget: &Budget,
-    ) -> query::Result<ChunkOutcome>;
-
-    /// Asks for joins of the traces whose parts in a chunk may make a span match. Only the join tells whose span a part belongs
-    /// to, so under a view this gets the chunk as it is stored. Nothing but the choice of joins may depend on it.
-    fn join_parts(
-        &self,
-        _job: &Job,
-        _stored: &dyn Chunk,
-        _part: &mut Self::Part,
-        _budget: &Budget,
-    ) -> query::Result<()> {
-        Ok(())
-    }
-
-    /// Whether to report a partial result now. Called once after every job.
-    fn wants_progress(&self) -> bool {
-        false
-    }
-
-    /// Called after a thread's last chunk, and before each progress report.
-    fn read_deferred(&self, _deferred: &mut DeferredReads) -> query::Result<()> {
-        Ok(())
-    }
-
-    /// Merges a thread's partial result once the thread has no jobs left.
-    fn merge_part(&self, part: Self::Part, budget: &Budget) -> query::Result<()>;
-
-    /// Whether other nodes may scan chunks for this query.
-    fn runs_remotely(&self) -> bool {
-        false
-    }
-
-    /// Whether nodes below feature level 2 know this kind of query.
-    fn runs_on_earlier_releases(&self) -> bool {
-        false
-    }
-
-    /// Whether another node may run this job.
-    fn may_run_remotely(&self, _job: &Job) -> bool {
-        true
-    }
-
-    /// The query that another node needs to scan row groups of these blocks. `None`: they must be scanned locally.
-    fn remote_query(&self, _blocks: &[BlockId]) -> Option<RemoteQuery> {
-        None
-    }
-
-    /// Merges another node's results; false if they do not fit this query.
-    fn merge_remote(&self, _found: RemoteMatches, _budget: &Budget) -> query::Result<bool> {
-        Ok(false)
-    }
-
-    /// Whether the operator records results by block. A remote scan then has row groups of one block only.
-    fn records_blocks(&self) -> bool {
-        false
-    }
-
-    /// Called with another node's results before they are merged, if the operator [records blocks](Self::records_blocks).
-    fn record_remote(&self, _block: BlockId, _found: &RemoteMatches) {}
-
-    /// Called once for each job of a block that has succeeded.
-    fn record_cost(&self, _block: BlockId, _cost: &ScanStats) {}
-
-    /// Sends the partial result to the query's observer.
-    fn report_progress(
-        &self,
-        _part: &mut Self::Part,
-        _budget: &Budget,
-        _progress: &dyn Fn() -> ScanProgress,
-    ) -> query::Result<()> {
-        Ok(())
-    }
-}
-
 struct Shared<W> {
     operator: Arc<W>,
+    stages: Arc<Stages>,
     snapshot: Arc<Snapshot>,
     context: QueryContext,
     jobs: Vec<Job>,
@@ -195,38 +70,6 @@ struct State {
     failure: Option<query::Error>,
 }
 
-/// A thread's context for deferred reads from row groups that it has already scanned.
-pub(crate) struct DeferredReads {
-    fetch_context: FetchContext,
-    cost: ScanStats,
-}
-
-impl DeferredReads {
-    /// Reopens a row group. Its reads are counted when it is passed to [`DeferredReads::done`].
-    pub(crate) fn row_group(&self, block: &Arc<OpenBlock>, group: usize) -> RowGroupChunk {
-        RowGroupChunk::new(Arc::clone(block), group, self.fetch_context.clone())
-    }
-
-    pub(crate) fn budget(&self) -> &Budget {
-        &self.fetch_context.budget
-    }
-
-    /// Records a row group's read cost. Returns `None` if it was unreadable, which the answer then reports.
-    ///
-    /// Errors: every error of `outcome` other than unreadable data.
-    pub(crate) fn done<T>(&mut self, chunk: &RowGroupChunk, outcome: query::Result<T>) -> query::Result<Option<T>> {
-        chunk.count_reads(&mut self.cost);
-        match outcome {
-            Ok(done) => Ok(Some(done)),
-            Err(error) if is_unreadable(&error) => {
-                self.cost.missing.push(chain(&error));
-                Ok(None)
-            }
-            Err(error) => Err(error),
-        }
-    }
-}
-
 /// Runs `jobs`, which are ordered newest first, and adds their cost to `stats`.
 ///
 /// Cancel: dropping the future leaves the threads running until their next budget check; the caller that drops it
@@ -234,7 +77,7 @@ impl DeferredReads {
 pub(crate) async fn run<W: ScanOperator>(
     snapshot: &Arc<Snapshot>,
     context: &QueryContext,
-    operator: &Arc<W>,
+    (operator, stages): (&Arc<W>, &Arc<Stages>),
     jobs: Vec<Job>,
     stats: &mut ScanStats,
 ) -> Result<()> {
@@ -245,6 +88,7 @@ pub(crate) async fn run<W: ScanOperator>(
     let (pending, unfinished) = (PendingJobs::new(jobs.len()), jobs.len());
     let shared = Arc::new(Shared {
         operator: Arc::clone(operator),
+        stages: Arc::clone(stages),
         snapshot: Arc::clone(snapshot),
         context: QueryContext {
             budget: context.budget.for_tenant(&snapshot.tenant),
@@ -461,7 +305,12 @@ impl<W: ScanOperator> Shared<W> {
         let remaining = first.min().map_or(&[][..], |first| &self.jobs[first..]);
         ScanProgress {
             stats: state.stats.clone(),
-            horizon: remaining.iter().map(Job::latest_start).max(),
+            horizon: remaining
+                .iter()
+                .map(Job::latest_start)
+                .chain(self.stages.current().later)
+                .chain(self.stages.latest_waiting())
+                .max(),
         }
     }
 
@@ -474,23 +323,41 @@ impl<W: ScanOperator> Shared<W> {
         }
     }
 
-    /// The only way from a chunk to the operator.
+    /// The only way from a chunk to the operator. `None` if the chunk's metadata has ruled it out.
     fn scan_chunk(
         &self,
-        job: &Job,
+        site: &Site<'_>,
         chunk: &dyn Chunk,
         part: &mut W::Part,
         budget: &Budget,
-    ) -> query::Result<ChunkOutcome> {
-        if self.context.view.is_some() && !job.is_whole() && chunk.may_add_to_spans() {
-            self.operator.join_parts(job, chunk, part, budget)?;
+    ) -> query::Result<Option<Inspected>> {
+        let (operator, mut split) = (&self.operator, Vec::new());
+        if self.context.view.is_some() && site.has_split && chunk.may_add_to_spans() && operator.may_gain_from(chunk) {
+            // The part may be foreign, and then is no bound for the start of the own spans.
+            let traces = split_traces_with_parts(chunk, |trace| site.is_split(trace))?;
+            split.extend(traces.into_iter().map(|trace| (trace, Piece::UNKNOWN)));
         }
-        let mut scan = |chunk: &dyn Chunk| self.operator.scan_chunk(job, chunk, part, budget);
-        match self.context.view.as_ref().filter(|_| !W::IGNORES_VIEW) {
-            None => scan(chunk),
-            Some(view) if !view.has_outlines() && !self.operator.may_match(job, chunk) => Ok(ChunkOutcome::Skipped),
-            Some(view) => Ok(viewed::with_view(view, chunk, budget, scan)?.unwrap_or(ChunkOutcome::Skipped)),
+        let mut scan = |chunk: &dyn Chunk| {
+            operator
+                .may_match(site, chunk)
+                .then(|| operator.scan_chunk(site, chunk, part, budget))
+                .transpose()
+        };
+        let mut outcome = match self.context.view.as_ref().filter(|_| !W::IGNORES_VIEW) {
+            None => scan(chunk)?,
+            Some(view) if !view.has_outlines() && !operator.may_match(site, chunk) => None,
+            Some(view) => viewed::with_view(view, chunk, budget, scan)?.flatten(),
+        };
+        split.extend(outcome.iter_mut().flat_map(|outcome| outcome.split.drain(..)));
+        self.join_later(site.job, split)?;
+        Ok(outcome.map(|outcome| outcome.inspected))
+    }
+
+    fn join_later(&self, job: &Job, split: Vec<(TraceId, Piece)>) -> query::Result<()> {
+        if let Some(block) = job.home().filter(|_| !split.is_empty()) {
+            self.operator.record_joins(block, &split);
         }
+        self.stages.join_later(split, &self.context.budget)
     }
 
     fn run_job(
@@ -501,13 +368,13 @@ impl<W: ScanOperator> Shared<W> {
         slot: &Arc<CpuSlot>,
     ) -> query::Result<ScanStats> {
         budget.check()?;
-        let mut cost = ScanStats::default();
+        let (site, mut cost) = (&Site::new(job, self.stages.current()), ScanStats::default());
         match job {
             Job::Live(chunk) => {
                 slot.take();
                 // Uses the budget that never yields the CPU slot, because borrowing the table blocks appends.
                 let budget = &self.context.budget;
-                let visit = |chunk: &dyn Chunk| self.scan_chunk(job, chunk, part, budget);
+                let visit = |chunk: &dyn Chunk| self.scan_chunk(site, chunk, part, budget);
                 let outcome = chunk.grown_by(SeededBug::ScansLaterSpans).read(|table| {
                     let expansion = Expansion::new(budget);
                     let input = InputChunk::Table(TableChunk::from(table).expanding_into(&expansion));
@@ -516,7 +383,7 @@ impl<W: ScanOperator> Shared<W> {
                     hidden::without(&self.snapshot.hidden, None, folds, input, budget, visit)
                 });
                 slot.release();
-                if let ChunkOutcome::Inspected(inspected) = outcome? {
+                if let Some(inspected) = outcome? {
                     cost.inspected = inspected;
                 }
             }
@@ -530,8 +397,8 @@ impl<W: ScanOperator> Shared<W> {
                 let is_wanted = match job.outside() {
                     _ if only.is_some_and(<[_]>::is_empty) => Ok(false),
                     None => Ok((erased.is_empty() && only.is_none() && chunk.is_folded())
-                        || self.operator.may_match(job, &chunk)),
-                    Some(_) if !self.operator.may_match(job, &chunk) => Ok(false),
+                        || self.operator.may_match(site, &chunk)),
+                    Some(_) if !self.operator.may_match(site, &chunk) => Ok(false),
                     Some(parts) => parts.is_confirmed(&chunk, &fetch_context),
                 };
                 let outcome = is_wanted.and_then(|is_wanted| match is_wanted {
@@ -541,15 +408,15 @@ impl<W: ScanOperator> Shared<W> {
                         W::FOLDS_PARTS,
                         InputChunk::Group(&chunk),
                         budget,
-                        |chunk| self.scan_chunk(job, chunk, part, budget),
+                        |chunk| self.scan_chunk(site, chunk, part, budget),
                     ),
-                    false => Ok(ChunkOutcome::Skipped),
+                    false => Ok(None),
                 });
                 slot.release();
                 chunk.count_reads(&mut cost);
                 match outcome? {
-                    ChunkOutcome::Skipped => cost.row_groups_skipped = 1,
-                    ChunkOutcome::Inspected(inspected) => (cost.row_groups, cost.inspected) = (1, inspected),
+                    None => cost.row_groups_skipped = 1,
+                    Some(inspected) => (cost.row_groups, cost.inspected) = (1, inspected),
                 }
             }
             Job::Trace(trace) if self.snapshot.scanned.claimed.contains(trace) => {
@@ -575,10 +442,10 @@ impl<W: ScanOperator> Shared<W> {
                 slot.take();
                 let expansion = Expansion::new(budget);
                 let chunk = TableChunk::new(&whole.spans).expanding_into(&expansion);
-                let outcome = self.scan_chunk(job, &chunk, part, budget);
+                let outcome = self.scan_chunk(site, &chunk, part, budget);
                 slot.release();
                 budget.release(held);
-                if let ChunkOutcome::Inspected(inspected) = outcome? {
+                if let Some(inspected) = outcome? {
                     cost.inspected = inspected;
                 }
             }
@@ -602,7 +469,7 @@ impl<W: ScanOperator> Shared<W> {
                     spans_min: self.operator.spans_min(),
                 };
                 let joined = joiner.run(traces, |chunk| {
-                    if let ChunkOutcome::Inspected(inspected) = self.scan_chunk(job, chunk, part, budget)? {
+                    if let Some(inspected) = self.scan_chunk(site, chunk, part, budget)? {
                         cost.inspected.add(inspected);
                     }
                     Ok(())

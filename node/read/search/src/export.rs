@@ -13,43 +13,38 @@ mod arrivals;
 mod file;
 mod sliced;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use model::TraceId;
 use model::times::JOINED_WITHIN_NANOS;
 use parking_lot::Mutex;
+use query::TraceSelector;
 use query::budget::Budget;
 use query::flat::{Extent, FlatSpans, flatten_part, may_have_messages};
 use query::source::{Chunk, TimeRange};
-use query::{Inspected, TraceSelector};
 
 pub use self::arrivals::arrivals;
 use self::file::{EncodedRowGroup, SpanFile};
 use self::sliced::Slicer;
 use crate::context::QueryContext;
+use crate::driver::Driver;
 use crate::error::Result;
-use crate::executor::{self, ChunkOutcome, ScanOperator};
 use crate::job::{Job, JoinedPlaces};
-use crate::scan_plan::{ScanPlanner, SplitTraceHandling, tail_jobs};
+use crate::operator::{ChunkOutcome, JoinOrder, ScanOperator, Site};
+use crate::scan_plan::{SplitTraceHandling, tail_jobs};
 use crate::snapshot::Snapshot;
-use crate::stage::{StageRange, Stages};
+use crate::stage::Piece;
 use crate::stats::ScanStats;
 
 /// Chunks that are held at once.
 const CHUNKS_MAX: usize = 4;
 /// Split traces that one job joins, which makes a row group of about a chunk's size.
 const JOINED_AT_ONCE: usize = 4096;
-/// Memory charged per trace that is waiting to be joined.
-const JOIN_BYTES: usize = 96;
 
 struct Export {
     selector: Option<TraceSelector>,
     window: TimeRange,
-    stages: Stages,
-    /// Traces to be joined, with their stages and the latest start in a chunk that holds them.
-    joins: Mutex<BTreeMap<TraceId, (StageRange, u64)>>,
     encoded: Mutex<Vec<EncodedRowGroup>>,
     /// Traces to be written in slices, with the blocks that have their rows.
     deferred: Mutex<Vec<(Vec<TraceId>, Arc<JoinedPlaces>)>>,
@@ -67,41 +62,34 @@ pub async fn write<F: Future<Output = bool>>(
     context: &QueryContext,
     sink: impl Fn(Bytes) -> F,
 ) -> Result<ScanStats> {
-    let export = Arc::new(Export {
+    let export = Export {
         selector,
         window,
-        stages: Stages::default(),
-        joins: Mutex::default(),
         encoded: Mutex::default(),
         deferred: Mutex::default(),
         long: Mutex::default(),
-    });
-    let (mut stats, mut file) = (ScanStats::default(), SpanFile::new()?);
-    let mut planner = ScanPlanner::new(snapshot, context, window, SplitTraceHandling::Join, &mut stats);
-    loop {
-        let mut jobs = match planner.next(&mut stats).await {
-            Some((mut jobs, stage)) => {
-                export.stages.enter(stage);
-                jobs.retain(|job| job.outside().is_none() && job.may_start_in(window));
-                jobs
-            }
-            None if export.joins.lock().is_empty() => break,
-            None => export.take_joins(&context.budget),
-        };
-        while !jobs.is_empty() && stats.missing.is_empty() {
-            let batch = jobs.split_off(jobs.len().saturating_sub(context.scheduler.at_once().min(CHUNKS_MAX)));
-            executor::run(snapshot, context, &export, batch, &mut stats).await?;
+    };
+    let (mut driver, mut file) = (Driver::new(snapshot, context, export), SpanFile::new()?);
+    let export = Arc::clone(&driver.operator);
+    driver.plan(window, SplitTraceHandling::Join);
+    while let Some(mut jobs) = driver.next().await? {
+        jobs.retain(|job| job.is_whole() || (job.outside().is_none() && job.may_start_in(window)));
+        while !jobs.is_empty() && driver.stats.missing.is_empty() {
+            driver
+                .run(jobs.split_off(jobs.len().saturating_sub(context.scheduler.at_once().min(CHUNKS_MAX))))
+                .await?;
             if !export
-                .drain(snapshot, context, (&mut file, &sink), &mut stats.missing)
+                .drain(snapshot, context, (&mut file, &sink), &mut driver.stats.missing)
                 .await?
             {
-                return Ok(stats);
+                return Ok(driver.stats);
             }
         }
-        if !stats.missing.is_empty() {
-            return Ok(stats);
+        if !driver.stats.missing.is_empty() {
+            return Ok(driver.stats);
         }
     }
+    let mut stats = driver.stats;
     export.defer_long(snapshot, context, &mut stats.missing).await;
     if export
         .drain(snapshot, context, (&mut file, &sink), &mut stats.missing)
@@ -154,19 +142,6 @@ impl Export {
             .lock()
             .push((traces, Arc::new(JoinedPlaces { records, spooled })));
     }
-
-    /// Jobs for the split traces; those of neighbouring chunks share one.
-    fn take_joins(&self, budget: &Budget) -> Vec<Job> {
-        let mut joins = Vec::from_iter(std::mem::take(&mut *self.joins.lock()));
-        budget.release(joins.len() * JOIN_BYTES);
-        joins.sort_by_key(|(_, (stages, latest_start))| (stages.first(), *latest_start));
-        let job = |traces: &[(TraceId, (StageRange, u64))]| Job::Join {
-            traces: traces.iter().map(|(trace, _)| *trace).collect(),
-            latest_start: u64::MAX,
-            places: self.stages.places(traces.iter().map(|(_, (stages, _))| *stages)),
-        };
-        joins.chunks(JOINED_AT_ONCE).map(job).collect()
-    }
 }
 
 /// The blocks that a job reads. One that is open already is passed as a spooled one is.
@@ -184,23 +159,20 @@ fn places_of(job: &Job) -> Arc<JoinedPlaces> {
 impl ScanOperator for Export {
     /// Live spans, which are encoded after the scan, because their table takes no spans while it is read.
     type Part = Vec<FlatSpans>;
+    const JOIN_ORDER: JoinOrder = JoinOrder::Bulk(JOINED_AT_ONCE);
 
-    fn may_match(&self, _: &Job, chunk: &dyn Chunk) -> bool {
+    fn may_match(&self, _: &Site<'_>, chunk: &dyn Chunk) -> bool {
         chunk.row_count() > 0 && chunk.start_range().overlaps(&self.window)
     }
 
     fn scan_chunk(
         &self,
-        job: &Job,
+        site: &Site<'_>,
         chunk: &dyn Chunk,
         part: &mut Self::Part,
         budget: &Budget,
     ) -> query::Result<ChunkOutcome> {
-        if !self.may_match(job, chunk) {
-            return Ok(ChunkOutcome::Skipped);
-        }
-        let stage = self.stages.current();
-        let is_split = |trace: &TraceId| stage.may_be_split(trace, job);
+        let (job, is_split) = (site.job, |trace: &TraceId| site.is_split(trace));
         let flatten = |extent| {
             let flat = flatten_part(chunk, (self.selector.as_ref(), self.window), extent, &is_split, budget)?;
             budget.hold(flat.held_bytes() + size_of_val(&*flat.long)).map(|()| flat)
@@ -215,20 +187,14 @@ impl ScanOperator for Export {
                 .lock()
                 .push((std::mem::take(&mut flat.deferred), places_of(job)));
         }
-        let (seen_in, latest_start) = (StageRange::of(stage.number), chunk.start_range().end_unix_nanos);
-        let mut joins = self.joins.lock();
-        let before = joins.len();
-        for trace in &flat.split {
-            joins.entry(*trace).or_insert((seen_in, latest_start)).0.add(seen_in);
-        }
-        budget.hold((joins.len() - before) * JOIN_BYTES)?;
-        drop(joins);
-        let spans = flat.spans.len() as u64;
+        let mut outcome =
+            ChunkOutcome::joining(flat.split.clone(), Piece::starting(chunk.start_range().end_unix_nanos));
+        outcome.inspected.spans = flat.spans.len() as u64;
         part.push(flat);
         if !matches!(job, Job::Live(_)) {
             self.merge_part(std::mem::take(part), budget)?;
         }
-        Ok(ChunkOutcome::Inspected(Inspected { spans, traces: 0 }))
+        Ok(outcome)
     }
 
     fn merge_part(&self, part: Self::Part, budget: &Budget) -> query::Result<()> {

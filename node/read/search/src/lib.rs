@@ -1,7 +1,7 @@
 //! Query execution over the heads of shards and the blocks in the object store.
 //!
-//! Takes a [`snapshot::Snapshot`] of the catalog and the live spans, plans which chunks to read ([`scan_plan`]), and
-//! runs the scan on local threads ([`executor`]) and on other nodes: at the leaders that hold the live spans
+//! Takes a [`snapshot::Snapshot`] of the catalog and the live spans. The [`driver`] plans which chunks to read, and
+//! runs a query's [`operator`] on local threads ([`executor`]) and on other nodes: at the leaders that hold the live spans
 //! ([`live_scan`]) and at the nodes that cache the blocks ([`remote_scan`]). [`chunk`] adapts `block` to `query`; those
 //! crates do not depend on each other. The modules import each other without cycles, which a test checks.
 //!
@@ -13,10 +13,11 @@ pub mod chunk;
 pub mod compare;
 pub mod context;
 mod copies;
+mod driver;
 pub mod error;
 pub mod estimate;
 pub mod executor;
-mod exemplar_sample;
+mod exemplars;
 pub mod export;
 pub mod fair_scheduler;
 #[doc(hidden)]
@@ -27,6 +28,7 @@ pub mod live_scan;
 pub mod live_worker;
 pub mod metrics_query;
 pub mod metrics_source;
+mod operator;
 mod parts;
 pub mod remote_plan;
 pub mod remote_scan;

@@ -205,10 +205,3 @@ fn after_version(bytes: &[u8]) -> Result<&[u8], Malformed> {
 fn expect_end(rest: &[u8]) -> Result<(), Malformed> {
     if rest.is_empty() { Ok(()) } else { Err(Malformed) }
 }
-
-/// The query state that another node needs to scan some blocks.
-pub(crate) struct RemoteQuery {
-    pub(crate) plan: RemotePlan,
-    pub(crate) floor: Option<Place>,
-    pub(crate) split: Vec<TraceId>,
-}

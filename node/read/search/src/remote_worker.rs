@@ -17,12 +17,11 @@ use crate::remote_scan::{RemoteMatches, RemoteScanRequest, RemoteScanResponse};
 use crate::scan_plan::CONCURRENT_OPENS;
 use crate::snapshot::Snapshot;
 use crate::split_set::SplitSet;
-use crate::stats::ScanStats;
 use crate::{metrics_query, search, whole_traces};
 
 /// Scans the row groups of a request. `hidden` are the traces that its [`RemoteScanRequest::hidden`] stands for.
 ///
-/// Errors: budget errors. Unreadable data is reported in [`ScanStats::missing`].
+/// Errors: budget errors. Unreadable data is reported in the statistics.
 pub async fn run(
     remote_scan: RemoteScanRequest,
     view: Arc<CatalogView>,
@@ -31,7 +30,6 @@ pub async fn run(
 ) -> Result<RemoteScanResponse> {
     let mut unknown_blocks = Vec::new();
     let mut jobs = Vec::new();
-    let mut stats = ScanStats::default();
     let opening = futures::stream::iter(remote_scan.groups).map(|(id, groups)| {
         let record = view.block(id).filter(|record| record.tenant == remote_scan.tenant);
         let (record, view) = (record.cloned(), &view);
@@ -58,27 +56,22 @@ pub async fn run(
         hidden,
         ..Snapshot::of_blocks(view, &remote_scan.tenant)
     });
-    let split = SplitSet::of(remote_scan.split);
-    let found = match &remote_scan.plan {
-        RemotePlan::Search(plan) => {
-            search::search_row_groups(&snapshot, plan, split, remote_scan.floor, jobs, context, &mut stats).await?
-        }
-        RemotePlan::Metrics(plan) => {
-            metrics_query::measure_row_groups(&snapshot, plan, split, jobs, context, &mut stats).await?
-        }
+    let assignment = (jobs, SplitSet::of(remote_scan.split));
+    let (found, stats) = match &remote_scan.plan {
+        RemotePlan::Search(plan) => search::serve(&snapshot, (plan, remote_scan.floor), assignment, context).await?,
+        RemotePlan::Metrics(plan) => metrics_query::serve(&snapshot, plan, assignment, context).await?,
         RemotePlan::Pods(window, filter) => {
             let parts = Arc::<Inventories>::default();
             let visitor = parts.visitor(*window, filter.as_ref());
-            whole_traces::scan_row_groups(&snapshot, *window, split, jobs, context, visitor, &mut stats).await?;
-            RemoteMatches::Compared(encode(&parts.finish()), Vec::new())
+            let (joins, stats) = whole_traces::serve(&snapshot, (*window, visitor), assignment, context).await?;
+            (RemoteMatches::Compared(encode(&parts.finish()), joins), stats)
         }
         RemotePlan::Requests(scan, sampling) => {
             let collector = Arc::new(Collector::for_part(*sampling));
-            let (visitor, window) = (request_visitor(scan, &collector), scan.window);
-            let joins =
-                whole_traces::scan_row_groups(&snapshot, window, split, jobs, context, visitor, &mut stats).await?;
+            let visitor = request_visitor(scan, &collector);
+            let (joins, stats) = whole_traces::serve(&snapshot, (scan.window, visitor), assignment, context).await?;
             let encoding = context.compute(&snapshot.tenant, move |_| Ok(encode(&collector.finish())));
-            RemoteMatches::Compared(encoding.await?, joins)
+            (RemoteMatches::Compared(encoding.await?, joins), stats)
         }
         _ => {
             let message = "this kind of query is not run on the row groups of another node".to_owned();

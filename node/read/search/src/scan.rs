@@ -6,16 +6,15 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use query::Inspected;
 use query::budget::Budget;
 use query::codec::{Codec, decode};
 use query::source::{Chunk, TimeRange};
 
 use crate::context::QueryContext;
+use crate::driver::Driver;
 use crate::error::{Error, Result};
-use crate::executor::{self, ChunkOutcome, ProgressObserver, ScanOperator, ScanProgress};
-use crate::job::Job;
-use crate::scan_plan::{ScanPlanner, SplitTraceHandling};
+use crate::operator::{ChunkOutcome, ProgressObserver, ScanOperator, ScanProgress, Site};
+use crate::scan_plan::SplitTraceHandling;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
 
@@ -46,7 +45,7 @@ struct Scan<T, F> {
     observer: Option<ScanObserver<T>>,
 }
 
-/// Calls `work` for every chunk that overlaps `window`, each thread with its own `T`.
+/// Calls `work` for every chunk that overlaps `window`, each thread with its own `T`. The leaders of other tails add theirs.
 ///
 /// If the budget runs out, the results so far are returned. Errors: the first error of kind rejected that `work`
 /// returns. Unreadable data is reported in the result instead.
@@ -58,84 +57,51 @@ pub async fn scan<T, F>(
     work: F,
 ) -> Result<Scanned<T>>
 where
-    T: Default + Send + 'static,
-    F: Fn(&dyn Chunk, &mut T, &Budget) -> query::Result<()> + Send + Sync + 'static,
-{
-    resume(Scanned::default(), snapshot, window, context, observer, work).await
-}
-
-/// [`scan`], beginning with the parts that the leaders of other tails have sent.
-pub(crate) async fn scan_after_leaders<T, F>(
-    snapshot: &Arc<Snapshot>,
-    window: TimeRange,
-    context: &QueryContext,
-    observer: Option<ScanObserver<T>>,
-    work: F,
-) -> Result<Scanned<T>>
-where
     T: Codec + Default + Send + 'static,
     F: Fn(&dyn Chunk, &mut T, &Budget) -> query::Result<()> + Send + Sync + 'static,
 {
-    let (parts, mut stats) = (Arc::<Mutex<Vec<T>>>::default(), ScanStats::default());
-    let into = Arc::clone(&parts);
-    let merge = move |found: &[u8], _: &Budget| Ok(decode(found).map(|part| into.lock().push(part)).is_ok());
-    let merged = snapshot
-        .scanned
-        .merge(&snapshot.tenant, context, &mut stats, merge)
-        .await;
-    let parts = std::mem::take(&mut *parts.lock());
-    let cut = merged.err();
-    resume(Scanned { parts, stats, cut }, snapshot, window, context, observer, work).await
-}
-
-async fn resume<T, F>(
-    Scanned {
-        parts,
-        mut stats,
-        mut cut,
-    }: Scanned<T>,
-    snapshot: &Arc<Snapshot>,
-    window: TimeRange,
-    context: &QueryContext,
-    observer: Option<ScanObserver<T>>,
-    work: F,
-) -> Result<Scanned<T>>
-where
-    T: Default + Send + 'static,
-    F: Fn(&dyn Chunk, &mut T, &Budget) -> query::Result<()> + Send + Sync + 'static,
-{
-    let scan = Arc::new(Scan {
-        work,
-        parts: Mutex::new(parts),
-        observer,
-    });
-    let mut planner = ScanPlanner::new(snapshot, context, window, SplitTraceHandling::Ignore, &mut stats);
-    while cut.is_none()
-        && let Some((jobs, _)) = planner.next(&mut stats).await
-    {
-        cut = match executor::run(snapshot, context, &scan, jobs, &mut stats).await {
-            Ok(()) => None,
-            Err(Error::Query(error)) if matches!(error.kind(), query::Kind::Cancelled | query::Kind::TooExpensive) => {
-                Some(error)
-            }
-            Err(error) => return Err(error),
-        };
-    }
-    let parts = std::mem::take(&mut *scan.parts.lock());
+    let parts = Mutex::default();
+    let mut driver = Driver::new(snapshot, context, Scan { work, parts, observer });
+    driver.plan(window, SplitTraceHandling::Ignore);
+    let scanning = async {
+        driver.merge_live().await?;
+        driver.run_planned(|_| true).await
+    };
+    let cut = match scanning.await {
+        Ok(()) => None,
+        Err(Error::Query(error)) if matches!(error.kind(), query::Kind::Cancelled | query::Kind::TooExpensive) => {
+            Some(error)
+        }
+        Err(error) => return Err(error),
+    };
+    let (parts, stats) = (std::mem::take(&mut *driver.operator.parts.lock()), driver.stats);
     Ok(Scanned { parts, stats, cut })
 }
 
 impl<T, F> ScanOperator for Scan<T, F>
 where
-    T: Default + Send + 'static,
+    T: Codec + Default + Send + 'static,
     F: Fn(&dyn Chunk, &mut T, &Budget) -> query::Result<()> + Send + Sync + 'static,
 {
     type Part = T;
     const FOLDS_PARTS: bool = false;
 
-    fn scan_chunk(&self, _: &Job, chunk: &dyn Chunk, part: &mut T, budget: &Budget) -> query::Result<ChunkOutcome> {
-        (self.work)(chunk, part, budget)?;
-        Ok(ChunkOutcome::Inspected(Inspected::default()))
+    fn may_end_early(&self, _: bool) -> bool {
+        true
+    }
+
+    fn scan_chunk(
+        &self,
+        _: &Site<'_>,
+        chunk: &dyn Chunk,
+        part: &mut T,
+        budget: &Budget,
+    ) -> query::Result<ChunkOutcome> {
+        (self.work)(chunk, part, budget).map(|()| ChunkOutcome::default())
+    }
+
+    fn merge_live(&self, found: &[u8], _: &Budget) -> query::Result<bool> {
+        Ok(decode(found).map(|part| self.parts.lock().push(part)).is_ok())
     }
 
     fn wants_progress(&self) -> bool {

@@ -58,7 +58,7 @@ pub(crate) struct ScanPlanner<'a> {
     blocks: &'a Blocks,
     shared_traces: &'a SharedTraces,
     window: TimeRange,
-    split_handling: SplitTraceHandling,
+    pub(crate) split_handling: SplitTraceHandling,
     /// Blocks in the window, newest first.
     inside: Vec<Arc<BlockRecord>>,
     taken: usize,
@@ -120,7 +120,6 @@ impl<'a> ScanPlanner<'a> {
             jobs.extend(row_group_jobs(block, Some(record.id), 0..block.index().fences().len()));
         }
         let mut stage = Stage {
-            number: self.stages + usize::from(self.scanned_spooled.is_some()),
             later: self.inside.get(self.taken).map(|record| latest(record, self.window)),
             ..Stage::default()
         };
@@ -185,7 +184,6 @@ impl<'a> ScanPlanner<'a> {
         self.scanned_spooled = Some(spooled.clone());
         let records = snapshot.blocks().cloned().collect();
         let stage = Stage {
-            number: 0,
             split: SplitSet {
                 tail: self.split_tails.iter().chain(&**shared).copied().collect(),
                 ..SplitSet::default()
@@ -205,13 +203,14 @@ impl<'a> ScanPlanner<'a> {
     }
 
     /// Extrapolates the bytes read so far to all blocks in the window, and fails early if the query would far exceed
-    /// its limit.
-    pub(crate) fn check_projected_bytes(&self, budget: &Budget) -> query::Result<()> {
+    /// its limit. With `has_fallback` any excess is enough.
+    pub(crate) fn check_projected_bytes(&self, budget: &Budget, has_fallback: bool) -> query::Result<()> {
         if self.taken == 0 {
             return Ok(());
         }
-        let bytes = |records: &[Arc<BlockRecord>]| records.iter().map(|record| record.bytes).sum();
-        budget.foresee_bytes(bytes(&self.inside[..self.taken]), bytes(&self.inside))
+        let bytes = |records: &[Arc<BlockRecord>]| records.iter().map(|record| record.bytes).sum::<u64>();
+        let (done, all) = (bytes(&self.inside[..self.taken]), bytes(&self.inside));
+        budget.foresee_bytes(done, if has_fallback { 2 * all } else { all })
     }
 
     /// The blocks of the next stage.
@@ -320,6 +319,7 @@ impl<'a> ScanPlanner<'a> {
             tail_by_block,
             unlisted,
             scanned: scanned.into_iter().map(|block| (block.record.id, block)).collect(),
+            ..SplitSet::default()
         };
         (split, records, outside)
     }

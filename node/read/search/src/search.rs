@@ -18,7 +18,6 @@
 mod cross_tenant;
 mod cutoff;
 mod deferred;
-mod part_sizes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,31 +29,25 @@ use query::answer::{Order, Place, TopTraces, TraceMatch};
 use query::budget::Budget;
 use query::codec::decode;
 use query::source::Chunk;
-use query::{ChunkFinds, Find, Finds, Marks, SearchPlan, SplitCandidate};
+use query::{Find, SearchPlan, SplitCandidate};
 use shard::blocks::OpenBlock;
 
 pub use self::cross_tenant::{RankedPage, SearchPage};
 use self::cutoff::Cutoff;
 use self::deferred::{DeferredFinds, RowGroupFinds};
-use self::part_sizes::PartSizes;
-use crate::chunk::folded::split_traces_with_parts;
 use crate::chunk::row_group::{RowGroupChunk, prefetch_all};
 use crate::context::QueryContext;
+use crate::driver::{Assignment, Driver};
 use crate::error::{Result, is_unreadable};
-use crate::executor::{self, ChunkOutcome, DeferredReads, ProgressObserver, ScanOperator, ScanProgress};
 use crate::job::Job;
+use crate::operator::{ChunkOutcome, DeferredReads, JoinOrder, ProgressObserver, ScanOperator, ScanProgress, Site};
 use crate::parts::with_parts;
 use crate::remote_plan::RemotePlan;
-use crate::remote_scan::{self, RemoteQuery};
-use crate::scan_plan::{ScanPlanner, SplitTraceHandling};
+use crate::remote_scan::{LISTED_SPANS_MAX, RemoteMatches};
+use crate::scan_plan::SplitTraceHandling;
 use crate::snapshot::Snapshot;
-use crate::split_set::SplitSet;
-use crate::stage::{Stage, StageRange, Stages};
+use crate::stage::Piece;
 use crate::stats::ScanStats;
-
-/// Traces joined by the first job: few, because newer matches often make the rest unnecessary. Each further job joins
-/// three times as many as all earlier jobs together, which bounds how often a row group is reread.
-const JOINED_FIRST: usize = 16;
 
 /// One tenant's search results.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -70,7 +63,6 @@ pub type SearchObserver = Arc<dyn ProgressObserver<SearchAnswer>>;
 /// State shared by the threads of one search.
 struct Search {
     plan: Arc<SearchPlan>,
-    stages: Stages,
     /// In a remote scan: the floor of the coordinating node. See [`Search::floor`].
     floor: Option<Place>,
     found: Mutex<Found>,
@@ -86,18 +78,6 @@ struct Found {
     deferred: DeferredFinds,
     /// Whether a deferred match proved unreadable. It may have displaced readable matches.
     has_unreadable: bool,
-    /// Split traces that may have to be joined.
-    split: BTreeMap<TraceId, Candidate>,
-}
-
-/// A split trace of which parts were scanned.
-struct Candidate {
-    /// The earliest start among the scanned parts.
-    start_unix_nanos: u64,
-    marks: Marks,
-    /// An upper bound on the matching spans of the scanned parts.
-    spans_max: usize,
-    stages: StageRange,
 }
 
 /// Searches a snapshot.
@@ -125,20 +105,21 @@ async fn search_once(
     observer: Option<SearchObserver>,
     reads_eagerly: bool,
 ) -> Result<Option<SearchAnswer>> {
-    let mut stats = ScanStats::default();
-    let search = Arc::new(Search {
+    let search = Search {
         reads_eagerly,
         cutoff: plan
             .stops_within()
             .map(|time_max| Cutoff::new(&context.budget, time_max)),
         ..Search::new(plan, context, None, observer)
-    });
-    search.merge_scanned(snapshot, context, &mut stats).await?;
+    };
+    let mut driver = Driver::new(snapshot, context, search);
     if let Some(trace) = plan.only_trace() {
-        executor::run(snapshot, context, &search, vec![Job::Trace(trace)], &mut stats).await?;
+        driver.look_up(&[trace]).await?;
     } else {
+        // The floor of the leaders' matches spares most blocks.
+        driver.merge_live().await?;
         let window = plan.window();
-        let mut planner = ScanPlanner::new(snapshot, context, window, SplitTraceHandling::Join, &mut stats);
+        let planner = driver.plan(window, SplitTraceHandling::Join);
         if plan.needs_running() && snapshot.only_in_blocks.is_none() {
             let (records, asked) = (snapshot.blocks_in(window).cloned(), plan.request().window);
             let (start, end) = (asked.start_unix_nanos, asked.end_unix_nanos);
@@ -148,38 +129,27 @@ async fn search_once(
             blocks.extend(inside.iter().map(|record| record.id));
             planner.only(&blocks);
         }
-        let mut tails = planner.tails_first(&mut stats).await;
-        while let Some((jobs, stage)) = match tails.take() {
-            None => planner.next(&mut stats).await,
-            tails => tails,
-        } {
-            let later = stage.later;
-            search.stages.enter(stage);
-            executor::run(snapshot, context, &search, jobs, &mut stats).await?;
-            if later.is_some_and(|later| search.is_below_floor(later) || search.is_cut_off(later, false)) {
-                break;
-            }
-            // A search with matches may end early, so its bytes are not extrapolated.
-            if search.cutoff.is_none() && (plan.order() == Order::Slowest || !search.has_matches()) {
-                planner.check_projected_bytes(&context.budget)?;
-            }
-        }
-    }
-    {
+        let search = Arc::clone(&driver.operator);
+        driver
+            .run_planned(|job| !job.is_whole() || !search.found.lock().has_unreadable)
+            .await?;
         let found = search.found.lock();
-        context.budget.release(found.split.len() * search.candidate_bytes());
         if found.has_unreadable {
             context.budget.release(found.top.held_bytes());
             return Ok(None);
         }
     }
-    let joins = search.joins();
-    if !joins.is_empty() {
-        executor::run(snapshot, context, &search, joins, &mut stats).await?;
-    }
-    stats.missing.extend(search.cutoff.as_ref().and_then(Cutoff::note));
-    let traces = search.found.lock().top.iter().cloned().collect();
-    Ok(Some(SearchAnswer { traces, stats }))
+    Ok(Some(answer(driver)))
+}
+
+fn answer(
+    Driver {
+        operator, mut stats, ..
+    }: Driver<'_, Search>,
+) -> SearchAnswer {
+    stats.missing.extend(operator.cutoff.as_ref().and_then(Cutoff::note));
+    let traces = operator.found.lock().top.iter().cloned().collect();
+    SearchAnswer { traces, stats }
 }
 
 /// Searches only `traces`. Leaders must have scanned for [`RemotePlan::Lookup`].
@@ -191,42 +161,30 @@ pub async fn look_up(
     traces: &[TraceId],
     context: &QueryContext,
 ) -> Result<SearchAnswer> {
-    let (search, mut stats) = (Arc::new(Search::new(plan, context, None, None)), ScanStats::default());
-    search.merge_scanned(snapshot, context, &mut stats).await?;
-    let jobs = traces.iter().copied().map(Job::Trace).collect();
-    executor::run(snapshot, context, &search, jobs, &mut stats).await?;
-    let traces = search.found.lock().top.iter().cloned().collect();
-    Ok(SearchAnswer { traces, stats })
+    let mut driver = Driver::new(snapshot, context, Search::new(plan, context, None, None));
+    driver.look_up(traces).await?;
+    Ok(answer(driver))
 }
 
-/// Searches row groups for the coordinating node, which joins the traces in `split` itself and needs no matches ranked
-/// after `floor`.
-pub(crate) async fn search_row_groups(
+/// Searches row groups for the coordinating node, which needs no matches ranked after `floor`.
+pub(crate) async fn serve(
     snapshot: &Arc<Snapshot>,
-    plan: &Arc<SearchPlan>,
-    split: SplitSet,
-    floor: Option<Place>,
-    jobs: Vec<Job>,
+    (plan, floor): (&SearchPlan, Option<Place>),
+    assignment: Assignment,
     context: &QueryContext,
-    stats: &mut ScanStats,
-) -> Result<remote_scan::RemoteMatches> {
-    let search = Arc::new(Search::new(plan, context, floor, None));
-    search.stages.enter(Stage {
-        split,
-        ..Stage::default()
-    });
-    executor::run(snapshot, context, &search, jobs, stats).await?;
-    let mut found = search.found.lock();
-    let split = std::mem::take(&mut found.split).into_iter();
-    let split = split.map(|(trace_id, candidate)| SplitCandidate {
-        trace_id,
-        start_unix_nanos: candidate.start_unix_nanos,
-        marks: candidate.marks,
-    });
-    Ok(remote_scan::RemoteMatches::Search(
-        found.top.iter().cloned().collect(),
-        split.collect(),
-    ))
+) -> Result<(RemoteMatches, ScanStats)> {
+    let mut driver = Driver::new(snapshot, context, Search::new(plan, context, floor, None));
+    let split = driver
+        .serve(assignment)
+        .await?
+        .into_iter()
+        .map(|(trace_id, piece)| SplitCandidate {
+            trace_id,
+            start_unix_nanos: piece.start_unix_nanos,
+            marks: piece.marks,
+        });
+    let SearchAnswer { traces, stats } = answer(driver);
+    Ok((RemoteMatches::Search(traces, split.collect()), stats))
 }
 
 impl Found {
@@ -251,13 +209,11 @@ impl Search {
     fn new(plan: &SearchPlan, context: &QueryContext, floor: Option<Place>, observer: Option<SearchObserver>) -> Self {
         Self {
             plan: Arc::new(plan.clone().at(context.scheduler.unix_nanos())),
-            stages: Stages::default(),
             floor,
             found: Mutex::new(Found {
                 top: TopTraces::in_order(plan.request().limit, plan.order()),
                 deferred: DeferredFinds::new(),
                 has_unreadable: false,
-                split: BTreeMap::new(),
             }),
             observer,
             reads_eagerly: false,
@@ -265,30 +221,10 @@ impl Search {
         }
     }
 
-    /// Begins with the leaders' matches, whose floor spares most blocks.
-    async fn merge_scanned(
-        self: &Arc<Self>,
-        snapshot: &Snapshot,
-        context: &QueryContext,
-        stats: &mut ScanStats,
-    ) -> query::Result<()> {
-        let search = Arc::clone(self);
-        let merge = move |found: &[u8], budget: &Budget| match decode(found) {
-            Ok(traces) => search.merge_remote(remote_scan::RemoteMatches::Search(traces, Vec::new()), budget),
-            Err(_) => Ok(false),
-        };
-        snapshot.scanned.merge(&snapshot.tenant, context, stats, merge).await
-    }
-
     /// The top-N threshold: traces ranked after this position cannot be in the result.
     fn floor(&self) -> Option<Place> {
         let here = self.found.lock().floor(&self.plan);
         [here, self.floor].into_iter().flatten().min()
-    }
-
-    fn has_matches(&self) -> bool {
-        let found = self.found.lock();
-        !found.top.is_empty() || !found.split.is_empty() || found.deferred.places().next().is_some()
     }
 
     /// Whether traces that start at or before this time can no longer be in the result.
@@ -304,44 +240,6 @@ impl Search {
         self.cutoff
             .as_ref()
             .is_some_and(|cutoff| cutoff.leaves_out(latest_start.min(self.plan.window().end_unix_nanos), is_join))
-    }
-
-    /// Memory charged per split candidate. No floor limits their number in [`Order::Slowest`], so the budget has to.
-    fn candidate_bytes(&self) -> usize {
-        match self.plan.order() {
-            Order::Newest => 0,
-            Order::Slowest => 2 * size_of::<(TraceId, Candidate)>(),
-        }
-    }
-
-    /// Jobs that join the split traces, newest first by their scanned parts. A joined trace starts no later than its
-    /// parts.
-    fn joins(&self) -> Vec<Job> {
-        let (mut found, spans_min) = (self.found.lock(), self.plan.spans_min());
-        let mut candidates: Vec<(Place, StageRange)> = std::mem::take(&mut found.split)
-            .into_iter()
-            .filter(|(_, candidate)| self.plan.may_join(candidate.marks) && candidate.spans_max >= spans_min)
-            .map(|(trace, candidate)| (Place::new(candidate.start_unix_nanos, trace), candidate.stages))
-            .collect();
-        candidates.sort_unstable_by_key(|(place, stages)| {
-            (std::cmp::Reverse(place.start_unix_nanos()), stages.first(), *place)
-        });
-        let mut jobs = Vec::new();
-        let (mut rest, mut before) = (candidates.as_slice(), 0);
-        while let Some((first, stages)) = rest.first() {
-            // Traces of one stage lie in the same few blocks.
-            let batch = rest.iter().take(JOINED_FIRST.max(3 * before));
-            let batch = batch.take_while(|(_, others)| others.first() == stages.first()).count();
-            let (next, later) = rest.split_at(batch);
-            jobs.push(Job::Join {
-                traces: next.iter().map(|(place, _)| place.trace_id()).collect(),
-                latest_start: first.start_unix_nanos(),
-                places: self.stages.places(next.iter().map(|(_, stages)| *stages)),
-            });
-            before += next.len();
-            rest = later;
-        }
-        jobs
     }
 
     /// Stores the matches of a row group, whose result fields are read later unless better matches displace them.
@@ -378,65 +276,46 @@ impl Search {
             if traces.is_none() {
                 self.found.lock().has_unreadable = true;
             }
-            let traces = traces.unwrap_or_default();
-            let finds = ChunkFinds {
-                held_bytes: traces.iter().map(TraceMatch::held_bytes).sum(),
-                traces,
-                ..ChunkFinds::default()
-            };
-            self.merge_read(&places, finds, &PartSizes::default(), reads.budget())?;
+            self.merge(&places, traces.unwrap_or_default(), reads.budget())?;
         }
         Ok(())
     }
 
-    /// Merges the matches of `chunk`, or without one those of another node.
-    fn merge(&self, finds: ChunkFinds, chunk: Option<&dyn Chunk>, budget: &Budget) -> query::Result<()> {
-        // A search for running spans skips the parts without one.
-        let counts_spans = self.plan.spans_min() > 1 && !self.plan.needs_running();
-        let sizes = match chunk.filter(|_| counts_spans) {
-            Some(chunk) => PartSizes::of(chunk, &finds.split)?,
-            None => PartSizes::default(),
-        };
-        self.merge_read(&[], finds, &sizes, budget)
-    }
-
-    /// Merges matches into the result, and removes their deferred entries at `places`.
-    fn merge_read(&self, places: &[Place], finds: ChunkFinds, sizes: &PartSizes, budget: &Budget) -> query::Result<()> {
+    /// Merges matches that are charged to the budget, and removes their deferred entries at `places`.
+    fn merge(&self, places: &[Place], traces: Vec<TraceMatch>, budget: &Budget) -> query::Result<()> {
         let mut found = self.found.lock();
         budget.release(found.deferred.read(places));
-        let held = |found: &Found| found.top.held_bytes() + found.split.len() * self.candidate_bytes();
-        let before = held(&found);
-        for trace in finds.traces {
+        let before = found.top.held_bytes() + traces.iter().map(TraceMatch::held_bytes).sum::<usize>();
+        for trace in traces {
             found.top.push(trace);
         }
-        let stage = StageRange::of(self.stages.current().number);
-        for part in finds.split {
-            let known = found.split.entry(part.trace_id).or_insert(Candidate {
-                start_unix_nanos: part.start_unix_nanos,
-                marks: Marks::default(),
-                spans_max: 0,
-                stages: stage,
-            });
-            known.start_unix_nanos = known.start_unix_nanos.min(part.start_unix_nanos);
-            known.marks.add(part.marks);
-            known.spans_max = known.spans_max.saturating_add(sizes.spans_max(&part.trace_id));
-            known.stages.add(stage);
-        }
-        // Moves the charge from the chunk to the search. Under the lock, so that no thread releases bytes that another
-        // has yet to charge.
-        let (before, after) = (before + finds.held_bytes, held(&found));
+        // Under the lock, so that no thread releases bytes that another has yet to charge.
+        let after = found.top.held_bytes();
         budget.release(before.saturating_sub(after));
         budget.hold(after.saturating_sub(before))
+    }
+
+    /// A span matches by a row that matches or adds to it, and a piece with such a row is a candidate. So the candidates' rows bound
+    /// the spans that `count()` can find, except in a search for running spans, which skips the pieces without one.
+    fn pieces(&self, chunk: &dyn Chunk, split: &[SplitCandidate]) -> query::Result<Vec<(TraceId, Piece)>> {
+        let mut pieces: BTreeMap<_, _> = split.iter().map(Piece::of).collect();
+        if !pieces.is_empty() && self.plan.spans_min() > 1 && !self.plan.needs_running() {
+            pieces.values_mut().for_each(|piece| piece.spans_max = 0);
+            let traces = chunk.traces()?;
+            for run in traces.ordinals.chunk_by(|one, next| one == next) {
+                pieces
+                    .entry(traces.ids[run[0] as usize])
+                    .and_modify(|piece| piece.spans_max += run.len());
+            }
+        }
+        Ok(pieces.into_iter().collect())
     }
 
     /// The matches whose rank can no longer change.
     fn final_results(&self, progress: ScanProgress) -> SearchAnswer {
         let found = self.found.lock();
-        // A trace that is still to be joined starts no later than its scanned part.
-        let joined_later = found.split.values().map(|candidate| candidate.start_unix_nanos).max();
         let read_later = found.deferred.places().next().map(|place| place.start_unix_nanos());
-        let scanned_later = progress.horizon.max(self.stages.current().later);
-        let horizon = scanned_later.max(joined_later).max(read_later);
+        let horizon = progress.horizon.max(read_later);
         let is_final = |trace: &&TraceMatch| {
             self.plan.order() == Order::Newest && horizon.is_none_or(|horizon| trace.start_unix_nanos > horizon)
         };
@@ -452,6 +331,21 @@ const CONCURRENT_READS: usize = 8;
 
 impl ScanOperator for Search {
     type Part = ();
+    const JOIN_ORDER: JoinOrder = JoinOrder::Newest;
+
+    fn may_join(&self, pieces: &Piece) -> bool {
+        self.plan.may_join(pieces.marks)
+    }
+
+    fn may_end_early(&self, has_split_matches: bool) -> bool {
+        let found = self.found.lock();
+        let has_matches = has_split_matches || !found.top.is_empty() || found.deferred.places().next().is_some();
+        self.cutoff.is_some() || (self.plan.order() == Order::Newest && has_matches)
+    }
+
+    fn is_done_before(&self, latest_start: u64) -> bool {
+        self.is_below_floor(latest_start) || self.is_cut_off(latest_start, false)
+    }
 
     fn spans_min(&self) -> usize {
         self.plan.spans_min()
@@ -465,61 +359,36 @@ impl ScanOperator for Search {
         self.is_below_floor(latest_start) || (is_stored && self.is_cut_off(latest_start, job.is_whole()))
     }
 
-    fn may_match(&self, job: &Job, chunk: &dyn Chunk) -> bool {
-        let has_split = !job.is_whole() && (job.outside().is_some() || !self.stages.current().split.is_empty());
-        self.plan.may_match(chunk, has_split)
+    fn may_match(&self, site: &Site<'_>, chunk: &dyn Chunk) -> bool {
+        self.plan.may_match(chunk, site.has_split)
     }
 
-    fn scan_chunk(&self, job: &Job, chunk: &dyn Chunk, (): &mut (), budget: &Budget) -> query::Result<ChunkOutcome> {
-        let floor = self.floor();
-        if !self.may_match(job, chunk) {
-            return Ok(ChunkOutcome::Skipped);
-        }
-        let stage = self.stages.current();
-        let is_split = |trace: &TraceId| stage.may_be_split(trace, job);
-        let (block, group) = match job {
-            Job::RowGroup { block, group, .. } if !self.reads_eagerly && !chunk.is_subset() => (block, *group),
+    fn scan_chunk(
+        &self,
+        site: &Site<'_>,
+        chunk: &dyn Chunk,
+        (): &mut (),
+        budget: &Budget,
+    ) -> query::Result<ChunkOutcome> {
+        let is_split = |trace: &TraceId| site.is_split(trace);
+        let (inspected, split) = match site.job {
+            Job::RowGroup { block, group, .. } if !self.reads_eagerly && !chunk.is_subset() => {
+                let finds = query::find_traces(&self.plan, chunk, &is_split, self.floor(), budget)?;
+                self.defer(block, *group, finds.whole, budget)?;
+                (finds.inspected, finds.split)
+            }
             _ => {
-                let finds = query::search_chunk(&self.plan, chunk, &is_split, floor, budget)?;
-                let inspected = finds.inspected;
-                self.merge(finds, Some(chunk), budget)?;
-                return Ok(ChunkOutcome::Inspected(inspected));
+                let finds = query::search_chunk(&self.plan, chunk, &is_split, self.floor(), budget)?;
+                self.merge(&[], finds.traces, budget)?;
+                (finds.inspected, finds.split)
             }
         };
-        let Finds {
-            whole,
-            split,
-            inspected,
-        } = query::find_traces(&self.plan, chunk, &is_split, floor, budget)?;
-        let finds = ChunkFinds {
-            split,
-            ..ChunkFinds::default()
-        };
-        self.merge(finds, Some(chunk), budget)?;
-        self.defer(block, group, whole, budget)?;
-        Ok(ChunkOutcome::Inspected(inspected))
+        let split = self.pieces(chunk, &split)?;
+        Ok(ChunkOutcome { inspected, split })
     }
 
-    fn join_parts(&self, job: &Job, stored: &dyn Chunk, (): &mut (), budget: &Budget) -> query::Result<()> {
-        if !self.plan.may_gain_from(stored) {
-            return Ok(());
-        }
-        let stage = self.stages.current();
-        let traces = split_traces_with_parts(stored, |trace| stage.may_be_split(trace, job))?;
-        let split = traces.into_iter().map(|trace_id| SplitCandidate {
-            trace_id,
-            // The part may be foreign, and then is no bound for the start of the own spans.
-            start_unix_nanos: u64::MAX,
-            marks: Marks::ALL,
-        });
-        self.merge(
-            ChunkFinds {
-                split: split.collect(),
-                ..ChunkFinds::default()
-            },
-            None,
-            budget,
-        )
+    fn may_gain_from(&self, stored: &dyn Chunk) -> bool {
+        self.plan.may_gain_from(stored)
     }
 
     fn wants_progress(&self) -> bool {
@@ -537,43 +406,23 @@ impl ScanOperator for Search {
         }
     }
 
-    fn merge_part(&self, (): (), _: &Budget) -> query::Result<()> {
-        Ok(())
-    }
-
-    fn runs_remotely(&self) -> bool {
-        self.stages.current().split.is_listed() && self.plan.listed_spans() <= remote_scan::LISTED_SPANS_MAX
-    }
-
-    fn runs_on_earlier_releases(&self) -> bool {
-        self.plan.is_in_former_syntax()
-    }
-
-    fn may_run_remotely(&self, job: &Job) -> bool {
-        job.outside().is_none()
-    }
-
-    fn remote_query(&self, blocks: &[BlockId]) -> Option<RemoteQuery> {
-        Some(RemoteQuery {
-            plan: RemotePlan::Search(Arc::clone(&self.plan)),
-            floor: self.floor(),
-            split: self.stages.current().split.listed_for(blocks)?,
+    fn merge_live(&self, found: &[u8], budget: &Budget) -> query::Result<bool> {
+        decode(found).map_or(Ok(false), |traces| {
+            self.merge_remote(RemoteMatches::Search(traces, Vec::new()), budget)
         })
     }
 
-    fn merge_remote(&self, found: remote_scan::RemoteMatches, budget: &Budget) -> query::Result<bool> {
-        let remote_scan::RemoteMatches::Search(traces, split) = found else {
+    fn remote_plan(&self) -> Option<(RemotePlan, Option<Place>)> {
+        (self.plan.listed_spans() <= LISTED_SPANS_MAX)
+            .then(|| (RemotePlan::Search(Arc::clone(&self.plan)), self.floor()))
+    }
+
+    fn merge_remote(&self, found: RemoteMatches, budget: &Budget) -> query::Result<bool> {
+        let RemoteMatches::Search(traces, _) = found else {
             return Ok(false);
         };
-        let held_bytes = traces.iter().map(TraceMatch::held_bytes).sum();
-        budget.hold(held_bytes)?;
-        let finds = ChunkFinds {
-            traces,
-            split,
-            held_bytes,
-            ..ChunkFinds::default()
-        };
-        self.merge(finds, None, budget).map(|()| true)
+        budget.hold(traces.iter().map(TraceMatch::held_bytes).sum())?;
+        self.merge(&[], traces, budget).map(|()| true)
     }
 
     fn report_progress(&self, (): &mut (), _: &Budget, progress: &dyn Fn() -> ScanProgress) -> query::Result<()> {

@@ -9,20 +9,20 @@ use std::sync::Arc;
 use catalog::{BlockRecord, CatalogView};
 use model::{BlockId, TimeCoverage, TraceId};
 use parking_lot::Mutex;
+use query::TraceSelector;
 use query::budget::Budget;
 use query::codec::{Codec, Malformed, decode};
 use query::source::{Chunk, TimeRange};
-use query::{Inspected, TraceSelector};
 
 use crate::context::QueryContext;
+use crate::driver::Driver;
 use crate::error::{Result, chain};
-use crate::executor::{self, ChunkOutcome, ScanOperator};
 use crate::job::{Job, JoinedPlaces};
+use crate::operator::{ChunkOutcome, ScanOperator, Site};
 use crate::remote_plan::{RemotePlan, RemoteSelection};
-use crate::scan_plan::{ScanPlanner, SplitTraceHandling};
+use crate::scan_plan::SplitTraceHandling;
 use crate::snapshot::Snapshot;
-use crate::stage::Stage;
-use crate::stats::ScanStats;
+use crate::stage::Piece;
 
 /// The bit in [`Selection::found`] of traces in the sample.
 pub const SAMPLED: u64 = 1 << 63;
@@ -186,53 +186,32 @@ pub async fn select(
     } else {
         SplitTraceHandling::Ignore
     };
-    let (mut stats, selection) = (ScanStats::default(), Arc::<Mutex<Selection>>::default());
-    let into = Arc::clone(&selection);
-    let merge = move |found: &[u8], _: &Budget| Ok(decode(found).map(|part| into.lock().add(part)).is_ok());
-    let (leaders, tenant) = (&snapshot.scanned, &snapshot.tenant);
-    leaders.merge(tenant, context, &mut stats, merge).await?;
-    // The leaders do not know which of their traces are in the target blocks.
-    let mut verdicts = Selection::default();
-    if matches!(target, Target::Blocks(_)) {
-        verdicts = std::mem::take(&mut *selection.lock());
-        combine(&mut verdicts.found);
-    }
-    let mut planner = ScanPlanner::new(snapshot, context, TimeRange::ALWAYS, split_handling, &mut stats);
-    planner.only(match target {
+    let (mut driver, mut verdicts) = SelectionScan::begin(snapshot, rules, context).await?;
+    let blocks = match target {
+        // The leaders do not know which of their traces are in these blocks.
         Target::Blocks(blocks) => blocks,
-        Target::Live => &[],
-    });
-    while let Some((mut jobs, stage)) = planner.next(&mut stats).await {
-        jobs.retain(|job| job.home().is_some() == matches!(target, Target::Blocks(_)));
-        let work = Arc::new(SelectionScan {
-            rules: Arc::clone(rules),
-            stage,
-            split: Mutex::default(),
-            selection: Arc::clone(&selection),
-        });
-        executor::run(snapshot, context, &work, jobs, &mut stats).await?;
-        let mut traces = std::mem::take(&mut *work.split.lock());
-        traces.sort_unstable();
-        traces.dedup();
-        selection.lock().split.extend(&traces);
-        let claimed: Vec<TraceId> = traces.extract_if(.., |trace| leaders.claimed.contains(trace)).collect();
-        selection.lock().add(verdicts.of(&claimed));
-        if !traces.is_empty() {
-            let (latest_start, places) = (u64::MAX, Arc::clone(&work.stage.places));
-            let whole = vec![Job::Join {
-                traces,
-                latest_start,
-                places,
-            }];
-            executor::run(snapshot, context, &work, whole, &mut stats).await?;
+        Target::Live => {
+            driver.operator.selection.lock().add(std::mem::take(&mut verdicts));
+            &[]
         }
-    }
-    let mut selection = std::mem::take(&mut *selection.lock());
-    combine(&mut selection.found);
-    selection.split.sort_unstable();
-    selection.split.dedup();
-    selection.missing = stats.missing;
-    Ok(selection)
+    };
+    driver.plan(TimeRange::ALWAYS, split_handling).only(blocks);
+    let mut split = Vec::new();
+    let is_wanted = |job: &Job| {
+        if let Job::Join { traces, .. } = job {
+            split.extend(traces);
+        }
+        job.is_whole() || job.home().is_some() == matches!(target, Target::Blocks(_))
+    };
+    driver.run_planned(is_wanted).await?;
+    split.sort_unstable();
+    let claimed: Vec<TraceId> = split
+        .iter()
+        .copied()
+        .filter(|trace| snapshot.scanned.claimed.contains(trace))
+        .collect();
+    driver.operator.selection.lock().add(verdicts.of(&claimed));
+    Ok(SelectionScan::finish(driver, split))
 }
 
 /// Evaluates each of `traces` as a whole: its parts in `records`, however far apart, and its live spans. A trace with
@@ -247,36 +226,27 @@ pub async fn judge(
     rules: &Arc<Rules>,
     context: &QueryContext,
 ) -> Result<Selection> {
-    let (mut stats, leaders) = (ScanStats::default(), &snapshot.scanned);
-    stats.missing.clone_from(&snapshot.missing);
-    let ignore = |_: &[u8], _: &Budget| Ok(true);
-    leaders.merge(&snapshot.tenant, context, &mut stats, ignore).await?;
-    let split = traces.extract_if(.., |trace| leaders.claimed.contains(trace)).collect();
+    let (mut driver, _) = SelectionScan::begin(snapshot, rules, context).await?;
+    driver.stats.missing.extend(snapshot.missing.iter().cloned());
+    let split = traces
+        .extract_if(.., |trace| snapshot.scanned.claimed.contains(trace))
+        .collect();
     let mut spooled = Vec::new();
     for block in snapshot.spooled() {
         if let Some(section) = block.section_of(&snapshot.tenant) {
             match context.blocks.open_spooled(block, section).await {
                 Ok(open) => spooled.push(open),
-                Err(error) => stats.missing.push(chain(&error)),
+                Err(error) => driver.stats.missing.push(chain(&error)),
             }
         }
     }
-    let work = Arc::new(SelectionScan {
-        rules: Arc::clone(rules),
-        stage: Stage::default(),
-        split: Mutex::default(),
-        selection: Arc::default(),
-    });
     let whole = Job::Join {
         traces,
         latest_start: u64::MAX,
         places: Arc::new(JoinedPlaces { records, spooled }),
     };
-    executor::run(snapshot, context, &work, vec![whole], &mut stats).await?;
-    let mut selection = std::mem::take(&mut *work.selection.lock());
-    combine(&mut selection.found);
-    (selection.split, selection.missing) = (split, stats.missing);
-    Ok(selection)
+    driver.run(vec![whole]).await?;
+    Ok(SelectionScan::finish(driver, split))
 }
 
 /// Sorts `found` and merges the entries of each trace into one.
@@ -291,17 +261,49 @@ fn combine(found: &mut Vec<(TraceId, u64)>) {
 
 struct SelectionScan {
     rules: Arc<Rules>,
-    stage: Stage,
-    /// Traces to be joined.
-    split: Mutex<Vec<TraceId>>,
-    selection: Arc<Mutex<Selection>>,
+    selection: Mutex<Selection>,
+}
+
+impl SelectionScan {
+    /// A scan that has found nothing yet, and the verdicts of the leaders.
+    async fn begin<'a>(
+        snapshot: &'a Arc<Snapshot>,
+        rules: &Arc<Rules>,
+        context: &'a QueryContext,
+    ) -> Result<(Driver<'a, Self>, Selection)> {
+        let (rules, selection) = (Arc::clone(rules), Mutex::default());
+        let mut driver = Driver::new(snapshot, context, Self { rules, selection });
+        driver.merge_live().await?;
+        let verdicts = driver.operator.take();
+        Ok((driver, verdicts))
+    }
+
+    fn take(&self) -> Selection {
+        let mut selection = std::mem::take(&mut *self.selection.lock());
+        combine(&mut selection.found);
+        selection
+    }
+
+    fn finish(driver: Driver<'_, Self>, split: Vec<TraceId>) -> Selection {
+        Selection {
+            split,
+            missing: driver.stats.missing,
+            ..driver.operator.take()
+        }
+    }
 }
 
 impl ScanOperator for SelectionScan {
     type Part = ();
 
-    fn scan_chunk(&self, job: &Job, chunk: &dyn Chunk, (): &mut (), budget: &Budget) -> query::Result<ChunkOutcome> {
-        let is_split = |trace: &TraceId| self.stage.may_be_split(trace, job);
+    fn scan_chunk(
+        &self,
+        site: &Site<'_>,
+        chunk: &dyn Chunk,
+        (): &mut (),
+        budget: &Budget,
+    ) -> query::Result<ChunkOutcome> {
+        let is_split = |trace: &TraceId| site.is_split(trace);
         let mut found = Vec::new();
         for (number, selector) in self.rules.selectors.iter().enumerate() {
             found.extend(
@@ -311,7 +313,7 @@ impl ScanOperator for SelectionScan {
                     .map(|trace| (trace, 1 << number)),
             );
         }
-        let needs_ids = self.rules.sample.is_some() || !self.stage.split.is_empty();
+        let needs_ids = self.rules.sample.is_some() || site.has_split;
         let ids = if needs_ids { chunk.traces()?.ids } else { &[] };
         let (split, whole): (Vec<TraceId>, Vec<TraceId>) = ids.iter().partition(|trace| is_split(trace));
         let share = self.rules.sample.unwrap_or_default();
@@ -322,9 +324,10 @@ impl ScanOperator for SelectionScan {
                 .map(|trace| (*trace, SAMPLED)),
         );
         combine(&mut found);
-        budget.hold(size_of_val(found.as_slice()) + size_of_val(split.as_slice()))?;
-        self.split.lock().extend(split);
-        let ranked = whole.iter().map(|trace| (job.is_whole(), sample_hash(trace), *trace));
+        budget.hold(size_of_val(found.as_slice()))?;
+        let ranked = whole
+            .iter()
+            .map(|trace| (site.job.is_whole(), sample_hash(trace), *trace));
         let mut selection = self.selection.lock();
         selection.first = ranked.chain(selection.first).min();
         selection.traces += whole.len() as u64;
@@ -333,10 +336,10 @@ impl ScanOperator for SelectionScan {
             selection.times.add(range.start_unix_nanos, range.end_unix_nanos);
             selection.found.extend(found);
         }
-        Ok(ChunkOutcome::Inspected(Inspected::default()))
+        Ok(ChunkOutcome::joining(split, Piece::UNKNOWN))
     }
 
-    fn merge_part(&self, (): (), _: &Budget) -> query::Result<()> {
-        Ok(())
+    fn merge_live(&self, found: &[u8], _: &Budget) -> query::Result<bool> {
+        Ok(decode(found).map(|part| self.selection.lock().add(part)).is_ok())
     }
 }

@@ -3,13 +3,14 @@
 //! The set may have false positives, so its users first confirm a trace by its id ([`crate::split_traces`],
 //! [`crate::job::OutsideParts`]).
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TraceId};
 use shard::blocks::OpenBlock;
 
 use crate::caches::shared_traces::FilteredBlock;
+use crate::chunk::row_group::traces_in_row_group;
 
 /// Maximum number of split traces sent with a remote scan. They take 16 bytes each; the scan reads megabytes of
 /// columns.
@@ -30,6 +31,8 @@ pub struct SplitSet {
     pub(crate) unlisted: HashMap<BlockId, Vec<FilteredBlock>>,
     /// The blocks that are scanned, for [`SplitSet::listed_for`].
     pub(crate) scanned: HashMap<BlockId, FilteredBlock>,
+    /// `listed`, `claimed` and `tail` together, ascending.
+    pub(crate) sorted: OnceLock<Vec<TraceId>>,
 }
 
 impl SplitSet {
@@ -70,9 +73,19 @@ impl SplitSet {
         (traces.len() <= SENT_TRACES_MAX).then_some(traces)
     }
 
-    /// False only if the row group holds none of the listed and claimed traces.
-    pub(crate) fn may_be_in(&self, block: &OpenBlock, group: usize) -> bool {
-        let mut traces = self.listed.iter().chain(&*self.claimed);
-        traces.any(|trace| block.index().groups_of_trace(trace).contains(&group) && block.may_contain_trace(trace))
+    /// False only if the row group holds no split trace. `id` is `None` for a spooled block.
+    pub(crate) fn may_be_in(&self, block: &OpenBlock, id: Option<BlockId>, group: usize) -> bool {
+        let sorted = self.sorted.get_or_init(|| {
+            let mut all: Vec<_> = self
+                .listed
+                .iter()
+                .chain(&*self.claimed)
+                .chain(&self.tail)
+                .copied()
+                .collect();
+            all.sort_unstable_by_key(|trace| trace.to_u128());
+            all
+        });
+        id.is_some_and(|id| self.unlisted.contains_key(&id)) || !traces_in_row_group(sorted, block, group).is_empty()
     }
 }

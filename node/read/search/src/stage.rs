@@ -1,10 +1,14 @@
 //! The stages of a scan: batches of a window's blocks, with their split traces.
 
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use hashbrown::HashSet;
 use model::{BlockId, TraceId};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
+use query::budget::Budget;
+use query::{Marks, SplitCandidate};
 
 use crate::job::{Job, JoinedPlaces};
 use crate::split_set::SplitSet;
@@ -12,8 +16,6 @@ use crate::split_set::SplitSet;
 /// One stage of a scan: its split traces, and the blocks that may hold their parts.
 #[derive(Debug, Default)]
 pub(crate) struct Stage {
-    /// Counts from 0.
-    pub(crate) number: usize,
     pub(crate) split: SplitSet,
     /// Empty if the query joins no traces.
     pub(crate) places: Arc<JoinedPlaces>,
@@ -21,39 +23,50 @@ pub(crate) struct Stage {
     pub(crate) later: Option<u64>,
 }
 
-impl Stage {
-    /// Whether a trace found by `job` may also have spans in another chunk.
-    pub(crate) fn may_be_split(&self, trace: &TraceId, job: &Job) -> bool {
-        match job.outside() {
-            Some(parts) => parts.may_be_inside(trace),
-            None => !job.is_whole() && self.split.contains(trace, job.home()),
+/// The facts about one piece of a split trace, or about all that were scanned.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Piece {
+    /// The joined trace starts no later.
+    pub(crate) start_unix_nanos: u64,
+    pub(crate) marks: Marks,
+    /// An upper bound on the matching spans.
+    pub(crate) spans_max: usize,
+}
+
+impl Piece {
+    pub(crate) const UNKNOWN: Self = Self::starting(u64::MAX);
+
+    pub(crate) fn of(candidate: &SplitCandidate) -> (TraceId, Self) {
+        (
+            candidate.trace_id,
+            Self {
+                marks: candidate.marks,
+                ..Self::starting(candidate.start_unix_nanos)
+            },
+        )
+    }
+
+    pub(crate) const fn starting(start_unix_nanos: u64) -> Self {
+        Self {
+            start_unix_nanos,
+            marks: Marks::ALL,
+            spans_max: usize::MAX,
         }
     }
 }
 
-/// The first and last stage in which parts of a trace were seen.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct StageRange(usize, usize);
+/// A split trace, and the first and last stage in which it was seen.
+pub(crate) type Waiting = (TraceId, (Piece, RangeInclusive<usize>));
 
-impl StageRange {
-    pub(crate) fn of(stage: usize) -> Self {
-        Self(stage, stage)
-    }
-
-    pub(crate) fn add(&mut self, other: Self) {
-        *self = Self(self.0.min(other.0), self.1.max(other.1));
-    }
-
-    pub(crate) fn first(&self) -> usize {
-        self.0
-    }
-}
+/// Memory charged for each of them.
+const WAITING_BYTES: usize = 2 * size_of::<Waiting>();
 
 /// The stages that a query has started. Stages run in sequence, so all chunks being scanned belong to the last one.
 #[derive(Debug, Default)]
 pub(crate) struct Stages {
     current: RwLock<Arc<Stage>>,
     places: RwLock<Vec<Arc<JoinedPlaces>>>,
+    waiting: Mutex<BTreeMap<TraceId, (Piece, RangeInclusive<usize>)>>,
 }
 
 impl Stages {
@@ -66,25 +79,64 @@ impl Stages {
         Arc::clone(&self.current.read())
     }
 
-    /// The blocks that may hold parts of traces seen in these stages.
-    pub(crate) fn places(&self, seen: impl Iterator<Item = StageRange>) -> Arc<JoinedPlaces> {
-        let all = self.places.read();
-        let mut range: Option<StageRange> = None;
-        for stages in seen {
-            range.get_or_insert(stages).add(stages);
+    /// Has these traces of the current stage joined after the last.
+    pub(crate) fn join_later(
+        &self,
+        pieces: impl IntoIterator<Item = (TraceId, Piece)>,
+        budget: &Budget,
+    ) -> query::Result<()> {
+        let (stage, mut waiting) = (self.places.read().len().saturating_sub(1), self.waiting.lock());
+        let before = waiting.len();
+        for (trace, piece) in pieces {
+            let (known, stages) = waiting
+                .entry(trace)
+                .or_insert((Piece { spans_max: 0, ..piece }, stage..=stage));
+            known.start_unix_nanos = known.start_unix_nanos.min(piece.start_unix_nanos);
+            known.marks.add(piece.marks);
+            known.spans_max = known.spans_max.saturating_add(piece.spans_max);
+            *stages = *stages.start()..=stage;
         }
-        let places = range.and_then(|StageRange(first, last)| all.get(first..=last));
-        match places.unwrap_or_default() {
-            [] => Arc::default(),
-            [only] => Arc::clone(only),
-            several => {
-                let mut known: HashSet<BlockId> = HashSet::new();
-                let records = several.iter().flat_map(|places| &places.records);
-                Arc::new(JoinedPlaces {
-                    records: records.filter(|record| known.insert(record.id)).cloned().collect(),
-                    spooled: several.iter().flat_map(|places| &places.spooled).cloned().collect(),
-                })
-            }
+        budget.hold((waiting.len() - before) * WAITING_BYTES)
+    }
+
+    /// An upper bound on the starts of the traces that wait; `None` if none does.
+    pub(crate) fn latest_waiting(&self) -> Option<u64> {
+        self.waiting
+            .lock()
+            .values()
+            .map(|(piece, _)| piece.start_unix_nanos)
+            .max()
+    }
+
+    /// Ascending by trace.
+    pub(crate) fn take_waiting(&self, budget: &Budget) -> Vec<Waiting> {
+        let waiting = std::mem::take(&mut *self.waiting.lock());
+        budget.release(waiting.len() * WAITING_BYTES);
+        waiting.into_iter().collect()
+    }
+
+    /// The job that joins these traces, from the blocks of all stages in which they were seen.
+    pub(crate) fn join_job(&self, waiting: &[Waiting]) -> Job {
+        let seen = || waiting.iter().map(|(_, seen)| seen);
+        let first = seen().map(|(_, stages)| *stages.start()).min().unwrap_or(0);
+        let last = seen().map(|(_, stages)| *stages.end()).max().unwrap_or(0);
+        let (mut places, mut known) = (JoinedPlaces::default(), HashSet::<BlockId>::new());
+        for of_stage in self.places.read().iter().take(last.saturating_add(1)).skip(first) {
+            places.records.extend(
+                of_stage
+                    .records
+                    .iter()
+                    .filter(|record| known.insert(record.id))
+                    .cloned(),
+            );
+            let is_new = |block: &&Arc<_>| !places.spooled.iter().any(|other| Arc::ptr_eq(other, block));
+            let spooled: Vec<_> = of_stage.spooled.iter().filter(is_new).cloned().collect();
+            places.spooled.extend(spooled);
+        }
+        Job::Join {
+            traces: waiting.iter().map(|(trace, _)| *trace).collect(),
+            latest_start: seen().map(|(piece, _)| piece.start_unix_nanos).max().unwrap_or(0),
+            places: Arc::new(places),
         }
     }
 }

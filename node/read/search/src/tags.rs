@@ -10,7 +10,7 @@ use query::tags::{TagFilter, TagNames, TagValues, collect_tag_names, collect_tag
 
 use crate::context::QueryContext;
 use crate::error::Result;
-use crate::scan::{ScanObserver, Scanned, scan_after_leaders};
+use crate::scan::{ScanObserver, Scanned, scan};
 use crate::snapshot::Snapshot;
 
 /// The attribute names in `scopes` of the `wanted` spans. Errors: as [`crate::scan::scan`].
@@ -26,7 +26,7 @@ pub async fn names(
     let work = move |chunk: &dyn Chunk, names: &mut TagNames, budget: &Budget| {
         collect_tag_names(&wanted, &scopes, chunk, names, budget)
     };
-    scan_after_leaders(snapshot, window, context, observer, work).await
+    scan(snapshot, window, context, observer, work).await
 }
 
 /// The values of `field` in the `wanted` spans. Errors: as [`crate::scan::scan`].
@@ -42,5 +42,5 @@ pub async fn values(
     let work = move |chunk: &dyn Chunk, values: &mut TagValues, budget: &Budget| {
         collect_tag_values(&wanted, &field, chunk, values, budget)
     };
-    scan_after_leaders(snapshot, window, context, observer, work).await
+    scan(snapshot, window, context, observer, work).await
 }

@@ -4,26 +4,24 @@
 //! traces are joined after all chunks have been scanned, and passed to the visitor as further chunks. Other nodes take
 //! part only if the visitor has a [`Remote`] counterpart.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use comparison::scan::Stride;
-use model::{BlockId, TraceId};
-use parking_lot::Mutex;
-use query::Inspected;
+use model::TraceId;
+use query::answer::Place;
 use query::budget::Budget;
 use query::source::{Chunk, TimeRange};
 
 use crate::context::QueryContext;
+use crate::driver::{Assignment, Driver};
 use crate::error::Result;
-use crate::executor::{self, ChunkOutcome, ScanOperator};
 use crate::job::Job;
+use crate::operator::{ChunkOutcome, ScanOperator, Site};
 use crate::remote_plan::RemotePlan;
-use crate::remote_scan::{RemoteMatches, RemoteQuery};
-use crate::scan_plan::{ScanPlanner, SplitTraceHandling};
+use crate::remote_scan::RemoteMatches;
+use crate::scan_plan::SplitTraceHandling;
 use crate::snapshot::Snapshot;
-use crate::split_set::SplitSet;
-use crate::stage::{Stage, StageRange, Stages};
+use crate::stage::Piece;
 use crate::stats::ScanStats;
 
 /// Receives a chunk and a predicate for split traces; returns the split traces to be joined. Called from several
@@ -41,17 +39,10 @@ pub(crate) struct Remote {
     pub(crate) merge: Merge,
 }
 
-/// Memory charged per trace that is waiting to be joined.
-const JOIN_BYTES: usize = 160;
-
 struct WholeTraces {
     visitor: Visitor,
     remote: Option<Remote>,
     window: TimeRange,
-    stages: Stages,
-    /// Traces to be joined, with their stages and the latest start time of any chunk that holds them. Sorting by that
-    /// time assigns the traces of neighbouring blocks to one thread.
-    joins: Mutex<BTreeMap<TraceId, (StageRange, u64)>>,
 }
 
 /// Calls `visitor` for every chunk that overlaps `window`, and then for the split traces that it returned.
@@ -86,140 +77,94 @@ pub(crate) async fn scan_with(
     visitor: Visitor,
     remote: Option<Remote>,
 ) -> Result<ScanStats> {
-    let mut stats = ScanStats::default();
-    if split_handling == SplitTraceHandling::Join {
-        stats.missing.extend(snapshot.thinned_note(window));
-    }
-    if let Some(merge) = remote.as_ref().map(|remote| Arc::clone(&remote.merge)) {
-        let merge = move |found: &[u8], budget: &Budget| merge(found, budget);
-        let (leaders, tenant) = (&snapshot.scanned, &snapshot.tenant);
-        leaders.merge(tenant, context, &mut stats, merge).await?;
-    }
-    let scan = WholeTraces::new(window, visitor, remote);
-    let mut planner = ScanPlanner::new(snapshot, context, window, split_handling, &mut stats);
-    let mut seen = [0; 2];
-    while let Some((mut jobs, stage)) = planner.next(&mut stats).await {
-        if stride.skips_chunks() {
-            jobs.retain(|job| {
-                let part = stride.part_of(job.latest_start());
-                job.outside().is_none() && job.may_start_in(window) && {
-                    seen[part] += 1;
-                    (seen[part] - 1) % stride.steps[part].max(1) == 0
-                }
-            });
-        }
-        scan.stages.enter(stage);
-        executor::run(snapshot, context, &scan, jobs, &mut stats).await?;
-        planner.check_projected_bytes(&context.budget)?;
-    }
-    let mut joins: Vec<_> = std::mem::take(&mut *scan.joins.lock()).into_iter().collect();
-    joins.sort_by_key(|(_, (stages, latest_start))| (stages.first(), *latest_start));
-    let by_stage = joins.chunk_by(|(_, (one, _)), (_, (next, _))| one.first() == next.first());
-    let by_thread = by_stage.flat_map(|traces| traces.chunks(traces.len().div_ceil(context.scheduler.at_once())));
-    let jobs = by_thread.map(|traces| Job::Join {
-        traces: traces.iter().map(|(trace, _)| *trace).collect(),
-        latest_start: u64::MAX,
-        places: scan.stages.places(traces.iter().map(|(_, (stages, _))| *stages)),
-    });
-    let jobs: Vec<Job> = jobs.collect();
-    if !jobs.is_empty() {
-        executor::run(snapshot, context, &scan, jobs, &mut stats).await?;
-    }
-    context.budget.release(joins.len() * JOIN_BYTES);
-    Ok(stats)
-}
-
-/// Visits row groups for the coordinating node. Returns the traces in `split` that it has to join, each with the latest
-/// start in its chunks.
-pub(crate) async fn scan_row_groups(
-    snapshot: &Arc<Snapshot>,
-    window: TimeRange,
-    split: SplitSet,
-    jobs: Vec<Job>,
-    context: &QueryContext,
-    visitor: Visitor,
-    stats: &mut ScanStats,
-) -> Result<Vec<(TraceId, u64)>> {
-    let scan = WholeTraces::new(window, visitor, None);
-    scan.stages.enter(Stage {
-        split,
-        ..Stage::default()
-    });
-    executor::run(snapshot, context, &scan, jobs, stats).await?;
-    let joins = std::mem::take(&mut *scan.joins.lock()).into_iter();
-    Ok(joins.map(|(trace, (_, latest_start))| (trace, latest_start)).collect())
-}
-
-impl WholeTraces {
-    fn new(window: TimeRange, visitor: Visitor, remote: Option<Remote>) -> Arc<Self> {
-        Arc::new(Self {
+    let mut driver = Driver::new(
+        snapshot,
+        context,
+        WholeTraces {
             visitor,
             remote,
             window,
-            stages: Stages::default(),
-            joins: Mutex::default(),
-        })
+        },
+    );
+    if split_handling == SplitTraceHandling::Join {
+        driver.stats.missing.extend(snapshot.thinned_note(window));
     }
-
-    fn add_joins(&self, split: impl IntoIterator<Item = (TraceId, u64)>, budget: &Budget) -> query::Result<()> {
-        let seen_in = StageRange::of(self.stages.current().number);
-        let mut joins = self.joins.lock();
-        let before = joins.len();
-        for (trace, latest_start) in split {
-            let (stages, latest) = joins.entry(trace).or_insert((seen_in, 0));
-            stages.add(seen_in);
-            *latest = latest_start.max(*latest);
+    if driver.operator.remote.is_some() {
+        driver.merge_live().await?;
+    }
+    driver.plan(window, split_handling);
+    let mut seen = [0; 2];
+    let mut is_in_stride = |job: &Job| {
+        let part = stride.part_of(job.latest_start());
+        job.outside().is_none() && job.may_start_in(window) && {
+            seen[part] += 1;
+            (seen[part] - 1) % stride.steps[part].max(1) == 0
         }
-        let added = joins.len() - before;
-        drop(joins);
-        budget.hold(added * JOIN_BYTES)
-    }
+    };
+    driver
+        .run_planned(|job| !stride.skips_chunks() || job.is_whole() || is_in_stride(job))
+        .await?;
+    Ok(driver.stats)
+}
+
+/// Visits row groups for the coordinating node. Returns the traces that it has to join, each with a bound on its start.
+pub(crate) async fn serve(
+    snapshot: &Arc<Snapshot>,
+    (window, visitor): (TimeRange, Visitor),
+    assignment: Assignment,
+    context: &QueryContext,
+) -> Result<(Vec<(TraceId, u64)>, ScanStats)> {
+    let mut driver = Driver::new(
+        snapshot,
+        context,
+        WholeTraces {
+            visitor,
+            remote: None,
+            window,
+        },
+    );
+    let joins = driver.serve(assignment).await?.into_iter();
+    Ok((
+        joins.map(|(trace, piece)| (trace, piece.start_unix_nanos)).collect(),
+        driver.stats,
+    ))
 }
 
 impl ScanOperator for WholeTraces {
     type Part = ();
 
-    fn may_match(&self, _: &Job, chunk: &dyn Chunk) -> bool {
+    fn may_match(&self, _: &Site<'_>, chunk: &dyn Chunk) -> bool {
         chunk.row_count() > 0 && chunk.time_range().overlaps(&self.window)
     }
 
-    fn scan_chunk(&self, job: &Job, chunk: &dyn Chunk, (): &mut (), budget: &Budget) -> query::Result<ChunkOutcome> {
-        if !self.may_match(job, chunk) {
-            return Ok(ChunkOutcome::Skipped);
-        }
-        let stage = self.stages.current();
-        let split = (self.visitor)(chunk, &|trace| stage.may_be_split(trace, job), budget)?;
-        let latest_start = chunk.start_range().end_unix_nanos;
-        self.add_joins(split.into_iter().map(|trace| (trace, latest_start)), budget)?;
-        Ok(ChunkOutcome::Inspected(Inspected::default()))
+    fn scan_chunk(
+        &self,
+        site: &Site<'_>,
+        chunk: &dyn Chunk,
+        (): &mut (),
+        budget: &Budget,
+    ) -> query::Result<ChunkOutcome> {
+        let split = (self.visitor)(chunk, &|trace| site.is_split(trace), budget)?;
+        Ok(ChunkOutcome::joining(
+            split,
+            Piece::starting(chunk.start_range().end_unix_nanos),
+        ))
     }
 
-    fn merge_part(&self, (): (), _: &Budget) -> query::Result<()> {
-        Ok(())
+    fn merge_live(&self, found: &[u8], budget: &Budget) -> query::Result<bool> {
+        self.remote
+            .as_ref()
+            .map_or(Ok(false), |remote| (remote.merge)(found, budget))
     }
 
-    fn runs_remotely(&self) -> bool {
-        self.remote.is_some() && self.stages.current().split.is_listed()
-    }
-
-    fn may_run_remotely(&self, job: &Job) -> bool {
-        job.outside().is_none()
-    }
-
-    fn remote_query(&self, blocks: &[BlockId]) -> Option<RemoteQuery> {
-        Some(RemoteQuery {
-            plan: (self.remote.as_ref()?.plan)(),
-            floor: None,
-            split: self.stages.current().split.listed_for(blocks)?,
-        })
+    fn remote_plan(&self) -> Option<(RemotePlan, Option<Place>)> {
+        Some(((self.remote.as_ref()?.plan)(), None))
     }
 
     fn merge_remote(&self, found: RemoteMatches, budget: &Budget) -> query::Result<bool> {
-        match (found, &self.remote) {
-            (RemoteMatches::Compared(found, joins), Some(remote)) if (remote.merge)(&found, budget)? => {
-                self.add_joins(joins, budget).map(|()| true)
-            }
-            _ => Ok(false),
-        }
+        let RemoteMatches::Compared(found, _) = found else {
+            return Ok(false);
+        };
+        self.merge_live(&found, budget)
     }
 }

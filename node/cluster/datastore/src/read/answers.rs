@@ -13,18 +13,19 @@ use backend::querier::{HeldMemory, MetricsAnswer};
 
 /// Turns partial aggregates into at most `series_max` series.
 pub(super) fn finish(
-    sums: &MetricsPartial,
+    mut sums: MetricsPartial,
     plan: &MetricsPlan,
     series_max: usize,
     stats: ScanStats,
     budget: &Budget,
 ) -> Result<MetricsAnswer, ApiError> {
+    let is_cut = sums.keep_largest(plan, series_max);
     let mut set = sums.finish(plan, budget)?;
     set.keep_first(series_max);
     Ok(MetricsAnswer {
         series: set.series,
         step_nanos: plan.intervals().step_nanos(),
-        is_cut: set.is_cut,
+        is_cut: is_cut || set.is_cut,
         unfinished_to: None,
         stats,
         held: HeldMemory::default(),
@@ -59,7 +60,7 @@ impl ProgressObserver<search::metrics_query::MetricsAnswer> for MetricsWatcher {
         }
         // An error here recurs for the final answer and is reported there.
         let budget = Budget::new(self.limits);
-        if let Ok(answer) = finish(&so_far.partial, &self.plan, self.series_max, so_far.stats, &budget) {
+        if let Ok(answer) = finish(so_far.partial, &self.plan, self.series_max, so_far.stats, &budget) {
             self.preview.show(match answer.is_cut {
                 true => progress,
                 false => MetricsAnswer {

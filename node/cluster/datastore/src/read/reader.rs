@@ -322,7 +322,7 @@ impl Reader {
                     budget.pausing(Arc::new(move || slot.yield_if_due()))
                 }
             };
-            finish(&found.partial, &plan, series_max, stats, &budget)
+            finish(found.partial, &plan, series_max, stats, &budget)
         });
         let mut answer = finishing
             .await

@@ -298,22 +298,36 @@ impl<'c> Context<'c> {
         if let Some(known) = self.roots.get() {
             return Ok(known);
         }
-        let mut roots = self.without_parent_ids()?;
-        match self.preorder()? {
-            Some(preorder) => {
-                roots.intersect_with(&RowSet::from_values(preorder.parent_distance, |distance| distance == 0))
-            }
+        let tops = self.tops()?;
+        let mut roots = self.without_parent_ids_among(tops.clone())?;
+        match tops {
+            Some(tops) => roots.intersect_with(&tops),
             None => self.remove_shared_id_servers(&mut roots)?,
         }
         Ok(self.roots.get_or_init(|| roots))
     }
 
+    /// The roots and orphans of the stored trees; `None` without such trees.
+    fn tops(&self) -> Result<Option<RowSet>> {
+        if let Some(tops) = self
+            .chunk
+            .tops()?
+            .and_then(|words| RowSet::from_words(self.rows, words))
+        {
+            return Ok(Some(tops));
+        }
+        Ok(self
+            .preorder()?
+            .map(|preorder| RowSet::from_values(preorder.parent_distance, |distance| distance == 0)))
+    }
+
     /// Rows without a parent id.
     pub(crate) fn without_parent_ids(&self) -> Result<RowSet> {
-        let mut without = match self.preorder()? {
-            Some(preorder) => RowSet::from_values(preorder.parent_distance, |distance| distance == 0),
-            None => RowSet::full(self.rows),
-        };
+        self.without_parent_ids_among(self.tops()?)
+    }
+
+    fn without_parent_ids_among(&self, tops: Option<RowSet>) -> Result<RowSet> {
+        let mut without = tops.unwrap_or_else(|| RowSet::full(self.rows));
         for column in self.columns(&ColumnRef::ParentSpanId)?.iter() {
             let view = column.view();
             let Values::Fixed8(ids) = view.values else {

@@ -4,7 +4,7 @@
 //! place. All other predicates are evaluated row by row, and only for rows that are still candidates.
 
 use std::cell::RefCell;
-use std::collections::hash_map::{Entry, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use model::column::{self, ColumnView, DictView, Rows, Values, slice_at};
@@ -71,7 +71,7 @@ pub(crate) fn filter(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) 
             matcher,
         ) => any_value::rows(ctx, *scope, matcher, within)?,
         Predicate::Match(field, matcher) => match_field(ctx, field, matcher, within)?,
-        Predicate::Exists(field) => match Reader::new(ctx, field, None)? {
+        Predicate::Exists(field) => match Reader::new(ctx, field, few_rows(within).as_deref())? {
             Reader::Columns {
                 groups,
                 missing: Static::Nil,
@@ -157,11 +157,12 @@ fn match_field(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &Row
     if let Some(found) = match_distinct_values(ctx, field, matcher, within)? {
         return Ok(found);
     }
-    if within.len() * FEW_ROWS > ctx.rows {
-        return match_stored_values(ctx, field, matcher, within, None);
-    }
-    let rows: Vec<u32> = within.iter().collect();
-    match_stored_values(ctx, field, matcher, within, Some(&rows))
+    match_stored_values(ctx, field, matcher, within, few_rows(within).as_deref())
+}
+
+/// The rows as a list, if they are few enough to be read alone.
+fn few_rows(rows: &RowSet) -> Option<Vec<u32>> {
+    (rows.len() * FEW_ROWS <= rows.rows()).then(|| rows.iter().collect())
 }
 
 /// Evaluates the matcher on the distinct values, if storage can classify its rows by them.
@@ -275,11 +276,13 @@ const WRONG_LENGTH: Error = Error::inconsistent("sorted rows differ in number fr
 /// Evaluates the matcher once per trace, for fields that are the same in all spans of a trace.
 fn per_trace(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &RowSet) -> Result<RowSet> {
     let reader = Reader::new(ctx, field, None)?;
-    let ordinals = ctx.traces()?.ordinals;
-    let mut known = HashMap::new();
-    per_row(ctx, within, |row| match known.entry(ordinals[row as usize]) {
-        Entry::Occupied(keep) => Ok(*keep.get()),
-        Entry::Vacant(slot) => Ok(*slot.insert(reader.read(ctx, row)?.satisfies(matcher))),
+    let traces = ctx.traces()?;
+    let mut known = vec![None; traces.ids.len()];
+    per_row(ctx, within, |row| {
+        match &mut known[traces.ordinals[row as usize] as usize] {
+            Some(keep) => Ok(*keep),
+            unknown => Ok(*unknown.insert(reader.read(ctx, row)?.satisfies(matcher))),
+        }
     })
 }
 

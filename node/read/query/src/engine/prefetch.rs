@@ -55,7 +55,10 @@ impl Expected {
         self.filters_durations |= fields
             .iter()
             .any(|field| matches!(field.name, Name::Intrinsic(Intrinsic::Duration, _)));
-        self.structure |= predicate.needs_roots();
+        if predicate.needs_roots() {
+            self.columns
+                .extend([ColumnRef::ParentSpanId, ColumnRef::ParentDistance]);
+        }
     }
 
     pub(crate) fn add(&mut self, other: Expected) {

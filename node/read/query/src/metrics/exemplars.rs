@@ -6,16 +6,18 @@
 //! spans are divided into chunks, and a chunk reads the same rows for every query over the same spans, however they are
 //! grouped.
 //!
-//! The exception is a chunk that stands for others ([`super::metrics_chunk_sampling`]). Its hashes are divided by its weight, so
-//! exemplars still follow the density of traces.
+//! Ids and starts have several times the bytes that a rate reads otherwise. So a chunk with an [`Origin`] reads neither: it ranks
+//! stripes of rows, each as long as its average trace, and its exemplars name a row. The caller looks up those that remain at the
+//! end ([`MetricsPartial::identify_exemplars`]). Such a choice changes when blocks are merged.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::BuildHasherDefault;
+use std::ops::RangeInclusive;
 
 use model::column::{Rows, Values};
-use model::{SpanId, TraceId};
+use model::{BlockId, SpanId, TraceId};
 
-use super::partial::Exemplar;
+use super::partial::{Exemplar, MetricsPartial, Timeline};
 use super::tables::IntHasher;
 use super::weight::mix;
 use crate::budget::BATCH;
@@ -27,8 +29,71 @@ use crate::source::{ColumnRef, Expected};
 
 /// Extra candidate traces, beyond a quarter more than are shown: some candidates are not the best in any interval.
 const EXTRA_TRACES: usize = 4;
-/// With this many matching traces in one random sample, every other sample has some.
-pub(super) const SAMPLED_TRACES_MIN: usize = 64;
+/// The start of an exemplar that names a row. It lies in no interval, so the exemplar is not shown.
+const UNIDENTIFIED: u64 = u64::MAX;
+
+/// A stored chunk whose rows can be read again later.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Origin {
+    pub block: BlockId,
+    pub group: u32,
+    /// The hashes of the chunk's exemplars. Chunks that are random samples of the same traces may divide all hashes among them, in
+    /// proportion to their rows. The smallest then come from few chunks.
+    pub hashes: RangeInclusive<u64>,
+    pub seed: u64,
+}
+
+/// A block, a row group and a row.
+pub type RowAddress = (BlockId, u32, u32);
+
+impl Exemplar {
+    fn of_row((block, group, row): RowAddress, hash: u64, value: Option<f64>) -> Exemplar {
+        Exemplar {
+            hash,
+            trace_id: TraceId(block.0.to_be_bytes()),
+            span_id: SpanId(packed((group, row)).to_be_bytes()),
+            unix_nanos: UNIDENTIFIED,
+            value,
+        }
+    }
+
+    fn row(&self) -> Option<RowAddress> {
+        let place = u64::from_be_bytes(self.span_id.0);
+        (self.unix_nanos == UNIDENTIFIED)
+            .then(|| (BlockId(self.trace_id.to_u128()), (place >> 32) as u32, place as u32))
+    }
+}
+
+impl MetricsPartial {
+    /// The rows of the exemplars that may be shown and have no trace id yet.
+    pub fn exemplar_rows(&self) -> BTreeSet<RowAddress> {
+        let of_legs = self.legs.iter().flat_map(|leg| {
+            let buckets = leg.groups.values().flat_map(Timeline::values);
+            let exemplars = buckets.filter_map(|bucket| bucket.exemplar.as_deref());
+            exemplars
+                .filter(|exemplar| leg.chosen.contains(exemplar.hash))
+                .filter_map(Exemplar::row)
+        });
+        of_legs.collect()
+    }
+
+    /// Gives exemplars the trace and the start of their rows, and removes those whose row is not `known`. Their span ids are zero.
+    pub fn identify_exemplars(&mut self, known: &BTreeMap<RowAddress, (TraceId, u64)>) {
+        for bucket in self
+            .legs
+            .iter_mut()
+            .flat_map(|leg| leg.groups.values_mut())
+            .flat_map(Timeline::values_mut)
+        {
+            bucket.exemplar.take_if(|exemplar| {
+                if let Some(found) = exemplar.row().and_then(|row| known.get(&row)) {
+                    ((exemplar.trace_id, exemplar.unix_nanos), exemplar.span_id) = (*found, SpanId::default());
+                }
+                exemplar.row().is_some()
+            });
+        }
+    }
+}
 
 /// The smallest hashes of traces with a counted span.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -99,23 +164,30 @@ pub(super) fn expected() -> Expected {
 pub(super) fn choose_candidates(
     ctx: &Context<'_>,
     shown_max: usize,
-    weight: u32,
+    origin: Option<&Origin>,
     counted: &RowSet,
     cell_of: &dyn Fn(u32) -> Option<(u32, u32)>,
     value: &dyn Fn(u32) -> Result<Option<f64>>,
 ) -> Result<ExemplarCandidates> {
+    let most = shown_max.saturating_add(shown_max / 4 + EXTRA_TRACES);
+    let mut candidates = ExemplarCandidates::default();
+    candidates.chosen.most = most;
+    if let Some(origin) = origin {
+        for (hash, row) in best_rows(counted, ctx.chunk.trace_count()?, origin, most) {
+            candidates.chosen.hashes.insert(hash);
+            if let Some(cell) = cell_of(row) {
+                let exemplar = Exemplar::of_row((origin.block, origin.group, row), hash, value(row)?);
+                candidates.by_cell.entry(packed(cell)).or_insert(exemplar);
+            }
+        }
+        return Ok(candidates);
+    }
     let matching = match counted.len() == ctx.rows {
         true => RowSet::full(ctx.chunk.trace_count()?),
         false => ctx.traces_of_rows(counted)?,
     };
-    let weight = match weight {
-        _ if matching.len() < SAMPLED_TRACES_MIN => 1,
-        0 => return Ok(ExemplarCandidates::default()),
-        weight => u64::from(weight),
-    };
     let traces = ctx.traces()?;
-    let most = shown_max.saturating_add(shown_max / 4 + EXTRA_TRACES);
-    let hashed = |ordinal: u32| Some((hash(traces.ids.get(ordinal as usize)?) / weight, ordinal));
+    let hashed = |ordinal: u32| Some((hash(traces.ids.get(ordinal as usize)?), ordinal));
     let mut hashes: Vec<(u64, u32)> = matching.iter().filter_map(hashed).collect();
     if let Some(last) = most.checked_sub(1).filter(|last| *last < hashes.len()) {
         hashes.select_nth_unstable(last);
@@ -153,8 +225,6 @@ pub(super) fn choose_candidates(
             *known = (rank, at);
         }
     }
-    let mut candidates = ExemplarCandidates::default();
-    candidates.chosen.most = most;
     candidates.chosen.hashes = hashes.into_iter().map(|(hash, _)| hash).collect();
     for (cell, ((hash, trace_id, span_id, unix_nanos), at)) in best {
         let exemplar = Exemplar {
@@ -167,6 +237,29 @@ pub(super) fn choose_candidates(
         candidates.by_cell.insert(cell, exemplar);
     }
     Ok(candidates)
+}
+
+/// The hash and one counted row of each of the `most` stripes with the smallest hashes, ascending.
+fn best_rows(counted: &RowSet, traces: usize, origin: &Origin, most: usize) -> Vec<(u64, u32)> {
+    let length = (counted.rows() / traces.max(1)).max(1) as u32;
+    let (mut stripes, mut next) = (Vec::new(), 0);
+    while let Some(row) = counted.first_from(next) {
+        stripes.push((mix(origin.seed ^ u64::from(row / length)), row));
+        next = (row / length + 1) * length;
+    }
+    if most < stripes.len() {
+        stripes.select_nth_unstable(most);
+        stripes.truncate(most);
+    }
+    stripes.sort_unstable();
+    let (first, width) = (
+        *origin.hashes.start(),
+        origin.hashes.end().saturating_sub(*origin.hashes.start()),
+    );
+    for (hash, _) in &mut stripes {
+        *hash = first + ((u128::from(*hash) * u128::from(width)) >> 64) as u64;
+    }
+    stripes
 }
 
 /// The values of `rows`, in their order, from columns that were read for these rows.

@@ -301,7 +301,7 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
     let steps = steps.min(points as u64).max(1) as u32;
     let unfinished = plan.unfinished_step();
     let mut groups = Vec::from_iter(merge_spellings(&partial.groups, |mine, theirs| {
-        mine.merge(theirs.clone())
+        mine.merge(theirs.clone());
     }));
     let no_labels = GroupKey(Vec::new());
     let counts_spans = matches!(leg.first.function, Function::Rate | Function::CountOverTime);

@@ -24,12 +24,13 @@ const NIL: u32 = 0;
 /// Marks a dictionary entry that no row has used yet.
 const UNSEEN: u32 = u32::MAX;
 
+/// If at most one row in this many is grouped, only the values of those rows are decoded.
+const FEW_ROWS: usize = 16;
+
 /// Group numbers of rows.
 pub(super) enum Groups {
     /// All rows are in the one group.
     One,
-    /// The groups are the values of one field.
-    EncodedField(Arc<EncodedField>),
     /// The group of each row; arbitrary for rows that were not requested.
     Many(Vec<u32>),
 }
@@ -39,7 +40,6 @@ impl Groups {
     pub(super) fn by_row(&self) -> Option<&[u32]> {
         match self {
             Groups::One => None,
-            Groups::EncodedField(encoded) => Some(&encoded.codes),
             Groups::Many(groups) => Some(groups),
         }
     }
@@ -56,18 +56,10 @@ pub(super) fn group_rows(
         return Ok((Groups::One, vec![GroupKey(Vec::new())]));
     };
     let encoded = encode_field(ctx, choices, first, rows)?;
-    let mut keys: Vec<GroupKey> = encoded
-        .values
-        .iter()
-        .map(|value| GroupKey(vec![value.clone()]))
-        .collect();
-    if more.is_empty() {
-        return Ok((Groups::EncodedField(encoded), keys));
-    }
-    let mut groups = encoded.codes.clone();
+    let mut keys: Vec<GroupKey> = encoded.values.into_iter().map(|value| GroupKey(vec![value])).collect();
+    let mut groups = encoded.codes;
     for field in more {
-        let encoded = encode_field(ctx, choices, field, rows)?;
-        let EncodedField { codes, values } = &*encoded;
+        let EncodedField { codes, values } = encode_field(ctx, choices, field, rows)?;
         let mut pairs = Pairs::new(keys.len(), values.len());
         let mut combined: Vec<GroupKey> = Vec::new();
         for batch in rows.batches() {
@@ -130,30 +122,22 @@ pub(super) struct EncodedField {
 }
 
 /// Dictionary-encodes the values of a field.
-pub(super) fn encode_field(
-    ctx: &Context<'_>,
-    choices: &Choices,
-    field: &Field,
-    rows: &RowSet,
-) -> Result<Arc<EncodedField>> {
-    // The codes are cached: they do not depend on the selected rows, and dashboards repeat the same grouping.
-    let name = format!("codes of {field}");
-    // Waits come from the query's links, not from the chunk.
-    let is_cached = !crate::links::is_wait(field);
-    // The query's other fields of events or links decide which of them is read.
-    let is_cached = is_cached && choices.of(field).is_none_or(|choice| choice.fields.len() == 1);
-    let known = if is_cached { ctx.chunk.recall(&name)? } else { None };
-    let known = known.and_then(|note| note.downcast::<EncodedField>().ok());
-    if let Some(known) = known.filter(|known| known.codes.len() == ctx.rows) {
-        return Ok(known);
-    }
-    let reader = Reader::choosing(ctx, choices, field, None)?;
+pub(super) fn encode_field(ctx: &Context<'_>, choices: &Choices, field: &Field, rows: &RowSet) -> Result<EncodedField> {
+    let few = (rows.len() * FEW_ROWS <= ctx.rows).then(|| rows.iter().collect::<Vec<_>>());
+    let reader = Reader::choosing(ctx, choices, field, few.as_deref())?;
     let mut encoder = Encoder {
         texts: HashMap::new(),
         codes: BTreeMap::new(),
         values: vec![Static::Nil],
     };
+    let has_others = |group: &Group<'_>| {
+        group
+            .columns
+            .iter()
+            .any(|column| column.view().values.len() > FEW_ROWS * rows.len())
+    };
     if let Reader::Columns { groups, missing } = &reader
+        && !groups.iter().any(has_others)
         && groups.iter().all(|group| is_single_valued(ctx.rows, group))
     {
         let mut codes = vec![NIL; ctx.rows];
@@ -165,12 +149,7 @@ pub(super) fn encode_field(
             codes.iter_mut().filter(|c| **c == NIL).for_each(|c| *c = code);
         }
         let values = encoder.values;
-        let bytes = codes.len() * 4 + values.len() * 64;
-        let encoded = Arc::new(EncodedField { codes, values });
-        if is_cached {
-            ctx.chunk.remember(&name, Arc::clone(&encoded) as _, bytes);
-        }
-        return Ok(encoded);
+        return Ok(EncodedField { codes, values });
     }
     let mut codes = vec![NIL; ctx.rows];
     let traces = match reader {
@@ -191,10 +170,10 @@ pub(super) fn encode_field(
         }
         codes[row as usize] = *code;
     }
-    Ok(Arc::new(EncodedField {
+    Ok(EncodedField {
         codes,
         values: encoder.values,
-    }))
+    })
 }
 
 struct Encoder {

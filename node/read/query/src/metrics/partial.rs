@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::btree_map::{BTreeMap, Entry};
 
 use model::weight::ONE;
 use model::{SpanId, TraceId};
@@ -212,7 +212,8 @@ impl Bucket {
     }
 
     fn held_bytes(&self) -> usize {
-        let of = |m: &Measured| 160 + m.sketch.as_ref().map_or(0, Sketch::held_bytes) + m.powers.len() * 24;
+        let of =
+            |m: &Measured| 80 + m.sketch.as_ref().map_or(size_of::<Sketch>(), Sketch::held_bytes) + m.powers.len() * 24;
         40 + self.measured.as_ref().map_or(0, |m| of(m)) + self.exemplar.as_ref().map_or(0, |_| 64)
     }
 }
@@ -268,14 +269,42 @@ impl Timeline {
         Ok((Timeline(windows), held))
     }
 
-    pub(super) fn merge(&mut self, other: Timeline) {
-        let is_same = self.0.len() == other.0.len() && self.0.iter().zip(&other.0).all(|((a, _), (b, _))| a == b);
-        if is_same {
-            let both = self.0.iter_mut().zip(other.0);
-            both.for_each(|((_, mine), (_, theirs))| mine.merge(theirs));
-        } else {
-            *self = std::mem::take(&mut self.0).into_iter().chain(other.0).collect();
+    pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut Bucket> {
+        self.0.iter_mut().map(|(_, bucket)| bucket)
+    }
+
+    /// With its entry among the groups.
+    fn held_bytes(&self) -> usize {
+        96 + self.values().map(Bucket::held_bytes).sum::<usize>()
+    }
+
+    /// Returns the growth of [`Timeline::held_bytes`].
+    pub(super) fn merge(&mut self, other: Timeline) -> isize {
+        let (known, mut growth) = (self.0.len(), 0);
+        let mut at = other
+            .0
+            .first()
+            .map_or(0, |(first, _)| self.0.partition_point(|(index, _)| index < first));
+        for (index, theirs) in other.0 {
+            while at < known && self.0[at].0 < index {
+                at += 1;
+            }
+            match self.0[..known].get_mut(at).filter(|(own, _)| *own == index) {
+                Some((_, mine)) => {
+                    growth -= mine.held_bytes().cast_signed();
+                    mine.merge(theirs);
+                    growth += mine.held_bytes().cast_signed();
+                }
+                None => {
+                    growth += theirs.held_bytes().cast_signed();
+                    self.0.push((index, theirs));
+                }
+            }
         }
+        if self.0.len() > known {
+            self.0.sort_by_key(|(index, _)| *index);
+        }
+        growth
     }
 }
 
@@ -318,36 +347,50 @@ impl LegPartial {
         if self.cut.as_ref().is_some_and(|cut| key >= *cut) {
             return None;
         }
+        if self.groups.len() < series_max {
+            return Some(self.groups.entry(key).or_default());
+        }
         self.groups.entry(key.clone()).or_default();
         self.shrink(series_max);
         self.groups.get_mut(&key)
     }
 
-    fn shrink(&mut self, series_max: usize) {
-        while self.groups.len() > series_max {
-            let Some((last, _)) = self.groups.pop_last() else {
-                return;
-            };
+    /// Returns the bytes of the dropped groups.
+    fn shrink(&mut self, series_max: usize) -> usize {
+        let mut dropped = 0;
+        while self.groups.len() > series_max
+            && let Some((last, timeline)) = self.groups.pop_last()
+        {
             self.cut = Some(last);
+            dropped += timeline.held_bytes();
         }
+        dropped
     }
 
-    fn merge(&mut self, other: LegPartial, series_max: usize) {
-        for (key, buckets) in other.groups {
-            self.groups.entry(key).or_default().merge(buckets);
+    fn held_bytes_beside_groups(&self) -> usize {
+        self.chosen.hashes.len() * 16 + self.comparison.held_bytes() + self.collected.held_bytes()
+    }
+
+    /// Returns the growth of the held bytes.
+    fn merge(&mut self, other: LegPartial, series_max: usize) -> isize {
+        let mut growth = -self.held_bytes_beside_groups().cast_signed();
+        for (key, timeline) in other.groups {
+            growth += match self.groups.entry(key) {
+                Entry::Occupied(known) => known.into_mut().merge(timeline),
+                Entry::Vacant(place) => place.insert(timeline).held_bytes().cast_signed(),
+            };
         }
-        let cut = match (self.cut.take(), other.cut) {
-            (Some(a), Some(b)) => Some(a.min(b)),
-            (a, b) => a.or(b),
-        };
-        if let Some(cut) = &cut {
-            self.groups.split_off(cut);
-        }
-        self.cut = cut;
-        self.shrink(series_max);
+        self.cut = self.cut.take().into_iter().chain(other.cut).min();
+        let beyond = self
+            .cut
+            .as_ref()
+            .map(|cut| self.groups.split_off(cut))
+            .unwrap_or_default();
+        let dropped = beyond.values().map(Timeline::held_bytes).sum::<usize>() + self.shrink(series_max);
         self.chosen.merge(other.chosen);
         self.comparison.merge(other.comparison);
         self.collected.merge(other.collected);
+        growth + self.held_bytes_beside_groups().cast_signed() - dropped.cast_signed()
     }
 }
 
@@ -369,12 +412,16 @@ impl MetricsPartial {
     /// Merges another partial result. `series_max` bounds the series of each pipeline; see
     /// [`crate::budget::Limits::series_max`].
     pub fn merge(&mut self, other: MetricsPartial, series_max: usize) {
+        self.merge_counting(other, series_max);
+    }
+
+    /// [`MetricsPartial::merge`], which returns the growth of [`MetricsPartial::held_bytes`] without visiting every series.
+    pub fn merge_counting(&mut self, other: MetricsPartial, series_max: usize) -> isize {
         if self.legs.len() < other.legs.len() {
             self.legs.resize_with(other.legs.len(), LegPartial::default);
         }
-        for (mine, theirs) in self.legs.iter_mut().zip(other.legs) {
-            mine.merge(theirs, series_max);
-        }
+        let both = self.legs.iter_mut().zip(other.legs);
+        both.map(|(mine, theirs)| mine.merge(theirs, series_max)).sum()
     }
 
     /// Counts every span `weight` times, in fixed point (see [`ONE`]). The caller keeps the counts within 64 bits.
@@ -455,17 +502,7 @@ impl MetricsPartial {
     /// Approximate memory use in bytes, for the query's budget.
     pub fn held_bytes(&self) -> usize {
         let leg_bytes = |leg: &LegPartial| {
-            let groups = leg
-                .groups
-                .values()
-                .flat_map(Timeline::values)
-                .map(Bucket::held_bytes)
-                .sum::<usize>();
-            groups
-                + leg.groups.len() * 96
-                + leg.chosen.hashes.len() * 16
-                + leg.comparison.held_bytes()
-                + leg.collected.held_bytes()
+            leg.groups.values().map(Timeline::held_bytes).sum::<usize>() + leg.held_bytes_beside_groups()
         };
         self.legs.iter().map(leg_bytes).sum()
     }

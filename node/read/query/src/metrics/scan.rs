@@ -11,7 +11,7 @@ use model::column::{Rows, Values};
 use model::{SpanId, TraceId};
 
 use super::attributes::{Side, compare_rows};
-use super::exemplars::{self, ExemplarCandidates};
+use super::exemplars::{self, ExemplarCandidates, Origin};
 use super::groups::group_rows;
 use super::partial::{LegPartial, MetricsPartial, seconds};
 use super::series_cells::{OUT_OF_RANGE, SeriesCells, only_interval, start_seconds};
@@ -77,7 +77,7 @@ pub fn metrics_chunk(
     elsewhere: Option<&Elsewhere<'_>>,
     budget: &Budget,
 ) -> Result<ChunkMetrics> {
-    measure_chunk(plan, chunk, elsewhere, plan.needs_whole_trace(), 1, budget)
+    measure_chunk(plan, chunk, elsewhere, plan.needs_whole_trace(), None, budget)
 }
 
 /// [`metrics_chunk`] for a scan that joins split traces whatever the plan, because their spans may lie in parts.
@@ -87,20 +87,31 @@ pub fn metrics_chunk_joining(
     elsewhere: Option<&Elsewhere<'_>>,
     budget: &Budget,
 ) -> Result<ChunkMetrics> {
-    metrics_chunk_sampling(plan, chunk, elsewhere, 1, budget)
+    metrics_chunk_at(plan, chunk, elsewhere, None, budget)
 }
 
-/// [`metrics_chunk_joining`] for one of several chunks that are random samples of the same traces. `exemplar_weight` is the number
-/// of those for whose exemplars this one stands, so 0 for all others. A chunk with few matching traces stands for itself.
+/// [`metrics_chunk_joining`]; every chunk gives its own exemplars.
+#[deprecated(note = "use `metrics_chunk_at`")]
 pub fn metrics_chunk_sampling(
     plan: &MetricsPlan,
     chunk: &dyn Chunk,
     elsewhere: Option<&Elsewhere<'_>>,
-    exemplar_weight: u32,
+    _weight: u32,
+    budget: &Budget,
+) -> Result<ChunkMetrics> {
+    metrics_chunk_joining(plan, chunk, elsewhere, budget)
+}
+
+/// [`metrics_chunk_joining`] whose exemplars only name their rows, if the chunk has an `origin`.
+pub fn metrics_chunk_at(
+    plan: &MetricsPlan,
+    chunk: &dyn Chunk,
+    elsewhere: Option<&Elsewhere<'_>>,
+    origin: Option<&Origin>,
     budget: &Budget,
 ) -> Result<ChunkMetrics> {
     let needs_whole = plan.needs_whole_trace() || elsewhere.is_some();
-    measure_chunk(plan, chunk, elsewhere, needs_whole, exemplar_weight, budget)
+    measure_chunk(plan, chunk, elsewhere, needs_whole, origin, budget)
 }
 
 /// All pipelines must see a trace the same way, so `needs_whole` holds for all of them.
@@ -109,7 +120,7 @@ fn measure_chunk(
     chunk: &dyn Chunk,
     elsewhere: Option<&Elsewhere<'_>>,
     needs_whole: bool,
-    exemplar_weight: u32,
+    origin: Option<&Origin>,
     budget: &Budget,
 ) -> Result<ChunkMetrics> {
     let mut found = ChunkMetrics {
@@ -125,7 +136,7 @@ fn measure_chunk(
     let needs_traces = |leg: &Leg| leg.needs_whole_trace() && !leg.spans.needs_relations();
     // Most chunks have no span of a side that is read alone.
     let traces = elsewhere.is_some() || (plan.only_side.is_none() && plan.legs.iter().any(needs_traces));
-    chunk.expect(&expected_first(&ctx, plan, traces, exemplar_weight))?;
+    chunk.expect(&expected_first(&ctx, plan, traces, origin))?;
     let mut in_time = rows_in_time(&ctx, plan)?;
     match &plan.collection {
         None if plan.counts_running => {}
@@ -169,11 +180,8 @@ fn measure_chunk(
         if let Some(collection) = plan.collection.as_ref().filter(|_| !rows.is_empty()) {
             partial.collected = collection.collect(&ctx, &rows)?;
         } else if !rows.is_empty() {
-            let gives_exemplars = exemplar_weight > 0 || rows.len() < exemplars::SAMPLED_TRACES_MIN;
-            let mut expected = expected_of(&ctx, plan, leg, gives_exemplars);
-            expected.traces |= plan.exemplars > 0 && leg.selection.is_none() && rows.len() < ctx.rows;
-            chunk.expect(&expected)?;
-            measure(&ctx, plan, leg, &rows, exemplar_weight, partial)?;
+            chunk.expect(&expected_of(&ctx, plan, leg, origin))?;
+            measure(&ctx, plan, leg, &rows, origin, partial)?;
         }
     }
     if let Some(is_split) = is_split.filter(|_| plan.legs.iter().all(Leg::counts_only_steps)) {
@@ -200,7 +208,7 @@ fn measure_chunk(
 }
 
 /// The columns needed to select rows, plus those for measuring if every span is selected.
-fn expected_first(ctx: &Context<'_>, plan: &MetricsPlan, traces: bool, exemplar_weight: u32) -> Expected {
+fn expected_first(ctx: &Context<'_>, plan: &MetricsPlan, traces: bool, origin: Option<&Origin>) -> Expected {
     let mut expected = Expected {
         traces,
         ..Expected::default()
@@ -210,7 +218,7 @@ fn expected_first(ctx: &Context<'_>, plan: &MetricsPlan, traces: bool, exemplar_
     }
     for leg in &plan.legs {
         match leg.spans.only_filter() {
-            Some(Predicate::All) => expected.add(expected_of(ctx, plan, leg, exemplar_weight > 0)),
+            Some(Predicate::All) => expected.add(expected_of(ctx, plan, leg, origin)),
             _ => {
                 expected.structure |= leg.spans.needs_relations();
                 let filters = leg.spans.first_filters().iter();
@@ -222,13 +230,13 @@ fn expected_first(ctx: &Context<'_>, plan: &MetricsPlan, traces: bool, exemplar_
 }
 
 /// The columns needed for measuring.
-fn expected_of(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg, gives_exemplars: bool) -> Expected {
+fn expected_of(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg, origin: Option<&Origin>) -> Expected {
     let mut expected = Expected::default();
     if let Some(selection) = &leg.selection {
         expected.filter(selection);
         return expected;
     }
-    if plan.exemplars > 0 && gives_exemplars {
+    if plan.exemplars > 0 && origin.is_none() {
         expected.add(exemplars::expected());
     }
     if only_interval(ctx, &plan.intervals).is_none() {
@@ -361,7 +369,7 @@ fn measure(
     plan: &MetricsPlan,
     leg: &Leg,
     rows: &RowSet,
-    exemplar_weight: u32,
+    origin: Option<&Origin>,
     partial: &mut LegPartial,
 ) -> Result<()> {
     if let (Function::Compare { window_unix_nanos, .. }, Some(selection)) = (&leg.first.function, &leg.selection) {
@@ -403,7 +411,7 @@ fn measure(
     }
     let (groups, keys) = group_rows(ctx, &leg.spans.choices, &leg.first.by, rows)?;
     let series_cells = SeriesCells::new(ctx, &plan.intervals, groups.by_row())?;
-    let mut tally = Tally::new(keys.len(), series_cells.range(), &leg.first.function);
+    let mut tally = Tally::new(rows.len(), keys.len(), series_cells.range(), &leg.first.function);
     let counted = match &source {
         Measure::Field(runner) => &tally_field(ctx, rows, &series_cells, &mut tally, runner, &weights)?,
         Measure::Nothing | Measure::Duration(_) => {
@@ -425,7 +433,7 @@ fn measure(
     };
     let candidates = match plan.exemplars {
         0 => ExemplarCandidates::default(),
-        most => exemplars::choose_candidates(ctx, most, exemplar_weight, counted, &|row| series_cells.at(row), &shown)?,
+        most => exemplars::choose_candidates(ctx, most, origin, counted, &|row| series_cells.at(row), &shown)?,
     };
     tally.finish(ctx, &keys, candidates, partial)
 }
@@ -441,7 +449,7 @@ fn tally_spans(
 ) -> Result<()> {
     let is_unweighted = matches!(weights, Weights::Unweighted);
     let buckets = match &leg.first.function {
-        Function::QuantileOverTime(..) if is_unweighted => Some(Buckets::of(ctx, durations)?),
+        Function::QuantileOverTime(..) if is_unweighted => Some(Buckets::of(durations, rows)),
         _ => None,
     };
     let first_slots = series_cells.first_slots(tally)?;
@@ -457,7 +465,7 @@ fn tally_spans(
             return Err(OUT_OF_RANGE);
         }
         if !durations.is_empty() {
-            tally.measure(&batch, durations, weights, buckets.as_deref());
+            tally.measure(&batch, durations, weights, buckets.as_ref());
         }
     }
     Ok(())

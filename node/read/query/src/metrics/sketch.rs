@@ -12,15 +12,29 @@ use model::weight::ONE;
 
 #[derive(Clone, Debug, Default)]
 pub struct Sketch {
-    /// The count of code 0, which is far from all other codes.
-    zeros: u64,
-    counts: Counts,
+    form: Form,
     /// The total count.
     count: u64,
-    /// The packed histogram of a summary's cell, used instead of `zeros` and `counts` until something is added. Most
-    /// cells of a long range are never added to.
-    packed: Bytes,
 }
+
+#[derive(Clone, Debug)]
+enum Form {
+    /// The code of each value, in any order. Most cells of a query with thousands of series have only a few values.
+    Values(Vec<u16>),
+    /// The packed histogram of a summary's cell. Most cells of a long range are never added to.
+    Packed(Bytes),
+    /// The count of code 0, which is far from all other codes, and the other counts.
+    Counted(u64, Counts),
+}
+
+impl Default for Form {
+    fn default() -> Self {
+        Form::Values(Vec::new())
+    }
+}
+
+/// The most values that are kept one by one. A table of their counts would take twice the memory.
+pub(super) const VALUES_MAX: usize = 512;
 
 /// Fixed-point counts (see [`ONE`]) by [`code`]. A few are kept in a sorted list. A long list becomes a dense table
 /// from its first code to its last, so that adding needs no search.
@@ -40,12 +54,6 @@ const SPARSE: usize = 8;
 /// The maximum number of codes in a table. Usual positive values span about two thousand codes, but negative values are
 /// far from them.
 const RANGE_MAX: usize = 4096;
-
-impl Default for Counts {
-    fn default() -> Self {
-        Counts::Few(Vec::new())
-    }
-}
 
 impl Counts {
     fn iter(&self) -> impl Iterator<Item = (i32, u64)> {
@@ -108,7 +116,14 @@ impl Counts {
         }
     }
 
+    #[inline]
     fn add(&mut self, code: i32, count: u64) {
+        if let Counts::Many { first, counts } = self
+            && let Some(known) = counts.get_mut(code.wrapping_sub(*first).cast_unsigned() as usize)
+        {
+            *known += count;
+            return;
+        }
         self.widen(code, code);
         match self {
             Counts::Many { first, counts } => counts[(code - *first) as usize] += count,
@@ -186,46 +201,69 @@ impl Sketch {
     /// Builds a sketch from the count of zeros and ascending counts by code, all in fixed point (see [`ONE`]).
     pub(crate) fn of_codes(zeros: u64, counts: Vec<(i32, u64)>) -> Sketch {
         Sketch {
-            zeros,
             count: zeros + counts.iter().map(|(_, count)| count).sum::<u64>(),
-            counts: Counts::Few(counts),
-            packed: Bytes::new(),
+            form: Form::Counted(zeros, Counts::Few(counts)),
+        }
+    }
+
+    /// Builds a sketch from the codes of at most [`VALUES_MAX`] values.
+    pub(super) fn of_values(codes: Vec<u16>) -> Sketch {
+        Sketch {
+            count: codes.len() as u64 * ONE,
+            form: Form::Values(codes),
         }
     }
 
     pub(crate) fn of_packed(spans: u64, packed: Bytes) -> Sketch {
         Sketch {
             count: spans.saturating_mul(ONE),
-            packed,
-            ..Sketch::default()
+            form: Form::Packed(packed),
         }
     }
 
-    /// The packed counts by code, descending. Together they never exceed `count`, whatever was stored.
-    fn packed_codes(&self) -> impl Iterator<Item = (i32, u64)> {
-        let mut left = self.count;
-        Durations::new(&self.packed)
-            .into_iter()
-            .flatten()
-            .map(move |(code, spans)| {
-                let count = spans.saturating_mul(ONE).min(left);
-                left -= count;
-                (code, count)
-            })
+    /// [`Sketch::codes`] as a list.
+    fn listed(&self) -> Vec<(i32, u64)> {
+        match &self.form {
+            Form::Values(codes) => {
+                let mut codes = codes.clone();
+                codes.sort_unstable();
+                codes
+                    .chunk_by(|a, b| a == b)
+                    .map(|same| (same[0].into(), same.len() as u64 * ONE))
+                    .collect()
+            }
+            Form::Packed(packed) => {
+                // The counts never exceed the total, whatever was stored.
+                let descending =
+                    Durations::new(packed)
+                        .into_iter()
+                        .flatten()
+                        .scan(self.count, |left, (code, spans)| {
+                            let count = spans.saturating_mul(ONE).min(*left);
+                            *left -= count;
+                            Some((code, count))
+                        });
+                let mut counts: Vec<_> = descending.collect();
+                counts.reverse();
+                counts
+            }
+            Form::Counted(zeros, counts) => {
+                let mut counts: Vec<_> = counts.iter().collect();
+                if *zeros > 0 {
+                    counts.insert(counts.partition_point(|(code, _)| *code < 0), (0, *zeros));
+                }
+                counts
+            }
+        }
     }
 
-    fn unpacked(&self) -> Sketch {
-        let mut counts: Vec<_> = self.packed_codes().collect();
-        let zeros = counts.pop_if(|(code, _)| *code == 0).map_or(0, |(_, count)| count);
-        counts.reverse();
+    fn to_counted(&self) -> Sketch {
+        let mut counts = self.listed();
+        let zeros = counts
+            .extract_if(.., |(code, _)| *code == 0)
+            .map(|(_, count)| count)
+            .sum();
         Sketch::of_codes(zeros, counts)
-    }
-
-    #[inline]
-    fn unpack(&mut self) {
-        if !self.packed.is_empty() {
-            *self = self.unpacked();
-        }
     }
 
     /// Counts a value.
@@ -237,35 +275,49 @@ impl Sketch {
 
     /// Adds a fixed-point count (see [`ONE`]) to one bucket.
     pub fn add_code(&mut self, code: i32, count: u64) {
-        self.unpack();
-        self.count += count;
-        match code {
-            0 => self.zeros += count,
-            code => self.counts.add(code, count),
+        match (&mut self.form, u16::try_from(code)) {
+            (Form::Values(codes), Ok(code))
+                if count.is_multiple_of(ONE) && codes.len() as u64 + count / ONE <= VALUES_MAX as u64 =>
+            {
+                codes.resize(codes.len() + (count / ONE) as usize, code);
+            }
+            (Form::Counted(zeros, _), Ok(0)) => *zeros += count,
+            (Form::Counted(_, counts), _) => counts.add(code, count),
+            (Form::Values(_) | Form::Packed(_), _) => {
+                *self = self.to_counted();
+                return self.add_code(code, count);
+            }
         }
+        self.count += count;
     }
 
     /// Adds another sketch.
     pub fn merge(&mut self, other: &Sketch) {
-        if !other.packed.is_empty() {
-            return self.merge(&other.unpacked());
+        let are_few = self.count.saturating_add(other.count) <= VALUES_MAX as u64 * ONE;
+        match (&mut self.form, &other.form) {
+            (Form::Values(mine), Form::Values(theirs)) if are_few => mine.extend_from_slice(theirs),
+            (Form::Values(_), _) if are_few => {
+                return other.codes().for_each(|(code, count)| self.add_code(code, count));
+            }
+            (Form::Counted(_, Counts::Many { .. }), Form::Values(theirs)) => {
+                return theirs.iter().for_each(|code| self.add_code((*code).into(), ONE));
+            }
+            (Form::Counted(zeros, mine), Form::Counted(their_zeros, theirs)) => {
+                *zeros += their_zeros;
+                mine.merge(theirs);
+            }
+            (Form::Counted(..), _) => return self.merge(&other.to_counted()),
+            (Form::Values(_) | Form::Packed(_), _) => {
+                *self = self.to_counted();
+                return self.merge(other);
+            }
         }
-        self.unpack();
         self.count += other.count;
-        self.zeros += other.zeros;
-        self.counts.merge(&other.counts);
     }
 
     /// Counts by [`code`], ascending; passing them to [`Sketch::add_code`] rebuilds the sketch.
     pub fn codes(&self) -> impl Iterator<Item = (i32, u64)> {
-        let is_negative = |(code, _): &(i32, u64)| *code < 0;
-        let zeros = (self.zeros > 0).then_some((0, self.zeros));
-        let below = self.counts.iter().take_while(is_negative);
-        let packed: Vec<_> = self.packed_codes().collect();
-        below
-            .chain(zeros)
-            .chain(self.counts.iter().skip_while(is_negative))
-            .chain(packed.into_iter().rev())
+        self.listed().into_iter()
     }
 
     /// The smallest value that at least the share `q` (`0.0..=1.0`) of the values does not exceed: the nearest rank. None when
@@ -278,21 +330,31 @@ impl Sketch {
             seen = seen.saturating_add(count);
             seen >= rank
         };
-        let found = if self.packed.is_empty() {
-            self.codes().find(|(_, count)| reaches(*count, rank))
-        } else {
-            let from_above = self.count.checked_sub(rank)? + 1;
-            Durations::new(&self.packed)?.find(|(_, spans)| reaches(spans.saturating_mul(ONE), from_above))
+        let found = match &self.form {
+            Form::Values(codes) => {
+                let at = usize::try_from((rank - 1) / ONE).ok().filter(|at| *at < codes.len())?;
+                i32::from(*codes.clone().select_nth_unstable(at).1)
+            }
+            Form::Packed(packed) => {
+                let from_above = self.count.checked_sub(rank)? + 1;
+                Durations::new(packed)?
+                    .find(|(_, spans)| reaches(spans.saturating_mul(ONE), from_above))?
+                    .0
+            }
+            Form::Counted(..) => self.codes().find(|(_, count)| reaches(*count, rank))?.0,
         };
-        found.map(|(code, _)| representative(code))
+        Some(representative(found))
     }
 
     /// Approximate memory use in bytes.
     pub fn held_bytes(&self) -> usize {
-        48 + self.packed.len()
-            + match &self.counts {
-                Counts::Few(few) => few.len() * 16,
-                Counts::Many { counts, .. } => counts.len() * 8,
+        size_of::<Self>()
+            + match &self.form {
+                // With the average spare capacity.
+                Form::Values(codes) => 8 + codes.len() * 3,
+                Form::Packed(packed) => packed.len(),
+                Form::Counted(_, Counts::Few(few)) => few.len() * 16,
+                Form::Counted(_, Counts::Many { counts, .. }) => counts.len() * 8,
             }
     }
 }
@@ -327,10 +389,10 @@ mod tests {
     #[test]
     fn an_outlier_does_not_create_a_large_table() {
         let mut sketch = Sketch::default();
-        let near = Sketch::of_codes(0, (100..120).map(|code| (code, ONE)).collect());
+        let near = Sketch::of_codes(0, (100..120).map(|code| (code, 100 * ONE)).collect());
         sketch.merge(&near);
         sketch.merge(&near);
-        assert!(matches!(sketch.counts, Counts::Many { .. }));
+        assert!(matches!(sketch.form, Form::Counted(_, Counts::Many { .. })));
         let far = Sketch::of_codes(0, vec![(3_000, ONE)]);
         sketch.merge(&far);
         sketch.merge(&near);

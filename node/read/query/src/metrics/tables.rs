@@ -5,17 +5,14 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
-use std::sync::Arc;
 
 use model::weight::ONE;
 
 use super::partial::Log2Bucket;
-use super::sketch::{NanosCodes, Sketch};
+use super::sketch::{NanosCodes, Sketch, VALUES_MAX};
 use super::tally::{Batch, LANES};
 use super::weight::mix;
-use crate::budget::BATCH;
-use crate::engine::context::Context;
-use crate::error::Result;
+use crate::rowset::RowSet;
 
 /// A cheap integer hash. The keys are internal, so clients cannot force collisions.
 #[derive(Default)]
@@ -96,8 +93,14 @@ impl BucketCounts {
         }
     }
 
-    pub(super) fn add(&mut self, batch: &Batch, by_row: &Buckets) {
-        let buckets_of = batch.rows.iter().map(|row| by_row.by_row[*row as usize]);
+    pub(super) fn add(&mut self, batch: &Batch, durations: &[i64]) {
+        let (BucketCounts::Table { first, .. } | BucketCounts::Rows { first, .. }) = *self;
+        let codes = NanosCodes::get();
+        // The cast cannot overflow: all possible durations span about two thousand buckets.
+        let buckets_of = batch.rows.iter().map(|row| match durations[*row as usize] {
+            nanos @ 1.. => (codes.of(nanos) - first) as u16,
+            _ => ZERO_DURATION,
+        });
         match self {
             BucketCounts::Table { width, counts, .. } => {
                 for (slot, bucket) in batch.slots.iter().zip(buckets_of) {
@@ -194,8 +197,19 @@ impl Sketches {
                 used,
             } => {
                 let start = slot.checked_sub(1).map_or(0, |before| ends[before]);
+                let own = buckets.get(start as usize..ends[slot] as usize)?;
+                if (1..=VALUES_MAX).contains(&own.len()) {
+                    let code = |bucket: &u16| {
+                        if *bucket == ZERO_DURATION {
+                            0
+                        } else {
+                            *first as u16 + bucket
+                        }
+                    };
+                    return Some(Sketch::of_values(own.iter().map(code).collect()));
+                }
                 let mut zeros = 0;
-                for bucket in buckets.get(start as usize..ends[slot] as usize)? {
+                for bucket in own {
                     let at = usize::from(*bucket);
                     match counts.get_mut(at) {
                         Some(count) => {
@@ -222,53 +236,29 @@ impl Sketches {
     }
 }
 
-/// The bucket of each duration of a chunk; computed only once for an immutable chunk.
+/// The range of the buckets of some durations.
 pub(super) struct Buckets {
     /// The code of the shortest duration above zero.
     first: i32,
     /// The number of buckets from `first` up to that of the longest duration.
     count: usize,
-    /// By row, the offset from `first`; [`ZERO_DURATION`] for durations of zero or less.
-    by_row: Vec<u16>,
 }
 
+/// In place of an offset from [`Buckets::first`], for durations of zero or less.
 const ZERO_DURATION: u16 = u16::MAX;
 
 impl Buckets {
-    /// Calls `check_budget` periodically.
-    fn new(durations: &[i64], check_budget: impl Fn() -> Result<()>) -> Result<Buckets> {
+    pub(super) fn of(durations: &[i64], rows: &RowSet) -> Buckets {
         // Zeros have a bucket far from all others.
-        let above = |nanos: &i64| if *nanos > 0 { *nanos } else { i64::MAX };
-        let shortest = durations.iter().map(above).fold(i64::MAX, i64::min);
-        let longest = durations.iter().copied().fold(0, i64::max);
+        let above = rows
+            .iter()
+            .map(|row| durations[row as usize])
+            .filter(|nanos| *nanos > 0);
+        let (shortest, longest) = above.fold((i64::MAX, 0), |(low, high), nanos| (nanos.min(low), nanos.max(high)));
         let codes = NanosCodes::get();
         let first = codes.of(shortest);
         let count = usize::try_from(codes.of(longest) - first + 1).unwrap_or(0);
-        let mut by_row = Vec::with_capacity(durations.len());
-        for part in durations.chunks(BATCH) {
-            check_budget()?;
-            // The cast cannot overflow: all possible durations span about two thousand buckets.
-            let bucket = |nanos: &i64| {
-                if *nanos > 0 {
-                    (codes.of(*nanos) - first) as u16
-                } else {
-                    ZERO_DURATION
-                }
-            };
-            by_row.extend(part.iter().map(bucket));
-        }
-        Ok(Buckets { first, count, by_row })
-    }
-
-    pub(super) fn of(ctx: &Context<'_>, durations: &[i64]) -> Result<Arc<Buckets>> {
-        let name = "buckets of durations";
-        let known = ctx.chunk.recall(name)?.and_then(|note| note.downcast::<Buckets>().ok());
-        if let Some(known) = known.filter(|known| known.by_row.len() == durations.len()) {
-            return Ok(known);
-        }
-        let buckets = Arc::new(Buckets::new(durations, || ctx.budget.check())?);
-        ctx.chunk.remember(name, Arc::clone(&buckets) as _, 2 * durations.len());
-        Ok(buckets)
+        Buckets { first, count }
     }
 }
 
@@ -348,7 +338,7 @@ mod tests {
         let check = |durations: &[i64], count: usize| {
             let slot = |row: usize| row * row % 11 % count;
             let codes = NanosCodes::get();
-            let buckets = Buckets::new(durations, || Ok(())).unwrap();
+            let buckets = Buckets::of(durations, &RowSet::full(durations.len()));
             let (mut map, mut bucket_counts) = (Codes::default(), BucketCounts::new(&buckets, count));
             for (row, nanos) in durations.iter().enumerate() {
                 map.add(slot(row) as u32, codes.of(*nanos), ONE);
@@ -356,7 +346,7 @@ mod tests {
                     rows: vec![row as u32],
                     slots: vec![slot(row) as u32],
                 };
-                bucket_counts.add(&batch, &buckets);
+                bucket_counts.add(&batch, durations);
             }
             let mut expected: Vec<Option<Sketch>> = vec![None; count];
             for (slot, code, weight) in map.all() {

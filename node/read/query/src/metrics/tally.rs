@@ -8,13 +8,14 @@
 //! (`exemplars`).
 
 use std::collections::HashMap;
+use std::hash::BuildHasherDefault;
 
 use model::weight::ONE;
 
 use super::exemplars::ExemplarCandidates;
 use super::partial::{Bucket, GroupKey, LegPartial, Log2Bucket, Measured, Timeline};
 use super::sketch::{NanosCodes, code};
-use super::tables::{BucketCounts, Buckets, Codes, Log2Counts};
+use super::tables::{BucketCounts, Buckets, Codes, IntHasher, Log2Counts};
 use super::weight::Weights;
 use crate::ast::Function;
 use crate::budget::Budget;
@@ -47,13 +48,14 @@ enum Numbers {
     Dense { groups: u32, first: u32, count: u32 },
     /// Numbered on demand.
     Sparse {
-        numbers: HashMap<(u32, u32), u32>,
+        numbers: HashMap<u64, u32, BuildHasherDefault<IntHasher>>,
         slots: Vec<(u32, u32)>,
     },
 }
 
-/// The limit for dense numbering, where most slots may be empty. About 100 bytes each if a value is measured.
-const DENSE_SLOTS_MAX: usize = 1 << 14;
+/// The limits for dense numbering, where most slots may be empty. About 60 bytes each if a value is measured.
+const DENSE_SLOTS_MAX: usize = 1 << 17;
+const DENSE_SLOTS_PER_ROW: usize = 4;
 
 /// Counters per slot, used round-robin. Adjacent spans usually share a slot, and consecutive increments of one
 /// counter would stall on each other.
@@ -91,8 +93,8 @@ enum Kind {
 }
 
 impl Tally {
-    /// For rows in `groups` groups and the intervals `first..=last`.
-    pub(super) fn new(groups: usize, (first, last): (u32, u32), function: &Function) -> Tally {
+    /// For `rows` rows in `groups` groups and the intervals `first..=last`.
+    pub(super) fn new(rows: usize, groups: usize, (first, last): (u32, u32), function: &Function) -> Tally {
         let kind = match function {
             Function::Rate | Function::CountOverTime | Function::Compare { .. } => Kind::Count,
             Function::QuantileOverTime(..) => Kind::Quantile,
@@ -101,7 +103,7 @@ impl Tally {
         };
         let count = last.saturating_sub(first).saturating_add(1);
         let all = groups.saturating_mul(count as usize);
-        let (numbers, slots) = match all <= DENSE_SLOTS_MAX {
+        let (numbers, slots) = match all <= DENSE_SLOTS_MAX.min(DENSE_SLOTS_PER_ROW * rows) {
             true => (
                 Numbers::Dense {
                     groups: groups as u32,
@@ -112,7 +114,7 @@ impl Tally {
             ),
             false => (
                 Numbers::Sparse {
-                    numbers: HashMap::new(),
+                    numbers: HashMap::default(),
                     slots: Vec::new(),
                 },
                 0,
@@ -165,7 +167,9 @@ impl Tally {
         let Numbers::Sparse { numbers, slots } = &mut self.numbers else {
             return 0;
         };
-        let number = *numbers.entry((group, index)).or_insert(slots.len() as u32);
+        let number = *numbers
+            .entry(u64::from(group) << 32 | u64::from(index))
+            .or_insert(slots.len() as u32);
         if number as usize == slots.len() {
             slots.push((group, index));
             // Doubling amortizes the growth.
@@ -271,7 +275,7 @@ impl Tally {
                 let bucket_counts = self
                     .bucket_counts
                     .get_or_insert_with(|| BucketCounts::new(buckets, slots));
-                bucket_counts.add(batch, buckets);
+                bucket_counts.add(batch, durations);
             }
             (Kind::Quantile, None) => {
                 let codes = NanosCodes::get();

@@ -460,6 +460,18 @@ impl Chunk for RowGroupChunk {
         self.loaded_trees()
     }
 
+    fn tops(&self) -> query::Result<Option<Vec<u64>>> {
+        self.sorted_tops()
+    }
+
+    fn longest_trace_nanos(&self) -> Option<u64> {
+        // A running span lasts until now.
+        self.block
+            .index()
+            .longest_trace(self.group)
+            .filter(|_| self.lacks_parts())
+    }
+
     fn trace_starts(&self) -> query::Result<Option<Cow<'_, [u64]>>> {
         Ok(Some(Cow::Borrowed(&self.loaded_traces()?.starts)))
     }

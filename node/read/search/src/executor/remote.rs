@@ -11,12 +11,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use hashbrown::HashMap;
-use model::{BlockId, NodeId};
+use model::{BlockId, NodeId, TraceId};
 
-use super::{ScanOperator, Shared};
+use super::Shared;
 use crate::job::Job;
+use crate::operator::{ScanOperator, Site};
 use crate::remote_plan::Hidden;
-use crate::remote_scan::{RemoteScanRequest, RemoteScanResponse, RemoteScanners};
+use crate::remote_scan::{RemoteMatches, RemoteScanRequest, RemoteScanResponse, RemoteScanners};
+use crate::stage::Piece;
 use crate::stats::ScanStats;
 
 /// With fewer remote jobs than this, a query finishes locally before other nodes could help.
@@ -86,16 +88,29 @@ impl PendingJobs {
     }
 }
 
+fn split_traces_of(found: &RemoteMatches) -> Vec<(TraceId, Piece)> {
+    match found {
+        RemoteMatches::Search(_, split) => split.iter().map(Piece::of).collect(),
+        RemoteMatches::Metrics(_, split) => split.iter().map(|trace| (*trace, Piece::UNKNOWN)).collect(),
+        RemoteMatches::Compared(_, split) => split
+            .iter()
+            .map(|(trace, start)| (*trace, Piece::starting(*start)))
+            .collect(),
+    }
+}
+
 impl<W: ScanOperator> Shared<W> {
     /// Sends jobs to their home nodes if the query runs long enough. Resolves when no remote scan is outstanding.
     pub(super) async fn distribute(self: &Arc<Self>) {
-        let Some(scanners) = self.context.scanners.as_ref().filter(|_| self.operator.runs_remotely()) else {
+        let may_travel = || self.stages.current().split.is_listed() && self.operator.remote_plan().is_some();
+        let Some(scanners) = self
+            .context
+            .scanners
+            .as_ref()
+            .filter(|scanners| scanners.is_scaled_out() && may_travel())
+        else {
             return;
         };
-        let is_known = self.operator.runs_on_earlier_releases() && self.snapshot.hidden.is_empty();
-        if !is_known && !scanners.is_scaled_out() {
-            return;
-        }
         let mut share_delay = scanners.share_delay();
         loop {
             let job_events = self.job_events.notified();
@@ -138,7 +153,7 @@ impl<W: ScanOperator> Shared<W> {
 
     /// Sends remote scans to a node one after another, until none is left or one fails.
     async fn send_scans(self: &Arc<Self>, scanners: &dyn RemoteScanners, node: NodeId) {
-        while let Some(taken) = self.take_remote_scan(node) {
+        while let Some(taken) = self.take_remote_scan(scanners, node) {
             let outcome = self.run_remote_scan(scanners, node, &taken).await;
             let continues = match outcome {
                 RemoteOutcome::Responded(answer) => {
@@ -167,7 +182,7 @@ impl<W: ScanOperator> Shared<W> {
     }
 
     /// The node's next jobs that are still needed. Jobs that cannot run remotely go to the local threads.
-    fn take_remote_scan(self: &Arc<Self>, node: NodeId) -> Option<Vec<usize>> {
+    fn take_remote_scan(self: &Arc<Self>, scanners: &dyn RemoteScanners, node: NodeId) -> Option<Vec<usize>> {
         loop {
             let taken = {
                 let mut state = self.state.lock();
@@ -190,9 +205,9 @@ impl<W: ScanOperator> Shared<W> {
                 self.end_job(at, Ok(ScanStats::default()));
             }
             let is_remote = |at: &usize| {
-                self.jobs
-                    .get(*at)
-                    .is_some_and(|job| self.operator.may_run_remotely(job))
+                let job = &self.jobs[*at];
+                // An earlier release may count a split trace that the plan itself would not join.
+                job.outside().is_none() && (scanners.fold_copies() || !Site::new(job, self.stages.current()).has_split)
             };
             let (remote, local): (Vec<_>, Vec<_>) = wanted.into_iter().partition(is_remote);
             self.requeue(&local);
@@ -217,19 +232,20 @@ impl<W: ScanOperator> Shared<W> {
             }
         }
         let blocks: Vec<BlockId> = groups.keys().copied().collect();
-        let Some(remote_query) = self.operator.remote_query(&blocks) else {
+        let split = self.stages.current().split.listed_for(&blocks);
+        let Some(((plan, floor), split)) = self.operator.remote_plan().zip(split) else {
             return RemoteOutcome::Failed;
         };
         let (budget, limits) = (&self.context.budget, self.context.budget.limits());
         let remote_scan = RemoteScanRequest {
             tenant: self.snapshot.tenant.clone(),
-            plan: remote_query.plan,
+            plan,
             view: self.context.view.clone(),
             series_max: limits.series_max,
             bytes_max: limits.bytes_max.saturating_sub(budget.bytes_spent()),
-            floor: remote_query.floor,
+            floor,
             groups: groups.into_iter().collect(),
-            split: remote_query.split,
+            split,
             hidden: Hidden::of(&self.snapshot.hidden, &self.snapshot.hidden_by, |trace| {
                 let may_hold = |job: &Job| matches!(job, Job::RowGroup { block, .. } if block.may_contain_trace(trace));
                 taken.iter().filter_map(|at| self.jobs.get(*at)).any(may_hold)
@@ -287,9 +303,10 @@ impl<W: ScanOperator> Shared<W> {
         {
             self.operator.record_remote(block, &found);
         }
-        let budget = &self.context.budget;
+        let (budget, split) = (&self.context.budget, split_traces_of(&found));
         match stats
             .charge(budget)
+            .and_then(|()| self.join_later(&self.jobs[taken[0]], split))
             .and_then(|()| self.operator.merge_remote(found, budget))
         {
             Err(error) => {

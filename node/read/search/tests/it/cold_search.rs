@@ -60,12 +60,13 @@ async fn a_search_without_a_hit_reads_only_the_columns_of_its_filter() {
         ("{ span.code = 599 }", 0),
         (r#"{ .absent =~ ".+" }"#, 0),
         ("{ span.absent != nil }", 0),
+        ("{ duration > 5s }", 0),
         // These need a column, or neighbouring ones.
         (r#"{ span.url =~ ".*nowhere.*" }"#, 1),
         ("{ span.code = 250 }", 1),
-        ("{ duration > 5s }", 1),
+        ("{ duration = 1ns }", 1),
         ("{ status = ok }", 1),
-        (r#"{ resource.service.name = "service-0" && duration > 5s }"#, 1),
+        (r#"{ resource.service.name = "service-0" && duration = 1ns }"#, 1),
         ("{ status = ok } >> { kind = internal && status = ok }", 1),
     ] {
         fixture.close_blocks();

@@ -66,9 +66,16 @@ async fn a_sample_of_each_step_is_scaled_to_its_spans() {
             fixture.measure(&exact, intervals).await.0
         );
         assert_eq!(answer.stats.row_groups, 9);
+        let error = if plan.is_comparison() {
+            ""
+        } else {
+            ", so a count of 1152 traces is within about 10 %"
+        };
         assert_eq!(
             answer.stats.missing,
-            ["estimated from a sample of 540 of 2160 stored spans (sample=true)"]
+            [format!(
+                "estimated from a sample of 540 of 2160 stored spans{error} (sample=true)"
+            )]
         );
     }
 }

@@ -164,7 +164,7 @@ async fn a_query_that_is_too_large_is_refused_before_it_has_read_much() {
         spans_per_spanset: 3,
         after: None,
     };
-    let query = query::parse("{ duration > 100h }").unwrap();
+    let query = query::parse("{ duration < 1us }").unwrap();
     let plan = Arc::new(SearchPlan::new(&query, request).unwrap());
     let refused = search(&fixture.snapshot().await, &plan, &fixture.context(budget.clone()), None).await;
     let refused = refused.unwrap_err().to_string();

@@ -41,6 +41,7 @@ mod remote_scans;
 mod replay;
 #[path = "../../../query/tests/suite/series.rs"]
 mod series;
+mod settled;
 mod shared_ids;
 #[path = "../../../query/tests/suite/spans.rs"]
 mod spans;
@@ -52,6 +53,7 @@ mod summaries;
 mod threads;
 mod trace_indexes;
 mod views;
+mod width;
 mod zero_ids;
 
 // `store_fixture` belongs to `shard`, and imports these modules through `crate::`.

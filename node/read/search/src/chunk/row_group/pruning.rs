@@ -20,15 +20,17 @@ pub(crate) fn traces_in_row_group<'h>(traces: &'h [TraceId], block: &OpenBlock, 
     let traces = &traces[traces.partition_point(|trace| *trace < fence.first_trace)..];
     let traces = &traces[..traces.partition_point(|trace| *trace <= fence.last_trace)];
     // With more traces than rows, reading the row group's trace ids is cheaper than probing the filter.
-    let may_overlap =
-        traces.len() > fence.rows as usize || traces.iter().any(|trace| block.filters().may_contain_trace(trace));
+    let may_overlap = traces.len() > fence.rows as usize
+        || traces
+            .iter()
+            .any(|trace| block.trace_filter().may_contain(trace.into()));
     if may_overlap { traces } else { &[] }
 }
 
 impl RowGroupChunk {
     /// See [`query::source::Chunk::may_contain`].
     pub(super) fn may_hold(&self, column: &ColumnRef, value: &Static) -> bool {
-        let (index, filters) = (self.block.index(), self.block.filters());
+        let (index, filters) = (self.block.index(), self.block.value_filters());
         match (column, value) {
             (ColumnRef::Unfinished, _) => !self.lacks_parts(),
             (ColumnRef::Links | ColumnRef::LinkTraceId | ColumnRef::LinkSpanId, _) => index.may_have_links(self.group),
@@ -39,13 +41,16 @@ impl RowGroupChunk {
                 false
             }
             (ColumnRef::TraceId, Static::Str(text)) => TraceId::parse_hex(text).is_none_or(|trace| {
-                index.groups_of_trace(&trace).contains(&self.group) && filters.may_contain_trace(&trace)
+                index.groups_of_trace(&trace).contains(&self.group) && self.block.may_contain_trace(&trace)
             }),
             (ColumnRef::Attribute(Scope::Span, key), Static::Str(text)) => {
                 let attribute = AttributeKey::new(key.as_bytes(), ValueType::String);
                 let raw = AttributeKey::new(key.as_bytes(), ValueType::Raw);
                 // An array may hold the text; arrays have no filter.
-                filters.may_contain(index, &attribute, text.as_bytes()) || index.catalogue_entry(&raw).is_some()
+                index.catalogue_number(&raw).is_some()
+                    || self
+                        .fetch_context
+                        .wait(filters.may_contain(index, &attribute, text.as_bytes()))
             }
             // Numbers have no filter, and as text too many spellings for one. The catalogue records which types a key has.
             (ColumnRef::Attribute(Scope::Span, key), Static::Int(_) | Static::Float(_) | Static::Bool(_)) => {

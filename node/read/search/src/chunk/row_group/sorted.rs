@@ -58,6 +58,22 @@ impl RowGroupChunk {
         }
     }
 
+    /// See [`query::source::Chunk::tops`].
+    pub(super) fn sorted_tops(&self) -> query::Result<Option<Vec<u64>>> {
+        if self.trees.get().is_some() || !self.block.index().servers_stand_below_clients() {
+            return Ok(None);
+        }
+        let is_top = |distances: &Dict| {
+            numbers(distances)
+                .map(|distance| if distance == Some(0) { Verdict::Yes } else { Verdict::No })
+                .collect()
+        };
+        let (field, all) = (Field::ParentDistance, vec![u64::MAX; self.row_count().div_ceil(64)]);
+        Ok(self
+            .fetch_fields(&[field], |row_group| row_group.sort_rows_by(field, &all, &is_top))?
+            .map(|sorted| sorted.kept))
+    }
+
     /// See [`query::source::Chunk::start_seconds`].
     pub(super) fn seconds(&self) -> query::Result<Option<Arc<Seconds>>> {
         if let Some(known) = self.seconds.get() {

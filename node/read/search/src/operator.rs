@@ -1,0 +1,243 @@
+//! The interface between the scan driver and a kind of query, which supplies only its work on one chunk and its merges.
+
+use std::sync::Arc;
+
+use model::{BlockId, TraceId};
+use query::Inspected;
+use query::answer::Place;
+use query::budget::Budget;
+use query::source::Chunk;
+use shard::blocks::OpenBlock;
+
+use crate::chunk::row_group::{FetchContext, RowGroupChunk};
+use crate::error::{chain, is_unreadable};
+use crate::job::Job;
+use crate::remote_plan::RemotePlan;
+use crate::remote_scan::RemoteMatches;
+use crate::stage::{Piece, Stage};
+use crate::stats::ScanStats;
+
+/// Receives partial results while a query runs.
+pub trait ProgressObserver<T>: Send + Sync {
+    /// Whether to report a partial result now. Called after every job, so it must be cheap.
+    fn wants_progress(&self) -> bool;
+    /// Receives the partial result.
+    fn show(&self, so_far: T);
+}
+
+/// The progress of a running query.
+pub(crate) struct ScanProgress {
+    pub(crate) stats: ScanStats,
+    /// An upper bound on the span start times in unscanned chunks, and on the starts of traces that are not joined yet.
+    /// `None`: the scan is complete.
+    pub(crate) horizon: Option<u64>,
+}
+
+/// The job that a chunk belongs to, with its split traces.
+pub(crate) struct Site<'a> {
+    pub(crate) job: &'a Job,
+    /// False only if [`Site::is_split`] is false for every trace of the chunk, whose ids then need not be read.
+    pub(crate) has_split: bool,
+    stage: Arc<Stage>,
+}
+
+impl<'a> Site<'a> {
+    pub(crate) fn new(job: &'a Job, stage: Arc<Stage>) -> Self {
+        let has_split = match job {
+            Job::Trace(_) | Job::Join { .. } => false,
+            Job::Live(_) => !stage.split.is_empty(),
+            Job::RowGroup {
+                block,
+                group,
+                id,
+                outside,
+            } => outside.is_some() || stage.split.may_be_in(block, *id, *group),
+        };
+        Self { job, has_split, stage }
+    }
+
+    /// Whether the trace may also have spans in another chunk.
+    pub(crate) fn is_split(&self, trace: &TraceId) -> bool {
+        match self.job.outside() {
+            Some(parts) => parts.may_be_inside(trace),
+            None => self.has_split && self.stage.split.contains(trace, self.job.home()),
+        }
+    }
+}
+
+/// The result of scanning one chunk, besides that which the operator keeps.
+#[derive(Default)]
+pub(crate) struct ChunkOutcome {
+    pub(crate) inspected: Inspected,
+    /// The split traces that the operator wants to see whole.
+    pub(crate) split: Vec<(TraceId, Piece)>,
+}
+
+impl ChunkOutcome {
+    pub(crate) fn joining(traces: Vec<TraceId>, piece: Piece) -> Self {
+        let split = traces.into_iter().map(|trace| (trace, piece)).collect();
+        Self {
+            split,
+            ..Self::default()
+        }
+    }
+}
+
+/// How split traces are divided into jobs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum JoinOrder {
+    /// Newest first and few at first, because newer matches often make the rest unnecessary.
+    Newest,
+    /// Evenly among the threads, at most so many in a job.
+    Bulk(usize),
+}
+
+/// The logic of one kind of query. Called from several threads at once.
+pub(crate) trait ScanOperator: Send + Sync + 'static {
+    /// One thread's partial result.
+    type Part: Default + Send;
+
+    /// Whether the parts and copies of a span have to be one row.
+    const FOLDS_PARTS: bool = true;
+
+    /// Whether the operator reads the rows that the query's view hides. Its result must then reach no answer.
+    const IGNORES_VIEW: bool = false;
+
+    const JOIN_ORDER: JoinOrder = JoinOrder::Bulk(usize::MAX);
+
+    /// False only if a split trace with these pieces cannot contribute.
+    fn may_join(&self, _pieces: &Piece) -> bool {
+        true
+    }
+
+    /// Whether the scan may end before it has read all stages, so that their bytes cannot be extrapolated.
+    fn may_end_early(&self, _has_split_matches: bool) -> bool {
+        false
+    }
+
+    /// Whether a refusal leads to an estimate, so that the scan should not begin in doubt.
+    fn has_fallback(&self) -> bool {
+        false
+    }
+
+    /// Whether traces that start at or before this time can no longer change the result.
+    fn is_done_before(&self, _latest_start: u64) -> bool {
+        false
+    }
+
+    /// A trace with fewer spans cannot match, and need not be joined.
+    fn spans_min(&self) -> usize {
+        0
+    }
+
+    /// Whether the job can no longer change the result.
+    fn can_skip(&self, _job: &Job) -> bool {
+        false
+    }
+
+    /// False only if the chunk's metadata rules out any match.
+    fn may_match(&self, _site: &Site<'_>, _chunk: &dyn Chunk) -> bool {
+        true
+    }
+
+    /// Gets only chunks that [may match](Self::may_match).
+    fn scan_chunk(
+        &self,
+        site: &Site<'_>,
+        chunk: &dyn Chunk,
+        part: &mut Self::Part,
+        budget: &Budget,
+    ) -> query::Result<ChunkOutcome>;
+
+    /// Whether parts of spans in a chunk may make a span match. Only the join tells whose span a part belongs to, so under a view
+    /// this gets the chunk as it is stored, and the split traces with such parts are joined.
+    fn may_gain_from(&self, _stored: &dyn Chunk) -> bool {
+        false
+    }
+
+    /// Whether to report a partial result now. Called once after every job.
+    fn wants_progress(&self) -> bool {
+        false
+    }
+
+    /// Called after a thread's last chunk, and before each progress report.
+    fn read_deferred(&self, _deferred: &mut DeferredReads) -> query::Result<()> {
+        Ok(())
+    }
+
+    /// Merges a thread's partial result once the thread has no jobs left.
+    fn merge_part(&self, _part: Self::Part, _budget: &Budget) -> query::Result<()> {
+        Ok(())
+    }
+
+    /// Merges the encoded result of a leader's tails; false if it cannot be decoded.
+    fn merge_live(&self, _found: &[u8], _budget: &Budget) -> query::Result<bool> {
+        Ok(false)
+    }
+
+    /// The plan by which other nodes may scan row groups, and the rank after which matches are not needed.
+    fn remote_plan(&self) -> Option<(RemotePlan, Option<Place>)> {
+        None
+    }
+
+    /// Merges another node's results but for their split traces; false if they do not fit this query.
+    fn merge_remote(&self, _found: RemoteMatches, _budget: &Budget) -> query::Result<bool> {
+        Ok(false)
+    }
+
+    /// Whether the operator records results by block. A remote scan then has row groups of one block only.
+    fn records_blocks(&self) -> bool {
+        false
+    }
+
+    /// Called with another node's results before they are merged, if the operator [records blocks](Self::records_blocks).
+    fn record_remote(&self, _block: BlockId, _found: &RemoteMatches) {}
+
+    /// Called with the split traces that a scan of the block has asked for, here or on another node.
+    fn record_joins(&self, _block: BlockId, _split: &[(TraceId, Piece)]) {}
+
+    /// Called once for each job of a block that has succeeded.
+    fn record_cost(&self, _block: BlockId, _cost: &ScanStats) {}
+
+    /// Sends the partial result to the query's observer.
+    fn report_progress(
+        &self,
+        _part: &mut Self::Part,
+        _budget: &Budget,
+        _progress: &dyn Fn() -> ScanProgress,
+    ) -> query::Result<()> {
+        Ok(())
+    }
+}
+
+/// A thread's context for deferred reads from row groups that it has already scanned.
+pub(crate) struct DeferredReads {
+    pub(crate) fetch_context: FetchContext,
+    pub(crate) cost: ScanStats,
+}
+
+impl DeferredReads {
+    /// Reopens a row group. Its reads are counted when it is passed to [`DeferredReads::done`].
+    pub(crate) fn row_group(&self, block: &Arc<OpenBlock>, group: usize) -> RowGroupChunk {
+        RowGroupChunk::new(Arc::clone(block), group, self.fetch_context.clone())
+    }
+
+    pub(crate) fn budget(&self) -> &Budget {
+        &self.fetch_context.budget
+    }
+
+    /// Records a row group's read cost. Returns `None` if it was unreadable, which the answer then reports.
+    ///
+    /// Errors: every error of `outcome` other than unreadable data.
+    pub(crate) fn done<T>(&mut self, chunk: &RowGroupChunk, outcome: query::Result<T>) -> query::Result<Option<T>> {
+        chunk.count_reads(&mut self.cost);
+        match outcome {
+            Ok(done) => Ok(Some(done)),
+            Err(error) if is_unreadable(&error) => {
+                self.cost.missing.push(chain(&error));
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+}

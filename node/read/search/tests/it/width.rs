@@ -1,0 +1,87 @@
+//! Tests of metrics queries with many series.
+
+use opentelemetry_proto::tonic::trace::v1::Span;
+use query::budget::Budget;
+use query::metrics::Intervals;
+
+use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, span, text};
+
+/// The last label of each series that a limit leaves.
+async fn largest(spans: &[Span], query: &str, series_max: usize) -> Vec<String> {
+    let (mut fixture, minute) = (
+        Fixture::new(),
+        Intervals::instant(NOW - SECOND, NOW + 60 * SECOND).unwrap(),
+    );
+    fixture.send(spans);
+    let (plan, mut partial) = (
+        metrics_plan(query, minute),
+        fixture.measure(query, minute).await.1.partial,
+    );
+    assert!(partial.keep_largest(&plan, series_max));
+    let series = partial.finish(&plan, &Budget::default()).unwrap().series;
+    assert!(series.len() <= series_max);
+    let labels = series.iter().filter_map(|series| series.labels.last());
+    labels
+        .map(|(name, value)| format!("{name}={}", value.display()))
+        .collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_groups_with_the_most_spans_remain() {
+    let spans: Vec<_> = (0..)
+        .zip([0, 1, 2, 2, 4, 4, 4])
+        .map(|(trace, flavour)| span(trace, 0, 0, 1, flavour))
+        .collect();
+    assert_eq!(
+        largest(&spans, "{ } | rate() by (span.flavour)", 2).await,
+        ["span.flavour=f2", "span.flavour=f4"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_comparison_keeps_the_attributes_that_differ_most() {
+    let of = |trace: u8| {
+        let mut span = span(trace, 0, 0, 1, if trace < 20 { 0 } else { 6 });
+        let own = text(&format!("a{}", trace % 40), trace.to_string());
+        span.attributes = vec![
+            own,
+            text("b", (trace % 2).to_string()),
+            text("zone", (trace < 20).to_string()),
+        ];
+        span
+    };
+    let labels = largest(
+        &(0..100).map(of).collect::<Vec<_>>(),
+        "{ } | compare({ status = error })",
+        8,
+    )
+    .await;
+    assert!(labels.contains(&"span.zone=true".to_owned()), "{labels:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn percentiles_of_5000_routes_in_120_steps_fit_the_default_memory() {
+    const ROUTES: u8 = 5;
+    let mut fixture = Fixture::new();
+    // Thirty spans in each cell are 18 million for all routes.
+    for block in 0..3 {
+        let of_step = |step: u8| {
+            (0..10 * ROUTES).map(move |n| span(step, 50 * block + n, 0, u64::from(step) + 1, 50 * block + n))
+        };
+        fixture.send(&(0..120).flat_map(of_step).collect::<Vec<_>>());
+        fixture.flush().await;
+    }
+    let steps = Intervals::range(NOW + SECOND, NOW + 120 * SECOND, SECOND).unwrap();
+    let (found, answer) = fixture
+        .measure(
+            "{ } | quantile_over_time(duration, .99) by (span.flavour) with (exemplars=false)",
+            steps,
+        )
+        .await;
+    assert_eq!(found.series.len(), usize::from(ROUTES));
+    let bytes = answer.partial.held_bytes() as u64 * 5_000 / u64::from(ROUTES);
+    assert!(
+        bytes < settings::Limits::default().query_memory_max.bytes() / 4 * 3,
+        "{bytes}"
+    );
+}
