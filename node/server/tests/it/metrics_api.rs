@@ -137,7 +137,7 @@ async fn a_partial_response_gives_its_reasons() {
     assert_eq!(response["status"], "PARTIAL");
     assert_eq!(
         response["message"],
-        "block 1: away; more than 2 series (metrics_series_max); those with the smallest labels are returned"
+        "block 1: away; more than 2 series (metrics_series_max); the largest are returned, of the first 50000 by their labels"
     );
     assert_eq!(server.script.metrics_queries.lock()[0].limits.series_max, 2);
 }

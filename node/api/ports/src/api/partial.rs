@@ -18,6 +18,8 @@ const ALERT_DELAY_NANOS: u64 = 30_000_000_000;
 pub(super) enum Audience {
     /// Reads the status PARTIAL itself.
     Program,
+    /// The node's own page, which shows the status too, and prefers a partial answer to a refusal.
+    Page,
     /// Shows only series, so the reason becomes the name of a series without samples.
     Dashboard,
     /// Must not evaluate values that are too low, and cannot reduce exemplars.
@@ -38,6 +40,7 @@ impl Audience {
         match headers.get("fromalert") {
             Some(value) if value == "true" => Self::AlertRule,
             _ if is_grafana => Self::Dashboard,
+            _ if headers.get("x-requested-with").is_some_and(|value| value == "fetch") => Self::Page,
             _ => Self::Program,
         }
     }
@@ -45,6 +48,7 @@ impl Audience {
     pub(super) fn prepare(self, plan: MetricsPlan) -> MetricsPlan {
         match self {
             Self::Program => plan,
+            Self::Page => plan.preferring_estimate(),
             Self::Dashboard => plan.for_dashboard(),
             Self::AlertRule => plan.drawn().settled(ALERT_DELAY_NANOS),
             Self::Scrape => plan.drawn(),
@@ -73,7 +77,7 @@ impl Audience {
     ) -> Result<MetricsAnswer, ApiError> {
         let (_, reason) = completeness(&answer, series_max);
         match (self, reason.is_empty()) {
-            (Self::Program, _) | (Self::Dashboard, true) => {}
+            (Self::Program | Self::Page, _) | (Self::Dashboard, true) => {}
             // Drilldown takes every series of a histogram for a bucket.
             (Self::Dashboard, false) if plan.is_histogram() => {}
             (Self::Dashboard, false) => answer.series.push(Series {

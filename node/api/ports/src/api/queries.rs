@@ -220,18 +220,43 @@ impl Api {
     pub(super) async fn run_search(
         &self,
         caller: &Caller,
-        mut plan: Arc<SearchPlan>,
+        plan: Arc<SearchPlan>,
+        on_progress: OnProgress<SearchAnswer>,
+    ) -> Result<SearchAnswer, ApiError> {
+        let window = plan.request().window;
+        let range_nanos = window
+            .end_unix_nanos
+            .min(self.clock.unix_nanos())
+            .saturating_sub(window.start_unix_nanos);
+        let time_max = self.settings.query.search_timeout.min(caller.limits.query_time_max);
+        let stopping = || Arc::new((*plan).clone().stopping_within(time_max.duration()));
+        if range_nanos >= LONG_SEARCH_NANOS || caller.audience == Audience::Page {
+            return self.search_once(caller, stopping(), on_progress).await;
+        }
+        // Grafana does not show that a search has stopped early, so it gets the whole budget first.
+        match self.search_once(caller, Arc::clone(&plan), on_progress).await {
+            Err(refusal) if refusal.kind == Kind::AnswerTooLarge && caller.audience == Audience::Dashboard => {
+                let found = self.search_once(caller, stopping(), None).await?;
+                // An empty list would say that there is no such trace.
+                if found.traces.is_empty() {
+                    Err(refusal)
+                } else {
+                    Ok(found)
+                }
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn search_once(
+        &self,
+        caller: &Caller,
+        plan: Arc<SearchPlan>,
         on_progress: OnProgress<SearchAnswer>,
     ) -> Result<SearchAnswer, ApiError> {
         let asked = Asked::new("search", Some(plan.text().to_owned()), Some(plan.request().window));
         let asked = asked.with_stats(|answer: &mut SearchAnswer| &mut answer.stats);
         caller.edit_previews(&on_progress, |preview| preview.stats.hide_cost());
-        let window = plan.request().window;
-        let end_unix_nanos = window.end_unix_nanos.min(self.clock.unix_nanos());
-        if end_unix_nanos.saturating_sub(window.start_unix_nanos) >= LONG_SEARCH_NANOS {
-            let time_max = self.settings.query.search_timeout.min(caller.limits.query_time_max);
-            plan = Arc::new(Arc::unwrap_or_clone(plan).stopping_within(time_max.duration()));
-        }
         let query = SearchQuery {
             view: caller.view.clone(),
             tenants: caller.tenants.clone(),
@@ -295,6 +320,17 @@ impl Api {
             )
             .await
             .map_err(|refusal| match (advice, refusal.kind) {
+                (None, Kind::AnswerTooLarge)
+                    if audience == Audience::Program && !plan.may_estimate() && !plan.is_long_range() =>
+                {
+                    ApiError::new(
+                        refusal.kind,
+                        format!(
+                            "{}. A query that ends in with(sample=true) is estimated",
+                            refusal.message
+                        ),
+                    )
+                }
                 (Some(advice), Kind::AnswerTooLarge | Kind::TimedOut) => {
                     ApiError::new(refusal.kind, format!("{}. {advice}", refusal.message))
                 }

@@ -83,7 +83,8 @@ pub(crate) fn completeness(answer: &MetricsAnswer, series_max: u32) -> (i32, Str
     let mut reasons = answer.stats.missing.clone();
     if answer.is_cut {
         reasons.push(format!(
-            "more than {series_max} series (metrics_series_max); those with the smallest labels are returned"
+            "more than {series_max} series (metrics_series_max); the largest are returned, of the first {} by their labels",
+ series_max.max(query::limits::RANKED_GROUPS_MAX as u32)
         ));
     }
     let status = if reasons.is_empty() {
