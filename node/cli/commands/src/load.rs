@@ -220,14 +220,21 @@ pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Re
         .agents
         .map(|change| traffic::agents::Agents::new(args.seed, change));
     anyhow::ensure!(
-        (scenario.is_none() && !args.rollout.queues && agents.is_none()) || (plans.len() == 1 && args.sender.is_none()),
-        "--rollout, --incident, --queues and --agents take one endpoint, and no --sender"
+        (scenario.is_none() && !args.rollout.queues && !args.rollout.company && agents.is_none())
+            || (plans.len() == 1 && args.sender.is_none()),
+        "--rollout, --incident, --queues, --agents and --company take one endpoint, and no --sender"
     );
     let reporter = tokio::spawn(report_first_retry(plans.clone(), Arc::clone(&tally)));
+    let mut totals = None;
     let report = match scenario {
         Some(scenario) => rollout::run(scenario, &args, plans.remove(0), &tally).await,
         None if args.rollout.queues => rollout::run_queues(&args, plans.remove(0), &tally).await,
         None if let Some(agents) = &mut agents => rollout::run_agents(agents, &args, plans.remove(0), &tally).await,
+        None if args.rollout.company => {
+            let (report, sent) = rollout::run_company(&args, plans.remove(0), &tally).await;
+            totals = Some(sent.to_string());
+            report
+        }
         None => run_copies(&args, plans, &tally).await,
     };
     reporter.abort();
@@ -235,8 +242,9 @@ pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Re
         writeln!(out, "{}", serde_json::to_string(&report)?)?;
     } else {
         writeln!(out, "{report}")?;
-        if let Some(agents) = agents.filter(|_| report.spans_failed == 0) {
-            writeln!(out, "{}", agents.totals)?;
+        let totals = totals.or(agents.map(|agents| agents.totals.to_string()));
+        if let Some(totals) = totals.filter(|_| report.spans_failed == 0) {
+            writeln!(out, "{totals}")?;
         }
     }
     anyhow::ensure!(

@@ -5,6 +5,7 @@
 pub mod agents;
 mod assortment;
 mod calls;
+pub mod company;
 mod exceptions;
 pub mod incidents;
 mod piece;

@@ -121,16 +121,26 @@ impl Templates {
 
     /// One request that is sent as it is.
     pub(crate) fn of_request(request: &[u8], spans: u32, start_unix_nanos: u64) -> Self {
-        let length = u32::try_from(request.len()).expect("a request is far smaller than 4 GiB");
-        let template = Template {
-            framed: [&[0][..], &length.to_be_bytes(), request].concat(),
-            patches: Vec::new(),
-            spans,
-            ends: 0,
-        };
+        Self::of_requests([(request, spans)], start_unix_nanos)
+    }
+
+    /// Requests that are sent as they are, each with the number of its spans.
+    pub(crate) fn of_requests(
+        requests: impl IntoIterator<Item = (impl AsRef<[u8]>, u32)>,
+        start_unix_nanos: u64,
+    ) -> Self {
+        let templates = requests.into_iter().map(|(request, spans)| {
+            let length = u32::try_from(request.as_ref().len()).expect("a request is far smaller than 4 GiB");
+            Template {
+                framed: [&[0][..], &length.to_be_bytes(), request.as_ref()].concat(),
+                patches: Vec::new(),
+                spans,
+                ends: 0,
+            }
+        });
         Self {
             start_unix_nanos: Some(start_unix_nanos),
-            ..Self::of(vec![template], Layout::default(), 0, 0)
+            ..Self::of(templates.collect(), Layout::default(), 0, 0)
         }
     }
 

@@ -10,6 +10,7 @@ use clap::builder::TypedValueParser;
 use clap::{Arg, Args, Command};
 use settings::Period;
 use traffic::agents::{Agents, Change};
+use traffic::company::{Company, Totals};
 use traffic::rollout::{BASELINE_NANOS, Rollout};
 use traffic::scenarios::Scenario;
 use traffic::template::Templates;
@@ -21,6 +22,9 @@ use process::cpu_time;
 
 /// Traffic is recorded and sent in slices of this length, the batch delay of OpenTelemetry's SDKs.
 const SLICE_NANOS: u64 = 5_000_000_000;
+/// The defaults of --company.
+const COMPANY_RATE: f64 = 10_000.0;
+const COMPANY_SPANS: u64 = 1_000_000;
 
 #[derive(Debug, Clone, Args)]
 pub struct RolloutArgs {
@@ -40,6 +44,10 @@ pub struct RolloutArgs {
     #[arg(long, value_name = "CHANGE", num_args = 0..=1, default_missing_value = "none")]
     #[arg(conflicts_with_all = ["scenario", "queues", "rate", "spans", "dry_run"])]
     pub agents: Option<Change>,
+    /// Send the traffic of a company with 400 services, at --rate (default: 10000), and print its totals: either --spans of its
+    /// past, or a --duration in real time
+    #[arg(long, conflicts_with_all = ["scenario", "queues", "agents", "history", "dry_run"])]
+    pub company: bool,
     /// Traces per second that reach the service of --rollout [default: 50], or the shop of --incident [default: 10]
     #[arg(long, requires = "scenario", value_parser = clap::value_parser!(u32).range(1..=5_000))]
     pub requests: Option<u32>,
@@ -72,6 +80,17 @@ pub(super) async fn run_queues(args: &LoadArgs, plan: Plan, tally: &Arc<Tally>) 
 pub(super) async fn run_agents(agents: &mut Agents, args: &LoadArgs, plan: Plan, tally: &Arc<Tally>) -> Report {
     let record = |start, slice| agents.record(start, slice);
     send_slices(BASELINE_NANOS, record, args, plan, tally).await
+}
+
+pub(super) async fn run_company(args: &LoadArgs, mut plan: Plan, tally: &Arc<Tally>) -> (Report, Totals) {
+    let rate = plan.rate.take().unwrap_or(COMPANY_RATE);
+    let spans = args
+        .spans
+        .unwrap_or(if args.duration.is_some() { 0 } else { COMPANY_SPANS });
+    let past = (spans as f64 / rate * 1e9) as u64;
+    let mut company = Company::new(args.seed, rate, past.saturating_add(args.duration.map_or(0, nanos)));
+    let report = send_slices(past, |start, slice| company.record(start, slice), args, plan, tally).await;
+    (report, company.totals)
 }
 
 fn nanos(period: Period) -> u64 {
