@@ -5,6 +5,7 @@ mod lost_lease;
 mod oracle;
 mod orphans;
 mod retention_rules;
+mod settling;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -388,6 +389,9 @@ impl Run {
         }
         if self.scenario.collects_orphans && !self.is_over() {
             self.check_orphan_collection()?;
+        }
+        if self.scenario.settles && !self.is_over() {
+            self.settle_split_traces()?;
         }
         if self.scenario.has_rules && !self.is_over() {
             self.erase_and_thin()?;

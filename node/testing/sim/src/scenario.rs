@@ -86,6 +86,8 @@ pub(crate) struct Scenario {
     pub(crate) oracle_with_faults: Option<bool>,
     /// Whether a merge loses its lease at the end.
     pub(crate) loses_a_lease: bool,
+    /// Whether merges write seams after the scenario.
+    pub(crate) settles: bool,
     /// Whether nodes are only shut down gracefully or slowed, never killed or partitioned.
     pub(crate) is_graceful: bool,
     /// Sorted by time.
@@ -119,6 +121,7 @@ impl Scenario {
             // Rarely: it takes as long as several other runs.
             has_rules: seed % 40 == 2,
             oracle_with_faults: seed.is_multiple_of(4).then_some(seed % 12 == 8),
+            settles: seed % 20 == 6,
             loses_a_lease: machines >= 3 && seed % 10 == 1,
             is_graceful: Rng::of(seed, "orderly").per_mille(100),
             events: Vec::new(),
@@ -129,7 +132,7 @@ impl Scenario {
             scenario.shards = if following.per_mille(500) { 4 } else { scenario.shards };
         }
         // Only scenarios with merges run garbage collection often enough.
-        scenario.collects_orphans &= scenario.merges && !scenario.has_rules;
+        scenario.collects_orphans &= scenario.merges && !scenario.has_rules && !scenario.settles;
         let mut at = rng.between(500, 3_000);
         while at < length_millis {
             scenario.draw_event(at, &mut rng);

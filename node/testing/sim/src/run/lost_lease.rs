@@ -58,7 +58,7 @@ impl Run {
     }
 
     /// Restarts all nodes with merges on or off, and with a flush every second.
-    fn restart_merging(&mut self, is_enabled: bool) -> anyhow::Result<()> {
+    pub(super) fn restart_merging(&mut self, is_enabled: bool) -> anyhow::Result<()> {
         for machine in &mut self.machines {
             let settings = &mut machine.environment.settings;
             (settings.compaction.enabled, settings.compaction.interval) = (is_enabled, Period::secs(1));
@@ -79,7 +79,7 @@ impl Run {
     }
 }
 
-fn leads(machine: &Machine) -> bool {
+pub(super) fn leads(machine: &Machine) -> bool {
     let observer = machine.observer();
     observer.is_some_and(|observer| observer.ring_group().leadership.is_leader)
 }
