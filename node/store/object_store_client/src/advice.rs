@@ -13,6 +13,9 @@ use telemetry::error_chain;
 
 const NO_BUCKET: &str = "the bucket does not exist: create it, or correct its name";
 const NOT_ALLOWED: &str = "the credentials are not allowed to: grant put, get, delete and list";
+const WRITE_DENIED: &str = "the credentials are not allowed to: grant put, get, delete and list; if an S3 policy demands \
+     encryption, set storage.s3.kms_key_id or AWS_SERVER_SIDE_ENCRYPTION=AES256";
+const NO_CHECKSUM: &str = "the bucket demands a checksum, as with Object Lock";
 const LIST_DENIED: &str = "the credentials are not allowed to list, which the store requires for reads of \
      missing objects: grant s3:ListBucket on the bucket itself, without a condition";
 const WRONG_CREDENTIALS: &str = "the credentials are missing, wrong or expired: correct them";
@@ -75,6 +78,10 @@ pub(super) fn is_refusal(error: &object_store::Error) -> bool {
     ![UNREACHABLE, OTHER].contains(&of(error))
 }
 
+pub(super) fn demands_checksum(error: &object_store::Error) -> bool {
+    of(error) == NO_CHECKSUM
+}
+
 /// The problem whose advice appears in `text`.
 pub(super) fn problem(text: &str) -> StorageProblem {
     let has = |advices: &[&str]| advices.iter().any(|advice| text.contains(advice));
@@ -93,6 +100,7 @@ pub(super) fn at(step: Step, error: &object_store::Error) -> &'static str {
         // Stores return the same code for every unimplemented feature, not only for conditional writes.
         NO_CONDITIONS if step != Step::ConditionalWrite => NOT_IMPLEMENTED,
         NOT_ALLOWED if matches!(step, Step::List | Step::ReadMissing) => LIST_DENIED,
+        NOT_ALLOWED if step == Step::Write => WRITE_DENIED,
         advice => advice,
     }
 }
@@ -163,6 +171,7 @@ fn of_code(code: &str) -> Option<&'static str> {
         | "AuthorizationPermissionMismatch"
         | "InsufficientAccountPermissions" => NOT_ALLOWED,
         "PermanentRedirect" | "TemporaryRedirect" | "AuthorizationHeaderMalformed" => OTHER_REGION,
+        "MissingContentMD5" => NO_CHECKSUM,
         "NotImplemented" => NO_CONDITIONS,
         _ => return None,
     })
@@ -171,6 +180,13 @@ fn of_code(code: &str) -> Option<&'static str> {
 fn of_status(status: u16, body: &str) -> &'static str {
     match status {
         301 | 307 | 308 => OTHER_REGION,
+        400 if code(body) == "InvalidRequest"
+            && ["Content-MD5", "checksum", "Object Lock"]
+                .iter()
+                .any(|word| body.contains(word)) =>
+        {
+            NO_CHECKSUM
+        }
         401 => WRONG_CREDENTIALS,
         403 => NOT_ALLOWED,
         404 if body.contains("bucket does not exist") => NO_BUCKET,

@@ -15,7 +15,7 @@ use object_store::{ClientOptions, RetryConfig};
 use settings::storage::{AzureSettings, GcsSettings, S3Settings, StorageSettings};
 
 use super::keys::{Files, KeyFiles};
-use super::read_secret;
+use super::{read_secret, throttling};
 
 /// Idle connections kept open per host.
 const IDLE_CONNECTIONS: usize = 32;
@@ -31,6 +31,14 @@ pub(super) fn environment() -> Vec<(String, String)> {
 }
 
 pub(super) fn s3(storage: &StorageSettings, s3: &S3Settings, environment: &Environment) -> anyhow::Result<AmazonS3> {
+    Ok(s3_builder(storage, s3, environment)?.build()?)
+}
+
+pub(super) fn s3_builder(
+    storage: &StorageSettings,
+    s3: &S3Settings,
+    environment: &Environment,
+) -> anyhow::Result<AmazonS3Builder> {
     let key_files = match (&s3.access_key_id_file, &s3.secret_access_key_file) {
         (Some(id), Some(secret)) => Some(Files {
             id: id.clone(),
@@ -62,6 +70,7 @@ pub(super) fn s3(storage: &StorageSettings, s3: &S3Settings, environment: &Envir
         .with_virtual_hosted_style_request(bucket_in_host)
         .with_allow_http(s3.allow_http)
         .with_client_options(client(storage, s3.allow_http))
+        .with_http_connector(throttling::Connector::new(storage))
         .with_retry(retry(storage));
     if let Some(region) = &s3.region {
         builder = builder.with_region(region);
@@ -76,7 +85,7 @@ pub(super) fn s3(storage: &StorageSettings, s3: &S3Settings, environment: &Envir
     if let Some(key) = &s3.kms_key_id {
         builder = builder.with_sse_kms_encryption(key);
     }
-    Ok(builder.build()?)
+    Ok(builder)
 }
 
 /// The endpoint in the form that the client expects, and whether to use virtual-hosted-style requests. In that style
@@ -138,6 +147,7 @@ pub(super) fn gcs(
     builder = builder
         .with_bucket_name(&gcs.bucket)
         .with_client_options(client(storage, allow_http))
+        .with_http_connector(throttling::Connector::new(storage))
         .with_retry(retry(storage));
     Ok(builder.build()?)
 }
@@ -148,6 +158,7 @@ pub(super) fn azure(storage: &StorageSettings, azure: &AzureSettings) -> anyhow:
         .with_container_name(&azure.container)
         .with_allow_http(azure.allow_http)
         .with_client_options(client(storage, azure.allow_http))
+        .with_http_connector(throttling::Connector::new(storage))
         .with_retry(retry(storage));
     if let Some(endpoint) = &azure.endpoint {
         builder = builder.with_endpoint(endpoint.clone());

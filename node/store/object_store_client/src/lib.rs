@@ -13,9 +13,11 @@
 )]
 
 mod advice;
+mod checksums;
 mod clouds;
 pub mod folder_move;
 mod keys;
+mod throttling;
 mod uploads;
 pub mod versions;
 pub mod watch;
@@ -62,7 +64,8 @@ pub fn open(settings: &NodeSettings) -> anyhow::Result<Arc<dyn ObjectStore>> {
         }
         StorageType::S3 => {
             let section = storage.s3.as_ref().ok_or_else(|| missing("s3"))?;
-            Arc::new(clouds::s3(storage, section, &clouds::environment())?)
+            let builder = clouds::s3_builder(storage, section, &clouds::environment())?;
+            Arc::new(checksums::ChecksumsOnDemand::new(builder)?)
         }
         StorageType::GCS => {
             let section = storage.gcs.as_ref().ok_or_else(|| missing("gcs"))?;

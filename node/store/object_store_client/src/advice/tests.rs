@@ -76,8 +76,12 @@ async fn each_error_response_gets_its_advice() {
             WRONG_CREDENTIALS,
         ),
         ("401 Unauthorized", "", WRONG_CREDENTIALS),
-        ("403 Forbidden", "", NOT_ALLOWED),
-        ("403 Forbidden", "<Error><Code>AccessDenied</Code></Error>", NOT_ALLOWED),
+        ("403 Forbidden", "", WRITE_DENIED),
+        (
+            "403 Forbidden",
+            "<Error><Code>AccessDenied</Code></Error>",
+            WRITE_DENIED,
+        ),
         (
             "403 Forbidden",
             "<Error><Code>RequestTimeTooSkewed</Code></Error>",
