@@ -58,6 +58,8 @@ pub(crate) fn secret(cluster: &Cluster, grant: &Grant, token: &Token, ca: Option
             ("OTEL_EXPORTER_OTLP_ENDPOINT", url),
             ("OTEL_EXPORTER_OTLP_PROTOCOL", protocol.to_owned()),
             (HEADERS, headers(token)),
+            // Without it, .NET drops a batch at each 429 or 503.
+            ("OTEL_DOTNET_EXPERIMENTAL_OTLP_RETRY", "in_memory".to_owned()),
         ]);
     }
     let mut labels = names::kept_labels(&cluster.name);

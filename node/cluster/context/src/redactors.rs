@@ -21,8 +21,8 @@ use backend::api_error::{ApiError, Kind};
 use telemetry::notice::Notices;
 
 const NOTICE: &str = "redaction";
-/// The settings and the key are read again within this time.
-const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// Short, because PHP's exporter sleeps this long in the application's worker, three times.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
 const NO_KEY: &str = "the key of redaction cannot be read: see limits.redact_key_file";
 const NO_RULES: &str = "the rules of redaction cannot be read: see the node's log";
 const NOT_STORED: &str = "the tenant's rules of redaction have left the settings: write its redact again";
