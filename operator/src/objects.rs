@@ -86,7 +86,7 @@ impl DiscoveredKinds {
     }
 }
 
-/// A rebuild requested by annotation.
+/// A rebuild that the spec or an annotation approves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rebuild {
     /// Ignore the catalog checkpoint in the bucket.

@@ -108,6 +108,8 @@ part! {
         operation: Option<Operation>,
         /// When the operator last made progress, while it has work left; upgrade.progressDeadline counts from here.
         progressed_at: Option<Time>,
+        /// When another running cluster was last seen to own the prefix; automatic recovery waits from here.
+        owner_seen_at: Option<Time>,
         /// Raft ids of permanently removed nodes; these ids never rejoin.
         #[schemars(length(max = 1000), extend("x-kubernetes-list-type" = "atomic"))]
         retired: Vec<String>,

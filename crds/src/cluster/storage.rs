@@ -27,6 +27,16 @@ pub enum StorageType {
     Filesystem,
 }
 
+/// The treatment of a prefix whose cluster has lost all volumes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub enum Recovery {
+    /// The cluster is Stalled until kubectl tracing restore.
+    #[default]
+    Manual,
+    /// The cluster is rebuilt from the bucket, unless its former nodes still run.
+    Automatic,
+}
+
 /// Where blocks live.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -51,6 +61,9 @@ pub struct Storage {
         regex(pattern = "^[A-Za-z0-9_-][A-Za-z0-9._-]*(/[A-Za-z0-9_-][A-Za-z0-9._-]*)*$")
     )]
     pub restore_from: Option<String>,
+    /// Whether a cluster without volumes, as on a new Kubernetes, is rebuilt from its bucket without a command. Change: live.
+    #[serde(default)]
+    pub recovery: Recovery,
     /// Options of S3; with type S3 and only then.
     #[serde(default)]
     pub s3: Option<S3>,

@@ -3,6 +3,7 @@
 //!
 //! **Always holds:** a refusal does not keep other objects from being written.
 
+use crds::cluster::storage::Recovery;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::Client;
 use kube::api::{Api, Patch};
@@ -49,9 +50,12 @@ pub(super) async fn write(client: &Client, cluster: &Cluster, observed: &Observe
         .claims
         .iter()
         .filter(|(_, claim)| claim.has_volume && !claim.is_terminating);
+    // The location marks a claim as used, which stops an automatic recovery. While no node answers, all claims may be new.
+    let may_be_empty = cluster.spec.storage.recovery == Recovery::Automatic && observed.nodes.is_empty();
     for (name, claim) in bound {
         let (mut annotations, here) = (claim.missing_annotations.clone(), location(cluster.locator()));
-        if observed.saved.bootstrapped && claim.blocks_at.as_ref() != Some(&here) {
+        let is_used = claim.blocks_at.is_some() || !may_be_empty;
+        if observed.saved.bootstrapped && is_used && claim.blocks_at.as_ref() != Some(&here) {
             annotations.insert(names::BLOCKS_AT.to_owned(), here);
         }
         if annotations.is_empty() {

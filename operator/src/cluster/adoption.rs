@@ -41,6 +41,19 @@ pub(super) fn is_accepted(tenant: &TracingTenant) -> bool {
     conditions.any(|condition| condition.type_ == "Accepted" && condition.status == "True")
 }
 
+/// Whether the spec alone gives existing spans to the TracingTenant of this namespace and name. `namespace` is the cluster's.
+pub(crate) fn may_adopt((own, name): (&str, &str), namespace: &str, spec: &TracingClusterSpec) -> bool {
+    let mut adopted = spec
+        .auth
+        .tenancy
+        .adopt
+        .iter()
+        .filter_map(|adopted| adopted.split_once('/'));
+    spec.auth.access_mode() == AccessMode::Open
+        || own == namespace
+        || adopted.any(|adopted| adopted == (own, name) || adopted == (own, "*"))
+}
+
 /// Rejects a TracingTenant that would gain access to existing spans. `namespace` is the cluster's, `id` the tenant's;
 /// `is_passed_on` means that another TracingTenant holds that id now.
 pub(super) fn check(
@@ -52,11 +65,8 @@ pub(super) fn check(
 ) -> Result<(), (Rejection, String)> {
     let own = tenant.namespace().unwrap_or_default();
     let namespaced_name = format!("{own}/{}", tenant.name_any());
-    let is_adopted = |adopted: &String| *adopted == namespaced_name || adopted.strip_suffix("/*") == Some(own.as_str());
     let status = tenant.status.as_ref();
-    if spec.auth.access_mode() == AccessMode::Open
-        || own == namespace
-        || spec.auth.tenancy.adopt.iter().any(is_adopted)
+    if may_adopt((&own, &tenant.name_any()), namespace, spec)
         || is_accepted(tenant)
         || (!is_passed_on && status.is_some_and(|status| accepted_at(status).is_some()))
     {

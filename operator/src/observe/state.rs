@@ -39,6 +39,8 @@ pub struct SavedState {
     pub operation: Operation,
     /// The time of the last progress; `None` while there is nothing to do.
     pub progressed_at: Option<Timestamp>,
+    /// When another running cluster was last seen to own the prefix.
+    pub owner_seen_at: Option<Timestamp>,
     /// Ids of permanently removed members.
     pub retired: Vec<RaftId>,
     /// The time at which each pod was first seen without its volume.
@@ -72,6 +74,7 @@ impl SavedState {
                 .collect(),
             operation: status.operation.clone().unwrap_or_default(),
             progressed_at: status.progressed_at.as_ref().map(|at| at.0),
+            owner_seen_at: status.owner_seen_at.as_ref().map(|at| at.0),
             retired: status
                 .retired
                 .iter()
@@ -99,6 +102,7 @@ impl SavedState {
             .collect();
         status.operation = (self.operation.kind != OperationKind::None).then(|| self.operation.clone());
         status.progressed_at = self.progressed_at.map(Time);
+        status.owner_seen_at = self.owner_seen_at.map(Time);
         status.retired = self.retired.iter().map(RaftId::to_string).collect();
         status.restarted_at.clone_from(&self.restarted_at);
         status.finalized_version.clone_from(&self.finalized_version);

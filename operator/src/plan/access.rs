@@ -12,7 +12,7 @@ use settings::AccessSettings;
 
 use crate::admin::AccessView;
 use crate::cluster::Cluster;
-use crate::ledger::{ExistingSecret, Ledger, OPERATOR, TokenProblem, grants};
+use crate::ledger::{ExistingSecret, Ledger, METRICS, OPERATOR, TokenProblem, grants};
 use crate::names;
 use crate::objects::token;
 use crate::observe::state::{Observed, nodes_support_access};
@@ -31,6 +31,8 @@ pub struct AccessState {
     pub of: usize,
     /// Secrets whose token the nodes accept.
     pub issued: BTreeSet<String>,
+    /// The Secrets of clients whose token the user has not supplied.
+    pub generated: Vec<String>,
     /// Token problems, by `namespace/name` of the Secret.
     pub problems: BTreeMap<String, TokenProblem>,
     /// Number of Secrets whose new token is not accepted by every node yet.
@@ -104,7 +106,12 @@ pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> T
     let jwt = jwt::add(&mut settings, cluster, &observed.lookups.candidates, issuer);
     let (have, of) = in_force(&settings, observed);
     let is_in_force = of > 0 && have == of;
+    let of_clients = grants
+        .iter()
+        .filter(|grant| grant.tenant().is_some() || ![OPERATOR, METRICS].contains(&grant.name.as_str()));
+    let is_generated = |secret_id: &String| !matches!(found.get(secret_id), Some(ExistingSecret::Foreign(_)));
     let mut state = AccessState {
+        generated: of_clients.map(|grant| grant.secret_id()).filter(is_generated).collect(),
         is_configured,
         have,
         of,

@@ -273,6 +273,7 @@ impl<'a> ClusterView<'a> {
             }
         }
         saved.lost_since = lost;
+        saved.owner_seen_at = super::rebuild::owner_seen_at(self);
         saved.shards = saved.shards.or(self.cluster.shards);
         saved.finalized_version = saved.finalized_version.or_else(|| self.version_at_enabled_level());
         saved.autoscaling = self.scaling.as_ref().map(|scaling| scaling.status.clone());

@@ -1,11 +1,18 @@
-//! Disaster recovery: on request, rebuilds a cluster that has lost all volumes from its bucket.
+//! Disaster recovery: rebuilds a cluster that has lost all volumes from its bucket.
 //!
 //! The founder does the rebuild (`cluster.rebuild` in its settings). Without approval it starts empty, finds that the
 //! bucket belongs to a cluster whose nodes do not respond, logs that and exits. A user approves with the uid of the
 //! founder's new volume claim, so that the approval covers this loss and no later one. If the bucket's cluster is alive, only a
 //! forced rebuild goes ahead, and fences it.
+//!
+//! `spec.storage.recovery: Automatic` is a standing approval. **Always holds:** it never forces, never applies while a claim is
+//! left that may hold unflushed spans, and does not take the restart of an owner at another site for its loss.
+
+use std::time::Duration;
 
 use crds::cluster::status::OperationKind;
+use crds::cluster::storage::{Recovery, StorageType};
+use jiff::Timestamp;
 
 use super::{ClusterView, Due, Next, PlannedAction, Stall, founder};
 use crate::admin::PREFIX_IN_USE;
@@ -22,8 +29,60 @@ const REBUILD_ADVICE: &str = "vivace catalog rebuild";
 /// The advice in a node's error when the catalog checkpoint in the bucket is unusable.
 const WITHOUT_ROOT: &str = "vivace catalog rebuild --without-root";
 
-/// The approved rebuild: the annotation names the uid of the founder's claim, and no node belongs to a cluster.
+/// The sight of a running owner is saved this often.
+const OWNER_SEEN_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The approved rebuild, while no node belongs to a cluster.
 pub fn approved(cluster: &Cluster, observed: &Observed) -> Option<Rebuild> {
+    let declared = is_declared(cluster) && observed.nodes.is_empty() && automatic_blocker(cluster, observed).is_none();
+    by_annotation(cluster, observed).or(declared.then_some(Rebuild {
+        without_root: false,
+        force: false,
+    }))
+}
+
+fn is_declared(cluster: &Cluster) -> bool {
+    let storage = &cluster.spec.storage;
+    storage.recovery == Recovery::Automatic && storage.r#type != StorageType::Filesystem
+}
+
+/// Why `spec.storage.recovery` does not apply.
+fn automatic_blocker(cluster: &Cluster, observed: &Observed) -> Option<String> {
+    let mut claims = observed.claims.iter();
+    let used = claims.find(|(_, claim)| claim.blocks_at.is_some() && claim.retired.is_none());
+    let wait = cluster
+        .spec
+        .persistence
+        .auto_replace_after
+        .duration()
+        .unwrap_or_default();
+    let is_recent = |seen| wait.is_zero() || observed.since(seen) < wait + OWNER_SEEN_INTERVAL;
+    if !has_safeguards(&cluster.version) {
+        Some("nodes before version 0.3 cannot fence their predecessors".to_owned())
+    } else if let Some((name, _)) = used {
+        Some(format!("claim {name} may hold spans that the bucket lacks"))
+    } else {
+        let message = "that cluster was seen running, and has not been silent for spec.persistence.autoReplaceAfter";
+        observed
+            .saved
+            .owner_seen_at
+            .is_some_and(is_recent)
+            .then(|| message.to_owned())
+    }
+}
+
+/// The time to save as the last sight of a running owner.
+pub(super) fn owner_seen_at(view: &ClusterView<'_>) -> Option<Timestamp> {
+    let saved = view.observed.saved.owner_seen_at;
+    let is_stale = saved.is_none_or(|seen| view.observed.since(seen) >= OWNER_SEEN_INTERVAL);
+    if is_declared(view.cluster) && is_in_use(view) && is_stale {
+        return Some(view.observed.now);
+    }
+    saved.filter(|_| view.observed.nodes.is_empty())
+}
+
+/// The rebuild whose annotation names the uid of the founder's claim.
+fn by_annotation(cluster: &Cluster, observed: &Observed) -> Option<Rebuild> {
     let claim = observed.claims.get(&names::claim(&founder(cluster)))?;
     let written = super::annotation(cluster, names::REBUILD)?;
     let (written, force) = match written.strip_suffix(names::REBUILD_FORCE) {
@@ -123,10 +182,14 @@ fn stall(view: &ClusterView<'_>) -> Stall {
         };
     }
     let uid = uid(view);
+    let blocker = automatic_blocker(view.cluster, view.observed).filter(|_| is_declared(view.cluster));
+    let blocker = blocker
+        .map(|why| format!(" Automatic recovery waits, because {why}."))
+        .unwrap_or_default();
     Stall {
         reason: "VolumesLost",
         message: format!(
-            "{} in the bucket belongs to a cluster whose volumes are not here: bring them back. If all are lost permanently, rebuild the cluster from the bucket: kubectl annotate trc {} {}={uid}",
+            "{} in the bucket belongs to a cluster whose volumes are not here: bring them back.{blocker} If all are lost permanently, rebuild the cluster from the bucket: kubectl annotate trc {} {}={uid}",
             view.cluster.prefix,
             view.cluster.name,
             names::REBUILD

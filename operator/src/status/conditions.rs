@@ -25,6 +25,7 @@ mod client_tls;
 mod health;
 mod objects;
 mod raft;
+mod recovery;
 pub(super) mod retention;
 mod storage;
 mod volumes;
@@ -174,6 +175,7 @@ pub(super) fn conditions_of(
     erasure::condition(conditions, cluster, observed, None);
     access_condition(conditions, cluster, applied.access());
     client_tls_condition(conditions, cluster, observed);
+    recovery::condition(conditions, cluster, applied.access());
     span_metrics::condition(conditions, cluster, observed);
     autoscaling_condition(conditions, view);
     config_condition(conditions, cluster);

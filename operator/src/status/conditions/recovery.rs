@@ -1,0 +1,72 @@
+//! The condition `Recoverable`: what the same manifests and the bucket would not bring back on a new Kubernetes. Pure.
+//!
+//! A Secret that the operator did not generate counts as the user's. The CA between nodes is left out, since no client has it.
+
+use crds::cluster::client_tls::ClientTlsMode;
+use crds::cluster::storage::{Recovery, StorageType};
+
+use super::Conditions;
+use crate::cluster::Cluster;
+use crate::cluster::adoption::may_adopt;
+use crate::names;
+use crate::plan::access::AccessState;
+use crate::version::has_safeguards;
+
+/// Two lists of this length fit into a message.
+const LIST_BYTES_MAX: usize = 280;
+
+pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, access: &AccessState) {
+    let spec = &cluster.spec;
+    if spec.storage.r#type == StorageType::Filesystem {
+        return;
+    }
+    let mut gaps = Vec::new();
+    if spec.storage.recovery == Recovery::Manual {
+        gaps.push("the traces need a command: write spec.storage.recovery: Automatic".to_owned());
+    } else if !has_safeguards(&cluster.version) {
+        gaps.push("the traces need a command: upgrade the nodes to 0.3".to_owned());
+    }
+    let tenants = cluster.tenants.active();
+    let refused = tenants.filter(|tenant| !may_adopt((&tenant.namespace, &tenant.name), &cluster.namespace, spec));
+    let refused = Vec::from_iter(refused.map(|tenant| format!("{}/{}", tenant.namespace, tenant.name)));
+    if !refused.is_empty() {
+        gaps.push(format!(
+            "tenants are refused: add {} to spec.auth.tenancy.adopt",
+            listed(&refused)
+        ));
+    }
+    let ca = match spec.client_tls.mode {
+        ClientTlsMode::SelfSigned => Some(format!("the CA in Secret {}", names::client_ca(&cluster.name))),
+        ClientTlsMode::OpenShift => Some("the service CA".to_owned()),
+        ClientTlsMode::Disabled | ClientTlsMode::CertManager | ClientTlsMode::Secret => None,
+    };
+    gaps.extend(ca.map(|ca| format!("{ca} changes: write spec.clientTls.mode: Secret or CertManager")));
+    if !access.generated.is_empty() {
+        gaps.push(format!(
+            "tokens change: supply your own in the Secrets {}",
+            listed(&access.generated)
+        ));
+    }
+    if gaps.is_empty() {
+        let message = "the manifests, your Secrets and the bucket bring back everything but unflushed spans";
+        conditions.set("Recoverable", true, "Declared", message);
+    } else {
+        conditions.set(
+            "Recoverable",
+            false,
+            "NotDeclared",
+            format!("on a new Kubernetes {}", gaps.join("; ")),
+        );
+    }
+}
+
+fn listed(names: &[String]) -> String {
+    let mut text = String::new();
+    for (index, name) in names.iter().enumerate() {
+        if index > 0 && text.len() + name.len() > LIST_BYTES_MAX {
+            return format!("{text} and {} more", names.len() - index);
+        }
+        text.extend([if index > 0 { ", " } else { "" }, name]);
+    }
+    text
+}
