@@ -87,7 +87,9 @@ pub struct Lookups {
     pub has_synced_limits: bool,
     /// The oldest version that a node runs, or ran when one last answered.
     pub oldest_version: Option<String>,
-    /// Whether a pod does not mount the key of redaction.
+    /// Whether the Secret with the key of redaction is named and has no key.
+    pub is_redact_key_missing: bool,
+    /// Whether a pod does not mount the key of redaction, or the key has yet to arrive.
     pub redact_key_waits: bool,
     /// Whether client TLS must be deferred because nodes could not start with it yet.
     pub client_tls_waits: bool,

@@ -90,7 +90,9 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
     let saved = resource.status.as_ref().and_then(|status| status.version.as_deref());
     let oldest = observed.versions().min_by_key(|text| version::order(text));
     observed.lookups.oldest_version = oldest.or(saved).map(str::to_owned);
-    observed.lookups.redact_key_waits = observed.pods.values().any(|pod| !pod.has_redact_key);
+    let is_key_awaited =
+        observed.lookups.is_redact_key_missing && observed.lookups.former_limits.redact_key_file.is_none();
+    observed.lookups.redact_key_waits = is_key_awaited || observed.pods.values().any(|pod| !pod.has_redact_key);
     if observed.saved.groups.is_empty() {
         let mut retained = observed
             .claims

@@ -89,6 +89,9 @@ pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<L
             }
         }
     }
+    if let Some(name) = &resource.spec.limits.redact_key_secret_name {
+        lookups.is_redact_key_missing = secret_value(client, &namespace, name, "key").await?.is_none();
+    }
     let wanted = span_metrics::sources(&resource.name_any(), &namespace, &resource.spec, &lookups.candidates);
     (lookups.span_metrics_files, lookups.span_metrics_missing) = copies(client, wanted).await?;
     lookups.missing_authorities = missing_authorities(client, &namespace, &resource.spec).await?;
@@ -197,6 +200,7 @@ pub(crate) fn depends_on(cluster: &TracingCluster, secret: &str) -> bool {
     ];
     referenced.any(|reference| reference.name == secret)
         || spec.grafana.api.iter().any(|api| api.token_secret_ref.name == secret)
+        || spec.limits.redact_key_secret_name.as_deref() == Some(secret)
         || own.iter().any(|own| own == secret)
         || secret.starts_with(&names::cluster_token(&name, ""))
         || span_metrics::sources("", "", spec, &[])

@@ -171,6 +171,7 @@ pub(super) fn conditions_of(
     grafana_condition(conditions, applied);
     refused_condition(conditions, applied);
     tenants_condition(conditions, cluster, observed);
+    redaction_key_condition(conditions, cluster, observed);
     retention::condition(conditions, observed, None);
     erasure::condition(conditions, cluster, observed, None);
     access_condition(conditions, cluster, applied.access());
@@ -206,6 +207,15 @@ fn autoscaling_condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>
             limit,
             scaling.status.reason.clone().unwrap_or_default(),
         );
+    }
+}
+
+fn redaction_key_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed) {
+    if let Some(name) = &cluster.spec.limits.redact_key_secret_name
+        && observed.lookups.is_redact_key_missing
+    {
+        let message = format!("no value can be hashed: create Secret {name} with the key `key`");
+        conditions.set("RedactionKeyReady", false, "SecretNotFound", message);
     }
 }
 
