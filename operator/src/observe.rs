@@ -23,6 +23,7 @@ pub(crate) mod workload;
 mod machines;
 
 use crds::TracingCluster;
+use crds::cluster::client_tls::ClientTlsMode;
 use jiff::Timestamp;
 
 use crate::admin::limits_hash;
@@ -100,9 +101,19 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
             .filter(|claim| claim.retired.is_none() && !claim.is_terminating);
         observed.lookups.retained_location = retained.find_map(|claim| claim.blocks_at.clone());
     }
-    observed.lookups.client_tls_waits = must_defer_client_tls(&observed);
+    observed.lookups.client_tls_waits =
+        must_defer_client_tls(&observed) && !can_restart_with_client_tls(cluster, &observed);
     observed.lookups.client_ca_file = observed.client_tls_secrets.client_ca_file.clone();
     Ok(observed)
+}
+
+/// Whether the only node can take client TLS with its next restart, which interrupts senders and so must not be repeated. A
+/// standalone node that is to become clustered does not answer until then, and `apply` issues the certificate meanwhile.
+fn can_restart_with_client_tls(cluster: Locator<'_>, observed: &Observed) -> bool {
+    let has_certificate =
+        observed.client_tls.has_certificate || cluster.spec.client_tls.mode == ClientTlsMode::SelfSigned;
+    let version = observed.lookups.oldest_version.as_deref();
+    observed.pods.len() == 1 && has_certificate && version.is_some_and(version::supports_access_control)
 }
 
 /// Reads the state that depends on the validated cluster, above all on which tenants are accepted. Validation needs

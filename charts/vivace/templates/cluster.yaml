@@ -1,5 +1,10 @@
 {{- include "vivace.defaults" . -}}
-{{- if .Values.cluster.create }}
+{{- /* Helm lets go of the demo cluster once it has moved into a bucket, even if a later upgrade reuses cluster.create. */}}
+{{- $storage := "Filesystem" }}
+{{- if and .Values.cluster.create (not .Values.cluster.spec) (.Capabilities.APIVersions.Has "tracing.vivace.dev/v1alpha1/TracingCluster") }}
+{{- $storage = dig "spec" "storage" "type" $storage (lookup "tracing.vivace.dev/v1alpha1" "TracingCluster" .Release.Namespace .Values.cluster.name) }}
+{{- end }}
+{{- if and .Values.cluster.create (eq $storage "Filesystem") }}
 {{- $demo := dict "size" "demo" "storage" (dict "type" "Filesystem") "auth" (dict "access" (dict "mode" "Required")) }}
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster

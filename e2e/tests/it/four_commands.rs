@@ -143,6 +143,16 @@ async fn four_commands_lead_to_a_trace_and_on_to_production() {
         (first, &Value::from(3)),
         "{cluster:#}"
     );
+    let started =
+        "/api/v1/namespaces/tracing/events?fieldSelector=reason%3DScheduled,involvedObject.name%3Dmain-node-0";
+    let pods = kubernetes.kube.items(started).await.unwrap();
+    assert_eq!(pods.len(), 2, "the node restarts once: {pods:#?}");
+    // The first release's values no longer reach the cluster.
+    run(&install.replace(" install ", " upgrade ")).await;
+    assert_eq!(
+        kubernetes.kube.get(CLUSTER).await.unwrap().unwrap()["spec"],
+        cluster["spec"]
+    );
     assert!(spans > 1000.0 && count().await == spans);
     assert!(!s3.memory().objects(s3.bucket(), "tracing/main/owner.json").is_empty());
     kubernetes.stop().await.unwrap();

@@ -1,6 +1,8 @@
 //! Follows `spec.persistence.size` in the StatefulSets. Once every claim has grown ([`super::growth`]) they are deleted with
 //! orphaned pods and recreated, because a claim template is immutable. Unbound claims cannot grow ([`super::claims`]).
 
+use std::time::Duration;
+
 use crds::cluster::status::OperationKind;
 
 use super::{ClusterView, Due, Next, PlannedAction};
@@ -10,6 +12,9 @@ use crate::observe::state::{ObservedClaim, ObservedSet, SavedState};
 /// The remedy for an expansion that has failed.
 pub const REMEDY: &str =
     "correct what it names, or revert spec.persistence.size. Until then the nodes use the present size";
+
+/// The longest time that a restart waits for an expansion.
+const RESTART_DELAY_MAX: Duration = Duration::from_secs(300);
 
 /// StatefulSets whose claim template is below the desired size. A larger template stays as long as every pod has its
 /// volume, because volumes never shrink.
@@ -54,6 +59,13 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
             format!("new volumes get {}", view.cluster.volume.0),
         ),
     }
+}
+
+/// Whether the only node's restart waits for its volume: the new size changes its settings, which would restart it again.
+pub(super) fn delays_restart(view: &ClusterView<'_>) -> bool {
+    let since = view.observed.saved.progressed_at;
+    let is_recent = since.is_none_or(|since| view.observed.since(since) < RESTART_DELAY_MAX);
+    view.slots().len() == 1 && is_recent && matches!(due(view), Due::Waits(_))
 }
 
 pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {

@@ -106,6 +106,9 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
             Ok(Some(_)) => return Due::No,
             Err(message) => return Due::stall("MaintenanceWindowInvalid", message),
         }
+        if super::resize::delays_restart(view) && !view.needs_restart_for_storage(next) {
+            return Due::Waits(format!("{} is restarted when its volume has grown", next.pod));
+        }
         if let Some(reason) = gate::blocker(view, &next.pod, Disruption::Restart) {
             return Due::Waits(format!(
                 "{} is restarted when the other nodes are healthy: {reason}",
