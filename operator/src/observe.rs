@@ -14,6 +14,7 @@ pub mod lookup;
 pub mod nodes;
 pub mod prefix_conflict;
 pub mod rollouts;
+pub mod room;
 pub mod service_accounts;
 pub mod state;
 pub mod store_pods;
@@ -134,6 +135,7 @@ pub async fn complete(
     observed.certificates = observed.certificate_secrets.state(cluster, observed.now);
     let served = context.served.read().await.clone();
     observed.external_state = lookup::external_state(client, cluster, served).await?;
+    observed.external_state.room = Box::pin(room::find(client, cluster, observed)).await?;
     nodes::check_standalone_limits(cluster, context.nodes.clone(), observed).await;
     observed.rollouts = rollouts::read(context, resource, cluster, observed).await;
     Ok(())

@@ -35,6 +35,7 @@ pub mod deadline;
 pub mod growth;
 pub mod jwt;
 pub mod resize;
+pub mod spread;
 
 mod bootstrap;
 mod claims;
@@ -306,6 +307,7 @@ fn next_decision(view: &ClusterView<'_>) -> Decision {
         OperationKind::ScaleDown => scale::down(view, &saved),
         OperationKind::Upgrade | OperationKind::Restart => upgrade::step(view, &saved),
         OperationKind::Replace => replace::step(view, &saved),
+        OperationKind::Move => spread::step(view, &saved),
         OperationKind::Resize => resize::step(view, &saved),
         OperationKind::RotateCA => rotate::step(view, &saved),
     };
@@ -383,6 +385,7 @@ fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
         upgrade::due(view),
         scale::down_due(view),
         claims::due(view),
+        spread::due(view),
     ];
     let (mut stalled, mut waits) = (None, None);
     for due in candidates {

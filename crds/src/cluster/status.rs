@@ -110,6 +110,8 @@ part! {
         progressed_at: Option<Time>,
         /// When another running cluster was last seen to own the prefix; automatic recovery waits from here.
         owner_seen_at: Option<Time>,
+        /// The last attempt to move a node off a shared machine, while one is shared.
+        last_move: Option<MoveStatus>,
         /// Raft ids of permanently removed nodes; these ids never rejoin.
         #[schemars(length(max = 1000), extend("x-kubernetes-list-type" = "atomic"))]
         retired: Vec<String>,
@@ -343,6 +345,8 @@ pub enum OperationKind {
     Replace,
     Resize,
     RotateCA,
+    /// A node leaves a machine that it shares with another.
+    Move,
 }
 
 part! {
@@ -368,6 +372,16 @@ part! {
         attempts: i32,
         /// Error of the last action, if it failed.
         trouble: Option<String>,
+    }
+}
+
+part! {
+    /// An attempt to move a node off a shared machine.
+    pub struct MoveStatus {
+        /// The node's pod.
+        pod: String,
+        /// When the attempt began.
+        at: Option<Time>,
     }
 }
 

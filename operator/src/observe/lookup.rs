@@ -231,6 +231,7 @@ pub(super) async fn external_state(
     Ok(ExternalState {
         served,
         has_sidecar_label,
+        room: None,
         store: store_pods::store(client, cluster).await?,
         receivers: store_pods::receivers(client, cluster).await?,
     })

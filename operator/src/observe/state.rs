@@ -8,19 +8,20 @@ use std::time::Duration;
 
 use admin_protocol::feature_level;
 use crds::TracingClusterStatus;
-use crds::cluster::status::{AutoscalingStatus, GroupStatus, Operation, OperationKind};
+use crds::cluster::status::{AutoscalingStatus, GroupStatus, MoveStatus, Operation, OperationKind};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::admin::{AccessView, NodeStatus, RaftId};
-use crate::cluster::Lookups;
 use crate::cluster::adoption::StoredTenants;
+use crate::cluster::{Cluster, Lookups};
 use crate::objects::DiscoveredKinds;
 use crate::objects::client_tls::ClientCa;
 use crate::objects::endpoint::StorePods;
 use crate::observe::certificates::{CertificateSecrets, CertificateState};
 use crate::observe::client_tls::{ClientTlsSecrets, ClientTlsState};
 use crate::observe::rollouts::Subscriber;
+use crate::observe::room::Room;
 use crate::observe::service_accounts::ServiceAccountIssuer;
 use crate::observe::tokens::TokenSecrets;
 
@@ -41,6 +42,7 @@ pub struct SavedState {
     pub progressed_at: Option<Timestamp>,
     /// When another running cluster was last seen to own the prefix.
     pub owner_seen_at: Option<Timestamp>,
+    pub last_move: Option<MoveStatus>,
     /// Ids of permanently removed members.
     pub retired: Vec<RaftId>,
     /// The time at which each pod was first seen without its volume.
@@ -75,6 +77,7 @@ impl SavedState {
             operation: status.operation.clone().unwrap_or_default(),
             progressed_at: status.progressed_at.as_ref().map(|at| at.0),
             owner_seen_at: status.owner_seen_at.as_ref().map(|at| at.0),
+            last_move: status.last_move.clone(),
             retired: status
                 .retired
                 .iter()
@@ -103,6 +106,7 @@ impl SavedState {
         status.operation = (self.operation.kind != OperationKind::None).then(|| self.operation.clone());
         status.progressed_at = self.progressed_at.map(Time);
         status.owner_seen_at = self.owner_seen_at.map(Time);
+        status.last_move.clone_from(&self.last_move);
         status.retired = self.retired.iter().map(RaftId::to_string).collect();
         status.restarted_at.clone_from(&self.restarted_at);
         status.finalized_version.clone_from(&self.finalized_version);
@@ -186,6 +190,8 @@ pub struct ExternalState {
     pub served: DiscoveredKinds,
     /// Whether a foreign object with the sidecar's label is in the sidecar's namespace.
     pub has_sidecar_label: bool,
+    /// A free machine for a pod that shares one.
+    pub room: Option<Room>,
     /// The object store's own pods, as far as known.
     pub store: StorePods,
     /// Ports of remote-write receivers and token issuers, with their pods if known.
@@ -296,6 +302,22 @@ impl Observed {
     pub fn needs_shard_count(&self) -> bool {
         let mut nodes = self.nodes.values();
         nodes.any(|node| node.view.is_some() && node.formats < feature_level::SCALE_OUT)
+    }
+
+    /// The first machine that may hold most copies of a shard, with its pods. Nodes place copies by zone, and know no machines.
+    pub fn shared_machine(&self, cluster: &Cluster) -> Option<(&str, Vec<&str>)> {
+        let copies = cluster.replication_factor as usize;
+        // With a zone for each copy, the nodes of one machine share no shard.
+        if copies < 2 || cluster.spec.topology.zones.len() >= copies {
+            return None;
+        }
+        let mut machines = BTreeMap::<&str, Vec<&str>>::new();
+        for (name, pod) in &self.pods {
+            if let Some(machine) = &pod.machine {
+                machines.entry(machine).or_default().push(name);
+            }
+        }
+        machines.into_iter().find(|(_, pods)| pods.len() * 2 > copies)
     }
 
     /// Whether any pod has an IP. The pod watch reports when the first one gets it.

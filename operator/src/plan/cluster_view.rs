@@ -273,6 +273,7 @@ impl<'a> ClusterView<'a> {
             }
         }
         saved.lost_since = lost;
+        saved.last_move = super::spread::last_move(self);
         saved.owner_seen_at = super::rebuild::owner_seen_at(self);
         saved.shards = saved.shards.or(self.cluster.shards);
         saved.finalized_version = saved.finalized_version.or_else(|| self.version_at_enabled_level());

@@ -55,6 +55,7 @@ pub(super) fn describe_operation(operation: &Operation) -> String {
         OperationKind::ScaleDown => format!("{pod} leaves the cluster"),
         OperationKind::Upgrade => format!("{pod} restarts with another version"),
         OperationKind::Restart => format!("{pod} restarts with changed settings or resources"),
+        OperationKind::Move => format!("{pod} moves to a machine of its own"),
         OperationKind::Replace => format!("{pod} gets a new volume"),
         OperationKind::Resize => "volumes grow".to_owned(),
         OperationKind::RotateCA => "the certificate authority is renewed".to_owned(),

@@ -55,6 +55,7 @@ fn begun(operation: &Operation, status: &TracingClusterStatus) -> Option<NewEven
         (OperationKind::Upgrade, Some(version)) => one("UpgradeStarted", &format!("restarts with version {version}")),
         (OperationKind::Upgrade, None) => one("UpgradeStarted", "restarts with another version"),
         (OperationKind::Restart, _) => one("RestartStarted", "restarts with changed settings or resources"),
+        (OperationKind::Move, _) => one("MoveStarted", "moves to a machine of its own"),
         (OperationKind::Replace, _) => one("ReplaceStarted", "gets a new volume"),
         (OperationKind::Resize, _) => all("ResizeStarted", "volumes grow"),
         (OperationKind::RotateCA, _) => all("CARotationStarted", "the certificate authority is renewed"),
@@ -159,7 +160,7 @@ pub fn between(before: &TracingClusterStatus, after: &TracingClusterStatus) -> V
                 (true, reason, "Observe")
             }
             "AccessProtected" if reason == OPEN_TO_OUTSIDE => (true, reason, "Observe"),
-            "WritesAccepted" | "RetentionMet" if is_false => (true, reason, "Observe"),
+            "WritesAccepted" | "RetentionMet" | "CopiesApart" if is_false => (true, reason, "Observe"),
             "ScalingLimited" if reason != "SignalsMissing" => (true, reason, "Plan"),
             "Ready" if is_true => (false, "Ready", "Observe"),
             _ => continue,

@@ -184,6 +184,7 @@ impl<'a> Health<'a> {
             OperationKind::ScaleDown => "ScalingDown",
             OperationKind::Upgrade => "Upgrading",
             OperationKind::Restart => "Restarting",
+            OperationKind::Move => "Moving",
             OperationKind::Replace => "Replacing",
             OperationKind::Resize => "Resizing",
             OperationKind::RotateCA => "RotatingCA",

@@ -1,11 +1,9 @@
 //! The conditions `QuorumHealthy`, `ReplicationHealthy` and `CopiesApart`, from the view of the ring's leader. Pure.
 
-use std::collections::BTreeMap;
-
 use super::{Conditions, UNSEEN};
 use crate::admin::{Member, MemberState, RingView};
 use crate::cluster::Cluster;
-use crate::plan::ClusterView;
+use crate::plan::{ClusterView, spread};
 
 pub(super) fn raft_conditions(conditions: &mut Conditions<'_>, view: &ClusterView<'_>) {
     let cluster = view.cluster;
@@ -61,19 +59,17 @@ pub(super) fn raft_conditions(conditions: &mut Conditions<'_>, view: &ClusterVie
     placement(conditions, view);
 }
 
-/// Warns if one machine may hold the majority of a shard's copies. Nodes place copies by zone, and know no machines.
+/// Warns if one machine may hold the majority of a shard's copies.
 fn placement(conditions: &mut Conditions<'_>, view: &ClusterView<'_>) {
-    let mut machines = BTreeMap::<&str, Vec<&str>>::new();
-    // With zones, the nodes of one machine share no shard.
-    for slot in view.slots().iter().filter(|slot| slot.zone.is_none()) {
-        if let Some(machine) = view.pod(&slot.pod).and_then(|pod| pod.machine.as_deref()) {
-            machines.entry(machine).or_default().push(&slot.pod);
-        }
-    }
-    let copies = view.cluster.replication_factor as usize;
-    if let Some((machine, pods)) = machines.iter().find(|(_, pods)| copies > 1 && pods.len() * 2 > copies) {
+    if let Some((machine, pods)) = view.observed.shared_machine(view.cluster) {
+        let remedy = spread::room(view).map_or_else(str::to_owned, |room| {
+            format!(
+                "{} has room, and {} moves while all nodes are healthy",
+                room.machine, room.pod
+            )
+        });
         let message = format!(
-            "machine {machine} runs {}, so its loss can take most copies of a shard: add a machine, and move one of these pods there",
+            "machine {machine} runs {}, so its loss can take most copies of a shard: {remedy}",
             pods.join(", ")
         );
         conditions.set("CopiesApart", false, "SharedMachine", message);
