@@ -18,6 +18,7 @@ pub mod action;
 pub mod ca;
 pub mod claims;
 pub mod client_ca;
+pub mod datasources;
 pub mod grafana_api;
 pub(crate) mod kept_secrets;
 pub mod objects;
@@ -26,9 +27,8 @@ pub mod tokens;
 
 use std::sync::atomic::Ordering;
 
-use crds::cluster::status::DatasourceStatus;
-
 use crate::apply::ca::CaError;
+use crate::apply::datasources::Provisioned;
 use crate::context::Context;
 use crate::objects::Objects;
 use crate::observe::certificates::CertificateState;
@@ -54,7 +54,7 @@ pub struct Applied<'a> {
     access: AccessState,
     failed: Vec<String>,
     taken: Vec<NameConflict>,
-    grafana: Vec<DatasourceStatus>,
+    grafana: Vec<Provisioned>,
     growth_refusal: Option<String>,
 }
 
@@ -88,8 +88,8 @@ impl Applied<'_> {
         &self.taken
     }
 
-    /// The state of the data sources provisioned through Grafana's HTTP API.
-    pub fn grafana(&self) -> &[DatasourceStatus] {
+    /// The state of each data source on each of its ways into Grafana.
+    pub fn grafana(&self) -> &[Provisioned] {
         &self.grafana
     }
 
@@ -130,7 +130,7 @@ pub async fn apply<'a>(context: &Context, plan: &'a Plan<'_>) -> Result<Applied<
     // After the other Secret writes, which are conditional on the resource versions that were read.
     kept_secrets::keep(client, &Owner::from(cluster.locator()), observed).await?;
     applied.growth_refusal = claims::write(client, cluster, observed).await;
-    let outcome = objects::apply(client, cluster, &plan.objects, &observed.external_state.served).await?;
+    let outcome = objects::apply(client, cluster, &plan.objects, &observed.external_state).await?;
     for written in &outcome.written {
         tracing::info!(
             cluster = cluster.name,
@@ -142,7 +142,8 @@ pub async fn apply<'a>(context: &Context, plan: &'a Plan<'_>) -> Result<Applied<
     let writes = u64::try_from(outcome.written.len()).unwrap_or(u64::MAX);
     context.counters.writes.fetch_add(writes, Ordering::Relaxed);
     applied.objects = Some(&plan.objects);
+    let by_api = grafana_api::sync(client, &context.nodes, cluster, &plan.objects.datasources).await;
+    applied.grafana = datasources::provisioned(plan, &outcome, by_api);
     (applied.failed, applied.taken) = (outcome.failed, outcome.taken);
-    applied.grafana = grafana_api::sync(client, &context.nodes, cluster, &plan.objects.datasources).await;
     Ok(applied)
 }

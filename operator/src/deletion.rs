@@ -30,6 +30,7 @@ use crate::cluster::{Environment, Lookups, awaits_copy};
 use crate::names;
 use crate::objects::kinds::resource_type;
 use crate::objects::purge;
+use crate::observe::monitoring::written_anywhere;
 use crate::ownership::{self, NameConflict, Owner};
 use crate::refusal::{self, tolerate};
 use crate::status::Conditions;
@@ -220,20 +221,10 @@ async fn clean_up(client: &Client, resource: &TracingCluster, environment: &Envi
 
 /// Deletes the objects for Grafana's sidecar in another namespace, because owner references cannot cross namespaces.
 async fn delete_sidecar_objects(client: &Client, resource: &TracingCluster, owner: &Owner) -> Result<(), Error> {
-    let own = resource.namespace().unwrap_or_default();
-    let sidecar = &resource.spec.grafana.sidecar;
-    let Some(namespace) = sidecar.namespace.as_ref().filter(|namespace| **namespace != own) else {
-        return Ok(());
-    };
-    let theirs = ListParams::default().labels(&names::list_selector(&resource.name_any()));
-    for kind in ["v1/ConfigMap", "v1/Secret"] {
-        let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &resource_type(kind));
-        let found = match api.list_metadata(&theirs).await {
-            // Without this permission the operator created nothing there either.
-            Err(error) if refusal::is_permanent(&error) => continue,
-            found => found?,
-        };
-        for object in found.items.iter().filter(|object| owner.owns(&object.metadata)) {
+    for (kind, object) in written_anywhere(client, Locator::of(resource)).await? {
+        let namespace = object.namespace().unwrap_or_default();
+        if namespace != owner.namespace && owner.owns(&object.metadata) {
+            let api = Api::<DynamicObject>::namespaced_with(client.clone(), &namespace, &resource_type(kind));
             tolerate(&[404], api.delete(&object.name_any(), &DeleteParams::default()).await)?;
         }
     }

@@ -85,6 +85,8 @@ pub const REVOKE_TOKEN: &str = "tracing.vivace.dev/revoke-token";
 
 /// Value of the labels `name` and `part-of`.
 pub const APP: &str = "tracing";
+/// Value of [`NAME`] on the chart's objects.
+pub(crate) const OPERATOR: &str = "vivace-operator";
 /// Component of the nodes.
 pub const STORAGE: &str = "storage";
 /// Component of the Job that empties the bucket.

@@ -13,6 +13,7 @@ pub mod client_tls;
 mod config_map;
 pub mod copy;
 mod dashboard;
+pub mod delivery;
 pub mod endpoint;
 pub mod grafana;
 mod job;
@@ -22,9 +23,11 @@ mod overlay;
 mod placement;
 mod pod;
 mod policy;
+pub mod prometheus;
 pub mod purge;
 mod route;
 mod service;
+pub mod sidecar;
 mod span_metrics;
 mod stateful_set;
 mod tenant_scrape;
@@ -46,7 +49,10 @@ use settings::AccessSettings;
 use crate::cluster::{Cluster, owner};
 use crate::names;
 use crate::objects::client_tls::ClientCa;
+use crate::objects::delivery::Delivery;
 use crate::objects::endpoint::StorePods;
+use crate::objects::prometheus::{Prometheuses, Selection};
+use crate::objects::sidecar::Sidecars;
 use crate::token::Token;
 
 pub(crate) use config_map::FILE as SETTINGS_FILE;
@@ -106,8 +112,8 @@ pub struct ObjectInputs {
     /// Hash of the pod template of each StatefulSet that exists.
     pub pod_hashes: BTreeMap<String, String>,
     pub served: DiscoveredKinds,
-    /// Whether a foreign object with the sidecar's label is in the sidecar's namespace.
-    pub has_sidecar_label: bool,
+    pub sidecars: Sidecars,
+    pub prometheuses: Prometheuses,
     /// The value of the restart annotation for the pod template.
     pub restarted_at: Option<String>,
     /// The object store's own pods, as far as known.
@@ -150,6 +156,9 @@ pub struct Objects {
     pub missing: Vec<&'static str>,
     /// The desired data sources, for the status and for Grafana's HTTP API.
     pub datasources: Vec<grafana::Datasource>,
+    /// Whether Grafana's sidecar reads them; `None` if no sidecar is wanted or known.
+    pub sidecar: Option<Delivery>,
+    pub prometheus: Selection,
 }
 
 pub fn build(cluster: &Cluster, given: &ObjectInputs) -> Objects {
@@ -162,6 +171,7 @@ pub fn build(cluster: &Cluster, given: &ObjectInputs) -> Objects {
     secrets.extend(span_metrics::secret(cluster));
     span_metrics::monitor(cluster, given, &mut secrets, &mut optional);
     changes::monitor(cluster, given, &mut secrets, &mut optional);
+    let prometheus = given.prometheuses.select(cluster, &mut optional);
     policy::certificate(cluster, &mut optional);
     client_tls::certificate(cluster, &mut optional);
     let mut ignored = Ignored::default();
@@ -191,6 +201,8 @@ pub fn build(cluster: &Cluster, given: &ObjectInputs) -> Objects {
         ignored,
         missing: optional.missing,
         datasources,
+        sidecar: given.sidecars.delivery(cluster),
+        prometheus,
     }
 }
 

@@ -104,7 +104,7 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
         members: members(&view, decision, &before.members),
         certificates: certificates(applied, &observed.client_tls),
         datasources: match applied.objects() {
-            Some(objects) => datasources(objects, applied.grafana()),
+            Some(_) => datasources(applied),
             None => before.datasources.clone(),
         },
         tenants: Some(tenants(cluster, observed)),

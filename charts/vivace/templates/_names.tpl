@@ -131,6 +131,13 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 - apiGroups: [grafana.integreatly.org]
   resources: [grafanadatasources, grafanadashboards]
   verbs: [get, list, create, patch, delete]
+# To learn by which labels they select.
+- apiGroups: [monitoring.coreos.com]
+  resources: [prometheuses]
+  verbs: [list]
+- apiGroups: [grafana.integreatly.org]
+  resources: [grafanas]
+  verbs: [list]
 - apiGroups: [cert-manager.io]
   resources: [certificates]
   verbs: [get, list, create, patch, delete]

@@ -100,7 +100,7 @@ pub enum SidecarKind {
 section! {
     /// The sidecar of Grafana's chart, which collects labelled objects.
     pub struct Sidecar {
-        /// When the object is created; Auto: if another object with the label is in the namespace. Change: live.
+        /// When the object is created; Auto: if a sidecar is found, or namespace is set. Change: live.
         enabled: When = When::Auto,
         /// Kind of object that the sidecar collects. Change: live.
         kind: SidecarKind = SidecarKind::Secret,
@@ -110,7 +110,8 @@ section! {
         /// Value of the label. Change: live.
         #[schemars(length(max = 63))]
         label_value: String = "1".to_owned(),
-        /// Namespace to write to. Default: the cluster's own. The operator must be allowed to write there. Change: live.
+        /// Namespace to write to. The data sources bring their read tokens there. Default: the cluster's own, or without
+        /// access control the one that Grafana's sidecar watches. Change: live.
         #[schemars(length(min = 1, max = 63))]
         namespace: Option<String> = None,
     }
@@ -153,7 +154,7 @@ fn token_key() -> String {
 /// How dashboards reach Grafana.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum DashboardsMode {
-    /// As GrafanaDashboard where the kind is served, as ConfigMap where the sidecar's label is in use.
+    /// As GrafanaDashboard where the kind is served, as ConfigMap where a sidecar is found.
     #[default]
     Auto,
     GrafanaDashboard,

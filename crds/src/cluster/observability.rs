@@ -62,7 +62,7 @@ section! {
     pub struct Monitor {
         /// When the object is created; Auto: if the kind is served. Change: live.
         enabled: When = When::Auto,
-        /// Labels by which Prometheus selects it. Default: only the operator's labels. Change: live.
+        /// Labels by which Prometheus selects it. Default: those that a Prometheus resource asks for. Change: live.
         #[schemars(extend("maxProperties" = 32))]
         labels: BTreeMap<String, String> = BTreeMap::new(),
         /// Time between two scrapes. Change: live.
@@ -75,7 +75,7 @@ section! {
     pub struct PodMonitor {
         /// When the object is created; Auto: if PodMonitor is served and ServiceMonitor is not. Change: live.
         enabled: When = When::Auto,
-        /// Labels by which Prometheus selects it. Default: only the operator's labels. Change: live.
+        /// Labels by which Prometheus selects it. Default: those that a Prometheus resource asks for. Change: live.
         #[schemars(extend("maxProperties" = 32))]
         labels: BTreeMap<String, String> = BTreeMap::new(),
     }
@@ -86,7 +86,7 @@ section! {
     pub struct Alerts {
         /// When the object is created; Auto: if the kind is served. Change: live.
         enabled: When = When::Auto,
-        /// Labels by which Prometheus selects it. Default: only the operator's labels. Change: live.
+        /// Labels by which Prometheus selects it. Default: those that a Prometheus resource asks for. Change: live.
         #[schemars(extend("maxProperties" = 32))]
         labels: BTreeMap<String, String> = BTreeMap::new(),
         /// Alerts that are left out, by name. Default: none. Change: live.

@@ -20,6 +20,7 @@ use crate::names;
 use crate::objects::grafana::IMMUTABLE;
 use crate::objects::kinds::{INGRESS, all, is_optional, kind_of, resource_type, type_meta};
 use crate::objects::{DiscoveredKinds, Objects};
+use crate::observe::state::ExternalState;
 use crate::ownership::{CLAIM, NameConflict, Owner, advice};
 use crate::quantity;
 use crate::refusal::{causes, is_permanent, message, tolerate};
@@ -45,6 +46,8 @@ pub(super) struct Outcome {
     pub(super) failed: Vec<String>,
     /// Foreign objects under names that the nodes or their clients need.
     pub(super) taken: Vec<NameConflict>,
+    /// The live GrafanaDatasources that needed no write, by name.
+    pub(super) datasources: BTreeMap<String, DynamicObject>,
 }
 
 /// Applies the desired objects and prunes the rest.
@@ -52,14 +55,18 @@ pub(super) async fn apply(
     client: &Client,
     cluster: &Cluster,
     objects: &Objects,
-    served: &DiscoveredKinds,
+    external: &ExternalState,
 ) -> Result<Outcome, kube::Error> {
     let wanted = all(objects).map_err(kube::Error::SerdeError)?;
     let owner = Owner::from(cluster.locator());
     let mut applied = Outcome::default();
     let mut places: BTreeSet<(String, String)> = BTreeSet::new();
-    for &kind in PRUNED_KINDS.iter().chain(&[SET]).chain(&served.0) {
+    for &kind in PRUNED_KINDS.iter().chain(&[SET]).chain(&external.served.0) {
         places.insert((kind.to_owned(), cluster.namespace.clone()));
+    }
+    // A token must not stay in a namespace that the spec no longer names.
+    for (kind, _, namespace) in &external.sidecars.written {
+        places.insert(((*kind).to_owned(), namespace.clone()));
     }
     for object in &wanted {
         let namespace = object.namespace().unwrap_or_else(|| cluster.namespace.clone());
@@ -122,11 +129,14 @@ pub(super) async fn apply(
             Ok(if is_written {
                 WriteResult::Written
             } else {
-                WriteResult::Unchanged
+                WriteResult::Unchanged(found.map(Box::new))
             })
         };
         match applying.await {
-            Ok(WriteResult::Unchanged) => {}
+            Ok(WriteResult::Unchanged(Some(found))) if kind == DiscoveredKinds::GRAFANA_DATASOURCE => {
+                applied.datasources.insert(key.2, *found);
+            }
+            Ok(WriteResult::Unchanged(_)) => {}
             Ok(WriteResult::Written) => applied.written.push(format!("{kind} {}", key.2)),
             Ok(WriteResult::Taken(taken)) if is_optional(&kind, &namespace, cluster) => {
                 applied.failed.push(format!("{kind} {}: {}", key.2, advice(&[taken])));
@@ -150,6 +160,16 @@ pub(super) async fn apply(
         let api = Api::<DynamicObject>::namespaced_with(client.clone(), &namespace, &resource_type(&kind));
         match delete(&api, &object).await {
             Ok(()) => applied.written.push(format!("{kind} {name} (deleted)")),
+            Err(error) => applied.failed.push(format!("{kind} {name}: {}", message(&error))),
+        }
+    }
+    // A merge patch leaves the chart's objects to Helm, Argo CD or Flux, which ignore labels that they did not write.
+    for (kind, name, labels) in &objects.prometheus.operator_labels {
+        let api =
+            Api::<DynamicObject>::namespaced_with(client.clone(), &cluster.operator_namespace, &resource_type(kind));
+        let patch = Patch::Merge(serde_json::json!({"metadata": {"labels": labels}}));
+        match api.patch(name, &patch_params(), &patch).await {
+            Ok(_) => applied.written.push(format!("{kind} {name}")),
             Err(error) => applied.failed.push(format!("{kind} {name}: {}", message(&error))),
         }
     }
@@ -178,7 +198,7 @@ pub(crate) async fn apply_single(
 }
 
 enum WriteResult {
-    Unchanged,
+    Unchanged(Option<Box<DynamicObject>>),
     Written,
     /// Not written: a foreign object has the name.
     Taken(NameConflict),

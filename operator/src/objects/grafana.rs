@@ -20,6 +20,7 @@ use serde_json::{Map, Value, json};
 use settings::span_metrics::HistogramKind;
 
 use super::client_tls::{self, ClientCa};
+use super::sidecar::{self, DASHBOARD_LABEL, DASHBOARDS, DATASOURCES};
 use super::{
     DiscoveredKinds, ObjectInputs, OptionalObjects, config_map_of, dashboard, labelled, metadata, opaque_secret,
 };
@@ -495,15 +496,15 @@ pub(super) fn build(
         }
     }
     let sidecar = &cluster.spec.grafana.sidecar;
-    let by_sidecar = match sidecar.enabled {
-        When::Always => true,
-        When::Never => false,
-        When::Auto => given.has_sidecar_label,
-    };
-    if by_sidecar && !datasources.is_empty() {
+    if let Some(namespace) = given
+        .sidecars
+        .for_datasources(cluster)
+        .filter(|_| !datasources.is_empty())
+    {
         let metadata = sidecar_metadata(
             cluster,
-            format!("{}-{}-datasources", cluster.namespace, cluster.name),
+            namespace,
+            DATASOURCES,
             [(sidecar.label.clone(), sidecar.label_value.clone())].into(),
         );
         let key = format!("{}-{}.yaml", cluster.namespace, cluster.name);
@@ -523,10 +524,11 @@ pub(super) fn build(
         DashboardsMode::Auto => given.served.has(DiscoveredKinds::GRAFANA_DASHBOARD),
         DashboardsMode::GrafanaDashboard => optional.wants(When::Always, DiscoveredKinds::GRAFANA_DASHBOARD),
     };
-    let by_sidecar = match dashboards.mode {
-        DashboardsMode::Disabled | DashboardsMode::GrafanaDashboard => false,
-        DashboardsMode::Auto => given.has_sidecar_label && !by_operator,
-        DashboardsMode::ConfigMap => true,
+    let found = given.sidecars.for_dashboards(cluster);
+    let for_sidecar = match dashboards.mode {
+        DashboardsMode::Disabled | DashboardsMode::GrafanaDashboard => None,
+        DashboardsMode::Auto => found.filter(|_| !by_operator || given.sidecars.of_dashboards().next().is_some()),
+        DashboardsMode::ConfigMap => found.or(Some(sidecar::home(cluster))),
     };
     if by_operator {
         let metadata = labelled(cluster, &cluster.name, &dashboards.labels);
@@ -535,14 +537,10 @@ pub(super) fn build(
         spec["folder"] = json!(dashboards.folder);
         optional.add(DiscoveredKinds::GRAFANA_DASHBOARD, immutable(metadata, &spec), spec);
     }
-    if by_sidecar {
+    if let Some(namespace) = for_sidecar {
         let mut labels = dashboards.labels.clone();
-        labels.insert("grafana_dashboard".to_owned(), "1".to_owned());
-        let mut metadata = sidecar_metadata(
-            cluster,
-            format!("{}-{}-dashboards", cluster.namespace, cluster.name),
-            labels,
-        );
+        labels.insert(DASHBOARD_LABEL.to_owned(), "1".to_owned());
+        let mut metadata = sidecar_metadata(cluster, namespace, DASHBOARDS, labels);
         let folder = dashboards.folder.clone();
         metadata
             .annotations
@@ -605,22 +603,15 @@ fn immutable(mut metadata: ObjectMeta, spec: &Value) -> ObjectMeta {
 
 /// Metadata of an object for the sidecar. In another namespace the object has no owner reference, and is found by its
 /// labels.
-fn sidecar_metadata(cluster: &Cluster, name: String, labels: BTreeMap<String, String>) -> ObjectMeta {
-    let namespace = cluster
-        .spec
-        .grafana
-        .sidecar
-        .namespace
-        .clone()
-        .unwrap_or_else(|| cluster.namespace.clone());
+fn sidecar_metadata(cluster: &Cluster, namespace: &str, content: &str, labels: BTreeMap<String, String>) -> ObjectMeta {
     let mut all = names::labels(&cluster.name);
     all.insert(names::NAMESPACE.to_owned(), cluster.namespace.clone());
     all.extend(labels);
     ObjectMeta {
-        name: Some(name),
+        name: Some(sidecar::name(cluster, content)),
         owner_references: (namespace == cluster.namespace).then(|| vec![owner(cluster)]),
         annotations: (namespace != cluster.namespace).then(names::unpruned),
-        namespace: Some(namespace),
+        namespace: Some(namespace.to_owned()),
         labels: Some(all),
         ..ObjectMeta::default()
     }

@@ -24,7 +24,7 @@ use crate::objects::endpoint::{StorePods, endpoint};
 /// Ports of DNS pods; OpenShift's listen on 5353 behind port 53.
 const DNS: [i32; 2] = [53, 5353];
 /// Label of the operator's own pods, as the chart writes it.
-const OPERATOR: (&str, &str) = (names::NAME, "vivace-operator");
+const OPERATOR: (&str, &str) = (names::NAME, names::OPERATOR);
 const KUBERNETES_NAMESPACE: &str = "kubernetes.io/metadata.name";
 /// Istio's ambient mode tunnels every connection to this port of the target pod (HBONE).
 const ISTIO_TUNNEL: i32 = 15008;

@@ -6,11 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::cluster::observability::When;
 use crds::cluster::storage::{ConfigMapKey, CredentialsMode, StorageType};
 use crds::{TracingCluster, TracingClusterSpec, TracingTenant};
 use k8s_openapi::ByteString;
-use k8s_openapi::api::core::v1::{ConfigMap, Namespace, Secret};
+use k8s_openapi::api::core::v1::{Namespace, Secret};
 use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt as _};
 use rustls::RootCertStore;
@@ -25,7 +24,7 @@ use crate::cluster::{Cluster, Lookups};
 use crate::names;
 use crate::objects::{DiscoveredKinds, SETTINGS_FILE};
 use crate::observe::state::ExternalState;
-use crate::observe::{prefix_conflict, store_pods};
+use crate::observe::{monitoring, prefix_conflict, store_pods};
 use crate::refusal::tolerate;
 
 /// Reads the referenced objects that validation needs.
@@ -214,23 +213,11 @@ pub(super) async fn external_state(
     cluster: &Cluster,
     served: DiscoveredKinds,
 ) -> Result<ExternalState, kube::Error> {
-    let sidecar = &cluster.spec.grafana.sidecar;
-    let namespace = sidecar.namespace.as_deref().unwrap_or(&cluster.namespace);
-    let label = ListParams::default()
-        .labels(&format!("{},{}!={}", sidecar.label, names::MANAGED_BY, names::MANAGER))
-        .limit(1);
-    let has_sidecar_label = match sidecar.enabled {
-        When::Auto => {
-            let maps = Api::<ConfigMap>::namespaced(client.clone(), namespace)
-                .list_metadata(&label)
-                .await;
-            maps.is_ok_and(|maps| !maps.items.is_empty())
-        }
-        _ => false,
-    };
     Ok(ExternalState {
+        sidecars: monitoring::sidecars(client, cluster).await?,
+        grafanas: monitoring::grafanas(client, cluster, &served).await?,
+        prometheuses: monitoring::prometheuses(client, cluster, &served).await?,
         served,
-        has_sidecar_label,
         room: None,
         store: store_pods::store(client, cluster).await?,
         receivers: store_pods::receivers(client, cluster).await?,

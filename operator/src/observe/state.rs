@@ -10,7 +10,7 @@ use admin_protocol::feature_level;
 use crds::TracingClusterStatus;
 use crds::cluster::status::{AutoscalingStatus, GroupStatus, MoveStatus, Operation, OperationKind};
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 
 use crate::admin::{AccessView, NodeStatus, RaftId};
 use crate::cluster::adoption::StoredTenants;
@@ -18,6 +18,8 @@ use crate::cluster::{Cluster, Lookups};
 use crate::objects::DiscoveredKinds;
 use crate::objects::client_tls::ClientCa;
 use crate::objects::endpoint::StorePods;
+use crate::objects::prometheus::Prometheuses;
+use crate::objects::sidecar::Sidecars;
 use crate::observe::certificates::{CertificateSecrets, CertificateState};
 use crate::observe::client_tls::{ClientTlsSecrets, ClientTlsState};
 use crate::observe::rollouts::Subscriber;
@@ -184,12 +186,14 @@ pub struct Observed {
 }
 
 /// Facts about a cluster's environment.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ExternalState {
     /// The optional third-party kinds that are served.
     pub served: DiscoveredKinds,
-    /// Whether a foreign object with the sidecar's label is in the sidecar's namespace.
-    pub has_sidecar_label: bool,
+    pub sidecars: Sidecars,
+    pub prometheuses: Prometheuses,
+    /// The instances of grafana-operator.
+    pub grafanas: Vec<ObjectMeta>,
     /// A free machine for a pod that shares one.
     pub room: Option<Room>,
     /// The object store's own pods, as far as known.

@@ -10,12 +10,13 @@ use crds::cluster::autoscaling::AutoscalingMode;
 use health::Health;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use objects::{grafana_condition, pod_template_condition, refused_condition};
+use objects::{grafana_condition, pod_template_condition, prometheus_condition, refused_condition};
 use raft::raft_conditions;
 
 use super::{erasure, hibernation, span_metrics, synced};
 use crate::apply::Applied;
 use crate::cluster::Cluster;
+use crate::objects::delivery::Delivery;
 use crate::observe::state::Observed;
 use crate::plan::{ClusterView, Decision};
 
@@ -62,6 +63,14 @@ impl<'a> Conditions<'a> {
 
     pub fn set_unknown(&mut self, kind: &str, reason: &str, message: impl Into<String>) {
         self.put(kind, "Unknown", reason, message.into());
+    }
+
+    pub(super) fn set_delivery(&mut self, kind: &str, delivery: &Delivery) {
+        match delivery {
+            Delivery::Confirmed(message) => self.set(kind, true, "Synced", message),
+            Delivery::Pending(message) => self.set_unknown(kind, "Unconfirmed", message),
+            Delivery::Failed(message) => self.set(kind, false, "NotSynced", message),
+        }
     }
 
     fn put(&mut self, kind: &str, status: &str, reason: &str, message: String) {
@@ -152,6 +161,7 @@ pub(super) fn conditions_of(
         let phase = hibernation::set_conditions(conditions, cluster, observed, decision);
         certificates_condition(conditions, cluster, observed, applied);
         grafana_condition(conditions, applied);
+        prometheus_condition(conditions, applied);
         refused_condition(conditions, applied);
         access_condition(conditions, cluster, applied.access());
         client_tls_condition(conditions, cluster, observed);
@@ -169,6 +179,7 @@ pub(super) fn conditions_of(
     volumes::condition(conditions, cluster, observed, applied);
     certificates_condition(conditions, cluster, observed, applied);
     grafana_condition(conditions, applied);
+    prometheus_condition(conditions, applied);
     refused_condition(conditions, applied);
     tenants_condition(conditions, cluster, observed);
     redaction_key_condition(conditions, cluster, observed);

@@ -8,13 +8,11 @@ use crds::cluster::status::{
 use crds::cluster::storage::{FOLDER, StorageType};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::ResourceExt;
 
 use crate::admin::{self, StorageView, limits_hash};
 use crate::apply::Applied;
 use crate::cluster::Cluster;
 use crate::names;
-use crate::objects::Objects;
 use crate::objects::client_tls::{self, ClientCa};
 use crate::observe::client_tls::ClientTlsState;
 use crate::observe::state::Observed;
@@ -153,31 +151,13 @@ pub(super) fn certificates(applied: &Applied<'_>, clients: &ClientTlsState) -> V
         .collect()
 }
 
-/// The status of the provisioned data sources; `by_api` are those written through Grafana's HTTP API.
-pub(super) fn datasources(objects: &Objects, by_api: &[DatasourceStatus]) -> Vec<DatasourceStatus> {
-    let mut kinds = objects.foreign.iter().filter_map(|object| object.types.as_ref());
-    let by_operator = kinds.any(|types| types.kind == "GrafanaDatasource");
-    let by_sidecar = objects.secrets.iter().any(is_for_sidecar) || objects.config_maps.iter().any(is_for_sidecar);
-    let mut reported = Vec::new();
-    for (target, is_used) in [("operator", by_operator), ("sidecar", by_sidecar)] {
-        let sources = objects.datasources.iter().filter(|_| is_used);
-        reported.extend(sources.map(|source| DatasourceStatus {
-            target: target.to_owned(),
-            tenant: source.tenant.clone().unwrap_or_else(|| "*".to_owned()),
-            grant: source.grant.clone(),
-            uid: source.uid.clone(),
-            state: "Synced".to_owned(),
-            message: None,
-        }));
-    }
-    reported.extend(by_api.iter().cloned());
-    reported.truncate(512);
-    reported
-}
-
-/// Whether a Secret or ConfigMap holds the data sources for Grafana's sidecar.
-pub(super) fn is_for_sidecar(object: &impl ResourceExt) -> bool {
-    object.name_any().ends_with("-datasources")
+pub(super) fn datasources(applied: &Applied<'_>) -> Vec<DatasourceStatus> {
+    applied
+        .grafana()
+        .iter()
+        .take(512)
+        .map(|way| way.status.clone())
+        .collect()
 }
 
 pub(super) fn tenants(cluster: &Cluster, observed: &Observed) -> TenantsStatus {

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 
-use crate::apply::Applied;
+use crate::apply::{Applied, datasources};
 use crate::cluster::adoption::accepted_at;
 use crate::cluster::tenants::{self, Rejection, Verdict};
 use crate::cluster::{Cluster, privacy, retention_rules};
@@ -130,12 +130,24 @@ pub fn of_tenant(
             conditions.set("Synced", is_synced, if is_synced { "Synced" } else { "Pushing" }, &text);
             if applied.objects().is_some() {
                 let is_enabled = verdict.grafana.enabled;
-                let (is_ready, reason, message) = match &datasource_uid {
-                    Some(uid) if is_enabled => (true, "Described", format!("uid {uid}")),
-                    Some(uid) => (true, "NotWanted", format!("uid {uid}")),
-                    None => (!is_enabled, "NotWanted", "it has no data source of its own".to_owned()),
-                };
-                conditions.set("DatasourceReady", is_ready, reason, message);
+                let ways = applied
+                    .grafana()
+                    .iter()
+                    .filter(|way| Some(&way.status.uid) == datasource_uid.as_ref());
+                match (&datasource_uid, datasources::verdict(ways)) {
+                    (None, _) => conditions.set(
+                        "DatasourceReady",
+                        !is_enabled,
+                        "NotWanted",
+                        "it has no data source of its own",
+                    ),
+                    (Some(uid), None) => conditions.set_unknown(
+                        "DatasourceReady",
+                        "Described",
+                        format!("uid {uid}; no Grafana is known"),
+                    ),
+                    (Some(_), Some(delivery)) => conditions.set_delivery("DatasourceReady", delivery),
+                }
             } else {
                 conditions.keep("DatasourceReady");
             }

@@ -32,7 +32,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("apply", "admin api cluster context ledger names objects observe ownership plan quantity refusal x509"),
     ("status", "admin api apply cluster context ledger names objects observe ownership plan quantity refusal version"),
     // Callers of the steps.
-    ("deletion", "api apply cluster names objects ownership refusal status validate version"),
+    ("deletion", "api apply cluster names objects observe ownership refusal status validate version"),
     ("orphans", "api apply context observe status"),
     ("storage_move", "apply cluster objects observe ownership plan refusal"),
     ("controller", "api apply cluster context deletion name_conflicts observe orphans ownership plan refusal status storage_move token validate"),

@@ -16,6 +16,7 @@ mod imports;
 mod kubernetes;
 mod many_nodes;
 mod misconfiguration;
+mod monitoring;
 mod objects;
 mod ownership;
 mod platforms;

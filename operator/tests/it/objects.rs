@@ -74,7 +74,7 @@ pub(crate) fn input(text: &str) -> Input {
                 given.receivers = ports.map(|port| (port, StorePods::Elsewhere)).collect();
             }
             Some(("client_ca", pem)) => given.client_ca = Some(ClientCa(Some(pem.to_owned()))),
-            Some(("sidecar", "yes")) => given.has_sidecar_label = true,
+            Some(("sidecar", "yes")) => given.sidecars.labelled = [namespace.clone()].into(),
             _ => {}
         }
     }
@@ -105,6 +105,8 @@ fn printed(objects: &Objects) -> String {
         ignored,
         missing,
         datasources: _,
+        sidecar: _,
+        prometheus: _,
     } = objects;
     let mut documents: Vec<Value> = Vec::new();
     let mut add = |kind: &str, value: Value| {

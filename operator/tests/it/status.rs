@@ -28,6 +28,7 @@ use vivace_operator::status::tenant_status::of_tenant;
 use vivace_operator::status::{self, by_type, has_changed};
 
 use crate::kubernetes::{Kubernetes, merge};
+use crate::monitoring::sidecars;
 use crate::sim::converged;
 
 pub(crate) struct Operator {
@@ -76,8 +77,7 @@ impl Operator {
         self.observed.now += SignedDuration::from_millis(61_500);
         let given = ObjectInputs {
             pods: self.observed.saved.groups.values().copied().collect(),
-            // There is a Grafana with a sidecar.
-            has_sidecar_label: self.has_grafana,
+            sidecars: sidecars(self.has_grafana),
             served: self.observed.external_state.served.clone(),
             ..ObjectInputs::default()
         };

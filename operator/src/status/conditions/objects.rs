@@ -1,9 +1,15 @@
-//! The conditions about applied objects: `GrafanaReady`, `ObjectsRefused` and `PodTemplateIgnored`. Pure.
+//! The conditions about applied objects: `GrafanaReady`, `PrometheusReady`, `ObjectsRefused` and `PodTemplateIgnored`. Pure.
+
+use std::collections::BTreeMap;
+
+use kube::ResourceExt as _;
 
 use super::Conditions;
 use crate::apply::Applied;
+use crate::apply::datasources::verdict;
+use crate::objects::delivery::Delivery;
+use crate::objects::sidecar::DATASOURCES;
 use crate::objects::{DiscoveredKinds, Objects};
-use crate::status::numbers::{datasources, is_for_sidecar};
 
 /// Sets whether Grafana has its data sources. The condition is absent if no Grafana was discovered or configured.
 pub(super) fn grafana_condition(conditions: &mut Conditions<'_>, applied: &Applied<'_>) {
@@ -11,20 +17,35 @@ pub(super) fn grafana_condition(conditions: &mut Conditions<'_>, applied: &Appli
         return conditions.keep("GrafanaReady");
     };
     let refused = applied.failed().iter().find(|text| is_of_grafana(text));
-    let has_grafana = !datasources(objects, applied.grafana()).is_empty();
-    let unsynced = applied.grafana().iter().find_map(|source| source.message.as_ref());
+    let mut ways = BTreeMap::<&str, Vec<_>>::new();
+    for way in applied.grafana() {
+        ways.entry(&way.status.uid).or_default().push(way);
+    }
     if let Some(kind) = objects.missing.iter().find(|kind| is_of_grafana(kind)) {
         conditions.set("GrafanaReady", false, "KindNotServed", not_served(kind));
-    } else if let Some(message) = refused.or(unsynced) {
+    } else if let Some(message) = refused {
         conditions.set("GrafanaReady", false, "NotSynced", message);
     } else if datasources_are_public(objects) {
         let message = "Grafana's sidecar reads ConfigMaps, which must not hold a token, so queries are refused: write \
                        spec.grafana.sidecar.kind: Secret";
         conditions.set("GrafanaReady", false, "NoToken", message);
-    } else if has_grafana {
-        let count = objects.datasources.len();
-        let message = format!("Grafana is given {count} data sources");
-        conditions.set("GrafanaReady", true, "Synced", message);
+    } else if let Some(worst) = ways.into_values().filter_map(verdict).min() {
+        conditions.set_delivery("GrafanaReady", worst);
+    }
+}
+
+/// Sets whether a Prometheus takes the monitors and rules. The condition is absent if there are none.
+pub(super) fn prometheus_condition(conditions: &mut Conditions<'_>, applied: &Applied<'_>) {
+    let Some(objects) = applied.objects() else {
+        return conditions.keep("PrometheusReady");
+    };
+    let refused = applied
+        .failed()
+        .iter()
+        .find(|text| text.starts_with("monitoring.coreos.com/"));
+    if let Some(delivery) = &objects.prometheus.delivery {
+        let refused = refused.cloned().map(Delivery::Failed);
+        conditions.set_delivery("PrometheusReady", refused.as_ref().unwrap_or(delivery));
     }
 }
 
@@ -36,7 +57,11 @@ fn is_of_grafana(text: &str) -> bool {
 /// Whether data sources lack the token that they need, because they are written to objects that are not secret.
 fn datasources_are_public(objects: &Objects) -> bool {
     let needs_token = objects.datasources.iter().any(|source| source.token.is_some());
-    needs_token && objects.config_maps.iter().any(is_for_sidecar)
+    needs_token
+        && objects
+            .config_maps
+            .iter()
+            .any(|map| map.name_any().ends_with(DATASOURCES))
 }
 
 fn not_served(kind: &str) -> String {

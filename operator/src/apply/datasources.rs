@@ -1,0 +1,130 @@
+//! The state of each data source after the writes, from the reports of grafana-operator and the sidecar's pod. Pure.
+
+use crds::cluster::observability::When;
+use crds::cluster::status::DatasourceStatus;
+use serde_json::json;
+
+use super::objects::Outcome;
+use crate::names;
+use crate::objects::DiscoveredKinds;
+use crate::objects::delivery::Delivery;
+use crate::objects::kinds::kind_of;
+use crate::objects::sidecar::{self, DATASOURCES};
+use crate::plan::Plan;
+
+/// One data source on one way into Grafana.
+#[derive(Debug)]
+pub struct Provisioned {
+    pub status: DatasourceStatus,
+    delivery: Delivery,
+    /// The spec asks for this way, instead of leaving it to discovery.
+    is_requested: bool,
+}
+
+/// The verdict on a data source from all its ways: a requested way must not fail, and one must be confirmed.
+pub(crate) fn verdict<'a>(ways: impl IntoIterator<Item = &'a Provisioned>) -> Option<&'a Delivery> {
+    let decisive = ways.into_iter().max_by_key(|way| match way.delivery {
+        Delivery::Failed(_) if way.is_requested => 3,
+        Delivery::Confirmed(_) => 2,
+        Delivery::Failed(_) => 1,
+        Delivery::Pending(_) => 0,
+    });
+    decisive.map(|way| &way.delivery)
+}
+
+/// `by_api` are the data sources that were written through Grafana's HTTP API.
+pub(super) fn provisioned(plan: &Plan<'_>, outcome: &Outcome, by_api: Vec<DatasourceStatus>) -> Vec<Provisioned> {
+    let (cluster, objects) = (plan.cluster, &plan.objects);
+    let by_operator = objects
+        .foreign
+        .iter()
+        .any(|object| kind_of(object) == DiscoveredKinds::GRAFANA_DATASOURCE);
+    let operator = &cluster.spec.grafana.operator;
+    let is_operator_requested = operator.enabled == When::Always || operator.instance_selector.is_some();
+    let refused = outcome
+        .failed
+        .iter()
+        .find(|text| text.contains(&format!("-{DATASOURCES}: ")) || text.starts_with("v1/Secret: "));
+    let by_sidecar = refused
+        .cloned()
+        .map(Delivery::Failed)
+        .or_else(|| objects.sidecar.clone());
+    let mut all = Vec::new();
+    for source in &objects.datasources {
+        let reported = by_operator.then(|| report(plan, outcome, &names::object(&source.uid)));
+        for (target, delivery, is_requested) in [
+            ("operator", reported, is_operator_requested),
+            ("sidecar", by_sidecar.clone(), sidecar::is_requested(cluster)),
+        ] {
+            let Some(delivery) = delivery else { continue };
+            let (state, message) = match &delivery {
+                Delivery::Confirmed(_) => ("Synced", None),
+                Delivery::Pending(message) => ("Pending", Some(message.clone())),
+                Delivery::Failed(message) => ("Failed", Some(message.clone())),
+            };
+            let status = DatasourceStatus {
+                target: target.to_owned(),
+                tenant: source.tenant.clone().unwrap_or_else(|| "*".to_owned()),
+                grant: source.grant.clone(),
+                uid: source.uid.clone(),
+                state: state.to_owned(),
+                message,
+            };
+            all.push(Provisioned {
+                status,
+                delivery,
+                is_requested,
+            });
+        }
+    }
+    all.extend(by_api.into_iter().map(|status| {
+        let confirmed = Delivery::Confirmed("Grafana's API has confirmed the data sources".to_owned());
+        Provisioned {
+            delivery: status.message.clone().map_or(confirmed, Delivery::Failed),
+            status,
+            is_requested: true,
+        }
+    }));
+    all
+}
+
+/// The conditions that grafana-operator has set on the current generation of a GrafanaDatasource.
+fn report(plan: &Plan<'_>, outcome: &Outcome, name: &str) -> Delivery {
+    let live = outcome.datasources.get(name);
+    let conditions = live.into_iter().flat_map(|live| {
+        let all = live.data["status"]["conditions"].as_array().into_iter().flatten();
+        all.filter(|condition| condition["observedGeneration"].as_i64() == live.metadata.generation)
+    });
+    let reports = conditions.filter_map(|condition| {
+        let text = String::from_iter(condition["message"].as_str().unwrap_or_default().chars().take(400));
+        Some(match (condition["type"].as_str()?, condition["status"] == "True") {
+            ("DatasourceSynchronized", true) => {
+                Delivery::Confirmed("grafana-operator has applied the data sources".to_owned())
+            }
+            ("DatasourceSynchronized", false) | ("InvalidSpec", true) => {
+                Delivery::Failed(format!("GrafanaDatasource {name}: {text}"))
+            }
+            ("NoMatchingInstance", true) => Delivery::Failed(no_instance(plan)),
+            _ => return None,
+        })
+    });
+    let silent = || {
+        Delivery::Pending(format!(
+            "grafana-operator has not reported on GrafanaDatasource {name}: if that lasts, let it watch this namespace"
+        ))
+    };
+    reports.min().unwrap_or_else(silent)
+}
+
+fn no_instance(plan: &Plan<'_>) -> String {
+    let remedy = match plan.observed.external_state.grafanas.first() {
+        Some(grafana) => format!(
+            "for Grafana {}/{}, write spec.grafana.operator.instanceSelector: {}",
+            grafana.namespace.as_deref().unwrap_or_default(),
+            grafana.name.as_deref().unwrap_or_default(),
+            json!({"matchLabels": grafana.labels.clone().unwrap_or_default()})
+        ),
+        None => "write the labels of yours in spec.grafana.operator.instanceSelector".to_owned(),
+    };
+    format!("grafana-operator finds no ready Grafana that matches: {remedy}")
+}
