@@ -178,6 +178,14 @@ fn incarnation(disk: u64) -> String {
     format!("{disk:016x}")
 }
 
+/// The first two pods share a machine, and another has room.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SharedMachine {
+    /// The second pod leaves once it, or a claim that is tied to the machine, has a higher uid.
+    pub(crate) until_uid: u64,
+    pub(crate) keeps_volume: bool,
+}
+
 /// The complete simulated state.
 #[derive(Debug, Clone)]
 pub(crate) struct FakeCluster {
@@ -198,6 +206,7 @@ pub(crate) struct FakeCluster {
     pub(crate) is_bucket_unavailable: bool,
     /// Hibernation: every pod is deleted, and no disk.
     pub(crate) is_hibernated: bool,
+    pub(crate) shared_machine: Option<SharedMachine>,
     certificates: Certificates,
     /// The user has requested a CA rotation.
     is_rotation_requested: bool,
@@ -232,6 +241,7 @@ impl FakeCluster {
             is_rebuild_approved: false,
             is_bucket_unavailable: false,
             is_hibernated: false,
+            shared_machine: None,
             certificates: Certificates::default(),
             is_rotation_requested: false,
             ring: Ring::default(),
@@ -280,7 +290,7 @@ impl FakeCluster {
         )
     }
 
-    fn next_id(&mut self) -> u64 {
+    pub(crate) fn next_id(&mut self) -> u64 {
         self.next += 1;
         self.next
     }

@@ -18,6 +18,7 @@ mod many_nodes;
 mod misconfiguration;
 mod monitoring;
 mod objects;
+mod orders;
 mod ownership;
 mod platforms;
 mod protocols;

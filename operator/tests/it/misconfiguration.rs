@@ -248,6 +248,11 @@ async fn values_are_replaced_until_every_pod_has_the_key_to_hash_them() {
     let limits = json!({"redactKeySecretName": "key", "redact": [{"attribute": "a", "with": "hash"}]});
     kubernetes.put(CLUSTER, demo(json!({"limits": limits})));
     kubernetes.runs("a", "main", 3).await;
+    assert_eq!(
+        kubernetes.condition("a", "main", "RedactionKeyReady").1,
+        "SecretNotFound"
+    );
+    kubernetes.put("v1/a/secrets/key", json!({"data": {"key": "a2V5"}}));
     for (volume, with) in [("other", "[redacted]"), ("redact-key", "hash")] {
         add_node(&kubernetes, json!({}));
         kubernetes.put(POD, json!({"spec": {"volumes": [{"name": volume}]}}));

@@ -7,11 +7,15 @@
 //! `SIM_SEED=n` runs one seed and prints its log; `SIM_SEEDS=n` runs that many seeds. [`SeededBug`] lists deliberate
 //! bugs; the simulation must find each, which proves that the invariant it breaks is checked.
 
+mod moves;
+mod recovery;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crds::TracingCluster;
 use crds::cluster::status::{Operation, OperationKind};
+use crds::cluster::storage::Recovery;
 use vivace_operator::admin::MemberState;
 use vivace_operator::cluster::{Cluster, Lookups};
 use vivace_operator::names;
@@ -42,10 +46,18 @@ enum SeededBug {
 }
 
 /// A seeded pseudo-random generator.
-struct Rng(u64);
+pub(crate) struct Rng(u64);
 
 impl Rng {
-    fn below(&mut self, bound: u64) -> u64 {
+    pub(crate) fn new(seed: u64) -> Self {
+        let mut rng = Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+        for _ in 0..8 {
+            rng.below(2);
+        }
+        rng
+    }
+
+    pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
@@ -67,6 +79,7 @@ struct DesiredState {
     /// The user's annotations on the resource.
     annotations: BTreeMap<String, String>,
     is_hibernated: bool,
+    recovery: Recovery,
 }
 
 impl DesiredState {
@@ -81,6 +94,7 @@ impl DesiredState {
         let mut cluster: TracingCluster = serde_saphyr::from_str(&text).unwrap();
         cluster.metadata.annotations = Some(self.annotations.clone());
         cluster.spec.hibernated = self.is_hibernated;
+        cluster.spec.storage.recovery = self.recovery;
         validate(&cluster, &Lookups::default(), &environment()).unwrap()
     }
 
@@ -123,10 +137,7 @@ const USER_WAIT_STEPS: u32 = 30;
 
 impl Run {
     fn new(seed: u64, bug: Option<SeededBug>) -> Self {
-        let mut rng = Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
-        for _ in 0..8 {
-            rng.below(2);
-        }
+        let mut rng = Rng::new(seed);
         let zones = if rng.one_in(2) { 3 } else { 0 };
         let desired = DesiredState {
             replicas: 3 + u32::try_from(rng.below(4)).unwrap(),
@@ -135,6 +146,7 @@ impl Run {
             volume: "20Gi".to_owned(),
             annotations: BTreeMap::new(),
             is_hibernated: false,
+            recovery: Recovery::Manual,
         };
         Self {
             cluster: None,
@@ -535,7 +547,7 @@ fn decide_message(run: &Run) -> String {
     )
 }
 
-fn seeds(usual: u64) -> std::ops::Range<u64> {
+pub(crate) fn seeds(usual: u64) -> std::ops::Range<u64> {
     let set = |name: &str| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
     match (set("SIM_SEED"), set("SIM_SEEDS")) {
         (Some(seed), _) => seed..seed + 1,
@@ -613,74 +625,4 @@ fn a_hibernated_cluster_wakes_unchanged() {
     );
     let now = &run.fake.saved;
     assert_eq!((&now.groups, &now.cluster_id), (&saved.groups, &saved.cluster_id));
-}
-
-#[test]
-fn an_existing_ring_is_not_bootstrapped_again() {
-    for status_is_lost in [false, true] {
-        let mut run = Run::new(1, None);
-        run.converge();
-        assert!(run.fake.violations.is_empty(), "{:?}", run.fake.violations);
-        run.fake.lose_all_volumes();
-        if status_is_lost {
-            run.fake.saved = Default::default();
-            run.fake.version += 1;
-        }
-        let pods = run.fake.pod_names();
-        for _ in 0..200 {
-            run.fake.tick();
-            run.reconcile(0);
-        }
-        assert!(run.fake.violations.is_empty(), "{}", run.fake.log.join("\n"));
-        assert_eq!(run.fake.foundings(), 1, "{}", run.fake.log.join("\n"));
-        assert_eq!(run.fake.pod_names(), pods);
-    }
-}
-
-#[test]
-fn a_lost_cluster_is_rebuilt_after_approval() {
-    for status_is_lost in [false, true] {
-        let mut run = Run::new(1, None);
-        run.converge();
-        let cluster = run.fake.saved.cluster_id.clone();
-        run.fake.lose_all_volumes();
-        if status_is_lost {
-            run.fake.saved = Default::default();
-            run.fake.version += 1;
-        }
-        // The user follows the operator's advice.
-        run.converge();
-        assert!(run.fake.violations.is_empty(), "{}", run.fake.log.join("\n"));
-        assert_eq!(run.fake.foundings(), 2, "{}", run.fake.log.join("\n"));
-        assert_eq!(run.fake.saved.cluster_id, cluster);
-        // The annotation applied to that loss only.
-        run.desired.annotations = run.written.clone();
-        run.fake.lose_all_volumes();
-        for _ in 0..200 {
-            run.fake.tick();
-            run.reconcile(0);
-        }
-        assert_eq!(run.fake.foundings(), 2, "{}", run.fake.log.join("\n"));
-    }
-}
-
-#[test]
-fn a_lost_quorum_is_reported_with_its_recovery() {
-    let mut run = Run::new(1, None);
-    run.converge();
-    for pod in run.fake.voter_pods().iter().take(2) {
-        run.fake.lose_volume(pod);
-    }
-    for _ in 0..60 {
-        run.fake.tick();
-        run.reconcile(0);
-    }
-    let message = decide_message(&run);
-    let command = "kubectl delete pvc,pod -l tracing.vivace.dev/cluster=main,app.kubernetes.io/component=storage";
-    assert!(message.contains("QuorumLost") && message.contains(command), "{message}");
-    // The user does so, then follows the next advice.
-    run.fake.delete_claims_and_pods();
-    run.converge();
-    assert!(run.fake.violations.is_empty(), "{}", run.fake.log.join("\n"));
-    assert_eq!(run.fake.foundings(), 2, "{}", run.fake.log.join("\n"));
 }

@@ -7,6 +7,7 @@ use vivace_operator::cluster::Lookups;
 use vivace_operator::names;
 use vivace_operator::observe::certificates::{CertificateSecrets, CertificateState};
 use vivace_operator::observe::client_tls::ClientTlsState;
+use vivace_operator::observe::room::Room;
 use vivace_operator::observe::state::{ExternalState, Observed, ObservedClaim, ObservedPod, ObservedSet};
 
 use super::{Claim, FakeCluster, incarnation};
@@ -15,9 +16,25 @@ use super::{Claim, FakeCluster, incarnation};
 const WAL_BYTES: u64 = 4 << 20;
 
 impl FakeCluster {
+    fn room(&self) -> Option<Room> {
+        let (shared, pod) = (self.shared_machine?, "main-node-1");
+        let uid = match shared.keeps_volume {
+            true => self.pods.get(pod)?.uid,
+            false => self.claims.get(&names::claim(pod))?.uid,
+        };
+        (uid <= shared.until_uid).then(|| Room {
+            pod: pod.to_owned(),
+            machine: "free".to_owned(),
+            keeps_volume: shared.keeps_volume,
+        })
+    }
+
     pub(crate) fn observe(&self) -> Observed {
+        let room = self.room();
         let pods = self.pods.iter().map(|(name, pod)| {
             let is_volume_lost = self.claims.get(&names::claim(name)).is_some_and(Claim::is_gone);
+            let is_guest = room.as_ref().is_some_and(|room| room.pod == *name);
+            let host = if is_guest { "main-node-0" } else { name };
             let observed = ObservedPod {
                 uid: pod.uid.to_string(),
                 hash: Some(pod.hash.clone()),
@@ -27,7 +44,7 @@ impl FakeCluster {
                 ready_since: pod.ready_since,
                 is_terminating: pod.is_terminating,
                 down_since: pod.down_since,
-                machine: (!is_volume_lost).then(|| format!("machine-of-{name}")),
+                machine: (!is_volume_lost).then(|| format!("machine-of-{host}")),
                 is_volume_lost,
                 is_retire_wanted: false,
                 ip: None,
@@ -103,7 +120,10 @@ impl FakeCluster {
             token_secrets: None,
             service_accounts: None,
             lookups: Lookups::default(),
-            external_state: ExternalState::default(),
+            external_state: ExternalState {
+                room: room.clone(),
+                ..ExternalState::default()
+            },
         }
     }
 
