@@ -20,6 +20,7 @@
 //! | `operator` | the operator on etcd, kube-apiserver and kube-controller-manager | both binaries, tools |
 //! | `scenarios` | multi-node scenarios shared by `operator` and `real_node` | |
 //! | `real_node` | the operator on a full Kubernetes with kubelet and containerd | both binaries, tools, root |
+//! | `gitops` | the manual's folder on one Kubernetes, and after its loss on another | both binaries, tools, root |
 //! | `collector` | OpenTelemetry Collector and telemetrygen | the binary, tools |
 //! | `prometheus` | remote write of span metrics | the binary, tools |
 //! | `alerts` | each alert, on the metrics of its fault | the binary, tools |
@@ -44,6 +45,7 @@ mod fixture;
 mod formats;
 mod four_commands;
 mod full_disk;
+mod gitops;
 mod limits_page;
 mod manual;
 mod memory_limit;

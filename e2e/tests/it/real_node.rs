@@ -34,7 +34,7 @@ fn full_image_name(name: &str, tag: &str) -> String {
 }
 
 /// Starts a Kubernetes with a machine in each of `zones`, the operator, and the program as "vivace:next" and under its version.
-async fn start(scratch: &Scratch, zones: &[char]) -> LocalCluster {
+pub(crate) async fn start(scratch: &Scratch, zones: &[char]) -> LocalCluster {
     let (bin, operator) = (vivace_bin().unwrap(), operator_bin().unwrap());
     let began = Instant::now();
     let mut kubernetes = LocalCluster::start(scratch, zones).await.unwrap();
@@ -157,6 +157,18 @@ async fn machines_are_drained_upgraded_cut_off_and_lost() {
     let context = context_with_s3(&kubernetes, &s3, &logs);
     Box::pin(machines::with_local_volumes(&context, &mut kubernetes)).await;
     Box::pin(machines::with_network_volumes(&context, &mut kubernetes)).await;
+    kubernetes.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and Kubernetes; full tier"]
+async fn a_node_leaves_a_shared_machine_when_another_comes() {
+    let scratch = Scratch::new("real_node-shared").unwrap();
+    let mut kubernetes = start(&scratch, &['a', 'b']).await;
+    let (s3, read) = (start_s3().await, kubernetes.log_reader());
+    let logs = || read("tracing-system", "vivace-operator");
+    let context = context_with_s3(&kubernetes, &s3, &logs);
+    Box::pin(machines::with_a_shared_machine(&context, &mut kubernetes)).await;
     kubernetes.stop().await.unwrap();
 }
 

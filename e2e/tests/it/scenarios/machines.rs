@@ -66,7 +66,7 @@ async fn begin(context: &ScenarioContext<'_>, seed: u64, spec: Value) -> (Arc<Le
     (ledger, load)
 }
 
-async fn kubectl(kubernetes: &LocalCluster, line: &str) {
+pub(crate) async fn kubectl(kubernetes: &LocalCluster, line: &str) {
     let mut command = tokio::process::Command::new(Tool::Kubectl.obtain().unwrap());
     command.env("KUBECACHEDIR", kubernetes.kubeconfig().with_file_name("kube-cache"));
     let output = command
@@ -199,5 +199,20 @@ pub(crate) async fn with_network_volumes(context: &ScenarioContext<'_>, kubernet
     )
     .await;
     assert_eq!(member_ids(&context.cluster().await), members);
+    context.end(&ledger, load).await;
+}
+
+/// Three nodes on two machines, with volumes that cannot follow their pods.
+pub(crate) async fn with_a_shared_machine(context: &ScenarioContext<'_>, kubernetes: &mut LocalCluster) {
+    let (ledger, load) = begin(context, 23, json!({})).await;
+    assert_eq!(condition(&context.cluster().await, "CopiesApart").0, "False");
+    scenario(context, &load, "a third machine comes", async {
+        kubernetes.add_machine('c', kubernetes.control.release).await.unwrap();
+        context
+            .wait("a new node", |cluster| cluster["status"]["retired"].is_array())
+            .await;
+    })
+    .await;
+    assert_eq!(condition(&context.cluster().await, "CopiesApart").0, "");
     context.end(&ledger, load).await;
 }
