@@ -55,11 +55,11 @@ fn initial_objects(cluster: &Cluster, served: &DiscoveredKinds) -> Result<BTreeS
         }
     }
     match cluster.spec.client_tls.mode {
-        ClientTlsMode::SelfSigned => initial_objects.extend([
+        ClientTlsMode::SelfSigned if cluster.spec.client_tls.ca_secret_ref.is_none() => initial_objects.extend([
             key("v1/Secret", names::client_ca(&cluster.name)),
             key("v1/Secret", names::client_tls(&cluster.name)),
         ]),
-        ClientTlsMode::CertManager | ClientTlsMode::OpenShift => {
+        ClientTlsMode::SelfSigned | ClientTlsMode::CertManager | ClientTlsMode::OpenShift => {
             initial_objects.insert(key("v1/Secret", names::client_tls(&cluster.name)));
         }
         ClientTlsMode::Disabled | ClientTlsMode::Secret => {}

@@ -112,8 +112,9 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
 /// Whether the only node can take client TLS with its next restart, which interrupts senders and so must not be repeated. A
 /// standalone node that is to become clustered does not answer until then, and `apply` issues the certificate meanwhile.
 fn can_restart_with_client_tls(cluster: Locator<'_>, observed: &Observed) -> bool {
-    let has_certificate =
-        observed.client_tls.has_certificate || cluster.spec.client_tls.mode == ClientTlsMode::SelfSigned;
+    let spec = &cluster.spec.client_tls;
+    let has_ca = spec.ca_secret_ref.is_none() || observed.client_tls.ca_not_after > Some(observed.now);
+    let has_certificate = observed.client_tls.has_certificate || (spec.mode == ClientTlsMode::SelfSigned && has_ca);
     let version = observed.lookups.oldest_version.as_deref();
     observed.pods.len() == 1 && has_certificate && version.is_some_and(version::supports_access_control)
 }

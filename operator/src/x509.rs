@@ -1,8 +1,11 @@
 //! Validity periods of X.509 certificates: when one expires, and when it is due for renewal. Pure.
 
+pub mod supplied_ca;
+
 use std::time::Duration;
 
 use jiff::Timestamp;
+use rcgen::{Issuer, KeyPair};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use yasna::Tag;
@@ -17,6 +20,18 @@ const CA_RENEW_PER_CENT: i32 = 80;
 pub struct Validity {
     pub begin: Timestamp,
     pub end: Timestamp,
+}
+
+/// A CA that is ready to sign.
+pub(crate) struct Signer {
+    pub(crate) issuer: Issuer<'static, KeyPair>,
+    pub(crate) end: Timestamp,
+    /// The certificates that a server presents after its own.
+    pub(crate) chain: String,
+    /// The certificates that clients trust.
+    pub(crate) bundle: String,
+    /// Identifies the CA in an annotation of its certificates.
+    pub(crate) id: String,
 }
 
 pub fn is_ca_due(not_before: Timestamp, not_after: Timestamp, now: Timestamp) -> bool {

@@ -53,6 +53,12 @@ section! {
         ),
         rule(
             FORBIDDEN,
+            ".caSecretRef",
+            "goes only with clientTls.mode SelfSigned",
+            format!("!has(self.caSecretRef) || {} == 'SelfSigned'", value("self", "mode", "'Disabled'")),
+        ),
+        rule(
+            FORBIDDEN,
             ".plaintext",
             "plain text can be refused only where there is TLS: set clientTls.mode",
             format!(
@@ -76,6 +82,9 @@ section! {
         issuer_ref: Option<IssuerReference> = None,
         /// Secret with tls.crt, tls.key and ca.crt. Change: rolling restart; the Secret's content is reloaded live.
         secret_ref: Option<LocalReference> = None,
+        /// Secret with a CA of your own, as tls.crt and tls.key, with which mode SelfSigned signs. Clients are given its
+        /// ca.crt, or else tls.crt. Default: a generated CA. Change: live.
+        ca_secret_ref: Option<LocalReference> = None,
         /// Whether nodes accept plaintext connections. Set Refuse when every client uses https. Change: rolling restart.
         plaintext: ClientPlaintext = ClientPlaintext::Allow,
         /// ConfigMap with the CAs of client certificates, for auth.access.grants with certificate. Clients

@@ -305,6 +305,11 @@ const CLUSTER: &[Case] = &[
         "{clientTls: {secretRef: {name: tls}}}",
     ),
     created(
+        "spec.clientTls.caSecretRef: goes only with",
+        "{clientTls: {mode: SelfSigned, caSecretRef: {name: ca}}}",
+        "{clientTls: {caSecretRef: {name: ca}}}",
+    ),
+    created(
         "spec.clientTls.clientCaRef: clients present certificates only where",
         "{clientTls: {mode: SelfSigned, clientCaRef: {name: clients}}}",
         "{clientTls: {clientCaRef: {name: clients}}}",

@@ -15,6 +15,6 @@ spec:
       mode: Strict
       namespaceSelector: {matchLabels: {tracing.example.com/tenant: "true"}}
       adopt: [shop/shop]
-  clientTls: {mode: Secret, secretRef: {name: tracing-tls}}
+  clientTls: {mode: SelfSigned, caSecretRef: {name: tracing-ca}}
   limits: {redactKeySecretName: redact-key}
   retention: {default: 7d, maximum: 90d}

@@ -11,8 +11,8 @@ stringData: {key: HASH_KEY}
 ---
 apiVersion: v1
 kind: Secret
-metadata: {name: tracing-tls, namespace: tracing}
-stringData: {tls.crt: TLS_CRT, tls.key: TLS_KEY, ca.crt: CA_CRT}
+metadata: {name: tracing-ca, namespace: tracing}
+stringData: {tls.crt: CA_CRT, tls.key: CA_KEY}
 ---
 apiVersion: v1
 kind: Secret

@@ -19,7 +19,7 @@ use crate::scenarios::machines::kubectl;
 use crate::tidy::workspace;
 
 const CLUSTER: &str = "/apis/tracing.vivace.dev/v1alpha1/namespaces/tracing/tracingclusters/main";
-const HOST: &str = "main.tracing.svc";
+const HOST: &str = "main-query.tracing.svc";
 const WRITE_TOKEN: &str = "write-0f9c2e71b84d5a36c7e1f02b9d48a653";
 const READ_TOKEN: &str = "read-7b31d9e04c6fa2855e90c1d7b3f4a628";
 const TIMEOUT: Duration = Duration::from_secs(420);
@@ -41,14 +41,14 @@ fn the_page_shows_the_folder() {
 
 /// The folder with its Secrets filled in, the test's bucket and small nodes; and the CA.
 fn folder(scratch: &Scratch, s3: &S3Server) -> (PathBuf, String) {
-    let tls = rcgen::generate_simple_self_signed([HOST.to_owned()]).unwrap();
-    let (folder, ca) = (scratch.dir("folder").unwrap(), tls.cert.pem());
+    let (mut params, key) = (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let (folder, ca) = (scratch.dir("folder").unwrap(), params.self_signed(&key).unwrap().pem());
     let values = [
         ("KEY_ID", json!(ACCESS_KEY)),
         ("KEY_SECRET", json!(SECRET_KEY)),
         ("HASH_KEY", json!("5d2a8f41c09e7b63a1f4d8e2906cb375")),
-        ("TLS_CRT", json!(ca)),
-        ("TLS_KEY", json!(tls.signing_key.serialize_pem())),
+        ("CA_KEY", json!(key.serialize_pem())),
         ("CA_CRT", json!(ca)),
         ("WRITE_TOKEN", json!(WRITE_TOKEN)),
         ("READ_TOKEN", json!(READ_TOKEN)),

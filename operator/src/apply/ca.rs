@@ -24,7 +24,7 @@ use crate::observe::certificates::{
     CertificateSecrets, NOT_AFTER, NOT_BEFORE, RENEWED_FOR, SIGNED_BY, bundle, text, time,
 };
 use crate::plan::certificates::{CertificateRenewal, CertificateStep, LeafAction};
-use crate::x509::BACKDATE;
+use crate::x509::{BACKDATE, Signer};
 
 #[derive(Debug, thiserror::Error)]
 pub enum CaError {
@@ -160,16 +160,7 @@ impl Authority {
         Ok(secret(cluster, self.secret.clone(), "Opaque", data, annotations))
     }
 
-    /// Issues a certificate for `hosts` from the CA in `ca`, and returns it as the Secret `name`.
-    pub(super) fn sign(
-        &self,
-        cluster: &Cluster,
-        ca: &Secret,
-        name: String,
-        hosts: Vec<String>,
-        usages: Vec<ExtendedKeyUsagePurpose>,
-        now: Timestamp,
-    ) -> Result<Secret, CaError> {
+    pub(super) fn signer(&self, ca: &Secret) -> Result<Signer, CaError> {
         let missing = |key: &'static str| CaError::Incomplete {
             name: ca.name_any(),
             key,
@@ -179,29 +170,47 @@ impl Authority {
         let begin = time(ca, NOT_BEFORE).ok_or_else(|| missing(NOT_BEFORE))?;
         let end = time(ca, NOT_AFTER).ok_or_else(|| missing(NOT_AFTER))?;
         let issuer = Issuer::new(self.params(begin, end), ca_key);
-        let length = cluster.spec.tls.duration.duration().unwrap_or_default();
-        let last = (now + length).min(end);
-        let mut params = CertificateParams::new(hosts)?;
-        params.distinguished_name.push(DnType::CommonName, cluster.name.clone());
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = usages;
-        params.use_authority_key_identifier_extension = true;
-        params.not_before = date_time_ymd(1970, 1, 1) + seconds(now - BACKDATE);
-        params.not_after = date_time_ymd(1970, 1, 1) + seconds(last);
-        let key = KeyPair::generate()?;
-        let certificate = params.signed_by(&key, &issuer)?;
-        let data = vec![
-            ("tls.crt", certificate.pem()),
-            ("tls.key", key.serialize_pem()),
-            ("ca.crt", bundle(ca)),
-        ];
-        let annotations = vec![
-            (NOT_BEFORE, (now - BACKDATE).to_string()),
-            (NOT_AFTER, last.to_string()),
-            (SIGNED_BY, trust_hash(&ca_pem)),
-        ];
-        Ok(secret(cluster, name, "kubernetes.io/tls", data, annotations))
+        Ok(Signer {
+            issuer,
+            end,
+            chain: String::new(),
+            bundle: bundle(ca),
+            id: trust_hash(&ca_pem),
+        })
     }
+}
+
+/// Issues a certificate for `hosts`, and returns it as the Secret `name`.
+pub(super) fn sign(
+    cluster: &Cluster,
+    ca: Signer,
+    name: String,
+    hosts: Vec<String>,
+    usages: Vec<ExtendedKeyUsagePurpose>,
+    now: Timestamp,
+) -> Result<Secret, CaError> {
+    let length = cluster.spec.tls.duration.duration().unwrap_or_default();
+    let last = (now + length).min(ca.end);
+    let mut params = CertificateParams::new(hosts)?;
+    params.distinguished_name.push(DnType::CommonName, cluster.name.clone());
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = usages;
+    params.use_authority_key_identifier_extension = true;
+    params.not_before = date_time_ymd(1970, 1, 1) + seconds(now - BACKDATE);
+    params.not_after = date_time_ymd(1970, 1, 1) + seconds(last);
+    let key = KeyPair::generate()?;
+    let certificate = params.signed_by(&key, &ca.issuer)?;
+    let data = vec![
+        ("tls.crt", certificate.pem() + &ca.chain),
+        ("tls.key", key.serialize_pem()),
+        ("ca.crt", ca.bundle),
+    ];
+    let annotations = vec![
+        (NOT_BEFORE, (now - BACKDATE).to_string()),
+        (NOT_AFTER, last.to_string()),
+        (SIGNED_BY, ca.id),
+    ];
+    Ok(secret(cluster, name, "kubernetes.io/tls", data, annotations))
 }
 
 /// The time since the Unix epoch, in whole seconds.
@@ -225,9 +234,9 @@ fn new_ca(cluster: &Cluster, previous: Option<String>, now: Timestamp) -> Result
 }
 
 fn new_leaf(cluster: &Cluster, ca: &Secret, now: Timestamp) -> Result<Secret, CaError> {
-    peer_ca(cluster).sign(
+    sign(
         cluster,
-        ca,
+        peer_ca(cluster).signer(ca)?,
         names::peer_tls(&cluster.name),
         dns_names(cluster),
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],

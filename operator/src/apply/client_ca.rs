@@ -9,7 +9,7 @@ use kube::api::Api;
 use kube::{Client, ResourceExt as _};
 use rcgen::ExtendedKeyUsagePurpose;
 
-use crate::apply::ca::{Authority, CaError, put, write_trust_bundle};
+use crate::apply::ca::{Authority, CaError, put, sign, write_trust_bundle};
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::client_tls::{self, CA_KEY};
@@ -40,11 +40,16 @@ pub async fn step(
                 .await
                 .map(drop)
         }
-        (ClientCertificateStep::Certificate, Some(ca), _) => {
+        (ClientCertificateStep::Certificate, ..) => {
+            let signer = match (ca, found.supplied_ca()) {
+                (_, Ok(supplied)) => supplied,
+                (Some(ca), _) => authority.signer(ca)?,
+                (None, Err(_)) => return Ok(()),
+            };
             let hosts = client_tls::host_names(cluster);
             let name = client_tls::secret(cluster.locator());
             let usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-            let mut new = authority.sign(cluster, ca, name, hosts.clone(), usages, now)?;
+            let mut new = sign(cluster, signer, name, hosts.clone(), usages, now)?;
             new.annotations_mut().insert(NAMES.to_owned(), hosts.join(","));
             put(&api, certificate.as_ref(), new).await.map(drop)
         }

@@ -17,17 +17,22 @@ use crate::names;
 use crate::objects::SETTINGS_FILE;
 use crate::objects::client_tls::{self, CA_KEY, SERVICE_CA_KEY};
 use crate::observe::ObserveError;
-use crate::observe::certificates::{NOT_AFTER, NOT_BEFORE, bundle, own, text, time};
-use crate::x509::{BACKDATE, Validity, not_after};
+use crate::observe::certificates::{NOT_AFTER, NOT_BEFORE, SIGNED_BY, bundle, own, text, time};
+use crate::x509::{BACKDATE, Signer, Validity, not_after, supplied_ca};
 
 /// Annotation with the certificate's subject alternative names, comma-separated.
 pub(crate) const NAMES: &str = "tracing.vivace.dev/names";
+
+/// The start of [`SIGNED_BY`] on a certificate of the user's CA.
+const SUPPLIED: &str = "supplied-";
 
 /// The observed Secrets; empty if clients use plaintext.
 #[derive(Clone, Default, PartialEq)]
 pub struct ClientTlsSecrets {
     /// The operator's own CA for clients, in mode SelfSigned.
     pub ca: Option<Secret>,
+    /// The user's CA, in place of `ca`.
+    supplied: Option<Secret>,
     /// The server certificate, from any issuer.
     pub certificate: Option<Secret>,
     /// OpenShift's service CA.
@@ -94,7 +99,10 @@ pub async fn read(client: &Client, cluster: Locator<'_>) -> Result<ClientTlsSecr
     };
     let name = client_tls::secret(cluster);
     if mode == ClientTlsMode::SelfSigned {
-        found.ca = own(&secrets, cluster, &names::client_ca(cluster.name)).await?;
+        match &cluster.spec.client_tls.ca_secret_ref {
+            Some(reference) => found.supplied = secrets.get_opt(&reference.name).await?,
+            None => found.ca = own(&secrets, cluster, &names::client_ca(cluster.name)).await?,
+        }
         found.certificate = own(&secrets, cluster, &name).await?;
         return Ok(found);
     }
@@ -107,18 +115,42 @@ pub async fn read(client: &Client, cluster: Locator<'_>) -> Result<ClientTlsSecr
 }
 
 impl ClientTlsSecrets {
+    /// Errors: the fault, as the end of a sentence about the Secret.
+    pub(crate) fn supplied_ca(&self) -> Result<Signer, &'static str> {
+        let secret = self.supplied.as_ref().ok_or("does not exist")?;
+        let [chain, key] = ["tls.crt", "tls.key"].map(|key| text(secret, key).unwrap_or_default());
+        let (issuer, end) = supplied_ca::parse(&chain, &key)?;
+        let bundle = text(secret, CA_KEY).unwrap_or_else(|| chain.clone());
+        // Both are published.
+        if [&chain, &bundle].iter().any(|pem| pem.contains("PRIVATE KEY")) {
+            return Err("has a private key among its certificates");
+        }
+        let id = format!("{SUPPLIED}{}", names::hash(format!("{chain}{bundle}")));
+        Ok(Signer {
+            issuer,
+            end,
+            chain,
+            bundle,
+            id,
+        })
+    }
+
     pub fn state(&self) -> ClientTlsState {
         let part = |key: &str| text(self.certificate.as_ref()?, key);
         ClientTlsState {
             is_in_settings: self.is_in_settings,
             has_certificate: part("tls.crt").is_some() && part("tls.key").is_some(),
             ca: self.service_ca.clone().or_else(|| part(CA_KEY)),
-            ca_not_after: self.ca.as_ref().and_then(|ca| time(ca, NOT_AFTER)),
+            ca_not_after: self
+                .ca
+                .as_ref()
+                .and_then(|ca| time(ca, NOT_AFTER))
+                .or_else(|| Some(self.supplied_ca().ok()?.end)),
             not_after: part("tls.crt").and_then(|pem| not_after(&pem)),
         }
     }
 
-    /// The certificates that the operator has issued.
+    /// The certificates that the operator has issued. One of a user's CA that is no longer named counts as absent.
     pub fn certificates(&self) -> ClientCertificates {
         let validity = |secret: &Secret| {
             // The time of issue, without the backdating.
@@ -127,6 +159,13 @@ impl ClientTlsSecrets {
             Some(Validity { begin, end })
         };
         let certificate = |secret: &Secret| {
+            let signer = secret
+                .annotations()
+                .get(SIGNED_BY)
+                .filter(|id| id.starts_with(SUPPLIED));
+            if signer != self.supplied_ca().ok().map(|ca| ca.id).as_ref() {
+                return None;
+            }
             let names = secret.annotations().get(NAMES)?.split(',');
             Some(ClientCertificate {
                 validity: validity(secret)?,

@@ -189,6 +189,7 @@ pub(crate) fn depends_on(cluster: &TracingCluster, secret: &str) -> bool {
         .flat_map(|credentials| &credentials.secret_ref);
     let mut referenced = credentials
         .chain(&spec.tls.secret_ref)
+        .chain(&spec.client_tls.ca_secret_ref)
         .chain(&spec.client_tls.secret_ref);
     let own = [
         names::ca(&name),

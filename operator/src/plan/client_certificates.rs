@@ -70,6 +70,21 @@ pub fn renewal(cluster: &Cluster, observed: &Observed) -> Option<ClientCertifica
     }
     let renew_before = cluster.spec.tls.renew_before.duration().unwrap_or_default();
     let existing = observed.client_tls_secrets.certificates();
+    if cluster.spec.client_tls.ca_secret_ref.is_some() {
+        let ca = observed
+            .client_tls_secrets
+            .supplied_ca()
+            .ok()
+            .filter(|ca| ca.end > observed.now)?;
+        let current = existing
+            .certificate
+            .filter(|current| current.names == host_names(cluster));
+        // No certificate outlives its CA, so one that ends with it is the last.
+        let is_due = |end| end < ca.end && is_leaf_due(end, renew_before, observed.now);
+        return current
+            .is_none_or(|current| is_due(current.validity.end))
+            .then_some(ClientCertificateStep::Certificate);
+    }
     existing.next(&host_names(cluster), renew_before, observed.now)
 }
 

@@ -3,6 +3,7 @@
 //! No order may touch a user's Secret, open the cluster, or make nodes hash without a key; all must end in the same settings.
 
 use std::path::Path;
+use std::sync::LazyLock;
 
 use crds::TracingCluster;
 use k8s_openapi::ByteString;
@@ -22,7 +23,16 @@ const CLUSTER: &str = "tracing.vivace.dev/v1alpha1/tracing/tracingclusters/main"
 const CONFIG: &str = "v1/tracing/configmaps/main-config";
 
 fn filled(placeholder: &str) -> String {
-    format!("{placeholder}-0f9c2e71b84d5a36c7e1f02b9d48a653")
+    static CA: LazyLock<[String; 2]> = LazyLock::new(|| {
+        let (mut params, key) = (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        [params.self_signed(&key).unwrap().pem(), key.serialize_pem()]
+    });
+    match placeholder {
+        "CA_CRT" => CA[0].clone(),
+        "CA_KEY" => CA[1].clone(),
+        _ => format!("{placeholder}-0f9c2e71b84d5a36c7e1f02b9d48a653"),
+    }
 }
 
 /// The folder's objects with their paths.
@@ -117,6 +127,8 @@ async fn every_order_ends_in_the_same_cluster() {
         }
         assert!(settings.limits.tenants["shop"].redact.as_ref().unwrap()[0].hashes());
         assert_eq!(kubernetes.condition("tracing", "main", "Recoverable").0, "True");
+        let trusted = kubernetes.get("v1/shop/configmaps/trt-shop-ca").unwrap();
+        assert_eq!(trusted["data"]["ca.crt"], filled("CA_CRT"));
         let end = (settings, kubernetes.names());
         assert_eq!(*first.get_or_insert_with(|| end.clone()), end);
     }
@@ -132,7 +144,7 @@ async fn the_status_names_what_a_new_kubernetes_would_lack() {
     let undeclared = json!({
         "storage": {"recovery": null},
         "auth": {"tenancy": {"adopt": null}},
-        "clientTls": {"mode": "SelfSigned", "secretRef": null},
+        "clientTls": {"caSecretRef": null},
     });
     kubernetes.put(CLUSTER, json!({ "spec": undeclared }));
     kubernetes.runs("tracing", "main", 1).await;

@@ -26,6 +26,18 @@ fn evaluate(cluster: &Cluster, observed: &Observed) -> Option<(bool, &'static st
                        one by one";
         return has_tokens.then(|| (false, "TokensReadable", message.to_owned()));
     }
+    if let Some(reference) = &cluster.spec.client_tls.ca_secret_ref {
+        let ca = observed.client_tls_secrets.supplied_ca();
+        if let Some(fault) = ca.map_or_else(Some, |ca| {
+            (ca.end <= observed.now).then_some("has a CA that has expired")
+        }) {
+            let message = format!(
+                "Secret {} {fault}: no certificate is issued until you correct that",
+                reference.name
+            );
+            return Some((false, "CaUnusable", message));
+        }
+    }
     let ClientTlsState { has_certificate, .. } = &observed.client_tls;
     if !has_certificate {
         let secret = client_tls::secret(cluster.locator());

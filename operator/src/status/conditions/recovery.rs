@@ -36,11 +36,12 @@ pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, acce
         ));
     }
     let ca = match spec.client_tls.mode {
+        ClientTlsMode::SelfSigned if spec.client_tls.ca_secret_ref.is_some() => None,
         ClientTlsMode::SelfSigned => Some(format!("the CA in Secret {}", names::client_ca(&cluster.name))),
         ClientTlsMode::OpenShift => Some("the service CA".to_owned()),
         ClientTlsMode::Disabled | ClientTlsMode::CertManager | ClientTlsMode::Secret => None,
     };
-    gaps.extend(ca.map(|ca| format!("{ca} changes: write spec.clientTls.mode: Secret or CertManager")));
+    gaps.extend(ca.map(|ca| format!("{ca} changes: name your own in spec.clientTls.caSecretRef")));
     if !access.generated.is_empty() {
         gaps.push(format!(
             "tokens change: supply your own in the Secrets {}",
