@@ -142,7 +142,7 @@ data:
           "targets": [
             {
               "refId": "A",
-              "expr": "max by (cluster_namespace, cluster_name, condition, status, reason) (tracing_operator_cluster_condition{cluster_namespace=~\"$namespace\",cluster_name=~\"$cluster\",condition=~\"Ready|Available|QuorumHealthy|ReplicationHealthy|StorageReady|CertificatesReady|TenantsSynced|GrafanaReady\",status!=\"True\"} or tracing_operator_cluster_condition{cluster_namespace=~\"$namespace\",cluster_name=~\"$cluster\",condition=~\"Stalled|Paused|Hibernated|ObjectsRefused|Reconciling\",status=\"True\"})",
+              "expr": "max by (cluster_namespace, cluster_name, condition, status, reason) (tracing_operator_cluster_condition{cluster_namespace=~\"$namespace\",cluster_name=~\"$cluster\",condition=~\"Ready|Available|QuorumHealthy|ReplicationHealthy|StorageReady|CertificatesReady|TenantsSynced|GrafanaReady|PrometheusReady|CopiesApart\",status!=\"True\"} or tracing_operator_cluster_condition{cluster_namespace=~\"$namespace\",cluster_name=~\"$cluster\",condition=~\"Stalled|Paused|Hibernated|ObjectsRefused|Reconciling\",status=\"True\"})",
               "legendFormat": "",
               "instant": true,
               "format": "table"
@@ -1112,6 +1112,19 @@ spec:
               clientTls:
                 description: TLS between clients and nodes.
                 properties:
+                  caSecretRef:
+                    description: 'Secret with a CA of your own, as tls.crt and tls.key,
+                      with which mode SelfSigned signs. Clients are given its ca.crt,
+                      or else tls.crt. Default: a generated CA. Change: live.'
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
                   clientCaRef:
                     description: 'ConfigMap with the CAs of client certificates, for
                       auth.access.grants with certificate. Clients are asked for one,
@@ -1199,6 +1212,11 @@ spec:
                   reason: FieldValueRequired
                   rule: 'has(self.secretRef) == ((has(self.mode) ? self.mode : ''Disabled'')
                     == ''Secret'')'
+                - fieldPath: .caSecretRef
+                  message: goes only with clientTls.mode SelfSigned
+                  reason: FieldValueForbidden
+                  rule: '!has(self.caSecretRef) || (has(self.mode) ? self.mode : ''Disabled'')
+                    == ''SelfSigned'''
                 - fieldPath: .plaintext
                   message: 'plain text can be refused only where there is TLS: set
                     clientTls.mode'
@@ -2433,9 +2451,8 @@ spec:
                     properties:
                       enabled:
                         default: Auto
-                        description: 'When the object is created; Auto: if another
-                          object with the label is in the namespace. Default: Auto.
-                          Change: live.'
+                        description: 'When the object is created; Auto: if a sidecar
+                          is found, or namespace is set. Default: Auto. Change: live.'
                         enum:
                         - Auto
                         - Always
@@ -2462,9 +2479,10 @@ spec:
                         maxLength: 63
                         type: string
                       namespace:
-                        description: 'Namespace to write to. Default: the cluster''s
-                          own. The operator must be allowed to write there. Change:
-                          live.'
+                        description: 'Namespace to write to. The data sources bring
+                          their read tokens there. Default: the cluster''s own, or
+                          without access control the one that Grafana''s sidecar watches.
+                          Change: live.'
                         maxLength: 63
                         minLength: 1
                         type: string
@@ -2762,7 +2780,7 @@ spec:
                           maxLength: 1024
                           type: string
                         description: 'Labels by which Prometheus selects it. Default:
-                          only the operator''s labels. Change: live.'
+                          those that a Prometheus resource asks for. Change: live.'
                         maxProperties: 32
                         type: object
                     type: object
@@ -2793,7 +2811,7 @@ spec:
                           maxLength: 1024
                           type: string
                         description: 'Labels by which Prometheus selects it. Default:
-                          only the operator''s labels. Change: live.'
+                          those that a Prometheus resource asks for. Change: live.'
                         maxProperties: 32
                         type: object
                       runbook:
@@ -2829,7 +2847,7 @@ spec:
                           maxLength: 1024
                           type: string
                         description: 'Labels by which Prometheus selects it. Default:
-                          only the operator''s labels. Change: live.'
+                          those that a Prometheus resource asks for. Change: live.'
                         maxProperties: 32
                         type: object
                     type: object
@@ -3661,6 +3679,15 @@ spec:
                     maxLength: 256
                     minLength: 1
                     pattern: ^[A-Za-z0-9_-][A-Za-z0-9._-]*(/[A-Za-z0-9_-][A-Za-z0-9._-]*)*$
+                    type: string
+                  recovery:
+                    default: Manual
+                    description: 'Whether a cluster without volumes, as on a new Kubernetes,
+                      is rebuilt from its bucket without a command. Default: Manual.
+                      Change: live.'
+                    enum:
+                    - Manual
+                    - Automatic
                     type: string
                   restoreFrom:
                     description: 'Prefix of another cluster in the same bucket, whose
@@ -4527,6 +4554,19 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              lastMove:
+                description: The last attempt to move a node off a shared machine,
+                  while one is shared.
+                properties:
+                  at:
+                    description: When the attempt began.
+                    format: date-time
+                    type: string
+                  pod:
+                    description: The node's pod.
+                    maxLength: 1024
+                    type: string
+                type: object
               members:
                 description: The nodes.
                 items:
@@ -4623,6 +4663,7 @@ spec:
                     - RotateCA
                     - Upgrade
                     - Restart
+                    - Move
                     type: string
                   startedAt:
                     description: When it began.
@@ -4663,6 +4704,11 @@ spec:
                 description: Id under which the nodes own the bucket's prefix. DeleteAll
                   empties only a prefix that has this owner.
                 maxLength: 1024
+                type: string
+              ownerSeenAt:
+                description: When another running cluster was last seen to own the
+                  prefix; automatic recovery waits from here.
+                format: date-time
                 type: string
               phase:
                 description: The state in one word, for display; tools should read
@@ -6252,6 +6298,13 @@ rules:
   - apiGroups: [grafana.integreatly.org]
     resources: [grafanadatasources, grafanadashboards]
     verbs: [get, list, create, patch, delete]
+  # To learn by which labels they select.
+  - apiGroups: [monitoring.coreos.com]
+    resources: [prometheuses]
+    verbs: [list]
+  - apiGroups: [grafana.integreatly.org]
+    resources: [grafanas]
+    verbs: [list]
   - apiGroups: [cert-manager.io]
     resources: [certificates]
     verbs: [get, list, create, patch, delete]

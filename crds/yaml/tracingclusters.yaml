@@ -577,6 +577,17 @@ spec:
               clientTls:
                 description: TLS between clients and nodes.
                 properties:
+                  caSecretRef:
+                    description: "Secret with a CA of your own, as tls.crt and tls.key, with which mode SelfSigned signs. Clients are given its ca.crt, or else tls.crt. Default: a generated CA. Change: live."
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
                   clientCaRef:
                     description: "ConfigMap with the CAs of client certificates, for auth.access.grants with certificate. Clients are asked for one, but need not have one. Default: none. Change: rolling restart; the ConfigMap's content is reloaded live."
                     properties:
@@ -651,6 +662,10 @@ spec:
                   message: goes with clientTls.mode Secret, and only with it
                   reason: FieldValueRequired
                   rule: "has(self.secretRef) == ((has(self.mode) ? self.mode : 'Disabled') == 'Secret')"
+                - fieldPath: .caSecretRef
+                  message: goes only with clientTls.mode SelfSigned
+                  reason: FieldValueForbidden
+                  rule: "!has(self.caSecretRef) || (has(self.mode) ? self.mode : 'Disabled') == 'SelfSigned'"
                 - fieldPath: .plaintext
                   message: "plain text can be refused only where there is TLS: set clientTls.mode"
                   reason: FieldValueForbidden
@@ -1730,7 +1745,7 @@ spec:
                     properties:
                       enabled:
                         default: Auto
-                        description: "When the object is created; Auto: if another object with the label is in the namespace. Default: Auto. Change: live."
+                        description: "When the object is created; Auto: if a sidecar is found, or namespace is set. Default: Auto. Change: live."
                         enum:
                         - Auto
                         - Always
@@ -1755,7 +1770,7 @@ spec:
                         maxLength: 63
                         type: string
                       namespace:
-                        description: "Namespace to write to. Default: the cluster's own. The operator must be allowed to write there. Change: live."
+                        description: "Namespace to write to. The data sources bring their read tokens there. Default: the cluster's own, or without access control the one that Grafana's sidecar watches. Change: live."
                         maxLength: 63
                         minLength: 1
                         type: string
@@ -2004,7 +2019,7 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: "Labels by which Prometheus selects it. Default: only the operator's labels. Change: live."
+                        description: "Labels by which Prometheus selects it. Default: those that a Prometheus resource asks for. Change: live."
                         maxProperties: 32
                         type: object
                     type: object
@@ -2032,7 +2047,7 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: "Labels by which Prometheus selects it. Default: only the operator's labels. Change: live."
+                        description: "Labels by which Prometheus selects it. Default: those that a Prometheus resource asks for. Change: live."
                         maxProperties: 32
                         type: object
                       runbook:
@@ -2063,7 +2078,7 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: "Labels by which Prometheus selects it. Default: only the operator's labels. Change: live."
+                        description: "Labels by which Prometheus selects it. Default: those that a Prometheus resource asks for. Change: live."
                         maxProperties: 32
                         type: object
                     type: object
@@ -2740,6 +2755,13 @@ spec:
                     maxLength: 256
                     minLength: 1
                     pattern: ^[A-Za-z0-9_-][A-Za-z0-9._-]*(/[A-Za-z0-9_-][A-Za-z0-9._-]*)*$
+                    type: string
+                  recovery:
+                    default: Manual
+                    description: "Whether a cluster without volumes, as on a new Kubernetes, is rebuilt from its bucket without a command. Default: Manual. Change: live."
+                    enum:
+                    - Manual
+                    - Automatic
                     type: string
                   restoreFrom:
                     description: "Prefix of another cluster in the same bucket, whose blocks this one begins with (namespace/name where that cluster names none). They are copied; the other cluster is not affected. Used only until this cluster is bootstrapped. Default: none, it begins empty. Change: live."
@@ -3450,6 +3472,18 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              lastMove:
+                description: The last attempt to move a node off a shared machine, while one is shared.
+                properties:
+                  at:
+                    description: When the attempt began.
+                    format: date-time
+                    type: string
+                  pod:
+                    description: The node's pod.
+                    maxLength: 1024
+                    type: string
+                type: object
               members:
                 description: The nodes.
                 items:
@@ -3542,6 +3576,7 @@ spec:
                     - RotateCA
                     - Upgrade
                     - Restart
+                    - Move
                     type: string
                   startedAt:
                     description: When it began.
@@ -3583,6 +3618,12 @@ spec:
                   Id under which the nodes own the bucket's prefix. DeleteAll empties only a
                   prefix that has this owner.
                 maxLength: 1024
+                type: string
+              ownerSeenAt:
+                description: >-
+                  When another running cluster was last seen to own the prefix; automatic
+                  recovery waits from here.
+                format: date-time
                 type: string
               phase:
                 description: The state in one word, for display; tools should read the conditions.
