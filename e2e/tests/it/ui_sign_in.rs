@@ -79,6 +79,10 @@ async fn two_teams_see_their_own_parts_of_one_trace() {
     for (team, [own, foreign]) in [("frontend", names), ("payment", [names[1], names[0]])] {
         browser.open(&home).await.unwrap();
         log_in(&browser, team).await;
+        // The team's topmost span is its root, also below a foreign one.
+        let roots = format!("{home}?q=%7BnestedSetParent%3C0%7D");
+        browser.text(own).await.unwrap();
+        browser.open(&roots).await.unwrap();
         browser.text(own).await.unwrap();
         browser
             .open(&format!("{home}?trace={}", hex(&trace_id(0))))

@@ -39,6 +39,7 @@ mod trace_size;
 mod tracediff;
 mod ui;
 mod usage;
+mod view_roots;
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -62,6 +62,7 @@ pub fn http_params(bytes: &[u8]) {
     let rules = Rules {
         prices: &[],
         redactors: &[],
+        lacks_spans: false,
         query: &settings.query,
         limits: &limits,
         now_unix_nanos: NOW,
@@ -233,6 +234,7 @@ pub fn streaming_request(bytes: &[u8]) {
     let rules = Rules {
         prices: &[],
         redactors: &[],
+        lacks_spans: false,
         query: &settings.query,
         limits: &limits,
         now_unix_nanos: NOW,

@@ -126,6 +126,8 @@ pub(crate) struct Rules<'a> {
     pub(crate) prices: &'a super::price_list::PriceList,
     /// The redactors whose hashes a query has to find.
     pub(crate) redactors: &'a [Arc<redaction::Redactor>],
+    /// Whether the reader's view leaves out spans, so that its topmost spans count as roots.
+    pub(crate) lacks_spans: bool,
     pub(crate) now_unix_nanos: u64,
 }
 
@@ -420,10 +422,14 @@ fn check_length(query: &str, rules: &Rules<'_>) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Checks a query's length, has it also find the values that redaction has hashed, and gives it the tenants' prices.
+/// Checks a query's length, has it also find the values that redaction has hashed and the roots of a view, and gives it
+/// the tenants' prices.
 pub(super) fn for_stored_values(query: &str, rules: &Rules<'_>) -> Result<String, ApiError> {
     check_length(query, rules)?;
-    let query = context::redactors::with_hashes(rules.redactors, query)?;
+    let mut query = context::redactors::with_hashes(rules.redactors, query)?;
+    if rules.lacks_spans {
+        query = super::view_roots::rewrite(query);
+    }
     Ok(super::price_list::append(query, rules.prices))
 }
 

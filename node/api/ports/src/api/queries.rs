@@ -75,6 +75,11 @@ pub(super) enum Timeout {
 }
 
 impl Caller {
+    /// Whether the caller has a view that leaves out spans, and not only attributes.
+    fn lacks_spans(&self) -> bool {
+        self.view.as_ref().is_some_and(|view| !view.has_all_spans())
+    }
+
     /// Has a stream's previews edited, if the caller has a view.
     fn edit_previews<T>(&self, previews: &OnProgress<T>, edit: fn(&mut T)) {
         if let (Some(previews), Some(_)) = (previews, &self.view) {
@@ -264,8 +269,12 @@ impl Api {
             limits: budget_limits(&caller.limits),
             plan,
         };
-        self.run_queued(caller, Timeout::Search, asked, self.querier.search(query, on_progress))
-            .await
+        let running = self.querier.search(query, on_progress);
+        let mut answer = self.run_queued(caller, Timeout::Search, asked, running).await?;
+        if caller.lacks_spans() {
+            self.name_by_topmost(caller, &mut answer.traces).await;
+        }
+        Ok(answer)
     }
 
     pub(super) async fn run_metrics(
@@ -465,6 +474,7 @@ impl Api {
             limits: &caller.limits,
             prices: &caller.prices,
             redactors: &caller.redactors,
+            lacks_spans: caller.lacks_spans(),
             now_unix_nanos: self.clock.unix_nanos(),
         }
     }

@@ -12,6 +12,7 @@ fn with_rules<T>(run: impl FnOnce(&Rules<'_>) -> T) -> T {
     run(&Rules {
         prices: &[],
         redactors: &[],
+        lacks_spans: false,
         query: &settings.query,
         limits: &settings.limits.defaults,
         now_unix_nanos: NOW,

@@ -12,6 +12,7 @@ fn metrics(shape: Shape, query: &str) -> Result<MetricsParams, String> {
     let rules = Rules {
         prices: &[],
         redactors: &[],
+        lacks_spans: false,
         query: &settings.query,
         limits: &settings.limits.defaults,
         now_unix_nanos: NOW,
