@@ -12,6 +12,7 @@ use span_metrics::{Labels, Value};
 
 use super::Api;
 use super::answer::EncodedAnswer;
+use super::open_alerts::Onsets;
 use super::params::{Params, parse_scrape, refuse};
 use super::partial::Audience;
 use super::queries::Timeout;
@@ -41,6 +42,15 @@ impl Api {
         }
         let (asked, query) = self.changes_query(&caller, &Params::parse(None)?)?;
         let incidents = self.run_queued(&caller, Timeout::Metrics, asked, self.querier.incidents(query));
+        let incidents = incidents.await?;
+        let onsets = Onsets(
+            incidents
+                .iter()
+                .map(|open| (open.service.clone(), open.since))
+                .collect(),
+        );
+        self.open_alerts
+            .set(&caller.tenants[0], onsets, self.clock.unix_nanos());
         let gauge = |incident: Incident| {
             let labels = [
                 ("service", incident.service),
@@ -55,7 +65,7 @@ impl Api {
                 value: Value::Gauge(1.0),
             }
         };
-        let gauges = Vec::from_iter(incidents.await?.into_iter().map(gauge));
+        let gauges = Vec::from_iter(incidents.into_iter().map(gauge));
         Ok(open_metrics(page::write(&gauges, "")))
     }
 }
