@@ -437,3 +437,73 @@ async fn thinned_time_is_marked_and_a_trace_gives_its_keep_rule() {
     }
     browser.end().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn answers_of_500_in_one_environment_lead_to_their_spans() {
+    let (node, browser, _fixture) = open_node("ui::environments", json!({}), Options::default()).await;
+    let resource_spans = [(1, "production", "500"), (2, "staging", "200")].map(|(trace, environment, code)| {
+        // The span has no status, and its parent is never sent.
+        let request = Span {
+            trace_id: vec![trace; 16],
+            kind: SpanKind::Server as i32,
+            attributes: vec![text("http.status_code", code), text("url.path", "/<b>7</b>")],
+            ..span((2, 1), "Buy", now() - 60_000 * MILLI, (0, 5))
+        };
+        let mut web = of_service("web", vec![request]);
+        web.resource
+            .as_mut()
+            .unwrap()
+            .attributes
+            .push(text("deployment.environment", environment));
+        web
+    });
+    let request = ExportTraceServiceRequest {
+        resource_spans: resource_spans.into(),
+    };
+    let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), None).unwrap();
+    assert_eq!(otlp.export(request).await, Reply::Accepted);
+    visit(&node, &browser, "service=web&since=15m").await;
+    text_of(&browser, ".services a.error", "50 %").await;
+    text_of(&browser, ".error-groups", "HTTP 500").await;
+    browser.click("#environment [value=production]").await.unwrap();
+    press(&browser, ".pods a.error", "100 %").await;
+    press(&browser, "button", "Columns").await;
+    press(&browser, "dialog label", "span.url.path").await;
+    press(&browser, "dialog button", "Show").await;
+    let address = value(&browser, "location.href").await;
+    browser.open(address.as_str().unwrap()).await.unwrap();
+    text_of(&browser, ".row .origin", "web Buy").await;
+    let row = text_of(&browser, ".row.found", "").await;
+    assert!(row.ends_with("! 500 /<b>7</b> web Buy"), "{row}");
+    browser.end().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn a_slow_panel_holds_up_no_other_and_ends_with_its_screen() {
+    let (node, browser, _fixture) = open_shop("ui::slow_panel", Options::default()).await;
+    visit(&node, &browser, "status").await;
+    browser.text("Spans are arriving").await.unwrap();
+    let stall = "const real = fetch; window.stalled = []; window.fetch = (url, options) => url.includes('quantile') \
+                 ? new Promise(() => stalled.push(options.signal)) : real(url, options)";
+    browser.run(stall, &[]).await.unwrap();
+    press(&browser, "nav a", "Home").await;
+    for drawn in [
+        ".services tbody tr",
+        ".error-groups",
+        ".slowest a",
+        ".card:last-child progress",
+    ] {
+        browser
+            .until(&format!("document.querySelector('{drawn}')"))
+            .await
+            .unwrap();
+    }
+    press(&browser, "nav a", "Status").await;
+    assert_eq!(
+        value(&browser, "stalled.map(({ aborted }) => aborted)").await,
+        json!([true, true])
+    );
+    browser.end().await.unwrap();
+}

@@ -14,6 +14,7 @@ import { finishSignIn, takeTokenFromUrl } from './core/sign_in.js';
 import { claimsOf, sessionToken, shareToken, signOut } from './core/token.js';
 import { copyButton } from './components/clipboard.js';
 import { dialog } from './components/dialog.js';
+import { environmentPicker } from './components/environment_picker.js';
 import { queryInput, rememberSearch } from './components/query_input.js';
 import { el, hasModifier, replace, set, table } from './core/dom.js';
 import { clock, iso, isUtc, store, stored, zoneName } from './core/format.js';
@@ -41,6 +42,8 @@ import { MODEL_CALLS } from './agents/model_calls.js';
 /** @type {Record<string, () => Promise<Module>>} */
 const MODULES = {
   home: () => import('./overview/overview.js'),
+  'service-page': () => import('./service/service.js'),
+  incidents: () => import('./incidents/incidents.js'),
   search: () => import('./search/search.js'),
   trace: () => import('./trace/trace.js'),
   file: () => import('./trace/file.js'),
@@ -61,14 +64,15 @@ const SHORT_WINDOW_SECONDS = 3600;
 const AGENTS_PROBE_MS = 60_000;
 
 /** @param {string} screen */
-const defaultWindow = (screen) => (screen === 'map' ? '15m' : '1h');
+const defaultWindow = (screen) => ({ map: '15m', incidents: '24h' })[screen] ?? '1h';
 
 /**
  * The screen that a URL names, and the parameters whose change reopens it.
  * @param {State} state
  * @returns {[name: string, ...about: (string | undefined)[]]}
  */
-function screenOf({ trace, file, with: other, map, agents, conversation, status, usage, q, service, versions, old, new: next, since, start, end }) {
+function screenOf(state) {
+  const { trace, file, with: other, map, agents, conversation, status, usage, q, service, versions, old, new: next, since, start, end } = state;
   if (file !== undefined) return ['file', file];
   if (trace !== undefined) return other === undefined ? ['trace', trace] : ['compare', trace, other];
   if (status !== undefined) return ['status'];
@@ -76,16 +80,16 @@ function screenOf({ trace, file, with: other, map, agents, conversation, status,
   if (agents !== undefined) return ['agents', since, start, end];
   if (conversation !== undefined) return ['conversation', conversation, since, start, end];
   if (versions !== undefined) return ['versions', versions, old, next, since, start, end];
-  return map !== undefined
-    ? ['map', map, since, start, end]
-    : q !== undefined
-      ? ['search', q, since, start, end]
-      : ['home', service, since, start, end];
+  if (state.incidents !== undefined) return ['incidents', since, start, end];
+  if (map !== undefined) return ['map', map, since, start, end];
+  if (q !== undefined) return ['search', q, state.list, since, start, end];
+  return [service === undefined ? 'home' : 'service-page', service, since, start, end];
 }
 
 /** @type {(id: string) => any} */
 const byId = (id) => document.getElementById(id);
 const queryBox = queryInput('Trace id, TraceQL or any value', submit, true);
+const environments = environmentPicker(byId('environment'));
 /** @param {string} text */
 const announce = (text) => void (byId('said').textContent = text);
 
@@ -110,7 +114,7 @@ let open = { about: '', keys: {} };
 async function draw() {
   const state = read();
   const [name, ...what] = screenOf(state);
-  const about = JSON.stringify([name, state.tenant, ...what]);
+  const about = JSON.stringify([name, state.tenant, state.env, ...what]);
   frame(state, name);
   if (open.about === about) {
     open.screen?.update?.(state);
@@ -132,7 +136,7 @@ async function draw() {
   const loading = showView();
   try {
     const module = await MODULES[name]();
-    if (state.start || windowOf(state).seconds > SHORT_WINDOW_SECONDS) await Promise.all([loading, loadThinning()]);
+    if (state.start || windowOf(state, defaultWindow(name)).seconds > SHORT_WINDOW_SECONDS) await Promise.all([loading, loadThinning()]);
     if (open !== mine) return;
     const place = el(`div.screen.${name}`);
     replace(byId('screen'), place);
@@ -155,15 +159,18 @@ function frame({ trace, q = '', tenant, start, end, since }, name) {
   /** @type {NodeListOf<HTMLAnchorElement>} */
   const links = document.querySelectorAll('[data-screen]');
   for (const link of links) {
-    const { q, map, agents, status, usage } = parse(link.search);
-    set(link, { href: href({ q, map, agents, status, usage }), 'aria-current': link.dataset.screen === name ? 'page' : null });
+    const { q, map, incidents, agents, status, usage } = parse(link.search);
+    // An open incident may have begun before the current window.
+    const own = incidents === undefined ? { q, map, agents, status, usage } : { incidents, since: null };
+    set(link, { href: href(own), 'aria-current': link.dataset.screen === name ? 'page' : null });
   }
   queryBox.set(trace ?? q);
+  environments.draw();
   byId('share').hidden = trace !== undefined || ['status', 'usage', 'file'].includes(name);
   byId('window').hidden = name === 'usage' || name === 'file';
   byId('tenant').hidden = tenant === undefined;
   byId('tenant').value = tenant ?? '';
-  const fixed = start && end && `${clock(Number(start) * 1000)} – ${clock(Number(end) * 1000)}`;
+  const fixed = start && (end ? `${clock(Number(start) * 1000)} – ${clock(Number(end) * 1000)}` : `Since before ${clock(Number(start) * 1000)}`);
   const chosen = fixed || (since ?? defaultWindow(name));
   const options = { ...WINDOWS, [chosen]: WINDOWS[chosen] ?? chosen, choose: 'From – to …' };
   replace(
@@ -183,6 +190,7 @@ async function showView() {
   const names = view.map(({ grant }) => grant.replace(/.*[/:]/, ''));
   replace(set(byId('view'), { hidden: view.length === 0, onclick }), `View: ${names.join(', ')}`);
   for (const link of document.querySelectorAll('[data-screen=usage], [data-screen=status]')) link.toggleAttribute('hidden', view.length > 0);
+  environments.load();
   showAgentsLink();
 }
 
@@ -339,7 +347,7 @@ set(byId('window'), {
     }
   },
 });
-set(byId('tenant'), { onchange: () => go({ ...read(), tenant: byId('tenant').value.trim() || null }) });
+set(byId('tenant'), { onchange: () => go({ ...read(), tenant: byId('tenant').value.trim() || null, env: null }) });
 set(byId('ask'), { onsubmit: (event) => event.preventDefault() });
 set(byId('sign-out'), { onclick: signOut });
 addEventListener('token', showUser);

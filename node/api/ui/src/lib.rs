@@ -45,8 +45,10 @@ files![
     "components/colour.js",
     "components/dialog.js",
     "components/empty_state.js",
+    "components/environment_picker.js",
     "components/error_view.js",
     "components/line_chart.js",
+    "components/panel.js",
     "components/plot.js",
     "components/query_input.js",
     "components/sign_in_form.js",
@@ -56,8 +58,10 @@ files![
     "core/comparison.js",
     "core/conventions.js",
     "core/dom.js",
+    "core/environment.js",
     "core/format.js",
     "core/metrics.js",
+    "core/requests.js",
     "core/running.js",
     "core/settings.js",
     "core/sign_in.js",
@@ -67,20 +71,31 @@ files![
     "core/traceql.js",
     "core/url_state.js",
     "icon.svg",
+    "incidents/incidents.js",
     "map/calls.js",
     "map/layout.js",
     "map/map.js",
+    "map/namespaces.js",
+    "overview/charts.js",
     "overview/error_groups.js",
+    "overview/live_screen.js",
     "overview/overview.js",
+    "overview/requests_table.js",
     "overview/running_now.js",
     "overview/trace_lists.js",
     "page.css",
     "search/breakdown.js",
+    "search/column_chooser.js",
+    "search/columns.js",
     "search/differences.js",
     "search/matched.js",
+    "search/results.js",
     "search/scatter_plot.js",
     "search/search.js",
     "search/series.js",
+    "service/pods.js",
+    "service/service.js",
+    "service/statements.js",
     "start.js",
     "status/status.js",
     "theme.js",
@@ -229,7 +244,7 @@ mod tests {
     use super::*;
 
     /// All files as they are sent; compressed a third of it. Each part of the page is loaded before the first is drawn.
-    const BYTES_MAX: usize = 295_000;
+    const BYTES_MAX: usize = 345_000;
 
     fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
         FILES.iter().copied().chain([("index.html", DOCUMENT)])

@@ -5,6 +5,8 @@ import test from 'node:test';
 
 import './browser.js';
 import { peerName } from '../page/core/conventions.js';
+import { FAILURE } from '../page/core/requests.js';
+import { splitSymptom } from '../page/core/traceql.js';
 import { merged } from '../page/map/calls.js';
 import { groupErrors } from '../page/overview/error_groups.js';
 import { proposedAttributes } from '../page/search/breakdown.js';
@@ -41,7 +43,7 @@ test('partial intervals are dropped', () => {
 test('messages that differ in ids and numbers are one error group', () => {
   const of = (statusMessage, ...points) => ({ labels: { 'resource.service.name': 'db', name: 'get', statusMessage }, points });
   const groups = groupErrors([of('timed out', 1, 1), of('no row (17)', 0, 1), of('no row (a9-f3)', undefined, 2)]);
-  const failed = '{ resource.service.name = "db" && name = "get" && status = error && statusMessage';
+  const failed = `{ resource.service.name = "db" && name = "get" && ${FAILURE} && statusMessage`;
   assert.deepEqual(
     groups.map(({ text, points, q }) => [text, points, q]),
     [
@@ -58,6 +60,13 @@ test('an error without a status message is grouped by the attribute that has its
   assert.ok(q.endsWith('span.grpc.error_message = "no such host" }'), q);
 });
 
+test('an exception names its group, and is a symptom of the operation', () => {
+  const labels = { 'resource.service.name': 'db', name: 'get', 'event.exception.type': 'S3Timeout' };
+  const [{ text, q }] = groupErrors([1, 2].map((id) => ({ labels: { ...labels, 'event.exception.message': `no ${id}` }, points: [1] })));
+  assert.equal(text, 'S3Timeout: no …');
+  assert.equal(splitSymptom(q).population, '{ resource.service.name = "db" && name = "get" }');
+});
+
 test('the calls between two vertices are one edge', () => {
   const call = (to, calls, errors, p95) => ({ from: 'web', to, q: `${calls}`, failed: `${calls}`, calls, errors, p95 });
   assert.deepEqual(merged([call('pay', 25, 1, 9), call('db', 80, 0, 1), call('pay', 75, 0, 5)]), [
@@ -72,7 +81,7 @@ test('a peer is named without its port, and not by an IP address', () => {
 
 test('errors of spans without a service have a valid query', () => {
   const [{ q }] = groupErrors([{ labels: { name: 'get', statusMessage: 'nil' }, points: [1] }]);
-  assert.equal(q, '{ !(resource.service.name != nil) && name = "get" && status = error && statusMessage = "nil" }');
+  assert.equal(q, `{ !(resource.service.name != nil) && name = "get" && ${FAILURE} && statusMessage = "nil" }`);
 });
 
 test('the attribute that separates affected spans is proposed first, and rare values are not', () => {

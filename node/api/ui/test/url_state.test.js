@@ -34,3 +34,8 @@ test('a window that ends now is requested without an end', () => {
   for (const wrong of [{ since: 'x' }, { since: '-1h' }, { start: '9', end: '5' }, { start: 'NaN', end: '5' }])
     assert.equal(windowOf(wrong).seconds, 3600);
 });
+
+test("an alert's link begins before the onset and ends now", (context) => {
+  context.mock.method(Date, 'now', () => 5_000_000);
+  assert.deepEqual(windowOf({ start: '4900' }), { params: { since: '1900s' }, seconds: 1900, isLive: true, onset: 4900 });
+});

@@ -6,11 +6,13 @@ import { fetchJson } from '../core/api_client.js';
 import { el } from '../core/dom.js';
 import { counted, moment } from '../core/format.js';
 import { allowed } from '../core/time_range.js';
-import { href } from '../core/url_state.js';
+import { href, LEAD_SECONDS, read } from '../core/url_state.js';
+import { withProgress } from './panel.js';
 
 /**
  * @typedef {object} Cause
  * @property {string} service
+ * @property {string} kind
  * @property {string} message
  * @property {number} since Unix seconds
  * @property {number | null} until
@@ -26,6 +28,7 @@ import { href } from '../core/url_state.js';
  * @typedef {object} Changes
  * @property {{ verdict: string, message: string }} result
  * @property {Sides<number>} traces
+ * @property {string[]} missing
  * @property {Cause[]} causes
  * @property {{ message: string, since: number }[]} notes Changes from which nobody suffers
  */
@@ -34,13 +37,15 @@ const CAUSES_MAX = 3;
 
 /**
  * A fixed window is compared with the time before it. In one that ends now, or that begins before the first span, the node finds the
- * moment itself.
+ * moment itself. After an onset only the first half hour is compared, so that an incident that is over keeps its cause.
  * @param {Window} window
  * @param {string} [filter]
  * @returns {Promise<Changes>}
  */
 export async function loadChanges(window, filter) {
   const q = filter === '{ }' ? undefined : filter;
+  const { onset } = window;
+  if (onset) return fetchJson('/api/changes', { q, start: onset, end: onset + Math.min(LEAD_SECONDS, window.seconds - LEAD_SECONDS) });
   if (window.isLive) return fetchJson('/api/changes', { q });
   const { params } = allowed(window);
   /** @type {Changes} */
@@ -71,32 +76,36 @@ function notesView({ notes }) {
 function causesView({ result, causes }, isBrief) {
   if (causes.length === 0) {
     const text = result.verdict === 'same' ? result.message.replace(/^n/, 'N') : `What changed is unknown: ${result.message}`;
-    return el('p.soft', `${text}.`);
+    return el('p.soft', `${text}. `, !isBrief && el('a', { href: href({ incidents: '', since: null }) }, 'Incidents that began earlier'));
   }
-  return causes.slice(0, isBrief ? 1 : CAUSES_MAX).map((cause) => {
-    const { service, message, confinedTo, path, filter, traces, effects, inputs } = cause;
-    const both = { trace: traces.new, with: traces.old || null, by: Object.keys(inputs).join() || null };
-    const places = Object.entries(confinedTo).map((place) => place.join(' '));
-    return el(
-      'div.cause',
-      el('p', el('strong', `${when(cause)} ${message}`)),
+  return causes.slice(0, isBrief ? 1 : CAUSES_MAX).map((cause) => causeView(cause, isBrief));
+}
+
+/** @param {Cause} cause @param {boolean} isBrief @param {import('../core/url_state.js').Changes} [window] Of its links, if not the screen's */
+export function causeView(cause, isBrief, window) {
+  const { service, message, confinedTo, path, filter, traces, effects, inputs } = cause;
+  const both = { trace: traces.new, with: traces.old || null, by: Object.keys(inputs).join() || null };
+  const places = Object.entries(confinedTo).map((place) => place.join(' '));
+  return el(
+    'div.cause',
+    el('p', el('strong', `${when(cause)} ${message}`)),
+    el(
+      'p.links',
+      traces.new
+        ? el('a', { href: href(both) }, 'An affected trace beside a usual one')
+        : traces.old && el('a', { href: href({ trace: traces.old }) }, 'One of the last traces'),
+      el('a', { href: href({ q: `{ ${filter} }`, ...window }) }, 'Its spans'),
+      !isBrief && el('a', { href: href({ map: '', ...window }) }, 'On the map'),
+      !isBrief && !window && el('a', { href: href({ ...read(), since: null, start: cause.since, end: null }) }, 'From before it began'),
+      el('span.soft', [path.length > 1 ? path.join(' → ') : service, ...places.filter((place) => !message.includes(place))].join(', ')),
+    ),
+    !isBrief &&
+      effects.length > 0 &&
       el(
-        'p.links',
-        traces.new
-          ? el('a', { href: href(both) }, 'An affected trace beside a usual one')
-          : traces.old && el('a', { href: href({ trace: traces.old }) }, 'One of the last traces'),
-        el('a', { href: href({ q: `{ ${filter} }` }) }, 'Its spans'),
-        !isBrief && el('a', { href: href({ map: '' }) }, 'On the map'),
-        el('span.soft', [path.length > 1 ? path.join(' → ') : service, ...places.filter((place) => !message.includes(place))].join(', ')),
+        'ul.soft',
+        effects.slice(0, CAUSES_MAX).map((effect) => el('li', effect.message)),
       ),
-      !isBrief &&
-        effects.length > 0 &&
-        el(
-          'ul.soft',
-          effects.slice(0, CAUSES_MAX).map((effect) => el('li', effect.message)),
-        ),
-    );
-  });
+  );
 }
 
 /**
@@ -104,8 +113,8 @@ function causesView({ result, causes }, isBrief) {
  * @param {Promise<Changes>} loading
  */
 export function changesLine(loading) {
-  const place = el('section.changes', el('p.soft', 'Looking for changes…'));
-  loading.then(
+  const place = el('section.part.changes', el('p.soft', 'Looking for changes…'));
+  withProgress(place, () => loading).then(
     (changes) => place.replaceChildren(...changesView(changes, true)),
     (error) => place.replaceChildren(unknown(error)),
   );

@@ -3,7 +3,7 @@
  */
 
 import { go, read } from '../core/url_state.js';
-import { ApiError } from '../core/api_client.js';
+import { ApiError, isAborted } from '../core/api_client.js';
 import { button, el, replace } from '../core/dom.js';
 import { signInForm } from './sign_in_form.js';
 
@@ -27,9 +27,6 @@ export async function attempt(place, load, explain = errorView) {
     replace(place, shown);
   }
 }
-
-/** Whether the page itself aborted the request. @param {unknown} error */
-const isAborted = (error) => error instanceof DOMException && error.name === 'AbortError';
 
 /**
  * The message or sign-in form for an error. While it is shown, a request to an unreachable node is retried every five seconds.

@@ -4,18 +4,20 @@
  */
 
 import { between, go, read } from '../core/url_state.js';
-import { el, set, svg } from '../core/dom.js';
+import { el, replace, set, svg } from '../core/dom.js';
 import { clock } from '../core/format.js';
 import { drawing, plot, trackPointer } from './plot.js';
 
 /** @typedef {{ name: string, points: (number | undefined)[], class?: string, colour?: string }} Line */
+/** @typedef {{ ms: number, text: string, class?: string }} Mark A moment, such as that of a release */
 
 /**
  * @param {string} label
  * @param {(value: number) => string} format
  * @param {(fromMs: number, toMs: number, value: number | undefined) => void} click with the value of the line next to the pointer
  * @param {(fromMs: number, toMs: number) => void} [drag] by default, shows that window
- * @returns {{ element: HTMLElement, show: (lines: Line[], ends: number[]) => void }} `ends`: Unix milliseconds at which the intervals end
+ * @returns {{ element: HTMLElement, show: (lines: Line[], ends: number[]) => void, mark: (marks: Mark[]) => void }}
+ *   `ends`: Unix milliseconds at which the intervals end
  */
 export function lineChart(label, format, click, drag = (from, to) => go({ ...read(), ...between(from, to) })) {
   /** @type {Line[]} */
@@ -71,7 +73,19 @@ export function lineChart(label, format, click, drag = (from, to) => go({ ...rea
     },
   });
   const top = el('span.plot-top');
-  area.append(top);
+  const flags = el('div');
+  area.append(top, flags);
+  /** @type {Mark[]} */
+  let marks = [];
+
+  function drawMarks() {
+    const drawn = marks.map(({ ms, text, class: name = '' }, at) => {
+      const part = (ms - start) / (step * ends.length);
+      const props = { title: `${text}, ${clock(ms)}`, style: { left: `${part * 100}%`, '--row': at % 4 } };
+      return part >= 0 && part <= 1 && el(`div.moment.${name}.${part > 0.3 ? 'late' : ''}`, props, el('span.cut', text));
+    });
+    replace(flags, drawn);
+  }
   const pointer = trackPointer(area, {
     say: ([x]) => textOf(indexAt(x)),
     drag: ([from], [to]) => drag(timeAt(from), timeAt(to)),
@@ -80,6 +94,10 @@ export function lineChart(label, format, click, drag = (from, to) => go({ ...rea
 
   return {
     element,
+    mark(all) {
+      marks = all;
+      drawMarks();
+    },
     show(shown, at) {
       [lines, ends] = [shown, at];
       step = (ends[1] ?? 0) - (ends[0] ?? 0);
@@ -92,6 +110,7 @@ export function lineChart(label, format, click, drag = (from, to) => go({ ...rea
         start,
         ends.at(-1) ?? 0,
       );
+      drawMarks();
       set(area, { 'aria-valuemax': Math.max(0, ends.length - 1) });
     },
   };

@@ -5,18 +5,25 @@
 import { button, el, replace, table } from '../core/dom.js';
 import { percent } from '../core/format.js';
 import { failedOf, total } from '../core/metrics.js';
+import { FAILURE } from '../core/requests.js';
 import { FAILED, withFilter } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
 import { attempt } from './error_view.js';
 
-/** The share of failed spans, as a link to them. @param {Series[]} series By status @param {string} filter */
-export function failedShare(series, filter) {
-  const share = total(failedOf(series)) / total(series);
-  return share > 0 ? el('a.error', { href: href({ q: withFilter(filter, FAILED) }) }, percent(share)) : share === 0 ? percent(0) : '–';
-}
+/** A share of failures, as a link to them. @param {number} share @param {string} q */
+export const shareLink = (share, q) =>
+  share > 0 ? el('a.error', { href: href({ q }) }, percent(Math.min(1, share))) : share === 0 ? percent(0) : '–';
+
+/** The share of spans with the status error. @param {Series[]} series By status @param {string} filter */
+export const failedShare = (series, filter) => shareLink(total(failedOf(series)) / total(series), withFilter(filter, FAILED));
+
+/** @param {import('../core/requests.js').Rates} rates */
+export const failures = ({ all, failed, filter }) => shareLink(total(failed) / total(all), withFilter(filter, FAILURE));
+
+/** @typedef {(later: (load: () => Promise<void>) => void) => Child[]} Row `later` takes a query that completes its cells. */
 
 /**
- * A table that shows its first rows, and three times as many per click. Rows are built one after the other, and only if shown.
+ * A table that shows its first rows, and three times as many per click. Rows are built only if shown.
  * @param {string} name
  * @param {Record<string, string>} heads
  * @param {number} limit
@@ -24,20 +31,30 @@ export function failedShare(series, filter) {
  */
 export function pagedTable(name, heads, limit, empty) {
   const element = el('div');
-  /** @param {(() => Child[] | Promise<Child[]>)[]} rows */
-  async function show(rows) {
-    const cells = [];
+  /**
+   * @param {Row[]} rows
+   * @param {typeof heads} [columns]
+   */
+  async function show(rows, columns = heads) {
+    /** @type {Parameters<Parameters<Row>[0]>[0][]} */
+    const details = [];
     // One more row takes no more space than the button.
-    for (const row of rows.length > limit + 1 ? rows.slice(0, limit) : rows) cells.push(await row());
+    const cells = (rows.length > limit + 1 ? rows.slice(0, limit) : rows).map((row) => row((load) => details.push(load)));
     const more = () => {
       limit *= 3;
-      attempt(element, () => show(rows));
+      attempt(element, () => show(rows, columns));
     };
-    refresh(
-      element,
-      rows.length > 0 ? table(name, heads, cells) : el('p.soft', empty),
-      rows.length > cells.length && el('p.soft', `${cells.length} of ${rows.length}, `, button('more', more, { class: 'link' })),
-    );
+    const draw = () =>
+      refresh(
+        element,
+        rows.length > 0 ? table(name, columns, cells) : el('p.soft', empty),
+        rows.length > cells.length && el('p.soft', `${cells.length} of ${rows.length}, `, button('more', more, { class: 'link' })),
+      );
+    // Rows that are on screen stay until the new ones are complete.
+    const isEarly = details.length === 0 || cells.length !== element.querySelectorAll('tbody tr').length;
+    if (isEarly) draw();
+    for (const load of details) await load();
+    if (!isEarly) draw();
   }
   return { element, show };
 }

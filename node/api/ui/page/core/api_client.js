@@ -1,11 +1,12 @@
 /**
- * Requests to the node: tenant and token are added, requests to a busy node are retried, and a failure is thrown as an
+ * Requests to the node: tenant, token and environment are added, requests to a busy node are retried, and a failure is thrown as an
  * `ApiError` with the node's message. Only `/api/…` is requested, relative to the page, so that any prefix works.
  *
  * Requests and pauses belong to the screen that is open when they begin. Leaving the screen aborts them with an `AbortError`,
  * and the node cancels its queries.
  */
 
+import { hasEnvironment, inEnvironment } from './environment.js';
 import { sessionToken } from './token.js';
 import { read } from './url_state.js';
 
@@ -20,12 +21,23 @@ export const hasRoot = (service) => !!service && service !== ROOTLESS;
 /** Total attempts of a request while the node is busy. */
 const TRIES_MAX = 4;
 
+/** The routes whose answers the environment narrows. */
+const QUERIES = /^\/api\/(search|metrics|changes|compare)/;
+
 let screen = new AbortController();
 
 /** Aborts the requests and pauses of the current screen. */
 export function endRequests() {
   screen.abort();
   screen = new AbortController();
+}
+
+/** Whether the page itself aborted the request. @param {unknown} error */
+export const isAborted = (error) => error instanceof DOMException && error.name === 'AbortError';
+
+/** Ignores a failure, but not the end of the screen: later requests would belong to the next one. @param {unknown} error */
+export function rethrowAbort(error) {
+  if (isAborted(error)) throw error;
 }
 
 export class ApiError extends Error {
@@ -54,7 +66,8 @@ export async function fetchJson(path, params = {}, body) {
   const { signal } = screen;
   // Drops undefined parameters.
   const given = JSON.parse(JSON.stringify(params));
-  const { tenant } = read();
+  const { tenant, env } = read();
+  if (env && hasEnvironment(read()) && QUERIES.test(path)) given.q = inEnvironment(given.q ?? '{ }', env);
   const token = sessionToken();
   const isFile = body instanceof Blob;
   /** @type {any} */

@@ -63,6 +63,12 @@ export const keyOf =
   ({ labels }) =>
     names.map((name) => labels[name] ?? '').join('\n');
 
+/** The first of these labels that has a value, with its text; both are empty without any. @param {Series['labels']} labels @param {string[]} names */
+export function firstLabel(labels, names) {
+  const name = names.find((one) => !['nil', ''].includes(labels[one] ?? ''));
+  return name ? [name, String(labels[name])] : ['', ''];
+}
+
 /** The labels that identify an operation. */
 export const BY_OPERATION = 'by (resource.service.name, name)';
 export const operationOf = keyOf('resource.service.name', 'name');

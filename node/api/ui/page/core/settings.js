@@ -31,6 +31,3 @@ export async function loadSettings() {
 
 /** The tenant and token whose settings are loaded; `undefined` while the node refuses the current ones. */
 export const acceptedReader = () => (loadedFor === currentReader() ? loadedFor : undefined);
-
-/** The label of a listed trace without a root. */
-export const noRoot = () => (settings.view.length > 0 ? 'no root span in your view' : 'root span not yet received');

@@ -115,7 +115,7 @@ export const withoutHints = (query) => query.slice(0, tokens(query).find(({ text
 export const slowestFirst = (query) => `${withoutHints(query)} with(slowest=true)`;
 
 /** Conditions on a span's outcome rather than its identity. */
-const SYMPTOM = /^\(?((span:|trace:)?(duration|status|statusMessage)|traceDuration|(span)?\.error\.type|[\w.]*status_code)\b/;
+const SYMPTOM = /^\(?((span:|trace:)?(duration|status|statusMessage)|traceDuration|(span|event)?\.(error\.|exception\.|grpc\.error_)\w+|[\w.]*status_code)\b/;
 
 /**
  * Splits a single filter into the spans that it is about, and its conditions on their outcome. Other queries have no symptom.

@@ -4,13 +4,17 @@
  */
 
 /**
- * One optional field per URL parameter; `map`, `agents`, `status` and `usage` may be empty.
+ * One optional field per URL parameter; `map`, `incidents`, `agents`, `status` and `usage` may be empty.
  * @typedef {object} State
  * @property {string} [since] Window until now: `15m`, `1h`
  * @property {string} [start] Window from, in Unix seconds
- * @property {string} [end] Without it, a window from `start` ends now
+ * @property {string} [end] Without it, `start` is the onset of an incident: the window begins before it and ends now
  * @property {string} [tenant]
- * @property {string} [service] Home: only this service
+ * @property {string} [env] Only this deployment environment
+ * @property {string} [service] A service's page; on the map, the service in the middle
+ * @property {string} [namespace] On the map, only this namespace
+ * @property {string} [incidents]
+ * @property {string} [list] Rows of the search, `spans` or `traces`, where the query does not decide
  * @property {string} [q] Search; in a trace, the filter that marks spans
  * @property {string} [trace] Trace id
  * @property {string} [file] The dropped file; a trace id selects one of its traces
@@ -45,14 +49,17 @@ const FIELDS = [
   'span',
   'q',
   'map',
+  'incidents',
   'agents',
   'conversation',
   'status',
   'usage',
+  'namespace',
   'service',
   'versions',
   'old',
   'new',
+  'list',
   'sort',
   'panel',
   'by',
@@ -64,6 +71,7 @@ const FIELDS = [
   'since',
   'start',
   'end',
+  'env',
   'tenant',
 ];
 
@@ -91,21 +99,21 @@ export function written(state) {
 }
 
 /**
- * The state after `changes`: window and tenant stay unless changed; all other fields are dropped.
+ * The state after `changes`: window, environment and tenant stay unless changed; all other fields are dropped.
  * @param {State} now
  * @param {Changes} changes
  * @returns {State}
  */
-export function next({ since, start, end, tenant }, changes) {
+export function next({ since, start, end, env, tenant }, changes) {
   // A window is replaced as a whole, so that old and new bounds never mix.
   const isOther = 'since' in changes || 'start' in changes || 'end' in changes;
-  return parse(written({ ...(!isOther && { since, start, end }), tenant, ...changes }));
+  return parse(written({ ...(!isOther && { since, start, end }), env, tenant, ...changes }));
 }
 
 export const read = () => parse(location.search);
 
 /**
- * A relative URL. Only window and tenant are kept: `href({ trace: id })` is that trace and nothing else,
+ * A relative URL. Only window, environment and tenant are kept: `href({ trace: id })` is that trace and nothing else,
  * `href({ ...read(), span: id })` the current screen with another span. `null` removes a parameter.
  * @param {Changes} changes
  */
@@ -139,7 +147,11 @@ const SECONDS = { s: 1, m: 60, h: 3600, d: 86400 };
  * @property {Record<string, string | number>} params `since`, or `start` and `end`
  * @property {number} seconds How long it is
  * @property {boolean} isLive Whether it ends now
+ * @property {number} [onset] Unix seconds at which its incident began
  */
+
+/** The time before an onset that is shown with it. */
+export const LEAD_SECONDS = 1800;
 
 /**
  * The window of a state. A window that ends now is requested with `since` alone: an `end` in whole seconds would hide the newest spans.
@@ -149,6 +161,10 @@ const SECONDS = { s: 1, m: 60, h: 3600, d: 86400 };
  */
 export function windowOf(state, otherwise = '1h') {
   const [start, end] = [Math.floor(Number(state.start)), Math.ceil(Number(state.end ?? Date.now() / 1000))];
+  if (start && end > start && state.end === undefined) {
+    const seconds = end - start + LEAD_SECONDS;
+    return { params: { since: `${seconds}s` }, seconds, isLive: true, onset: start };
+  }
   if (start && end > start) return { params: { start, end }, seconds: end - start, isLive: false };
   const since = /^[1-9]\d{0,5}[smhd]$/.exec(state.since ?? '')?.[0] ?? otherwise;
   return { params: { since }, seconds: parseInt(since) * SECONDS[since.slice(-1)], isLive: true };

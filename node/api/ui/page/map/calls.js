@@ -1,116 +1,81 @@
 /**
  * Counts calls between services, and to databases, queues and outside services, which send no spans and are known by the
- * attributes of their callers.
+ * attributes of their callers. `core/requests.js` defines the kinds of calls.
  *
  * A vertex is a service's name, or `NAME\tTYPE` for the others, so that a queue and a service may share a name.
  */
 
+/** @import { Series } from '../core/metrics.js' */
+/** @import { Kind } from '../core/requests.js' */
 /** @import { Window } from '../core/url_state.js' */
 /** @import { Call } from './layout.js' */
 import { serviceLabel } from '../components/colour.js';
-import { partialNotice } from '../components/error_view.js';
-import { ApiError, fetchJson } from '../core/api_client.js';
-import { DATABASE, ofSpan, PEER, peerName, QUEUE, RPC_SERVICE, URL } from '../core/conventions.js';
-import { el, table } from '../core/dom.js';
+import { panel } from '../components/panel.js';
+import { pagedTable } from '../components/tables.js';
+import { ApiError, fetchJson, rethrowAbort } from '../core/api_client.js';
+import { URL } from '../core/conventions.js';
+import { el } from '../core/dom.js';
 import { count, duration, percent } from '../core/format.js';
 import { failedOf, keyOf, queryMetrics, SERVICE, total, valuesBy } from '../core/metrics.js';
-import { equals, escapeRegex, FAILED, literal, serviceIs, withFilter } from '../core/traceql.js';
+import {
+  BY_METHOD,
+  BY_URL,
+  CALL_FAILURE,
+  CALL_STATUS,
+  CALLER,
+  countUnmarked,
+  ERRORS_BAD,
+  FAILURE,
+  isAt,
+  KINDS,
+  noneOf,
+  QUEUES,
+  TO_PEERS,
+  unhealthyFirst,
+  URLS,
+} from '../core/requests.js';
+import { equals, FAILED, serviceIs, withFilter } from '../core/traceql.js';
 import { edges, href } from '../core/url_state.js';
 
-/** Calls with this share of errors or more are red. */
-export const ERRORS_BAD = 0.05;
-const NEIGHBOURS_MAX = 20;
-const CALLER = `parent.${SERVICE}`;
-const [ADDRESS, OLD_ADDRESS] = ['span.server.address', 'span.net.peer.name'];
-const [QUEUES, DATABASES] = [QUEUE, DATABASE].map(ofSpan);
-/** In groups that fit into one `by`. */
-const PEERS = [PEER.slice(0, 3), PEER.slice(3), RPC_SERVICE].map(ofSpan);
-const CALL_STATUS = 'parent.span:status';
+const NEIGHBOURS = 8;
+/** Kinds of calls that are counted at a time. A browser has six connections, and other panels need some. */
+const WORKERS = 3;
 const WAIT = 'quantile_over_time(link:wait, 0.95)';
 /** Each consumer that names no queue costs a query, and each of its sources three. */
 const LINKED_MAX = 10;
 /** Each host that only URLs name costs three queries. */
 const HOSTS_MAX = 10;
-const URLS = ofSpan(URL);
 /** The service at an address whose calls fail is looked for in this many seconds before the window too. */
 const ANSWERED_BEFORE = 3600;
 
-/** @param {string[]} fields */
-const noneOf = (fields) => fields.map((field) => ` && ${field} = nil`).join('');
-const BETWEEN_SERVICES = `${CALLER} != ${SERVICE} && (kind != consumer || (${noneOf(QUEUES).slice(4)}))`;
-
-/**
- * A kind of call.
- * @typedef {object} Kind
- * @property {string} spans Its filter
- * @property {string[]} by The labels that identify it besides the service
- * @property {(service: string, ...values: string[]) => string[]} ends Both vertices, from the values of those labels
- * @property {boolean} [hasClient] The parent is the client span. Its time and status count, because they include the network.
- * @property {string} [lead] A structural operator with its left side, which goes before the filter
- * @property {string} [answers] For calls to one host: the condition on the server spans that answer them
- * @property {boolean} [mayWait] Consumers among its spans may link to their producers.
- */
-
-/** @type {Kind[]} */
-const KINDS = [
-  ...[true, false].map((hasClient) => ({
-    spans: `${BETWEEN_SERVICES} && parent.span:kind ${hasClient ? '=' : '!='} client`,
-    by: [CALLER],
-    ends: (/** @type {string} */ service, /** @type {string} */ caller) => [caller, service],
-    hasClient,
-  })),
-  ...DATABASES.map((key, at) => ({
-    spans: `kind = client && ${key} != nil${noneOf(DATABASES.slice(0, at))}`,
-    by: [key, ADDRESS, OLD_ADDRESS],
-    ends: (/** @type {string[]} */ ...[service, system, address, old]) => [
-      service,
-      address || old ? `${address || old}\t${system}` : `${system}\tdatabase`,
-    ],
-  })),
-  ...QUEUES.map((key, at) => ({
-    spans: `(kind = producer || kind = consumer) && ${key} != nil${noneOf(QUEUES.slice(0, at))}`,
-    by: [key, 'kind'],
-    ends: (/** @type {string[]} */ ...[service, queue, kind]) =>
-      kind === 'producer' ? [service, `${queue}\tqueue`] : [`${queue}\tqueue`, service],
-    mayWait: true,
-  })),
-];
-
-/** Other calls, by the attributes that name their peer. @type {Kind[]} */
-const TO_PEERS = PEERS.map((by, at) => ({
-  spans: `kind = client && (${by.map((key) => `${key} != nil`).join(' || ')})${noneOf([...DATABASES, 'span.messaging.system', ...PEERS.slice(0, at).flat()])}`,
-  by,
-  ends: (service, ...names) => [service, `${names.map(peerName).find(Boolean) ?? names.find(Boolean)}\toutside`],
-}));
-
-const UNNAMED = `kind = client${noneOf([...DATABASES, 'span.messaging.system', ...PEERS.flat()])}`;
-const BY_URL = `${UNNAMED} && (${URLS.map((key) => `${key} != nil`).join(' || ')})`;
-/** A gRPC call that got no connection has no address. @type {Kind} */
-const BY_METHOD = {
-  spans: `${UNNAMED}${noneOf(URLS)} && span.rpc.method != nil && ${FAILED}`,
-  by: ['span.rpc.method'],
-  ends: (service, method) => [service, `${method}\toutside`],
-};
-
-/** The condition that a URL is of this host. @param {string} host @param {string} [of] */
-function isAt(host, of = '') {
-  const pattern = literal(`[^/]*//([^/?#]*@)?${escapeRegex(host)}([:/?#].*)?`);
-  return `(${URLS.map((key) => `${of}${key} =~ ${pattern}`).join(' || ')})`;
-}
-
-/** @param {import('../core/metrics.js').Series['labels']} labels @param {string[]} names */
+/** @param {Series['labels']} labels @param {string[]} names */
 const textsOf = (labels, names) => names.map((name) => (labels[name] === 'nil' ? '' : String(labels[name] ?? '')));
 
 /**
  * The calls among the spans of a filter, the busiest first.
  * @param {string} filter
  * @param {Window} window
- * @returns {Promise<{ calls: Call[], lacks: string[] }>}
+ * @param {(calls: Call[], done: number, all: number) => void} show Gets the calls so far after each kind
+ * @param {ReturnType<typeof countUnmarked>} [counting]
+ * @param {() => boolean} [mayHaveMessages] Queues and links are skipped once it is known that no span is a producer or consumer
+ * @returns {Promise<string[]>} The reasons why they are partial
  */
-export async function loadCalls(filter, window) {
+export async function loadCalls(filter, window, show, counting = countUnmarked('{ }', window), mayHaveMessages = () => true) {
   const { params } = window;
   /** @type {string[]} */
   const lacks = [];
+  /** The services that have failures without a status. Only their calls take a query for them. */
+  const unmarked = counting.then(
+    ({ series, lack }) => {
+      lacks.push(lack);
+      return new Set(series.map(keyOf(SERVICE)));
+    },
+    (error) => {
+      rethrowAbort(error);
+      lacks.push(`failures without a status are not counted: ${error.message}`);
+      return new Set();
+    },
+  );
   /** @param {string} q */
   async function seriesOf(q, range = params) {
     const { series, lack } = await queryMetrics(q, range);
@@ -123,30 +88,44 @@ export async function loadCalls(filter, window) {
     lacks.push(`links were not followed: ${error.message}`);
     return [];
   }
-  /** @param {Kind} kind @returns {Promise<Call[]>} */
-  async function callsOf({ spans, by, ends, hasClient, mayWait, lead = '' }) {
-    const [selected, names] = [withFilter(filter, spans), [SERVICE, ...by]];
+  /** @param {Kind} kind */
+  const countsOf = ({ spans, by, hasClient, lead = '' }) =>
+    seriesOf(
+      `${lead}${withFilter(filter, spans)} | count_over_time() by (${[SERVICE, ...by]}, status${hasClient ? `, ${CALL_STATUS}` : ''})`,
+    );
+  /** @param {Kind} kind @param {Series[]} [counts] @returns {Promise<Call[]>} */
+  async function callsOf(kind, counts) {
+    const { spans, by, ends, hasClient, hasFailed, mayWait, lead = '' } = kind;
+    const [selected, names, failure] = [withFilter(filter, spans), [SERVICE, ...by], hasClient ? CALL_FAILURE : FAILURE];
     const key = keyOf(...names);
-    const counts = await seriesOf(`${lead}${selected} | count_over_time() by (${names}, status${hasClient ? `, ${CALL_STATUS}` : ''})`);
+    counts ??= await countsOf(kind);
     if (counts.length === 0) return [];
     const time = hasClient ? 'parent.span:duration' : 'duration';
     const p95 = valuesBy(await seriesOf(`${lead}${selected} | quantile_over_time(${time}, 0.95) by (${names})`), key);
     const waited = `${withFilter(selected, 'kind = consumer')} | ${WAIT} by (${names})`;
     const waits = valuesBy(mayWait ? await seriesOf(waited).catch(withoutLinks) : [], key);
+    const suspects = await unmarked;
+    /** @param {Series} series */
+    const isMarked = ({ labels }) => hasFailed || [labels.status, labels[CALL_STATUS]].includes('error');
+    const failures = Map.groupBy(
+      counts.some((one) => !isMarked(one) && (suspects.has(one.labels[SERVICE]) || (hasClient && suspects.has(one.labels[CALLER]))))
+        ? await seriesOf(`${lead}${withFilter(selected, failure)} | count_over_time() by (${names})`)
+        : counts.filter(isMarked),
+      key,
+    );
     return Array.from(Map.groupBy(counts, key), ([id, group]) => {
       const { labels } = group[0];
       const [from, to] = ends(labels[SERVICE] ?? '', ...textsOf(labels, by));
       const q = names.map((name) => equals(name, labels[name])).reduce(withFilter, selected);
-      const failed = withFilter(q, hasClient ? `(${FAILED} || ${CALL_STATUS} = error)` : FAILED);
-      const errors = total(group.filter((one) => [one.labels.status, one.labels[CALL_STATUS]].includes('error')));
+      const [failed, errors] = [withFilter(q, failure), Math.min(total(group), total(failures.get(id) ?? []))];
       const [took, wait] = [p95, waits].map((seconds) => (seconds.get(id) ?? NaN) * 1e9);
       return { from, to, q: lead + q, failed: lead + failed, calls: total(group), errors: errors / total(group), p95: took, wait };
     });
   }
   /** A peer that answers with spans is a service, whose calls are counted above, but for those that never reached it. @param {Kind} kind */
   async function callsToPeers(kind) {
-    const calls = await callsOf(kind);
-    if (calls.length === 0) return [];
+    const peers = [...Map.groupBy(await countsOf(kind), ({ labels }) => kind.ends('', ...textsOf(labels, kind.by))[1])];
+    if (peers.length === 0) return [];
     const by = kind.by.map((key) => `parent.${key}`);
     const answers = withFilter('{ kind = server && parent.span:kind = client }', kind.answers ?? '');
     /** @type {Map<string, string>} */
@@ -160,15 +139,20 @@ export async function loadCalls(filter, window) {
     }
     await findServices(params);
     // A service that has been down for the whole window has answered nobody in it.
-    if (calls.some(({ to, errors }) => errors > 0.9 && !services.has(to))) {
+    if (peers.some(([to, counts]) => total(failedOf(counts)) > 0.9 * total(counts) && !services.has(to))) {
       const end = Math.floor(edges(window)[0] / 1000);
-      await findServices({ start: end - ANSWERED_BEFORE, end }).catch(() => {});
+      await findServices({ start: end - ANSWERED_BEFORE, end }).catch(rethrowAbort);
     }
-    const hasFailures = calls.some(({ to, errors }) => errors > 0 && services.has(to));
+    const [inside, outside] = [true, false].map((isService) =>
+      peers.flatMap(([to, counts]) => (services.has(to) === isService ? counts : [])),
+    );
+    const suspects = await unmarked;
+    const hasFailures = inside.some(({ labels }) => labels.status === 'error' || suspects.has(labels[SERVICE]));
     // The call may have children of its own, such as the span of its connection.
-    const unanswered = hasFailures ? await callsOf({ ...kind, spans: `${kind.spans} && ${FAILED}`, lead: '{ kind = server } !< ' }) : [];
+    const lost = { ...kind, spans: `${kind.spans} && ${FAILURE}`, lead: '{ kind = server } !< ', hasFailed: true };
+    const unanswered = hasFailures ? await callsOf(lost) : [];
     return [
-      ...calls.filter(({ to }) => !services.has(to)),
+      ...(await callsOf(kind, outside)),
       ...unanswered.filter(({ to }) => services.has(to)).map((call) => ({ ...call, to: services.get(call.to) ?? call.to })),
     ];
   }
@@ -176,12 +160,14 @@ export async function loadCalls(filter, window) {
   async function callsByUrls() {
     /** @type {string[]} */
     const hosts = [];
-    for (let known = -1; known < hosts.length && hosts.length < HOSTS_MAX; ) {
+    for (let known = -1; known < hosts.length && hosts.length < HOSTS_MAX;) {
       known = hosts.length;
       const others = hosts.map((host) => ` && !${isAt(host)}`).join('');
       /** @type {{ traces?: { spanSets?: { spans: { attributes?: import('../trace/spans.js').KeyValue[] }[] }[] }[] }} */
       const { traces = [] } = await fetchJson('/api/search', { q: `${withFilter(filter, BY_URL + others)} | select(${URLS})`, ...params });
-      const attributes = traces.flatMap(({ spanSets = [] }) => spanSets.flatMap(({ spans }) => spans.flatMap((span) => span.attributes ?? [])));
+      const attributes = traces.flatMap(({ spanSets = [] }) =>
+        spanSets.flatMap(({ spans }) => spans.flatMap((span) => span.attributes ?? [])),
+      );
       for (const { value } of attributes.filter(({ key }) => URL.includes(key))) {
         const host = /^[^/]*\/\/(?:[^/?#]*@)?(\[[^\]]*\]|[^:/?#]+)/.exec(value?.stringValue ?? '')?.[1];
         if (host && !hosts.includes(host)) hosts.push(host);
@@ -195,12 +181,14 @@ export async function loadCalls(filter, window) {
       ends: (service) => [service, `${host}\toutside`],
       answers: isAt(host, 'parent.'),
     });
-    return (await Promise.all(hosts.slice(0, HOSTS_MAX).map(kindOf).map(callsToPeers))).flat();
+    const calls = [];
+    for (const host of hosts.slice(0, HOSTS_MAX)) calls.push(...(await callsToPeers(kindOf(host))));
+    return calls;
   }
   /** The calls of consumers that name no queue, from the queue that their linked span names, or else from its service. */
   async function callsByLinks() {
     const unnamed = withFilter(filter, `kind = consumer && nestedSetParent < 0 && link:spanID != ""${noneOf(QUEUES)}`);
-    /** @param {import('../core/metrics.js').Series[]} series */
+    /** @param {Series[]} series */
     const busiest = (series) => {
       if (series.length > LINKED_MAX) lacks.push(`links of consumers that name no queue are shown for the ${LINKED_MAX} busiest`);
       return series.toSorted((a, b) => (b.value ?? 0) - (a.value ?? 0)).slice(0, LINKED_MAX);
@@ -225,8 +213,23 @@ export async function loadCalls(filter, window) {
     }
     return calls;
   }
-  const calls = await Promise.all([...KINDS.map(callsOf), ...[...TO_PEERS, BY_METHOD].map(callsToPeers), callsByUrls(), callsByLinks().catch(withoutLinks)]);
-  return { calls: merged(calls.flat()), lacks };
+  const steps = [
+    ...KINDS.map((kind) => async () => (kind.mayWait && !mayHaveMessages() ? [] : callsOf(kind))),
+    ...[...TO_PEERS, BY_METHOD].map((kind) => () => callsToPeers(kind)),
+    callsByUrls,
+    async () => (mayHaveMessages() ? callsByLinks().catch(withoutLinks) : []),
+  ];
+  const waiting = steps.values();
+  /** The calls of each step, in a fixed order. @type {Call[][]} */
+  const found = [];
+  async function work() {
+    for (const step of waiting) {
+      found[steps.indexOf(step)] = await step();
+      show(merged(found.flat()), Object.keys(found).length, steps.length);
+    }
+  }
+  await Promise.all([unmarked, ...Array.from({ length: WORKERS }, work)]);
+  return lacks;
 }
 
 /**
@@ -282,20 +285,27 @@ export const callCells = ({ q, failed, calls, errors, p95, wait = NaN }) => [
   ...(wait >= 0 ? [duration(wait)] : []),
 ];
 
-/** Two sections: the callers of a service, and its dependencies. @param {string} service @param {Window} window */
-export async function neighbours(service, window) {
-  const { calls, lacks } = await loadCalls(`{ ${serviceIs(service)} || ${serviceIs(service, CALLER)} }`, window);
-  /** @param {string} title @param {'from' | 'to'} own @param {'from' | 'to'} other */
-  function section(title, own, other) {
-    const all = calls.filter((call) => call[own] === service);
-    const rows = all.slice(0, NEIGHBOURS_MAX).map((call) => [vertexLabel(call[other]), ...callCells(call)]);
-    return el(
-      'section',
-      el('h2', title),
-      partialNotice(...lacks),
-      rows.length > 0 ? table('calls', { Name: '', ...callColumns(all) }, rows) : el('p.soft', 'None in this window.'),
-      all.length > rows.length && el('p.soft', `The ${rows.length} busiest of ${count(all.length)}.`),
-    );
-  }
-  return [section('Called by', 'to', 'from'), section('Calls', 'from', 'to')];
+/** @param {Call[]} calls @param {(call: Call) => boolean} [isUrgent] */
+export const byHealth = (calls, isUrgent) =>
+  unhealthyFirst(calls, (call) => [isUrgent?.(call) ? Infinity : call.errors * call.calls, call.calls]);
+
+/** The callers of a service, and its dependencies. @param {string} service @param {() => Window} windowOf */
+export function neighboursPanel(service, windowOf) {
+  const sides = /** @type {const} */ ([
+    ['Called by', 'to', 'from'],
+    ['Calls', 'from', 'to'],
+  ]).map(([title, own, other]) => ({ title, own, other, ...pagedTable('calls', {}, NEIGHBOURS, 'None in this window.') }));
+  const content = el('div.two.neighbours', ...sides.map(({ title, element }) => el('section', el('h2', title), element)));
+  let isLoaded = false;
+  return panel('', content, (onProgress) =>
+    loadCalls(`{ ${serviceIs(service)} || ${serviceIs(service, CALLER)} }`, windowOf(), (calls, done, all) => {
+      onProgress(done, all);
+      for (const { own, other, show } of sides) {
+        const near = byHealth(calls.filter((call) => call[own] === service));
+        const rows = near.map((call) => () => [vertexLabel(call[other]), ...callCells(call)]);
+        if (done === all || (!isLoaded && near.length > 0)) show(rows, { Name: '', ...callColumns(near) });
+      }
+      isLoaded ||= done === all;
+    }),
+  );
 }

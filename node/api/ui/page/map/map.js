@@ -1,6 +1,8 @@
 /**
  * The service map with call counts, errors and latency: as a drawing, and as a table for keyboards and screen
  * readers. It accepts any filter: `?map=rootName = "POST /checkout"`.
+ *
+ * Many services are shown by namespace. The calls are counted once, and choosing a namespace or a service only redraws them.
  */
 
 /** @import { Cause } from '../components/changes.js' */
@@ -9,23 +11,28 @@ import { go, href, read, windowOf } from '../core/url_state.js';
 import { changesLine, loadChanges } from '../components/changes.js';
 import { queryInput } from '../components/query_input.js';
 import { colourOf } from '../components/colour.js';
-import { el, replace, svg, table } from '../core/dom.js';
+import { el, replace, set, svg } from '../core/dom.js';
 import { count, counted, duration, percent } from '../core/format.js';
 import { layout } from './layout.js';
-import { queryMetrics, SERVICE } from '../core/metrics.js';
+import { collapsed, namespaceCards, namespaceName } from './namespaces.js';
+import { withProgress } from '../components/panel.js';
+import { pagedTable, refresh } from '../components/tables.js';
+import { countSpans, countUnmarked, ERRORS_BAD, servicesOf } from '../core/requests.js';
 import { allowed, rangeNote } from '../core/time_range.js';
-import { callCells, callColumns, ERRORS_BAD, hasWait, loadCalls, vertexLabel } from './calls.js';
+import { byHealth, callCells, callColumns, hasWait, loadCalls, vertexLabel } from './calls.js';
 import { attempt, partialNotice } from '../components/error_view.js';
 import { serviceIs, withFilter } from '../core/traceql.js';
 
 const WINDOW = '15m';
-/** Only the busiest calls are drawn; more lines cannot be told apart. */
-const CALLS_MAX = 60;
+/** Only the unhealthy and the busiest calls are drawn; more lines cannot be told apart. A part of a large map fans out more. */
+const [CALLS_MAX, PART_CALLS_MAX] = [60, 30];
+/** More services are shown by namespace, and more namespaces without the lines between them. */
+const [SERVICES_MAX, NAMESPACES_MAX] = [30, 10];
+const ROWS = 30;
 
-/** Pixels from column to column and from row to row, and of a service. */
-const GAP = 56;
-const HEIGHT = 44;
-const [WIDTH, BOX] = [150, 28];
+/** Pixels between columns and of a service's width, which grow with the room; from row to row; and of a service's height. */
+const [GAP_MIN, GAP_MAX, WIDTH_MIN, WIDTH_MAX] = [56, 260, 150, 210];
+const [HEIGHT, BOX] = [40, 28];
 
 /** A filter without its braces. @param {string} text */
 const bare = (text) =>
@@ -45,69 +52,136 @@ export function open(root, state, context) {
   context.title('Map');
   const window = windowOf(state, WINDOW);
   const changes = loadChanges(window, state.map ? filter : undefined);
-  replace(root, el('div.tools', el('h1', 'Who calls whom'), query.element, said), changesLine(changes), notes, place);
+  const whole = { map: state.map ?? '' };
+  const names = el('datalist', { id: 'services' });
+  /** @type {HTMLInputElement} */
+  const find = el('input', {
+    list: 'services',
+    'aria-label': 'Around a service',
+    placeholder: 'Around a service',
+    onchange: () => go({ ...whole, service: find.value.trim() || null }),
+  });
+  const problems = el('div.problems');
+  const list = pagedTable('calls', {}, ROWS, '');
+  const body = el('div.part', said, place, list.element);
+  replace(root, el('div.tools', el('h1', 'Who calls whom'), query.element, find, names), problems, changesLine(changes), notes, body);
 
   /** @type {Cause[]} */
   let causes = [];
   changes.then(
     (found) => {
       ({ causes } = found);
-      if (isLoaded && causes.length > 0) draw();
+      if (causes.length > 0) draw();
     },
     () => {},
   );
 
   /** @type {Call[]} */
   let calls = [];
+  /** @type {Map<string, import('../core/requests.js').Service>} */
+  let services = new Map();
   let isLoaded = false;
-  /** @type {Set<string>} */
-  let roots = new Set();
 
-  attempt(place, async () => {
-    replace(place, el('p.absent', 'Counting the calls…'));
-    const [loaded, first] = await Promise.all([
-      loadCalls(filter, allowed(window)),
-      queryMetrics(`{ nestedSetParent < 0 } | count_over_time() by (${SERVICE})`, allowed(window).params),
-    ]);
-    ({ calls } = loaded);
-    roots = new Set(first.series.map(({ labels }) => labels[SERVICE]));
-    replace(notes, rangeNote('Calls', window), partialNotice(...loaded.lacks));
+  /** @param {import('../components/panel.js').OnProgress} onProgress */
+  async function load(onProgress) {
+    const range = allowed(window);
+    const [counting, unmarked] = [countSpans(filter, range), countUnmarked(filter, range)];
+    let mayHaveMessages = true;
+    async function loadServices() {
+      const { series, lack } = await counting;
+      mayHaveMessages = !!lack || series.some(({ labels }) => ['producer', 'consumer'].includes(labels.kind));
+      // `loadCalls` reports a failure of the second.
+      for (const more of [undefined, unmarked.catch(() => undefined)]) {
+        services = new Map(servicesOf(series, (await more)?.series ?? []).map((one) => [one.name, one]));
+        draw();
+      }
+      replace(names, ...[...services.keys()].sort().map((value) => el('option', { value })));
+      return lack;
+    }
+    /** @type {Parameters<typeof loadCalls>[2]} */
+    const show = (found, done, all) => {
+      onProgress(done, all);
+      calls = found;
+      draw();
+    };
+    const lacks = await Promise.all([loadServices(), loadCalls(filter, range, show, unmarked, () => mayHaveMessages)]);
+    replace(notes, rangeNote('Calls', window), partialNotice(...lacks.flat()));
     isLoaded = true;
     draw();
-  });
-
-  /** All services, or the chosen one with its neighbours. */
-  function draw() {
-    const { service: chosen } = read();
-    const near = calls.filter(({ from, to }) => from === chosen || to === chosen);
-    const wanted = near.length > 0 ? near : calls;
-    const shown = wanted.filter((call, at) => at < CALLS_MAX || isOnWay(call, causes));
-    const hidden = wanted.length - shown.length;
-    const services = new Set(shown.flatMap(({ from, to }) => [from, to]));
-    const text = `${counted([...services].filter((name) => !name.includes('\t')).length, 'service')}, ${counted(shown.length, 'call')}${hidden > 0 ? `; ${count(hidden)} less frequent ones are not shown` : ''}`;
-    replace(said, text, near.length > 0 && el('a', { href: href({ map: state.map ?? '' }) }, ' Show all'));
-    context.announce(text);
-    /** The first click on a service shows its neighbours, the second its traces. @param {string} service */
-    const link = (service) => {
-      if (service !== chosen) return { map: state.map ?? '', service };
-      return { q: service.includes('\t') ? shown.map(({ q }) => q).join(' || ') : withFilter(filter, serviceIs(service)) };
-    };
-    const rows = shown.map((call) => [vertexLabel(call.from), vertexLabel(call.to), ...callCells(call)]);
-    const heads = { Caller: '', Called: '', ...callColumns(shown) };
-    if (rows.length > 0)
-      replace(
-        place,
-        drawing(shown, [...services], roots, causes, (service) => ({
-          title: service === chosen ? `Traces of ${service}` : service,
-          href: href(link(service)),
-          'aria-current': service === chosen || null,
-        })),
-        table('calls', heads, rows),
-      );
-    else replace(place, el('div.absent', el('h1', 'No calls between services'), el('p', 'No call matches in this window.')));
   }
 
-  return { update: () => isLoaded && draw() };
+  /** The first click on a service shows its neighbours, the second its traces. @param {string} vertex @param {Call[]} shown */
+  function linkOf(vertex, shown) {
+    const [name, type] = vertex.split('\t');
+    if (type === 'namespace') return { title: namespaceName(name), href: href({ ...whole, namespace: name }) };
+    if (vertex !== read().service) return { title: vertex, href: href({ ...whole, service: vertex }) };
+    const q = type ? shown.map((call) => call.q).join(' || ') : withFilter(filter, serviceIs(vertex));
+    return { title: `Traces of ${vertex}`, href: href({ q }), 'aria-current': true };
+  }
+
+  /** The inputs of the drawing, which is kept while they stay the same. */
+  let drawn = '';
+
+  /** All services, all namespaces, one namespace, or one service with its neighbours. */
+  function draw() {
+    const { service: chosen, namespace } = read();
+    const isWhole = (chosen ?? namespace) === undefined;
+    /** @param {string} vertex */
+    const isInside = (vertex) => isWhole || (chosen === undefined ? services.get(vertex)?.namespace === namespace : vertex === chosen);
+    const own = [...services.values()].filter(({ name }) => isInside(name));
+    /** @param {Call[]} some */
+    const ranked = (some) => byHealth(some, (call) => isOnWay(call, causes));
+    const wanted = ranked(calls.filter(({ from, to }) => isInside(from) || isInside(to)));
+    const hasCards = chosen === undefined && (!isWhole || own.length > SERVICES_MAX);
+    const namespaces = new Set(own.map((one) => one.namespace)).size;
+    const lines =
+      !hasCards || (isWhole && namespaces === 1)
+        ? wanted
+        : namespaces > NAMESPACES_MAX
+          ? []
+          : ranked(collapsed(wanted, services, namespace));
+    const shown = lines.slice(0, isWhole ? CALLS_MAX : PART_CALLS_MAX);
+
+    const counts = [
+      chosen === undefined && counted(own.length, 'service'),
+      isLoaded ? counted(wanted.length, 'call') : 'counting the calls…',
+    ];
+    const text =
+      counts.filter(Boolean).join(', ') + (lines.length > shown.length ? `; the ${shown.length} unhealthiest and busiest are drawn` : '');
+    const around = services.get(chosen ?? '')?.namespace;
+    refresh(
+      said,
+      !isWhole && [el('a', { href: href(whole) }, 'All services'), ' › '],
+      around && [el('a', { href: href({ ...whole, namespace: around }) }, around), ' › '],
+      !isWhole && [chosen === undefined ? namespaceName(namespace ?? '') : vertexLabel(chosen), ': '],
+      isLoaded || services.size > 0 ? text : 'Counting the calls…',
+      chosen && services.has(chosen) && [' · ', el('a', { href: href({ service: chosen }) }, 'Its page')],
+    );
+    set(body, { 'aria-busy': !isLoaded });
+    if (isLoaded) context.announce(text);
+    const isEmpty = isLoaded && wanted.length === 0;
+    const inputs = JSON.stringify([chosen, namespace, own, wanted.map((call) => call.calls), causes.length, isEmpty]);
+    if (inputs === drawn) return;
+    drawn = inputs;
+    const blamed = causes.map(({ service }) => service);
+    refresh(
+      place,
+      hasCards && namespaceCards(own, blamed, whole, isWhole),
+      shown.length > 0 && drawing(shown, services, causes, place.clientWidth - GAP_MIN, (vertex) => linkOf(vertex, shown)),
+      isEmpty && el('div.absent', el('h1', 'No calls between services'), el('p', 'No call matches in this window.')),
+    );
+    const rows = wanted.map((call) => () => [vertexLabel(call.from), vertexLabel(call.to), ...callCells(call)]);
+    list.show(rows, { Caller: '', Called: '', ...callColumns(wanted) });
+  }
+
+  draw();
+  attempt(problems, () => withProgress(body, load));
+  return {
+    update() {
+      draw();
+      root.scrollIntoView();
+    },
+  };
 }
 
 /** Whether a vertex is this service or peer. @param {string} vertex @param {string} [name] */
@@ -118,32 +192,39 @@ const isOnWay = ({ from, to }, causes) => causes.some(({ path }) => path.some((n
 
 /**
  * @param {Call[]} calls
- * @param {string[]} services
- * @param {Set<string>} roots
+ * @param {Map<string, import('../core/requests.js').Service>} services
  * @param {Cause[]} causes
+ * @param {number} room Pixels
  * @param {(service: string) => import('../core/dom.js').Props} link
  */
-function drawing(calls, services, roots, causes, link) {
+function drawing(calls, services, causes, room, link) {
+  const vertices = [...new Set(calls.flatMap(({ from, to }) => [from, to]))];
+  /** @param {string} name */
+  const received = (name) => calls.reduce((sum, call) => sum + (call.to === name ? call.calls : 0), 0);
+  // A service with more requests than calls begins traces.
+  const roots = new Set(vertices.filter((name) => (services.get(name)?.requests ?? 0) > received(name)));
   const { places, rows, ways } = layout(calls, roots);
   const columns = Math.max(...Array.from(places.values(), ({ column }) => column)) + 1;
-  const [width, height] = [columns * (WIDTH + GAP) - GAP, rows * HEIGHT];
+  const wide = Math.max(WIDTH_MIN, Math.min(WIDTH_MAX, Math.floor(room / columns) - GAP_MIN));
+  const gap = Math.max(GAP_MIN, Math.min(GAP_MAX, Math.floor(room / columns) - wide));
+  const [width, height] = [columns * (wide + gap) - gap, rows * HEIGHT];
   /** The left end and the middle of a place. @param {string} name */
   const at = (name) => {
     const { column, row } = places.get(name) ?? { column: 0, row: 0 };
-    return [column * (WIDTH + GAP), row * HEIGHT];
+    return [column * (wide + gap), row * HEIGHT];
   };
   const most = Math.max(...calls.map(({ calls }) => calls));
   const lines = calls.map((call, index) => {
     const [[from, top], ...others] = ways[index].map(at);
     // A forward call runs from a right edge to a left one, a back edge the other way; within a column, a line curves around the side.
     const side = Math.sign(others[0][0] - from);
-    let [x, y] = [side < 0 ? from : from + WIDTH, top];
+    let [x, y] = [side < 0 ? from : from + wide, top];
     let d = `M${x} ${y}`;
     for (const [left, middle] of others) {
-      const end = side > 0 ? left : left + WIDTH;
-      const bend = side === 0 ? GAP / 2 : (end - x) / 2;
+      const end = side > 0 ? left : left + wide;
+      const bend = side === 0 ? gap / 2 : (end - x) / 2;
       d += `H${x}C${x + bend} ${y} ${side === 0 ? end + bend : end - bend} ${middle} ${end} ${middle}`;
-      [x, y] = [end + WIDTH, middle];
+      [x, y] = [end + wide, middle];
     }
     const text = `${call.from} → ${call.to}: ${count(call.calls)} calls, ${percent(call.errors)} errors, p95 ${duration(call.p95)}${hasWait(call) ? `, waited ${duration(call.wait ?? 0)}` : ''}`;
     return svg(
@@ -152,15 +233,31 @@ function drawing(calls, services, roots, causes, link) {
       svg('title', text),
     );
   });
-  const nodes = services.map((name) => {
+  /** @param {string} [name] */
+  const light = (name) =>
+    lines.forEach((line, index) => line.classList.toggle('lit', calls[index].from === name || calls[index].to === name));
+  /** The calls of a service stand out under the pointer and the focus. @param {string} name */
+  const lighting = (name) => ({
+    onpointerenter: () => light(name),
+    onfocus: () => light(name),
+    onpointerleave: () => light(),
+    onblur: () => light(),
+  });
+  const nodes = vertices.map((name) => {
+    const { failed = 0, requests = 0 } = services.get(name) ?? {};
     const [x, y] = at(name);
     const [label, type = ''] = name.split('\t');
     const waits = calls.filter((call) => call.from === name && hasWait(call)).map(({ wait = 0 }) => wait);
     const isCause = causes.some(({ service }) => isNamed(name, service));
     return el(
       `a.service-node.${type && 'untraced'}.${isCause ? 'blamed' : ''}`,
-      { ...link(name), style: { left: `${x}px`, top: `${y - BOX / 2}px`, '--service': type ? '' : colourOf(name) } },
+      {
+        ...link(name),
+        ...lighting(name),
+        style: { width: `${wide}px`, left: `${x}px`, top: `${y - BOX / 2}px`, '--service': type ? '' : colourOf(name) },
+      },
       isCause && el('span.error', { title: 'A cause of the change' }, '! '),
+      failed / requests >= ERRORS_BAD && el('small.error', { title: 'Failed requests' }, `${percent(failed / requests)} `),
       label || '(no name)',
       type && el('small', type, waits.length > 0 && ` · wait ${duration(Math.max(...waits))}`),
     );

@@ -11,18 +11,29 @@ import { serviceLabel } from '../components/colour.js';
 import { sparkline } from '../components/line_chart.js';
 import { fetchJson } from '../core/api_client.js';
 import { ERROR_MESSAGE, ofSpan } from '../core/conventions.js';
-import { el } from '../core/dom.js';
+import { el, replace } from '../core/dom.js';
 import { clock, count, msOf, shortId } from '../core/format.js';
-import { hasTooManySeries, queryMetrics, SERVICE, stepOf, sum, totalOf } from '../core/metrics.js';
-import { equals, escapeRegex, FAILED, literal, withFilter } from '../core/traceql.js';
+import { firstLabel, hasTooManySeries, queryMetrics, SERVICE, stepOf, sum, totalOf } from '../core/metrics.js';
+import { FAILURE, HTTP_STATUS } from '../core/requests.js';
+import { equals, escapeRegex, literal, withFilter } from '../core/traceql.js';
 import { edges, href } from '../core/url_state.js';
 
-const TYPE = 'span.error.type';
 const REASONS = ofSpan(ERROR_MESSAGE);
+/** In both lists the first field that has a value counts. */
+const MESSAGES = ['event.exception.message', 'statusMessage', ...REASONS];
+const TYPES = ['event.exception.type', 'span.error.type', ...HTTP_STATUS];
+/** Groups of fields that fit into one `by`. Each is asked only for the failures that have none of those before it. */
+const STAGES = [
+  [TYPES[0], MESSAGES[0], MESSAGES[1]],
+  [TYPES[1], REASONS[0], REASONS[2]],
+  [...HTTP_STATUS, REASONS[1]],
+];
 /** Messages are compared by their beginning, which has to fit into a URL. */
 const MESSAGE_CHARS_MAX = 200;
 const MASK = '…';
 const EXAMPLES = 2;
+/** Traces that are searched for examples. A group with no more failures needs no query for its first one. */
+const SEARCHED = 5;
 
 export const ERROR_COLUMNS = {
   Operation: '',
@@ -40,8 +51,17 @@ function masked(message) {
   return chars.slice(0, MESSAGE_CHARS_MAX).join('') + (chars.length > MESSAGE_CHARS_MAX ? MASK : '');
 }
 
-/** The field that has an error's message. @param {Series['labels']} labels */
-const messageField = (labels) => REASONS.find((field) => typeof labels[field] === 'string' && labels[field] !== 'nil') ?? 'statusMessage';
+/** A type and a message, unless the message names it. @param {string[]} type With its field @param {string} message */
+function textOf([field, type], message) {
+  const name = HTTP_STATUS.includes(field) ? (Number(type) >= 400 ? `HTTP ${type}` : '') : type;
+  return (message.includes(name) ? message : message ? `${name}: ${message}` : name) || 'failed';
+}
+
+/** The field and text of an error's message. An intrinsic is never absent, so its "nil" is a text. @param {Series['labels']} labels */
+const messageOf = (labels) => (labels.statusMessage === 'nil' ? ['statusMessage', 'nil'] : firstLabel(labels, MESSAGES));
+
+/** @param {string} field */
+const isAbsent = (field) => (field.includes('.') ? `${field} = nil` : `${field} = ""`);
 
 /**
  * Merges series whose messages differ only in numbers and ids. The most frequent group comes first.
@@ -49,23 +69,23 @@ const messageField = (labels) => REASONS.find((field) => typeof labels[field] ==
  */
 export function groupErrors(series) {
   const groups = Map.groupBy(series, ({ labels }) =>
-    [labels[SERVICE], labels.name, labels[TYPE], messageField(labels), masked(labels[messageField(labels)] ?? '')].join('\n'),
+    [labels[SERVICE], labels.name, firstLabel(labels, TYPES), messageOf(labels).map(masked)].join('\n'),
   );
   const all = Array.from(groups.values(), (group) => {
-    const field = messageField(group[0].labels);
-    const { [SERVICE]: service, name, [TYPE]: type = 'nil', [field]: first } = group[0].labels;
-    const isExact = group.length === 1 && !(first?.length > MESSAGE_CHARS_MAX);
+    const { labels } = group[0];
+    const { [SERVICE]: service, name } = labels;
+    const [[field, first], type] = [messageOf(labels), firstLabel(labels, TYPES)];
+    const isExact = group.every((one) => messageOf(one.labels)[1] === first) && first.length <= MESSAGE_CHARS_MAX;
     const message = isExact ? first : masked(first);
     const conditions = [
       equals(SERVICE, service),
       equals('name', name),
-      FAILED,
-      (type !== 'nil' || !first) && equals(TYPE, type),
-      first !== undefined &&
-        (isExact ? equals(field, first) : `${field} =~ ${literal(`(?s)${escapeRegex(message).replaceAll(MASK, '.+')}`)}`),
+      FAILURE,
+      type[0] ? equals(type[0], labels[type[0]]) : !field && [...STAGES[0], TYPES[1]].map(isAbsent).join(' && '),
+      field && (isExact ? equals(field, first) : `${field} =~ ${literal(`(?s)${escapeRegex(message).replaceAll(MASK, '.+')}`)}`),
     ];
     const points = sum(group, group[0].points.length);
-    const text = message || (type === 'nil' ? 'failed' : String(type));
+    const text = textOf(type, isExact || !first.startsWith(type[1]) ? message : type[1] + masked(first.slice(type[1].length)));
     return { service, name, text, points, total: totalOf({ points }), q: `{ ${conditions.filter(Boolean).join(' && ')} }` };
   });
   return all.filter(({ total }) => total > 0).sort((a, b) => b.total - a.total);
@@ -88,43 +108,62 @@ async function firstSeen(q, start, seconds) {
  * @param {string} spans A filter
  * @param {Window} window
  */
-export async function loadErrors(spans, window) {
+export async function errorRows(spans, window) {
   const { params, seconds } = window;
-  const failed = withFilter(spans, FAILED);
+  const failed = withFilter(spans, FAILURE);
   const step = stepOf(seconds, 60);
-  const counting = `${failed} !<< ${failed} | count_over_time() by (${SERVICE}, name, ${TYPE}`;
-  const detailed = await queryMetrics(`${counting}, statusMessage)`, params, step);
-  // If the messages exceed the node's series limit, whole groups would be missing.
-  const { series, ends, lack } = hasTooManySeries(detailed.lack) ? await queryMetrics(`${counting})`, params, step) : detailed;
-  // Without a status message and a type, an attribute may have the reason.
-  const isBare = (/** @type {Series} */ { labels }) => !labels.statusMessage && (labels[TYPE] ?? 'nil') === 'nil';
-  const bare = withFilter(failed, `statusMessage = "" && ${TYPE} = nil`);
-  const reasons =
-    series === detailed.series &&
-    series.some(isBare) &&
-    (await queryMetrics(`${failed} !<< ${bare} | count_over_time() by (${SERVICE}, name, ${REASONS})`, params, step));
-  const all = reasons && !reasons.lack ? [...series.filter((one) => !isBare(one)), ...reasons.series] : series;
-  const rows = groupErrors(all).map(({ service, name, text, points, total, q }) => async () => {
-    /** @type {{ traces?: any[] }} */
-    const { traces = [] } = await fetchJson('/api/search', { q: `${failed} !<< ${q}`, limit: EXAMPLES, spss: 1, ...params });
-    const examples = traces.map(({ traceID, spanSet }) => ({ trace: traceID, ...spanSet.spans[0] }));
-    const starts = examples.map(({ startTimeUnixNano }) => msOf(startTimeUnixNano));
-    const first = ends[points.findIndex(Boolean)] - step * 1000;
+  const { series, ends, lacks } = await countErrors(failed, params, step);
+  /** @type {import('../components/tables.js').Row[]} */
+  const rows = groupErrors(series).map(({ service, name, text, points, total, q }) => (later) => {
+    const [first, last] = [points.findIndex(Boolean), points.findLastIndex(Boolean)].map((at) => ends[at] - step * 1000);
+    const isOld = first <= edges(window)[0];
+    const [firstCell, lastCell] = [el('time', isOld ? 'from the start' : clock(first)), el('time', clock(last))];
+    const links = el('span.links', el('a', { href: href({ q, panel: 'breakdown' }) }, 'For whom?'));
+    later(async () => {
+      /** @type {{ traces?: any[] }} */
+      const { traces = [] } = await fetchJson('/api/search', { q: `${failed} !<< ${q}`, limit: SEARCHED, spss: 1, ...params });
+      const found = traces.map(({ traceID, spanSet }) => ({ trace: traceID, ...spanSet.spans[0] }));
+      for (const { trace, spanID: span } of found.slice(0, EXAMPLES))
+        links.append(el('a', { href: href({ trace, span }), title: 'Example trace' }, el('code', shortId(trace).slice(0, 6))));
+      const starts = found.map(({ startTimeUnixNano }) => msOf(startTimeUnixNano));
+      replace(lastCell, clock(Math.max(...starts, last)));
+      if (!isOld)
+        replace(firstCell, clock(total <= found.length ? Math.min(...starts) : await firstSeen(`${failed} !<< ${q}`, first / 1000, step)));
+    });
     return [
-      el('span.cut', { title: name }, serviceLabel(service ?? '', name)),
+      el('a.cut.plain', { href: href({ service: service ?? '' }), title: name }, serviceLabel(service ?? '', name)),
       el('a.error', { href: href({ q }), title: text }, text),
       count(total),
       sparkline(points, 'failed'),
-      el('time', first <= edges(window)[0] ? 'from the start' : clock(await firstSeen(`${failed} !<< ${q}`, first / 1000, step))),
-      el('time', clock(Math.max(...starts, ends[points.findLastIndex(Boolean)] - step * 1000))),
-      el(
-        'span.links',
-        examples.map(({ trace, spanID: span }) =>
-          el('a', { href: href({ trace, span }), title: 'Example trace' }, el('code', shortId(trace).slice(0, 6))),
-        ),
-        el('a', { href: href({ q, panel: 'breakdown' }) }, 'For whom?'),
-      ),
+      firstCell,
+      lastCell,
+      links,
     ];
   });
-  return { rows, lack: lack || (detailed.lack && `error messages (${detailed.lack})`) };
+  return { rows, lacks };
+}
+
+/** Counts failures by their reasons, in `STAGES`. @param {string} failed @param {Window['params']} params @param {number} step */
+async function countErrors(failed, params, step) {
+  /** @type {import('../core/metrics.js').Measured & { lacks: string[] }} */
+  const all = { series: [], ends: [], lacks: [] };
+  let rest = failed;
+  for (const fields of STAGES) {
+    /** @param {string[]} by */
+    const countBy = (by) => queryMetrics(`${failed} !<< ${rest} | count_over_time() by (${SERVICE}, name, ${by})`, params, step);
+    const detailed = await countBy(fields);
+    // If the messages exceed the node's series limit, whole groups would be missing.
+    const isCut = hasTooManySeries(detailed.lack);
+    const { series, ends, lack } = isCut ? await countBy(TYPES.slice(0, 3)) : detailed;
+    all.lacks.push(lack || (detailed.lack && `error messages (${detailed.lack})`));
+    if (rest === failed) all.ends = ends;
+    /** @param {Series} one */
+    const isBare = ({ labels }) =>
+      !labels.statusMessage && fields.every((field) => !field.includes('.') || (labels[field] ?? 'nil') === 'nil');
+    const done = isCut || fields === STAGES.at(-1) ? series : series.filter((one) => !isBare(one));
+    all.series.push(...done.map((one) => ({ ...one, points: all.ends.map((end) => one.points[ends.indexOf(end)]) })));
+    if (done.length === series.length) break;
+    rest = fields.map(isAbsent).reduce(withFilter, rest);
+  }
+  return all;
 }

@@ -16,17 +16,24 @@ const ROWS = 5;
 /** Spans of one trace among which the oldest is chosen. */
 const SPANS_MAX = 20;
 
-/** @param {string} filter @param {Window} window The node also searches the day before it. */
-export const runningNow = (filter, window) =>
-  section('Running now', withFilter(filter, `${RUNNING} && duration <= ${NEVER_ENDED_HOURS}h`), window);
-
-/** Those of the last week. @param {string} filter */
-export const neverEnded = (filter) =>
-  section(
-    'Never ended',
-    withFilter(filter, `${RUNNING} && duration > ${NEVER_ENDED_HOURS}h`),
-    allowed(windowOf({ since: '7d' }), 'search'),
-  );
+/** Returns the loader of both sections. Those that never ended are searched once, in the last week. @param {string} filter */
+export function unfinishedSpans(filter) {
+  /** @param {string} operator */
+  const aged = (operator) => withFilter(filter, `${RUNNING} && duration ${operator} ${NEVER_ENDED_HOURS}h`);
+  /** @type {Awaited<ReturnType<typeof section>> | undefined} */
+  let dead;
+  /** @param {Window} window The node also searches the day before it. */
+  return async (window) => {
+    if (!dead) {
+      const week = allowed(windowOf({ since: '7d' }), 'search');
+      // Most stores have neither, which one search tells.
+      const any = await section('', withFilter(filter, RUNNING), week);
+      dead = any.element ? await section('Never ended', aged('>'), week) : any;
+      if (!any.element) return [dead];
+    }
+    return [await section('Running now', aged('<='), window), dead];
+  };
+}
 
 /** A row for the oldest such span of each trace; nothing without any. @param {string} title @param {string} filter @param {Window} window */
 async function section(title, filter, { params }) {

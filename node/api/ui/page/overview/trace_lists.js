@@ -6,24 +6,37 @@ import { fetchJson, hasRoot } from '../core/api_client.js';
 import { el } from '../core/dom.js';
 import { clock, count, inSeconds, msOf } from '../core/format.js';
 import { hasTooManySeries, queryMetrics, SERVICE } from '../core/metrics.js';
-import { noRoot } from '../core/settings.js';
-import { durationLiteral, withFilter } from '../core/traceql.js';
+import { durationLiteral, slowestFirst, withFilter } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
+import { textOf } from '../trace/spans.js';
 
 /** @typedef {{ trace: string, span?: string, service: string, name: string, seconds: number, startMs?: number }} Entry */
 /** @typedef {{ entries: Entry[], lack: string }} Entries */
 
 const LOADED = 100;
 const ROWS = 10;
+/** The earliest spans of a trace, among which its topmost is sought: clocks differ. */
+const EARLIEST = 4;
 
-/** @param {string} q @param {Window} window @returns {Promise<Entries>} */
-export async function searchTraces(q, { params }) {
+/** @param {import('../search/matched.js').MatchedSpan[]} spans */
+function topmost(spans) {
+  const top = spans.find(({ attributes }) => spans.every(({ spanID }) => spanID !== textOf(attributes, 'span:parentID'))) ?? spans[0];
+  return { service: textOf(top.attributes, 'service.name'), name: top.name ?? '' };
+}
+
+/** @param {string} filter @param {Window} window @returns {Promise<Entries>} */
+export async function searchTraces(filter, { params }, isSlowest = false) {
+  const q = `${filter} | select(${SERVICE}, span:parentID)`;
   /** @type {{ traces?: any[], lack: string }} */
-  const { traces = [], lack } = await fetchJson('/api/search', { q, limit: LOADED, spss: 1, ...params });
+  const { traces = [], lack } = await fetchJson('/api/search', {
+    q: isSlowest ? slowestFirst(q) : q,
+    limit: LOADED,
+    spss: EARLIEST,
+    ...params,
+  });
   const entries = traces.map((found) => ({
     trace: found.traceID,
-    service: found.rootServiceName,
-    name: found.rootTraceName,
+    ...(hasRoot(found.rootServiceName) ? { service: found.rootServiceName, name: found.rootTraceName } : topmost(found.spanSet.spans)),
     seconds: (found.durationMs ?? 0) / 1000,
     startMs: msOf(found.startTimeUnixNano),
   }));
@@ -63,7 +76,7 @@ export function listItems(entries) {
         'a',
         { href: href({ trace, span }) },
         !!startMs && el('time', clock(startMs)),
-        el('span.cut', hasRoot(service) ? serviceLabel(service, name) : noRoot()),
+        el('span.cut', serviceLabel(service, name)),
         el('span.soft', `${count(group.length)} of ${count(entries.length)}`),
         el('span.number', seconds > 0 ? inSeconds(seconds) : '< 1 ms'),
       ),

@@ -9,11 +9,15 @@
 /** @import { Window } from '../core/url_state.js' */
 import { attempt, partialNotice } from '../components/error_view.js';
 import { attributeNames } from '../components/query_input.js';
+import { withProgress } from '../components/panel.js';
+import { fetchJson } from '../core/api_client.js';
 import { button, el, replace, set, table } from '../core/dom.js';
 import { count, inSeconds, percent, perSecond } from '../core/format.js';
-import { failedOf, queryMetrics, total } from '../core/metrics.js';
-import { atLeast, equals, FAILED, onlyFilter, splitSymptom, withFilter } from '../core/traceql.js';
+import { queryMetrics, total } from '../core/metrics.js';
+import { FAILURE } from '../core/requests.js';
+import { atLeast, equals, onlyFilter, splitSymptom, withFilter } from '../core/traceql.js';
 import { go, href, read } from '../core/url_state.js';
+import { resultKey } from './columns.js';
 
 /** Values taken from the selection, and as many from the population. */
 const VALUES_MAX = 10;
@@ -23,7 +27,16 @@ const SPANS_MIN = 5;
 const LEAD_MIN = 0.2;
 /** Proposed whenever they have several values. */
 const AUDIENCE = /service\.version|region|zone|environment|(customer|tenant)\b|user\.id|pod\.name/;
-const CUSTOMER = /(customer|tenant|account|user)([._]?(id|name))?$/i;
+const CUSTOMER = /(customer|tenant|account|user|org|organization|session)([._]?(id|name))?$/i;
+const CLIENT = /user_agent(\.original)?$|\.client\.address$|\.http\.route$/;
+/** Names of customers and clients that are looked for, and in how many traces. */
+const [SOUGHT_MAX, TRACES_MAX] = [20, 50];
+/** The spans that stand in for a selection without the attribute, in the order in which they are tried. */
+const RELATIVES = /** @type {const} */ ([
+  { title: '', operator: '' },
+  { title: ', of the spans above the selected ones', operator: '<<' },
+  { title: ', of other spans in these traces', operator: '&&' },
+]);
 /** These restate the symptom, or describe the instrumentation. */
 const NOT_PROPOSED = /status|error|exception|thread|telemetry|process\.|\.port$/;
 
@@ -54,19 +67,46 @@ export function proposedAttributes(series) {
   return telling.sort((a, b) => b.score - a.score).map(({ name }) => name);
 }
 
+/**
+ * The names of customers and clients that any span of the query's traces has, the customers first.
+ * @param {string} query
+ * @param {string[]} names
+ * @param {Window} window
+ */
+async function audienceOf(query, names, { params }) {
+  const sought = [CUSTOMER, CLIENT]
+    .flatMap((pattern) => names.filter((name) => name.includes('.') && pattern.test(name)))
+    .slice(0, SOUGHT_MAX);
+  if (sought.length === 0) return [];
+  const any = `{ ${sought.map((name) => `${name} != nil`).join(' || ')} }`;
+  /** @type {{ traces?: { spanSets: { spans: import('./matched.js').MatchedSpan[] }[] }[] }} */
+  const { traces = [] } = await fetchJson('/api/search', { q: `(${query}) && ${any} | ${any}`, limit: TRACES_MAX, spss: 20, ...params });
+  const keys = new Set(
+    traces.flatMap(({ spanSets }) => spanSets[0].spans.flatMap(({ attributes = [] }) => attributes.map(({ key }) => key))),
+  );
+  return sought.filter((name) => keys.has(resultKey(name)));
+}
+
 /** @param {HTMLElement} place @param {string} query without hints @param {Window} window */
 export async function showBreakdown(place, query, window) {
   const { population, symptom } = splitSymptom(query);
   /** @param {string} stage */
   const seriesOf = async (stage) => (await queryMetrics(`${population} | ${stage}`, window.params)).series;
-  const affected = symptom || `${FAILED} || ${atLeast('duration', total(await seriesOf('quantile_over_time(duration, 0.95)')))}`;
-  const [counts, known] = await Promise.all([
-    seriesOf(`compare({ ${affected} }, ${VALUES_MAX})`),
-    attributeNames(window.params),
-  ]);
-  // Customers are offered even if only other spans of the traces name them.
-  const customers = known.map(([name]) => name).filter((name) => CUSTOMER.test(name));
-  const proposed = [...new Set([...proposedAttributes(counts).slice(0, PROPOSALS_MAX), ...customers.slice(0, 2)])];
+  const affected = symptom || `${FAILURE} || ${atLeast('duration', total(await seriesOf('quantile_over_time(duration, 0.95)')))}`;
+  const [counts, known] = await Promise.all([seriesOf(`compare({ ${affected} }, ${VALUES_MAX})`), attributeNames(window.params)]);
+  const audience = await audienceOf(
+    query,
+    known.map(([name]) => name),
+    window,
+  );
+  const telling = [...proposedAttributes(counts).slice(0, PROPOSALS_MAX), ...audience.slice(0, 4)];
+  // The other attributes of the selected spans fill the list, those with the most values first.
+  const keys = counts.flatMap(({ labels }) => (labels.__meta_type === 'selection' ? Object.keys(labels) : []));
+  const own = [...Map.groupBy(keys, String)].filter(([name]) => /^(span|resource)\./.test(name) && !NOT_PROPOSED.test(name));
+  own.sort(([, a], [, b]) => b.length - a.length);
+  const proposed = [
+    ...new Set([...telling, ...own.flatMap(([name, values]) => (values.length > 1 || telling.length === 0 ? name : []))]),
+  ].slice(0, Math.max(PROPOSALS_MAX, new Set(telling).size));
   const buttons = proposed.map((name) => button(name.replace(/^\w+\./, ''), () => choose(name)));
   /** @type {HTMLInputElement} */
   const input = el('input.box', {
@@ -89,9 +129,9 @@ export async function showBreakdown(place, query, window) {
   function show(by) {
     buttons.forEach((each, at) => set(each, { 'aria-pressed': proposed[at] === by }));
     // Each choice gets its own element, so that a late answer cannot overwrite a newer one.
-    const target = el('div', 'Counting…');
+    const target = el('div.part', 'Counting…');
     replace(result, target);
-    attempt(target, async () => replace(target, await breakdownTable(query, by, window)));
+    attempt(target, async () => replace(target, await withProgress(target, () => breakdownTable(query, by, window))));
   }
   show(read().by ?? proposed[0] ?? 'resource.service.name');
 }
@@ -100,12 +140,13 @@ export async function showBreakdown(place, query, window) {
  * @param {string} query
  * @param {string} by
  * @param {Window} window
- * @param {boolean} [ofAncestors] Counts the spans above the selected ones: a customer is often known only at the root.
+ * @param {number} [level] In `RELATIVES`: a customer is often known only at the root.
  * @returns {Promise<import('../core/dom.js').Child>}
  */
-async function breakdownTable(query, by, window, ofAncestors = false) {
+async function breakdownTable(query, by, window, level = 0) {
+  const { title, operator } = RELATIVES[level];
   const { population, symptom } = splitSymptom(query);
-  const [selected, all] = [query, population].map((q) => (ofAncestors ? `(${q}) << { ${by} != nil }` : q));
+  const [selected, all] = [query, population].map((q) => (operator ? `(${q}) ${operator} { ${by} != nil } | { ${by} != nil }` : q));
   /** @param {string[]} queries */
   const run = (...queries) => Promise.all(queries.map((q) => queryMetrics(q, window.params)));
   /** The node may normalise the label's spelling. @param {Series} series */
@@ -113,25 +154,30 @@ async function breakdownTable(query, by, window, ofAncestors = false) {
   const top = await run(...[...new Set([selected, all])].map((q) => `${q} | count_over_time() by (${by}) | topk(${VALUES_MAX})`));
   const values = [...new Set(top.flatMap(({ series }) => series.map(valueOf)))].filter((value) => !Number.isNaN(value));
   if (values.every((value) => value === 'nil'))
-    return ofAncestors
-      ? el('p', `Neither these spans nor those above have a plain value of ${by}.`)
-      : breakdownTable(query, by, window, true);
+    return level + 1 < RELATIVES.length
+      ? breakdownTable(query, by, window, level + 1)
+      : el('p', `No span of these traces has a plain value of ${by}.`);
 
   const isCut = top.some(({ series }) => series.length >= VALUES_MAX);
   const listed = isCut ? `| { ${values.map((value) => equals(by, value)).join(' || ')} }` : '';
   const answers = await run(
     `${selected} ${listed} | count_over_time() by (${by})`,
-    `${all} ${listed} | count_over_time() by (${[...new Set([by, 'status'])]})`,
+    `${all} ${listed} | count_over_time() by (${by})`,
+    `${all} ${listed} | { ${FAILURE} } | count_over_time() by (${by})`,
     `${all} ${listed} | quantile_over_time(duration, 0.5, 0.95) by (${by})`,
   );
   const groups = values.map((value) => {
-    const [affected, spans, durations] = answers.map(({ series }) => series.filter((one) => valueOf(one) === value));
-    return { value, affected: total(affected), spans: total(spans), errors: total(failedOf(spans)), durations };
+    const [affected, spans, failed, durations] = answers.map(({ series }) => series.filter((one) => valueOf(one) === value));
+    return { value, affected: total(affected), spans: total(spans), errors: total(failed), durations };
   });
   groups.sort((a, b) => b.affected - a.affected || b.spans - a.spans);
   const rows = groups.map(({ value, affected, spans, errors, durations }) => {
     const is = equals(by, value);
-    const q = ofAncestors ? `{ ${is} } >> (${query})` : onlyFilter(query) ? withFilter(query, is) : `${query} | { ${is} }`;
+    const q = operator
+      ? `{ ${is} } ${operator.replace('<<', '>>')} (${query})`
+      : onlyFilter(query)
+        ? withFilter(query, is)
+        : `${query} | { ${is} }`;
     return [
       el('a.cut', { href: href({ q }), title: value }, value === 'nil' ? '(none)' : String(value)),
       symptom ? `${count(affected)} of ${count(spans)}` : count(spans),
@@ -142,7 +188,7 @@ async function breakdownTable(query, by, window, ofAncestors = false) {
   });
   const heads = { Value: '', [symptom ? 'Selected' : 'Spans']: 'number', Rate: 'number', Errors: 'number', p50: 'number', p95: 'number' };
   return [
-    el('h3', by, ofAncestors && ', of the spans above the selected ones'),
+    el('h3', by, title),
     partialNotice(...[...top, ...answers].map(({ lack }) => lack)),
     table('breakdown', heads, rows),
     el('p.soft', isCut && 'The most frequent values. ', 'Rate, errors and percentiles are of ', el('code', all)),

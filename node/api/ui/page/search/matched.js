@@ -5,7 +5,7 @@ import { el } from '../core/dom.js';
 import { hasNeverEnded, runningText } from '../core/running.js';
 import { plainText } from '../trace/attribute_value.js';
 
-/** @typedef {{ spanID: string, name?: string, durationNanos?: string, attributes?: KeyValue[] }} MatchedSpan */
+/** @typedef {{ spanID: string, name?: string, startTimeUnixNano?: string, durationNanos?: string, attributes?: KeyValue[] }} MatchedSpan */
 
 /** Characters of a value before the match, and after it. */
 const [BEFORE_MAX, AFTER_MAX] = [16, 200];

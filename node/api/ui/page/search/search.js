@@ -1,12 +1,18 @@
 /**
- * The traces that a query finds: a plot to drag over, filters that edit the query text, a list, and panels that explain
+ * The spans or traces that a query finds: a plot to drag over, filters that edit the query text, a list, and panels that explain
  * them. A metrics query shows its series instead.
  */
 
+/** @import { Found } from './results.js' */
 import { between, edges, go, href, read, windowOf } from '../core/url_state.js';
-import { fetchJson, hasRoot, pause } from '../core/api_client.js';
+import { fetchJson, hasRoot, pause, rethrowAbort } from '../core/api_client.js';
 import { serviceLabel } from '../components/colour.js';
-import { noRoot } from '../core/settings.js';
+import { withProgress } from '../components/panel.js';
+import { inEnvironment } from '../core/environment.js';
+import { FAILURE, serverError } from '../core/requests.js';
+import { chooseColumns } from './column_chooser.js';
+import { cellOf, picksSpans, resultKey, splitColumns, withColumns } from './columns.js';
+import { download, foundOf, nameByTopmost, spanFields, spansOf } from './results.js';
 import { thinningNote } from '../core/thinning.js';
 import { allowed, fitted, rangeNote } from '../core/time_range.js';
 import { showBreakdown } from './breakdown.js';
@@ -15,7 +21,7 @@ import { matchedValues, runningSpan } from './matched.js';
 import { RUNNING } from '../core/running.js';
 import { scatterPlot } from './scatter_plot.js';
 import { button, closeButton, el, replace, set } from '../core/dom.js';
-import { count, counted, inSeconds, moment, msOf } from '../core/format.js';
+import { count, counted, inSeconds, moment } from '../core/format.js';
 import { queryMetrics, stepOf } from '../core/metrics.js';
 import { nearest, nothingIn } from '../components/empty_state.js';
 import { changesLine, loadChanges } from '../components/changes.js';
@@ -42,6 +48,10 @@ import {
 const PAGE = 200;
 /** Spans of each trace from which the column "Matched" is filled. */
 const MATCHED_MAX = 5;
+/** Matching spans of each trace that are listed at first, and on request: the node's default limit. */
+const [SPANS_LISTED, SPANS_MAX] = [20, 100];
+/** A file gets further pages until it has this many rows. */
+const FILE_ROWS = 10_000;
 const LIVE_MS = 2000;
 /** Live polls overlap by this much, since spans arrive late. */
 const LIVE_OVERLAP_SECONDS = 10;
@@ -53,65 +63,47 @@ const ASKED_MAX = 6;
 /** Side panels by their name in the URL. @type {Record<string, [title: string, show: typeof showBreakdown]>} */
 const PANELS = { differences: ['What is different here?', showDifferences], breakdown: ['For whom?', showBreakdown] };
 
-/** The last selected trace, which is selected again after navigating back. */
+/** The last selected row, which is selected again after navigating back. */
 let chosen = '';
 
-/**
- * @param {any} trace
- * @returns {{ id: string, startMs: number, seconds: number, service: string, name: string, spans: number, errors: number, services: string[], span?: string, matched: import('./matched.js').MatchedSpan[] }}
- */
-function foundOf({
-  traceID: id,
-  startTimeUnixNano,
-  durationMs = 0,
-  rootServiceName: service = '',
-  rootTraceName: name = '',
-  serviceStats = {},
-  spanSet,
-}) {
-  /** @type {[string, { spanCount?: number, errorCount?: number }][]} */
-  const stats = Object.entries(serviceStats);
-  stats.sort(([, a], [, b]) => (b.spanCount ?? 0) - (a.spanCount ?? 0));
-  /** @type {import('./matched.js').MatchedSpan[]} */
-  const matched = (spanSet?.spans ?? []).toSorted(
-    (/** @type {any} */ a, /** @type {any} */ b) => (b.durationNanos ?? 0) - (a.durationNanos ?? 0),
-  );
-  return {
-    id,
-    startMs: msOf(startTimeUnixNano),
-    // Traces under a millisecond have a place on the logarithmic scale, too.
-    seconds: Math.max(durationMs, Number(matched[0]?.durationNanos ?? 0) / 1e6, 0.5) / 1000,
-    service,
-    name,
-    spans: stats.reduce((total, [, one]) => total + (one.spanCount ?? 0), 0),
-    errors: stats.reduce((total, [, one]) => total + (one.errorCount ?? 0), 0),
-    services: stats.map(([name]) => name),
-    span: matched[0]?.spanID,
-    matched,
-  };
-}
+/** @param {Found} row */
+const rowId = ({ id, span, trace }) => (trace ? id + span : id);
 
-/** @typedef {ReturnType<typeof foundOf>} Found */
+/** A trace without a root has its busiest service until its topmost span is known. @param {Found} row */
+const labelOf = ({ service, name, services, trace }) =>
+  trace || hasRoot(service) ? serviceLabel(service, name) : serviceLabel(services[0]);
 
 /** Columns by which the list is sorted. @type {Record<string, [head: string, value: (found: Found) => string | number]>} */
 const ORDERS = {
   started: ['Started', ({ startMs }) => startMs],
-  root: ['Root', ({ service, name }) => `${service} ${name}`],
+  root: ['Trace', ({ service, name }) => `${service} ${name}`],
   took: ['Took', ({ seconds }) => seconds],
   spans: ['Spans', ({ spans }) => spans],
   errors: ['Errors', ({ errors }) => errors],
   services: ['Services', ({ services }) => services.length],
 };
 
+/** The same for a list of spans. @param {string[]} columns @returns {typeof ORDERS} */
+const spanOrders = (columns) => ({
+  started: ORDERS.started,
+  root: ['Span', ORDERS.root[1]],
+  took: ORDERS.took,
+  errors: ['Failed', ORDERS.errors[1]],
+  ...Object.fromEntries(columns.map((field, at) => [`column${at}`, [resultKey(field), (/** @type {Found} */ row) => cellOf(row, field)]])),
+  origin: ['Trace', ({ trace }) => `${trace?.service} ${trace?.name}`],
+});
+
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
   const typed = queryOf(state.q ?? '');
-  const query = isMetrics(typed) ? typed : withoutHints(typed);
+  const { query, columns } = isMetrics(typed) ? { query: typed, columns: [] } : splitColumns(withoutHints(typed));
   const isRunning = hasFilter(query.replace(/span:running\s*=\s*true/, RUNNING), RUNNING) && !!onlyFilter(query);
   const sought = soughtText(query);
   /** Whether the last column shows the matched spans instead of the services. */
   const showsMatches = isRunning || sought !== undefined;
-  const defaultSort = isRunning || /slowest\s*=\s*true/.test(typed.slice(query.length)) ? 'took' : 'started';
+  const listsSpans = state.list ? state.list === 'spans' : columns.length > 0 || (!showsMatches && picksSpans(query));
+  const orders = listsSpans ? spanOrders(columns) : ORDERS;
+  const defaultSort = isRunning || /slowest\s*=\s*true/.test(typed.slice(withoutHints(typed).length)) ? 'took' : 'started';
   const wanted = windowOf(state);
   const window = allowed(wanted, 'search');
   const conditions = onlyFilter(query);
@@ -120,15 +112,16 @@ export function open(root, state, context) {
   /** Underlines the position of a query error. @type {typeof errorView} */
   const explain = (error, again) => {
     const { column = 0 } = /** @type {import('../core/api_client.js').ApiError} */ (error);
-    const at = Math.min(column - 1, query.length);
+    const sent = inEnvironment(withColumns(query, columns), state.env);
+    const at = Math.min(column - 1, sent.length);
     return el(
       'div',
-      column > 0 && el('pre.wrong', query.slice(0, at), el('u', query[at] ?? ' '), query.slice(at + 1)),
+      column > 0 && el('pre.wrong', sent.slice(0, at), el('u', sent[at] ?? ' '), sent.slice(at + 1)),
       errorView(error, again),
     );
   };
   if (isMetrics(query)) {
-    attempt(root, () => showSeries(root, query), explain);
+    attempt(root, () => withProgress(root, () => showSeries(root, query)), explain);
     return undefined;
   }
 
@@ -154,15 +147,22 @@ export function open(root, state, context) {
   /** Counts reloads and changes of *Live*, so that outdated answers and loops are dropped. */
   let [loads, liveRuns] = [0, 0];
   let openPanel = '';
+  let spss = listsSpans ? SPANS_LISTED : showsMatches ? MATCHED_MAX : 1;
+  /** The page that is being loaded. @type {Promise<void> | undefined} */
+  let paging;
+  /** @type {string[]} */
+  let lacks = [];
 
+  /** Another query with the same columns. @param {string} q @param {import('../core/url_state.js').Changes} [changes] */
+  const ask = (q, changes) => go({ ...read(), q: withColumns(q, columns), ...changes });
   /** @param {string} condition */
-  const filter = (condition) => go({ ...read(), q: withFilter(query, condition) });
+  const filter = (condition) => ask(withFilter(query, condition));
   // A query with several filters cannot mark spans within one trace, so its matched span is selected instead.
   /** @param {{ id: string, span?: string }} one */
   const addressOf = ({ id, span }) => ({
     trace: id,
     q: query === '{ }' ? null : query,
-    span: marksSpans(query) && !showsMatches ? null : span,
+    span: marksSpans(query) && !showsMatches && !listsSpans ? null : span,
   });
 
   const plot = scatterPlot(
@@ -170,26 +170,26 @@ export function open(root, state, context) {
       let q = (conditions ?? []).filter((part) => part.startsWith('trace:duration')).reduce(withoutFilter, query);
       if (low > 0) q = withFilter(q, `trace:duration >= ${durationLiteral(low)}`);
       if (high < Infinity) q = withFilter(q, `trace:duration <= ${durationLiteral(high)}`);
-      go({ ...read(), q, ...between(fromMs, toMs) });
+      ask(q, between(fromMs, toMs));
     },
     (dot) => go(addressOf(dot)),
   );
-  const heads = Object.entries(ORDERS).map(([key, [text]]) => [
+  const heads = Object.entries(orders).map(([key, [text]]) => [
     key,
     showsMatches && key === 'services' ? 'Matched' : button(text, () => sortBy(key), { class: 'link' }),
   ]);
   const list = virtualList({
-    label: 'Traces',
+    label: listsSpans ? 'Spans' : 'Traces',
     kind: 'found',
     columns: { tick: el('span.unseen', 'Chosen'), ...Object.fromEntries(heads) },
     fill: (index) => fill(sorted[index]),
-    select: (index) => (chosen = sorted[index].id),
+    select: (index) => (chosen = rowId(sorted[index])),
     open: (index) => go(addressOf(sorted[index])),
     key(key, index) {
       if (key === ' ' && index >= 0) tick(sorted[index].id);
       return key === ' ';
     },
-    end: more,
+    end: () => cursor && !problems.querySelector('.problem') && attempt(problems, more),
   });
   const said = el('span.soft');
   const problems = el('div');
@@ -210,19 +210,17 @@ export function open(root, state, context) {
     'p.soft.range',
     thinningNote(window) + rangeNote('Traces', wanted, 'search') + rangeNote('Plot, p95 and panels', wanted) || null,
   );
-  const hasFailed = hasFilter(query, FAILED);
+  const failure = [FAILURE, FAILED].find((condition) => hasFilter(query, condition));
   const tools = el(
     'div.tools',
-    button('Errors', () => go({ ...read(), q: (hasFailed ? withoutFilter : withFilter)(query, FAILED) }), { 'aria-pressed': hasFailed }),
-    button('Running', () => go({ ...read(), q: (isRunning ? withoutFilter : withFilter)(query, RUNNING), sort: null }), {
-      'aria-pressed': isRunning,
-    }),
+    button('Errors', () => ask(failure ? withoutFilter(query, failure) : withFilter(query, FAILURE)), { 'aria-pressed': !!failure }),
+    button('Running', () => ask((isRunning ? withoutFilter : withFilter)(query, RUNNING), { sort: null }), { 'aria-pressed': isRunning }),
     button('Slower than p95', () =>
       attempt(problems, async () => {
         const { spans, field } = durationsOf(query);
         const { series } = await queryMetrics(`${spans} | quantile_over_time(${field}, 0.95)`, allowed(window).params);
         const slow = atLeast(field, series[0]?.value ?? 0);
-        if (series[0]?.value) go({ ...read(), q: conditions ? withFilter(query, slow) : `${query} | { ${slow} }` });
+        if (series[0]?.value) ask(conditions ? withFilter(query, slow) : `${query} | { ${slow} }`);
         else replace(problems, el('p.partial', { role: 'status' }, 'There is no percentile: no match in this window has a root span.'));
       }),
     ),
@@ -232,26 +230,46 @@ export function open(root, state, context) {
     panelButtons,
     compare,
     live,
+  );
+  const listTools = el(
+    'div.tools',
+    el(
+      'div.choice',
+      ['Spans', 'Traces'].map((name, at) =>
+        button(name, () => go({ ...read(), list: name.toLowerCase() }), { 'aria-pressed': listsSpans === !at }),
+      ),
+    ),
+    button('Columns', () =>
+      chooseColumns(columns, { q: query, ...range.params }, (fields) => go({ ...read(), q: withColumns(query, fields), list: 'spans' })),
+    ),
+    button('CSV', () => attempt(problems, () => withProgress(root, save)), { title: `Save up to ${count(FILE_ROWS)} rows` }),
     said,
   );
   // Times of other days begin with their date.
-  const style = { '--started': isRunning || moment(edges(window)[0]).includes(' ') ? '172px' : '96px' };
-  const body = el(`div.trace-body.${showsMatches ? 'with-matches' : ''}`, { style }, el('div.view', list.element), panel);
-  replace(root, note, plot.element, !wanted.isLive && changesLine(loadChanges(wanted)), tools, problems, body);
+  const style = { '--started': isRunning || moment(edges(window)[0]).includes(' ') ? '172px' : '96px', '--columns': columns.length + 1 };
+  const body = el(
+    `div.trace-body.${listsSpans ? 'of-spans' : showsMatches ? 'with-matches' : ''}`,
+    { style },
+    el('div.view', list.element),
+    panel,
+  );
+  replace(root, note, plot.element, !!state.start && changesLine(loadChanges(wanted)), tools, listTools, problems, body);
 
   /** @param {import('../core/url_state.js').Changes} changes */
   const change = (changes) => go({ ...read(), ...changes }, { push: false });
   /** @param {string} key */
   const sortBy = (key) => change({ sort: key === order && isDown ? `${key}.asc` : key });
 
+  const reload = () => attempt(root, () => withProgress(root, load), explain);
+
   /** Applies the sort order and the panel that the URL names. */
   function update() {
     const { sort: by = defaultSort, panel: name = '' } = read();
     const [key, direction] = by.split('.');
     const needsLoad = !order || isSlowest !== (by === 'took');
-    [order, isDown, isSlowest] = [Object.hasOwn(ORDERS, key) ? key : 'started', !direction, by === 'took'];
+    [order, isDown, isSlowest] = [Object.hasOwn(orders, key) ? key : 'started', !direction, by === 'took'];
     set(slowest, { 'aria-pressed': isSlowest });
-    if (needsLoad) attempt(root, load, explain);
+    if (needsLoad) reload();
     else {
       sort();
       showPanel(name);
@@ -266,26 +284,43 @@ export function open(root, state, context) {
     panel.hidden = !Object.hasOwn(PANELS, name);
     if (panel.hidden) return;
     const [title, show] = PANELS[name];
-    const place = el(`div.${name}`, 'Counting…');
+    const place = el(`div.part.${name}`, 'Counting…');
     const close = closeButton(() => {
       change({ panel: null, by: null });
       list.element.focus();
     });
     replace(set(panel, { 'aria-label': title }), close, el('h2', title), place);
     attempt(place, async () => {
-      await show(place, query, (await fitted(state)) ?? allowed(window));
+      await withProgress(place, async () => show(place, query, (await fitted(state)) ?? allowed(window)));
       context.announce(place.querySelector('li, p')?.textContent ?? title);
     });
   }
 
   function sort() {
-    const [, value] = ORDERS[order];
+    const [, value] = orders[order];
     const way = isDown ? -1 : 1;
-    sorted = [...found.values()].sort((a, b) => (value(a) < value(b) ? -way : value(a) > value(b) ? way : 0));
+    const traces = [...found.values()];
+    const keyed = (listsSpans ? traces.flatMap(spansOf) : traces).map((row) => ({ row, key: value(row) }));
+    sorted = keyed.sort((a, b) => (a.key < b.key ? -way : a.key > b.key ? way : 0)).map(({ row }) => row);
+    longest = sorted.reduce((most, { seconds }) => Math.max(most, seconds), 1e-9);
     for (const head of list.header.children)
       set(head, { 'aria-sort': head.className === order ? (isDown ? 'descending' : 'ascending') : null });
     list.setCount(sorted.length);
-    said.textContent = `${counted(sorted.length, 'trace')}${cursor ? ', more on scrolling' : ''}${!cursor || isSlowest || (order === 'started' && isDown) ? '' : ', sorted among these'}`;
+    const unlisted = listsSpans ? traces.reduce((sum, { matches }) => sum + matches, 0) - sorted.length : 0;
+    const listMore = () => {
+      spss = SPANS_MAX;
+      reload();
+    };
+    replace(
+      said,
+      listsSpans && `${counted(sorted.length, 'span')} in `,
+      `${counted(found.size, 'trace')}${cursor ? ', more on scrolling' : ''}`,
+      !!cursor && !(isSlowest && !listsSpans) && !(order === 'started' && isDown) && ', sorted among these',
+      unlisted > 0 && [
+        `; ${count(unlisted)} more match beyond ${spss} in a trace `,
+        spss < SPANS_MAX && button('List more', listMore, { class: 'link' }),
+      ],
+    );
   }
 
   /** @param {Found} trace @returns {ReturnType<import('../components/virtual_list.js').RowsOptions['fill']>} */
@@ -299,15 +334,18 @@ export function open(root, state, context) {
       onchange: () => tick(trace.id),
     }),
     moment(trace.startMs),
-    el(
-      'a',
-      { tabindex: -1, href: href(addressOf(trace)) },
-      hasRoot(trace.service) ? serviceLabel(trace.service, trace.name) : noRoot(),
-    ),
+    el('a', { tabindex: -1, href: href(addressOf(trace)) }, labelOf(trace)),
     [el('span', inSeconds(trace.seconds)), el('span.bar', { style: { width: `${(50 * trace.seconds) / longest}%` } })],
-    count(trace.spans),
-    trace.errors > 0 ? el('span.error', `! ${count(trace.errors)}`) : '–',
-    lastCell(trace),
+    ...(listsSpans
+      ? spanCells(trace)
+      : [count(trace.spans), trace.errors > 0 ? el('span.error', `! ${count(trace.errors)}`) : '–', lastCell(trace)]),
+  ];
+
+  /** @param {Found} row */
+  const spanCells = (row) => [
+    row.errors > 0 ? el('span.error', `! ${serverError(row.matched[0].attributes) ?? 'error'}`) : '–',
+    ...columns.map((field) => el('span', { title: cellOf(row, field) }, cellOf(row, field))),
+    labelOf(row.trace ?? row),
   ];
 
   /** @param {Found} trace */
@@ -318,7 +356,7 @@ export function open(root, state, context) {
   }
 
   function compared() {
-    const [quick, slow] = sorted.filter(({ id }) => ticked.includes(id)).sort((a, b) => a.seconds - b.seconds);
+    const [quick, slow] = [...found.values()].filter(({ id }) => ticked.includes(id)).sort((a, b) => a.seconds - b.seconds);
     go({ trace: slow.id, with: quick.id });
   }
 
@@ -329,12 +367,13 @@ export function open(root, state, context) {
     list.refresh();
   }
 
-  /** @param {{ traces?: any[], cursor: string }} answer */
-  function add({ traces = [], cursor: next }) {
+  /** @param {{ traces?: any[], cursor: string, lack?: string }} answer Resolves when its traces have names */
+  async function add({ traces = [], cursor: next, lack }) {
+    if (lack) replace(problems, partialNotice(...(lacks = [...lacks, lack])));
     cursor = next;
-    if (!body.isConnected) replace(root, note, plot.element, tools, problems, body);
-    for (const trace of traces) found.set(trace.traceID, foundOf(trace));
-    longest = Math.max(...Array.from(found.values(), ({ seconds }) => seconds));
+    if (!body.isConnected) replace(root, note, plot.element, tools, listTools, problems, body);
+    const added = traces.map(foundOf);
+    for (const trace of added) found.set(trace.id, trace);
     sort();
     drawPlot();
     const names = new Set(sorted.flatMap((one) => one.services));
@@ -343,6 +382,7 @@ export function open(root, state, context) {
       el('option', { value: '' }, 'Service'),
       [...names].sort().map((name) => el('option', { value: name }, name.slice(0, 80))),
     );
+    if (await nameByTopmost(added).catch(rethrowAbort)) sort();
   }
 
   function drawPlot() {
@@ -350,7 +390,7 @@ export function open(root, state, context) {
     // Running spans are also found before the window.
     const from = isRunning ? Math.min(first, ...sorted.map(({ startMs }) => startMs)) : first;
     // A page of the newest traces would look like a burst at the right edge.
-    const listed = extraDots.length > 0 && !isSlowest && !isLive ? [] : sorted;
+    const listed = extraDots.length > 0 && !isSlowest && !isLive ? [] : found.values();
     const dots = [...new Map([...extraDots, ...listed].map((dot) => [dot.id, dot])).values()];
     plot.show(allowed(window) === window ? dots : dots.filter(({ startMs }) => startMs >= from), cells, [from, isLive ? Date.now() : to]);
   }
@@ -360,7 +400,7 @@ export function open(root, state, context) {
     const step = stepOf(range.seconds, 100);
     const [{ series, ends, exemplars }, { traces = [] }] = await Promise.all([
       queryMetrics(`${query} | histogram_over_time(trace:duration)`, range.params, step, extra),
-      extra && !isSlowest ? search({ ...range.params, q: slowestFirst(query), limit: extra }) : { traces: [] },
+      extra && !isSlowest ? search({ ...range.params, q: slowestFirst(query), limit: extra, spss: 1 }) : { traces: [] },
     ]);
     const sampled = exemplars.map(({ labels, value = 0, timestampMs }) => ({
       id: labels['trace:id'],
@@ -380,18 +420,31 @@ export function open(root, state, context) {
 
   /** @param {Record<string, string | number>} when */
   function search(when) {
-    const q = isRunning ? `${query} | select(name)` : query;
-    return fetchJson('/api/search', { q: isSlowest ? slowestFirst(q) : q, limit: PAGE, spss: showsMatches ? MATCHED_MAX : 1, ...when });
+    const q = withColumns(query, listsSpans ? spanFields(columns) : []);
+    return fetchJson('/api/search', { q: isSlowest ? slowestFirst(q) : q, limit: PAGE, spss, ...when }).catch(async (error) => {
+      // A syntax error is told of the query as it was typed, without the added fields.
+      if (error.column) await fetchJson('/api/search', { q: withColumns(query, columns), limit: 1, ...when });
+      throw error;
+    });
   }
 
   function more() {
-    const [next, mine] = [cursor, loads];
-    cursor = '';
-    if (!next) return;
-    attempt(problems, async () => {
-      const answer = await search({ ...window.params, cursor: next });
-      if (mine === loads) add(answer);
-    });
+    const mine = loads;
+    paging ??= search({ ...window.params, cursor })
+      .finally(() => (paging = undefined))
+      .then((answer) => (mine === loads ? add(answer) : undefined));
+    return paging;
+  }
+
+  /** @param {import('../components/panel.js').OnProgress} onProgress */
+  async function save(onProgress) {
+    while (cursor && sorted.length < FILE_ROWS) {
+      onProgress(sorted.length, FILE_ROWS);
+      await more();
+    }
+    if (await nameByTopmost([...found.values()])) sort();
+    download(sorted, listsSpans ? columns : undefined);
+    if (cursor) replace(problems, partialNotice(...lacks, `the file has the first ${count(sorted.length)} rows`));
   }
 
   function toggleLive() {
@@ -408,7 +461,7 @@ export function open(root, state, context) {
         const { traces } = await search({ since: `${seconds}s` });
         polledMs = now;
         problems.querySelector('.problem')?.remove();
-        if (traces?.length > 0) add({ traces, cursor });
+        if (traces?.length > 0) await add({ traces, cursor });
       }
     });
   }
@@ -418,7 +471,7 @@ export function open(root, state, context) {
     cursor = '';
     const [answer, fit] = await Promise.all([search(window.params), fitted(state)]);
     if (mine !== loads) return;
-    range = fit ?? range;
+    [range, lacks] = [fit ?? range, []];
     const { length } = answer.traces ?? [];
     context.announce(`${counted(length, 'trace')} found`);
     replace(problems, partialNotice(answer.lack));
@@ -428,12 +481,12 @@ export function open(root, state, context) {
     }
     found.clear();
     list.element.scrollTop = 0;
-    add(answer);
+    attempt(problems, () => add(answer));
     showPanel(read().panel ?? '');
-    attempt(problems, loadPlot);
+    attempt(problems, () => withProgress(root, loadPlot));
     if (document.activeElement !== document.body) return;
     // Enter opens the first trace, or the one that the user has just come back from.
-    const last = sorted.findIndex(({ id }) => id === chosen);
+    const last = sorted.findIndex((row) => rowId(row) === chosen);
     list.select(Math.max(0, last));
     list.element.focus({ preventScroll: true });
   }

@@ -50,7 +50,7 @@ export async function showSeries(root, q) {
     note && el('p.soft', note),
     partialNotice(lack),
     el('div.series', plot.element),
-    !window.isLive && changesLine(loadChanges(window)),
+    !!read().start && changesLine(loadChanges(window)),
     all.length > 0
       ? table(
           'values',

@@ -6,6 +6,8 @@
  * the 19 digits of a Unix time.
  */
 
+import { serverError } from '../core/requests.js';
+
 /** @typedef {{key: string, value?: AnyValue}} KeyValue */
 /**
  * @typedef {object} AnyValue OTLP's AnyValue in JSON: one of these, or none for an empty value.
@@ -66,7 +68,7 @@ export function toTrace({ resourceSpans = [] }) {
     const service = textOf(resource.attributes, 'service.name');
     return scopeSpans.flatMap(({ scope = {}, spans = [] }) =>
       spans.map((sent) => {
-        const isFailed = sent.status?.code === 'STATUS_CODE_ERROR';
+        const isFailed = sent.status?.code === 'STATUS_CODE_ERROR' || !!serverError(sent.attributes);
         const isForeign = scope.name === 'vivace.foreign';
         return { sent, resource, scope, service, name: sent.name ?? '', isFailed, isForeign, start: -1, duration: NaN, end: -1 };
       }),

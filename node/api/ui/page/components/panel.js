@@ -1,0 +1,66 @@
+/** A part of a screen that loads by itself: its wait and its failure show in its own place, and hold up no other part. */
+
+import { el, replace } from '../core/dom.js';
+import { attempt, errorView } from './error_view.js';
+
+/** @typedef {(done: number, all: number) => void} OnProgress */
+
+/**
+ * Runs `load`. From its first second on, `place` has a progress bar with the finished steps and the time so far.
+ * @template T
+ * @param {HTMLElement} place
+ * @param {(onProgress: OnProgress) => Promise<T>} load
+ */
+export async function withProgress(place, load) {
+  const [bar, text, beganMs] = [el('progress', { 'aria-label': 'Loading' }), el('span'), Date.now()];
+  const shown = el('span.progress', bar, text);
+  let steps = '';
+  const timer = setInterval(() => {
+    text.textContent = `${steps}${Math.round((Date.now() - beganMs) / 1000)} s`;
+    if (!shown.parentNode) place.prepend(shown);
+  }, 1000);
+  try {
+    return await load((value, max) => {
+      Object.assign(bar, { max, value });
+      steps = `${value} of ${max}, `;
+    });
+  } finally {
+    clearInterval(timer);
+    shown.remove();
+  }
+}
+
+/** The screen asks for a credential once, and not in each panel. @type {typeof errorView} */
+const explain = (error, again) =>
+  /** @type {import('../core/api_client.js').ApiError} */ (error).wants ? el('p.soft', 'Not loaded.') : errorView(error, again);
+
+/**
+ * @param {string} name Its class
+ * @param {import('../core/dom.js').Child} content
+ * @param {(onProgress: OnProgress) => Promise<string[]>} load Fills the content, and returns the reasons why it is partial
+ */
+export function panel(name, content, load) {
+  const problem = el('div');
+  const self = {
+    element: el(`section.part.${name}`, content, problem),
+    /** @type {string[]} */
+    lacks: [],
+    /** The end of the last load, plus the time that it took. */
+    restedAtMs: 0,
+    /** Called after each load. */
+    onLoad() {},
+    /** Never rejects. A load that is under way is joined, so that a slow panel does not pile up queries. */
+    load: () => attempt(problem, () => (running ??= run().finally(() => (running = undefined))), explain),
+  };
+  /** @type {Promise<void> | undefined} */
+  let running;
+  async function run() {
+    const beganMs = Date.now();
+    self.lacks = await withProgress(self.element, load).finally(() => (self.restedAtMs = 2 * Date.now() - beganMs));
+    replace(problem);
+    self.onLoad();
+  }
+  return self;
+}
+
+/** @typedef {ReturnType<typeof panel>} Panel */

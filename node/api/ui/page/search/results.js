@@ -1,0 +1,118 @@
+/** The rows of a search: its traces or their matching spans, the names of traces without a root, and the rows as a file. */
+
+/** @import { MatchedSpan } from './matched.js' */
+import { fetchJson, hasRoot } from '../core/api_client.js';
+import { el } from '../core/dom.js';
+import { msOf } from '../core/format.js';
+import { SERVICE } from '../core/metrics.js';
+import { HTTP_STATUS, serverError } from '../core/requests.js';
+import { textOf } from '../trace/spans.js';
+import { cellOf, csv, resultKey } from './columns.js';
+
+/** The ids of one search, whose URL has to pass proxies. */
+const IDS_MAX = 100;
+
+/**
+ * A trace, or one of its matching spans.
+ * @typedef {object} Found
+ * @property {string} id Of the trace
+ * @property {number} startMs
+ * @property {number} seconds
+ * @property {string} service
+ * @property {string} name
+ * @property {number} spans
+ * @property {number} errors
+ * @property {string[]} services
+ * @property {string} [span] The id of the longest match
+ * @property {MatchedSpan[]} matched The longest first
+ * @property {number} matches All of them, also those that were not returned
+ * @property {Found} [trace] Only a span has it
+ */
+
+/** @param {any} trace @returns {Found} */
+export function foundOf({
+  traceID: id,
+  startTimeUnixNano,
+  durationMs = 0,
+  rootServiceName: service = '',
+  rootTraceName: name = '',
+  serviceStats = {},
+  spanSets = [],
+}) {
+  /** @type {[string, { spanCount?: number, errorCount?: number }][]} */
+  const stats = Object.entries(serviceStats);
+  stats.sort(([, a], [, b]) => (b.spanCount ?? 0) - (a.spanCount ?? 0));
+  /** @type {{ spans?: MatchedSpan[], matched?: number }[]} */
+  const sets = spanSets;
+  const matched = sets.flatMap(({ spans = [] }) => spans).sort((a, b) => Number(b.durationNanos ?? 0) - Number(a.durationNanos ?? 0));
+  return {
+    id,
+    startMs: msOf(startTimeUnixNano),
+    // Traces under a millisecond have a place on the logarithmic scale, too.
+    seconds: Math.max(durationMs, Number(matched[0]?.durationNanos ?? 0) / 1e6, 0.5) / 1000,
+    service,
+    name,
+    spans: stats.reduce((total, [, one]) => total + (one.spanCount ?? 0), 0),
+    errors: stats.reduce((total, [, one]) => total + (one.errorCount ?? 0), 0),
+    services: stats.map(([name]) => name),
+    span: matched[0]?.spanID,
+    matched,
+    matches: sets.reduce((total, set) => total + (set.matched ?? 0), 0),
+  };
+}
+
+/** The chosen columns, and the fields that every row of a span needs unless a column has their key. @param {string[]} columns */
+export const spanFields = (columns) => [
+  ...columns,
+  ...[SERVICE, 'status', ...HTTP_STATUS].filter((field) => !columns.map(resultKey).includes(resultKey(field))),
+];
+
+/** @param {Found} trace @returns {Found[]} */
+export const spansOf = (trace) =>
+  trace.matched.map((span) => ({
+    ...trace,
+    trace,
+    startMs: msOf(span.startTimeUnixNano),
+    seconds: Number(span.durationNanos ?? 0) / 1e9,
+    service: textOf(span.attributes, 'service.name'),
+    name: span.name ?? '',
+    errors: Number(textOf(span.attributes, 'status') === 'error' || !!serverError(span.attributes)),
+    span: span.spanID,
+    matched: [span],
+  }));
+
+/** Names the traces without a root by their earliest topmost span. @param {Found[]} traces @returns {Promise<boolean>} Whether there are any */
+export async function nameByTopmost(traces) {
+  const rootless = traces.filter(({ service }) => !hasRoot(service));
+  for (let at = 0; at < rootless.length; at += IDS_MAX) {
+    const some = rootless.slice(at, at + IDS_MAX);
+    /** @type {{ traces?: any[] }} */
+    const answer = await fetchJson('/api/search', {
+      q: `{ trace:id =~ "${some.map(({ id }) => id.padStart(32, '0')).join('|')}" && parent = nil } | select(${SERVICE})`,
+      limit: some.length,
+      spss: 1,
+      start: Math.floor(Math.min(...some.map(({ startMs }) => startMs / 1000))),
+      end: Math.ceil(Math.max(...some.map(({ startMs, seconds }) => startMs / 1000 + Math.min(seconds, 60)))),
+    });
+    for (const { id, service, name } of (answer.traces ?? []).map(foundOf).flatMap(spansOf))
+      Object.assign(some.find((trace) => trace.id === id) ?? {}, { service, name });
+  }
+  return rootless.length > 0;
+}
+
+/** Has the browser save the rows. @param {Found[]} rows @param {string[]} [columns] Only rows of spans have them */
+export function download(rows, columns) {
+  const heads = columns ? ['span_id', 'failed', 'trace_service', 'trace_name', ...columns] : ['spans', 'errors'];
+  const lines = rows.map((row) => {
+    const { startMs, service, name, seconds, id, span = '', spans, errors, trace = row } = row;
+    const more = columns ? [span, errors, trace.service, trace.name, ...columns.map((field) => cellOf(row, field))] : [spans, errors];
+    return [new Date(startMs).toISOString(), service, name, Number((seconds * 1000).toFixed(6)), id, ...more];
+  });
+  // The byte order mark makes spreadsheets read UTF-8.
+  const file = new Blob(['\uFEFF', csv([['start', 'service', 'name', 'duration_ms', 'trace_id', ...heads], ...lines])], {
+    type: 'text/csv',
+  });
+  const href = URL.createObjectURL(file);
+  Object.assign(el('a'), { href, download: columns ? 'spans.csv' : 'traces.csv' }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+}
