@@ -230,7 +230,7 @@ async fn run_uncached(
 async fn answer(driver: Driver<'_, MetricsScan>, snapshot: &Snapshot, context: &QueryContext) -> MetricsAnswer {
     let (Sum { mut partial, held }, mut stats) = (std::mem::take(&mut *driver.operator.sum.lock()), driver.stats);
     exemplars::identify(&mut partial, snapshot, context, &mut stats).await;
-    context.budget.release(held.saturating_sub(partial.held_bytes() as u64));
+    context.budget.release(held.saturating_sub(partial.held_bytes()));
     MetricsAnswer {
         partial,
         stats,
