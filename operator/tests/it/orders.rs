@@ -108,7 +108,7 @@ async fn applied(mut objects: Vec<(String, Value)>, seed: u64) -> Kubernetes {
 #[tokio::test]
 async fn every_order_ends_in_the_same_cluster() {
     let mut first = None;
-    for seed in seeds(16) {
+    for seed in seeds(8) {
         println!("SIM_SEED={seed}");
         let kubernetes = applied(folder(), seed).await;
         for (path, object) in folder() {

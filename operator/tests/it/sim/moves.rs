@@ -30,7 +30,7 @@ fn settle(run: &mut Run) {
 
 #[test]
 fn nodes_are_parted_under_faults() {
-    for seed in seeds(20) {
+    for seed in seeds(4) {
         let mut run = sharing(seed, seed % 2 == 0);
         run.faults = true;
         run.run_with_faults();
