@@ -100,9 +100,17 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     let (Some(pod), Some(uid)) = (saved.operation.target.clone(), saved.operation.target_uid.clone()) else {
         return Next::done(saved);
     };
+    let with_move = |last_move| {
+        Box::new(SavedState {
+            last_move,
+            ..saved.clone()
+        })
+    };
     // Once the pod is evicted, the health gate holds other disruptions back.
     if view.pod(&pod).is_none_or(|seen| seen.uid != uid || seen.is_terminating) {
-        return Next::done(saved);
+        // A pod that ended for another reason says nothing about the scheduler.
+        let counts = saved.operation.step.as_deref() == Some("Evict") || interrupted(view).is_some();
+        return Next::Done(with_move(saved.last_move.clone().filter(|_| counts)));
     }
     let is_safe = is_safe(view, &pod);
     if interrupted(view) == Some(&pod) {
@@ -112,12 +120,6 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
             Next::done(saved)
         };
     }
-    let with_move = |last_move| {
-        Box::new(SavedState {
-            last_move,
-            ..saved.clone()
-        })
-    };
     let Some(room) = room(view).ok().filter(|room| room.pod == pod && is_safe) else {
         // Nothing was disrupted, so the attempt does not count.
         return Next::Done(with_move(None));

@@ -30,7 +30,8 @@ fn settle(run: &mut Run) {
 
 #[test]
 fn nodes_are_parted_under_faults() {
-    for seed in seeds(4) {
+    // Seed 17 kills the pod before its claim is deleted.
+    for seed in seeds(3).chain([17]) {
         let mut run = sharing(seed, seed % 2 == 0);
         run.faults = true;
         run.run_with_faults();
