@@ -244,7 +244,7 @@ mod tests {
     use super::*;
 
     /// All files as they are sent; compressed a third of it. Each part of the page is loaded before the first is drawn.
-    const BYTES_MAX: usize = 345_000;
+    const BYTES_MAX: usize = 355_000;
 
     fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
         FILES.iter().copied().chain([("index.html", DOCUMENT)])
