@@ -230,8 +230,8 @@ async fn home_and_map_name_the_cause_of_a_delay() {
     )
     .await;
     assert!(cause.starts_with("Since ") && cause.contains("<b>Buy</b>"), "{cause}");
-    let group = text_of(&browser, ".error-groups tbody", "no such host").await;
-    assert!(group.contains("ffffff"), "{group}");
+    let group = text_of(&browser, ".error-groups tbody", "ffffff").await;
+    assert!(group.contains("no such host"), "{group}");
     let rate = text_of(&browser, ".card strong", "/s").await;
     assert!(rate.trim_end_matches(" /s").parse::<f64>().unwrap() < 1.1, "{rate}");
     assert_eq!(browser.run(LOW_CONTRAST_TEXTS, &[]).await.unwrap(), json!([]));
@@ -466,7 +466,9 @@ async fn answers_of_500_in_one_environment_lead_to_their_spans() {
     visit(&node, &browser, "service=web&since=15m").await;
     text_of(&browser, ".services a.error", "50 %").await;
     text_of(&browser, ".error-groups", "HTTP 500").await;
-    browser.click("#environment [value=production]").await.unwrap();
+    let choose = "((one) => one.length === 3 && (one.value = 'production') && one.dispatchEvent(new Event('change')))\
+                  (document.querySelector('#environment'))";
+    browser.until(choose).await.unwrap();
     press(&browser, ".pods a.error", "100 %").await;
     press(&browser, "button", "Columns").await;
     press(&browser, "dialog label", "span.url.path").await;

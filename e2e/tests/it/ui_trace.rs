@@ -283,7 +283,7 @@ async fn the_map_leads_to_neighbours_and_then_to_traces() {
     browser.open(&address).await.unwrap();
     // Frontend, checkout, the four services that checkout calls, and a database.
     browser
-        .until("document.querySelectorAll('.service-node').length === 7")
+        .until("document.querySelectorAll('[aria-busy=false] .service-node').length === 7")
         .await
         .unwrap();
     browser.text("4 %").await.unwrap();
