@@ -110,13 +110,13 @@ async fn main() {
     let (hiding, _) = timed(node.scan()).await;
     assert_eq!(node.host.fixture.hidden.len(), leaks as usize);
     println!("erasure: hidden after {hiding:.1} s");
-    let (rewriting, _) = timed(node.run_until(5 * HOUR)).await;
+    let (rewriting, _) = timed(Box::pin(node.run_until(5 * HOUR))).await;
     assert_eq!(total(&node, |block| block.spans), spans - f64::from(leaks));
     let hours = 1e12 / bytes * rewriting / 2.0 / 3_600.0;
     println!("erasure: written again in {rewriting:.0} s by one job; 1 TB would take two jobs {hours:.1} h");
 
     node.configure(KEEP);
-    let (_, thinning) = timed(node.run_until(52 * HOUR)).await;
+    let (_, thinning) = timed(Box::pin(node.run_until(52 * HOUR))).await;
     assert_eq!(total(&node, |block| (!block.extent.is_thinned).into()), 0.0);
     assert_eq!(node.counted().await as f64, spans);
     let (nanos, ratio) = (thinning / spans * 1e9, 1.0 + thinning / storing);
