@@ -66,7 +66,12 @@ async fn percentiles_of_5000_routes_in_120_steps_fit_the_default_memory() {
     // Thirty spans in each cell are 18 million for all routes.
     for block in 0..3 {
         let of_step = |step: u8| {
-            (0..10 * ROUTES).map(move |n| span(step, 50 * block + n, 0, u64::from(step) + 1, 50 * block + n))
+            (0..10 * ROUTES).map(move |n| {
+                let mut span = span(step, 50 * block + n, 0, u64::from(step) + 1, n);
+                // So wide a range does not fit one table of counts, as 5,000 routes would not.
+                span.end_time_unix_nano = span.start_time_unix_nano + u64::from(n + 1).pow(5);
+                span
+            })
         };
         fixture.send(&(0..120).flat_map(of_step).collect::<Vec<_>>());
         fixture.flush().await;
