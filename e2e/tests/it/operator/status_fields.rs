@@ -26,10 +26,14 @@ const MAY_BE_ZERO: [&str; 4] = [
     "tracingclusters.ring.worst.id",
 ];
 /// These need nodes of the last release, or real volumes: `scenarios::upgrade` and `scenarios::reverts` check them.
-const SET_ELSEWHERE: [&str; 3] = [
+const SET_ELSEWHERE: [&str; 6] = [
     "tracingclusters.shards",
     "tracingclusters.storage.folder",
     "tracingclusters.storage.copiedAt",
+    // These need a second machine or site. The operator's `sim::moves` and `sim::recovery` depend on them.
+    "tracingclusters.lastMove.at",
+    "tracingclusters.lastMove.pod",
+    "tracingclusters.ownerSeenAt",
 ];
 /// Kubernetes' own type, copied from the spec.
 const OPAQUE: &str = "tracingclusters.effective.resources";
