@@ -56,7 +56,7 @@ pub(super) struct Seam<'a, W: Write + Send> {
 }
 
 /// [`super::merge()`] into a main block and a seam, either of which may be without spans. `sinks` gives an empty sink for each.
-/// It is called again, and the merge repeated, if a name of the summary or a whole column has left the main block.
+/// The merge is repeated with new sinks if a name of the summary or a whole column has left the main block.
 pub async fn merge_separating<W: Write + Send>(
     inputs: &[Block],
     mut sinks: impl FnMut() -> std::io::Result<[W; 2]>,
