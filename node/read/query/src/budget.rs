@@ -171,6 +171,14 @@ impl Budget {
         }
     }
 
+    /// A handle to this budget for a thread that holds a lock.
+    pub(crate) fn without_pause(&self) -> Budget {
+        Budget {
+            pause: None,
+            ..self.clone()
+        }
+    }
+
     /// A handle to this budget for reading one tenant's spans, whose [prices](crate::prices) then apply.
     pub fn for_tenant(&self, tenant: &model::TenantId) -> Budget {
         Budget {

@@ -1,6 +1,6 @@
 //! TraceQL metrics: spans measured over time, as series.
 //!
-//! Data flow: [`MetricsPlan`] → [`metrics_chunk`] per chunk → [`MetricsPartial::merge`] in any order →
+//! Data flow: [`MetricsPlan`] → [`metrics_chunk`] per chunk → [`MetricsPartial::merge`] in any order, or an [`Accumulator`] →
 //! [`MetricsPartial::finish`]. A partial result is exact except for quantiles (relative error at most
 //! [`sketch::RELATIVE_ERROR`]) and does not depend on how spans are divided into chunks: counts are integers, sums of
 //! integers and durations are exact, exemplars are chosen by hash, and if there are too many series, those with the
@@ -12,6 +12,7 @@
 //! A span is assigned to an interval by its start alone. Sample `i` covers the right-closed interval that ends at its
 //! timestamp.
 
+mod accumulator;
 pub mod attributes;
 pub mod exemplars;
 pub mod finish;
@@ -45,6 +46,7 @@ use crate::predicate::Predicate;
 use crate::source::{Chunk, ColumnRef, TimeRange};
 use crate::value::Static;
 
+pub use accumulator::Accumulator;
 pub use finish::{Series, SeriesExemplar, SeriesSet};
 pub use partial::MetricsPartial;
 use weight::Sampling;

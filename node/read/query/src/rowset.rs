@@ -211,6 +211,22 @@ pub(crate) struct RowBatch<'s> {
 }
 
 impl RowBatch<'_> {
+    /// Replaces the content of `rows` by the batch's rows, ascending.
+    pub(crate) fn list(&self, rows: &mut Vec<u32>) {
+        rows.clear();
+        for (word, base) in self.words.iter().zip((self.first..).step_by(64)) {
+            let mut bits = *word;
+            match bits {
+                u64::MAX => rows.extend(base..base + 64),
+                _ => rows.extend((0..bits.count_ones()).map(|_| {
+                    let row = base | bits.trailing_zeros();
+                    bits &= bits.wrapping_sub(1);
+                    row
+                })),
+            }
+        }
+    }
+
     /// The rows as ascending contiguous ranges; usually one range, because usually all rows are in the set.
     pub(crate) fn runs(&self) -> impl Iterator<Item = Range<u32>> {
         let (mut words, mut bits, mut base) = (self.words.iter(), 0, self.first.wrapping_sub(64));

@@ -191,10 +191,14 @@ impl BlockAggregates {
         })
     }
 
+    pub(crate) fn records(&self, block: BlockId) -> bool {
+        self.recordings.lock().contains_key(&block)
+    }
+
     /// Records a copy of the result of some of a block's jobs.
     pub(crate) fn record(&self, block: BlockId, partial: &MetricsPartial, joins: &[TraceId]) {
         let budget = &self.context.budget;
-        if !self.recordings.lock().contains_key(&block) {
+        if !self.records(block) {
             return;
         }
         let partial = partial.clone();

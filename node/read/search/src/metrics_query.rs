@@ -1,6 +1,6 @@
 //! Executes TraceQL metrics queries over every chunk of a snapshot.
 //!
-//! Each thread aggregates its own chunks, and adds them to the query's sum when they grow large. Split traces are left
+//! Threads add their chunks to one [`Accumulator`]. Split traces are left
 //! out of the chunks, joined and aggregated once: all of them if the plan needs whole traces or spans lie in parts, and
 //! otherwise only those with copies of a span ([`crate::copies`]).
 
@@ -8,11 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::{BlockId, TraceId};
-use parking_lot::Mutex;
 use query::answer::Place;
 use query::budget::Budget;
 use query::codec::{WithComparisons, decode};
-use query::metrics::{Elsewhere, MetricsPartial, MetricsPlan, metrics_chunk_at};
+use query::metrics::{Accumulator, Elsewhere, MetricsPartial, MetricsPlan, metrics_chunk_at};
 use query::source::{Chunk, TimeRange};
 
 use crate::block_aggregates::{Aggregates, BlockAggregates};
@@ -29,9 +28,6 @@ use crate::snapshot::Snapshot;
 use crate::stage::Piece;
 use crate::stats::ScanStats;
 use crate::{exemplars, parts};
-
-/// The most that a thread's own aggregates take, so that a wide result is in memory once, and not once for each thread.
-const THREAD_BYTES_MAX: usize = 256 << 10;
 
 /// The aggregates of a metrics query and its scan statistics.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -50,20 +46,13 @@ struct MetricsScan {
     plan: Arc<MetricsPlan>,
     /// Whether traces of any time may be joined at the end.
     joins: bool,
-    sum: Mutex<Sum>,
+    sum: Accumulator,
     observer: Option<MetricsObserver>,
     /// See [`measure_sample`]; empty in any other scan.
     weights: BTreeMap<BlockId, u64>,
     cache: Option<Arc<BlockAggregates>>,
     /// See [`exemplars`]. Not under a view: hidden spans would affect the choice.
     defers_exemplars: bool,
-}
-
-/// Partial aggregates, and their bytes that are charged to the budget.
-#[derive(Default)]
-struct Sum {
-    partial: MetricsPartial,
-    held: usize,
 }
 
 /// Runs a metrics query on a snapshot.
@@ -111,7 +100,7 @@ pub(crate) async fn look_up(
 ) -> Result<MetricsAnswer> {
     let mut driver = Driver::new(snapshot, context, MetricsScan::new(plan, context));
     driver.look_up(traces).await?;
-    Ok(answer(driver, snapshot, context).await)
+    answer(driver, snapshot, context).await
 }
 
 /// Scans the plan's window, and adds its cost to `stats`.
@@ -141,7 +130,7 @@ pub(crate) async fn scan_window(
         .stats
         .missing
         .extend(snapshot.thinned_note(window).filter(|_| !plan.collects()));
-    Ok(answer(driver, snapshot, context).await)
+    answer(driver, snapshot, context).await
 }
 
 /// [`measure`] without the blocks. Leaders must have scanned for [`RemotePlan::LiveMetrics`].
@@ -177,7 +166,7 @@ pub(crate) async fn measure_sample(
         },
     );
     run_uncached(&mut driver, jobs, snapshot, context).await?;
-    let Sum { partial, held } = std::mem::take(&mut *driver.operator.sum.lock());
+    let (partial, held) = take_sum(&driver.operator, snapshot, context).await?;
     context.budget.release(held);
     stats.add(driver.stats);
     Ok(partial)
@@ -197,7 +186,7 @@ pub(crate) async fn serve(
         .into_iter()
         .map(|(trace, _)| trace)
         .collect();
-    let MetricsAnswer { partial, stats, .. } = answer(driver, snapshot, context).await;
+    let MetricsAnswer { partial, stats, .. } = answer(driver, snapshot, context).await?;
     Ok((RemoteMatches::Metrics(partial, joins), stats))
 }
 
@@ -216,7 +205,7 @@ async fn run_uncached(
         let add = |block, Aggregates { mut partial, joins }| {
             partial.scale(scan.weights.get(&block).copied().unwrap_or(model::weight::ONE));
             stages.join_later(joins.into_iter().map(|trace| (trace, Piece::UNKNOWN)), budget)?;
-            scan.merge(partial, budget)
+            scan.sum.merge(partial, 0)
         };
         Ok((cache.look_up(&mut jobs, &stages.current(), budget, add)?, jobs, cache))
     });
@@ -227,26 +216,25 @@ async fn run_uncached(
     Ok(())
 }
 
-async fn answer(driver: Driver<'_, MetricsScan>, snapshot: &Snapshot, context: &QueryContext) -> MetricsAnswer {
-    let (Sum { mut partial, held }, mut stats) = (std::mem::take(&mut *driver.operator.sum.lock()), driver.stats);
+/// The aggregates, and their bytes that are charged to the budget.
+async fn take_sum(
+    scan: &Arc<MetricsScan>,
+    snapshot: &Snapshot,
+    context: &QueryContext,
+) -> query::Result<(MetricsPartial, usize)> {
+    let scan = Arc::clone(scan);
+    context.compute(&snapshot.tenant, move |_| scan.sum.finish()).await
+}
+
+async fn answer(driver: Driver<'_, MetricsScan>, snapshot: &Snapshot, context: &QueryContext) -> Result<MetricsAnswer> {
+    let ((mut partial, held), mut stats) = (take_sum(&driver.operator, snapshot, context).await?, driver.stats);
     exemplars::identify(&mut partial, snapshot, context, &mut stats).await;
     context.budget.release(held.saturating_sub(partial.held_bytes()));
-    MetricsAnswer {
+    Ok(MetricsAnswer {
         partial,
         stats,
         unfinished_to: None,
-    }
-}
-
-impl Sum {
-    /// Takes over the charge of `other`.
-    fn add(&mut self, other: Sum, budget: &Budget) -> query::Result<()> {
-        let growth = self.partial.merge_counting(other.partial, budget.limits().series_max);
-        let (before, now) = (self.held + other.held, self.held.saturating_add_signed(growth));
-        budget.release(before.saturating_sub(now));
-        self.held = before.min(now);
-        budget.hold(now - self.held).map(|()| self.held = now)
-    }
+    })
 }
 
 impl MetricsScan {
@@ -254,25 +242,17 @@ impl MetricsScan {
         Self {
             plan: Arc::clone(plan),
             joins: false,
-            sum: Mutex::new(Sum {
-                partial: MetricsPartial::new(plan),
-                held: 0,
-            }),
+            sum: Accumulator::new(plan, context.scheduler.at_once(), &context.budget),
             observer: None,
             weights: BTreeMap::new(),
             cache: None,
             defers_exemplars: context.view.is_none(),
         }
     }
-
-    /// Adds aggregates that are not charged yet.
-    fn merge(&self, partial: MetricsPartial, budget: &Budget) -> query::Result<()> {
-        self.merge_part(Sum { partial, held: 0 }, budget)
-    }
 }
 
 impl ScanOperator for MetricsScan {
-    type Part = Sum;
+    type Part = ();
 
     fn may_match(&self, site: &Site<'_>, chunk: &dyn Chunk) -> bool {
         self.plan.may_match(chunk, site.has_split)
@@ -282,7 +262,7 @@ impl ScanOperator for MetricsScan {
         &self,
         site: &Site<'_>,
         chunk: &dyn Chunk,
-        part: &mut Sum,
+        (): &mut (),
         budget: &Budget,
     ) -> query::Result<ChunkOutcome> {
         let elsewhere = Elsewhere {
@@ -299,31 +279,18 @@ impl ScanOperator for MetricsScan {
             } if self.defers_exemplars && !chunk.is_subset() => exemplars::origin(*id, block.index().fences(), *group),
             _ => None,
         };
-        let found = metrics_chunk_at(
-            &self.plan,
-            chunk,
-            site.has_split.then_some(&elsewhere),
-            origin.as_ref(),
-            budget,
-        )?;
-        let (home, mut sum) = (
-            site.job.home(),
-            Sum {
-                partial: found.partial,
-                held: found.held_bytes,
-            },
-        );
-        if let Some((cache, block)) = self.cache.as_ref().zip(home) {
-            cache.record(block, &sum.partial, &[]);
-        }
-        if let Some(weight) = home.and_then(|block| self.weights.get(&block)) {
-            sum.partial.scale(*weight);
-        }
-        // Progress reports must include the results of every job that counts as done.
-        match self.observer.is_some() || part.held + sum.held > THREAD_BYTES_MAX {
-            true => self.merge_part(sum, budget)?,
-            false => part.add(sum, budget)?,
-        }
+        let (home, elsewhere) = (site.job.home(), site.has_split.then_some(&elsewhere));
+        let recording = self
+            .cache
+            .as_ref()
+            .zip(home)
+            .filter(|(cache, block)| cache.records(*block));
+        let weight = home.and_then(|block| self.weights.get(&block));
+        let sum = (recording.is_none() && weight.is_none()).then_some(&self.sum);
+        let mut found = metrics_chunk_at(&self.plan, chunk, elsewhere, origin.as_ref(), sum, budget)?;
+        recording.inspect(|(cache, block)| cache.record(*block, &found.partial, &[]));
+        weight.inspect(|weight| found.partial.scale(**weight));
+        self.sum.merge(found.partial, found.held_bytes)?;
         Ok(ChunkOutcome {
             inspected: found.inspected,
             split: found
@@ -346,13 +313,9 @@ impl ScanOperator for MetricsScan {
         self.observer.as_ref().is_some_and(|observer| observer.wants_progress())
     }
 
-    fn merge_part(&self, part: Sum, budget: &Budget) -> query::Result<()> {
-        self.sum.lock().add(part, budget)
-    }
-
-    fn merge_live(&self, found: &[u8], budget: &Budget) -> query::Result<bool> {
+    fn merge_live(&self, found: &[u8], _: &Budget) -> query::Result<bool> {
         decode(found).map_or(Ok(false), |WithComparisons(partial)| {
-            self.merge(partial, budget).map(|()| true)
+            self.sum.merge(partial, 0).map(|()| true)
         })
     }
 
@@ -361,11 +324,11 @@ impl ScanOperator for MetricsScan {
         may_travel.then(|| (RemotePlan::Metrics(Arc::clone(&self.plan)), None))
     }
 
-    fn merge_remote(&self, found: RemoteMatches, budget: &Budget) -> query::Result<bool> {
+    fn merge_remote(&self, found: RemoteMatches, _: &Budget) -> query::Result<bool> {
         let RemoteMatches::Metrics(partial, _) = found else {
             return Ok(false);
         };
-        self.merge(partial, budget).map(|()| true)
+        self.sum.merge(partial, 0).map(|()| true)
     }
 
     fn records_blocks(&self) -> bool {
@@ -391,10 +354,10 @@ impl ScanOperator for MetricsScan {
         }
     }
 
-    fn report_progress(&self, _: &mut Sum, _: &Budget, progress: &dyn Fn() -> ScanProgress) -> query::Result<()> {
+    fn report_progress(&self, (): &mut (), _: &Budget, progress: &dyn Fn() -> ScanProgress) -> query::Result<()> {
         if let Some(observer) = &self.observer {
             let ScanProgress { stats, horizon } = progress();
-            let partial = self.sum.lock().partial.clone();
+            let partial = self.sum.so_far()?;
             let unfinished_to = if self.joins { Some(u64::MAX) } else { horizon };
             observer.show(MetricsAnswer {
                 partial,

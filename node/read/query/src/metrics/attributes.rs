@@ -4,6 +4,7 @@
 //! frequent values of each side, so a count may lack the chunks in which its value was rare. Totals are always exact.
 
 use std::cmp::Reverse;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 use std::ops::Range;
@@ -83,19 +84,31 @@ impl AttributeCounts {
         }
     }
 
-    fn drop_rare_values(&mut self) {
+    fn held_bytes(&self) -> usize {
+        104 + self
+            .values
+            .values()
+            .chain([&self.totals])
+            .map(sides_bytes)
+            .sum::<usize>()
+    }
+
+    /// Returns the bytes of the dropped values.
+    fn drop_rare_values(&mut self) -> usize {
         if self.values.len() <= limits::COMPARE_VALUES_MAX {
-            return;
+            return 0;
         }
         let sums = self
             .values
             .values()
             .map(|sides| sides.each_ref().map(|counts| counts.values().sum()));
-        if let Some(is_kept) = most_frequent(&Vec::from_iter(sums)) {
-            let mut is_kept = is_kept.into_iter();
-            self.values.retain(|_, _| is_kept.next() == Some(true));
-            self.too_many = true;
-        }
+        let Some(is_kept) = most_frequent(&Vec::from_iter(sums)) else {
+            return 0;
+        };
+        let mut is_kept = is_kept.into_iter();
+        self.too_many = true;
+        let rare = self.values.extract_if(.., |_, _| is_kept.next() != Some(true));
+        rare.map(|(_, sides)| sides_bytes(&sides)).sum()
     }
 }
 
@@ -126,25 +139,40 @@ impl Comparison {
         });
     }
 
-    pub(crate) fn merge(&mut self, other: Comparison) {
+    /// Returns the growth of [`Comparison::held_bytes`].
+    pub(crate) fn merge(&mut self, other: Comparison) -> isize {
+        let (mut added, mut removed) = (0, 0);
         for (field, theirs) in other.attributes {
-            let mine = self.attributes.entry(field).or_default();
+            let mine = match self.attributes.entry(field) {
+                Entry::Occupied(mine) => mine.into_mut(),
+                Entry::Vacant(place) => {
+                    added += place.insert(theirs).held_bytes();
+                    continue;
+                }
+            };
+            removed += sides_bytes(&mine.totals);
             add_sides(&mut mine.totals, &theirs.totals);
+            added += sides_bytes(&mine.totals);
             mine.too_many |= theirs.too_many;
             for (value, theirs) in theirs.values {
-                let known = mine.values.entry(value).and_modify(|mine| add_sides(mine, &theirs));
-                known.or_insert(theirs);
+                let known = mine.values.entry(value).and_modify(|mine| {
+                    removed += sides_bytes(mine);
+                    add_sides(mine, &theirs);
+                });
+                added += sides_bytes(known.or_insert(theirs));
             }
-            mine.drop_rare_values();
+            removed += mine.drop_rare_values();
         }
+        added.cast_signed() - removed.cast_signed()
     }
 
     pub(crate) fn held_bytes(&self) -> usize {
-        let of = |counts: &[Counts; 2]| (counts[0].len() + counts[1].len()) * 24;
-        let attribute =
-            |a: &AttributeCounts| 200 + of(&a.totals) + a.values.values().map(|counts| 96 + of(counts)).sum::<usize>();
-        self.attributes.values().map(attribute).sum()
+        self.attributes.values().map(AttributeCounts::held_bytes).sum()
     }
+}
+
+fn sides_bytes(counts: &[Counts; 2]) -> usize {
+    96 + (counts[0].len() + counts[1].len()) * 24
 }
 
 /// Intrinsics that are compared like attributes.

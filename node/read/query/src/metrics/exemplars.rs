@@ -110,7 +110,8 @@ impl ExemplarTraces {
 
     pub(crate) fn merge(&mut self, other: ExemplarTraces) {
         self.most = self.most.max(other.most);
-        self.hashes.extend(other.hashes);
+        let worst = self.hashes.last().copied().filter(|_| self.hashes.len() >= self.most);
+        self.hashes.extend(other.hashes.range(..=worst.unwrap_or(u64::MAX)));
         while self.hashes.len() > self.most {
             self.hashes.pop_last();
         }
@@ -125,12 +126,11 @@ pub(super) struct ExemplarCandidates {
 }
 
 impl ExemplarCandidates {
-    /// The exemplar of a group and interval.
-    pub(super) fn take(&mut self, cell: (u32, u32)) -> Option<Exemplar> {
-        match self.by_cell.is_empty() {
-            true => None,
-            false => self.by_cell.remove(&packed(cell)),
-        }
+    /// The exemplars with their groups and intervals, in any order.
+    pub(super) fn iter(&self) -> impl Iterator<Item = ((u32, u32), &Exemplar)> {
+        self.by_cell
+            .iter()
+            .map(|(cell, exemplar)| (((cell >> 32) as u32, *cell as u32), exemplar))
     }
 }
 

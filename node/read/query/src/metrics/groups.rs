@@ -238,7 +238,7 @@ fn is_single_valued(rows: usize, group: &Group<'_>) -> bool {
                 let repeats = at_rows.windows(2).any(|pair| pair[0] == pair[1]);
                 // A span may carry one key twice, with values of two types.
                 let shared = several && at_rows.iter().any(|row| taken.contains(*row));
-                at_rows.iter().for_each(|row| taken.insert(*row));
+                at_rows.iter().filter(|_| several).for_each(|row| taken.insert(*row));
                 !repeats && !shared
             }
         };
@@ -254,20 +254,21 @@ fn is_single_valued(rows: usize, group: &Group<'_>) -> bool {
     })
 }
 
-/// Encodes a dictionary column with a value in every row. Each dictionary entry is decoded once, on first use.
-fn encode_dense(ids: &[u32], dict: &DictView<'_>, logical_type: LogicalType, codes: &mut [u32], encoder: &mut Encoder) {
-    let mut by_id = vec![UNSEEN; dict.len()];
-    for (code, id) in codes.iter_mut().zip(ids) {
-        let known = by_id.get(*id as usize).copied().unwrap_or(NIL);
-        let of_id = if known == UNSEEN {
-            let new = encoder.code_of(dict, *id as usize, logical_type);
-            by_id[*id as usize] = new;
-            new
-        } else {
-            known
-        };
-        if *code == NIL {
-            *code = of_id;
+/// Encodes a column with a dictionary of `entries`. Each is decoded once, on first use.
+fn encode_ids(
+    rows: impl Iterator<Item = usize>,
+    ids: &[u32],
+    entries: usize,
+    codes: &mut [u32],
+    mut code_of: impl FnMut(usize) -> u32,
+) {
+    let mut by_id = vec![UNSEEN; entries];
+    for (row, id) in rows.zip(ids) {
+        if let (code @ &mut NIL, Some(known)) = (&mut codes[row], by_id.get_mut(*id as usize)) {
+            if *known == UNSEEN {
+                *known = code_of(*id as usize);
+            }
+            *code = *known;
         }
     }
 }
@@ -276,17 +277,15 @@ fn encode_dense(ids: &[u32], dict: &DictView<'_>, logical_type: LogicalType, cod
 fn encode_group(ctx: &Context<'_>, group: &Group<'_>, codes: &mut [u32], encoder: &mut Encoder) -> Result<()> {
     for column in group.columns.iter() {
         let view = column.view();
-        if let (Rows::All, Values::Dict { ids, dict }) = (view.rows, view.values)
-            && codes.len() == ids.len()
-        {
+        if let Values::Dict { ids, dict } = view.values {
             ctx.budget.check()?;
-            encode_dense(ids, &dict, group.logical_type, codes, encoder);
+            let code_of = |id| encoder.code_of(&dict, id, group.logical_type);
+            match view.rows {
+                Rows::All => encode_ids(0..codes.len(), ids, dict.len(), codes, code_of),
+                Rows::Sparse(rows) => encode_ids(rows.iter().map(|row| *row as usize), ids, dict.len(), codes, code_of),
+            }
             continue;
         }
-        let mut by_id: Vec<Option<u32>> = match view.values {
-            Values::Dict { dict, .. } => vec![None; dict.len()],
-            _ => Vec::new(),
-        };
         let mut by_int: HashMap<i64, u32> = HashMap::new();
         for at in 0..view.values.len() {
             if at % BATCH == 0 {
@@ -300,15 +299,6 @@ fn encode_group(ctx: &Context<'_>, group: &Group<'_>, codes: &mut [u32], encoder
                 continue;
             }
             codes[row] = match view.values {
-                Values::Dict { ids, dict } => match by_id.get_mut(ids[at] as usize) {
-                    None => NIL,
-                    Some(Some(code)) => *code,
-                    Some(slot) => {
-                        let code = encoder.code_of(&dict, ids[at] as usize, group.logical_type);
-                        *slot = Some(code);
-                        code
-                    }
-                },
                 Values::Int(values) => *by_int
                     .entry(values[at])
                     .or_insert_with(|| encoder.code(group.logical_type.of_int(values[at]))),

@@ -136,7 +136,7 @@ pub struct Exemplar {
 
 impl Exemplar {
     /// Whether this exemplar is preferred to `other`.
-    fn is_before(&self, other: &Exemplar) -> bool {
+    pub(super) fn is_before(&self, other: &Exemplar) -> bool {
         let rank = |one: &Exemplar| -> Rank { (one.hash, one.trace_id, one.span_id, one.unix_nanos) };
         (rank(self), self.value) < (rank(other), other.value)
     }
@@ -367,13 +367,13 @@ impl LegPartial {
         dropped
     }
 
-    fn held_bytes_beside_groups(&self) -> usize {
-        self.chosen.hashes.len() * 16 + self.comparison.held_bytes() + self.collected.held_bytes()
+    fn held_bytes_beside_counts(&self) -> usize {
+        self.chosen.hashes.len() * 16 + self.collected.held_bytes()
     }
 
     /// Returns the growth of the held bytes.
     fn merge(&mut self, other: LegPartial, series_max: usize) -> isize {
-        let mut growth = -self.held_bytes_beside_groups().cast_signed();
+        let mut growth = -self.held_bytes_beside_counts().cast_signed();
         for (key, timeline) in other.groups {
             growth += match self.groups.entry(key) {
                 Entry::Occupied(known) => known.into_mut().merge(timeline),
@@ -388,9 +388,9 @@ impl LegPartial {
             .unwrap_or_default();
         let dropped = beyond.values().map(Timeline::held_bytes).sum::<usize>() + self.shrink(series_max);
         self.chosen.merge(other.chosen);
-        self.comparison.merge(other.comparison);
+        growth += self.comparison.merge(other.comparison);
         self.collected.merge(other.collected);
-        growth + self.held_bytes_beside_groups().cast_signed() - dropped.cast_signed()
+        growth + self.held_bytes_beside_counts().cast_signed() - dropped.cast_signed()
     }
 }
 
@@ -502,7 +502,9 @@ impl MetricsPartial {
     /// Approximate memory use in bytes, for the query's budget.
     pub fn held_bytes(&self) -> usize {
         let leg_bytes = |leg: &LegPartial| {
-            leg.groups.values().map(Timeline::held_bytes).sum::<usize>() + leg.held_bytes_beside_groups()
+            leg.groups.values().map(Timeline::held_bytes).sum::<usize>()
+                + leg.comparison.held_bytes()
+                + leg.held_bytes_beside_counts()
         };
         self.legs.iter().map(leg_bytes).sum()
     }

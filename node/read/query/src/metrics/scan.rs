@@ -14,11 +14,10 @@ use super::attributes::{Side, compare_rows};
 use super::exemplars::{self, ExemplarCandidates, Origin};
 use super::groups::group_rows;
 use super::partial::{LegPartial, MetricsPartial, seconds};
-use super::series_cells::{OUT_OF_RANGE, SeriesCells, only_interval, start_seconds};
-use super::tables::Buckets;
-use super::tally::{Batch, Tally};
+use super::series_cells::{SeriesCells, only_interval, start_seconds};
+use super::tally::{Batch, Shape, Tally};
 use super::weight::Weights;
-use super::{Leg, MetricsPlan};
+use super::{Accumulator, Leg, MetricsPlan};
 use crate::ast::Function;
 use crate::budget::{BATCH, Budget};
 use crate::engine::context::{Context, Ints};
@@ -77,7 +76,7 @@ pub fn metrics_chunk(
     elsewhere: Option<&Elsewhere<'_>>,
     budget: &Budget,
 ) -> Result<ChunkMetrics> {
-    measure_chunk(plan, chunk, elsewhere, plan.needs_whole_trace(), None, budget)
+    measure_chunk(plan, chunk, elsewhere, plan.needs_whole_trace(), None, None, budget)
 }
 
 /// [`metrics_chunk`] for a scan that joins split traces whatever the plan, because their spans may lie in parts.
@@ -87,7 +86,7 @@ pub fn metrics_chunk_joining(
     elsewhere: Option<&Elsewhere<'_>>,
     budget: &Budget,
 ) -> Result<ChunkMetrics> {
-    metrics_chunk_at(plan, chunk, elsewhere, None, budget)
+    metrics_chunk_at(plan, chunk, elsewhere, None, None, budget)
 }
 
 /// [`metrics_chunk_joining`]; every chunk gives its own exemplars.
@@ -102,16 +101,18 @@ pub fn metrics_chunk_sampling(
     metrics_chunk_joining(plan, chunk, elsewhere, budget)
 }
 
-/// [`metrics_chunk_joining`] whose exemplars only name their rows, if the chunk has an `origin`.
+/// [`metrics_chunk_joining`] whose exemplars only name their rows, if the chunk has an `origin`. Series go to the `accumulator`, if
+/// there is one, and the rest of the result has to be merged into it.
 pub fn metrics_chunk_at(
     plan: &MetricsPlan,
     chunk: &dyn Chunk,
     elsewhere: Option<&Elsewhere<'_>>,
     origin: Option<&Origin>,
+    accumulator: Option<&Accumulator>,
     budget: &Budget,
 ) -> Result<ChunkMetrics> {
     let needs_whole = plan.needs_whole_trace() || elsewhere.is_some();
-    measure_chunk(plan, chunk, elsewhere, needs_whole, origin, budget)
+    measure_chunk(plan, chunk, elsewhere, needs_whole, origin, accumulator, budget)
 }
 
 /// All pipelines must see a trace the same way, so `needs_whole` holds for all of them.
@@ -121,6 +122,7 @@ fn measure_chunk(
     elsewhere: Option<&Elsewhere<'_>>,
     needs_whole: bool,
     origin: Option<&Origin>,
+    accumulator: Option<&Accumulator>,
     budget: &Budget,
 ) -> Result<ChunkMetrics> {
     let mut found = ChunkMetrics {
@@ -152,7 +154,7 @@ fn measure_chunk(
     }
     let is_split = elsewhere.filter(|_| needs_whole).map(|elsewhere| elsewhere.is_split);
     let mut split: BTreeMap<TraceId, (u64, Marks)> = BTreeMap::new();
-    for (leg, partial) in plan.legs.iter().zip(&mut found.partial.legs) {
+    for (at, (leg, partial)) in plan.legs.iter().zip(&mut found.partial.legs).enumerate() {
         let mut rows = match leg.spans.only_filter() {
             Some(predicate) if !needs_whole => filter(&ctx, predicate, &in_time)?,
             _ => {
@@ -181,7 +183,7 @@ fn measure_chunk(
             partial.collected = collection.collect(&ctx, &rows)?;
         } else if !rows.is_empty() {
             chunk.expect(&expected_of(&ctx, plan, leg, origin))?;
-            measure(&ctx, plan, leg, &rows, origin, partial)?;
+            measure(&ctx, plan, at, &rows, origin, accumulator, partial)?;
         }
     }
     if let Some(is_split) = is_split.filter(|_| plan.legs.iter().all(Leg::counts_only_steps)) {
@@ -363,15 +365,17 @@ enum Measure<'p, 'c> {
     Field(Runner<'p, 'c>),
 }
 
-/// Measures `rows` into `partial`.
+/// Measures `rows` for the pipeline `at`, into the accumulator or else into `partial`.
 fn measure(
     ctx: &Context<'_>,
     plan: &MetricsPlan,
-    leg: &Leg,
+    at: usize,
     rows: &RowSet,
     origin: Option<&Origin>,
+    accumulator: Option<&Accumulator>,
     partial: &mut LegPartial,
 ) -> Result<()> {
+    let leg = &plan.legs[at];
     if let (Function::Compare { window_unix_nanos, .. }, Some(selection)) = (&leg.first.function, &leg.selection) {
         let mut selected = filter(ctx, selection, rows)?;
         if let Some((from, to)) = window_unix_nanos {
@@ -411,14 +415,11 @@ fn measure(
     }
     let (groups, keys) = group_rows(ctx, &leg.spans.choices, &leg.first.by, rows)?;
     let series_cells = SeriesCells::new(ctx, &plan.intervals, groups.by_row())?;
-    let mut tally = Tally::new(rows.len(), keys.len(), series_cells.range(), &leg.first.function);
-    let counted = match &source {
-        Measure::Field(runner) => &tally_field(ctx, rows, &series_cells, &mut tally, runner, &weights)?,
-        Measure::Nothing | Measure::Duration(_) => {
-            tally_spans(ctx, rows, &series_cells, &mut tally, durations, (leg, &weights))?;
-            rows
-        }
+    let values = match &source {
+        Measure::Field(runner) => Some(field_values(ctx, rows, runner)?),
+        Measure::Nothing | Measure::Duration(_) => None,
     };
+    let counted = values.as_ref().map_or(rows, |(rows, _)| rows);
     // A row's exemplar value; computed for few rows.
     let shown = |row: u32| {
         Ok(match &source {
@@ -435,69 +436,81 @@ fn measure(
         0 => ExemplarCandidates::default(),
         most => exemplars::choose_candidates(ctx, most, origin, counted, &|row| series_cells.at(row), &shown)?,
     };
-    tally.finish(ctx, &keys, candidates, partial)
+    let shape = Shape {
+        rows: rows.len(),
+        keys: &keys,
+        range: series_cells.range(),
+    };
+    let add = |place: &mut Option<Tally>| {
+        let (tally, groups, full) = match place.take().map(|mut tally| (tally.admit(shape), tally)) {
+            Some((Some(groups), tally)) => (tally, groups, None),
+            former => {
+                let (tally, groups) = Tally::new(shape, &leg.first.function);
+                (tally, groups, former.map(|(_, full)| full))
+            }
+        };
+        let tally = place.insert(tally);
+        for (row, value) in values.iter().flat_map(|(_, values)| values) {
+            if let Some(((group, index), number)) = series_cells.at(*row).zip(seconds(value)) {
+                let slot = tally.slot(groups[group as usize], index);
+                tally.add(slot, value, number, weights.of(*row));
+            }
+        }
+        if values.is_none() {
+            tally_spans(rows, &series_cells, (tally, &groups), durations, &weights);
+        }
+        tally.offer(candidates, &groups);
+        full
+    };
+    ctx.budget.check()?;
+    if let Some(accumulator) = accumulator {
+        return accumulator.tally(at, add);
+    }
+    let mut tally = None;
+    add(&mut tally);
+    *partial = tally
+        .map(|tally| tally.finish(ctx.budget))
+        .transpose()?
+        .unwrap_or_default();
+    Ok(())
 }
 
 /// Counts spans, and measures their durations if any are given.
 fn tally_spans(
-    ctx: &Context<'_>,
     rows: &RowSet,
     series_cells: &SeriesCells<'_, '_>,
-    tally: &mut Tally,
+    (tally, groups): (&mut Tally, &[u32]),
     durations: &[i64],
-    (leg, weights): (&Leg, &Weights<'_>),
-) -> Result<()> {
-    let is_unweighted = matches!(weights, Weights::Unweighted);
-    let buckets = match &leg.first.function {
-        Function::QuantileOverTime(..) if is_unweighted => Some(Buckets::of(durations, rows)),
-        _ => None,
-    };
-    let first_slots = series_cells.first_slots(tally)?;
-    let needs_rows = !is_unweighted || !durations.is_empty();
-    let mut batch = Batch::default();
+    weights: &Weights<'_>,
+) {
+    let (first_slots, mut batch) = (series_cells.first_slots(tally), Batch::default());
     for part in rows.batches() {
-        ctx.budget.check()?;
+        part.list(&mut batch.rows);
         match &first_slots {
-            Some(first_slots) => series_cells.slot_all(&part, first_slots, needs_rows, &mut batch),
-            None => series_cells.slot(&part, tally, &mut batch)?,
+            Some(first_slots) => series_cells.slot_all(first_slots, groups, &mut batch),
+            None => series_cells.slot(tally, groups, &mut batch),
         }
-        if !tally.count(&batch, weights) {
-            return Err(OUT_OF_RANGE);
-        }
+        tally.count(&batch, weights);
         if !durations.is_empty() {
-            tally.measure(&batch, durations, weights, buckets.as_ref());
+            tally.measure(&batch, durations, weights);
         }
     }
-    Ok(())
 }
 
-/// Measures a field, of which a row may have no value or several. Returns the rows that have a value.
-fn tally_field<'c>(
-    ctx: &Context<'c>,
-    rows: &RowSet,
-    series_cells: &SeriesCells<'_, '_>,
-    tally: &mut Tally,
-    runner: &Runner<'_, 'c>,
-    weights: &Weights<'_>,
-) -> Result<RowSet> {
-    let mut counted = RowSet::empty(ctx.rows);
+/// The rows in which a field has a number, and each number with its row.
+fn field_values<'c>(ctx: &Context<'c>, rows: &RowSet, runner: &Runner<'_, 'c>) -> Result<(RowSet, Vec<(u32, Static)>)> {
+    let (mut counted, mut values) = (RowSet::empty(ctx.rows), Vec::new());
     for (i, row) in rows.iter().enumerate() {
         if i % BATCH == 0 {
             ctx.budget.check()?;
         }
-        let Some((group, index)) = series_cells.at(row) else {
-            continue;
-        };
-        let cell = runner.run(ctx, row)?;
-        let mut slot = None;
-        for value in cell.items() {
+        for value in runner.run(ctx, row)?.items() {
             let value = value.spelled();
-            let Some(number) = seconds(&value) else { continue };
-            let at = slot.or_else(|| tally.slot(group, index)).ok_or(OUT_OF_RANGE)?;
-            slot = Some(at);
-            tally.add(at, &value, number, weights.of(row));
-            counted.insert(row);
+            if seconds(&value).is_some() {
+                values.push((row, Static::clone(&value)));
+                counted.insert(row);
+            }
         }
     }
-    Ok(counted)
+    Ok((counted, values))
 }

@@ -12,10 +12,6 @@ use super::Intervals;
 use super::tally::{Batch, Tally};
 use crate::engine::context::{Context, Ints};
 use crate::error::{Error, Result};
-use crate::rowset::RowBatch;
-
-/// Only corrupt storage causes this error.
-pub(super) const OUT_OF_RANGE: Error = Error::inconsistent("a span starts outside of its chunk's range");
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -100,56 +96,50 @@ impl<'a, 'c> SeriesCells<'a, 'c> {
         self.range
     }
 
-    /// The first slot of the interval of each start second, or a single entry if all rows share an interval; see
-    /// [`Tally::first_slot`]. `None` if rows have to be assigned one by one.
-    pub(super) fn first_slots(&self, tally: &Tally) -> Result<Option<Vec<u32>>> {
-        if !tally.is_dense() {
-            return Ok(None);
+    /// The first slot of the interval of each start second, or a single entry if all rows share an interval. `None` if rows have
+    /// to be assigned one by one.
+    pub(super) fn first_slots(&self, tally: &mut Tally) -> Option<Vec<u32>> {
+        match &self.row_intervals {
+            _ if !tally.is_dense() => None,
+            RowIntervals::Same(index) => Some(vec![tally.slot(0, *index)]),
+            RowIntervals::Seconds(_, intervals) => Some(
+                intervals
+                    .iter()
+                    .map(|index| index.map_or(0, |index| tally.slot(0, index)))
+                    .collect(),
+            ),
+            RowIntervals::Starts(_) => None,
         }
-        let first: Option<Vec<u32>> = match &self.row_intervals {
-            RowIntervals::Same(index) => tally.first_slot(Some(*index)).map(|first| vec![first]),
-            RowIntervals::Seconds(_, intervals) => intervals.iter().map(|index| tally.first_slot(*index)).collect(),
-            RowIntervals::Starts(_) => return Ok(None),
-        };
-        first.map(Some).ok_or(OUT_OF_RANGE)
     }
 
-    /// Fills `batch` with the slots of all rows and, if `needs_rows`, with the rows. Each case has its own tight loop.
-    pub(super) fn slot_all(&self, rows: &RowBatch<'_>, first_slots: &[u32], needs_rows: bool, batch: &mut Batch) {
-        batch.rows.clear();
-        let slots = &mut batch.slots;
+    /// Gives each row of `batch` its slot. `numbers` are the tally's numbers of the chunk's groups. Each case has its own tight loop.
+    pub(super) fn slot_all(&self, first_slots: &[u32], numbers: &[u32], Batch { rows, slots }: &mut Batch) {
+        let rows = rows.iter().map(|row| *row as usize);
         slots.clear();
-        let same = first_slots.first().copied().unwrap_or_default();
-        for run in rows.runs() {
-            if needs_rows {
-                batch.rows.extend(run.clone());
+        match &self.row_intervals {
+            RowIntervals::Seconds(seconds, _) => {
+                let seconds = seconds.rows.as_slice();
+                slots.extend(rows.clone().map(|row| first_slots[seconds[row] as usize]));
             }
-            let run = run.start as usize..run.end as usize;
-            match (&self.row_intervals, self.groups.map(|groups| &groups[run.clone()])) {
-                (RowIntervals::Seconds(seconds, _), Some(groups)) => {
-                    let both = seconds.rows[run].iter().zip(groups);
-                    slots.extend(both.map(|(second, group)| first_slots[*second as usize].wrapping_add(*group)));
-                }
-                (RowIntervals::Seconds(seconds, _), None) => {
-                    slots.extend(seconds.rows[run].iter().map(|second| first_slots[*second as usize]));
-                }
-                (_, Some(groups)) => slots.extend(groups.iter().map(|group| same.wrapping_add(*group))),
-                (_, None) => slots.extend(run.map(|_| same)),
+            _ => slots.resize(rows.len(), first_slots[0]),
+        }
+        if let Some(groups) = self.groups {
+            for (slot, row) in slots.iter_mut().zip(rows) {
+                *slot = slot.wrapping_add(numbers[groups[row] as usize]);
             }
         }
     }
 
-    /// Puts the rows that are in an interval into `batch`, with their slots.
-    pub(super) fn slot(&self, rows: &RowBatch<'_>, tally: &mut Tally, batch: &mut Batch) -> Result<()> {
-        batch.rows.clear();
-        batch.slots.clear();
-        for row in rows.runs().flatten() {
-            if let Some((group, index)) = self.at(row) {
-                batch.rows.push(row);
-                batch.slots.push(tally.slot(group, index).ok_or(OUT_OF_RANGE)?);
-            }
-        }
-        Ok(())
+    /// Keeps the rows of `batch` that are in an interval, and gives them their slots.
+    pub(super) fn slot(&self, tally: &mut Tally, numbers: &[u32], Batch { rows, slots }: &mut Batch) {
+        slots.clear();
+        rows.retain(|row| {
+            let slot = self
+                .at(*row)
+                .map(|(group, index)| tally.slot(numbers[group as usize], index));
+            slots.extend(slot);
+            slot.is_some()
+        });
     }
 
     /// Group and interval of a row; None if it is in no interval.

@@ -10,9 +10,8 @@ use model::weight::ONE;
 
 use super::partial::Log2Bucket;
 use super::sketch::{NanosCodes, Sketch, VALUES_MAX};
-use super::tally::{Batch, LANES};
+use super::tally::Batch;
 use super::weight::mix;
-use crate::rowset::RowSet;
 
 /// A cheap integer hash. The keys are internal, so clients cannot force collisions.
 #[derive(Default)]
@@ -43,6 +42,10 @@ impl Codes {
         *self.0.entry(key).or_default() += weight;
     }
 
+    pub(super) fn held_bytes(&self) -> usize {
+        self.0.len() * 24
+    }
+
     /// Slot, bucket, weight; ascending.
     pub(super) fn all(&self) -> impl Iterator<Item = (u32, i32, u64)> {
         let mut all: Vec<(u64, u64)> = self.0.iter().map(|(key, weight)| (*key, *weight)).collect();
@@ -52,213 +55,70 @@ impl Codes {
     }
 }
 
-/// Durations of a chunk's rows by slot and bucket.
-pub(super) enum BucketCounts {
-    /// Counted directly, if a table of all slots fits into the CPU caches.
-    Table {
-        first: i32,
-        width: usize,
-        /// By slot, then by bucket relative to `first`, with a last entry for zeros.
-        counts: Vec<u32>,
-    },
-    /// Otherwise rows are sorted by slot at the end, and each slot is counted separately.
-    Rows {
-        first: i32,
-        /// The rows' bucket numbers from [`Buckets`], relative to its first.
-        buckets: Vec<u16>,
-        /// The slot of each entry of `buckets`.
-        slots: Vec<u32>,
-    },
+/// The bucket and the slot of each duration. A table of all slots and buckets would not fit the processor's caches, so they are
+/// sorted by slot at the end.
+#[derive(Default)]
+pub(super) struct DurationCodes {
+    codes: Vec<u16>,
+    slots: Vec<u32>,
 }
 
-/// The maximum number of counts in a table of all slots: 1 MiB.
-const TABLE_MAX: usize = 1 << 18;
-
-impl BucketCounts {
-    /// `slots` is an exclusive upper bound of the slot numbers; `usize::MAX` if unknown.
-    pub(super) fn new(buckets: &Buckets, slots: usize) -> BucketCounts {
-        // One extra bucket for zeros.
-        let width = buckets.count + 1;
-        match slots.saturating_mul(width) <= TABLE_MAX {
-            true => BucketCounts::Table {
-                first: buckets.first,
-                width,
-                counts: vec![0; slots * width],
-            },
-            false => BucketCounts::Rows {
-                first: buckets.first,
-                buckets: Vec::new(),
-                slots: Vec::new(),
-            },
-        }
-    }
-
+impl DurationCodes {
     pub(super) fn add(&mut self, batch: &Batch, durations: &[i64]) {
-        let (BucketCounts::Table { first, .. } | BucketCounts::Rows { first, .. }) = *self;
         let codes = NanosCodes::get();
-        // The cast cannot overflow: all possible durations span about two thousand buckets.
-        let buckets_of = batch.rows.iter().map(|row| match durations[*row as usize] {
-            nanos @ 1.. => (codes.of(nanos) - first) as u16,
-            _ => ZERO_DURATION,
-        });
-        match self {
-            BucketCounts::Table { width, counts, .. } => {
-                for (slot, bucket) in batch.slots.iter().zip(buckets_of) {
-                    let at = usize::from(bucket).min(*width - 1);
-                    if let Some(count) = counts.get_mut(*slot as usize * *width + at) {
-                        *count = count.wrapping_add(1);
-                    }
-                }
-            }
-            BucketCounts::Rows { buckets, slots, .. } => {
-                slots.extend_from_slice(&batch.slots);
-                buckets.extend(buckets_of);
-            }
-        }
+        self.slots.extend_from_slice(&batch.slots);
+        // The code of the longest duration is about 51,000.
+        self.codes
+            .extend(batch.rows.iter().map(|row| codes.of(durations[*row as usize]) as u16));
     }
 
-    /// Groups the counts by slot. All slots are below `count`.
-    pub(super) fn by_slot(self, count: usize) -> Sketches {
-        let (first, buckets, slots) = match self {
-            BucketCounts::Table { first, width, counts } => return Sketches::Counted { first, width, counts },
-            BucketCounts::Rows { first, buckets, slots } => (first, buckets, slots),
-        };
-        // A counting sort. Adjacent rows usually share a slot, and incrementing a just-written counter stalls on that
-        // write, so each slot has several segments, filled round-robin. The array holds first their lengths, then
-        // their start offsets, and finally their end offsets.
-        let mut segments = vec![[0u32; LANES]; count];
-        for slots in slots.chunks(LANES) {
-            for (lane, slot) in slots.iter().enumerate() {
-                segments[*slot as usize][lane] += 1;
-            }
-        }
+    pub(super) fn held_bytes(&self) -> usize {
+        self.codes.len() * 8
+    }
+
+    /// A counting sort. All slots are below `count`. `None` if there are no durations.
+    pub(super) fn by_slot(self, count: usize) -> Option<Sketches> {
+        self.slots.first()?;
+        // First the lengths, then the starts, and finally the ends.
+        let mut ends = vec![0_u32; count];
+        self.slots.iter().for_each(|slot| ends[*slot as usize] += 1);
         let mut next = 0;
-        for segment in segments.iter_mut().flatten() {
-            next += std::mem::replace(segment, next);
+        ends.iter_mut().for_each(|end| next += std::mem::replace(end, next));
+        let mut codes = vec![0; self.codes.len()];
+        for (slot, code) in self.slots.iter().zip(&self.codes) {
+            let next = &mut ends[*slot as usize];
+            codes[*next as usize] = *code;
+            *next += 1;
         }
-        let mut sorted = vec![0; buckets.len()];
-        for (slots, buckets) in slots.chunks(LANES).zip(buckets.chunks(LANES)) {
-            for (lane, (slot, bucket)) in slots.iter().zip(buckets).enumerate() {
-                let next = &mut segments[*slot as usize][lane];
-                sorted[*next as usize] = *bucket;
-                *next += 1;
-            }
-        }
-        Sketches::Sorted {
-            first,
-            buckets: sorted,
-            ends: segments.iter().map(|[.., last]| *last).collect(),
-            counts: vec![0; BUCKETS],
-            used: Box::new([0; BUCKETS / 64]),
-        }
+        Some(Sketches { codes, ends })
     }
 }
-
-/// An upper bound on the number of buckets for any duration.
-const BUCKETS: usize = 1 << 12;
 
 /// Builds the sketch of each slot on demand.
-pub(super) enum Sketches {
-    /// See [`BucketCounts::Table`].
-    Counted { first: i32, width: usize, counts: Vec<u32> },
-    Sorted {
-        first: i32,
-        buckets: Vec<u16>,
-        /// By slot, where its buckets end.
-        ends: Vec<u32>,
-        /// Scratch counts by bucket; reset to zero after each slot.
-        counts: Vec<u32>,
-        /// A bit for each bucket with a nonzero count.
-        used: Box<[u64; BUCKETS / 64]>,
-    },
+pub(super) struct Sketches {
+    codes: Vec<u16>,
+    /// By slot, where its codes end.
+    ends: Vec<u32>,
 }
 
 impl Sketches {
     /// `None` if the slot has no durations.
-    pub(super) fn of(&mut self, slot: usize) -> Option<Sketch> {
-        let (zeros, counts) = match self {
-            Sketches::Counted { first, width, counts } => {
-                let (zeros, counts) = counts.get(slot * *width..(slot + 1) * *width)?.split_last()?;
-                // Branchless, because the used buckets are unpredictable: each is written, and overwritten by the next
-                // if it was empty.
-                let mut used = vec![(0, 0); counts.len() + 1];
-                let mut len = 0;
-                for (code, count) in (*first..).zip(counts) {
-                    used[len] = (code, u64::from(*count) * ONE);
-                    len += usize::from(*count > 0);
-                }
-                (u64::from(*zeros), used[..len].to_vec())
-            }
-            Sketches::Sorted {
-                first,
-                buckets,
-                ends,
-                counts,
-                used,
-            } => {
-                let start = slot.checked_sub(1).map_or(0, |before| ends[before]);
-                let own = buckets.get(start as usize..ends[slot] as usize)?;
-                if (1..=VALUES_MAX).contains(&own.len()) {
-                    let code = |bucket: &u16| {
-                        if *bucket == ZERO_DURATION {
-                            0
-                        } else {
-                            *first as u16 + bucket
-                        }
-                    };
-                    return Some(Sketch::of_values(own.iter().map(code).collect()));
-                }
-                let mut zeros = 0;
-                for bucket in own {
-                    let at = usize::from(*bucket);
-                    match counts.get_mut(at) {
-                        Some(count) => {
-                            *count += 1;
-                            used[at / 64] |= 1 << (at % 64);
-                        }
-                        None => zeros += 1,
-                    }
-                }
-                let distinct: u32 = used.iter().map(|word| word.count_ones()).sum();
-                let mut found = Vec::with_capacity(distinct as usize);
-                for (at, word) in used.iter_mut().enumerate() {
-                    while *word != 0 {
-                        let bucket = at * 64 + word.trailing_zeros() as usize;
-                        let count = std::mem::take(&mut counts[bucket]);
-                        found.push((*first + bucket as i32, u64::from(count) * ONE));
-                        *word &= *word - 1;
-                    }
-                }
-                (zeros, found)
-            }
-        };
-        (zeros > 0 || !counts.is_empty()).then(|| Sketch::of_codes(zeros * ONE, counts))
-    }
-}
-
-/// The range of the buckets of some durations.
-pub(super) struct Buckets {
-    /// The code of the shortest duration above zero.
-    first: i32,
-    /// The number of buckets from `first` up to that of the longest duration.
-    count: usize,
-}
-
-/// In place of an offset from [`Buckets::first`], for durations of zero or less.
-const ZERO_DURATION: u16 = u16::MAX;
-
-impl Buckets {
-    pub(super) fn of(durations: &[i64], rows: &RowSet) -> Buckets {
-        // Zeros have a bucket far from all others.
-        let above = rows
-            .iter()
-            .map(|row| durations[row as usize])
-            .filter(|nanos| *nanos > 0);
-        let (shortest, longest) = above.fold((i64::MAX, 0), |(low, high), nanos| (nanos.min(low), nanos.max(high)));
-        let codes = NanosCodes::get();
-        let first = codes.of(shortest);
-        let count = usize::try_from(codes.of(longest) - first + 1).unwrap_or(0);
-        Buckets { first, count }
+    pub(super) fn of(&self, slot: usize) -> Option<Sketch> {
+        let start = slot.checked_sub(1).map_or(0, |before| self.ends[before]);
+        let own = &self.codes[start as usize..self.ends[slot] as usize];
+        if own.len() <= VALUES_MAX {
+            return (!own.is_empty()).then(|| Sketch::of_values(own.to_vec()));
+        }
+        // The code 0 lies far below all others, and is counted just before them.
+        let before = own.iter().map(|code| code.wrapping_sub(1)).min()?;
+        let mut counts = vec![0_u32; usize::from(own.iter().copied().max()?.saturating_sub(before)) + 1];
+        own.iter()
+            .for_each(|code| counts[usize::from(code.saturating_sub(before))] += 1);
+        let mut counts = (i32::from(before)..).zip(counts.into_iter().map(|count| u64::from(count) * ONE));
+        Some(Sketch::of_codes(
+            counts.next()?.1,
+            counts.filter(|(_, count)| *count > 0).collect(),
+        ))
     }
 }
 
@@ -294,6 +154,10 @@ impl Log2Counts {
         }
         self.table[at] += weight;
         true
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        self.table.len() * 8
     }
 
     pub(super) fn of_slot(&self, slot: usize) -> impl Iterator<Item = (Log2Bucket, u64)> {
@@ -334,32 +198,30 @@ mod tests {
     }
 
     #[test]
-    fn bucket_counts_agree_with_a_map() {
+    fn duration_codes_agree_with_a_map() {
         let check = |durations: &[i64], count: usize| {
             let slot = |row: usize| row * row % 11 % count;
             let codes = NanosCodes::get();
-            let buckets = Buckets::of(durations, &RowSet::full(durations.len()));
-            let (mut map, mut bucket_counts) = (Codes::default(), BucketCounts::new(&buckets, count));
+            let (mut map, mut duration_codes) = (Codes::default(), DurationCodes::default());
             for (row, nanos) in durations.iter().enumerate() {
                 map.add(slot(row) as u32, codes.of(*nanos), ONE);
                 let batch = Batch {
                     rows: vec![row as u32],
                     slots: vec![slot(row) as u32],
                 };
-                bucket_counts.add(&batch, durations);
+                duration_codes.add(&batch, durations);
             }
             let mut expected: Vec<Option<Sketch>> = vec![None; count];
             for (slot, code, weight) in map.all() {
                 expected[slot as usize].get_or_insert_default().add_code(code, weight);
             }
-            let is_table = matches!(bucket_counts, BucketCounts::Table { .. });
-            let mut sketches = bucket_counts.by_slot(count);
+            let sketches = duration_codes.by_slot(count).unwrap();
             assert_eq!((0..count).map(|slot| sketches.of(slot)).collect::<Vec<_>>(), expected);
-            is_table
         };
         let durations = [5, 0, 7_000_000, 7_000_001, i64::MAX, 1, 5, -3, 900_000, 5, 0, 12];
-        assert!(check(&durations, 7));
-        assert!(!check(&durations, 1_000));
-        assert!(check(&[0, 0, -1], 3));
+        for times in [1, VALUES_MAX] {
+            check(&durations.repeat(times), 7);
+            check(&[0, 0, -1].repeat(times), 1);
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Aggregates one chunk's rows by slot. A slot is the number of one interval of one group.
+//! Aggregates the rows of one or more chunks by slot. A slot is the number of one interval of one group.
 //!
 //! Rows come in batches, each with its slot, and every measure is one plain loop over a batch.
 //!
@@ -7,23 +7,22 @@
 //! Out of scope: selecting rows and assigning their group and interval (`scan`, `groups`), and choosing exemplars
 //! (`exemplars`).
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasherDefault;
 
 use model::weight::ONE;
 
-use super::exemplars::ExemplarCandidates;
-use super::partial::{Bucket, GroupKey, LegPartial, Log2Bucket, Measured, Timeline};
+use super::exemplars::{ExemplarCandidates, ExemplarTraces};
+use super::partial::{Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, Measured, Timeline};
 use super::sketch::{NanosCodes, code};
-use super::tables::{BucketCounts, Buckets, Codes, IntHasher, Log2Counts};
+use super::tables::{Codes, DurationCodes, IntHasher, Log2Counts};
 use super::weight::Weights;
 use crate::ast::Function;
 use crate::budget::Budget;
-use crate::engine::context::Context;
 use crate::error::Result;
 use crate::value::Static;
 
-/// Rows and their slots, as parallel arrays. `rows` may be empty if rows are only counted.
+/// Rows and their slots, as parallel arrays.
 #[derive(Default)]
 pub(super) struct Batch {
     pub(super) rows: Vec<u32>,
@@ -44,8 +43,12 @@ const SLOTS_PER_CHECK: usize = 256;
 
 /// How slots are numbered.
 enum Numbers {
-    /// Every combination, ordered by interval and then group, plus one interval for uncounted rows.
-    Dense { groups: u32, first: u32, count: u32 },
+    /// Each interval gets `width` slots when it is first used, one for each group. The first `width` are for uncounted rows.
+    Dense {
+        width: u32,
+        /// By interval; 0 if it has no slots.
+        first_slots: Vec<u32>,
+    },
     /// Numbered on demand.
     Sparse {
         numbers: HashMap<u64, u32, BuildHasherDefault<IntHasher>>,
@@ -54,27 +57,54 @@ enum Numbers {
 }
 
 /// The limits for dense numbering, where most slots may be empty. About 60 bytes each if a value is measured.
-const DENSE_SLOTS_MAX: usize = 1 << 17;
-const DENSE_SLOTS_PER_ROW: usize = 4;
+const DENSE_SLOTS_MAX: usize = 3 << 16;
+const DENSE_SLOTS_PER_ROW: usize = 8;
+
+/// The extent of a chunk's rows.
+#[derive(Clone, Copy)]
+pub(super) struct Shape<'a> {
+    pub(super) rows: usize,
+    /// The key of each of the chunk's groups.
+    pub(super) keys: &'a [GroupKey],
+    /// The first and the last interval.
+    pub(super) range: (u32, u32),
+}
+
+impl Shape<'_> {
+    /// The slots of an interval, with room for the groups of later chunks; `None` if most slots would stay empty.
+    fn dense_width(&self) -> Option<usize> {
+        let width = self.keys.len() + self.keys.len() / 4;
+        let slots = width.saturating_mul(self.range.1.saturating_sub(self.range.0) as usize + 1);
+        (slots <= DENSE_SLOTS_MAX.min(DENSE_SLOTS_PER_ROW * self.rows)).then_some(width)
+    }
+}
 
 /// Counters per slot, used round-robin. Adjacent spans usually share a slot, and consecutive increments of one
 /// counter would stall on each other.
-pub(super) const LANES: usize = 4;
+const LANES: usize = 4;
 
 pub(super) struct Tally {
+    /// The number of each group.
+    groups: BTreeMap<GroupKey, u32>,
     numbers: Numbers,
+    rows: usize,
+    /// By slot.
+    exemplars: HashMap<u64, Exemplar, BuildHasherDefault<IntHasher>>,
+    chosen: ExemplarTraces,
     /// By slot, the number of spans without a sampling weight.
     spans: Vec<[u32; LANES]>,
     /// By slot, the weighted span count in fixed point (see [`ONE`]). `spans` is added at the end.
     counts: Vec<u64>,
     /// By slot, the aggregates of values other than span durations.
     measured: Vec<Option<Box<Measured>>>,
+    /// The number of those aggregates.
+    boxes: usize,
     /// By slot, the range of durations, if durations are measured.
     nanos: Vec<Nanos>,
     /// By slot, the sum of durations, times [`ONE`].
     sums: Vec<i128>,
     /// For quantiles: durations of unweighted spans. All other values are in `codes`.
-    bucket_counts: Option<BucketCounts>,
+    duration_codes: DurationCodes,
     codes: Codes,
     /// Durations of histograms.
     log2_counts: Log2Counts,
@@ -93,48 +123,82 @@ enum Kind {
 }
 
 impl Tally {
-    /// For `rows` rows in `groups` groups and the intervals `first..=last`.
-    pub(super) fn new(rows: usize, groups: usize, (first, last): (u32, u32), function: &Function) -> Tally {
+    /// A tally for a first chunk, with the numbers of that chunk's groups.
+    pub(super) fn new(shape: Shape<'_>, function: &Function) -> (Tally, Vec<u32>) {
         let kind = match function {
             Function::Rate | Function::CountOverTime | Function::Compare { .. } => Kind::Count,
             Function::QuantileOverTime(..) => Kind::Quantile,
             Function::HistogramOverTime(_) => Kind::Histogram,
             _ => Kind::Measure,
         };
-        let count = last.saturating_sub(first).saturating_add(1);
-        let all = groups.saturating_mul(count as usize);
-        let (numbers, slots) = match all <= DENSE_SLOTS_MAX.min(DENSE_SLOTS_PER_ROW * rows) {
-            true => (
-                Numbers::Dense {
-                    groups: groups as u32,
-                    first,
-                    count,
+        let width = shape.dense_width();
+        let mut tally = Tally {
+            groups: BTreeMap::new(),
+            numbers: match width {
+                Some(width) => Numbers::Dense {
+                    width: width as u32,
+                    first_slots: Vec::new(),
                 },
-                all + groups,
-            ),
-            false => (
-                Numbers::Sparse {
+                None => Numbers::Sparse {
                     numbers: HashMap::default(),
                     slots: Vec::new(),
                 },
-                0,
-            ),
-        };
-        let mut tally = Tally {
-            numbers,
+            },
+            rows: shape.rows,
+            exemplars: HashMap::default(),
+            chosen: ExemplarTraces::default(),
             spans: Vec::new(),
             counts: Vec::new(),
             measured: Vec::new(),
+            boxes: 0,
             nanos: Vec::new(),
             sums: Vec::new(),
-            bucket_counts: None,
+            duration_codes: DurationCodes::default(),
             codes: Codes::default(),
             log2_counts: Log2Counts::default(),
             powers: HashMap::new(),
             kind,
         };
-        tally.widen(slots);
-        tally
+        tally.widen(width.unwrap_or(0));
+        let groups = tally.number_groups(shape.keys);
+        (tally, groups)
+    }
+
+    /// The numbers of a further chunk's groups; `None` if it does not fit, or would be faster in a new tally.
+    pub(super) fn admit(&mut self, shape: Shape<'_>) -> Option<Vec<u32>> {
+        let groups = self.number_groups(shape.keys);
+        self.rows += shape.rows;
+        let fits = match &self.numbers {
+            Numbers::Sparse { .. } => shape.dense_width().is_none(),
+            Numbers::Dense { width, first_slots } => {
+                let is_new = |index: &u32| first_slots.get(*index as usize).is_none_or(|first| *first == 0);
+                let added = (shape.range.0..=shape.range.1).filter(is_new).count() * *width as usize;
+                self.groups.len() <= *width as usize
+                    && self.counts.len() - *width as usize + added
+                        <= DENSE_SLOTS_MAX.min(DENSE_SLOTS_PER_ROW * self.rows)
+            }
+        };
+        (fits && u32::try_from(self.rows).is_ok()).then_some(groups)
+    }
+
+    fn number_groups(&mut self, keys: &[GroupKey]) -> Vec<u32> {
+        let number = |key: &GroupKey| {
+            self.groups.get(key).copied().unwrap_or_else(|| {
+                let number = self.groups.len() as u32;
+                self.groups.insert(key.clone(), number);
+                number
+            })
+        };
+        keys.iter().map(number).collect()
+    }
+
+    /// Approximate memory use in bytes.
+    pub(super) fn held_bytes(&self) -> usize {
+        let by_slot =
+            self.counts.len() * if self.is_dense() { 24 } else { 56 } + self.nanos.len() * 24 + self.sums.len() * 16;
+        let entries = self.groups.len() + self.exemplars.len() + self.boxes;
+        let histograms = self.duration_codes.held_bytes() + self.codes.held_bytes() + self.log2_counts.held_bytes();
+        by_slot + entries * 160 + histograms + self.powers.len() * 32
     }
 
     fn widen(&mut self, slots: usize) {
@@ -149,48 +213,43 @@ impl Tally {
         }
     }
 
-    /// The slot of a row's group and interval; `None` if they are outside the declared ranges.
+    /// The slot of a group and an interval. With dense numbering, those of the interval's further groups follow it.
     #[inline(always)]
-    pub(super) fn slot(&mut self, group: u32, index: u32) -> Option<u32> {
+    pub(super) fn slot(&mut self, group: u32, index: u32) -> u32 {
         match &self.numbers {
-            Numbers::Dense { groups, first, count } => {
-                let at = index.wrapping_sub(*first);
-                // No overflow: every slot number fits.
-                (at < *count && group < *groups).then(|| at.wrapping_mul(*groups).wrapping_add(group))
+            Numbers::Dense { first_slots, .. } if let Some(first @ 1..) = first_slots.get(index as usize) => {
+                first + group
             }
-            Numbers::Sparse { .. } => Some(self.number(group, index)),
+            _ => self.number(group, index),
         }
     }
 
     #[inline(never)]
     fn number(&mut self, group: u32, index: u32) -> u32 {
-        let Numbers::Sparse { numbers, slots } = &mut self.numbers else {
-            return 0;
-        };
-        let number = *numbers
-            .entry(u64::from(group) << 32 | u64::from(index))
-            .or_insert(slots.len() as u32);
-        if number as usize == slots.len() {
-            slots.push((group, index));
-            // Doubling amortizes the growth.
-            if slots.len() > self.counts.len() {
-                self.widen((2 * number as usize).max(1024));
+        let known = self.counts.len();
+        let (number, needed) = match &mut self.numbers {
+            Numbers::Dense { width, first_slots } => {
+                first_slots.resize(first_slots.len().max(index as usize + 1), 0);
+                first_slots[index as usize] = known as u32;
+                (known as u32 + group, known + *width as usize)
             }
+            Numbers::Sparse { numbers, slots } => {
+                let number = numbers
+                    .entry(u64::from(group) << 32 | u64::from(index))
+                    .or_insert_with(|| {
+                        slots.push((group, index));
+                        slots.len() as u32 - 1
+                    });
+                (*number, slots.len().next_multiple_of(64))
+            }
+        };
+        if needed > known {
+            self.widen(needed);
         }
         number
     }
 
-    /// The first slot of an interval; its groups' slots follow. With no `index`, the slot for uncounted rows. `None`
-    /// if slots are numbered on demand or the interval is outside the declared range.
-    pub(super) fn first_slot(&self, index: Option<u32>) -> Option<u32> {
-        let Numbers::Dense { groups, first, count } = &self.numbers else {
-            return None;
-        };
-        let at = index.map_or(*count, |index| index.wrapping_sub(*first));
-        (at < *count || index.is_none()).then(|| at * groups)
-    }
-
-    /// Whether slots are numbered before any row is seen.
+    /// Whether all groups of an interval have adjacent slots.
     pub(super) fn is_dense(&self) -> bool {
         matches!(self.numbers, Numbers::Dense { .. })
     }
@@ -202,9 +261,14 @@ impl Tally {
         }
         let is_used = |slot: usize| self.counts.get(slot).is_some_and(|count| *count > 0);
         match &self.numbers {
-            Numbers::Dense { groups, first, count } => {
-                let of_group = |group| (0..*count).map(move |at| ((group, first + at), (at * groups + group) as usize));
-                let all = (0..*groups).flat_map(of_group);
+            Numbers::Dense { width, first_slots } => {
+                let intervals: Vec<_> = (0..).zip(first_slots).filter(|(_, first)| **first > 0).collect();
+                let of_group = |group| {
+                    intervals
+                        .iter()
+                        .map(move |(index, first)| ((group, *index), (**first + group) as usize))
+                };
+                let all = (0..*width).flat_map(of_group);
                 all.filter(|(_, slot)| is_used(*slot)).collect()
             }
             Numbers::Sparse { slots, .. } => {
@@ -216,42 +280,38 @@ impl Tally {
         }
     }
 
-    /// Counts rows. Returns false if a slot is out of range.
-    pub(super) fn count(&mut self, batch: &Batch, weights: &Weights<'_>) -> bool {
-        let mut are_known = true;
+    pub(super) fn count(&mut self, batch: &Batch, weights: &Weights<'_>) {
         match weights {
             Weights::Unweighted => {
-                for together in batch.slots.chunks(LANES) {
-                    for (lane, slot) in together.iter().enumerate() {
-                        match self.spans.get_mut(*slot as usize) {
-                            // No overflow: a chunk has fewer rows than `u32::MAX`.
-                            Some(spans) => spans[lane] = spans[lane].wrapping_add(1),
-                            None => are_known = false,
-                        }
-                    }
+                let spans = self.spans.as_mut_slice();
+                for (at, slot) in batch.slots.iter().enumerate() {
+                    // No overflow: a tally admits fewer rows than `u32::MAX`.
+                    let count = &mut spans[*slot as usize][at % LANES];
+                    *count = count.wrapping_add(1);
                 }
             }
             Weights::FromTraceState(_) => {
                 for (slot, row) in batch.slots.iter().zip(&batch.rows) {
-                    match self.counts.get_mut(*slot as usize) {
-                        Some(count) => *count += weights.of(*row),
-                        None => are_known = false,
-                    }
+                    self.counts[*slot as usize] += weights.of(*row);
                 }
             }
         }
-        are_known
     }
 
-    /// Adds span durations, indexed by row; negative ones count as zero. `buckets` is for quantiles of unweighted
-    /// spans.
-    pub(super) fn measure(
-        &mut self,
-        batch: &Batch,
-        durations: &[i64],
-        weights: &Weights<'_>,
-        buckets: Option<&Buckets>,
-    ) {
+    /// Adds a chunk's exemplars. `groups` are the numbers of its groups.
+    pub(super) fn offer(&mut self, candidates: ExemplarCandidates, groups: &[u32]) {
+        for ((group, index), exemplar) in candidates.iter() {
+            let slot = self.slot(groups[group as usize], index);
+            let known = self.exemplars.entry(slot.into()).or_insert(*exemplar);
+            if exemplar.is_before(known) {
+                *known = *exemplar;
+            }
+        }
+        self.chosen.merge(candidates.chosen);
+    }
+
+    /// Adds span durations, indexed by row; negative ones count as zero.
+    pub(super) fn measure(&mut self, batch: &Batch, durations: &[i64], weights: &Weights<'_>) {
         let rows = || batch.slots.iter().zip(&batch.rows);
         let of = |row: u32| durations[row as usize].max(0);
         let known = self.nanos.as_mut_slice();
@@ -265,19 +325,9 @@ impl Tally {
                 known.max = nanos;
             }
         }
-        match (self.kind, buckets) {
-            (Kind::Quantile, Some(buckets)) => {
-                // With on-demand numbering the number of slots is unknown.
-                let slots = match &self.numbers {
-                    Numbers::Dense { .. } => self.counts.len(),
-                    Numbers::Sparse { .. } => usize::MAX,
-                };
-                let bucket_counts = self
-                    .bucket_counts
-                    .get_or_insert_with(|| BucketCounts::new(buckets, slots));
-                bucket_counts.add(batch, durations);
-            }
-            (Kind::Quantile, None) => {
+        match (self.kind, weights) {
+            (Kind::Quantile, Weights::Unweighted) => self.duration_codes.add(batch, durations),
+            (Kind::Quantile, _) => {
                 let codes = NanosCodes::get();
                 for (slot, row) in rows() {
                     self.codes.add(*slot, codes.of(of(*row)), weights.of(*row));
@@ -308,6 +358,7 @@ impl Tally {
         let Some(measured) = self.measured.get_mut(slot as usize) else {
             return;
         };
+        self.boxes += usize::from(measured.is_none());
         let measured = measured.get_or_insert_with(|| Box::new(Measured::new()));
         match self.kind {
             Kind::Quantile => {
@@ -334,10 +385,7 @@ impl Tally {
             all.resize(self.counts.len(), None);
             return Ok(all);
         }
-        let mut sketches = self
-            .bucket_counts
-            .take()
-            .map(|bucket_counts| bucket_counts.by_slot(self.counts.len()));
+        let sketches = std::mem::take(&mut self.duration_codes).by_slot(self.counts.len());
         for (i, (_, slot)) in used.iter().enumerate() {
             if i % SLOTS_PER_CHECK == 0 {
                 budget.check()?;
@@ -349,7 +397,7 @@ impl Tally {
                 measured.bound(nanos.max as f64 / 1e9);
                 measured.sum_nanos += self.sums.get(*slot).copied().unwrap_or_default();
             }
-            measured.sketch = sketches.as_mut().and_then(|sketches| sketches.of(*slot));
+            measured.sketch = sketches.as_ref().and_then(|sketches| sketches.of(*slot));
             measured.powers.extend(self.log2_counts.of_slot(*slot));
         }
         for (slot, code, weight) in self.codes.all() {
@@ -366,20 +414,14 @@ impl Tally {
         Ok(all)
     }
 
-    /// Adds everything to `partial`, with the groups' keys.
-    pub(super) fn finish(
-        mut self,
-        ctx: &Context<'_>,
-        keys: &[GroupKey],
-        mut candidates: ExemplarCandidates,
-        partial: &mut LegPartial,
-    ) -> Result<()> {
-        let slots = self.used();
-        let mut measured = self.measured(&slots, ctx.budget)?;
-        let series_max = ctx.budget.limits().series_max;
+    pub(super) fn finish(mut self, budget: &Budget) -> Result<LegPartial> {
+        let (slots, mut partial) = (self.used(), LegPartial::default());
+        let mut measured = self.measured(&slots, budget)?;
+        let mut keys: Vec<_> = self.groups.iter().map(|(key, number)| (*number, key)).collect();
+        keys.sort_unstable_by_key(|(number, _)| *number);
         for (i, of_group) in slots.chunk_by(|((a, _), _), ((b, _), _)| a == b).enumerate() {
             if i % SLOTS_PER_CHECK == 0 {
-                ctx.budget.check()?;
+                budget.check()?;
             }
             let mine: Timeline = of_group
                 .iter()
@@ -387,17 +429,17 @@ impl Tally {
                     let bucket = Bucket {
                         count: self.counts[*slot],
                         measured: measured[*slot].take(),
-                        exemplar: candidates.take(*cell).map(Box::new),
+                        exemplar: self.exemplars.remove(&(*slot as u64)).map(Box::new),
                     };
                     (cell.1, bucket)
                 })
                 .collect();
             let group = of_group.first().map_or(0, |((group, _), _)| *group);
-            if let Some(timeline) = partial.group(keys[group as usize].clone(), series_max) {
+            if let Some(timeline) = partial.group(keys[group as usize].1.clone(), budget.limits().series_max) {
                 *timeline = mine;
             }
         }
-        partial.chosen = candidates.chosen;
-        Ok(())
+        partial.chosen = self.chosen;
+        Ok(partial)
     }
 }

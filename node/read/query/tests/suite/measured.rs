@@ -9,7 +9,8 @@ use proptest::prelude::*;
 use query::ast::Query;
 use query::budget::{Budget, Limits};
 use query::metrics::{
-    Elsewhere, Intervals, MetricsPartial, MetricsPlan, MetricsRequest, Series, SeriesSet, metrics_chunk,
+    Accumulator, Elsewhere, Intervals, MetricsPartial, MetricsPlan, MetricsRequest, Series, SeriesSet, metrics_chunk,
+    metrics_chunk_at,
 };
 use query::{Error, limits};
 
@@ -34,7 +35,7 @@ fn execute(query: &Query, request: MetricsRequest, chunks: &[Vec<Span>]) -> Seri
         .map(|(trace, _)| trace_id(*trace))
         .collect();
     let budget = Budget::default();
-    let mut partial = MetricsPartial::new(&plan);
+    let sum = Accumulator::new(&plan, 1, &budget);
     let mut joins = BTreeSet::new();
     let seen = RefCell::new(BTreeSet::new());
     let elsewhere = Elsewhere {
@@ -46,10 +47,12 @@ fn execute(query: &Query, request: MetricsRequest, chunks: &[Vec<Span>]) -> Seri
         let chunk = make(spans.clone());
         let has_split = spans.iter().any(|span| split.contains(&trace_id(span.trace)));
         if plan.may_match(&chunk, has_split) {
-            let elsewhere = has_split.then_some(&elsewhere);
-            let found = metrics_chunk(&plan, &chunk, elsewhere, &budget).unwrap();
+            let found = match has_split {
+                true => metrics_chunk(&plan, &chunk, Some(&elsewhere), &budget).unwrap(),
+                false => metrics_chunk_at(&plan, &chunk, None, None, Some(&sum), &budget).unwrap(),
+            };
             assert!(plan.needs_whole_trace() || found.split.is_empty());
-            partial.merge(found.partial, usize::MAX);
+            sum.merge(found.partial, found.held_bytes).unwrap();
             joins.extend(found.split.iter().map(|candidate| candidate.trace_id));
         }
     }
@@ -61,9 +64,11 @@ fn execute(query: &Query, request: MetricsRequest, chunks: &[Vec<Span>]) -> Seri
             .filter(|span| trace_id(span.trace) == id && once.insert((span.trace, span.id, span.kind)))
             .cloned()
             .collect();
-        let found = metrics_chunk(&plan, &MemoryChunk::arrival(whole), None, &budget).unwrap();
-        partial.merge(found.partial, usize::MAX);
+        let found = metrics_chunk_at(&plan, &MemoryChunk::arrival(whole), None, None, Some(&sum), &budget).unwrap();
+        sum.merge(found.partial, found.held_bytes).unwrap();
     }
+    let (partial, held) = sum.finish().unwrap();
+    assert_eq!((partial.held_bytes(), budget.held()), (held, held as u64));
     partial.finish(&plan, &budget).unwrap()
 }
 
