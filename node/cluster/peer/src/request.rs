@@ -63,9 +63,9 @@ pub enum PeerRequest {
     AdminStatus,
     /// To any member: the spans that it has received from these tenants, or from all. From feature level 2.
     Received(Vec<TenantId>),
-    /// To any member: scan these row groups (`search::remote_scan::RemoteScanRequest`).
+    /// To any member: scan these row groups (`search::scan_request::ScanRequest`).
     RemoteScan(Bytes),
-    /// To the leader of generations: scan their tails (`search::live_scan::LiveScanRequest`). From feature level 2.
+    /// To the leader of generations: scan their tails (`search::scan_request::ScanRequest`). From feature level 2.
     LiveScan(Bytes),
     /// To the leader of a generation: store this whole sub-batch. Sent by releases that do not know
     /// [`Self::StoreLimited`].

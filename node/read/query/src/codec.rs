@@ -5,7 +5,7 @@
 //!
 //! Invariants: values round-trip; malformed bytes are rejected, and allocation is proportional to the input's size.
 //!
-//! The counts of `compare()` are not part of a [`MetricsPartial`]'s encoding, which earlier releases read too. They are
+//! The counts of `compare()` are not part of a [`MetricsPartial`]'s encoding. They are
 //! sent as [`WithComparisons`].
 
 mod plans;
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::proto::write_varint;
-use model::{BlockId, ByteReader, Scope, SpanId, TraceId};
+use model::{BlockId, ByteReader, Generation, LogIndex, Scope, ShardId, SpanId, TenantId, TraceId};
 
 use crate::answer::{Place, Root, ServiceStats, SpanMatch, SpansetMatch, TraceMatch};
 use crate::budget::Limits;
@@ -333,7 +333,50 @@ macro_rules! impl_codec {
     };
 }
 
+/// Implements [`Codec`] for an enum of unit and tuple variants: the variant's number, and then its fields.
+#[macro_export]
+macro_rules! impl_enum_codec {
+    ($($type:ident { $($number:literal: $variant:ident $(($($field:ident),+))?),+ $(,)? })+) => {
+        $(impl $crate::codec::Codec for $type {
+            fn write(&self, out: &mut Vec<u8>) {
+                match self {
+                    $(Self::$variant $(($($field),+))? => {
+                        out.push($number);
+                        $($($crate::codec::Codec::write($field, out);)+)?
+                    })+
+                }
+            }
+            fn read(from: &mut &[u8]) -> ::std::result::Result<Self, $crate::codec::Malformed> {
+                match <u8 as $crate::codec::Codec>::read(from)? {
+                    $($number => {
+                        $($(let $field = $crate::codec::Codec::read(from)?;)+)?
+                        Ok(Self::$variant $(($($field),+))?)
+                    })+
+                    _ => Err($crate::codec::Malformed),
+                }
+            }
+        })+
+    };
+}
+
+/// Implements [`Codec`] for structs of one unnamed field.
+macro_rules! impl_newtype_codec {
+    ($($type:ident),+) => {
+        $(impl Codec for $type {
+            fn write(&self, out: &mut Vec<u8>) {
+                self.0.write(out);
+            }
+            fn read(from: &mut &[u8]) -> Read<Self> {
+                Codec::read(from).map(Self)
+            }
+        })+
+    };
+}
+
+impl_newtype_codec!(Marks, GroupKey, LogIndex, ShardId, Generation);
+
 impl_codec! {
+    ExemplarTraces { most, hashes }
     TimeRange { start_unix_nanos, end_unix_nanos }
     Inspected { spans, traces }
     SplitCandidate { trace_id, start_unix_nanos, marks }
@@ -354,6 +397,24 @@ impl_codec! {
     Field { of_parent, name }
     AttributeCounts { values, totals, too_many }
     Comparison { attributes }
+}
+
+impl Codec for TenantId {
+    fn write(&self, out: &mut Vec<u8>) {
+        write_text(self.as_str(), out);
+    }
+    fn read(from: &mut &[u8]) -> Read<Self> {
+        Self::new(read_text(from)?).map_err(|_| Malformed)
+    }
+}
+
+impl Codec for bytes::Bytes {
+    fn write(&self, out: &mut Vec<u8>) {
+        write_bytes(self, out);
+    }
+    fn read(from: &mut &[u8]) -> Read<Self> {
+        read_bytes(from).map(Self::copy_from_slice)
+    }
 }
 
 impl Codec for Scope {
@@ -421,30 +482,12 @@ impl Codec for WithComparisons {
     }
 }
 
-impl Codec for Marks {
-    fn write(&self, out: &mut Vec<u8>) {
-        self.0.write(out);
-    }
-    fn read(from: &mut &[u8]) -> Read<Self> {
-        u64::read(from).map(Self)
-    }
-}
-
 impl Codec for Place {
     fn write(&self, out: &mut Vec<u8>) {
         (self.key(), self.trace_id()).write(out);
     }
     fn read(from: &mut &[u8]) -> Read<Self> {
         <(u64, TraceId)>::read(from).map(|(key, trace)| Self::new(key, trace))
-    }
-}
-
-impl Codec for GroupKey {
-    fn write(&self, out: &mut Vec<u8>) {
-        self.0.write(out);
-    }
-    fn read(from: &mut &[u8]) -> Read<Self> {
-        Codec::read(from).map(Self)
     }
 }
 
@@ -459,19 +502,6 @@ impl Codec for Sketch {
             sketch.add_code(code, count);
         }
         Ok(sketch)
-    }
-}
-
-impl Codec for ExemplarTraces {
-    fn write(&self, out: &mut Vec<u8>) {
-        self.most.write(out);
-        self.hashes.iter().copied().collect::<Vec<u64>>().write(out);
-    }
-    fn read(from: &mut &[u8]) -> Read<Self> {
-        Ok(Self {
-            most: Codec::read(from)?,
-            hashes: Vec::<u64>::read(from)?.into_iter().collect(),
-        })
     }
 }
 
@@ -703,10 +733,6 @@ mod tests {
         let mut out = Vec::new();
         slowest.write(&mut out);
         assert_eq!(SearchPlan::read(&mut &out[..]).unwrap().order(), Order::Slowest);
-        assert!(
-            crate::parse(read_text(&mut &out[..]).unwrap()).is_err(),
-            "older peers reject it"
-        );
 
         let text = "{ } | quantile_over_time(duration, .9) by (name) with(exemplars=true)";
         let request = MetricsRequest {

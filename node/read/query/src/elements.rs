@@ -176,10 +176,6 @@ impl Choices {
             .map(|choice| &**choice)
             .find(|choice| choice.fields.contains(field))
     }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
 }
 
 /// The filters whose spans a pipeline can return: all but the left sides of relations.

@@ -7,7 +7,7 @@
 //! Invariants:
 //! - An entry equals a scan. Its key has every input: the row groups, the query, the view, the limits that cut a result, the
 //!   boundaries of intervals within the block, and those of the block's traces that are split and left to a join.
-//! - Nothing is cached from a scan that missed data, followed links or hid traces, or for which an earlier release may have scanned.
+//! - Nothing is cached from a scan that missed data, followed links or hid traces.
 //! - A hit is charged the bytes of its scan.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,10 +69,9 @@ pub(crate) struct BlockAggregates {
 impl BlockAggregates {
     /// `None` for a query that is new, or whose results are not those of blocks alone.
     pub(crate) fn new(snapshot: &Snapshot, plan: &MetricsPlan, context: &QueryContext) -> Option<Arc<Self>> {
-        let is_current = context.scanners.as_ref().is_none_or(|scanners| scanners.fold_copies());
         // Other nodes may hide erased traces by lists of their own, which no key can name.
         let hides_traces = !snapshot.hidden.is_empty() || snapshot.only_in_blocks.is_some();
-        if !is_current || hides_traces || snapshot.blocks().next().is_none() {
+        if hides_traces || snapshot.blocks().next().is_none() {
             return None;
         }
         let (limits, view) = (

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use model::TenantId;
 use query::budget::Budget;
+use query::codec::{Codec, encode};
 use query::view::View;
 use shard::blocks::Blocks;
 
@@ -41,5 +42,10 @@ impl QueryContext {
         });
         // A runtime that is shutting down drops the work.
         thread.await.unwrap_or(Err(query::Error::Cancelled))
+    }
+
+    /// Encodes a result on a query thread: thousands of series are too slow for the async runtime.
+    pub(crate) async fn encode(&self, tenant: &TenantId, found: impl Codec + Send + 'static) -> query::Result<Vec<u8>> {
+        self.compute(tenant, move |_| Ok(encode(&found))).await
     }
 }

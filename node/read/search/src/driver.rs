@@ -32,6 +32,9 @@ const JOINED_FIRST: usize = 16;
 /// Row groups that the coordinating node has sent, and the traces in them that it joins itself.
 pub(crate) type Assignment = (Vec<Job>, SplitSet);
 
+/// A result for the coordinating node, the traces that it has to join, and the cost.
+pub(crate) type Served<T> = (T, Vec<(TraceId, Piece)>, ScanStats);
+
 /// One scan. Errors of all methods: budget errors. Unreadable data is reported in the statistics instead.
 pub(crate) struct Driver<'a, W> {
     snapshot: &'a Arc<Snapshot>,
@@ -60,7 +63,7 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
     /// Merges the results of the tails that their leaders have scanned.
     pub(crate) async fn merge_live(&mut self) -> Result<()> {
         let (operator, Snapshot { scanned, tenant, .. }) = (Arc::clone(&self.operator), &**self.snapshot);
-        let merge = move |found: &[u8], budget: &Budget| operator.merge_live(found, budget);
+        let merge = move |found: &[u8], budget: &Budget| operator.merge_encoded(found, None, budget);
         Ok(scanned.merge(tenant, self.context, &mut self.stats, merge).await?)
     }
 

@@ -17,8 +17,9 @@ use shard::command::ShardCommand;
 use shard::jobs::{LeaseRequest, LeaseResponse};
 use shard::shard_state::{Shard, ShardOptions};
 
-use crate::live_scan::{LiveScanRequest, LiveScanResponse};
-use crate::remote_scan::{RemoteScanRequest, RemoteScanResponse};
+use crate::live_scan::LiveScanResponse;
+use crate::remote_scan::RemoteScanResponse;
+use crate::scan_request::ScanRequest;
 use crate::select::Selection;
 use crate::trace::WholeTrace;
 
@@ -84,21 +85,17 @@ fn partial_result<T: Codec>(bytes: &[u8]) -> Option<T> {
     Some(value)
 }
 
-/// Decoded messages of live scans must round-trip, and so must a result as each of its types.
+/// Decoded messages of live scans must round-trip.
 pub fn live_scan(bytes: &[u8]) {
-    if let Ok(request) = LiveScanRequest::decode(bytes) {
-        let again = request.encode();
-        let request = LiveScanRequest::decode(&again).expect("re-encoded bytes are valid");
-        assert_eq!(request.encode(), again);
+    partial_result::<ScanRequest>(bytes.get(1..).unwrap_or_default());
+    if let Some(LiveScanResponse::Scanned(result)) = partial_result(bytes) {
+        any_result(&result.found);
     }
-    let Ok(response) = LiveScanResponse::decode(&Bytes::copy_from_slice(bytes)) else {
-        return;
-    };
-    assert_eq!(LiveScanResponse::decode(&response.encode()).as_ref(), Ok(&response));
-    let LiveScanResponse::Scanned(result) = response else {
-        return;
-    };
-    let found = &result.found;
+}
+
+/// A result must round-trip as each of its types.
+fn any_result(found: &Bytes) {
+    partial_result::<Vec<query::answer::TraceMatch>>(found);
     partial_result::<WithComparisons>(found);
     partial_result::<TagNames>(found);
     partial_result::<TagValues>(found);
@@ -112,24 +109,8 @@ pub fn live_scan(bytes: &[u8]) {
 
 /// Decoded remote scan requests and responses must round-trip.
 pub fn remote_scan(bytes: &[u8]) {
-    if let Ok(remote_scan) = RemoteScanRequest::decode(bytes) {
-        let again = remote_scan.encode();
-        assert_eq!(
-            RemoteScanRequest::decode(&again)
-                .expect("re-encoded bytes are valid")
-                .encode(),
-            again
-        );
-    }
-    if let Ok(response) = RemoteScanResponse::decode(bytes) {
-        let again = response.encode();
-        assert_eq!(
-            RemoteScanResponse::decode(&again)
-                .expect("re-encoded bytes are valid")
-                .encode(),
-            again
-        );
-    }
+    partial_result::<ScanRequest>(bytes.get(1..).unwrap_or_default());
+    partial_result(bytes).inspect(|response: &RemoteScanResponse| any_result(&response.found));
 }
 
 /// A decoded log entry must round-trip, and the head must hold the spans that it reports as applied.

@@ -35,6 +35,7 @@ pub mod remote_scan;
 pub mod remote_worker;
 pub mod scan;
 mod scan_plan;
+pub mod scan_request;
 pub mod search;
 pub mod select;
 pub mod snapshot;

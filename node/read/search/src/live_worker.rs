@@ -117,21 +117,15 @@ async fn evaluate(
     split_handling: SplitTraceHandling,
     context: &QueryContext,
 ) -> Result<(Vec<u8>, ScanStats)> {
-    // Encoding thousands of series or requests is too slow for the async runtime.
-    macro_rules! encoded {
-        ($found:expr) => {{
-            let found = $found;
-            context.compute(&snapshot.tenant, move |_| Ok(encode(&found))).await?
-        }};
-    }
+    let tenant = &snapshot.tenant;
     Ok(match plan {
         RemotePlan::Search(plan) => {
             let answer = search::search(snapshot, plan, context, None).await?;
-            (encoded!(answer.traces), answer.stats)
+            (context.encode(tenant, answer.traces).await?, answer.stats)
         }
         RemotePlan::Lookup(plan, _) => {
             let answer = search::look_up(snapshot, plan, claimed, context).await?;
-            (encoded!(answer.traces), answer.stats)
+            (context.encode(tenant, answer.traces).await?, answer.stats)
         }
         RemotePlan::Metrics(plan) | RemotePlan::LiveMetrics(plan) => {
             let answer = match plan.only_traces() {
@@ -141,7 +135,10 @@ async fn evaluate(
                         .await?
                 }
             };
-            (encoded!(WithComparisons(answer.partial)), answer.stats)
+            (
+                context.encode(tenant, WithComparisons(answer.partial)).await?,
+                answer.stats,
+            )
         }
         RemotePlan::Spans(trace, bytes_max) => {
             let sources = trace::TraceSources {
@@ -164,7 +161,7 @@ async fn evaluate(
             let (parts, stats) = scanned.into_partial();
             let mut names = TagNames::new(lookup.count_max);
             parts.into_iter().for_each(|part| names.merge(part));
-            (encoded!(names), stats)
+            (context.encode(tenant, names).await?, stats)
         }
         RemotePlan::TagValues(lookup, field) => {
             let wanted = Arc::new(lookup.compile()?);
@@ -185,16 +182,16 @@ async fn evaluate(
                 missing: std::mem::take(&mut selected.missing),
                 ..ScanStats::default()
             };
-            (encoded!(selected), stats)
+            (context.encode(tenant, selected).await?, stats)
         }
         RemotePlan::Pods(window, filter) => {
             let (inventory, stats) = compare::pods(snapshot, *window, filter.as_ref(), context).await?;
-            (encoded!(inventory), stats)
+            (context.encode(tenant, inventory).await?, stats)
         }
         RemotePlan::Requests(scan, sampling) => {
             let collector = Arc::new(Collector::for_part(*sampling));
             let stats = compare::requests(snapshot, scan, &collector, context).await?;
-            (encoded!(collector.finish()), stats)
+            (context.encode(tenant, collector.finish()).await?, stats)
         }
     })
 }

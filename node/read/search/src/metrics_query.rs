@@ -17,12 +17,12 @@ use query::source::{Chunk, TimeRange};
 use crate::block_aggregates::{Aggregates, BlockAggregates};
 use crate::context::QueryContext;
 use crate::copies::CopyFinder;
-use crate::driver::{Assignment, Driver};
+use crate::driver::{Assignment, Driver, Served};
 use crate::error::Result;
 use crate::job::Job;
 use crate::operator::{ChunkOutcome, ProgressObserver, ScanOperator, ScanProgress, Site};
 use crate::remote_plan::RemotePlan;
-use crate::remote_scan::{LISTED_SPANS_MAX, RemoteMatches};
+use crate::remote_scan::LISTED_SPANS_MAX;
 use crate::scan_plan::SplitTraceHandling;
 use crate::snapshot::Snapshot;
 use crate::stage::Piece;
@@ -178,16 +178,11 @@ pub(crate) async fn serve(
     plan: &Arc<MetricsPlan>,
     assignment: Assignment,
     context: &QueryContext,
-) -> Result<(RemoteMatches, ScanStats)> {
+) -> Result<Served<WithComparisons>> {
     let mut driver = Driver::new(snapshot, context, MetricsScan::new(plan, context));
-    let joins = driver
-        .serve(assignment)
-        .await?
-        .into_iter()
-        .map(|(trace, _)| trace)
-        .collect();
+    let split = driver.serve(assignment).await?;
     let MetricsAnswer { partial, stats, .. } = answer(driver, snapshot, context).await?;
-    Ok((RemoteMatches::Metrics(partial, joins), stats))
+    Ok((WithComparisons(partial), split, stats))
 }
 
 /// Runs those jobs of the current stage whose results are not cached.
@@ -313,8 +308,11 @@ impl ScanOperator for MetricsScan {
         self.observer.as_ref().is_some_and(|observer| observer.wants_progress())
     }
 
-    fn merge_live(&self, found: &[u8], _: &Budget) -> query::Result<bool> {
+    fn merge_encoded(&self, found: &[u8], block: Option<BlockId>, _: &Budget) -> query::Result<bool> {
         decode(found).map_or(Ok(false), |WithComparisons(partial)| {
+            if let Some((cache, block)) = self.cache.as_ref().zip(block) {
+                cache.record(block, &partial, &[]);
+            }
             self.sum.merge(partial, 0).map(|()| true)
         })
     }
@@ -324,21 +322,8 @@ impl ScanOperator for MetricsScan {
         may_travel.then(|| (RemotePlan::Metrics(Arc::clone(&self.plan)), None))
     }
 
-    fn merge_remote(&self, found: RemoteMatches, _: &Budget) -> query::Result<bool> {
-        let RemoteMatches::Metrics(partial, _) = found else {
-            return Ok(false);
-        };
-        self.sum.merge(partial, 0).map(|()| true)
-    }
-
     fn records_blocks(&self) -> bool {
         self.cache.is_some()
-    }
-
-    fn record_remote(&self, block: BlockId, found: &RemoteMatches) {
-        if let (Some(cache), RemoteMatches::Metrics(partial, _)) = (&self.cache, found) {
-            cache.record(block, partial, &[]);
-        }
     }
 
     fn record_joins(&self, block: BlockId, split: &[(TraceId, Piece)]) {

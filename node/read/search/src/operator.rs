@@ -13,7 +13,6 @@ use crate::chunk::row_group::{FetchContext, RowGroupChunk};
 use crate::error::{chain, is_unreadable};
 use crate::job::Job;
 use crate::remote_plan::RemotePlan;
-use crate::remote_scan::RemoteMatches;
 use crate::stage::{Piece, Stage};
 use crate::stats::ScanStats;
 
@@ -170,8 +169,9 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Merges the encoded result of a leader's tails; false if it cannot be decoded.
-    fn merge_live(&self, _found: &[u8], _budget: &Budget) -> query::Result<bool> {
+    /// Merges another node's encoded result; false if it cannot be decoded. `block` is set if the result is of row groups
+    /// and the operator [records blocks](Self::records_blocks).
+    fn merge_encoded(&self, _found: &[u8], _block: Option<BlockId>, _budget: &Budget) -> query::Result<bool> {
         Ok(false)
     }
 
@@ -180,18 +180,10 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
         None
     }
 
-    /// Merges another node's results but for their split traces; false if they do not fit this query.
-    fn merge_remote(&self, _found: RemoteMatches, _budget: &Budget) -> query::Result<bool> {
-        Ok(false)
-    }
-
     /// Whether the operator records results by block. A remote scan then has row groups of one block only.
     fn records_blocks(&self) -> bool {
         false
     }
-
-    /// Called with another node's results before they are merged, if the operator [records blocks](Self::records_blocks).
-    fn record_remote(&self, _block: BlockId, _found: &RemoteMatches) {}
 
     /// Called with the split traces that a scan of the block has asked for, here or on another node.
     fn record_joins(&self, _block: BlockId, _split: &[(TraceId, Piece)]) {}

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use comparison::scan::{Sampling, Scan};
 use model::{Scope, TraceId};
 use query::ast::Expr;
-use query::codec::{Codec, Malformed};
 use query::field::Field;
 use query::metrics::MetricsPlan;
 use query::source::TimeRange;
 use query::tags::TagFilter;
-use query::{SearchPlan, TraceSelector, impl_codec};
+use query::{SearchPlan, TraceSelector, impl_codec, impl_enum_codec};
 
 /// The selectors of one selection, each of which has a bit in a `u64` beside that of the sample.
 const SELECTORS_MAX: usize = 63;
@@ -107,22 +106,10 @@ impl RemotePlan {
         }
     }
 
-    /// Whether nodes of feature level 2 know the plan.
-    pub fn is_of_level_two(&self) -> bool {
-        let knows = |lookup: &TagLookup| {
-            query::parse(&lookup.filter)
-                .ok()
-                .is_none_or(|query| query.is_of_level_two())
-        };
-        match self {
-            Self::Search(plan) | Self::Lookup(plan, _) | Self::Pods(_, Some(plan)) => plan.is_of_level_two(),
-            Self::Metrics(plan) | Self::LiveMetrics(plan) => plan.is_of_level_two(),
-            Self::TagNames(lookup, _) => knows(lookup),
-            Self::TagValues(lookup, field) => knows(lookup) && field.is_of_level_two(),
-            Self::Select(selection) => selection.selectors.iter().all(TraceSelector::is_of_level_two),
-            Self::Spans(..) | Self::Pods(_, None) => true,
-            Self::Requests(..) => false,
-        }
+    /// The checks of a request that its types cannot express.
+    pub(crate) fn is_valid(&self, hidden: &Hidden) -> bool {
+        !matches!(self, Self::Select(selection) if selection.selectors.len() > SELECTORS_MAX)
+            && !matches!(hidden, Hidden::Listed(traces) if !traces.is_sorted())
     }
 
     /// The traces that the plan is about; `None` if it may read any.
@@ -142,78 +129,20 @@ impl_codec! {
     RemoteSelection { selectors, sample, blocks }
 }
 
-/// Precedes a plan with `llm:` or `root.`. Version 0.2 would count a model call twice; it refuses this byte, and the sender reads
-/// the spans itself.
-const COUNTS_CALLS_ONCE: u8 = 0x40;
-
-/// Writes a kind byte and then each field.
-macro_rules! write_kind {
-    ($out:ident, $kind:literal $(, $field:expr)*) => {{
-        $out.push($kind);
-        $($field.write($out);)*
-    }};
-}
-
-/// Nodes below feature level 2 know the kinds 0 and 1, and those of level 2 the kinds up to 9. Kind 9 asked for requests with
-/// fewer facts. It is refused, so that its sender reads the spans itself and gets the same facts from all of them.
-impl Codec for RemotePlan {
-    fn write(&self, out: &mut Vec<u8>) {
-        if !matches!(self, Self::Requests(..)) && !self.is_of_level_two() {
-            out.push(COUNTS_CALLS_ONCE);
-        }
-        match self {
-            Self::Search(plan) => write_kind!(out, 0, plan),
-            Self::Metrics(plan) => write_kind!(out, 1, plan),
-            Self::LiveMetrics(plan) => write_kind!(out, 2, plan),
-            Self::Lookup(plan, traces) => write_kind!(out, 3, plan, traces),
-            Self::Spans(trace, bytes_max) => write_kind!(out, 4, trace, bytes_max),
-            Self::TagNames(lookup, scopes) => write_kind!(out, 5, lookup, scopes),
-            Self::TagValues(lookup, field) => write_kind!(out, 6, lookup, field),
-            Self::Select(selection) => write_kind!(out, 7, selection),
-            Self::Pods(window, filter) => write_kind!(out, 8, window, filter),
-            Self::Requests(scan, sampling) => write_kind!(out, 10, scan, sampling),
-        }
+impl_enum_codec! {
+    RemotePlan {
+        0: Search(plan),
+        1: Metrics(plan),
+        2: LiveMetrics(plan),
+        3: Lookup(plan, traces),
+        4: Spans(trace, bytes_max),
+        5: TagNames(lookup, scopes),
+        6: TagValues(lookup, field),
+        7: Select(selection),
+        8: Pods(window, filter),
+        9: Requests(scan, sampling),
     }
-
-    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
-        *from = from.strip_prefix(&[COUNTS_CALLS_ONCE]).unwrap_or(from);
-        Ok(match u8::read(from)? {
-            0 => Self::Search(Codec::read(from)?),
-            1 => Self::Metrics(Codec::read(from)?),
-            2 => Self::LiveMetrics(Codec::read(from)?),
-            3 => Self::Lookup(Codec::read(from)?, Codec::read(from)?),
-            4 => Self::Spans(Codec::read(from)?, Codec::read(from)?),
-            5 => Self::TagNames(Codec::read(from)?, Codec::read(from)?),
-            6 => Self::TagValues(Codec::read(from)?, Codec::read(from)?),
-            7 => match RemoteSelection::read(from)? {
-                selection if selection.selectors.len() <= SELECTORS_MAX => Self::Select(selection),
-                _ => return Err(Malformed),
-            },
-            8 => Self::Pods(Codec::read(from)?, Codec::read(from)?),
-            10 => Self::Requests(Codec::read(from)?, Codec::read(from)?),
-            _ => return Err(Malformed),
-        })
-    }
-}
-
-impl Codec for Hidden {
-    fn write(&self, out: &mut Vec<u8>) {
-        match self {
-            Self::Listed(traces) => write_kind!(out, 0, traces),
-            Self::FoundBy(rules) => write_kind!(out, 1, rules),
-        }
-    }
-
-    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
-        match u8::read(from)? {
-            0 => {
-                let traces = Vec::<TraceId>::read(from)?;
-                traces.is_sorted().then_some(Self::Listed(traces)).ok_or(Malformed)
-            }
-            1 => Ok(Self::FoundBy(Codec::read(from)?)),
-            _ => Err(Malformed),
-        }
-    }
+    Hidden { 0: Listed(traces), 1: FoundBy(rules) }
 }
 
 #[cfg(test)]

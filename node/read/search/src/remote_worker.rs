@@ -13,25 +13,26 @@ use crate::context::QueryContext;
 use crate::error::Result;
 use crate::job::row_group_jobs;
 use crate::remote_plan::RemotePlan;
-use crate::remote_scan::{RemoteMatches, RemoteScanRequest, RemoteScanResponse};
+use crate::remote_scan::RemoteScanResponse;
 use crate::scan_plan::CONCURRENT_OPENS;
+use crate::scan_request::{RowGroups, ScanQuery};
 use crate::snapshot::Snapshot;
 use crate::split_set::SplitSet;
 use crate::{metrics_query, search, whole_traces};
 
-/// Scans the row groups of a request. `hidden` are the traces that its [`RemoteScanRequest::hidden`] stands for.
+/// Scans the row groups of a request. `hidden` are the traces that its [`ScanQuery::hidden`] stands for.
 ///
 /// Errors: budget errors. Unreadable data is reported in the statistics.
 pub async fn run(
-    remote_scan: RemoteScanRequest,
+    (query, source): (ScanQuery, RowGroups),
     view: Arc<CatalogView>,
     hidden: Arc<[TraceId]>,
     context: &QueryContext,
 ) -> Result<RemoteScanResponse> {
     let mut unknown_blocks = Vec::new();
     let mut jobs = Vec::new();
-    let opening = futures::stream::iter(remote_scan.groups).map(|(id, groups)| {
-        let record = view.block(id).filter(|record| record.tenant == remote_scan.tenant);
+    let opening = futures::stream::iter(source.groups).map(|(id, groups)| {
+        let record = view.block(id).filter(|record| record.tenant == query.tenant);
         let (record, view) = (record.cloned(), &view);
         async move {
             // The coordinating node retries a block that cannot be opened here.
@@ -54,24 +55,30 @@ pub async fn run(
     jobs.sort_by_key(|job| std::cmp::Reverse(job.latest_start()));
     let snapshot = Arc::new(Snapshot {
         hidden,
-        ..Snapshot::of_blocks(view, &remote_scan.tenant)
+        ..Snapshot::of_blocks(view, &query.tenant)
     });
-    let assignment = (jobs, SplitSet::of(remote_scan.split));
-    let (found, stats) = match &remote_scan.plan {
-        RemotePlan::Search(plan) => search::serve(&snapshot, (plan, remote_scan.floor), assignment, context).await?,
-        RemotePlan::Metrics(plan) => metrics_query::serve(&snapshot, plan, assignment, context).await?,
+    let assignment = (jobs, SplitSet::of(source.split));
+    let (found, split, stats) = match &query.plan {
+        RemotePlan::Search(plan) => {
+            let (traces, split, stats) = search::serve(&snapshot, (plan, source.floor), assignment, context).await?;
+            (context.encode(&query.tenant, traces).await?, split, stats)
+        }
+        RemotePlan::Metrics(plan) => {
+            let (partial, split, stats) = metrics_query::serve(&snapshot, plan, assignment, context).await?;
+            (context.encode(&query.tenant, partial).await?, split, stats)
+        }
         RemotePlan::Pods(window, filter) => {
             let parts = Arc::<Inventories>::default();
             let visitor = parts.visitor(*window, filter.as_ref());
             let (joins, stats) = whole_traces::serve(&snapshot, (*window, visitor), assignment, context).await?;
-            (RemoteMatches::Compared(encode(&parts.finish()), joins), stats)
+            (encode(&parts.finish()), joins, stats)
         }
         RemotePlan::Requests(scan, sampling) => {
             let collector = Arc::new(Collector::for_part(*sampling));
             let visitor = request_visitor(scan, &collector);
             let (joins, stats) = whole_traces::serve(&snapshot, (scan.window, visitor), assignment, context).await?;
             let encoding = context.compute(&snapshot.tenant, move |_| Ok(encode(&collector.finish())));
-            (RemoteMatches::Compared(encoding.await?, joins), stats)
+            (encoding.await?, joins, stats)
         }
         _ => {
             let message = "this kind of query is not run on the row groups of another node".to_owned();
@@ -79,7 +86,8 @@ pub async fn run(
         }
     };
     Ok(RemoteScanResponse {
-        found,
+        found: found.into(),
+        split,
         stats,
         unknown_blocks,
     })

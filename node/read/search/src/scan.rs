@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use model::BlockId;
 use parking_lot::Mutex;
 use query::budget::Budget;
 use query::codec::{Codec, decode};
@@ -100,7 +101,7 @@ where
         (self.work)(chunk, part, budget).map(|()| ChunkOutcome::default())
     }
 
-    fn merge_live(&self, found: &[u8], _: &Budget) -> query::Result<bool> {
+    fn merge_encoded(&self, found: &[u8], _: Option<BlockId>, _: &Budget) -> query::Result<bool> {
         Ok(decode(found).map(|part| self.parts.lock().push(part)).is_ok())
     }
 

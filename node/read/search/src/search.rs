@@ -37,13 +37,13 @@ use self::cutoff::Cutoff;
 use self::deferred::{DeferredFinds, RowGroupFinds};
 use crate::chunk::row_group::{RowGroupChunk, prefetch_all};
 use crate::context::QueryContext;
-use crate::driver::{Assignment, Driver};
+use crate::driver::{Assignment, Driver, Served};
 use crate::error::{Result, is_unreadable};
 use crate::job::Job;
 use crate::operator::{ChunkOutcome, DeferredReads, JoinOrder, ProgressObserver, ScanOperator, ScanProgress, Site};
 use crate::parts::with_parts;
 use crate::remote_plan::RemotePlan;
-use crate::remote_scan::{LISTED_SPANS_MAX, RemoteMatches};
+use crate::remote_scan::LISTED_SPANS_MAX;
 use crate::scan_plan::SplitTraceHandling;
 use crate::snapshot::Snapshot;
 use crate::stage::Piece;
@@ -172,19 +172,11 @@ pub(crate) async fn serve(
     (plan, floor): (&SearchPlan, Option<Place>),
     assignment: Assignment,
     context: &QueryContext,
-) -> Result<(RemoteMatches, ScanStats)> {
+) -> Result<Served<Vec<TraceMatch>>> {
     let mut driver = Driver::new(snapshot, context, Search::new(plan, context, floor, None));
-    let split = driver
-        .serve(assignment)
-        .await?
-        .into_iter()
-        .map(|(trace_id, piece)| SplitCandidate {
-            trace_id,
-            start_unix_nanos: piece.start_unix_nanos,
-            marks: piece.marks,
-        });
+    let split = driver.serve(assignment).await?;
     let SearchAnswer { traces, stats } = answer(driver);
-    Ok((RemoteMatches::Search(traces, split.collect()), stats))
+    Ok((traces, split, stats))
 }
 
 impl Found {
@@ -406,23 +398,16 @@ impl ScanOperator for Search {
         }
     }
 
-    fn merge_live(&self, found: &[u8], budget: &Budget) -> query::Result<bool> {
-        decode(found).map_or(Ok(false), |traces| {
-            self.merge_remote(RemoteMatches::Search(traces, Vec::new()), budget)
+    fn merge_encoded(&self, found: &[u8], _: Option<BlockId>, budget: &Budget) -> query::Result<bool> {
+        decode(found).map_or(Ok(false), |traces: Vec<_>| {
+            budget.hold(traces.iter().map(TraceMatch::held_bytes).sum())?;
+            self.merge(&[], traces, budget).map(|()| true)
         })
     }
 
     fn remote_plan(&self) -> Option<(RemotePlan, Option<Place>)> {
         (self.plan.listed_spans() <= LISTED_SPANS_MAX)
             .then(|| (RemotePlan::Search(Arc::clone(&self.plan)), self.floor()))
-    }
-
-    fn merge_remote(&self, found: RemoteMatches, budget: &Budget) -> query::Result<bool> {
-        let RemoteMatches::Search(traces, _) = found else {
-            return Ok(false);
-        };
-        budget.hold(traces.iter().map(TraceMatch::held_bytes).sum())?;
-        self.merge(&[], traces, budget).map(|()| true)
     }
 
     fn report_progress(&self, (): &mut (), _: &Budget, progress: &dyn Fn() -> ScanProgress) -> query::Result<()> {

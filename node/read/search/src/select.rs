@@ -339,7 +339,7 @@ impl ScanOperator for SelectionScan {
         Ok(ChunkOutcome::joining(split, Piece::UNKNOWN))
     }
 
-    fn merge_live(&self, found: &[u8], _: &Budget) -> query::Result<bool> {
+    fn merge_encoded(&self, found: &[u8], _: Option<BlockId>, _: &Budget) -> query::Result<bool> {
         Ok(decode(found).map(|part| self.selection.lock().add(part)).is_ok())
     }
 }

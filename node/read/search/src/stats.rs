@@ -2,7 +2,6 @@
 
 use query::Inspected;
 use query::budget::Budget;
-use query::codec::{Codec, Malformed};
 
 /// The cost of a query, and the parts that it could not scan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -39,6 +38,13 @@ pub struct ScanStats {
     pub missing: Vec<String>,
 }
 
+query::impl_codec! {
+    ScanStats {
+        inspected, bytes, reads, blocks, block_bytes, blocks_outside, blocks_summarised, blocks_cached, row_groups,
+        row_groups_skipped, jobs, jobs_done, joined, memory_bytes, missing
+    }
+}
+
 impl ScanStats {
     /// Keeps only the progress, in per cent, and the missing data. Under a view the cost would tell whether a foreign span has a
     /// value, because Bloom filters prune by it.
@@ -64,51 +70,6 @@ impl ScanStats {
         let count = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
         budget.spend_bytes(count(self.bytes))?;
         budget.spend_spans(count(self.inspected.spans))
-    }
-
-    /// Encodes the cost of a scan for another node.
-    pub(crate) fn write_scanned(&self, out: &mut Vec<u8>) {
-        let Self {
-            inspected,
-            bytes,
-            reads,
-            // The coordinating node has already counted the blocks from the catalog.
-            blocks: _,
-            block_bytes: _,
-            blocks_outside: _,
-            blocks_summarised: _,
-            blocks_cached: _,
-            row_groups,
-            row_groups_skipped,
-            jobs,
-            jobs_done,
-            joined: _,
-            // Each node has a budget of its own.
-            memory_bytes: _,
-            missing,
-        } = self;
-        inspected.write(out);
-        (*bytes, *reads).write(out);
-        (*row_groups, *row_groups_skipped).write(out);
-        (*jobs, *jobs_done).write(out);
-        missing.write(out);
-    }
-
-    pub(crate) fn read_scanned(from: &mut &[u8]) -> Result<Self, Malformed> {
-        let inspected = Inspected::read(from)?;
-        let ((bytes, reads), (row_groups, row_groups_skipped)) = Codec::read(from)?;
-        let (jobs, jobs_done) = Codec::read(from)?;
-        Ok(Self {
-            inspected,
-            bytes,
-            reads,
-            row_groups,
-            row_groups_skipped,
-            jobs,
-            jobs_done,
-            missing: Codec::read(from)?,
-            ..Self::default()
-        })
     }
 
     /// Reports the models whose cost the query has needed since the last call, and that have no price.

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use comparison::scan::Stride;
-use model::TraceId;
+use model::{BlockId, TraceId};
 use query::answer::Place;
 use query::budget::Budget;
 use query::source::{Chunk, TimeRange};
@@ -18,7 +18,6 @@ use crate::error::Result;
 use crate::job::Job;
 use crate::operator::{ChunkOutcome, ScanOperator, Site};
 use crate::remote_plan::RemotePlan;
-use crate::remote_scan::RemoteMatches;
 use crate::scan_plan::SplitTraceHandling;
 use crate::snapshot::Snapshot;
 use crate::stage::Piece;
@@ -107,13 +106,13 @@ pub(crate) async fn scan_with(
     Ok(driver.stats)
 }
 
-/// Visits row groups for the coordinating node. Returns the traces that it has to join, each with a bound on its start.
+/// Visits row groups for the coordinating node. Returns the traces that it has to join.
 pub(crate) async fn serve(
     snapshot: &Arc<Snapshot>,
     (window, visitor): (TimeRange, Visitor),
     assignment: Assignment,
     context: &QueryContext,
-) -> Result<(Vec<(TraceId, u64)>, ScanStats)> {
+) -> Result<(Vec<(TraceId, Piece)>, ScanStats)> {
     let mut driver = Driver::new(
         snapshot,
         context,
@@ -123,11 +122,7 @@ pub(crate) async fn serve(
             window,
         },
     );
-    let joins = driver.serve(assignment).await?.into_iter();
-    Ok((
-        joins.map(|(trace, piece)| (trace, piece.start_unix_nanos)).collect(),
-        driver.stats,
-    ))
+    Ok((driver.serve(assignment).await?, driver.stats))
 }
 
 impl ScanOperator for WholeTraces {
@@ -151,7 +146,7 @@ impl ScanOperator for WholeTraces {
         ))
     }
 
-    fn merge_live(&self, found: &[u8], budget: &Budget) -> query::Result<bool> {
+    fn merge_encoded(&self, found: &[u8], _: Option<BlockId>, budget: &Budget) -> query::Result<bool> {
         self.remote
             .as_ref()
             .map_or(Ok(false), |remote| (remote.merge)(found, budget))
@@ -159,12 +154,5 @@ impl ScanOperator for WholeTraces {
 
     fn remote_plan(&self) -> Option<(RemotePlan, Option<Place>)> {
         Some(((self.remote.as_ref()?.plan)(), None))
-    }
-
-    fn merge_remote(&self, found: RemoteMatches, budget: &Budget) -> query::Result<bool> {
-        let RemoteMatches::Compared(found, _) = found else {
-            return Ok(false);
-        };
-        self.merge_live(&found, budget)
     }
 }

@@ -161,12 +161,8 @@ impl PeerServiceParts {
             (PeerRequest::Received(tenants), Some(shards)) => {
                 PeerResponse::Received(shards.reader.usage.received_here(&tenants))
             }
-            (PeerRequest::RemoteScan(remote_scan), Some(shards)) => {
-                let response = shards.reader.serve_remote_scan(&remote_scan).await;
-                response.map_or_else(PeerResponse::Refused, PeerResponse::ScanResult)
-            }
-            (PeerRequest::LiveScan(request), Some(shards)) => {
-                let response = shards.reader.serve_live_scan(&request).await;
+            (PeerRequest::RemoteScan(request) | PeerRequest::LiveScan(request), Some(shards)) => {
+                let response = shards.reader.serve_scan(&request).await;
                 response.map_or_else(PeerResponse::Refused, PeerResponse::ScanResult)
             }
             (PeerRequest::Store { group, frame }, Some(ShardServices { router, .. })) => self.stored(

@@ -18,8 +18,9 @@ use futures::future::join_all;
 use lifecycle::Hiding;
 use model::{LogIndex, NodeId, TenantId, TraceId};
 use search::context::QueryContext;
-use search::live_scan::{LiveResult, LiveScanRequest, LiveScanResponse, Pin};
+use search::live_scan::{LiveResult, LiveScanResponse};
 use search::remote_plan::{Hidden, RemotePlan};
+use search::scan_request::{Pin, ScanQuery, ScanRequest, Tails};
 use tokio::time::Instant;
 
 use super::live_tails::{LiveGeneration, LogBound};
@@ -213,22 +214,25 @@ impl<'a> LiveScans<'a> {
             let hash = self.tenant.placement_hash(trace);
             generations.iter().any(|generation| generation.range.contains(hash))
         };
-        let request = LiveScanRequest {
-            tenant: self.tenant.clone(),
+        let watermarks = watermarks(view, generations).into_iter();
+        let tails = Tails {
             ring_index: view.applied,
-            generations: watermarks(view, generations),
+            generations: watermarks.map(|(key, at)| ((key.shard, key.generation), at)).collect(),
             needs_majority: self.consistency != Consistency::Stale,
+            pin,
+        };
+        let query = ScanQuery {
+            tenant: self.tenant.clone(),
             limits: *self.context.budget.limits(),
             view: self.context.view.clone(),
             hidden: Hidden::of(&self.hiding.traces, &self.hiding.rules, is_in_ranges),
             plan: self.plan.clone(),
-            pin,
         };
         let mut confirmed_at = Instant::now();
         let response = tokio::select! {
             biased;
             () = tokio::time::sleep(SCAN_TIMEOUT) => return Outcome::Mirror,
-            response = self.send(node, request) => response,
+            response = self.send(node, query, tails) => response,
             outcome = self.watch(node, generations, &mut confirmed_at) => return outcome,
         };
         match response {
@@ -250,17 +254,18 @@ impl<'a> LiveScans<'a> {
     }
 
     /// An unreachable node counts as one that does not lead.
-    async fn send(&self, node: NodeId, request: LiveScanRequest) -> Result<LiveScanResponse, ApiError> {
+    async fn send(&self, node: NodeId, query: ScanQuery, tails: Tails) -> Result<LiveScanResponse, ApiError> {
         let reader = self.reader;
         let Some(peers) = reader.peers.as_ref().filter(|_| node != reader.ring.node()) else {
-            return reader.scan_tails(request).await;
+            return reader.scan_tails(query, tails).await;
         };
-        let (scan, bytes) = (request.encode(), &reader.node_context.metrics.live_scan_bytes);
+        let scan = ScanRequest::Tails(query, tails).encode();
+        let bytes = &reader.node_context.metrics.live_scan_bytes;
         bytes.inc_by(scan.len() as u64);
         match peers.ask(node, LiveScan { scan }, 2 * SCAN_TIMEOUT).await {
             Ok(response) => {
                 bytes.inc_by(response.len() as u64);
-                Ok(LiveScanResponse::decode(&response).unwrap_or(LiveScanResponse::Declined))
+                Ok(query::codec::decode(&response).unwrap_or(LiveScanResponse::Declined))
             }
             // A node that is still opening its shards leads none.
             Err(CallError::Transport(_) | CallError::NotLeader(_)) => Ok(LiveScanResponse::NotLeader),

@@ -5,7 +5,7 @@
 //!            └► leaders scan, and pin their tails ──┘
 //! ```
 //! If a leader loses its pin, the query begins again on a new snapshot; its last attempt mirrors all tails, which needs no
-//! other node afterwards. Below feature level 3 leaders keep nothing, and each step takes a snapshot of its own.
+//! other node afterwards.
 //!
 //! Out of scope: taking a snapshot ([`super::snapshots`]), and the leader's side ([`super::pins`]).
 
@@ -21,8 +21,9 @@ use model::{NodeId, TenantId};
 use parking_lot::Mutex;
 use peer::call::LiveScan;
 use search::context::QueryContext;
-use search::live_scan::{Pin, ScannedTails};
+use search::live_scan::ScannedTails;
 use search::remote_plan::RemotePlan;
+use search::scan_request::ScanRequest;
 use search::snapshot::Snapshot;
 use seeded_bugs::SeededBug;
 
@@ -81,7 +82,7 @@ impl Drop for Pinning {
             match peers.zip(tokio::runtime::Handle::try_current().ok()) {
                 // Nobody waits for the answer: a pin that is not released expires.
                 Some((peers, runtime)) => drop(runtime.spawn(async move {
-                    let scan = Pin::encode_release(id);
+                    let scan = ScanRequest::Release(id).encode();
                     peers.ask(node, LiveScan { scan }, RELEASE_TIMEOUT).await
                 })),
                 None => self.tails.pins.release(id),

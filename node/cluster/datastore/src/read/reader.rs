@@ -9,7 +9,6 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use admin_protocol::arrivals::Arrivals;
-use admin_protocol::feature_level;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use lifecycle::trial::Trial;
@@ -159,13 +158,16 @@ impl Reader {
         mut limits: Limits,
     ) -> (QueryContext, CancelOnDrop) {
         let ring = self.ring.ring_view();
-        let peers_know_query = view.is_none() || ring.state.feature_level >= feature_level::PINNED_SNAPSHOTS;
-        let scan_peers = self.peers.clone().filter(|_| peers_know_query).and_then(|peers| {
-            let clock = Arc::clone(&self.node_context.clock);
-            let share_delay = self.node_context.settings.query.share_after.duration();
-            ScanPeers::of(&ring, peers, clock, share_delay, self.backoff.clone())
-        });
-        if let Some(scan_peers) = scan_peers.as_ref().filter(|_| self.is_scaled_out(&ring)) {
+        let scan_peers = self
+            .peers
+            .clone()
+            .filter(|_| self.is_scaled_out(&ring))
+            .and_then(|peers| {
+                let clock = Arc::clone(&self.node_context.clock);
+                let share_delay = self.node_context.settings.query.share_after.duration();
+                ScanPeers::of(&ring, peers, clock, share_delay, self.backoff.clone())
+            });
+        if let Some(scan_peers) = &scan_peers {
             limits = scan_peers.pooled(limits);
         }
         let (mut context, cancel) = self.context(tenants, view, limits);

@@ -3,14 +3,13 @@
 //! Rendezvous hashing gives each block a home node. The home scans it for every coordinator, so the block is cached on
 //! one node only. When a node joins or leaves, only its share moves.
 //!
-//! Invariants: a node that has just failed, was too slow, or runs a version that does not support the query gets no
-//! remote scans for a while; its blocks are scanned locally. Out of scope: the scan itself ([`search::remote_scan`]).
+//! Invariants: a node that has just failed or was too slow gets no remote scans
+//! for a while; its blocks are scanned locally. Out of scope: the scan itself ([`search::remote_scan`]).
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_protocol::feature_level;
 use bytes::Bytes;
 use consensus::ring::{NodeState, RingView};
 use futures::FutureExt as _;
@@ -59,8 +58,6 @@ pub(crate) struct ScanPeers {
     /// they save.
     share_delay: Duration,
     backoff: PeerBackoff,
-    is_scaled_out: bool,
-    fold_copies: bool,
 }
 
 impl std::fmt::Debug for ScanPeers {
@@ -90,8 +87,6 @@ impl ScanPeers {
             clock,
             share_delay,
             backoff,
-            is_scaled_out: view.state.feature_level >= feature_level::SCALE_OUT,
-            fold_copies: view.state.feature_level >= feature_level::PINNED_SNAPSHOTS,
         })
     }
 
@@ -128,14 +123,6 @@ impl RemoteScanners for ScanPeers {
         }
     }
 
-    fn is_scaled_out(&self) -> bool {
-        self.is_scaled_out
-    }
-
-    fn fold_copies(&self) -> bool {
-        self.fold_copies
-    }
-
     fn home_of(&self, block: BlockId) -> Option<NodeId> {
         home(&self.nodes, block).filter(|node| *node != self.me)
     }
@@ -145,7 +132,7 @@ impl RemoteScanners for ScanPeers {
         async move {
             match peers.ask(to, RemoteScan { scan: remote_scan }, REQUEST_TIMEOUT).await {
                 Ok(response) => Some(response),
-                // The query exceeded a limit there; the node is healthy and gets no backoff.
+                // A limit or another format: the node is healthy and gets no backoff.
                 Err(CallError::Refused(_)) => None,
                 _ => {
                     backoff.start(to, clock.monotonic());

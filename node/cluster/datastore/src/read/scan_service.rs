@@ -12,9 +12,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{LogIndex, TenantId, TraceId};
-use search::live_scan::{LiveScanRequest, LiveScanResponse, Pin};
+use query::codec::encode;
+use search::live_scan::LiveScanResponse;
 use search::remote_plan::Hidden;
-use search::remote_scan::RemoteScanRequest;
+use search::remote_scan::RemoteScanResponse;
+use search::scan_request::{Pin, RowGroups, ScanQuery, ScanRequest, Tails};
 use search::snapshot::Snapshot;
 use seeded_bugs::SeededBug;
 
@@ -30,73 +32,64 @@ const RESPONSE_BYTES_MAX: usize = 8 << 20;
 const RING_WAIT: Duration = Duration::from_secs(1);
 
 impl Reader {
-    /// Serves a remote scan, within the tenant's limits on this node.
-    pub(crate) async fn serve_remote_scan(&self, remote_scan: &[u8]) -> Result<Bytes, ApiError> {
-        let remote_scan =
-            RemoteScanRequest::decode(remote_scan).map_err(|error| ApiError::new(Kind::Rejected, error.to_string()))?;
-        let Some((hidden, None)) = self.hidden(&remote_scan.tenant, &remote_scan.hidden) else {
+    pub(crate) async fn serve_scan(&self, request: &[u8]) -> Result<Bytes, ApiError> {
+        let refusal = |why| ApiError::new(Kind::Rejected, why);
+        let response = match ScanRequest::decode(request).map_err(|_| refusal("the scan has another format"))? {
+            ScanRequest::RowGroups(query, source) => encode(&self.scan_row_groups(query, source).await?),
+            ScanRequest::Tails(query, source) => {
+                self.node_context.metrics.live_scans_for_others.inc();
+                encode(&self.scan_tails(query, source).await?)
+            }
+            ScanRequest::Release(id) => {
+                self.tails.pins.release(id);
+                Vec::new()
+            }
+        };
+        let fits = response.len() <= RESPONSE_BYTES_MAX;
+        fits.then(|| response.into())
+            .ok_or_else(|| refusal("the result is too large to send"))
+    }
+
+    /// Scans within the tenant's limits on this node.
+    async fn scan_row_groups(&self, query: ScanQuery, source: RowGroups) -> Result<RemoteScanResponse, ApiError> {
+        let Some((hidden, None)) = self.hidden(&query.tenant, &query.hidden) else {
             let message = "this node has not found all traces that are to be erased";
             return Err(ApiError::new(Kind::Unavailable, message));
         };
-        let mut limits = budget_limits(&self.node_context.limits.load().of(remote_scan.tenant.as_str()));
-        limits.bytes_max = limits.bytes_max.min(remote_scan.bytes_max);
-        limits.series_max = remote_scan.series_max;
-        let tenants = [remote_scan.tenant.clone()];
-        let (context, _cancel) = self.context(&tenants, remote_scan.view.clone(), limits);
+        let mut limits = budget_limits(&self.node_context.limits.load().of(query.tenant.as_str()));
+        limits.bytes_max = limits.bytes_max.min(query.limits.bytes_max);
+        limits.series_max = query.limits.series_max;
+        let tenants = [query.tenant.clone()];
+        let (context, _cancel) = self.context(&tenants, query.view.clone(), limits);
         let view = Arc::clone(self.ring.ring_view().state.catalog.view());
-        let response = search::remote_worker::run(remote_scan, view, hidden, &context).await?;
+        let response = search::remote_worker::run((query, source), view, hidden, &context).await?;
         self.node_context
             .metrics
             .row_groups_for_others
             .inc_by(response.stats.jobs_done.into());
-        // The response's size is known only after encoding.
-        let encoding = self.scheduler.spawn(move || response.encode());
-        let response = encoding
-            .await
-            .map_err(|_| ApiError::new(Kind::Internal, "the task that encodes the scan result failed"))?;
-        if response.len() > RESPONSE_BYTES_MAX {
-            let message = "the scan result is too large to send to another node";
-            return Err(ApiError::new(Kind::AnswerTooLarge, message));
-        }
         Ok(response)
     }
 
-    /// Serves a live scan, within the query's limits and this node's memory.
-    pub(crate) async fn serve_live_scan(&self, request: &[u8]) -> Result<Bytes, ApiError> {
-        if let Some(id) = Pin::decode_release(request) {
-            self.tails.pins.release(id);
-            return Ok(LiveScanResponse::Declined.encode());
-        }
-        let request =
-            LiveScanRequest::decode(request).map_err(|error| ApiError::new(Kind::Rejected, error.to_string()))?;
-        self.node_context.metrics.live_scans_for_others.inc();
-        let response = self.scan_tails(request).await?.encode();
-        Ok(match response.len() <= RESPONSE_BYTES_MAX {
-            true => response,
-            false => LiveScanResponse::Declined.encode(),
-        })
-    }
-
     /// Evaluates a live scan for another node or for this one.
-    pub(super) async fn scan_tails(&self, request: LiveScanRequest) -> Result<LiveScanResponse, ApiError> {
+    pub(super) async fn scan_tails(&self, query: ScanQuery, request: Tails) -> Result<LiveScanResponse, ApiError> {
         let snapshot = match request.pin {
             Some(Pin::Use(id)) => {
-                let pinned = self.tails.pins.get(id).filter(|pinned| pinned.tenant == request.tenant);
+                let pinned = self.tails.pins.get(id).filter(|pinned| pinned.tenant == query.tenant);
                 pinned.ok_or(LiveScanResponse::Declined)
             }
-            Some(Pin::Take(id)) => match self.snapshot_as_leader(&request).await {
+            Some(Pin::Take(id)) => match self.snapshot_as_leader(&query, &request).await {
                 Ok(snapshot) if !self.tails.pins.insert(id, &snapshot) => Err(LiveScanResponse::Declined),
                 taken => taken,
             },
-            None => self.snapshot_as_leader(&request).await,
+            None => self.snapshot_as_leader(&query, &request).await,
         };
         let mut snapshot = match snapshot {
             Ok(snapshot) => snapshot,
             Err(response) => return Ok(response),
         };
         let gap = std::mem::take(&mut snapshot.missing);
-        let (context, _cancel) = self.context(std::slice::from_ref(&request.tenant), request.view, request.limits);
-        let mut result = search::live_worker::run(snapshot, &request.plan, &context).await?;
+        let (context, _cancel) = self.context(std::slice::from_ref(&query.tenant), query.view, query.limits);
+        let mut result = search::live_worker::run(snapshot, &query.plan, &context).await?;
         result.stats.jobs += gap.len() as u32;
         result.stats.missing.extend(gap);
         Ok(LiveScanResponse::Scanned(result))
@@ -105,14 +98,14 @@ impl Reader {
     /// The tails that a request names, and the blocks below them.
     ///
     /// Errors: the response to a request that this node cannot serve.
-    async fn snapshot_as_leader(&self, request: &LiveScanRequest) -> Result<Snapshot, LiveScanResponse> {
+    async fn snapshot_as_leader(&self, query: &ScanQuery, request: &Tails) -> Result<Snapshot, LiveScanResponse> {
         let (hidden, gap) = self
-            .hidden(&request.tenant, &request.hidden)
+            .hidden(&query.tenant, &query.hidden)
             .ok_or(LiveScanResponse::Declined)?;
         if !self.has_applied(request.ring_index).await {
             return Err(LiveScanResponse::Declined);
         }
-        let (generations, _) = self.unchanged(request).map_err(LiveScanResponse::Outdated)?;
+        let (generations, _) = self.unchanged(query, request).map_err(LiveScanResponse::Outdated)?;
         let reading = generations.iter();
         let reading = reading.map(|generation| self.tails.read_as_leader(generation, request.needs_majority));
         let mut readable = ReadableShards::default();
@@ -121,8 +114,8 @@ impl Reader {
             readable.add(generation, shard, life);
         }
         // A flush may have ended while the majorities answered.
-        let (_, blocks) = self.unchanged(request).map_err(LiveScanResponse::Outdated)?;
-        let snapshot = Snapshot::at(blocks.view, &readable.shards, &request.tenant);
+        let (_, blocks) = self.unchanged(query, request).map_err(LiveScanResponse::Outdated)?;
+        let snapshot = Snapshot::at(blocks.view, &readable.shards, &query.tenant);
         let is_complete = readable.is_complete() || seeded_bugs::is(SeededBug::DeposedLeaderScans);
         let snapshot = snapshot
             .ok()
@@ -139,16 +132,17 @@ impl Reader {
     /// The request's generations and the tenant's blocks in the newest view of the ring.
     ///
     /// Errors: the view's index, if a generation has another watermark there or is no longer alone in its range.
-    fn unchanged(&self, request: &LiveScanRequest) -> Result<(Vec<LiveGeneration>, Snapshot), LogIndex> {
+    fn unchanged(&self, query: &ScanQuery, request: &Tails) -> Result<(Vec<LiveGeneration>, Snapshot), LogIndex> {
         let view = self.ring.ring_view();
         let catalog = view.state.catalog.view();
         let is_unchanged = |generation: &LiveGeneration| {
             let watermark = catalog.watermark(generation.key).unwrap_or_default();
-            generation.sole_leader.is_some() && request.generations.contains(&(generation.key, watermark))
+            let key = (generation.key.shard, generation.key.generation);
+            generation.sole_leader.is_some() && request.generations.contains(&(key, watermark))
         };
         let generations: Vec<_> = LiveGeneration::all_of(&view.state.map).filter(is_unchanged).collect();
         match generations.len() == request.generations.len() {
-            true => Ok((generations, Snapshot::of_blocks(Arc::clone(catalog), &request.tenant))),
+            true => Ok((generations, Snapshot::of_blocks(Arc::clone(catalog), &query.tenant))),
             false => Err(view.applied),
         }
     }

@@ -54,7 +54,7 @@ impl Reader {
     }
 
     /// [`Reader::snapshot`], which with `pinning` has the tails for later steps too. Also returns the leaders' part in
-    /// those steps, unless the feature level rules that out.
+    /// those steps.
     pub(super) async fn pinned_snapshot(
         &self,
         tenant: &TenantId,
@@ -115,13 +115,8 @@ impl Reader {
         let is_for_plan = needed_by(plan, tenant);
         let needs_all = pinning.is_some_and(|pinning| pinning.covers_all);
         let is_needed = |generation: &LiveGeneration| needs_all || is_for_plan(generation);
-        let leaders_pin = self.ring.ring_view().state.feature_level >= feature_level::PINNED_SNAPSHOTS;
-        let mut scans = plan
-            .filter(|plan| leaders_pin || (plan.is_of_level_two() && context.view.is_none()))
-            .map(|plan| {
-                LiveScans::new(self, tenant, consistency, plan, hiding, context)
-                    .pinning(pinning.filter(|_| leaders_pin))
-            });
+        let mut scans =
+            plan.map(|plan| LiveScans::new(self, tenant, consistency, plan, hiding, context).pinning(pinning));
         let mut failure = None;
         for _ in 0..=STALE_RETRIES_MAX {
             let stale_view = seeded_bugs::is(SeededBug::LiveBeforeCatalog).then(|| self.ring.ring_view());
@@ -148,11 +143,10 @@ impl Reader {
                         snapshot.view = Arc::clone(view.state.catalog.view());
                     }
                     let scans = scans.filter(|_| round.is_some());
-                    let is_kept = pinning.is_some() && (leaders_pin || scans.is_none());
                     let (results, pins) = scans.map(LiveScans::into_results).unwrap_or_default();
                     snapshot.scanned = Arc::new(ScannedTails::new(results, &context.budget)?);
                     snapshot.missing.splice(..0, unconfirmed);
-                    let leaders = is_kept.then(|| PinnedLeaders {
+                    let leaders = pinning.map(|_| PinnedLeaders {
                         view: Arc::clone(&view),
                         pins,
                         hiding: hiding.clone(),

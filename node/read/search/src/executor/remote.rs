@@ -11,14 +11,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use hashbrown::HashMap;
-use model::{BlockId, NodeId, TraceId};
+use model::{BlockId, NodeId};
+use query::codec::decode;
 
 use super::Shared;
 use crate::job::Job;
-use crate::operator::{ScanOperator, Site};
+use crate::operator::ScanOperator;
 use crate::remote_plan::Hidden;
-use crate::remote_scan::{RemoteMatches, RemoteScanRequest, RemoteScanResponse, RemoteScanners};
-use crate::stage::Piece;
+use crate::remote_scan::{RemoteScanResponse, RemoteScanners};
+use crate::scan_request::{RowGroups, ScanQuery, ScanRequest};
 use crate::stats::ScanStats;
 
 /// With fewer remote jobs than this, a query finishes locally before other nodes could help.
@@ -88,27 +89,11 @@ impl PendingJobs {
     }
 }
 
-fn split_traces_of(found: &RemoteMatches) -> Vec<(TraceId, Piece)> {
-    match found {
-        RemoteMatches::Search(_, split) => split.iter().map(Piece::of).collect(),
-        RemoteMatches::Metrics(_, split) => split.iter().map(|trace| (*trace, Piece::UNKNOWN)).collect(),
-        RemoteMatches::Compared(_, split) => split
-            .iter()
-            .map(|(trace, start)| (*trace, Piece::starting(*start)))
-            .collect(),
-    }
-}
-
 impl<W: ScanOperator> Shared<W> {
     /// Sends jobs to their home nodes if the query runs long enough. Resolves when no remote scan is outstanding.
     pub(super) async fn distribute(self: &Arc<Self>) {
         let may_travel = || self.stages.current().split.is_listed() && self.operator.remote_plan().is_some();
-        let Some(scanners) = self
-            .context
-            .scanners
-            .as_ref()
-            .filter(|scanners| scanners.is_scaled_out() && may_travel())
-        else {
+        let Some(scanners) = self.context.scanners.as_ref().filter(|_| may_travel()) else {
             return;
         };
         let mut share_delay = scanners.share_delay();
@@ -153,7 +138,7 @@ impl<W: ScanOperator> Shared<W> {
 
     /// Sends remote scans to a node one after another, until none is left or one fails.
     async fn send_scans(self: &Arc<Self>, scanners: &dyn RemoteScanners, node: NodeId) {
-        while let Some(taken) = self.take_remote_scan(scanners, node) {
+        while let Some(taken) = self.take_remote_scan(node) {
             let outcome = self.run_remote_scan(scanners, node, &taken).await;
             let continues = match outcome {
                 RemoteOutcome::Responded(answer) => {
@@ -182,7 +167,7 @@ impl<W: ScanOperator> Shared<W> {
     }
 
     /// The node's next jobs that are still needed. Jobs that cannot run remotely go to the local threads.
-    fn take_remote_scan(self: &Arc<Self>, scanners: &dyn RemoteScanners, node: NodeId) -> Option<Vec<usize>> {
+    fn take_remote_scan(self: &Arc<Self>, node: NodeId) -> Option<Vec<usize>> {
         loop {
             let taken = {
                 let mut state = self.state.lock();
@@ -204,11 +189,7 @@ impl<W: ScanOperator> Shared<W> {
             for at in skipped {
                 self.end_job(at, Ok(ScanStats::default()));
             }
-            let is_remote = |at: &usize| {
-                let job = &self.jobs[*at];
-                // An earlier release may count a split trace that the plan itself would not join.
-                job.outside().is_none() && (scanners.fold_copies() || !Site::new(job, self.stages.current()).has_split)
-            };
+            let is_remote = |at: &usize| self.jobs[*at].outside().is_none();
             let (remote, local): (Vec<_>, Vec<_>) = wanted.into_iter().partition(is_remote);
             self.requeue(&local);
             if !remote.is_empty() {
@@ -236,22 +217,20 @@ impl<W: ScanOperator> Shared<W> {
         let Some(((plan, floor), split)) = self.operator.remote_plan().zip(split) else {
             return RemoteOutcome::Failed;
         };
-        let (budget, limits) = (&self.context.budget, self.context.budget.limits());
-        let remote_scan = RemoteScanRequest {
+        let (mut limits, groups) = (*self.context.budget.limits(), groups.into_iter().collect());
+        limits.bytes_max = limits.bytes_max.saturating_sub(self.context.budget.bytes_spent());
+        let query = ScanQuery {
             tenant: self.snapshot.tenant.clone(),
             plan,
             view: self.context.view.clone(),
-            series_max: limits.series_max,
-            bytes_max: limits.bytes_max.saturating_sub(budget.bytes_spent()),
-            floor,
-            groups: groups.into_iter().collect(),
-            split,
+            limits,
             hidden: Hidden::of(&self.snapshot.hidden, &self.snapshot.hidden_by, |trace| {
                 let may_hold = |job: &Job| matches!(job, Job::RowGroup { block, .. } if block.may_contain_trace(trace));
                 taken.iter().filter_map(|at| self.jobs.get(*at)).any(may_hold)
             }),
         };
-        let mut sending = scanners.send(node, remote_scan.encode());
+        let request = ScanRequest::RowGroups(query, RowGroups { groups, split, floor });
+        let mut sending = scanners.send(node, request.encode());
         // While local work remains, this scan does not delay the query.
         let mut timeout = futures::future::pending().boxed();
         let mut is_straggling = false;
@@ -277,37 +256,29 @@ impl<W: ScanOperator> Shared<W> {
     fn merge_response(self: &Arc<Self>, answer: &[u8], taken: &[usize]) -> bool {
         // Data that the remote node could not read may be readable locally. The whole response is discarded, so that
         // nothing is counted twice.
-        let response = RemoteScanResponse::decode(answer).ok();
-        let Some(RemoteScanResponse {
-            found,
-            stats,
-            unknown_blocks,
-        }) = response.filter(|response| {
+        let is_whole = |response: &RemoteScanResponse| {
             response
                 .stats
                 .missing
                 .iter()
                 .all(|reason| query::prices::is_unpriced_note(reason))
-        })
-        else {
+        };
+        let Some(response) = decode(answer).ok().filter(is_whole) else {
             self.requeue(taken);
             return false;
         };
         let is_unknown = |at: &usize| {
             let home = self.jobs.get(*at).and_then(Job::home);
-            home.is_some_and(|block| unknown_blocks.contains(&block))
+            home.is_some_and(|block| response.unknown_blocks.contains(&block))
         };
         let (returned, done): (Vec<usize>, Vec<usize>) = taken.iter().copied().partition(is_unknown);
-        if self.operator.records_blocks()
-            && let Some(block) = done.first().and_then(|at| self.jobs[*at].home())
-        {
-            self.operator.record_remote(block, &found);
-        }
-        let (budget, split) = (&self.context.budget, split_traces_of(&found));
+        let block = done.first().and_then(|at| self.jobs[*at].home());
+        let block = block.filter(|_| self.operator.records_blocks());
+        let (budget, stats) = (&self.context.budget, response.stats);
         match stats
             .charge(budget)
-            .and_then(|()| self.join_later(&self.jobs[taken[0]], split))
-            .and_then(|()| self.operator.merge_remote(found, budget))
+            .and_then(|()| self.join_later(&self.jobs[taken[0]], response.split))
+            .and_then(|()| self.operator.merge_encoded(&response.found, block, budget))
         {
             Err(error) => {
                 self.fail(error);

@@ -7,7 +7,7 @@ use catalog::{Command, DeleteReason};
 use model::{LogIndex, TenantId};
 use query::budget::Budget;
 use search::fuzzing;
-use search::live_scan::LiveScanRequest;
+use search::scan_request::ScanRequest;
 use shard::catalog_checkpoint::build_checkpoint;
 use shard::catalog_client::CatalogClient;
 use shard::command::ShardCommand;
@@ -175,7 +175,8 @@ fn remote_scan() {
             .unwrap();
         let mut seeds = Vec::new();
         for remote_scan in scans {
-            seeds.push(remote_scan.encode().to_vec());
+            let (query, source) = remote_scan.clone();
+            seeds.push(ScanRequest::RowGroups(query, source).encode().to_vec());
             let context = fixture.context(Budget::default());
             let response = runtime.block_on(search::remote_worker::run(
                 remote_scan,
@@ -183,7 +184,7 @@ fn remote_scan() {
                 Arc::default(),
                 &context,
             ));
-            seeds.push(response.unwrap().encode().to_vec());
+            seeds.push(query::codec::encode(&response.unwrap()));
         }
         seeds
     });
@@ -200,7 +201,7 @@ fn live_scan() {
             cluster.check_every_kind(query::source::TimeRange::ALWAYS, 1).await;
         });
         // For each kind of plan, the request with the longest response.
-        let kind = |request: &[u8]| std::mem::discriminant(&LiveScanRequest::decode(request).unwrap().plan);
+        let kind = |request: &[u8]| std::mem::discriminant(&crate::live_scans::plan_of(request));
         let (mut pairs, mut kinds) = (Vec::from_iter(cluster.messages.chunks(2)), HashSet::new());
         pairs.sort_by_key(|pair| std::cmp::Reverse(pair[1].len()));
         pairs.retain(|pair| kinds.insert(kind(&pair[0])));

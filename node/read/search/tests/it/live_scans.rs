@@ -16,8 +16,9 @@ use query::source::TimeRange;
 use query::tags::{TagFilter, TagNames, TagValues};
 use query::{SearchPlan, SearchRequest, TraceSelector};
 use search::context::QueryContext;
-use search::live_scan::{LiveScanRequest, LiveScanResponse, ScannedTails};
+use search::live_scan::{LiveScanResponse, ScannedTails};
 use search::remote_plan::{Hidden, RemotePlan, TagLookup};
+use search::scan_request::{ScanQuery, ScanRequest, Tails};
 use search::select::{Rules, Target};
 use search::snapshot::Snapshot;
 use search::trace::{TraceSources, whole_trace_with_leaders};
@@ -45,6 +46,13 @@ pub(crate) struct Cluster {
     generation: u64,
     /// The encoded requests and responses so far.
     pub(crate) messages: Vec<Vec<u8>>,
+}
+
+pub(crate) fn plan_of(request: &[u8]) -> RemotePlan {
+    match ScanRequest::decode(request) {
+        Ok(ScanRequest::Tails(query, _)) => query.plan,
+        other => panic!("not a scan of tails: {other:?}"),
+    }
 }
 
 impl Cluster {
@@ -133,27 +141,32 @@ impl Cluster {
         };
         let (mut results, mut messages) = (Vec::new(), Vec::new());
         for (leader, plan) in self.leaders.iter().filter(is_alone).zip(plan.iter().cycle()) {
-            let request = LiveScanRequest {
+            let query = ScanQuery {
                 view: None,
                 tenant: self.fixture.tenant.clone(),
-                ring_index: LogIndex(1),
-                generations: vec![(leader.flusher.shard.group(), LogIndex(0))],
-                needs_majority: true,
                 limits: Limits::default(),
                 hidden: Hidden::of(&self.fixture.hidden, &[], |_| true),
                 plan: plan.clone(),
+            };
+            let group = leader.flusher.shard.group();
+            let tails = Tails {
+                ring_index: LogIndex(1),
+                generations: vec![((group.shard, group.generation), LogIndex(0))],
+                needs_majority: true,
                 pin: None,
             };
-            let (request, snapshot) = (request.encode(), self.snapshot_of([leader].into_iter()));
-            let plan = LiveScanRequest::decode(&request).unwrap().plan;
-            let result = search::live_worker::run(snapshot, &plan, &self.context()).await;
-            let response = LiveScanResponse::Scanned(result.unwrap()).encode();
-            let Ok(LiveScanResponse::Scanned(result)) = LiveScanResponse::decode(&response) else {
+            let (request, snapshot) = (
+                ScanRequest::Tails(query, tails).encode(),
+                self.snapshot_of([leader].into_iter()),
+            );
+            let result = search::live_worker::run(snapshot, &plan_of(&request), &self.context()).await;
+            let response = query::codec::encode(&LiveScanResponse::Scanned(result.unwrap()));
+            let Ok(LiveScanResponse::Scanned(result)) = query::codec::decode(&response) else {
                 panic!("the response cannot be read");
             };
             assert_eq!(result.stats.missing, [""; 0]);
             results.push(result);
-            messages.extend([request.to_vec(), response.to_vec()]);
+            messages.extend([request.to_vec(), response]);
         }
         let coordinator = Snapshot {
             scanned: Arc::new(ScannedTails::new(results, &Budget::default()).unwrap()),

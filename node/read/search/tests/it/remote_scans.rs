@@ -14,7 +14,8 @@ use query::metrics::Intervals;
 use query::source::TimeRange;
 use search::context::QueryContext;
 use search::remote_plan::{Hidden, RemotePlan};
-use search::remote_scan::{RemoteScanRequest, RemoteScanners};
+use search::remote_scan::RemoteScanners;
+use search::scan_request::{RowGroups, ScanQuery, ScanRequest};
 use shard::catalog_client::{CatalogClient as _, LocalCatalog};
 
 use crate::fixture::{Fixture, NOW, SECOND, span, trace_id};
@@ -36,10 +37,6 @@ impl RemoteScanners for FakePeers {
         std::future::ready(()).boxed()
     }
 
-    fn is_scaled_out(&self) -> bool {
-        true
-    }
-
     fn home_of(&self, block: BlockId) -> Option<NodeId> {
         let other = NodeId(2 + (block.0 as u64) % 3);
         (other.0 != 2).then_some(other)
@@ -55,17 +52,15 @@ impl RemoteScanners for FakePeers {
         }
         let (view, context) = (self.catalog.view(), self.context.clone());
         async move {
-            let remote_scan = RemoteScanRequest::decode(&bytes).unwrap();
-            assert!(!remote_scan.groups.is_empty());
-            let Hidden::Listed(hidden) = remote_scan.hidden.clone() else {
+            let Ok(ScanRequest::RowGroups(query, source)) = ScanRequest::decode(&bytes) else {
+                panic!("not a scan of row groups")
+            };
+            assert!(!source.groups.is_empty());
+            let Hidden::Listed(hidden) = query.hidden.clone() else {
                 return None;
             };
-            Some(
-                search::remote_worker::run(remote_scan, view, hidden.into(), &context)
-                    .await
-                    .unwrap()
-                    .encode(),
-            )
+            let response = search::remote_worker::run((query, source), view, hidden.into(), &context).await;
+            Some(query::codec::encode(&response.unwrap()).into())
         }
         .boxed()
     }
@@ -234,7 +229,7 @@ async fn a_stride_bounds_the_row_groups_that_a_comparison_reads() {
 }
 
 /// A remote scan of all blocks for a search, and one for a metrics query.
-pub(crate) fn of_each_kind(fixture: &Fixture) -> [RemoteScanRequest; 2] {
+pub(crate) fn of_each_kind(fixture: &Fixture) -> [(ScanQuery, RowGroups); 2] {
     let window = TimeRange::ALWAYS;
     let request = query::SearchRequest {
         window,
@@ -257,17 +252,30 @@ pub(crate) fn of_each_kind(fixture: &Fixture) -> [RemoteScanRequest; 2] {
     let view = fixture.catalog.view();
     let blocks = view.blocks_of(&fixture.tenant);
     let groups: Vec<_> = blocks.map(|record| (record.id, vec![0])).collect();
-    plans.map(|plan| RemoteScanRequest {
+    let source = RowGroups {
+        groups,
+        split: vec![trace_id(7)],
+        floor: None,
+    };
+    let query = |plan| ScanQuery {
         view: None,
         tenant: fixture.tenant.clone(),
         plan,
-        series_max: 10,
-        bytes_max: u64::MAX,
-        floor: None,
-        groups: groups.clone(),
-        split: vec![trace_id(7)],
+        limits: Default::default(),
         hidden: Hidden::NONE,
-    })
+    };
+    plans.map(|plan| (query(plan), source.clone()))
+}
+
+#[test]
+fn a_request_of_another_format_is_refused() {
+    let mut request = ScanRequest::Release(7).encode().to_vec();
+    let own = request[0];
+    assert!(own > 4, "released versions would misread the request");
+    for format in 0..=u8::MAX {
+        request[0] = format;
+        assert_eq!(ScanRequest::decode(&request).is_ok(), format == own);
+    }
 }
 
 /// A block that the other node does not know is scanned locally; a block of another tenant is not scanned there.
@@ -277,7 +285,7 @@ async fn blocks_unknown_to_another_node_are_returned() {
     let view = fixture.catalog.view();
     let known = view.blocks_of(&fixture.tenant).next().unwrap().id;
     let [mut remote_scan, _] = of_each_kind(&fixture);
-    remote_scan.groups = vec![(known, vec![0]), (BlockId(5), vec![0])];
+    remote_scan.1.groups = vec![(known, vec![0]), (BlockId(5), vec![0])];
     let context = fixture.context(Budget::default());
     let response = search::remote_worker::run(remote_scan.clone(), Arc::clone(&view), Arc::default(), &context)
         .await
@@ -286,13 +294,13 @@ async fn blocks_unknown_to_another_node_are_returned() {
         (response.unknown_blocks, response.stats.jobs_done),
         (vec![BlockId(5)], 1)
     );
-    remote_scan.groups = vec![(known, vec![99])];
+    remote_scan.1.groups = vec![(known, vec![99])];
     let response = search::remote_worker::run(remote_scan.clone(), Arc::clone(&view), Arc::default(), &context)
         .await
         .unwrap();
     assert_eq!(response.unknown_blocks, [known], "a row group that does not exist");
-    remote_scan.groups = vec![(known, vec![0])];
-    remote_scan.tenant = model::TenantId::new("another").unwrap();
+    remote_scan.1.groups = vec![(known, vec![0])];
+    remote_scan.0.tenant = model::TenantId::new("another").unwrap();
     let response = search::remote_worker::run(remote_scan, view, Arc::default(), &context)
         .await
         .unwrap();
