@@ -157,6 +157,7 @@ paths:
           headers:
             X-Vivace-Cursor: {description: Present if there may be a next page., schema: *text}
             X-Vivace-Partial: {description: Present if data could not be read; the reason., schema: *text}
+            X-Vivace-Partial-Code: {description: The kinds of the reasons; for programs., schema: *text}
           content:
             application/protobuf: {}
             text/plain: &explained {schema: {type: string, description: The answer to `explain`.}}

@@ -20,6 +20,7 @@ use query::ast::Expr;
 use query::budget::{Budget, Limits};
 use query::field::Field;
 use query::metrics::{MetricsPlan, Series};
+pub use query::reason::{Code, Reason};
 use query::source::TimeRange;
 use query::tags::ValueList;
 pub use search::stats::ScanStats;

@@ -18,7 +18,7 @@ use wire::ingest::TraceExcess;
 
 use backend::admin::DiskUsage;
 use backend::api_error::{ApiError, Kind};
-use backend::querier::{Consistency, HeldMemory, ScanStats, TraceAnswer, TraceQuery, TraceSources};
+use backend::querier::{Consistency, HeldMemory, Reason, ScanStats, TraceAnswer, TraceQuery, TraceSources};
 
 const FORMAT: u8 = 1;
 
@@ -417,7 +417,7 @@ impl PeerResponse {
                 let is_cut = reader.bytes.u8()? != 0;
                 let (bytes, reads) = (reader.bytes.u64()?, reader.bytes.u64()?);
                 let count = reader.bytes.u16()?;
-                let missing = (0..count).map(|_| Some(reader.text()?.to_string()));
+                let missing = (0..count).map(|_| Some(Reason::unavailable(&*reader.text()?)));
                 Self::Trace(TraceAnswer {
                     is_cut,
                     is_picked: false,
@@ -736,7 +736,7 @@ mod tests {
         let answer = TraceAnswer {
             is_cut: true,
             stats: ScanStats {
-                missing: vec!["a shard".to_owned()],
+                missing: vec![Reason::unavailable("a shard")],
                 ..ScanStats::default()
             },
             ..TraceAnswer::default()

@@ -62,6 +62,7 @@ mod plan;
 mod predicate;
 pub mod prices;
 mod print;
+pub mod reason;
 mod rowset;
 mod selector;
 pub mod source;

@@ -23,6 +23,7 @@ use model::weight::ONE;
 use query::budget::{Budget, Limits};
 use query::metrics::attributes::Side;
 use query::metrics::{MetricsPartial, MetricsPlan};
+use query::reason::Code;
 
 use crate::block_aggregates::BlockAggregates;
 use crate::context::QueryContext;
@@ -34,7 +35,7 @@ use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
 
 /// The beginning of the note with which an estimate says that it is one.
-pub const NOTE: &str = "estimated from a sample of";
+const NOTE: &str = "estimated from a sample of";
 /// The spans of a sample: a quarter of a second for a rate.
 const SAMPLE_SPANS: u64 = 10_000_000;
 /// A count of so many sampled traces is within a tenth of the truth in 19 of 20 samples: (1.96 / 0.1)².
@@ -188,7 +189,10 @@ pub async fn answer(
         } else {
             "sample=false reads all"
         };
-        answer.stats.missing.push(format!("{note} ({hint})"));
+        answer
+            .stats
+            .missing
+            .push(Code::Estimated.because(format!("{note} ({hint})")));
     }
     answer.stats.missing.extend(snapshot.thinned_note(intervals.window()));
     Ok(answer)
@@ -214,7 +218,7 @@ async fn sample(
             let block = match opened {
                 Ok(block) => block,
                 Err(error) => {
-                    stats.missing.push(unreadable(record, &error));
+                    stats.note_unavailable([unreadable(record, &error)]);
                     continue;
                 }
             };

@@ -18,6 +18,7 @@ use model::TraceId;
 use parking_lot::Mutex;
 use query::Inspected;
 use query::budget::Budget;
+use query::reason::Reason;
 use query::source::Chunk;
 use seeded_bugs::SeededBug;
 use tokio::sync::Notify;
@@ -129,7 +130,8 @@ pub(crate) async fn run<W: ScanOperator>(
     let left_out = context.budget.take_left_out().into_iter();
     stats.missing.extend(
         left_out
-            .map(|trace| format!("trace {trace} needs more than query_join_steps_max: {join_steps_max} join steps")),
+            .map(|trace| format!("trace {trace} needs more than query_join_steps_max: {join_steps_max} join steps"))
+            .map(Reason::limit),
     );
     stats.note_unpriced(&context.budget);
     stats.missing.sort();
@@ -276,7 +278,7 @@ impl<W: ScanOperator> Shared<W> {
                 true
             }
             Err(error) if is_unreadable(&error) => {
-                state.stats.missing.push(chain(&error));
+                state.stats.note_unavailable([chain(&error)]);
                 true
             }
             Err(error) => {
@@ -420,7 +422,7 @@ impl<W: ScanOperator> Shared<W> {
                 }
             }
             Job::Trace(trace) if self.snapshot.scanned.claimed.contains(trace) => {
-                cost.missing.clone_from(&self.snapshot.missing);
+                cost.note_unavailable(self.snapshot.missing.clone());
             }
             Job::Trace(trace) => {
                 self.start_thread();
@@ -435,7 +437,7 @@ impl<W: ScanOperator> Shared<W> {
                     polled
                 }));
                 (cost.bytes, cost.reads, cost.joined) = (whole.inspected_bytes, whole.reads, 1);
-                cost.missing = whole.missing;
+                cost.note_unavailable(whole.missing);
                 budget.spend_bytes(usize::try_from(whole.inspected_bytes).unwrap_or(usize::MAX))?;
                 let held = whole.spans.heap_bytes();
                 budget.hold(held)?;
@@ -476,7 +478,7 @@ impl<W: ScanOperator> Shared<W> {
                 });
                 slot.release();
                 cost.count(joined?);
-                cost.missing.extend(missing);
+                cost.note_unavailable(missing);
                 cost.joined = traces.len() as u64;
             }
         }

@@ -79,7 +79,7 @@ pub async fn write<F: Future<Output = bool>>(
                 .run(jobs.split_off(jobs.len().saturating_sub(context.scheduler.at_once().min(CHUNKS_MAX))))
                 .await?;
             if !export
-                .drain(snapshot, context, (&mut file, &sink), &mut driver.stats.missing)
+                .drain(snapshot, context, (&mut file, &sink), &mut driver.stats)
                 .await?
             {
                 return Ok(driver.stats);
@@ -90,10 +90,8 @@ pub async fn write<F: Future<Output = bool>>(
         }
     }
     let mut stats = driver.stats;
-    export.defer_long(snapshot, context, &mut stats.missing).await;
-    if export
-        .drain(snapshot, context, (&mut file, &sink), &mut stats.missing)
-        .await?
+    export.defer_long(snapshot, context, &mut stats).await;
+    if export.drain(snapshot, context, (&mut file, &sink), &mut stats).await?
         && let Some(footer) = file.finish()?
     {
         sink(footer).await;
@@ -108,35 +106,40 @@ impl Export {
         snapshot: &Arc<Snapshot>,
         context: &QueryContext,
         (file, sink): (&mut SpanFile, &impl Fn(Bytes) -> F),
-        missing: &mut Vec<String>,
+        stats: &mut ScanStats,
     ) -> Result<bool> {
         let encoded = std::mem::take(&mut *self.encoded.lock());
         for group in encoded {
-            if !missing.is_empty() || !sink(file.append(group)?).await {
+            if !stats.missing.is_empty() || !sink(file.append(group)?).await {
                 return Ok(false);
             }
         }
-        let deferred = std::mem::take(&mut *self.deferred.lock());
+        let (deferred, mut missing) = (std::mem::take(&mut *self.deferred.lock()), Vec::new());
         for traces in deferred {
             let mut slicer = Slicer::new(snapshot, context, self, traces);
-            while let Some(group) = slicer.next(missing).await? {
+            while stats.missing.is_empty()
+                && let Some(group) = slicer.next(&mut missing).await?
+            {
                 if !sink(file.append(group)?).await {
                     return Ok(false);
                 }
             }
         }
-        Ok(missing.is_empty())
+        stats.note_unavailable(missing);
+        Ok(stats.missing.is_empty())
     }
 
     /// Defers the traces with long spans, with every block up to an hour after their ends.
-    async fn defer_long(&self, snapshot: &Snapshot, context: &QueryContext, missing: &mut Vec<String>) {
+    async fn defer_long(&self, snapshot: &Snapshot, context: &QueryContext, stats: &mut ScanStats) {
         let (traces, ends): (Vec<_>, Vec<_>) = std::mem::take(&mut *self.long.lock()).into_iter().unzip();
         let Some(end) = ends.into_iter().max() else { return };
         let reach = TimeRange {
             start_unix_nanos: self.window.start_unix_nanos.saturating_sub(JOINED_WITHIN_NANOS),
             end_unix_nanos: end.saturating_add(JOINED_WITHIN_NANOS),
         };
-        let spooled = tail_jobs(snapshot, &context.blocks, (reach, 0), &mut Vec::new(), missing).await;
+        let mut missing = Vec::new();
+        let spooled = tail_jobs(snapshot, &context.blocks, (reach, 0), &mut Vec::new(), &mut missing).await;
+        stats.note_unavailable(missing);
         let records = snapshot.blocks_in(reach).cloned().collect();
         self.deferred
             .lock()

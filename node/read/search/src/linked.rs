@@ -48,7 +48,7 @@ pub async fn linked_from(
     };
     let scanned = crate::scan::scan(&blocks, TimeRange::ALWAYS, context, None, list).await?;
     let (parts, stats) = scanned.into_partial();
-    if let Some(message) = stats.missing.into_iter().next() {
+    if let Some(message) = stats.missing.first().map(ToString::to_string) {
         return Err(query::Error::Invalid { message }.into());
     }
     let mut linked = parts.concat();

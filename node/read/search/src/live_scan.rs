@@ -126,7 +126,7 @@ impl ScannedTails {
                 cost.add(result.stats.clone());
                 if !merge(&result.found, &budget)? {
                     cost.jobs += 1;
-                    cost.missing.push(MALFORMED.to_owned());
+                    cost.note_unavailable([MALFORMED.to_owned()]);
                 }
             }
             Ok(cost)

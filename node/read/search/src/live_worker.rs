@@ -148,10 +148,8 @@ async fn evaluate(
             let mut whole = trace::whole_trace(snapshot, &context.blocks, *trace, sources, *bytes_max).await;
             let expanded = whole.spans.llm_messages().expanded_bytes() as usize;
             context.budget.hold(whole.spans.heap_bytes() + expanded)?;
-            let stats = ScanStats {
-                missing: std::mem::take(&mut whole.missing),
-                ..ScanStats::default()
-            };
+            let mut stats = ScanStats::default();
+            stats.note_unavailable(std::mem::take(&mut whole.missing));
             let encoding = context.compute(&snapshot.tenant, move |_| Ok(whole.encode()));
             (encoding.await?, stats)
         }
@@ -178,10 +176,8 @@ async fn evaluate(
             let blocks: Vec<_> = snapshot.blocks().map(|record| record.id).collect();
             let target = selection.blocks.map_or(Target::Live, |_| Target::Blocks(&blocks));
             let mut selected = select::select(snapshot, target, &Arc::new(selection.into()), context).await?;
-            let stats = ScanStats {
-                missing: std::mem::take(&mut selected.missing),
-                ..ScanStats::default()
-            };
+            let mut stats = ScanStats::default();
+            stats.note_unavailable(std::mem::take(&mut selected.missing));
             (context.encode(tenant, selected).await?, stats)
         }
         RemotePlan::Pods(window, filter) => {

@@ -226,7 +226,7 @@ impl DeferredReads {
         match outcome {
             Ok(done) => Ok(Some(done)),
             Err(error) if is_unreadable(&error) => {
-                self.cost.missing.push(chain(&error));
+                self.cost.note_unavailable([chain(&error)]);
                 Ok(None)
             }
             Err(error) => Err(error),

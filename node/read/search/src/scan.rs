@@ -9,6 +9,7 @@ use model::BlockId;
 use parking_lot::Mutex;
 use query::budget::Budget;
 use query::codec::{Codec, decode};
+use query::reason::Reason;
 use query::source::{Chunk, TimeRange};
 
 use crate::context::QueryContext;
@@ -32,7 +33,9 @@ pub struct Scanned<T> {
 impl<T> Scanned<T> {
     /// The parts, and statistics that report an early end as missing data.
     pub(crate) fn into_partial(mut self) -> (Vec<T>, ScanStats) {
-        self.stats.missing.extend(self.cut.map(|error| error.to_string()));
+        self.stats
+            .missing
+            .extend(self.cut.map(|error| Reason::limit(error.to_string())));
         (self.parts, self.stats)
     }
 }

@@ -84,7 +84,7 @@ impl<'a> ScanPlanner<'a> {
         stats: &mut ScanStats,
     ) -> Self {
         let inside = newest_first(snapshot, window);
-        stats.missing.extend(snapshot.missing.iter().cloned());
+        stats.note_unavailable(snapshot.missing.iter().cloned());
         stats.jobs += u32::try_from(snapshot.missing.len()).unwrap_or(u32::MAX);
         stats.blocks = u32::try_from(inside.len()).unwrap_or(u32::MAX);
         stats.block_bytes = inside.iter().map(|record| record.bytes).sum();
@@ -388,7 +388,7 @@ pub(crate) fn report(mut missing: Vec<String>, stats: &mut ScanStats) {
     missing.sort();
     missing.dedup();
     stats.jobs += u32::try_from(missing.len()).unwrap_or(u32::MAX);
-    stats.missing.extend(missing);
+    stats.note_unavailable(missing);
 }
 
 /// The blocks in `window`, in the order in which they are scanned.

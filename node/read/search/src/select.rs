@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use query::TraceSelector;
 use query::budget::Budget;
 use query::codec::{Codec, Malformed, decode};
+use query::reason::Reason;
 use query::source::{Chunk, TimeRange};
 
 use crate::context::QueryContext;
@@ -227,7 +228,7 @@ pub async fn judge(
     context: &QueryContext,
 ) -> Result<Selection> {
     let (mut driver, _) = SelectionScan::begin(snapshot, rules, context).await?;
-    driver.stats.missing.extend(snapshot.missing.iter().cloned());
+    driver.stats.note_unavailable(snapshot.missing.iter().cloned());
     let split = traces
         .extract_if(.., |trace| snapshot.scanned.claimed.contains(trace))
         .collect();
@@ -236,7 +237,7 @@ pub async fn judge(
         if let Some(section) = block.section_of(&snapshot.tenant) {
             match context.blocks.open_spooled(block, section).await {
                 Ok(open) => spooled.push(open),
-                Err(error) => driver.stats.missing.push(chain(&error)),
+                Err(error) => driver.stats.note_unavailable([chain(&error)]),
             }
         }
     }
@@ -287,7 +288,7 @@ impl SelectionScan {
     fn finish(driver: Driver<'_, Self>, split: Vec<TraceId>) -> Selection {
         Selection {
             split,
-            missing: driver.stats.missing,
+            missing: Reason::texts(&driver.stats.missing),
             ..driver.operator.take()
         }
     }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use catalog::{BlockRecord, CatalogView, GroupKey};
 use model::{TenantId, TraceId};
+use query::reason::{Code, Reason};
 use query::source::TimeRange;
 use seeded_bugs::SeededBug;
 use shard::catalog_client::CatalogClient;
@@ -168,10 +169,10 @@ impl Snapshot {
     }
 
     /// The reason that marks a count as partial: the traces of thinned blocks are not a representative sample.
-    pub(crate) fn thinned_note(&self, window: TimeRange) -> Option<String> {
+    pub(crate) fn thinned_note(&self, window: TimeRange) -> Option<Reason> {
         // A leader leaves the note to the coordinating node, which sees all blocks.
         let until = self.thinned_until(window).filter(|_| self.only_in_blocks.is_none())?;
-        Some(format!("before {} only kept traces are counted", rfc3339(until)))
+        Some(Code::Thinned.because(format!("before {} only kept traces are counted", rfc3339(until))))
     }
 
     /// Live tables, newest last within a shard.

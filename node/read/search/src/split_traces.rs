@@ -208,7 +208,7 @@ impl Joiner<'_> {
             }
         }
         let live = live_traces(self.snapshot, traces, u64::MAX);
-        groups.cost.missing.extend(live.missing);
+        groups.cost.note_unavailable(live.missing);
         found.insert(None, runs_in_table(&live.spans, traces));
         let held = live.spans.heap_bytes();
         budget.hold(held)?;
@@ -264,7 +264,7 @@ impl Groups {
                     found.insert(Some(*group), runs);
                 }
                 Err(error) if is_unreadable(&error) => {
-                    self.cost.missing.push(chain(&error));
+                    self.cost.note_unavailable([chain(&error)]);
                     self.unreadable.insert(*group);
                 }
                 Err(error) => return Err(error),
@@ -309,7 +309,7 @@ impl Groups {
             let unreadable = chunk.unreadable().and_then(|source| places[source]);
             match (stats, unreadable) {
                 (Err(error), Some(group)) if is_unreadable(&error) => {
-                    self.cost.missing.push(chain(&error));
+                    self.cost.note_unavailable([chain(&error)]);
                     self.unreadable.insert(group);
                 }
                 (stats, _) => return stats,

@@ -2,6 +2,7 @@
 
 use query::Inspected;
 use query::budget::Budget;
+use query::reason::{Code, Reason};
 
 /// The cost of a query, and the parts that it could not scan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -34,8 +35,8 @@ pub struct ScanStats {
     pub joined: u64,
     /// Peak memory.
     pub memory_bytes: u64,
-    /// Human-readable descriptions of unreadable data; empty when the answer is complete.
-    pub missing: Vec<String>,
+    /// Empty when the answer is complete.
+    pub missing: Vec<Reason>,
 }
 
 query::impl_codec! {
@@ -72,12 +73,17 @@ impl ScanStats {
         budget.spend_spans(count(self.inspected.spans))
     }
 
+    /// Reports data that could not be read or reached.
+    pub fn note_unavailable(&mut self, reasons: impl IntoIterator<Item = String>) {
+        self.missing.extend(reasons.into_iter().map(Reason::unavailable));
+    }
+
     /// Reports the models whose cost the query has needed since the last call, and that have no price.
     pub fn note_unpriced(&mut self, budget: &Budget) {
         let notes = budget
             .take_unpriced()
             .into_iter()
-            .map(|model| query::prices::unpriced_note(&model));
+            .map(|model| Code::Unpriced.because(query::prices::unpriced_note(&model)));
         self.add(ScanStats {
             missing: notes.collect(),
             ..ScanStats::default()

@@ -26,6 +26,7 @@ use model::BlockId;
 use query::metrics::partial::LegPartial;
 use query::metrics::summary::SummaryPipeline;
 use query::metrics::{Intervals, MetricsPartial, MetricsPlan};
+use query::reason::Code;
 
 pub use self::day_sum::DaySums;
 use self::day_sum::{Binning, DayKey, DaySum};
@@ -168,7 +169,10 @@ pub async fn answer(
         answer.stats.add(live.stats);
     }
     let note = widening_note(snapshots, requested, &plan.intervals());
-    answer.stats.missing.extend(note);
+    answer
+        .stats
+        .missing
+        .extend(note.map(|note| Code::Summarised.because(note)));
     Ok(Some((plan, answer)))
 }
 
@@ -259,7 +263,7 @@ impl Summing<'_> {
         for day in days {
             total.stats.add(day.stats.clone());
             for (record, error) in &day.failures {
-                total.stats.missing.push(unreadable(record, error));
+                total.stats.note_unavailable([unreadable(record, error)]);
                 total.scan_is_better |= error.kind() == shard::Kind::Corrupt;
                 total.uncounted += 1;
             }
@@ -273,25 +277,26 @@ impl Summing<'_> {
                 overflowing += usize::from(self.pipeline.needs_services && day.sum.overflowing.contains(&record.id));
             }
         }
+        let mut note = |text: String| total.stats.missing.push(Code::Summarised.because(text));
         if let Some(latest) = absent.iter().max() {
             let (count, latest) = (absent.len(), rfc3339(*latest));
             let reason = format!("{count} of {blocks} blocks have no summary, the latest ends at {latest}");
-            total.stats.missing.push(reason);
+            note(reason);
         }
         if overflowing > 0 {
-            total.stats.missing.push(format!(
+            note(format!(
                 "{overflowing} of {blocks} blocks have more than {SERVICES_MAX} services: those with the fewest spans are \
                  counted together, without a name"
             ));
         }
         if let Some(latest) = lacking.iter().max() {
             let (count, latest) = (lacking.len(), rfc3339(*latest));
-            total.stats.missing.push(format!(
+            note(format!(
                 "{count} of {blocks} blocks have spans whose summary lacks a field of this query, the latest ends at {latest}"
             ));
         }
         if unnamed > 0 {
-            total.stats.missing.push(match self.hides_names() {
+            note(match self.hides_names() {
                 true => "while traces are being erased, the spans of blocks are counted without their names".to_owned(),
                 false => format!(
                     "{unnamed} of {blocks} blocks count some spans together, without a name: they list {OPERATIONS_MAX} \

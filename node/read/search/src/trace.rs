@@ -142,7 +142,9 @@ async fn collect(
         },
     };
     for result in of_leaders.iter().filter(|_| sources.recent) {
-        whole.missing.extend(result.stats.missing.iter().cloned());
+        whole
+            .missing
+            .extend(result.stats.missing.iter().map(ToString::to_string));
         if whole.add_encoded(&result.found).is_err() {
             whole.missing.push(MALFORMED.to_owned());
         }

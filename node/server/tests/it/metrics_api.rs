@@ -133,6 +133,7 @@ async fn a_partial_response_gives_its_reasons() {
     };
     let response = server.get(&format!("{RANGE}&maxSeries=2"), &[]).await;
     assert_eq!(response.headers()["x-vivace-partial"], "block 1: away");
+    assert_eq!(response.headers()["x-vivace-partial-code"], "series, unavailable");
     let response = response.json::<Value>().await.unwrap();
     assert_eq!(response["status"], "PARTIAL");
     assert_eq!(

@@ -214,7 +214,7 @@ async fn missing_data_and_the_cursor_are_in_the_trailers() {
     assert_eq!(trailers(&call(&server, "SearchTags", &tags).await), [None, None]);
     assert_eq!(trailers(&call(&server, "SearchTagValues", &values).await), [None, None]);
 
-    let missing = vec!["block 7".to_owned()];
+    let missing = vec![backend::querier::Reason::unavailable("block 7")];
     server.script.search.lock().stats.missing = missing.clone();
     server.script.metrics.lock().stats.missing = missing.clone();
     server.script.tag_names.lock().stats.missing = missing;

@@ -69,7 +69,7 @@ impl Ingest for Recorder {
 /// The stats of a result for which `part` could not be read.
 pub(crate) fn unread(part: &str) -> ScanStats {
     ScanStats {
-        missing: vec![part.to_owned()],
+        missing: vec![backend::querier::Reason::unavailable(part)],
         ..ScanStats::default()
     }
 }

@@ -508,8 +508,8 @@ impl Clients {
             &format!("{counted} spans of {tenant}, lacking {:?}", answer.stats.missing),
         );
         // A node that cannot read a block's filter or span ids misses the copies there.
-        let is_of_block = |reason: &String| reason.starts_with("block ") || reason.starts_with("reading a block");
-        let lacks_block = answer.stats.missing.iter().any(is_of_block);
+        let is_of_block = |reason: &str| reason.starts_with("block ") || reason.starts_with("reading a block");
+        let lacks_block = answer.stats.missing.iter().any(|reason| is_of_block(reason));
         if counted > sent && !lacks_block && (self.deduplicates_retries || !pending.from_summaries) {
             self.world.record_violation(format!(
                 "I2 tenant {tenant}: {counted} spans counted, {sent} were ever sent"

@@ -125,6 +125,6 @@ pub(crate) async fn ask(querier: &dyn Querier, question: &Question) -> Reply {
     Ok(if stats.missing.is_empty() {
         Ok(answer)
     } else {
-        Err(stats.missing)
+        Err(stats.missing.iter().map(ToString::to_string).collect())
     })
 }

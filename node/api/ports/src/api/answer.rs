@@ -32,10 +32,12 @@ use super::params::cursor_text;
 use super::queries::FoundTrace;
 use super::trace_size;
 use backend::api_error::{ApiError, Kind};
-use backend::querier::{HeldMemory, ScanStats, SearchAnswer, TagsAnswer, ValuesAnswer};
+use backend::querier::{HeldMemory, Reason, ScanStats, SearchAnswer, TagsAnswer, ValuesAnswer};
 
 /// The reason why a result is partial, for responses whose body has no field for it.
 pub(crate) const PARTIAL_HEADER: HeaderName = HeaderName::from_static("x-vivace-partial");
+/// The kinds of those reasons, for programs.
+pub(crate) const PARTIAL_CODE_HEADER: HeaderName = HeaderName::from_static("x-vivace-partial-code");
 /// Where the next page of a search begins: the value of the parameter `cursor`.
 pub(crate) const CURSOR_HEADER: HeaderName = HeaderName::from_static("x-vivace-cursor");
 /// With the value `all`, a JSON response has the same content as protobuf: the newest fields, such as `backendReads`,
@@ -108,7 +110,7 @@ fn encode_body(
     table: &'static schema::Message,
     message: Vec<u8>,
     format: ResponseFormat,
-    missing: &[String],
+    missing: &[Reason],
 ) -> Result<EncodedAnswer, ApiError> {
     let (body, content_type) = match format {
         ResponseFormat::Protobuf => (message, PROTOBUF),
@@ -144,22 +146,31 @@ fn encode_bounded(message: impl prost::Message, bytes_max: ByteSize) -> Result<V
     Ok(message.encode_to_vec())
 }
 
-fn with_headers(body: Vec<u8>, content_type: &'static str, missing: &[String]) -> EncodedAnswer {
+fn with_headers(body: Vec<u8>, content_type: &'static str, missing: &[Reason]) -> EncodedAnswer {
     let mut encoded = EncodedAnswer::new(body, content_type);
     encoded.headers.extend(partial(missing));
     encoded
 }
 
 /// The headers, or gRPC trailers, that mark an answer as partial.
-pub(super) fn partial(missing: &[String]) -> HeaderMap {
-    HeaderMap::from_iter((!missing.is_empty()).then(|| (PARTIAL_HEADER, partial_header(missing))))
+pub(super) fn partial(missing: &[Reason]) -> HeaderMap {
+    let text = (!missing.is_empty()).then(|| (PARTIAL_HEADER, partial_header(missing)));
+    text.into_iter().chain(partial_codes(missing)).collect()
+}
+
+fn partial_codes(reasons: &[Reason]) -> Option<(HeaderName, HeaderValue)> {
+    let mut words: Vec<_> = reasons.iter().map(|reason| reason.code.word()).collect();
+    words.sort_unstable();
+    words.dedup();
+    let value = HeaderValue::from_str(&words.join(", ")).ok()?;
+    (!words.is_empty()).then_some((PARTIAL_CODE_HEADER, value))
 }
 
 const PROTOBUF: &str = "application/protobuf";
 const JSON: &str = "application/json";
 const LLM: &str = "application/vnd.grafana.llm+json";
 
-fn partial_header(missing: &[String]) -> HeaderValue {
+fn partial_header(missing: &[Reason]) -> HeaderValue {
     let mut text: String = missing
         .join("; ")
         .chars()
@@ -209,8 +220,9 @@ pub(super) fn trace_v2(found: FoundTrace, format: ResponseFormat) -> Result<Enco
     model::proto::write_bytes(&mut message, 2, &metrics.encode_to_vec());
     let mut reasons = answer.stats.missing.clone();
     if answer.is_cut {
-        reasons.push(trace_size::too_large(found.bytes_max));
+        reasons.push(Reason::limit(trace_size::too_large(found.bytes_max)));
     }
+    let (codes, mut reasons) = (partial_codes(&reasons), Reason::texts(&reasons));
     if answer.is_picked {
         reasons.push("only the spans that q asks for are returned".to_owned());
     }
@@ -220,6 +232,7 @@ pub(super) fn trace_v2(found: FoundTrace, format: ResponseFormat) -> Result<Enco
         model::proto::write_bytes(&mut message, 4, reasons.join("; ").as_bytes());
     }
     let mut encoded = encode_body(&table::TRACE_BY_ID_RESPONSE, message, format, &answer.stats.missing)?;
+    encoded.headers.extend(HeaderMap::from_iter(codes));
     (encoded.held, encoded.is_trace) = (answer.held, true);
     Ok(encoded)
 }
@@ -455,8 +468,8 @@ pub(crate) fn tags_v2_message(answer: &TagsAnswer, with_intrinsics: bool) -> tem
 }
 
 /// The reasons why a list of names is incomplete.
-pub(super) fn partial_tags_reasons(answer: &TagsAnswer) -> Vec<String> {
-    let more = answer.is_cut.then(|| "there are more names than fit".to_owned());
+pub(super) fn partial_tags_reasons(answer: &TagsAnswer) -> Vec<Reason> {
+    let more = answer.is_cut.then(|| Reason::limit("there are more names than fit"));
     answer.stats.missing.iter().cloned().chain(more).collect()
 }
 
@@ -554,8 +567,8 @@ fn values_json<V>(
 }
 
 /// The reasons why a list of values is incomplete.
-pub(super) fn partial_values_reasons(answer: &ValuesAnswer) -> Vec<String> {
-    let more = answer.is_cut.then(|| "there are more values than fit".to_owned());
+pub(super) fn partial_values_reasons(answer: &ValuesAnswer) -> Vec<Reason> {
+    let more = answer.is_cut.then(|| Reason::limit("there are more values than fit"));
     answer.stats.missing.iter().cloned().chain(more).collect()
 }
 

@@ -8,6 +8,7 @@ use prost::Message as _;
 use query::SearchPlan;
 use query::field::{Field, Name, scope_from_word};
 use query::metrics::MetricsPlan;
+use query::reason::Reason;
 use settings::Limits;
 use wire::tempopb::Trace;
 
@@ -161,7 +162,7 @@ impl Api {
             answer
                 .stats
                 .missing
-                .extend(trace_size::limit_warning(trace_id, &answer.trace, &caller.limits));
+                .extend(trace_size::limit_warning(trace_id, &answer.trace, &caller.limits).map(Reason::limit));
         }
         if Audience::of(headers) == Audience::Dashboard {
             let (trace, now) = (std::mem::take(&mut answer.trace), self.clock.unix_nanos());

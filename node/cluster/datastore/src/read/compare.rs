@@ -18,6 +18,7 @@ use comparison::selection::{Roots, Selection, TRACES_MAX};
 use model::TenantId;
 use query::budget::Limits;
 use query::metrics::{MetricsPartial, MetricsPlan, Series};
+use query::reason::{Code, Reason};
 use query::source::TimeRange;
 use search::context::QueryContext;
 use search::remote_plan::RemotePlan;
@@ -48,7 +49,9 @@ impl<E: Into<ApiError>> From<E> for Stop {
 fn require_complete(stats: ScanStats) -> Result<(), Stop> {
     match stats.missing.is_empty() {
         true => Ok(()),
-        false => Err(Stop::Inconclusive(Box::new(Answer::incomplete(stats.missing)))),
+        false => Err(Stop::Inconclusive(Box::new(Answer::incomplete(Reason::texts(
+            &stats.missing,
+        ))))),
     }
 }
 
@@ -175,11 +178,7 @@ impl changes::Store for Comparison<'_, changes::Question> {
             None,
         );
         let found = Box::pin(found).await?;
-        let is_complete = found
-            .stats
-            .missing
-            .iter()
-            .all(|note| note.starts_with(search::estimate::NOTE));
+        let is_complete = found.stats.missing.iter().all(|note| note.code == Code::Estimated);
         let set = self
             .run_blocking(move || found.partial.finish(&plan, &budget))
             .await??;

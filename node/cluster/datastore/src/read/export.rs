@@ -7,6 +7,7 @@ use backend::api_error::{ApiError, Kind};
 use backend::querier::ExportQuery;
 use bytes::Bytes;
 use query::budget::Limits;
+use query::reason::Reason;
 use query::source::TimeRange;
 use tokio::sync::mpsc::Sender;
 
@@ -63,7 +64,7 @@ impl Reader {
             is_sent
         };
         let writing = search::export::write(&snapshot, (query.selector, query.window), &context, send);
-        let mut missing = Box::pin(writing).await?.missing;
+        let mut missing = Reason::texts(&Box::pin(writing).await?.missing);
         missing.extend(
             has_stalled
                 .into_inner()

@@ -4,6 +4,7 @@ use model::{TenantId, TraceId};
 use parking_lot::Mutex;
 use query::links::{Bounds, Links, resolve};
 use query::metrics::MetricsPlan;
+use query::reason::Reason;
 use query::source::TimeRange;
 use search::context::QueryContext;
 use search::remote_plan::RemotePlan;
@@ -35,7 +36,10 @@ pub(super) async fn follow(
         let resolved = Box::pin(resolve(&query, window, Bounds::default(), scan)).await?;
         links.add(resolved.links);
         outside.push(resolved.outside);
-        stats.lock().missing.extend(resolved.notes);
+        stats
+            .lock()
+            .missing
+            .extend(resolved.notes.into_iter().map(Reason::limit));
     }
     Ok((links, outside, stats.into_inner()))
 }

@@ -91,7 +91,7 @@ impl Reader {
         let (context, _cancel) = self.context(std::slice::from_ref(&query.tenant), query.view, query.limits);
         let mut result = search::live_worker::run(snapshot, &query.plan, &context).await?;
         result.stats.jobs += gap.len() as u32;
-        result.stats.missing.extend(gap);
+        result.stats.note_unavailable(gap);
         Ok(LiveScanResponse::Scanned(result))
     }
 

@@ -11,6 +11,7 @@ use model::{Scope, TenantId};
 use parking_lot::Mutex;
 use query::budget::Budget;
 use query::field::PRECEDENCE;
+use query::reason::Reason;
 use query::source::TimeRange;
 use query::tags::{TagFilter, TagNames, TagValues};
 use search::executor::ProgressObserver;
@@ -147,11 +148,11 @@ async fn with_timeout<T>(
     }
 }
 
-fn truncation_reason(cut: Option<&query::Error>, time_max: Duration) -> Option<String> {
-    Some(match cut? {
+fn truncation_reason(cut: Option<&query::Error>, time_max: Duration) -> Option<Reason> {
+    Some(Reason::limit(match cut? {
         query::Error::Cancelled => format!("lookup exceeds query.tag_timeout: {time_max:?}"),
         error => error.to_string(),
-    })
+    }))
 }
 
 fn names_answer(names: &TagNames, scopes: &[Scope], stats: ScanStats) -> TagsAnswer {
@@ -220,7 +221,10 @@ mod tests {
             let scanned = with_timeout(scan, time_max, &budget).await.unwrap();
             assert_eq!(scanned.parts, [1], "partial results are kept");
             let expected = expected.map(|time| format!("lookup exceeds query.tag_timeout: {time}"));
-            assert_eq!(truncation_reason(scanned.cut.as_ref(), time_max), expected);
+            assert_eq!(
+                truncation_reason(scanned.cut.as_ref(), time_max),
+                expected.map(Reason::limit)
+            );
         }
     }
 }

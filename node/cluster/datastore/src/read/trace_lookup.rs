@@ -135,10 +135,10 @@ impl Reader {
             let (blocks, bytes_max) = (&self.blocks, query.bytes_max);
             let whole = whole_trace_with_leaders(&snapshot, blocks, query.trace_id, sources, bytes_max).await;
             otlp_bytes_max = otlp_bytes_max.max(whole.otlp_bytes_max(bytes_max));
+            answer.stats.note_unavailable(whole.missing);
             answer.stats.add(ScanStats {
                 bytes: whole.inspected_bytes,
                 reads: whole.reads,
-                missing: whole.missing,
                 ..ScanStats::default()
             });
             let bytes = whole.spans.heap_bytes();

@@ -13,6 +13,7 @@ use futures::FutureExt as _;
 use hashbrown::HashMap;
 use model::{BlockId, NodeId};
 use query::codec::decode;
+use query::reason::Code;
 
 use super::Shared;
 use crate::job::Job;
@@ -261,7 +262,7 @@ impl<W: ScanOperator> Shared<W> {
                 .stats
                 .missing
                 .iter()
-                .all(|reason| query::prices::is_unpriced_note(reason))
+                .all(|reason| reason.code == Code::Unpriced)
         };
         let Some(response) = decode(answer).ok().filter(is_whole) else {
             self.requeue(taken);

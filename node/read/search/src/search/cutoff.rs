@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use query::budget::Budget;
+use query::reason::Reason;
 use tokio::time::Instant;
 
 use crate::snapshot::rfc3339;
@@ -47,11 +48,11 @@ impl Cutoff {
     }
 
     /// The reason that marks the answer as partial.
-    pub(super) fn note(&self) -> Option<String> {
+    pub(super) fn note(&self) -> Option<Reason> {
         let (until, limit) = (*self.unsearched.lock())?;
         let until = rfc3339(until);
-        Some(format!(
+        Some(Reason::limit(format!(
             "searched back to {until} and stopped short of {limit}: end the range there for older traces"
-        ))
+        )))
     }
 }

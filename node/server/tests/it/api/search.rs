@@ -75,7 +75,13 @@ async fn a_search_response_has_tempos_format() {
         .await
         .unwrap();
     assert_eq!(response["traces"][0]["traceID"], "abc");
-    server.script.search.lock().stats.missing.push("shard 3 is away".into());
+    server
+        .script
+        .search
+        .lock()
+        .stats
+        .missing
+        .push(backend::querier::Reason::unavailable("shard 3 is away"));
     assert_eq!(
         server.get("/api/search?q=%7B%7D", &[]).await.headers()["x-vivace-partial"],
         "shard 3 is away"

@@ -5,6 +5,7 @@
 
 use http::{HeaderName, HeaderValue};
 use query::metrics::{Series, SeriesExemplar};
+use query::reason::{Code, Reason};
 use query::value::Static;
 use settings::ByteSize;
 use wire::tempopb::common::v1::KeyValue;
@@ -38,6 +39,7 @@ pub(crate) fn range(
     }
     let message = encode_bounded(range_message(answer, series_max), bytes_max)?;
     let mut encoded = encode_body(&table::QUERY_RANGE_RESPONSE, message, format, &answer.stats.missing)?;
+    name_codes(&mut encoded, answer, series_max);
     let step = HeaderValue::try_from((answer.step_nanos as f64 / 1e9).to_string());
     encoded.headers.extend(step.ok().map(|step| (STEP_HEADER, step)));
     Ok(encoded)
@@ -56,7 +58,16 @@ pub(crate) fn instant(
         format
     };
     let message = encode_bounded(instant_message(answer, series_max), bytes_max)?;
-    encode_body(&table::QUERY_INSTANT_RESPONSE, message, format, &answer.stats.missing)
+    let mut encoded = encode_body(&table::QUERY_INSTANT_RESPONSE, message, format, &answer.stats.missing)?;
+    name_codes(&mut encoded, answer, series_max);
+    Ok(encoded)
+}
+
+/// The codes include those of the reasons that only the body has.
+fn name_codes(encoded: &mut EncodedAnswer, answer: &MetricsAnswer, series_max: u32) {
+    if let Some((name, codes)) = super::partial_codes(&reasons(answer, series_max)) {
+        encoded.headers.insert(name, codes);
+    }
 }
 
 pub(crate) fn range_message(answer: &MetricsAnswer, series_max: u32) -> QueryRangeResponse {
@@ -79,14 +90,18 @@ pub(crate) fn instant_message(answer: &MetricsAnswer, series_max: u32) -> QueryI
     }
 }
 
+fn reasons(answer: &MetricsAnswer, series_max: u32) -> Vec<Reason> {
+    let ranked = series_max.max(query::limits::RANKED_GROUPS_MAX as u32);
+    let cut = answer.is_cut.then(|| {
+        Code::Series.because(format!(
+            "more than {series_max} series (metrics_series_max); the largest are returned, of the first {ranked} by their labels"
+        ))
+    });
+    answer.stats.missing.iter().cloned().chain(cut).collect()
+}
+
 pub(crate) fn completeness(answer: &MetricsAnswer, series_max: u32) -> (i32, String) {
-    let mut reasons = answer.stats.missing.clone();
-    if answer.is_cut {
-        reasons.push(format!(
-            "more than {series_max} series (metrics_series_max); the largest are returned, of the first {} by their labels",
- series_max.max(query::limits::RANKED_GROUPS_MAX as u32)
-        ));
-    }
+    let reasons = reasons(answer, series_max);
     let status = if reasons.is_empty() {
         PartialStatus::Complete
     } else {

@@ -11,6 +11,7 @@ use http::HeaderMap;
 use model::TraceId;
 use query::field::Field;
 use query::metrics::Series;
+use query::reason::Reason;
 use query::source::TimeRange;
 use query::value::Static;
 use settings::Period;
@@ -36,7 +37,7 @@ const POINT_BYTES: usize = 100;
 struct Executor<'a> {
     api: &'a Api,
     caller: &'a Caller,
-    missing: &'a mut Vec<String>,
+    missing: &'a mut Vec<Reason>,
     /// The memory budget of the first query, to which the encoded response is charged too.
     held: Option<HeldMemory>,
 }
@@ -46,7 +47,7 @@ pub(super) async fn run(
     api: &Api,
     headers: &HeaderMap,
     plan: Plan,
-    missing: &mut Vec<String>,
+    missing: &mut Vec<Reason>,
 ) -> Result<EncodedAnswer, ApiError> {
     if let Plan::Ready(body) = plan {
         return Ok(EncodedAnswer::json(body));
@@ -128,8 +129,8 @@ impl Executor<'_> {
     }
 
     /// Records why a result is partial: the data that was not read, and the limit that truncated it.
-    fn record_missing(&mut self, unread: Vec<String>, cut: Option<&str>) {
-        for reason in unread.into_iter().chain(cut.map(str::to_owned)) {
+    fn record_missing(&mut self, unread: Vec<Reason>, cut: Option<&str>) {
+        for reason in unread.into_iter().chain(cut.map(Reason::limit)) {
             if self.missing.len() < MISSING_MAX && !self.missing.contains(&reason) {
                 self.missing.push(reason);
             }
@@ -290,15 +291,15 @@ impl Executor<'_> {
                     if fitting == 0 {
                         return Err(answer::too_large(bytes_max));
                     }
-                    self.missing.push(format!(
+                    self.missing.push(Reason::limit(format!(
                         "{fitting} of {wanted} traces fit into query.response_bytes_max, which is {bytes_max}"
-                    ));
+                    )));
                     break;
                 }
                 Err(error) => return Err(ApiError::new(Kind::Internal, error.to_string())),
             }
         }
-        found.warnings.clone_from(self.missing);
+        found.warnings = Reason::texts(self.missing);
         Ok(found)
     }
 }

@@ -3,6 +3,7 @@
 use ::http::HeaderMap;
 use model::TraceId;
 use query::ast::Body;
+use query::reason::Reason;
 use serde_json::{Map, Value, json};
 use wire::tempopb::to_json;
 
@@ -337,7 +338,7 @@ impl Api {
 }
 
 /// A body as text, with a note on missing data.
-fn text(body: Vec<u8>, missing: &[String]) -> Result<String, ApiError> {
+fn text(body: Vec<u8>, missing: &[Reason]) -> Result<String, ApiError> {
     let mut text = String::from_utf8(body).map_err(|_| refuse("the answer is not text"))?;
     if !missing.is_empty() {
         text.push_str(&format!("\nincomplete: {}", missing.join("; ")));

@@ -1,0 +1,100 @@
+//! The reasons why an answer is partial: a code for programs, and a sentence for people.
+
+use std::fmt;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Code {
+    /// Data could not be read or reached. Asking again may help.
+    Unavailable,
+    /// A limit has ended the query early, or has left something out.
+    Limit,
+    /// There are more series than an answer may have.
+    Series,
+    /// The numbers come from a sample.
+    Estimated,
+    /// The numbers come from summaries that lack a detail of the query.
+    Summarised,
+    /// Retention has removed some traces of the range.
+    Thinned,
+    /// A cost lacks the models without a price.
+    Unpriced,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Reason {
+    pub text: String,
+    pub code: Code,
+}
+
+crate::impl_codec! {
+    Reason { text, code }
+}
+
+crate::impl_enum_codec! {
+    Code { 0: Unavailable, 1: Limit, 2: Series, 3: Estimated, 4: Summarised, 5: Thinned, 6: Unpriced }
+}
+
+impl Code {
+    /// The word that clients get.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Unavailable => "unavailable",
+            Self::Limit => "limit",
+            Self::Series => "series",
+            Self::Estimated => "estimated",
+            Self::Summarised => "summarised",
+            Self::Thinned => "thinned",
+            Self::Unpriced => "unpriced",
+        }
+    }
+
+    pub fn because(self, text: impl Into<String>) -> Reason {
+        Reason {
+            text: text.into(),
+            code: self,
+        }
+    }
+}
+
+impl Reason {
+    pub fn unavailable(text: impl Into<String>) -> Self {
+        Code::Unavailable.because(text)
+    }
+
+    pub fn limit(text: impl Into<String>) -> Self {
+        Code::Limit.because(text)
+    }
+
+    /// The sentences of `reasons`.
+    pub fn texts(reasons: &[Self]) -> Vec<String> {
+        reasons.iter().map(|reason| reason.text.clone()).collect()
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl std::ops::Deref for Reason {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.text
+    }
+}
+
+/// Lets a slice of reasons be joined.
+impl std::borrow::Borrow<str> for Reason {
+    fn borrow(&self) -> &str {
+        &self.text
+    }
+}
+
+impl<T: AsRef<str>> PartialEq<T> for Reason {
+    fn eq(&self, text: &T) -> bool {
+        self.text == text.as_ref()
+    }
+}
