@@ -163,6 +163,11 @@ impl Budget {
         }
     }
 
+    /// A budget with the same limits and memory pools, of which nothing is spent.
+    pub fn afresh(&self) -> Budget {
+        Budget::sharing(self.limits, self.spent.shared.clone())
+    }
+
     /// A handle to this budget for one thread, which calls `pause` at every check.
     pub fn pausing(&self, pause: Arc<dyn Fn() + Send + Sync>) -> Budget {
         Budget {
@@ -315,20 +320,32 @@ impl Budget {
         self.spent.spans.load(Ordering::Relaxed)
     }
 
+    /// Fails if a query is expected to need a tenth more `bytes` or `spans` than it may.
+    pub fn foresee(&self, bytes: u64, spans: u64) -> Result<()> {
+        for (expected, limit, what, name) in [
+            (bytes, self.limits.bytes_max, "bytes read", "query_bytes_max"),
+            (spans, self.limits.spans_max, "spans", "query_spans_max"),
+        ] {
+            if expected - expected / 11 > limit {
+                return Err(Error::Foreseen {
+                    what,
+                    expected,
+                    limit,
+                    name,
+                });
+            }
+        }
+        Ok(())
+    }
+
     /// Fails if a query that must scan all of its data would read more than twice its limit, extrapolating from the
     /// part scanned so far. `done` and `all` measure that part and the total, in the same unit.
     pub fn foresee_bytes(&self, done: u64, all: u64) -> Result<()> {
         let expected = u128::from(self.bytes_spent()) * u128::from(all) / u128::from(done.max(1));
-        let (expected, limit) = (u64::try_from(expected).unwrap_or(u64::MAX), self.limits.bytes_max);
-        if expected / 2 > limit {
-            return Err(Error::Foreseen {
-                what: "bytes read",
-                expected,
-                limit,
-                name: "query_bytes_max",
-            });
+        match u64::try_from(expected).unwrap_or(u64::MAX) {
+            expected if expected / 2 > self.limits.bytes_max => self.foresee(expected, 0),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     /// Bytes read so far.

@@ -95,7 +95,7 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
                 .is_some_and(|later| self.operator.is_done_before(later))
         {
             if !self.operator.may_end_early(self.stages.latest_waiting().is_some()) {
-                planner.check_projected_bytes(&self.context.budget, self.operator.has_fallback())?;
+                planner.check_projected_bytes(&self.context.budget)?;
             }
             next = planner.next(&mut self.stats).await;
         }

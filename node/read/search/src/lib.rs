@@ -13,6 +13,7 @@ pub mod chunk;
 pub mod compare;
 pub mod context;
 mod copies;
+pub mod cost;
 mod driver;
 pub mod error;
 pub mod estimate;

@@ -296,10 +296,6 @@ impl ScanOperator for MetricsScan {
         })
     }
 
-    fn has_fallback(&self) -> bool {
-        self.plan.estimate().is_some()
-    }
-
     fn may_gain_from(&self, stored: &dyn Chunk) -> bool {
         self.plan.may_gain_from(stored)
     }

@@ -12,7 +12,7 @@ use crate::metrics_query::{self, MetricsAnswer, MetricsObserver};
 use crate::remote_plan::RemotePlan;
 use crate::snapshot::Snapshot;
 use crate::summary::DaySums;
-use crate::{estimate, summary};
+use crate::{cost, estimate, summary};
 
 /// Answers `plan` for some tenants, whose blocks are in `stored`. `snapshots` returns each tenant's snapshot on which
 /// leaders have scanned for a plan. Also returns the plan with the intervals that were used.
@@ -62,6 +62,11 @@ where
 {
     let limits = context.budget.limits();
     let share = estimate::share(stored, plan, limits);
+    if share.is_none() {
+        Box::pin(cost::check(stored, plan, cost::SPANS_MIN, context))
+            .await
+            .map_err(Error::from)?;
+    }
     let of_leaders = match share {
         Some(_) => RemotePlan::LiveMetrics(Arc::clone(plan)),
         None => RemotePlan::Metrics(Arc::clone(plan)),

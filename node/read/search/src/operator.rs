@@ -114,11 +114,6 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
         false
     }
 
-    /// Whether a refusal leads to an estimate, so that the scan should not begin in doubt.
-    fn has_fallback(&self) -> bool {
-        false
-    }
-
     /// Whether traces that start at or before this time can no longer change the result.
     fn is_done_before(&self, _latest_start: u64) -> bool {
         false

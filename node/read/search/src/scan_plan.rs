@@ -203,14 +203,14 @@ impl<'a> ScanPlanner<'a> {
     }
 
     /// Extrapolates the bytes read so far to all blocks in the window, and fails early if the query would far exceed
-    /// its limit. With `has_fallback` any excess is enough.
-    pub(crate) fn check_projected_bytes(&self, budget: &Budget, has_fallback: bool) -> query::Result<()> {
+    /// its limit.
+    pub(crate) fn check_projected_bytes(&self, budget: &Budget) -> query::Result<()> {
         if self.taken == 0 {
             return Ok(());
         }
         let bytes = |records: &[Arc<BlockRecord>]| records.iter().map(|record| record.bytes).sum::<u64>();
         let (done, all) = (bytes(&self.inside[..self.taken]), bytes(&self.inside));
-        budget.foresee_bytes(done, if has_fallback { 2 * all } else { all })
+        budget.foresee_bytes(done, all)
     }
 
     /// The blocks of the next stage.

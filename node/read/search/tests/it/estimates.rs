@@ -117,3 +117,28 @@ async fn a_comparison_reads_a_rare_side_from_all_blocks_that_its_limits_allow() 
         .unwrap();
     assert_eq!(answer.stats.row_groups, 3);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cost_of_a_scan_is_known_before_it_begins() {
+    let mut fixture = Fixture::new();
+    for trace in 0..24 {
+        fixture.send(&[span(trace, 0, 0, 1, 1), span(trace, 1, 0, 2, 2)]);
+        fixture.flush().await;
+    }
+    let intervals = Intervals::range(NOW, NOW + 60 * SECOND, SECOND).unwrap();
+    let plan = Arc::new(metrics_plan("{ } | rate() by (span.flavour)", intervals));
+    let (stored, scanning) = ([fixture.snapshot().await], fixture.context(Budget::default()));
+    search::metrics_query::measure(&stored[0], &plan, &scanning, None)
+        .await
+        .unwrap();
+    let needed = scanning.budget.bytes_spent();
+    for (bytes_max, is_refused) in [(needed, false), (needed * 3 / 4, true)] {
+        let context = fixture.context(Budget::new(Limits {
+            bytes_max,
+            ..Limits::default()
+        }));
+        let verdict = search::cost::check(&stored, &plan, 0, &context).await;
+        assert_eq!(matches!(verdict, Err(query::Error::Foreseen { .. })), is_refused);
+        assert_eq!(context.budget.bytes_spent(), 0, "the pilot is not charged");
+    }
+}

@@ -1,0 +1,68 @@
+//! Predicts the cost of a large metrics scan before it begins, from a pilot of a few row groups.
+//!
+//! The sizes of columns alone cannot tell it, because a scan reads further columns only where its filters have matched. The same
+//! blocks give the same pilot, and its bytes do not depend on the caches, so neither does the verdict.
+
+use std::sync::Arc;
+
+use query::metrics::MetricsPlan;
+
+use crate::context::QueryContext;
+use crate::job::row_group_jobs;
+use crate::metrics_query::measure_sample;
+use crate::snapshot::Snapshot;
+use crate::stats::ScanStats;
+
+const PILOT_ROW_GROUPS: u64 = 12;
+/// With fewer spans the pilot would be more than a twentieth of the scan.
+pub(crate) const SPANS_MIN: u64 = 20 * PILOT_ROW_GROUPS * block::format::MERGED_ROW_GROUP_ROWS as u64;
+
+/// Fails if the plan's window has at least `spans_min` spans, and scanning them would clearly exceed a limit.
+pub async fn check(
+    stored: &[Arc<Snapshot>],
+    plan: &Arc<MetricsPlan>,
+    spans_min: u64,
+    context: &QueryContext,
+) -> query::Result<()> {
+    let (mut blocks, mut spans, mut bytes) = (Vec::new(), 0, 0);
+    for snapshot in stored {
+        for record in snapshot.blocks_in(plan.intervals().window()) {
+            (spans, bytes) = (spans + record.spans, bytes + record.bytes);
+            blocks.push((spans, snapshot, record));
+        }
+    }
+    let (limits, blocks) = (context.budget.limits(), &blocks);
+    if spans < spans_min || (bytes <= limits.bytes_max && spans <= limits.spans_max) {
+        return Ok(());
+    }
+    // The cost of the spans around one position. A row group that fails counts as free, and the scan reports it.
+    let around = |at: u64| async move {
+        let position = (2 * at + 1) * spans / (2 * PILOT_ROW_GROUPS);
+        let (end, snapshot, record) = blocks.get(blocks.partition_point(|(end, ..)| *end <= position))?;
+        let block = context.blocks.open(&snapshot.view, record).await.ok()?;
+        let fences = block.index().fences();
+        let group = ((end - 1 - position) * fences.len() as u64 / record.spans) as usize;
+        let rows = u64::from(fences.get(group)?.rows).max(1);
+        let context = QueryContext {
+            budget: context.budget.afresh(),
+            scanners: None,
+            ..context.clone()
+        };
+        let sample = (
+            row_group_jobs(&block, Some(record.id), [group]).collect(),
+            Default::default(),
+        );
+        measure_sample(snapshot, plan, sample, (&context, None), &mut ScanStats::default())
+            .await
+            .ok()?;
+        let spent = [context.budget.bytes_spent(), context.budget.spans_spent()];
+        Some(spent.map(|spent| spent.saturating_mul(spans / PILOT_ROW_GROUPS) / rows))
+    };
+    let costs = futures::future::join_all((0..PILOT_ROW_GROUPS).map(around)).await;
+    // The dearest row group is left out, because it may be the only one with a match.
+    let sum = |of: usize| {
+        let costs = || costs.iter().flatten().map(|cost| cost[of]);
+        costs().fold(0, u64::saturating_add) - costs().max().unwrap_or(0)
+    };
+    context.budget.foresee(sum(0), sum(1))
+}
