@@ -7,7 +7,7 @@ use rcgen::{CertificateParams, DistinguishedName, DnType, DnValue, Issuer, KeyId
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use yasna::tags::{TAG_IA5STRING, TAG_PRINTABLESTRING, TAG_UTF8STRING};
-use yasna::{Tag, parse_der};
+use yasna::{PCBit, Tag, parse_der};
 
 /// The encoded object identifiers of two extensions, and the encoded value true.
 const KEY_IDENTIFIER: [u8; 5] = [6, 3, 0x55, 0x1d, 14];
@@ -46,8 +46,8 @@ fn params(der: &[u8], public_key: &[u8]) -> Result<(CertificateParams, Timestamp
         return Err("has a tls.key that is not the key of tls.crt");
     }
     let mut params = CertificateParams::default();
-    params.distinguished_name =
-        name(subject).ok_or("has a CA whose subject repeats an attribute, or has an unusual encoding")?;
+    params.distinguished_name = name(subject)
+        .ok_or("has a CA whose subject repeats an attribute, or has an unusual encoding or a question mark")?;
     if let Some(id) = extension(&KEY_IDENTIFIER).and_then(|value| octets(&value)) {
         params.key_identifier_method = KeyIdMethod::PreSpecified(id);
     }
@@ -77,7 +77,10 @@ fn name(der: &[u8]) -> Option<DistinguishedName> {
             std::str::from_utf8(value.value()).ok()?,
         );
         let value = match value.tag() {
-            _ if name.get(&attribute).is_some() => return None,
+            _ if name.get(&attribute).is_some() || value.pcbit() != PCBit::Primitive => return None,
+            // The DER writer panics on a huge second arc, and on a question mark in a PrintableString.
+            _ if id.components().get(1).is_none_or(|arc| u32::try_from(*arc).is_err()) => return None,
+            TAG_PRINTABLESTRING if text.contains('?') => return None,
             TAG_UTF8STRING => DnValue::Utf8String(text.to_owned()),
             TAG_PRINTABLESTRING => DnValue::PrintableString(text.try_into().ok()?),
             TAG_IA5STRING => DnValue::Ia5String(text.try_into().ok()?),
@@ -85,7 +88,9 @@ fn name(der: &[u8]) -> Option<DistinguishedName> {
         };
         name.push(attribute, value);
     }
-    Some(name)
+    // A malformed subject has no items either.
+    let is_empty = name.iter().next().is_none();
+    (!is_empty).then_some(name)
 }
 
 #[cfg(test)]
@@ -115,13 +120,52 @@ mod tests {
         assert!(parse(&ca.self_signed(&key).unwrap().pem(), &key.serialize_pem()).is_err());
     }
 
+    /// Whether a certificate is accepted. It must then sign, with its subject as the issuer.
+    fn signs(der: &[u8], key: &KeyPair) -> bool {
+        let Ok((found, _)) = params(der, key.public_key_raw()) else {
+            return false;
+        };
+        let leaf = CertificateParams::default()
+            .signed_by(key, &Issuer::new(found, key))
+            .unwrap();
+        let field = |der: &[u8], index: usize| items(&items(der)[0]).remove(index);
+        assert_eq!(field(leaf.der(), 3), field(der, 5));
+        true
+    }
+
+    #[test]
+    fn a_subject_with_any_byte_changed_is_refused_or_reproduced() {
+        let (mut ca, key) = ca();
+        ca.distinguished_name.remove(DnType::CommonName);
+        let der = ca.self_signed(&key).unwrap().der().to_vec();
+        let subject = items(&items(&der)[0]).remove(5);
+        let start = der.windows(subject.len()).rposition(|part| part == subject).unwrap();
+        for at in start..start + subject.len() {
+            for byte in 0..=u8::MAX {
+                let mut changed = der.clone();
+                changed[at] = byte;
+                assert!(signs(&changed, &key) || changed != der);
+            }
+        }
+    }
+
     proptest::proptest! {
         #[test]
-        fn a_damaged_certificate_does_not_panic_the_parser(at: proptest::sample::Index, byte: u8) {
-            let (ca, key) = ca();
+        fn a_ca_of_any_name_signs_and_a_damaged_one_does_not_panic(
+            names in proptest::collection::vec((0..64_u64, ".{0,70}"), 0..5),
+            damage in proptest::collection::vec(proptest::arbitrary::any::<(proptest::sample::Index, u8)>(), 1..4),
+        ) {
+            let (mut ca, key) = ca();
+            for (arc, text) in names {
+                ca.distinguished_name.push(DnType::from_oid(&[2, 5, 4, arc]), text);
+            }
             let mut der = ca.self_signed(&key).unwrap().der().to_vec();
-            *at.get_mut(&mut der) = byte;
-            drop(params(&der, key.public_key_raw()));
+            assert!(signs(&der, &key));
+            for (at, byte) in damage {
+                *at.get_mut(&mut der) = byte;
+                signs(&der, &key);
+                assert!(!signs(&der[..at.index(der.len())], &key));
+            }
         }
     }
 }
