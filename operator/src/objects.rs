@@ -114,6 +114,8 @@ pub struct ObjectInputs {
     pub served: DiscoveredKinds,
     pub sidecars: Sidecars,
     pub prometheuses: Prometheuses,
+    /// The data sources offer tokens to the Grafanas of all namespaces, since before version 0.3.
+    pub shares_tokens_by_default: bool,
     /// The value of the restart annotation for the pod template.
     pub restarted_at: Option<String>,
     /// The object store's own pods, as far as known.

@@ -25,6 +25,7 @@ const INTERNAL: &[&str] = &[
     "pods",
     "credentials",
     "immutable",
+    "requested",
     "names",
     "namespace",
     "not-after",

@@ -1,13 +1,15 @@
 //! The state of each data source after the writes, from the reports of grafana-operator and the sidecar's pod. Pure.
 
-use crds::cluster::observability::When;
 use crds::cluster::status::DatasourceStatus;
-use serde_json::json;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube::core::{ObjectMeta, Selector, SelectorExt as _};
+use serde_json::{Value, json};
 
 use super::objects::Outcome;
 use crate::names;
 use crate::objects::DiscoveredKinds;
 use crate::objects::delivery::Delivery;
+use crate::objects::grafana::operator;
 use crate::objects::kinds::kind_of;
 use crate::objects::sidecar::{self, DATASOURCES};
 use crate::plan::Plan;
@@ -39,8 +41,6 @@ pub(super) fn provisioned(plan: &Plan<'_>, outcome: &Outcome, by_api: Vec<Dataso
         .foreign
         .iter()
         .any(|object| kind_of(object) == DiscoveredKinds::GRAFANA_DATASOURCE);
-    let operator = &cluster.spec.grafana.operator;
-    let is_operator_requested = operator.enabled == When::Always || operator.instance_selector.is_some();
     let refused = outcome
         .failed
         .iter()
@@ -53,7 +53,7 @@ pub(super) fn provisioned(plan: &Plan<'_>, outcome: &Outcome, by_api: Vec<Dataso
     for source in &objects.datasources {
         let reported = by_operator.then(|| report(plan, outcome, &names::object(&source.uid)));
         for (target, delivery, is_requested) in [
-            ("operator", reported, is_operator_requested),
+            ("operator", reported, operator::is_requested(cluster)),
             ("sidecar", by_sidecar.clone(), sidecar::is_requested(cluster)),
         ] {
             let Some(delivery) = delivery else { continue };
@@ -104,7 +104,7 @@ fn report(plan: &Plan<'_>, outcome: &Outcome, name: &str) -> Delivery {
             ("DatasourceSynchronized", false) | ("InvalidSpec", true) => {
                 Delivery::Failed(format!("GrafanaDatasource {name}: {text}"))
             }
-            ("NoMatchingInstance", true) => Delivery::Failed(no_instance(plan)),
+            ("NoMatchingInstance", true) => Delivery::Failed(no_instance(plan, &live?.data["spec"])),
             _ => return None,
         })
     });
@@ -116,15 +116,32 @@ fn report(plan: &Plan<'_>, outcome: &Outcome, name: &str) -> Delivery {
     reports.min().unwrap_or_else(silent)
 }
 
-fn no_instance(plan: &Plan<'_>) -> String {
-    let remedy = match plan.observed.external_state.grafanas.first() {
-        Some(grafana) => format!(
-            "for Grafana {}/{}, write spec.grafana.operator.instanceSelector: {}",
-            grafana.namespace.as_deref().unwrap_or_default(),
-            grafana.name.as_deref().unwrap_or_default(),
-            json!({"matchLabels": grafana.labels.clone().unwrap_or_default()})
-        ),
-        None => "write the labels of yours in spec.grafana.operator.instanceSelector".to_owned(),
+/// The remedy for a GrafanaDatasource with this spec, which no Grafana imports.
+fn no_instance(plan: &Plan<'_>, spec: &Value) -> String {
+    const START: &str = "grafana-operator finds no ready Grafana that matches";
+    let selector = serde_json::from_value::<LabelSelector>(spec["instanceSelector"].clone()).ok();
+    let selector = selector.and_then(|selector| Selector::try_from(selector).ok());
+    let labels = |grafana: &ObjectMeta| grafana.labels.clone().unwrap_or_default();
+    let matches = |grafana: &ObjectMeta| {
+        selector
+            .as_ref()
+            .is_some_and(|selector| selector.matches(&labels(grafana)))
     };
-    format!("grafana-operator finds no ready Grafana that matches: {remedy}")
+    let is_local = |grafana: &ObjectMeta| grafana.namespace.as_ref() == Some(&plan.cluster.namespace);
+    let grafanas = plan.observed.external_state.grafanas.iter();
+    let Some(grafana) = grafanas.min_by_key(|grafana| (!matches(grafana), !is_local(grafana))) else {
+        return format!("{START}: write the labels of yours in spec.grafana.operator.instanceSelector");
+    };
+    let [namespace, name] = [&grafana.namespace, &grafana.name].map(|part| part.as_deref().unwrap_or_default());
+    if matches(grafana) && (is_local(grafana) || spec["allowCrossNamespaceImport"] == true) {
+        return format!("{START}: see the status of Grafana {namespace}/{name}");
+    }
+    let field = if is_local(grafana) || plan.cluster.spec.grafana.operator.allow_cross_namespace_import {
+        format!("instanceSelector: {}", json!({"matchLabels": labels(grafana)}))
+    } else {
+        "allowCrossNamespaceImport: true".to_owned()
+    };
+    format!(
+        "{START}: to give Grafana {namespace}/{name} the data sources, with any read tokens, write spec.grafana.operator.{field}"
+    )
 }

@@ -13,14 +13,12 @@ use serde_json::{Value, json};
 use crate::admin::trust_hash;
 use crate::api::{config_map_value, secret_value};
 use crate::cluster::Cluster;
-use crate::objects::grafana::Datasource;
+use crate::objects::grafana::{Datasource, TOKEN};
 
 /// Key in jsonData that names the owning cluster.
 const OWNER: &str = "vivaceCluster";
 /// Longest namespace, a slash, and the longest name of a cluster.
 const OWNER_CHARS_MAX: usize = 63 + 1 + 40;
-/// Key in jsonData with a prefix of the token's digest.
-const TOKEN: &str = "vivaceToken";
 /// Key in jsonData with the hash of the CA that issued the nodes' certificate.
 const AUTHORITY: &str = "vivaceAuthority";
 

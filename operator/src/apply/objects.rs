@@ -262,6 +262,10 @@ async fn apply_one(
         let fixed = |object: &DynamicObject| object.annotations().get(IMMUTABLE).cloned();
         if fixed(&object) != fixed(live) && fixed(&object).is_some() {
             delete(api, live).await?;
+            // grafana-operator's finalizer keeps the name in use, so a later run creates the successor.
+            if !live.finalizers().is_empty() {
+                return Ok(true);
+            }
             object.metadata.uid = None;
         }
     }

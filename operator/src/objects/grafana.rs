@@ -4,9 +4,9 @@
 //! same uid with every provisioning method, so that dashboards survive a change of method; header values come from a
 //! Secret; `$` is escaped as `$$` only in provisioning files, where Grafana expands `$NAME` from its environment.
 //!
-//! The keys of jsonData are those of Grafana's page on provisioning the Tempo data source. In a GrafanaDatasource,
-//! `instanceSelector` and `uid` are immutable and `allowCrossNamespaceImport` cannot be disabled again, so a change to
-//! any of the three recreates the object ([`IMMUTABLE`]).
+//! The keys of jsonData are those of Grafana's page on provisioning the Tempo data source.
+
+pub(crate) mod operator;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,9 +21,7 @@ use settings::span_metrics::HistogramKind;
 
 use super::client_tls::{self, ClientCa};
 use super::sidecar::{self, DASHBOARD_LABEL, DASHBOARDS, DATASOURCES};
-use super::{
-    DiscoveredKinds, ObjectInputs, OptionalObjects, config_map_of, dashboard, labelled, metadata, opaque_secret,
-};
+use super::{DiscoveredKinds, ObjectInputs, OptionalObjects, config_map_of, dashboard, metadata, opaque_secret};
 use crate::cluster::{Cluster, owner};
 use crate::ledger::READ;
 use crate::names;
@@ -32,6 +30,11 @@ use crate::token::Token;
 
 /// When this annotation changes, the object is deleted and recreated.
 pub const IMMUTABLE: &str = "tracing.vivace.dev/immutable";
+
+/// Key in jsonData with a prefix of the token's digest.
+pub(crate) const TOKEN: &str = "vivaceToken";
+/// The end of a token's key in our Secret.
+const TOKEN_KEY_SUFFIX: &str = "-authorization";
 
 /// Longest name of a data source in Grafana.
 const NAME_MAX: usize = 190;
@@ -79,7 +82,7 @@ impl Datasource {
         if let Some(tenant) = &self.tenant {
             header("X-Scope-OrgID", self.uid.clone(), tenant.clone());
         }
-        let key = format!("{}-authorization", self.uid);
+        let key = format!("{}{TOKEN_KEY_SUFFIX}", self.uid);
         match &self.token {
             Some(token) if self.has_basic_auth() => secrets.push(SecretField {
                 header: None,
@@ -492,7 +495,7 @@ pub(super) fn build(
     ) {
         secrets.extend(headers(cluster, datasources));
         for source in datasources {
-            add_datasource(cluster, source, optional);
+            operator::add_datasource(cluster, source, given, optional);
         }
     }
     let sidecar = &cluster.spec.grafana.sidecar;
@@ -531,11 +534,7 @@ pub(super) fn build(
         DashboardsMode::ConfigMap => found.or(Some(sidecar::home(cluster))),
     };
     if by_operator {
-        let metadata = labelled(cluster, &cluster.name, &dashboards.labels);
-        let mut spec = operator_spec(cluster);
-        spec["json"] = json!(dashboard::json(cluster));
-        spec["folder"] = json!(dashboards.folder);
-        optional.add(DiscoveredKinds::GRAFANA_DASHBOARD, immutable(metadata, &spec), spec);
+        operator::add_dashboard(cluster, optional);
     }
     if let Some(namespace) = for_sidecar {
         let mut labels = dashboards.labels.clone();
@@ -550,55 +549,6 @@ pub(super) fn build(
         config_maps.push(config_map_of(metadata, [(key, dashboard::json(cluster))]));
     }
     (secrets, config_maps)
-}
-
-/// The spec fields shared by GrafanaDatasource and GrafanaDashboard.
-fn operator_spec(cluster: &Cluster) -> Value {
-    let wanted = &cluster.spec.grafana.operator;
-    let selector = match &wanted.instance_selector {
-        Some(selector) => json!(selector),
-        None => json!({"matchLabels": {"dashboards": "grafana"}}),
-    };
-    // The field's duration pattern has no unit for days.
-    let resync = wanted.resync_period.duration().unwrap_or_default().as_secs().max(10);
-    json!({
-        "instanceSelector": selector,
-        "allowCrossNamespaceImport": wanted.allow_cross_namespace_import,
-        "resyncPeriod": format!("{resync}s"),
-    })
-}
-
-/// Adds the GrafanaDatasource of a data source.
-fn add_datasource(cluster: &Cluster, source: &Datasource, optional: &mut OptionalObjects<'_>) {
-    let mut spec = operator_spec(cluster);
-    spec["uid"] = json!(source.uid);
-    spec["datasource"] = source.common_fields();
-    let mut values = Vec::new();
-    for secret in source.secrets() {
-        spec["datasource"]["secureJsonData"][&secret.field] = json!(format!("${{{}}}", secret.key));
-        values.push(json!({
-            "targetPath": format!("secureJsonData.{}", secret.field),
-            "valueFrom": {"secretKeyRef": {"name": headers_name(cluster), "key": secret.key}},
-        }));
-    }
-    if let Some(pem) = source.authority() {
-        spec["datasource"]["secureJsonData"]["tlsCACert"] = json!(pem);
-    }
-    if !values.is_empty() {
-        spec["valuesFrom"] = values.into();
-    }
-    let tenant = source.tenant.iter();
-    let labels = tenant.map(|tenant| (names::TENANT.to_owned(), names::label(tenant)));
-    let metadata = labelled(cluster, names::object(&source.uid), &labels.collect());
-    optional.add(DiscoveredKinds::GRAFANA_DATASOURCE, immutable(metadata, &spec), spec);
-}
-
-/// Annotates the object with a hash of its immutable fields, so that a change to them is detected.
-fn immutable(mut metadata: ObjectMeta, spec: &Value) -> ObjectMeta {
-    let fixed = json!([spec["instanceSelector"], spec["allowCrossNamespaceImport"], spec["uid"]]);
-    let annotations = metadata.annotations.get_or_insert_default();
-    annotations.insert(IMMUTABLE.to_owned(), names::hash(fixed.to_string()));
-    metadata
 }
 
 /// Metadata of an object for the sidecar. In another namespace the object has no owner reference, and is found by its

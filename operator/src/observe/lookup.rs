@@ -217,6 +217,7 @@ pub(super) async fn external_state(
     Ok(ExternalState {
         sidecars: monitoring::sidecars(client, cluster).await?,
         grafanas: monitoring::grafanas(client, cluster, &served).await?,
+        shares_tokens_by_default: monitoring::shares_tokens_by_default(client, cluster, &served).await?,
         prometheuses: monitoring::prometheuses(client, cluster, &served).await?,
         served,
         room: None,

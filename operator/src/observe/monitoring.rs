@@ -14,6 +14,7 @@ use crate::cluster::Cluster;
 use crate::cluster::locator::Locator;
 use crate::names;
 use crate::objects::DiscoveredKinds;
+use crate::objects::grafana::operator::{is_requested, shares_token_by_default};
 use crate::objects::kinds::{resource_type, type_meta};
 use crate::objects::prometheus::Prometheuses;
 use crate::objects::sidecar::{Sidecar, Sidecars, is_for_sidecar};
@@ -129,6 +130,24 @@ pub(super) async fn grafanas(
     }
     let found = list(client, cluster.locator(), "grafana.integreatly.org/v1beta1/Grafana", "").await?;
     Ok(found.into_iter().map(|grafana| grafana.metadata).collect())
+}
+
+pub(super) async fn shares_tokens_by_default(
+    client: &Client,
+    cluster: &Cluster,
+    served: &DiscoveredKinds,
+) -> Result<bool, kube::Error> {
+    let kind = DiscoveredKinds::GRAFANA_DATASOURCE;
+    if !served.has(kind) || is_requested(cluster) {
+        return Ok(false);
+    }
+    let api = Api::<DynamicObject>::namespaced_with(client.clone(), &cluster.namespace, &resource_type(kind));
+    let ours = ListParams::default().labels(&names::list_selector(&cluster.name));
+    let found = tolerate(&[403, 404], api.list(&ours).await)?;
+    Ok(found
+        .iter()
+        .flatten()
+        .any(|live| live.metadata.deletion_timestamp.is_none() && shares_token_by_default(live)))
 }
 
 pub(super) async fn prometheuses(

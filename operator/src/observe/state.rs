@@ -194,6 +194,8 @@ pub struct ExternalState {
     pub prometheuses: Prometheuses,
     /// The instances of grafana-operator.
     pub grafanas: Vec<ObjectMeta>,
+    /// The data sources offer tokens to the Grafanas of all namespaces, since before version 0.3.
+    pub shares_tokens_by_default: bool,
     /// A free machine for a pod that shares one.
     pub room: Option<Room>,
     /// The object store's own pods, as far as known.

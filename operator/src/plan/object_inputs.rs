@@ -41,6 +41,7 @@ pub(super) fn object_inputs(cluster: &Cluster, observed: &Observed, access: &Acc
         served: external_state.served,
         sidecars: external_state.sidecars,
         prometheuses: external_state.prometheuses,
+        shares_tokens_by_default: external_state.shares_tokens_by_default,
         restarted_at: saved.restarted_at.clone(),
         store: external_state.store,
         access: access.settings.clone(),

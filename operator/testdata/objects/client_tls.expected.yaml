@@ -744,7 +744,7 @@ metadata:
     name: main
     uid: 11111111-2222-3333-4444-555555555555
 spec:
-  allowCrossNamespaceImport: true
+  allowCrossNamespaceImport: false
   datasource:
     access: proxy
     isDefault: false

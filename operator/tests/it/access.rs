@@ -218,6 +218,18 @@ fn a_renewed_token_is_written_through_grafanas_api() {
     assert!(!grafana_api::is_same(&wanted(&input), &found));
 }
 
+#[test]
+fn a_renewed_token_changes_the_spec_that_grafana_operator_watches() {
+    let (cluster, mut input) = protected(ONE_TENANT);
+    let before = build(&cluster, &input.given);
+    input
+        .given
+        .tokens
+        .insert("tracing/trc-main-read".to_owned(), Token::random());
+    let kind = DiscoveredKinds::GRAFANA_DATASOURCE;
+    assert_ne!(foreign(&build(&cluster, &input.given), kind), foreign(&before, kind));
+}
+
 /// Whether a TracingTenant of another namespace is accepted, given the cluster's spec and the nodes' reports.
 #[test]
 fn existing_spans_are_given_to_a_tenant_only_by_adoption() {

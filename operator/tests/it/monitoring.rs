@@ -239,4 +239,21 @@ async fn the_condition_follows_the_report_of_grafana_operator() {
         kubernetes.put("grafana.integreatly.org/v1beta1/a/grafanadatasources/x", report);
         expect(&kubernetes, "GrafanaReady", status, text).await;
     }
+    for (operator, text) in [
+        (
+            json!({"instanceSelector": {"matchLabels": {"team": "b"}}}),
+            "status of Grafana b/one",
+        ),
+        (
+            json!({"allowCrossNamespaceImport": false}),
+            "allowCrossNamespaceImport: true",
+        ),
+    ] {
+        kubernetes.put(CLUSTER, json!({"spec": {"grafana": {"operator": operator}}}));
+        expect(&kubernetes, "GrafanaReady", "Unknown", "has not reported").await;
+        let condition = json!({"type": "NoMatchingInstance", "status": "True", "observedGeneration": 2});
+        let report = json!({"metadata": {"generation": 2}, "status": {"conditions": [condition]}});
+        kubernetes.put("grafana.integreatly.org/v1beta1/a/grafanadatasources/x", report);
+        expect(&kubernetes, "GrafanaReady", "False", text).await;
+    }
 }

@@ -10,6 +10,7 @@ use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 use vivace_operator::admin::{AccessView, NodeStatus};
 use vivace_operator::apply::apply;
+use vivace_operator::objects::{DiscoveredKinds, grafana};
 use vivace_operator::observe::{complete, observe};
 use vivace_operator::plan::plan;
 use vivace_operator::status::after_apply;
@@ -160,4 +161,44 @@ async fn the_status_names_what_a_new_kubernetes_would_lack() {
             "{message}"
         );
     }
+}
+
+#[tokio::test]
+async fn grafana_operator_gets_tokens_for_other_namespaces_only_if_the_spec_asks() {
+    let kubernetes = Box::pin(applied(folder(), 0)).await;
+    kubernetes
+        .context()
+        .served
+        .write()
+        .await
+        .0
+        .insert(DiscoveredKinds::GRAFANA_DATASOURCE);
+    let uid = grafana::uid("tracing", "main", Some("shop"));
+    let path = format!("grafana.integreatly.org/v1beta1/tracing/grafanadatasources/{uid}");
+    let is_shared = async |operator: Value| {
+        kubernetes.put(CLUSTER, json!({"spec": {"grafana": {"operator": operator}}}));
+        for _ in 0..2 {
+            Box::pin(reconcile(&kubernetes)).await;
+        }
+        kubernetes.get(&path).unwrap()["spec"]["allowCrossNamespaceImport"] == true
+    };
+    let asking = json!({"instanceSelector": {"matchLabels": {"team": "a"}}});
+    assert!(!is_shared(json!({"instanceSelector": null})).await);
+    // Version 0.2 wrote this by default.
+    kubernetes.put(&path, json!({"spec": {"allowCrossNamespaceImport": true}}));
+    assert!(is_shared(json!({"instanceSelector": null})).await);
+    assert!(is_shared(asking.clone()).await);
+    assert!(!is_shared(json!({"instanceSelector": null})).await);
+
+    kubernetes.put(
+        &path,
+        json!({"metadata": {"finalizers": ["operator.grafana.com/finalizer"]}}),
+    );
+    assert!(
+        !is_shared(asking.clone()).await,
+        "an object that is being deleted was changed"
+    );
+    kubernetes.put(&path, json!({"metadata": {"finalizers": []}}));
+    kubernetes.delete(&path);
+    assert!(is_shared(asking).await);
 }
