@@ -99,6 +99,8 @@ pub struct Rebuild {
     pub without_root: bool,
     /// Take the prefix even from a running cluster.
     pub force: bool,
+    /// The spec approves it, so nobody has checked that the former nodes are gone.
+    pub unattended: bool,
 }
 
 /// Inputs of the objects besides the resource.

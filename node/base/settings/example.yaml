@@ -62,6 +62,7 @@ cluster:
   rebuild: false # all disks of the bucket's cluster are lost: an empty founder rebuilds it from the bucket
   rebuild_without_root: false # with rebuild: the copy of the catalog in the bucket is damaged or gone
   rebuild_force: false # with rebuild: take the prefix even from a cluster that still runs, which is fenced
+  rebuild_unattended: false # with rebuild: refuse a prefix whose owner is older than version 0.3
   # restore_from: tracing/main # a new cluster starts with copies of the blocks below this prefix of the same bucket
   # name: node-0 # display name; absent: its id
   zone: "" # copies of a shard and voters of the ring are spread over zones

@@ -23,6 +23,7 @@ pub(super) fn build(cluster: &Cluster, given: &ObjectInputs) -> ConfigMap {
     settings.cluster.rebuild = given.rebuild.is_some();
     settings.cluster.rebuild_without_root = given.rebuild.is_some_and(|rebuild| rebuild.without_root);
     settings.cluster.rebuild_force = given.rebuild.is_some_and(|rebuild| rebuild.force);
+    settings.cluster.rebuild_unattended = given.rebuild.is_some_and(|rebuild| rebuild.unattended);
     let keys = given.service_account_keys.iter();
     let keys = keys.map(|keys| (SERVICE_ACCOUNT_KEYS, keys.clone()));
     let data = [(FILE, file(&settings))].into_iter().chain(keys);

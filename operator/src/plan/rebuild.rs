@@ -6,7 +6,8 @@
 //! forced rebuild goes ahead, and fences it.
 //!
 //! `spec.storage.recovery: Automatic` is a standing approval. **Always holds:** it never forces, never applies while a claim is
-//! left that may hold unflushed spans, and does not take the restart of an owner at another site for its loss.
+//! left that may hold unflushed spans, and does not take the restart of an owner at another site for its loss. The founder refuses
+//! it if the owner is too old to be fenced.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use crds::cluster::storage::{Recovery, StorageType};
 use jiff::Timestamp;
 
 use super::{ClusterView, Due, Next, PlannedAction, Stall, founder};
-use crate::admin::PREFIX_IN_USE;
+use crate::admin::{OWNER_NOT_FENCEABLE, PREFIX_IN_USE};
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::Rebuild;
@@ -38,6 +39,7 @@ pub fn approved(cluster: &Cluster, observed: &Observed) -> Option<Rebuild> {
     by_annotation(cluster, observed).or(declared.then_some(Rebuild {
         without_root: false,
         force: false,
+        unattended: true,
     }))
 }
 
@@ -94,7 +96,11 @@ fn by_annotation(cluster: &Cluster, observed: &Observed) -> Option<Rebuild> {
         None => (written, false),
     };
     let has_no_cluster = observed.nodes.values().all(|node| node.cluster_id.is_none());
-    (has_no_cluster && uid == claim.uid).then_some(Rebuild { without_root, force })
+    (has_no_cluster && uid == claim.uid).then_some(Rebuild {
+        without_root,
+        force,
+        unattended: false,
+    })
 }
 
 /// Whether the founder exited because it could not reach the bucket's cluster.
@@ -106,9 +112,15 @@ fn is_in_use(view: &ClusterView<'_>) -> bool {
     has_logged(view, &founder(view.cluster), PREFIX_IN_USE)
 }
 
-/// The approved rebuild, unless it would have to be forced.
+fn is_unfenceable(view: &ClusterView<'_>) -> bool {
+    has_logged(view, &founder(view.cluster), OWNER_NOT_FENCEABLE)
+}
+
+/// The approved rebuild, unless the founder has refused such a one.
 fn permitted(view: &ClusterView<'_>) -> Option<Rebuild> {
-    approved(view.cluster, view.observed).filter(|rebuild| rebuild.force || !is_in_use(view))
+    approved(view.cluster, view.observed)
+        .filter(|rebuild| rebuild.force || !is_in_use(view))
+        .filter(|rebuild| !rebuild.unattended || !is_unfenceable(view))
 }
 
 /// Whether the founder's termination message contains this text.
@@ -184,6 +196,7 @@ fn stall(view: &ClusterView<'_>) -> Stall {
     let uid = uid(view);
     let blocker = automatic_blocker(view.cluster, view.observed).filter(|_| is_declared(view.cluster));
     let blocker = blocker
+        .or_else(|| is_unfenceable(view).then(|| format!("that cluster {OWNER_NOT_FENCEABLE}")))
         .map(|why| format!(" Automatic recovery waits, because {why}."))
         .unwrap_or_default();
     Stall {

@@ -31,6 +31,10 @@ pub const STATUS_PATH: &str = "/admin/v1/status";
 pub const COMMAND_PATH: &str = "/admin/v1/command";
 /// In the last error of a node that neither founds nor rebuilds a cluster, because the prefix's owner is alive.
 pub const PREFIX_IN_USE: &str = "is in use by a running cluster";
+
+/// In the last error of a node that refuses an unattended rebuild.
+pub const OWNER_NOT_FENCEABLE: &str =
+    "may still run with a version before 0.3, which gives no sign of life and cannot be fenced";
 /// The exit status of `vivace purge` if the prefix is another cluster's. Nothing was deleted.
 pub const EXIT_NOT_OWNER: u8 = 3;
 

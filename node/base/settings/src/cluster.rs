@@ -33,6 +33,9 @@ section! {
         /// With `rebuild`: take the prefix even from a cluster that still runs. That cluster is fenced: it stores no more spans.
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         rebuild_force: bool = false,
+        /// With `rebuild`: nobody has checked that the former nodes are gone, so refuse a prefix whose owner is older than version 0.3.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        rebuild_unattended: bool = false,
         /// A prefix in the same bucket whose blocks a new cluster copies. The source cluster is not affected.
         /// Ignored unless the disk is empty.
         #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,7 +1,7 @@
 //! The loss of most or all volumes, and the rebuild on request or by the spec.
 
 use jiff::SignedDuration;
-use vivace_operator::admin::PREFIX_IN_USE;
+use vivace_operator::admin::{OWNER_NOT_FENCEABLE, PREFIX_IN_USE};
 
 use super::*;
 
@@ -93,7 +93,7 @@ fn a_declared_recovery_needs_no_annotation() {
 }
 
 #[test]
-fn a_declared_recovery_waits_for_used_claims_and_for_a_restarting_owner() {
+fn a_declared_recovery_waits_for_used_claims_and_for_a_restarting_or_old_owner() {
     let (mut cluster, hashes, mut observed) = converged();
     cluster.spec.storage.recovery = Recovery::Automatic;
     observed.nodes.clear();
@@ -120,4 +120,10 @@ fn a_declared_recovery_waits_for_used_claims_and_for_a_restarting_owner() {
         assert_eq!(decision.stalled.map(|stall| stall.reason), stall);
         assert_eq!(approved_rebuild(&cluster, &observed).is_some(), stall.is_none());
     }
+    // The approval stays in the settings, or the founder's next error would no longer name the old owner.
+    let last_words = format!("{OWNER_NOT_FENCEABLE}: vivace catalog rebuild");
+    observed.pods.values_mut().next().unwrap().failure_message = Some(last_words);
+    let stall = decide(&cluster, &observed, &hashes).stalled.unwrap();
+    assert!(stall.message.contains(OWNER_NOT_FENCEABLE), "{}", stall.message);
+    assert!(approved_rebuild(&cluster, &observed).unwrap().unattended);
 }

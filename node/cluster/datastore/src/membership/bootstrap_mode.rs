@@ -109,6 +109,9 @@ pub(crate) async fn for_empty_disk(
             owner
         }
     };
+    if cluster.rebuild_unattended {
+        prefix_owner::ensure_fenceable(&**objects, prefix, lost).await?;
+    }
     if !cluster.rebuild_force {
         prefix_owner::ensure_dead(settings, &**objects)
             .await

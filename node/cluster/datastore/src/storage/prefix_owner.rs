@@ -9,6 +9,7 @@
 //!   are fenced. Those of a higher one rewrite the file, so no write of it needs a compare-and-swap.
 //! - An owner shows that it is alive by deleting `<prefix>/ping` ([`is_alive`]). That needs no common clock and no
 //!   regular write, of which a bucket with versioning would keep every one.
+//! - Nodes before version 0.3 know neither pings nor epochs, so an unattended rebuild needs a file of a later one ([`ensure_fenceable`]).
 //! - Without the file, the catalog's newest root names the owner.
 //! - The owner's name (`node.cluster`) is fixed: a node configured with another name neither joins nor starts.
 //! - An unreachable store does not prevent startup: acknowledged spans wait in the log.
@@ -18,7 +19,7 @@ mod owned_store;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_protocol::PREFIX_IN_USE;
+use admin_protocol::{OWNER_NOT_FENCEABLE, PREFIX_IN_USE};
 use anyhow::{Context as _, bail, ensure};
 use futures::stream::StreamExt as _;
 use object_store::path::Path;
@@ -64,6 +65,9 @@ pub(crate) struct Owner {
     /// `None` until the first rebuild.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     epoch: Option<u64>,
+    /// The writer of the file answers pings and obeys epochs. An upgraded cluster sets this with its first renewal.
+    #[serde(default)]
+    fenceable: bool,
 }
 
 impl Owner {
@@ -72,6 +76,7 @@ impl Owner {
             cluster: format!("{cluster:032x}"),
             name: name.map(str::to_owned),
             epoch,
+            fenceable: true,
         }
     }
 
@@ -225,6 +230,17 @@ pub(crate) async fn ensure_dead(settings: &NodeSettings, objects: &dyn ObjectSto
     Ok(())
 }
 
+/// Errors: the owner's silence proves nothing, or the store is unreachable.
+pub(crate) async fn ensure_fenceable(objects: &dyn ObjectStore, prefix: &Path, cluster: u128) -> anyhow::Result<()> {
+    let owner = read(objects, &key(prefix)).await.context("object store")?;
+    ensure!(
+        owner.is_some_and(|owner| owner.fenceable),
+        "the prefix \"{prefix}\" of the object store belongs to cluster {cluster:032x}, which {OWNER_NOT_FENCEABLE}: once it is \
+         stopped, remove cluster.rebuild_unattended or run `vivace catalog rebuild`"
+    );
+    Ok(())
+}
+
 /// Raises the epoch of the prefix's owner, and returns it. The time keeps it rising if the file was lost, and makes the
 /// epochs of concurrent rebuilds differ.
 pub(crate) async fn take_over(
@@ -238,6 +254,7 @@ pub(crate) async fn take_over(
     let owner = Owner {
         name: Some(name.to_owned()),
         epoch: Some(epoch),
+        fenceable: true,
         ..former
     };
     objects

@@ -286,3 +286,15 @@ async fn only_the_owner_answers_a_ping() {
         assert!(objects.head(&prefix.clone().join(PING)).await.is_err());
     }
 }
+
+#[tokio::test]
+async fn an_owner_of_version_0_2_is_fenceable_only_after_its_upgrade() {
+    let (objects, prefix) = (with_root_of(7).await, prefix());
+    assert!(ensure_fenceable(&*objects, &prefix, 7).await.is_err());
+    let former = format!(r#"{{"cluster":"{:032x}","name":"c"}}"#, 7);
+    objects.put(&key(&prefix), former.into()).await.unwrap();
+    let refused = ensure_fenceable(&*objects, &prefix, 7).await.unwrap_err();
+    assert!(refused.to_string().contains(OWNER_NOT_FENCEABLE), "{refused}");
+    node(&objects, None).0.renew().await.unwrap();
+    ensure_fenceable(&*objects, &prefix, 7).await.unwrap();
+}
