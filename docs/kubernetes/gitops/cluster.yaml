@@ -14,7 +14,6 @@ spec:
     tenancy:
       mode: Strict
       namespaceSelector: {matchLabels: {tracing.example.com/tenant: "true"}}
-      adopt: [shop/shop]
   clientTls: {mode: SelfSigned, caSecretRef: {name: tracing-ca}}
   limits: {redactKeySecretName: redact-key}
   retention: {default: 7d, maximum: 90d}

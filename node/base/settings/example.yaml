@@ -202,6 +202,7 @@ limits:
     metrics_series_max: 10000
     exemplars_max: 100
   # suspended_tenants: [acme] # their senders get 503 and retry
+  # tenant_holders: {acme: team/acme} # written by the operator
   tenants: {}
   # tenants:
   #   acme: {retention: 30d, ingest_rate: 100MB}

@@ -57,7 +57,7 @@ pub fn decide(
     };
     let waited = Duration::try_from(now.duration_since(deleted.0)).unwrap_or_default();
     let is_stored = match observed.stored_tenants() {
-        StoredTenants::Known(tenants) => tenants.contains(&verdict.tenant_id),
+        StoredTenants::Known(tenants) => tenants.contains_key(&verdict.tenant_id),
         // Older nodes never report their tenants, so only the time counts. Newer nodes will report them once they
         // answer.
         _ => observed.saved.bootstrapped && observed.nodes.values().all(|node| node.stored_tenants().is_some()),

@@ -3,10 +3,14 @@
 //! With access control, a TracingTenant receives its tenant's tokens. So the right to create one in a namespace must
 //! give no access to existing spans until the cluster's `auth.tenancy.adopt` names it. A TracingTenant that was
 //! accepted once stays accepted: otherwise it would lose its limits, and spans with its retention.
+//!
+//! A new Kubernetes has no record of that. So under `storage.recovery: Automatic` the nodes store each tenant's *holder*, the
+//! namespace and name of its TracingTenant, and that resource adopts the spans again.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use crds::cluster::access::AccessMode;
+use crds::cluster::storage::Recovery;
 use crds::tenant::TracingTenantStatus;
 use crds::{TracingClusterSpec, TracingTenant};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -22,8 +26,8 @@ pub enum StoredTenants {
     NotPolled,
     /// No node with a complete list has answered.
     Unknown,
-    /// Exactly these tenants have spans.
-    Known(BTreeSet<String>),
+    /// Exactly these tenants have spans; each is listed with its stored holder.
+    Known(BTreeMap<String, Option<String>>),
 }
 
 /// When a tenant was first accepted. Its namespace may have lost the required label since.
@@ -42,7 +46,7 @@ pub(super) fn is_accepted(tenant: &TracingTenant) -> bool {
 }
 
 /// Whether the spec alone gives existing spans to the TracingTenant of this namespace and name. `namespace` is the cluster's.
-pub(crate) fn may_adopt((own, name): (&str, &str), namespace: &str, spec: &TracingClusterSpec) -> bool {
+fn may_adopt((own, name): (&str, &str), namespace: &str, spec: &TracingClusterSpec) -> bool {
     let mut adopted = spec
         .auth
         .tenancy
@@ -79,8 +83,11 @@ pub(super) fn check(
             format!("the nodes have not reported yet whether tenant {id} has spans already: wait, or {advice}");
         (Rejection::NodesUnseen, message)
     };
+    let is_holder = |holder: &Option<String>| {
+        spec.storage.recovery == Recovery::Automatic && !is_passed_on && holder.as_ref() == Some(&namespaced_name)
+    };
     match stored {
-        StoredTenants::Known(tenants) if tenants.contains(id) => {
+        StoredTenants::Known(tenants) if !tenants.get(id).is_none_or(is_holder) => {
             Err((Rejection::Claimed, format!("tenant {id} has spans already: {advice}")))
         }
         StoredTenants::Known(_) => Ok(()),

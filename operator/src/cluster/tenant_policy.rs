@@ -5,12 +5,13 @@
 //! tenant, so they get an entry that has the same effect.
 
 use crds::cluster::security::TenancyMode;
+use crds::cluster::storage::Recovery;
 use crds::{TracingClusterSpec, TracingTenant};
 use settings::redaction::inherit;
 use settings::{ByteSize, Limits, LimitsPatch, NodeSettings};
 
 use super::adoption::{StoredTenants, accepted_at};
-use super::tenants::{Rejection, Tenants, clamp, longest_retention, read, wanted};
+use super::tenants::{Rejection, Tenants, clamp, longest_retention, namespaced_name, read, wanted};
 use super::{Lookups, privacy, retention_rules};
 
 /// The limits of an accepted TracingTenant.
@@ -96,11 +97,11 @@ pub(super) fn problem(patch: &LimitsPatch) -> Option<String> {
     Some(format!("spec.{field}: {message}"))
 }
 
-/// Adds the entries of tenants without a valid, accepted TracingTenant.
+/// Adds the entries of tenants without a valid, accepted TracingTenant, and the holders that a recovery needs.
 pub(crate) fn carry_over(tenants: &mut Tenants, spec: &TracingClusterSpec, lookups: &Lookups, has_safeguards: bool) {
     let is_stored = has_safeguards && lookups.has_synced_limits;
     for (id, former) in &lookups.former_limits.tenants {
-        let is_empty = matches!(&lookups.stored_tenants, StoredTenants::Known(stored) if !stored.contains(id));
+        let is_empty = matches!(&lookups.stored_tenants, StoredTenants::Known(stored) if !stored.contains_key(id));
         // The bucket lacks `erase` and the rate limits, but an entry also admits its tenant where only named ones are.
         let is_useful = spec.auth.tenancy.mode == TenancyMode::Open && !is_empty;
         if !tenants.patches.contains_key(id) && (is_useful || !is_stored) && problem(former).is_none() {
@@ -109,6 +110,11 @@ pub(crate) fn carry_over(tenants: &mut Tenants, spec: &TracingClusterSpec, looku
     }
     if !has_safeguards {
         emulate_safeguards(tenants, lookups);
+    } else if spec.storage.recovery == Recovery::Automatic {
+        let holders = tenants
+            .active()
+            .map(|verdict| (verdict.tenant_id.clone(), namespaced_name(verdict)));
+        tenants.holders = holders.collect();
     }
     // Former entries are bound by today's ceilings, or a team could escape them with an invalid spec.
     for patch in tenants.patches.values_mut() {

@@ -84,6 +84,8 @@ pub struct Tenants {
     pub patches: BTreeMap<String, LimitsPatch>,
     /// Ids of the tenants whose spans are refused, because their rules are not known.
     pub suspended: Vec<String>,
+    /// The holders for the nodes to store ([`adoption`]), by tenant id.
+    pub holders: BTreeMap<String, String>,
     /// Why the limits of an accepted TracingTenant are not in effect, by tenant id.
     pub problems: BTreeMap<String, String>,
     /// Sorted by namespace and name.
@@ -201,7 +203,7 @@ pub(crate) fn resolve(
                 if is_leaving {
                     limits.retention = SHORTEST;
                     // The last entry outlives the resource, and must not delete the spans of a later tenant.
-                    if !matches!(stored, StoredTenants::Known(stored) if !stored.contains(&id)) {
+                    if !matches!(stored, StoredTenants::Known(stored) if !stored.contains_key(&id)) {
                         entry.patch.get_or_insert_default().retention = Some(SHORTEST);
                     }
                 }

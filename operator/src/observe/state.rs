@@ -356,7 +356,8 @@ impl Observed {
         let named: Option<Vec<_>> = self.nodes.values().map(NodeStatus::stored_tenants).collect();
         match named {
             Some(named) if self.nodes.values().any(knows_blocks) => {
-                StoredTenants::Known(named.into_iter().flat_map(BTreeMap::keys).cloned().collect())
+                let all = named.into_iter().flatten();
+                StoredTenants::Known(all.map(|(id, tenant)| (id.clone(), tenant.holder.clone())).collect())
             }
             // No leader has answered, or a node of an older version may hold spans of any tenant.
             _ => StoredTenants::Unknown,

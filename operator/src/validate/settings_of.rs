@@ -53,6 +53,7 @@ const RESERVED_SETTINGS: &[(&str, &str)] = &[
     ("tenancy", "write spec.auth"),
     ("access", "write spec.auth.access"),
     ("limits.tenants", "make a TracingTenant"),
+    ("limits.tenant_holders", "write spec.auth.tenancy.adopt"),
     (
         "limits.suspended_tenants",
         "the operator suspends invalid TracingTenants",
@@ -95,6 +96,7 @@ pub(super) fn settings_of(cluster: &Cluster, redact_key_waits: bool) -> Result<N
     settings.limits.tenants = cluster.tenants.patches.clone();
     settings.limits.retention_bytes_max = crate::cluster::tenants::budget(spec.retention.max_bytes.as_ref());
     settings.limits.suspended_tenants.clone_from(&cluster.tenants.suspended);
+    settings.limits.tenant_holders.clone_from(&cluster.tenants.holders);
     // A node without the key would refuse spans until its restart, which may wait for a maintenance window.
     let has_key = spec.limits.redact_key_secret_name.is_some() && !redact_key_waits;
     if !has_key {

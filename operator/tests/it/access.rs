@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crds::cluster::access::AccessMode;
+use crds::cluster::storage::Recovery;
 use serde_json::{Value, json};
 use settings::AccessSettings;
 use vivace_operator::admin::TenantUse;
@@ -228,6 +229,36 @@ fn a_renewed_token_changes_the_spec_that_grafana_operator_watches() {
         .insert("tracing/trc-main-read".to_owned(), Token::random());
     let kind = DiscoveredKinds::GRAFANA_DATASOURCE;
     assert_ne!(foreign(&build(&cluster, &input.given), kind), foreign(&before, kind));
+}
+
+#[test]
+fn a_declared_recovery_gives_spans_back_only_to_their_holder() {
+    let (_, _, mut observed) = converged();
+    for (recovery, holder, is_accepted) in [
+        (Recovery::Automatic, Some("web/shop"), true),
+        (Recovery::Automatic, Some("other/shop"), false),
+        (Recovery::Automatic, None, false),
+        (Recovery::Manual, Some("web/shop"), false),
+    ] {
+        let mut input = input(&format!(
+            "{CLUSTER}  auth: {{mode: Header, tenancy: {{namespaceSelector: {{}}}}, access: {{mode: Required}}}}
+---
+apiVersion: tracing.vivace.dev/v1alpha1
+kind: TracingTenant
+metadata: {{name: shop, namespace: web, uid: t}}
+spec: {{clusterRef: {{name: main, namespace: tracing}}}}"
+        ));
+        input.cluster.spec.storage.recovery = recovery;
+        for node in observed.nodes.values_mut() {
+            let holder = holder.map(str::to_owned);
+            node.view.as_mut().unwrap().tenants = Some([("shop".to_owned(), TenantUse { holder })].into());
+        }
+        input.lookups.stored_tenants = observed.stored_tenants();
+        let cluster = validated(&input);
+        assert_eq!(cluster.tenants.verdicts[0].outcome.is_ok(), is_accepted, "{holder:?}");
+        let written = cluster.settings.limits.tenant_holders.get("shop");
+        assert_eq!(written.map(String::as_str), is_accepted.then_some("web/shop"));
+    }
 }
 
 /// Whether a TracingTenant of another namespace is accepted, given the cluster's spec and the nodes' reports.

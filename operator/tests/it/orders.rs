@@ -58,6 +58,10 @@ fn folder() -> Vec<(String, Value)> {
             objects.push((format!("{version}/{namespace}/{kind}s/{name}"), object));
         }
     }
+    // The nodes of these tests do not report which tenants have spans.
+    for (_, cluster) in objects.iter_mut().filter(|(path, _)| path == CLUSTER) {
+        cluster["spec"]["auth"]["tenancy"]["adopt"] = json!(["shop/shop"]);
+    }
     objects.sort_by_key(|(path, _)| path.clone());
     objects
 }
@@ -150,12 +154,7 @@ async fn the_status_names_what_a_new_kubernetes_would_lack() {
     kubernetes.put(CLUSTER, json!({ "spec": undeclared }));
     kubernetes.runs("tracing", "main", 1).await;
     let (status, _, message) = kubernetes.condition("tracing", "main", "Recoverable");
-    for part in [
-        "recovery: Automatic",
-        "add shop/shop to",
-        "main-client-ca",
-        "Secrets shop/trt-shop-write",
-    ] {
+    for part in ["recovery: Automatic", "main-client-ca", "Secrets shop/trt-shop-write"] {
         assert!(
             status == "False" && message.contains(part) && !message.contains("-read"),
             "{message}"

@@ -51,8 +51,12 @@ pub struct RingView {
 }
 
 /// A tenant that has spans. Its figures are in [`crate::NodeStatus::usage`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct TenantUse {}
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct TenantUse {
+    /// The tenant's stored entry of `limits.tenant_holders`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holder: Option<String>,
+}
 
 /// One member of the ring.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -155,6 +155,10 @@ section! {
         /// Tenants whose rules are not known. Their senders get 503 and retry, and their stored spans stay readable.
         #[serde(skip_serializing_if = "is_unset")]
         suspended_tenants: Vec<String> = Vec::new(),
+        /// A name for the holder of each tenant, which is stored with its policy and reported by the admin API.
+        /// The operator recognises a TracingTenant by it after a rebuild.
+        #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+        tenant_holders: BTreeMap<String, String> = BTreeMap::new(),
     }
 }
 

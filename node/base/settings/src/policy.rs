@@ -28,6 +28,9 @@ pub struct Policy {
     pub has_keep: bool,
     pub keep_percent: Option<f64>,
     pub redact: Vec<RedactRule>,
+    /// From `limits.tenant_holders`. An entry of the tenant without a holder ends the stored one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub holder: Option<String>,
 }
 
 impl Policy {
@@ -50,6 +53,7 @@ impl Policy {
             has_keep: own.keep.as_ref().is_some_and(|keep| !keep.is_empty()),
             keep_percent: own.keep_percent,
             redact: own.redact.clone().unwrap_or_default(),
+            holder: None,
         })
     }
 
@@ -64,7 +68,7 @@ impl Policy {
         }
         take!(
             retention: "retention", retention_bytes_max: "retention_bytes_max", thin_after: "thin_after", has_keep: "keep",
-            keep_percent: "keep_percent", redact: "redact"
+            keep_percent: "keep_percent", redact: "redact", holder: "holder"
         );
         self
     }
@@ -152,12 +156,16 @@ impl Written {
 
     /// The policies that succeed `stored`, without empty ones.
     pub fn policies(&self, stored: &Policies) -> Policies {
-        let tenants = self.limits.tenants.keys().cloned().map(Some);
+        let holders = &self.limits.tenant_holders;
+        let tenants = self.limits.tenants.keys().chain(holders.keys()).cloned().map(Some);
         let scopes: BTreeSet<Scope> = tenants.chain([None]).chain(stored.keys().cloned()).collect();
         let policies = scopes.into_iter().filter_map(|scope| {
             let mut policy = Policy::written(&self.limits, &scope);
             if let Some(stored) = stored.get(&scope) {
                 policy = policy.or_stored(stored, |field| self.is_unstated(&scope, field));
+            }
+            if let Some(holder) = scope.as_ref().and_then(|tenant| holders.get(tenant)) {
+                policy.holder = Some(holder.clone());
             }
             (policy != Policy::default()).then_some((scope, policy))
         });

@@ -118,7 +118,7 @@ fn a_rejected_tenant_does_not_reserve_its_id() {
     let cluster = "auth: {mode: Header, access: {mode: Required}, tenancy: {namespaceSelector: {}}}";
     let foreign = candidate("team/a 01 tenantId: pay", &[]);
     let rightful = candidate("tracing/b 02 tenantId: pay, retention: {default: 2d}", &[]);
-    let stored = StoredTenants::Known(["pay".to_owned()].into());
+    let stored = StoredTenants::Known([("pay".to_owned(), None)].into());
     let tenants = resolved_where(&stored, cluster, &[foreign, rightful]);
     assert_eq!(outcome(&tenants, "a"), Err(Rejection::Claimed));
     assert_eq!(outcome(&tenants, "b"), Ok("2d".to_owned()));
@@ -163,7 +163,7 @@ fn a_tenant_deleted_with_its_spans_gets_the_shortest_retention() {
     retained.tenant.spec.deletion_policy = TenantDeletionPolicy::Retain;
     let own = Some(settings::Period::days(30));
     assert_eq!(retention(StoredTenants::Unknown, &retained), own);
-    assert_eq!(retention(StoredTenants::Known(BTreeSet::new()), &leaving), own);
+    assert_eq!(retention(StoredTenants::Known(BTreeMap::new()), &leaving), own);
     let tenants = resolved(HEADER, &[leaving, left]);
     assert_eq!(tenants.patches["a"].retention, Some(settings::Period::hours(1)));
     assert!(!tenants.patches.contains_key("b"));

@@ -7,12 +7,11 @@ use crds::cluster::storage::{Recovery, StorageType};
 
 use super::Conditions;
 use crate::cluster::Cluster;
-use crate::cluster::adoption::may_adopt;
 use crate::names;
 use crate::plan::access::AccessState;
 use crate::version::has_safeguards;
 
-/// Two lists of this length fit into a message.
+/// A list of this length fits into a message.
 const LIST_BYTES_MAX: usize = 280;
 
 pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, access: &AccessState) {
@@ -22,18 +21,9 @@ pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, acce
     }
     let mut gaps = Vec::new();
     if spec.storage.recovery == Recovery::Manual {
-        gaps.push("the traces need a command: write spec.storage.recovery: Automatic".to_owned());
+        gaps.push("traces and tenants need a command: write spec.storage.recovery: Automatic".to_owned());
     } else if !has_safeguards(&cluster.version) {
-        gaps.push("the traces need a command: upgrade the nodes to 0.3".to_owned());
-    }
-    let tenants = cluster.tenants.active();
-    let refused = tenants.filter(|tenant| !may_adopt((&tenant.namespace, &tenant.name), &cluster.namespace, spec));
-    let refused = Vec::from_iter(refused.map(|tenant| format!("{}/{}", tenant.namespace, tenant.name)));
-    if !refused.is_empty() {
-        gaps.push(format!(
-            "tenants are refused: add {} to spec.auth.tenancy.adopt",
-            listed(&refused)
-        ));
+        gaps.push("traces and tenants need a command: upgrade the nodes to 0.3".to_owned());
     }
     let ca = match spec.client_tls.mode {
         ClientTlsMode::SelfSigned if spec.client_tls.ca_secret_ref.is_some() => None,

@@ -102,3 +102,18 @@ fn a_written_value_or_an_entry_without_the_field_replaces_the_policy() {
     }
     assert_eq!(written("{}").unwrap().in_effect(&stored).1, [Some("shop".to_owned())]);
 }
+
+#[test]
+fn a_holder_outlives_its_entry_until_another_is_written() {
+    let mut stored = Policies::new();
+    for (limits, holder) in [
+        ("{tenants: {shop: {}}, tenant_holders: {shop: a}}", Some("a")),
+        ("{}", Some("a")),
+        ("{tenant_holders: {shop: b}}", Some("b")),
+        ("{tenants: {shop: {}}}", None),
+    ] {
+        stored = written(&format!("limits: {limits}")).unwrap().policies(&stored);
+        let policy = stored.get(&Some("shop".to_owned()));
+        assert_eq!(policy.and_then(|policy| policy.holder.as_deref()), holder, "{limits}");
+    }
+}

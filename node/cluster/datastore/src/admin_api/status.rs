@@ -202,7 +202,10 @@ impl Admin {
         let only_live = live.iter().filter(|tenant| catalog.blocks_of(tenant).next().is_none());
         let listed = in_blocks.chain(only_live);
         listed
-            .map(|tenant| (tenant.to_string(), TenantUse::default()))
+            .map(|tenant| {
+                let holder = crate::storage::policies::holder(&view.state, tenant);
+                (tenant.to_string(), TenantUse { holder })
+            })
             .collect()
     }
 

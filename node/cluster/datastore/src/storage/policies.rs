@@ -120,6 +120,18 @@ pub(crate) fn epoch(state: &RingState) -> Option<u64> {
     }
 }
 
+/// The holder in a tenant's stored policy.
+pub(crate) fn holder(state: &RingState, tenant: &TenantId) -> Option<String> {
+    let wanted = Record::Policy {
+        tenant: Some(tenant.to_string()),
+        policy: Policy::default(),
+    };
+    match serde_json::from_slice(&state.tenants.get(&wanted.name().ok()?)?.settings) {
+        Ok(Record::Policy { policy, .. }) => policy.holder,
+        _ => None,
+    }
+}
+
 /// The records of a new ring, and the content of [`KEY`].
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Backup {
