@@ -1,0 +1,147 @@
+//! The labels of a series of counts.
+
+use std::sync::Arc;
+
+use model::otlp::{SpanParts, write_span};
+use model::proto::{Malformed, write_bytes};
+use model::{SpanTable, Value};
+
+use crate::definitions::{SERVICE_KEYS, is_incoming};
+
+pub type Text = Arc<str>;
+
+/// A service in a namespace and an environment: the values of [`SERVICE_KEYS`]. Its methods give an empty text for an absent value.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Service(pub Arc<[Option<Text>; SERVICE_KEYS.len()]>);
+
+impl Service {
+    /// A service as answers name it, whichever attributes its values came from.
+    pub fn new(environment: &str, namespace: &str, name: &str) -> Self {
+        let values = [name, namespace, "", environment, "", ""];
+        Self(Arc::new(values.map(|value| (!value.is_empty()).then(|| value.into()))))
+    }
+
+    pub fn name(&self) -> &str {
+        first(&self.0[..1])
+    }
+
+    pub fn namespace(&self) -> &str {
+        first(&self.0[1..3])
+    }
+
+    pub fn environment(&self) -> &str {
+        first(&self.0[3..5])
+    }
+
+    /// A table with one span of the service, on which a view's filter can run.
+    pub fn as_span(&self) -> Result<SpanTable, Malformed> {
+        let (mut table, mut span) = (SpanTable::new(), Vec::new());
+        write_span(
+            &mut span,
+            &SpanParts {
+                trace_id: [1; 16],
+                span_id: [1; 8],
+                ..SpanParts::default()
+            },
+            |_| {},
+        );
+        let (resource, scope) = (
+            table.intern_resource(Some(&self.as_resource()), b""),
+            table.intern_scope(None, b""),
+        );
+        table.append(resource, scope, &span)?;
+        Ok(table)
+    }
+
+    /// An OTLP `Resource` message with its attributes.
+    fn as_resource(&self) -> Vec<u8> {
+        let mut resource = Vec::new();
+        for (key, value) in SERVICE_KEYS.into_iter().zip(&*self.0) {
+            if let Some(text) = value {
+                write_bytes(
+                    &mut resource,
+                    1,
+                    &model::value::key_value(key.as_bytes(), &Value::String(text.to_string())),
+                );
+            }
+        }
+        resource
+    }
+}
+
+fn first(values: &[Option<Text>]) -> &str {
+    values
+        .iter()
+        .flatten()
+        .find(|value| !value.is_empty())
+        .map_or("", |value| value)
+}
+
+/// The meaning of a call's [`Key::name`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Peer {
+    /// No name: the callee is [`Key::other`].
+    #[default]
+    Service,
+    Host,
+    Database,
+    /// A queue that the service writes to.
+    Produced,
+    /// A queue that it reads. Without a name, only the consumer's links tell its source.
+    Consumed,
+    /// No attribute names the peer, so the span's name stands in.
+    Unnamed,
+}
+
+impl Peer {
+    pub(crate) const ALL: [Self; 6] = [
+        Self::Service,
+        Self::Host,
+        Self::Database,
+        Self::Produced,
+        Self::Consumed,
+        Self::Unnamed,
+    ];
+}
+
+/// The parameters let a counter use numbers for services and texts.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Key<S = Service, T = Text> {
+    /// The service of a request, or the one that calls, produces or consumes.
+    pub service: S,
+    /// The operation, the pod or the peer. Empty if the name is too long, beyond a block's limit, or was thinned away.
+    pub name: T,
+    /// A pod's release, or a database's system.
+    pub detail: T,
+    /// A request's OTLP `SpanKind`.
+    pub kind: u8,
+    /// The request began its trace or, in a view, the reader's part of it. Answers have it only for services.
+    pub is_root: bool,
+    pub peer: Peer,
+    /// The service that answered a call. In a stored request it is that of the parent, which a view needs to find its roots.
+    pub other: Option<S>,
+    /// The consumers have links.
+    pub has_links: bool,
+    /// In a stored call: the answering span failed. Answers count that as a failure, if the reader may see the span.
+    pub has_failed_callee: bool,
+}
+
+impl Key {
+    pub fn is_incoming(&self) -> bool {
+        is_incoming(self.kind)
+    }
+
+    /// The key without the texts that come from single spans or pods.
+    #[must_use]
+    pub fn unnamed(&self) -> Self {
+        Self {
+            name: Text::default(),
+            detail: Text::default(),
+            ..self.clone()
+        }
+    }
+
+    pub fn services(&self) -> impl Iterator<Item = &Service> {
+        std::iter::once(&self.service).chain(&self.other)
+    }
+}

@@ -1,0 +1,101 @@
+//! Counts of requests and calls (RED metrics) by minute, with which the web UI and the alert begin. No I/O.
+//!
+//! ```text
+//! spans as trees ─► Counter ─┬► by minute, in each block ─► Plan::add_minutes ─┬► Sum ─► Counts by step
+//!                            └► by step, in a scan ───────► Plan::add_steps ───┘
+//! ```
+//! Invariants: tables add up in any order; equal tables have equal bytes; the counts of a trace depend on no other trace.
+//!
+//! Out of scope: their place in a block (`block::summary`), and which spans a query has to count itself (`search::request_counts`).
+
+mod counter;
+pub mod definitions;
+mod edges;
+mod encoding;
+mod key;
+mod plan;
+mod table;
+mod tally;
+
+use std::ops::{Index, IndexMut};
+
+pub use counter::{Attribute, Attributes, Counter, NO_PARENT, Span};
+pub use edges::Callees;
+pub use key::{Key, Peer, Service, Text};
+pub use plan::{ExactSteps, Plan, Visibility};
+pub use table::{Series, Sum, Table};
+pub use tally::{Tally, bucket_nanos};
+
+pub const MINUTE_NANOS: u64 = 60 * 1_000_000_000;
+pub const HOUR_MINUTES: u32 = 60;
+
+/// One of the tables. The first three count the same requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Breakdown {
+    Services,
+    Operations,
+    Pods,
+    Calls,
+}
+
+impl Breakdown {
+    pub const ALL: [Self; 4] = [Self::Services, Self::Operations, Self::Pods, Self::Calls];
+}
+
+/// A table for each [`Breakdown`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Counts {
+    pub tables: [Table; 4],
+    /// Some spans are counted under a [`Service`] that lacks values of their resource, so that no view can judge them.
+    pub is_lossy: bool,
+}
+
+impl Index<Breakdown> for Counts {
+    type Output = Table;
+
+    fn index(&self, breakdown: Breakdown) -> &Table {
+        &self.tables[breakdown as usize]
+    }
+}
+
+impl IndexMut<Breakdown> for Counts {
+    fn index_mut(&mut self, breakdown: Breakdown) -> &mut Table {
+        &mut self.tables[breakdown as usize]
+    }
+}
+
+impl Counts {
+    /// Adds counts by minute, within the limits of one block.
+    pub fn add(&mut self, other: Counts) {
+        self.is_lossy |= other.is_lossy;
+        for (table, other) in self.tables.iter_mut().zip(other.tables) {
+            table.add(other);
+            self.is_lossy |= table.limit_keys(table::KEYS_MAX);
+            table.limit_bytes(table::BYTES_MAX);
+        }
+    }
+
+    /// The counts that outlive their spans: services by five minutes, and the rest by the hour. They keep only the names that the
+    /// `remaining` spans have, because erasure finds a block by its spans.
+    #[must_use]
+    pub fn thinned(mut self, remaining: &Counts) -> Counts {
+        self[Breakdown::Services] = self[Breakdown::Services].coarsened(5);
+        for breakdown in [Breakdown::Operations, Breakdown::Pods, Breakdown::Calls] {
+            let keys = remaining[breakdown].keys().iter();
+            let texts = keys.flat_map(|key| [&key.name, &key.detail].map(|text| (&key.service, text)));
+            let known: hashbrown::HashSet<_> = texts.collect();
+            self[breakdown] = self[breakdown].coarsened(HOUR_MINUTES).regroup(|key| {
+                let [name, detail] = [&key.name, &key.detail].map(|text| match known.contains(&(&key.service, text)) {
+                    true => Text::clone(text),
+                    false => Text::default(),
+                });
+                Some(Key {
+                    name,
+                    detail,
+                    ..key.clone()
+                })
+            });
+        }
+        self
+    }
+}

@@ -1,0 +1,230 @@
+//! A query for counts, and the step from tables by minute to its answer.
+//!
+//! Invariant: in a view, a foreign parent or callee gives the same answer as one that has not arrived.
+
+use std::ops::RangeInclusive;
+
+use hashbrown::HashMap;
+
+use crate::key::{Key, Peer, Service};
+use crate::table::{Sum, Table};
+use crate::{Breakdown, HOUR_MINUTES, MINUTE_NANOS};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Plan {
+    /// In unix minutes. A step has the spans that start at or after its beginning, and before its end.
+    pub start_minute: u32,
+    pub step_minutes: u32,
+    pub steps: u32,
+    /// Replaces those steps. All blocks are then scanned, so it suits only a range with few spans.
+    pub exact: Option<ExactSteps>,
+    /// The other tables of the answer stay empty.
+    pub breakdowns: Vec<Breakdown>,
+    /// Does not narrow the calls, because their callees are known only from all of them.
+    pub service: Option<String>,
+    pub environment: Option<String>,
+}
+
+/// Steps that need not consist of whole minutes. The last may be shorter than the others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ExactSteps {
+    pub start_unix_nanos: u64,
+    /// Exclusive.
+    pub end_unix_nanos: u64,
+    pub step_nanos: u64,
+}
+
+/// The part of a table that a reader sees.
+#[derive(Clone, Copy)]
+pub struct Visibility<'a> {
+    pub shows: &'a dyn Fn(&Service) -> bool,
+    /// Whether the reader's view lacks spans, so that its topmost own spans are its roots.
+    pub lacks_spans: bool,
+}
+
+impl std::fmt::Debug for Visibility<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Visibility").finish_non_exhaustive()
+    }
+}
+
+impl Plan {
+    /// All tables, with a step for each minute since the epoch.
+    pub fn everything() -> Self {
+        Self {
+            start_minute: 0,
+            step_minutes: 1,
+            steps: u32::MAX,
+            exact: None,
+            breakdowns: Breakdown::ALL.into(),
+            service: None,
+            environment: None,
+        }
+    }
+
+    /// The plan with the steps nearest to `asked` that consist of whole cells of at least `minutes_min`. It has `asked` itself as
+    /// [`Plan::exact`] if they differ. A long range gets the coarser cells that blocks store.
+    #[must_use]
+    pub fn covering(self, asked: ExactSteps, minutes_min: u32) -> Self {
+        let start = (asked.start_unix_nanos / MINUTE_NANOS) as u32;
+        let [end, step] = [asked.end_unix_nanos, asked.step_nanos].map(|nanos| nanos.div_ceil(MINUTE_NANOS) as u32);
+        let fitting = [HOUR_MINUTES, 10]
+            .into_iter()
+            .find(|cell| *cell <= step && end - start >= 24 * cell);
+        let cell = fitting.unwrap_or(1).max(minutes_min);
+        let start_minute = start - start % cell;
+        let is_one_step = asked.step_nanos >= asked.end_unix_nanos - asked.start_unix_nanos;
+        let step_minutes = if is_one_step { end - start_minute } else { step }.next_multiple_of(cell);
+        let plan = Self {
+            start_minute,
+            step_minutes,
+            steps: (end - start_minute).div_ceil(step_minutes),
+            exact: None,
+            ..self
+        };
+        Self {
+            exact: Some(asked).filter(|asked| *asked != plan.used_steps()),
+            ..plan
+        }
+    }
+
+    #[inline]
+    pub fn used_steps(&self) -> ExactSteps {
+        let (start, step) = (u64::from(self.start_minute), u64::from(self.step_minutes));
+        self.exact.unwrap_or(ExactSteps {
+            start_unix_nanos: start.saturating_mul(MINUTE_NANOS),
+            end_unix_nanos: (start + step * u64::from(self.steps)).saturating_mul(MINUTE_NANOS),
+            step_nanos: step.saturating_mul(MINUTE_NANOS),
+        })
+    }
+
+    /// The starts of its spans.
+    pub fn unix_nanos(&self) -> RangeInclusive<u64> {
+        self.used_steps().start_unix_nanos..=self.used_steps().end_unix_nanos.saturating_sub(1)
+    }
+
+    /// The step of a span with this start.
+    #[inline]
+    pub fn step_at(&self, unix_nanos: u64) -> Option<u32> {
+        let steps = self.used_steps();
+        let step = unix_nanos
+            .checked_sub(steps.start_unix_nanos)?
+            .checked_div(steps.step_nanos)?;
+        step.try_into().ok().filter(|_| unix_nanos < steps.end_unix_nanos)
+    }
+
+    pub fn is_at_whole(&self, minutes: u32) -> bool {
+        self.start_minute.is_multiple_of(minutes) && self.step_minutes.is_multiple_of(minutes)
+    }
+
+    /// The service to which a table is narrowed.
+    pub fn service_in(&self, breakdown: Breakdown) -> Option<&str> {
+        self.service.as_deref().filter(|_| breakdown != Breakdown::Calls)
+    }
+
+    /// Adds the plan's part of a table by minute to the sum of its steps.
+    pub fn add_minutes(&self, sum: &mut Sum, breakdown: Breakdown, table: &Table, visibility: Visibility<'_>) {
+        let step_of = |minute: u32| {
+            let step = minute.checked_sub(self.start_minute)?.checked_div(self.step_minutes)?;
+            (step < self.steps).then_some(step)
+        };
+        let resolution = sum.resolution;
+        self.add(sum, breakdown, table, visibility, step_of);
+        // Cells that lie in one step each lose nothing.
+        if self.is_at_whole(table.resolution_minutes()) {
+            sum.resolution = resolution;
+        }
+    }
+
+    /// [`Plan::add_minutes`] for a table that was counted by [`Plan::step_at`].
+    pub fn add_steps(&self, sum: &mut Sum, breakdown: Breakdown, table: &Table, visibility: Visibility<'_>) {
+        self.add(sum, breakdown, table, visibility, Some);
+    }
+
+    fn add(
+        &self,
+        sum: &mut Sum,
+        breakdown: Breakdown,
+        table: &Table,
+        visibility: Visibility<'_>,
+        step_of: impl Fn(u32) -> Option<u32> + Copy,
+    ) {
+        let mut known = HashMap::new();
+        let mut shown = |service: &Service| {
+            let named = || Service::new(service.environment(), service.namespace(), service.name());
+            known
+                .entry(service.clone())
+                .or_insert_with(|| (visibility.shows)(service).then(named))
+                .clone()
+        };
+        let mut key_of = |key: &Key| {
+            if self
+                .service_in(breakdown)
+                .is_some_and(|name| name != key.service.name())
+                || self
+                    .environment
+                    .as_ref()
+                    .is_some_and(|name| name != key.service.environment())
+            {
+                return None;
+            }
+            let (service, other) = (shown(&key.service)?, key.other.as_ref().and_then(&mut shown));
+            let key = Key {
+                service,
+                other,
+                has_failed_callee: false,
+                ..key.clone()
+            };
+            if breakdown == Breakdown::Calls {
+                return (key.peer != Peer::Service || key.other.is_some()).then_some(key);
+            }
+            let is_root = key.is_root || (visibility.lacks_spans && key.other.is_none());
+            (key.is_incoming() || is_root || key.other.is_some()).then_some(Key {
+                is_root: is_root && breakdown == Breakdown::Services,
+                other: None,
+                ..key
+            })
+        };
+        let fails = |key: &Key| key.has_failed_callee && key.other.as_ref().is_some_and(visibility.shows);
+        let failed = table.series().filter(|series| fails(series.key)).flat_map(|series| {
+            series.points().map(move |(minute, mut tally)| {
+                (tally.failed, tally.failed_weight) = (tally.spans, tally.weight);
+                (series.key.clone(), minute, tally)
+            })
+        });
+        sum.add_mapped(&failed.collect(), &mut key_of, step_of);
+        sum.add_mapped(table, |key| key_of(key).filter(|_| !fails(key)), step_of);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_is_widened_to_whole_cells() {
+        // Start, end and step in seconds, and the shortest cell; start, step and steps in minutes, and whether they differ.
+        for (seconds, minutes_min, expected) in [
+            ([60, 3_660, 60], 1, (1, 1, 60, false)),
+            ([90, 400, 5], 1, (1, 1, 6, true)),
+            ([90, 400, 310], 1, (1, 6, 1, true)),
+            ([420, 1_200, 60], 5, (5, 5, 3, true)),
+            ([660, 87_060, 900], 1, (10, 20, 73, true)),
+            ([3_700, 90_100, 86_400], 1, (60, 1_500, 1, true)),
+        ] {
+            let [start_unix_nanos, end_unix_nanos, step_nanos] = seconds.map(|seconds: u64| seconds * 1_000_000_000);
+            let plan = Plan::everything().covering(
+                ExactSteps {
+                    start_unix_nanos,
+                    end_unix_nanos,
+                    step_nanos,
+                },
+                minutes_min,
+            );
+            assert_eq!(
+                (plan.start_minute, plan.step_minutes, plan.steps, plan.exact.is_some()),
+                expected
+            );
+        }
+    }
+}

@@ -1,0 +1,338 @@
+//! A table of packed cells by key and time, and the sum of such tables.
+//!
+//! A cell's time is its first unix minute in a stored table, and the number of its step in an answer.
+
+use std::cmp::Reverse;
+use std::ops::Range;
+
+use hashbrown::{HashMap, HashSet};
+
+use crate::HOUR_MINUTES;
+use crate::key::{Key, Service};
+use crate::tally::{Accumulator, Tally};
+
+/// Maximum keys with names in one table of a block; those with the most spans are chosen.
+pub(crate) const KEYS_MAX: usize = 100_000;
+/// Maximum memory of the cells of one table of a block. A larger table gets coarser.
+pub(crate) const BYTES_MAX: usize = 24 << 20;
+/// A sum lets at least this many bytes of cells gather before it adds up equal ones.
+const UNSUMMED_BYTES: usize = 1 << 20;
+/// The estimated memory of a key with its texts.
+const KEY_BYTES: usize = 160;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Cell {
+    pub(crate) key: u32,
+    pub(crate) time: u32,
+    pub(crate) packed: Range<usize>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Cells {
+    pub(crate) list: Vec<Cell>,
+    pub(crate) packed: Vec<u8>,
+}
+
+impl Cells {
+    pub(crate) fn push(&mut self, key: u32, time: u32, write: impl FnOnce(&mut Vec<u8>)) {
+        let start = self.packed.len();
+        write(&mut self.packed);
+        self.list.push(Cell {
+            key,
+            time,
+            packed: start..self.packed.len(),
+        });
+    }
+
+    /// Sorts the cells, and adds up those of one key and time.
+    fn compact(&mut self) {
+        let (Self { mut list, packed }, mut sum) = (std::mem::take(self), Accumulator::new());
+        list.sort_by_key(|cell| u64::from(cell.key) << 32 | u64::from(cell.time));
+        for run in list.chunk_by(|a, b| (a.key, a.time) == (b.key, b.time)) {
+            self.push(run[0].key, run[0].time, |out| match run {
+                [only] => out.extend_from_slice(&packed[only.packed.clone()]),
+                _ => {
+                    run.iter().for_each(|cell| sum.add_packed(&packed[cell.packed.clone()]));
+                    sum.drain(|tally| tally.pack(out));
+                }
+            });
+        }
+    }
+
+    fn heap_bytes(&self) -> usize {
+        size_of_val(self.list.as_slice()) + self.packed.len()
+    }
+}
+
+/// Invariants: keys ascend, each has a cell, and cells ascend by key and time.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Table {
+    pub(crate) keys: Vec<Key>,
+    pub(crate) cells: Cells,
+    /// See [`Table::resolution_minutes`]; 0 for a table that was never coarsened.
+    pub(crate) resolution: u32,
+}
+
+/// The cells of one key.
+#[derive(Debug, Clone, Copy)]
+pub struct Series<'a> {
+    pub key: &'a Key,
+    cells: &'a [Cell],
+    packed: &'a [u8],
+}
+
+impl<'a> Series<'a> {
+    pub(crate) fn packed(&self) -> impl ExactSizeIterator<Item = (u32, &'a [u8])> + use<'a> {
+        let packed = self.packed;
+        self.cells
+            .iter()
+            .map(move |cell| (cell.time, &packed[cell.packed.clone()]))
+    }
+
+    /// The times that have spans, ascending.
+    pub fn points(&self) -> impl Iterator<Item = (u32, Tally)> + use<'a> {
+        self.packed().map(|(time, packed)| (time, Tally::unpack(packed)))
+    }
+
+    pub fn total(&self) -> Tally {
+        if let [only] = self.cells {
+            return Tally::unpack(&self.packed[only.packed.clone()]);
+        }
+        let mut sum = Accumulator::new();
+        self.packed().for_each(|(_, packed)| sum.add_packed(packed));
+        sum.drain(Tally::clone)
+    }
+
+    /// The first and the last time with spans.
+    pub fn seen(&self) -> (u32, u32) {
+        (self.cells[0].time, self.cells[self.cells.len() - 1].time)
+    }
+}
+
+impl Table {
+    /// `keys` are distinct, and have the numbers that `cells` use.
+    fn sorted(mut keys: Vec<(Key, u32)>, mut cells: Cells, resolution: u32) -> Self {
+        keys.sort_unstable();
+        let mut ranks = vec![0; keys.len()];
+        (0..)
+            .zip(&keys)
+            .for_each(|(rank, (_, number))| ranks[*number as usize] = rank);
+        cells
+            .list
+            .iter_mut()
+            .for_each(|cell| cell.key = ranks[cell.key as usize]);
+        cells.compact();
+        Self {
+            keys: keys.into_iter().map(|(key, _)| key).collect(),
+            cells,
+            resolution,
+        }
+    }
+
+    pub fn keys(&self) -> &[Key] {
+        &self.keys
+    }
+
+    pub fn series(&self) -> impl Iterator<Item = Series<'_>> {
+        self.cells.list.chunk_by(|a, b| a.key == b.key).map(|cells| Series {
+            key: &self.keys[cells[0].key as usize],
+            cells,
+            packed: &self.cells.packed,
+        })
+    }
+
+    pub fn cell_count(&self) -> usize {
+        self.cells.list.len()
+    }
+
+    pub fn heap_bytes(&self) -> usize {
+        self.cells.heap_bytes() + KEY_BYTES * self.keys.len()
+    }
+
+    /// The length of its longest cells. In an answer: of the longest that did not fit the steps, and lie in the step of their start.
+    pub fn resolution_minutes(&self) -> u32 {
+        self.resolution.max(1)
+    }
+
+    /// Changes or drops each key, and adds up the series that become equal.
+    #[must_use]
+    pub fn regroup(&self, key: impl FnMut(&Key) -> Option<Key>) -> Table {
+        let mut sum = Sum::default();
+        sum.add_mapped(self, key, Some);
+        sum.finish()
+    }
+
+    /// A table by minute with cells of at least this length.
+    #[must_use]
+    pub fn coarsened(&self, minutes: u32) -> Table {
+        let mut table = Self {
+            resolution: self.resolution.max(minutes),
+            ..self.clone()
+        };
+        table
+            .cells
+            .list
+            .iter_mut()
+            .for_each(|cell| cell.time -= cell.time % minutes);
+        table.cells.compact();
+        table
+    }
+
+    pub fn add(&mut self, other: Table) {
+        let resolution = self.resolution.max(other.resolution);
+        if self.keys.is_empty() {
+            *self = other;
+        } else if !other.keys.is_empty() {
+            let mut sum = Sum::default();
+            for table in [std::mem::take(self), other] {
+                sum.push_mapped(&table, |key| Some(key.clone()), Some);
+            }
+            *self = sum.finish();
+        }
+        self.resolution = resolution;
+    }
+
+    /// Counts the rarest keys without their names and, if there are still too many, without their services. Returns whether it came
+    /// to that.
+    pub(crate) fn limit_keys(&mut self, keys_max: usize) -> bool {
+        self.change_rarest(keys_max, Key::unnamed);
+        self.change_rarest(2 * keys_max, |key| Key {
+            service: Service::default(),
+            other: None,
+            ..key.unnamed()
+        })
+    }
+
+    fn change_rarest(&mut self, kept: usize, change: impl Fn(&Key) -> Key) -> bool {
+        if self.keys.len() <= kept {
+            return false;
+        }
+        let mut ranked = Vec::from_iter(self.series().map(|series| (series.total().spans, series.key)));
+        ranked.sort_by_key(|(spans, _)| Reverse(*spans));
+        let rare: HashSet<&Key> = ranked[kept..].iter().map(|(_, key)| *key).collect();
+        let changed = self.regroup(|key| Some(if rare.contains(key) { change(key) } else { key.clone() }));
+        drop(rare);
+        *self = changed;
+        true
+    }
+
+    pub(crate) fn limit_bytes(&mut self, bytes_max: usize) {
+        // Only spans with random clocks need the last length, which leaves one cell for each key.
+        for minutes in [5, HOUR_MINUTES, 24 * HOUR_MINUTES, u32::MAX] {
+            if self.cells.heap_bytes() > bytes_max {
+                *self = self.coarsened(minutes);
+            }
+        }
+    }
+}
+
+impl FromIterator<(Key, u32, Tally)> for Table {
+    fn from_iter<I: IntoIterator<Item = (Key, u32, Tally)>>(cells: I) -> Self {
+        let mut sum = Sum::default();
+        for (key, time, tally) in cells {
+            let number = sum.number(key);
+            sum.cells.push(number, time, |out| tally.pack(out));
+        }
+        sum.finish()
+    }
+}
+
+/// Adds up many tables, in about three times the memory of the result.
+#[derive(Debug, Default)]
+pub struct Sum {
+    keys: HashMap<Key, u32>,
+    cells: Cells,
+    compacted_bytes: usize,
+    pub(crate) resolution: u32,
+}
+
+impl Sum {
+    fn number(&mut self, key: Key) -> u32 {
+        let next = self.keys.len() as u32;
+        *self.keys.entry(key).or_insert(next)
+    }
+
+    pub fn add(&mut self, table: &Table) {
+        self.add_mapped(table, |key| Some(key.clone()), Some);
+    }
+
+    /// Adds the cells to which the functions give a key and a time.
+    pub fn add_mapped(
+        &mut self,
+        table: &Table,
+        key: impl FnMut(&Key) -> Option<Key>,
+        time: impl Fn(u32) -> Option<u32>,
+    ) {
+        if self.cells.heap_bytes() > 3 * self.compacted_bytes + UNSUMMED_BYTES {
+            self.cells.compact();
+            self.compacted_bytes = self.cells.heap_bytes();
+        }
+        self.push_mapped(table, key, time);
+    }
+
+    fn push_mapped(
+        &mut self,
+        table: &Table,
+        mut key: impl FnMut(&Key) -> Option<Key>,
+        time: impl Fn(u32) -> Option<u32>,
+    ) {
+        self.resolution = self.resolution.max(table.resolution);
+        for series in table.series() {
+            let mut cells = series
+                .packed()
+                .filter_map(|(at, packed)| Some((time(at)?, packed)))
+                .peekable();
+            if let Some(key) = cells.peek().and_then(|_| key(series.key)) {
+                let number = self.number(key);
+                cells.for_each(|(at, packed)| self.cells.push(number, at, |out| out.extend_from_slice(packed)));
+            }
+        }
+    }
+
+    pub fn heap_bytes(&self) -> usize {
+        self.cells.heap_bytes() + KEY_BYTES * self.keys.len()
+    }
+
+    pub fn finish(self) -> Table {
+        Table::sorted(self.keys.into_iter().collect(), self.cells, self.resolution)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::weight::ONE;
+
+    use super::*;
+
+    fn cell(service: &str, name: &str, minute: u32, spans: u64) -> (Key, u32, Tally) {
+        let key = Key {
+            service: Service::new("", "", service),
+            name: name.into(),
+            ..Key::default()
+        };
+        (key, minute, Tally::of_many(spans, 5, false, ONE))
+    }
+
+    #[test]
+    fn the_rarest_keys_lose_their_names_and_then_their_services() {
+        let mut table = Table::from_iter([cell("a", "x", 0, 9), cell("a", "y", 0, 2), cell("a", "z", 0, 1)]);
+        assert!(!table.limit_keys(1));
+        assert_eq!(table, Table::from_iter([cell("a", "x", 0, 9), cell("a", "", 0, 3)]));
+        table.add(Table::from_iter([cell("b", "x", 0, 1)]));
+        assert!(table.limit_keys(1));
+        assert_eq!(
+            table,
+            Table::from_iter([cell("a", "x", 0, 9), cell("a", "", 0, 3), cell("", "", 0, 1)])
+        );
+    }
+
+    #[test]
+    fn a_large_table_gets_coarser_and_loses_no_span() {
+        for (bytes_max, minutes, cells) in [(9_000, 1, 120), (1_000, 5, 24), (100, 60, 2)] {
+            let mut table = Table::from_iter((0..120).map(|minute| cell("a", "x", minute, 1)));
+            table.limit_bytes(bytes_max);
+            assert_eq!((table.resolution_minutes(), table.cell_count()), (minutes, cells));
+            assert_eq!(table.series().next().unwrap().total().spans, 120);
+        }
+    }
+}
