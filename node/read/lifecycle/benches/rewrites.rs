@@ -118,7 +118,7 @@ async fn main() {
     node.configure(KEEP);
     let (_, thinning) = timed(Box::pin(node.run_until(52 * HOUR))).await;
     assert_eq!(total(&node, |block| (!block.extent.is_thinned).into()), 0.0);
-    assert_eq!(node.counted().await as f64, spans);
+    assert_eq!(node.counted().await as f64, spans - f64::from(leaks));
     let (nanos, ratio) = (thinning / spans * 1e9, 1.0 + thinning / storing);
     println!("thinning: {nanos:.0} ns of CPU a span, {ratio:.3} times that of storing alone");
     let kept_spans = 100.0 * total(&node, |block| block.spans) / spans;

@@ -61,6 +61,7 @@ pub fn block_parts(data: &[u8]) {
 /// Decodes the parts of a summary, bypassing their checksums.
 pub fn block_summary(data: &[u8]) {
     crate::summary::fuzz(data);
+    crate::summary::fuzz_counts(data);
 }
 
 /// Opens a bloom section.

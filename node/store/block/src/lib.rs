@@ -61,11 +61,11 @@ pub use footer::{NamedSection, sections};
 pub use format::PAGE_ROWS;
 pub use index::{AttributeSummary, BlockIndex, Fence, Totals};
 pub use merge::seam::{Separated, Separation, merge_separating};
-pub use merge::{MERGE_INPUTS_MAX, MERGE_READS_IN_FLIGHT, MergeOptions, merge};
+pub use merge::{MERGE_INPUTS_MAX, MERGE_READS_IN_FLIGHT, MergeOptions, merge, merge_recounting};
 pub use range::{GAP_BYTES_MAX, JoiningReader, MemoryReader, RangeReader, StoreReader};
 pub use reader::sizes::{OperationSize, RowGroupSizes, SpanPart};
 pub use reader::{Block, Columns, RowGroup, SectionLocation};
-pub use rewrite::{rewrite, rewrite_forgetting};
+pub use rewrite::{rewrite, rewrite_forgetting, rewrite_recounting};
 pub use rows::{Attribute, AttributeView, CountsView, Owners, RowsView, SpanRows, Sparse, SparseView, Text, TextView};
 pub use schema::{AttributeDef, AttributeKey, BlockStats, ColumnStats, Field, Schema};
 #[expect(deprecated)]

@@ -3,7 +3,7 @@
 //! A merge reads all inputs in trace order, in batches of a few row groups. Each batch takes the traces below a bound
 //! up to which all inputs have been read, sorts their rows again and appends them to the writer. Pieces of a trace from
 //! different inputs are joined, so subtrees and parent distances are recomputed. The copies and parts of a span are
-//! folded into one row. The summaries of the inputs are added up, because they may count spans that the rows no longer hold.
+//! folded into one row.
 //!
 //! Memory: the compressed bytes of one row group per input (3 to 6 MB each), and for each row of a batch
 //! ([`MergeOptions::batch_rows`]) about 350 bytes decoded and 100 read ahead, regardless of the size of the inputs.
@@ -27,7 +27,7 @@ use crate::parts::Folded;
 use crate::reader::{Block, Columns, RowGroup};
 use crate::rows::{RowsView, SpanRows};
 use crate::schema::{BlockStats, Schema};
-use crate::summary::Summaries;
+use crate::summary::{Counting, Summaries};
 use crate::writer::{BlockSummary, BlockWriter};
 
 /// Maximum blocks in one merge, so that one row group of each fits into 512 MiB of compaction memory.
@@ -53,11 +53,30 @@ impl Default for MergeOptions {
 }
 
 /// Merges all spans of `inputs`, which are sections of one tenant, into a single-section block written to `sink`.
+/// Their summaries are added up, because those of thinned blocks count spans that the rows no longer hold.
 ///
 /// Errors: `Corrupt` ([`Error::WrongTenant`]) if the tenants differ, `Rejected` if there are too many inputs, and read
 /// and write errors. After an error the output is unusable. Cancel: the sink holds a partial block without a footer.
 pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOptions) -> Result<(W, BlockSummary)> {
-    let (mut writer, summary) = begin(inputs, sink, None).await?;
+    merge_counting(inputs, sink, options, Counting::Inherited).await
+}
+
+/// [`merge()`] for blocks that are not thinned. The summary counts the merged rows, and so each span once.
+pub async fn merge_recounting<W: Write + Send>(
+    inputs: &[Block],
+    sink: W,
+    options: MergeOptions,
+) -> Result<(W, BlockSummary)> {
+    merge_counting(inputs, sink, options, Counting::Rows).await
+}
+
+async fn merge_counting<W: Write + Send>(
+    inputs: &[Block],
+    sink: W,
+    options: MergeOptions,
+    counting: Counting,
+) -> Result<(W, BlockSummary)> {
+    let (mut writer, summary) = begin(inputs, sink, None, counting).await?;
     write_rows(inputs, &mut writer, None, options).await?;
     writer.set_summaries(summary);
     writer.finish()
@@ -68,6 +87,7 @@ async fn begin<W: Write + Send>(
     inputs: &[Block],
     sink: W,
     schema: Option<Schema>,
+    counting: Counting,
 ) -> Result<(BlockWriter<W>, Summaries)> {
     let Some(first) = inputs.first() else {
         return Err(Error::no_such("input of a merge", 0));
@@ -84,10 +104,18 @@ async fn begin<W: Write + Send>(
     inputs.iter().for_each(|block| block.index().add_stats(&mut stats));
     let mut writer = BlockWriter::new(sink, schema.unwrap_or_else(|| Schema::choose(&stats)))?;
     let mut summary = Summaries::default();
-    let reading: Vec<_> = inputs.iter().map(Summaries::of_block).collect();
+    let counting = if seeded_bugs::is(SeededBug::SummaryOfOneInput) {
+        Counting::Inherited
+    } else {
+        counting
+    };
+    let reading: Vec<_> = inputs
+        .iter()
+        .map(|input| Summaries::of_block(input, counting))
+        .collect();
     let mut summaries = stream::iter(reading).buffered(MERGE_READS_IN_FLIGHT);
     while let Some(of_input) = summaries.try_next().await? {
-        summary.add(&of_input);
+        summary.add(of_input);
         if seeded_bugs::is(SeededBug::SummaryOfOneInput) {
             break;
         }
@@ -251,7 +279,7 @@ fn write_batch<W: Write + Send>(
     let deferred = if is_last { None } else { layout.defer_small_group() };
     writer.append_laid_out(&views, &layout)?;
     if let Some(seam) = seam {
-        seam.note_names(&views, &layout, &folded.replaced, &stays)?;
+        seam.note_services(&views, &layout, &folded.replaced, &stays)?;
         let done = moved
             .into_iter()
             .take_while(|run| deferred.is_none_or(|bound| run.0 < bound));

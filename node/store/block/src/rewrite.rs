@@ -1,7 +1,7 @@
 //! Rewrites a block without some of its traces, for thinning and erasure.
 //!
 //! Kept spans are copied into a new table, as if they had just been received, and the columns are chosen from them. No
-//! dictionary, resource, filter or statistic therefore retains data of a removed span. Only the summary is copied,
+//! dictionary, resource, filter or statistic therefore retains data of a removed span. Only thinning copies the summary,
 //! without the span names that no kept span has: a later erasure finds blocks by their spans, and would miss such a name.
 //!
 //! Memory: one decoded row group of the input, and one of the result.
@@ -17,7 +17,7 @@ use crate::format::{ROW_GROUP_ROWS, ROW_GROUP_TEXT_BYTES};
 use crate::reader::{Block, Columns, RowGroup};
 use crate::rows::{RowsView, SpanRows};
 use crate::schema::{BlockStats, Schema};
-use crate::summary::{Names, Summaries};
+use crate::summary::{Counting, Summaries};
 use crate::writer::{BlockSummary, BlockWriter};
 
 /// Writes the traces of `input` that `keeps` accepts, and a summary of all its spans, to `sink`. The section has no rows if none is
@@ -39,26 +39,41 @@ pub async fn rewrite_forgetting<W: Write + Send>(
     forgets: &(dyn Fn(&[u8]) -> bool + Sync),
     sink: W,
 ) -> Result<(W, BlockSummary)> {
-    let tenant = input.index().tenant();
-    let mut summaries = Summaries::of_block(input).await?;
-    let (mut output, mut unseen) = (CopyingWriter::new(sink, tenant), Names::of(&summaries));
+    rewrite_counting(input, keeps, forgets, sink, Counting::Inherited).await
+}
+
+/// [`rewrite_forgetting`] for a block that is not thinned. The summary counts only the kept spans, but all model calls.
+pub async fn rewrite_recounting<W: Write + Send>(
+    input: &Block,
+    keeps: &(dyn Fn(&TraceId) -> bool + Sync),
+    forgets: &(dyn Fn(&[u8]) -> bool + Sync),
+    sink: W,
+) -> Result<(W, BlockSummary)> {
+    rewrite_counting(input, keeps, forgets, sink, Counting::Rows).await
+}
+
+async fn rewrite_counting<W: Write + Send>(
+    input: &Block,
+    keeps: &(dyn Fn(&TraceId) -> bool + Sync),
+    forgets: &(dyn Fn(&[u8]) -> bool + Sync),
+    sink: W,
+    counting: Counting,
+) -> Result<(W, BlockSummary)> {
+    let mut summaries = Summaries::of_block(input, counting).await?;
+    let mut output = CopyingWriter::new(sink, input.index().tenant());
     for group in 0..input.index().fences().len() {
         if !input.trace_ids(group).await?.iter().any(keeps) {
             continue;
         }
         let spans = input.read_row_group(group, Columns::All, RowGroup::all_spans).await?;
         let runs: Vec<_> = spans.runs().filter(|(trace, _)| keeps(trace)).collect();
-        unseen.remove(
-            &spans.view(),
-            runs.iter().flat_map(|(_, rows)| rows.start as usize..rows.end as usize),
-        )?;
         output.append(
             std::slice::from_ref(&spans),
             runs.into_iter().map(|(trace, rows)| (trace, 0, rows)),
         )?;
     }
     let mut writer = output.into_writer()?;
-    summaries.forget(&unseen.into_operations(), forgets);
+    summaries.forget_services(forgets);
     if !seeded_bugs::is(SeededBug::ThinWithoutSummary) {
         writer.set_summaries(summaries);
     }
@@ -131,7 +146,7 @@ impl<W: Write + Send> CopyingWriter<W> {
         Ok(writer)
     }
 
-    /// The writer with all rows and an empty summary.
+    /// The writer with all rows, which inherits no summary.
     pub(crate) fn into_writer(mut self) -> Result<BlockWriter<W>> {
         self.write_table()
     }

@@ -17,7 +17,7 @@ use crate::order::NONE;
 use crate::page::crc32;
 use crate::rows::{Owners, Text, interned};
 use crate::schema::Schema;
-use crate::summary::Summaries;
+use crate::summary::{RowCounter, Summaries};
 
 /// The seed of the trace-id filter. Attribute seeds are hashes of their keys, and never 0.
 pub(crate) const TRACE_SEED: u64 = 0;
@@ -55,6 +55,7 @@ pub(crate) struct Section {
     pub split_traces: Vec<TraceId>,
     pub last_trace: Option<TraceId>,
     pub summary: Summaries,
+    pub counter: Box<RowCounter>,
     /// Whether a row is a part of a span.
     pub has_parts: bool,
     /// Whether a span was folded from parts, here or in the blocks that this one is made from.
@@ -87,6 +88,7 @@ impl Section {
             split_traces: Vec::new(),
             last_trace: None,
             summary,
+            counter: Box::default(),
             has_parts: false,
             has_folded_parts: false,
         }

@@ -3,29 +3,34 @@
 //! A block has two: one by five minutes, and one by the hour that also has span names. Names multiply the cells about as
 //! much as hours divide them.
 //!
-//! A flush counts its rows, a merge adds up the summaries of its inputs, and a rewrite keeps the summary of its input.
-//! Each log entry is in one flush, so the summaries of any catalog revision count each flushed span once, even after
-//! the span itself was removed. The module `stored` shows the byte layout.
+//! Beside them lie the [`Counts`] of its requests and calls by minute, and its model calls.
+//!
+//! The writer counts the rows that it writes, so folded copies and erased spans leave the summaries. A thinned block *inherits* those
+//! of its inputs instead, and model calls are always inherited. The modules `stored` and `stored_counts` show the byte layout.
 //!
 //! Out of scope: which queries summaries answer (`query::metrics::summary`).
 
 mod counting;
 pub mod model_usage;
-mod names;
+mod request_counting;
 mod stored;
+mod stored_counts;
 pub mod totals;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use counts::{Counts, Key, Plan, Table, Tally};
 use hashbrown::HashSet;
-use model::cells::{Cell, CellTable};
+use model::cells::{Cell, CellTable, Durations};
 use model::llm::recent::RecentCalls;
 
+pub(crate) use self::counting::RowCounter;
 use self::model_usage::{Caveats, ModelUsage};
-pub(crate) use self::names::{Name, Names};
 pub(crate) use self::stored::fuzz;
 pub use self::stored::{Detail, StoredSummary};
+pub use self::stored_counts::StoredCounts;
+pub(crate) use self::stored_counts::fuzz as fuzz_counts;
 use crate::error::{Error, Result};
 use crate::reader::{Block, Columns, RowGroup};
 use crate::rows::RowsView;
@@ -34,7 +39,9 @@ use crate::section::service_name;
 /// Maximum services that one summary lists by name; those with the most spans are chosen.
 pub const SERVICES_MAX: usize = 1_000;
 /// Maximum pairs of service and span name that one summary lists, chosen in the same way.
-pub const OPERATIONS_MAX: usize = 2_000;
+pub const OPERATIONS_MAX: usize = 50_000;
+/// Maximum pairs of service and [`Group::deployment`], chosen in the same way.
+const DEPLOYMENTS_MAX: usize = 10_000;
 /// Longer span names are not listed.
 const NAME_BYTES_MAX: usize = 256;
 /// Maximum sampling weights that one summary tells apart, chosen like services.
@@ -83,12 +90,15 @@ pub struct Group {
     pub details: Option<Details>,
     /// The span name. `None` in five-minute cells, and for the spans whose names are not listed.
     pub name: Option<Arc<[u8]>>,
+    /// An OTLP `Resource` with the namespace, environment and cluster ([`counts::definitions::DEPLOYMENT_KEYS`]). `None` if version 0.2
+    /// counted the spans, if a value is no short text, or if there are too many.
+    pub deployment: Option<Arc<[u8]>>,
 }
 
 /// The properties of a [`Group`] that version 0.1 does not record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Details {
-    /// The spans have no parent id, and share no id with a client span of their flush.
+    /// The spans have no parent id, and share no id with a client span of their block.
     pub is_root: bool,
     /// The spans may have an attribute `service.name` that differs from their resource's.
     pub has_own_service: bool,
@@ -97,7 +107,7 @@ pub struct Details {
 }
 
 /// A service and a span name.
-pub(crate) type Operation = (Service, Arc<[u8]>);
+type Operation = (Service, Arc<[u8]>);
 
 impl Group {
     /// A group without details and name.
@@ -108,6 +118,7 @@ impl Group {
             status,
             details: None,
             name: None,
+            deployment: None,
         }
     }
 
@@ -140,98 +151,195 @@ impl Default for Summary {
     }
 }
 
-/// The two summaries of a block, and its model calls.
+/// The summaries that count a block's spans.
 #[derive(Debug, Clone)]
-pub(crate) struct Summaries {
+pub(crate) struct SpanSummaries {
     /// Without names.
     fine: Summary,
     hours: Summary,
-    /// `None` if there are too many cells, or if an earlier release counted or merged some of the spans.
-    usage: Option<ModelUsage>,
-    caveats: Caveats,
+    /// `None` if they are inherited from a block of an earlier release.
+    counts: Option<Counts>,
 }
 
 /// The summaries of no spans.
-impl Default for Summaries {
+impl Default for SpanSummaries {
     fn default() -> Self {
         Self {
             fine: Summary::default(),
             hours: Summary::default(),
-            usage: Some(ModelUsage::default()),
-            caveats: Caveats::default(),
+            counts: Some(Counts::default()),
         }
     }
 }
 
-impl From<Summary> for Summaries {
+impl From<Summary> for SpanSummaries {
     fn from(mut fine: Summary) -> Self {
         let hours = fine.by_hour();
         fine.forget_names();
         Self {
             fine,
             hours,
-            usage: None,
+            counts: None,
+        }
+    }
+}
+
+impl SpanSummaries {
+    fn add(&mut self, other: Self) {
+        self.fine.add(&other.fine);
+        self.hours.add(&other.hours);
+        self.counts = self.counts.take().zip(other.counts).map(|(mut sum, other)| {
+            sum.add(other);
+            sum
+        });
+    }
+
+    /// Keeps only the names that the `remaining` spans have: erasure finds a block by its spans, and would miss any other.
+    fn thinned(mut self, remaining: &Self) -> Self {
+        let known: HashSet<Operation> = remaining.hours.groups.iter().filter_map(Group::operation).collect();
+        self.hours.regroup(|group| {
+            let is_known = group.operation().is_some_and(|operation| known.contains(&operation));
+            group.name.take_if(|_| !is_known);
+        });
+        self.counts = self
+            .counts
+            .zip(remaining.counts.as_ref())
+            .map(|(all, remaining)| all.thinned(remaining));
+        self
+    }
+}
+
+/// The source of the [`SpanSummaries`] of a block that is made from others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Counting {
+    Rows,
+    Inherited,
+}
+
+/// The part of a block's summaries that its writer does not count from the rows.
+#[derive(Debug, Clone)]
+pub(crate) struct Summaries {
+    inherited: Option<SpanSummaries>,
+    /// `None` if there are too many cells, or if an earlier release counted or merged some of the spans.
+    usage: Option<ModelUsage>,
+    caveats: Caveats,
+}
+
+impl Default for Summaries {
+    fn default() -> Self {
+        Self {
+            inherited: None,
+            usage: Some(ModelUsage::default()),
             caveats: Caveats::default(),
         }
     }
 }
 
 impl Summaries {
-    /// Counts these rows.
+    /// Counts the model calls of these rows.
     pub(crate) fn of_rows(sources: &[RowsView<'_>], left_out: &[u32], recent: &mut RecentCalls) -> Result<Self> {
         let (usage, caveats) = ModelUsage::count(sources, left_out, recent)?;
         Ok(Self {
+            inherited: None,
             usage,
             caveats,
-            ..counting::count(sources, left_out)?.into()
         })
     }
 
     /// The summaries stored in `block`. For a block of a release without summaries, computes them from the rows.
-    pub(crate) async fn of_block(block: &Block) -> Result<Self> {
+    pub(crate) async fn of_block(block: &Block, counting: Counting) -> Result<Self> {
         let (index, object) = (block.index(), block.object());
-        if let Some(end) = index.summary_end {
-            let read = |grain| async move {
-                let stored = StoredSummary::read(&block.reader, object, end, grain, Detail::Durations);
-                let lost = || Error::corrupt(object, end, "summary");
-                stored.await?.ok_or_else(lost)?.decode_with_caveats(index.tenant())
-            };
-            let (mut fine, usage, caveats) = read(Grain::FiveMinutes).await?;
-            fine.forget_names();
-            let hours = read(Grain::Hour).await?.0.by_hour();
+        let Some(end) = index.summary_end else {
+            return Box::pin(Self::of_row_groups(block, counting)).await;
+        };
+        let read = |grain, detail| async move {
+            let stored = StoredSummary::read(&block.reader, object, end, grain, detail);
+            let lost = || Error::corrupt(object, end, "summary");
+            stored.await?.ok_or_else(lost)?.decode_with_caveats(index.tenant())
+        };
+        if counting == Counting::Rows {
+            let (_, usage, caveats) = read(Grain::FiveMinutes, Detail::Counts).await?;
             return Ok(Self {
-                fine,
-                hours,
+                inherited: None,
                 usage,
                 caveats,
             });
         }
-        let mut summaries = Self::default();
-        for group in 0..index.fences().len() {
+        let (mut fine, usage, caveats) = read(Grain::FiveMinutes, Detail::Durations).await?;
+        fine.forget_names();
+        let hours = read(Grain::Hour, Detail::Durations).await?.0.by_hour();
+        let counts = StoredCounts::read(&block.reader, object, end, index.tenant(), &Plan::everything()).await?;
+        let counts = counts.as_ref().map(StoredCounts::decode).transpose()?;
+        Ok(Self {
+            inherited: Some(SpanSummaries { fine, hours, counts }),
+            usage,
+            caveats,
+        })
+    }
+
+    async fn of_row_groups(block: &Block, counting: Counting) -> Result<Self> {
+        let (mut summaries, mut resources) = (Self::default(), model::table::Interner::default());
+        let mut counter = (counting == Counting::Inherited).then(RowCounter::default);
+        for group in 0..block.index().fences().len() {
             let spans = block.read_row_group(group, Columns::All, RowGroup::all_spans).await?;
-            summaries.add(&Self::of_rows(&[spans.view()], &[], &mut RecentCalls::default())?);
+            let sources = [spans.view()];
+            summaries.add(Self::of_rows(&sources, &[], &mut RecentCalls::default())?);
+            if let Some(counter) = &mut counter {
+                let layout = crate::order::lay_out(&sources, &[], crate::format::ROW_GROUP_ROWS);
+                counter.add(&sources, &layout, |blob| Ok(resources.intern(blob)))?;
+            }
         }
-        Ok(summaries)
+        Ok(Self {
+            inherited: counter.map(RowCounter::finish),
+            ..summaries
+        })
     }
 
-    pub(crate) fn add(&mut self, other: &Self) {
-        self.fine.add(&other.fine);
-        self.hours.add(&other.hours);
+    pub(crate) fn add(&mut self, other: Self) {
+        if let Some(inherited) = other.inherited {
+            self.inherited.get_or_insert_default().add(inherited);
+        }
         self.caveats.add(other.caveats);
-        self.usage = self.usage.take().and_then(|usage| usage.plus(other.usage.clone()?));
+        self.usage = self.usage.take().and_then(|usage| usage.plus(other.usage?));
     }
 
-    /// Counts the spans of `operations` without their name, and those of the erased services without their service.
-    pub(crate) fn forget(&mut self, operations: &HashSet<Operation>, is_erased: &dyn Fn(&[u8]) -> bool) {
-        self.hours.regroup(|group| {
-            let is_forgotten = group
-                .operation()
-                .is_some_and(|operation| operations.contains(&operation));
-            group.name.take_if(|_| is_forgotten);
-        });
-        self.hours.forget_services(is_erased);
-        self.fine.forget_services(is_erased);
+    /// The names of the services that have model calls.
+    pub(crate) fn calling_services(&self) -> HashSet<Arc<[u8]>> {
+        let groups = self.usage.iter().flat_map(|usage| usage.0.keys());
+        groups
+            .filter_map(|(service, ..)| {
+                if let Service::Named(name) = service {
+                    Some(Arc::clone(name))
+                } else {
+                    None
+                }
+            })
+            .collect()
+    }
+
+    /// Removes the names of the services that `is_erased` accepts.
+    pub(crate) fn forget_services(&mut self, is_erased: &dyn Fn(&[u8]) -> bool) {
         self.usage.iter_mut().for_each(|usage| usage.forget_services(is_erased));
+        let Some(SpanSummaries { fine, hours, counts }) = &mut self.inherited else {
+            return;
+        };
+        hours.forget_services(is_erased);
+        fine.forget_services(is_erased);
+        for table in counts.iter_mut().flat_map(|counts| &mut counts.tables) {
+            let mut erased: HashSet<&str> = table
+                .keys()
+                .iter()
+                .flat_map(Key::services)
+                .map(|one| one.name())
+                .collect();
+            erased.retain(|name| is_erased(name.as_bytes()));
+            let rest = table.regroup(move |key| {
+                key.services()
+                    .all(|one| !erased.contains(one.name()))
+                    .then(|| key.clone())
+            });
+            *table = rest;
+        }
     }
 }
 
@@ -248,6 +356,43 @@ impl Summary {
                 (group.service, group.name) = (Service::Unnamed, None);
             }
         });
+    }
+
+    /// The requests by service, for a block without [`Counts`]. Nested server spans all count, and only a status makes a failure.
+    pub fn requests(&self) -> Table {
+        let minutes = 5 * self.grain.map_or(1, Grain::intervals);
+        let cells = self.cells.iter().filter_map(|cell| {
+            let Group {
+                service,
+                kind,
+                status,
+                details,
+                ..
+            } = &self.groups[cell.group as usize];
+            let is_root = details.is_some_and(|details| details.is_root);
+            let durations =
+                Durations::new(cell.durations).filter(|_| is_root || counts::definitions::is_incoming(*kind))?;
+            let weight = details.and_then(|details| details.weight).unwrap_or(model::weight::ONE);
+            let spans = durations.map(|(code, spans)| ((model::log_buckets::representative(code) * 1e9) as i64, spans));
+            let tally = Tally::of_durations(spans, counts::definitions::is_failure(*status, None), weight);
+            let name = if let Service::Named(name) = service {
+                &**name
+            } else {
+                b""
+            };
+            let service = counts::Service::new("", "", &String::from_utf8_lossy(name));
+            Some((
+                Key {
+                    service,
+                    kind: *kind,
+                    is_root,
+                    ..Key::default()
+                },
+                cell.interval.saturating_sub(1) * minutes,
+                tally,
+            ))
+        });
+        Table::from_iter(cells).coarsened(minutes)
     }
 
     /// Counts all spans without their name.
@@ -272,7 +417,7 @@ impl Summary {
     fn add(&mut self, other: &Self) {
         let grain = self.grain.zip(other.grain).map(|(own, other)| own.max(other));
         *self = Self::sum(&[self, other], grain);
-        if self.is_too_large(CELLS_MAX) {
+        if self.is_too_large(CELLS_MAX) || self.groups.len() > 4 * OPERATIONS_MAX {
             self.shrink(CELLS_MAX);
         }
     }
@@ -316,6 +461,9 @@ impl Summary {
 
     /// The values of `key` beyond the `count` that have the most spans.
     fn rarest<K: Ord>(&self, count: usize, key: impl Fn(&Group) -> Option<K>) -> BTreeSet<K> {
+        if self.groups.len() <= count {
+            return BTreeSet::new();
+        }
         let mut of_groups = vec![0_u64; self.groups.len()];
         for cell in self.cells.iter() {
             of_groups[cell.group as usize] = of_groups[cell.group as usize].saturating_add(cell.spans);
@@ -337,10 +485,15 @@ impl Summary {
         let named = |group: &Group| matches!(group.service, Service::Named(_)).then(|| group.service.clone());
         let services = self.rarest(SERVICES_MAX, named);
         let operations = self.rarest(OPERATIONS_MAX, Group::operation);
+        let deployed = |group: &Group| Some((group.service.clone(), group.deployment.clone()?));
+        let deployments = self.rarest(DEPLOYMENTS_MAX, deployed);
         let weights = self.rarest(WEIGHTS_MAX, |group| group.details?.weight);
         self.regroup(|group| {
             if services.contains(&group.service) {
-                (group.service, group.name) = (Service::Overflow, None);
+                (group.service, group.name, group.deployment) = (Service::Overflow, None, None);
+            }
+            if deployed(group).is_some_and(|pair| deployments.contains(&pair)) {
+                group.deployment = None;
             }
             if group
                 .operation()

@@ -184,7 +184,12 @@ impl<W: Write + Send> BlockWriter<W> {
             section.has_parts |= (0..source.len()).any(|row| source.completion(row).is_part() && is_written(row));
         }
         let batch = encode_batch(sources, layout, &self.schema, section, &mut self.chunker)?;
-        self.write_groups(layout, batch)
+        self.write_groups(layout, batch)?;
+        let section = self.open.as_mut().expect("a section is begun before rows are appended");
+        let mut counter = std::mem::take(&mut section.counter);
+        counter.add(sources, layout, |blob| section.resource(blob))?;
+        section.counter = counter;
+        Ok(())
     }
 
     /// The columns of the block.
@@ -249,7 +254,8 @@ impl<W: Write + Send> BlockWriter<W> {
         }
         for (mut section, bloom) in std::mem::take(&mut self.done).into_iter().zip(blooms) {
             let summary = std::mem::take(&mut section.summary);
-            self.file.write_all(&summary.encode(&section.tenant)?)?;
+            let of_rows = std::mem::take(&mut section.counter).finish();
+            self.file.write_all(&summary.encode(of_rows, &section.tenant)?)?;
             let start = self.file.bytes_written() as u64;
             let tenant = section.tenant.clone();
             let first = section.first_group as u32;

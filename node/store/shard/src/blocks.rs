@@ -10,7 +10,7 @@ use std::path::Path as FilePath;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use block::summary::{Detail, Grain, StoredSummary};
+use block::summary::{Detail, Grain, StoredCounts, StoredSummary};
 use block::trace_index::{Place, TraceIndex};
 use block::{Block, BlockIndex, RangeReader, SectionLocation, SectionSummary, TraceFilter, ValueFilters};
 use catalog::{BlockRecord, CatalogView, ObjectId, TraceIndexRecord};
@@ -217,6 +217,17 @@ impl Blocks {
     ) -> Result<Option<StoredSummary>> {
         let path: Arc<str> = self.path_of(view, record)?.as_ref().into();
         Ok(StoredSummary::read(&self.reader, &path, record.index.offset, grain, detail).await?)
+    }
+
+    /// Fetches the counts of requests and calls that `plan` needs, without opening the block. `None`: it has none.
+    pub async fn counts(
+        &self,
+        view: &CatalogView,
+        record: &BlockRecord,
+        plan: &counts::Plan,
+    ) -> Result<Option<StoredCounts>> {
+        let path: Arc<str> = self.path_of(view, record)?.as_ref().into();
+        Ok(StoredCounts::read(&self.reader, &path, record.index.offset, &record.tenant, plan).await?)
     }
 
     fn path_of(&self, view: &CatalogView, record: &BlockRecord) -> Result<object_store::path::Path> {

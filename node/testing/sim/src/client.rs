@@ -285,7 +285,7 @@ impl Clients {
     pub(crate) fn query_count(&mut self, tenant: TenantId, machine: &Machine, must_be_complete: bool) {
         let (done, answer) = oneshot::channel();
         let stored = self.states.iter().filter(|(_, state)| **state == BatchState::Stored);
-        // Below feature level 2 a block that holds only erased traces is deleted together with its summary.
+        // Erased spans leave the summaries.
         let is_counted = |batch: &u64| !self.erased.contains(&Trace::Own(*batch));
         let floor = self.spans_of(stored.map(|(batch, _)| *batch).filter(is_counted), &tenant);
         self.count_queries += 1;

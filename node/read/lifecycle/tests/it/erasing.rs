@@ -124,7 +124,6 @@ async fn erased_traces_are_hidden_from_all_queries_after_the_first_scan() {
         .fixture
         .send(&[harmless(30..42), vec![leaking(41, 3)]].concat());
     assert!(query_results(&node.host.fixture).await.contains(&SECRET.to_owned()) && is_in_bucket(&node).await);
-    let counted = node.counted().await;
 
     node.configure(ERASE);
     let mut early = node.host.everything(&TenantId::single());
@@ -141,7 +140,7 @@ async fn erased_traces_are_hidden_from_all_queries_after_the_first_scan() {
     node.scan().await;
     assert_eq!(
         (query_results(&node.host.fixture).await, node.counted().await),
-        (expected, counted)
+        (expected, harmless(1..41).len())
     );
     node.host.fixture.tenant = TenantId::new("zoo").unwrap();
     assert_eq!(

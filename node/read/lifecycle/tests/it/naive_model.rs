@@ -136,7 +136,9 @@ proptest! {
             assert_eq!(node.stored().await, expected, "{sent:?}");
             assert_eq!(node.pending(), None);
             assert!(expected.keys().all(|trace| !node.host.fixture.hidden.contains(trace)));
-            assert_eq!(node.counted().await, sent.values().map(Trace::len).sum::<usize>());
+            // An erased span stays counted if its block was thinned first.
+            let unerased = sent.values().filter(|trace| !matches(&erase, trace)).map(Trace::len).sum::<usize>();
+            assert!((unerased..=sent.values().map(Trace::len).sum()).contains(&node.counted().await));
         });
     }
 }

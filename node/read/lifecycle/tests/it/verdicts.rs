@@ -75,7 +75,7 @@ async fn late_spans_of_an_erased_trace_are_erased_after_a_restart_while_the_rule
     let mut node = node_with(ERASE).await;
     node.flush(&[with_email(0, 1, 0)]).await;
     node.run_until(4 * HOUR).await;
-    assert_eq!((node.stored().await.len(), node.counted().await), (50, 51));
+    assert_eq!((node.stored().await.len(), node.counted().await), (50, 50));
     node.flush(&[span_of(0, 0, 0, 1)]).await;
 
     let (mut node, tenant) = (Node::restarted(node.host), TenantId::single());
@@ -84,14 +84,14 @@ async fn late_spans_of_an_erased_trace_are_erased_after_a_restart_while_the_rule
     assert!(!node.erasures.withholds(&tenant, &node.host.limits(), 0));
     assert_eq!(*node.host.fixture.hidden, [id(0)]);
     node.run_until(8 * HOUR).await;
-    assert_eq!((node.stored().await.len(), node.counted().await), (50, 52));
+    assert_eq!((node.stored().await.len(), node.counted().await), (50, 50));
     node.configure("");
     node.round().await;
     assert!(node.host.catalog().view().tombstones().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_name_of_an_erased_service_leaves_summaries_and_its_spans_stay_counted() {
+async fn the_name_of_an_erased_service_leaves_summaries() {
     let mut node = node_with("").await;
     node.flush(&[span_of(0, 0, 0, 2)]).await;
     node.configure(r#"erase: ['{ resource.service.name = "service-0" }']"#);
@@ -109,7 +109,7 @@ async fn the_name_of_an_erased_service_leaves_summaries_and_its_spans_stay_count
     );
     node.run_until(4 * HOUR).await;
     assert!(!is_in_bucket(&node, "service-0").await);
-    assert_eq!(node.counted().await, 51);
+    assert_eq!(node.counted().await, 50);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,13 +2,15 @@
 //!
 //! Invariants:
 //! - Each trace is in one of the results, and nothing of it is in the other: no listed value, key, resource or name.
-//! - One result has the whole summary: the main block, unless every trace has moved. A trace stays in the main block if the
-//!   summary would otherwise name a service or an operation that none of its rows has.
+//! - The summary of each result counts its own rows. All model calls go to the main block, unless every trace has moved. A trace stays
+//!   there if they would otherwise name a service that none of its rows has.
 
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::ops::Range;
+use std::sync::Arc;
 
+use hashbrown::HashMap;
 use model::TraceId;
 
 use super::{MergeOptions, begin, write_rows};
@@ -18,7 +20,8 @@ use crate::reader::Block;
 use crate::rewrite::CopyingWriter;
 use crate::rows::{RowsView, SpanRows};
 use crate::schema::Schema;
-use crate::summary::{Name, Names};
+use crate::section::service_name;
+use crate::summary::Counting;
 use crate::writer::BlockSummary;
 
 /// The traces that go into the seam.
@@ -47,16 +50,13 @@ pub(super) struct Seam<'a, W: Write + Send> {
     staying: BTreeSet<TraceId>,
     moved: BTreeSet<TraceId>,
     pub(super) writer: CopyingWriter<W>,
-    /// Of the summary's names.
-    absent_from_main: Names,
-    absent_from_seam: Names,
-    /// One of the seam's traces for each other name.
-    witnesses: Vec<(Name, TraceId)>,
+    /// The services with model calls and no row in the main block, each with one of its traces in the seam.
+    absent_from_main: HashMap<Arc<[u8]>, Option<TraceId>>,
     has_main_rows: bool,
 }
 
-/// [`super::merge()`] into a main block and a seam, either of which may be without spans. `sinks` gives an empty sink for each.
-/// The merge is repeated with new sinks if a name of the summary or a whole column has left the main block.
+/// [`super::merge_recounting`] into a main block and a seam, either of which may be without spans. `sinks` gives an empty sink for each.
+/// The merge is repeated with new sinks if a service with model calls or a whole column has left the main block.
 pub async fn merge_separating<W: Write + Send>(
     inputs: &[Block],
     mut sinks: impl FnMut() -> std::io::Result<[W; 2]>,
@@ -66,24 +66,25 @@ pub async fn merge_separating<W: Write + Send>(
     let (mut schema, mut staying): (Option<Schema>, _) = (None, BTreeSet::new());
     loop {
         let [main, seam] = sinks()?;
-        let (mut main, summary) = begin(inputs, main, schema).await?;
+        let (mut main, summary) = begin(inputs, main, schema, Counting::Rows).await?;
         let mut seam = Seam {
             separation,
             staying,
             moved: BTreeSet::new(),
             writer: CopyingWriter::new(seam, inputs[0].index().tenant()),
-            absent_from_main: Names::of(&summary),
-            absent_from_seam: Names::of(&summary),
-            witnesses: Vec::new(),
+            absent_from_main: summary
+                .calling_services()
+                .into_iter()
+                .map(|name| (name, None))
+                .collect(),
             has_main_rows: false,
         };
         write_rows(inputs, &mut main, Some(&mut seam), options).await?;
-        seam.witnesses
-            .retain(|(name, _)| seam.absent_from_main.0.contains(name));
+        let witnesses = Vec::from_iter(seam.absent_from_main.into_values().flatten());
         schema = main.narrower_schema();
-        if seam.has_main_rows && (schema.is_some() || !seam.witnesses.is_empty()) {
+        if seam.has_main_rows && (schema.is_some() || !witnesses.is_empty()) {
             staying = seam.staying;
-            staying.extend(seam.witnesses.iter().map(|(_, trace)| *trace));
+            staying.extend(witnesses);
             continue;
         }
         let mut writer = seam.writer.into_writer()?;
@@ -121,8 +122,8 @@ impl<W: Write + Send> Seam<'_, W> {
         runs
     }
 
-    /// Notes which result each name of a batch goes to. The rows in `replaced` go to neither.
-    pub(super) fn note_names(
+    /// Notes which result each service of a batch goes to. The rows in `replaced` go to neither.
+    pub(super) fn note_services(
         &mut self,
         sources: &[RowsView<'_>],
         layout: &Layout,
@@ -131,19 +132,25 @@ impl<W: Write + Send> Seam<'_, W> {
     ) -> Result<()> {
         self.has_main_rows |= layout.rows() > 0;
         for (source, base) in sources.iter().zip(bases(sources)) {
-            let is_written = |row: &usize| layout.position[base as usize + row] != NONE;
-            self.absent_from_main
-                .remove(source, (0..source.len()).filter(is_written))?;
-            self.absent_from_seam
-                .0
-                .retain(|name| self.absent_from_main.0.contains(name));
-            let trace = |row: usize| source.traces[source.trace[row] as usize];
-            let moves = |row: &usize| {
-                !is_written(row) && !stays(&trace(*row)) && replaced.binary_search(&(base + *row as u32)).is_err()
-            };
-            let found = self.absent_from_seam.remove(source, (0..source.len()).filter(moves))?;
-            self.witnesses
-                .extend(found.into_iter().map(|(name, row)| (name, trace(row))));
+            if self.absent_from_main.is_empty() {
+                break;
+            }
+            let mut is_seen = vec![[false; 2]; source.resources.len()];
+            for (row, number) in (0..source.len()).zip(base..) {
+                let (resource, trace) = (source.resource[row] as usize, source.traces[source.trace[row] as usize]);
+                let is_written = layout.position[number as usize] != NONE;
+                let is_kept = is_written || (!stays(&trace) && replaced.binary_search(&number).is_err());
+                if is_kept
+                    && !std::mem::replace(&mut is_seen[resource][usize::from(is_written)], true)
+                    && let Some(service) = service_name(source.resources.get(resource))?
+                {
+                    if is_written {
+                        self.absent_from_main.remove(service);
+                    } else if let Some(witness) = self.absent_from_main.get_mut(service) {
+                        witness.get_or_insert(trace);
+                    }
+                }
+            }
         }
         Ok(())
     }

@@ -1,108 +1,244 @@
-//! Counts rows into a summary by five minutes, with span names.
+//! Counts the rows that a section gets, batch by batch, into its summaries.
 
 use std::sync::Arc;
 
+use counts::definitions::DEPLOYMENT_KEYS;
 use hashbrown::{HashMap, HashSet};
+use model::ValueRef;
 use model::cells::{Cell, Histogram, interval_of};
 use model::column::Rows;
-use model::weight::{ONE, of_trace_state};
+use model::otlp::{attributes, span_field};
+use model::ownership::resource_message;
+use model::proto::write_bytes;
+use model::table::Interner;
+use model::weight::ONE;
 
+use super::request_counting::{RequestCounter, weights};
 use super::totals::Totals;
-use super::{Details, Group, NAME_BYTES_MAX, OPERATIONS_MAX, Service, Summary, WEIGHTS_MAX, service_of};
+use super::{
+    Details, Grain, Group, NAME_BYTES_MAX, OPERATIONS_MAX, Service, SpanSummaries, Summary, WEIGHTS_MAX, service_of,
+};
 use crate::error::Result;
+use crate::order::{Layout, NONE, bases};
 use crate::rows::RowsView;
 
-/// OTLP's `SpanKind`s.
-const SERVER: u8 = 2;
-const CLIENT: u8 = 3;
+/// Rows are gathered up to this number, at about 40 bytes each, before they become cells.
+const GATHERED_ROWS_MAX: usize = 1 << 19;
 const SERVICE_KEY: &[u8] = b"service.name";
-/// The index of a name or a weight that is not listed.
-const UNLISTED: u16 = u16::MAX;
+/// The index of a weight that is not listed.
+const UNLISTED: u8 = u8::MAX;
 const IS_ROOT: u8 = 1;
 const HAS_OWN_SERVICE: u8 = 2;
 
-/// A cell, packed because it is hashed for every span: service and interval; then name, weight, kind, status and flags.
-type Key = (u64, u64);
+#[derive(Debug, Default)]
+pub(crate) struct RowCounter {
+    counted: Option<SpanSummaries>,
+    spans: SpanCounter,
+    requests: RequestCounter,
+    gathered_rows: usize,
+}
 
-/// Counts the finished spans, except the ascending rows `left_out`, which are numbered through all sources.
-pub(super) fn count(sources: &[RowsView<'_>], left_out: &[u32]) -> Result<Summary> {
-    let (names, called) = (listed_names(sources), called_servers(sources));
-    let name_numbers: HashMap<&[u8], u16> = names.iter().copied().zip(0..).collect();
-    let (mut services, mut service_numbers) = (Vec::new(), HashMap::new());
-    let mut weights = vec![ONE];
-    let mut durations: HashMap<Key, Vec<i64>> = HashMap::new();
-    for (rows, base) in sources.iter().zip(crate::order::bases(sources)) {
-        let mut service_of_resource = Vec::with_capacity(rows.resources.len());
-        for resource in rows.resources.iter() {
-            service_of_resource.push(
-                *service_numbers
-                    .entry(service_of(resource)?)
-                    .or_insert_with_key(|service| {
-                        services.push(service.clone());
-                        services.len() - 1
-                    }),
-            );
+impl RowCounter {
+    /// Counts the finished spans in `layout`. `resources` numbers the resources of all batches.
+    pub(crate) fn add(
+        &mut self,
+        sources: &[RowsView<'_>],
+        layout: &Layout,
+        mut resources: impl FnMut(&[u8]) -> Result<u32>,
+    ) -> Result<()> {
+        if self.gathered_rows >= GATHERED_ROWS_MAX || self.requests.text_count() >= 2 * OPERATIONS_MAX {
+            self.counted = Some(std::mem::take(self).finish());
         }
-        let service = |row: usize| service_of_resource[rows.resource[row] as usize];
-        let name_of = rows
-            .names
+        let mut ids = Vec::from_iter(sources.iter().map(|rows| vec![NONE; rows.resources.len()]));
+        for ((rows, ids), base) in sources.iter().zip(&mut ids).zip(bases(sources)) {
+            for (resource, position) in rows
+                .resource
+                .iter()
+                .map(|id| *id as usize)
+                .zip(&layout.position[base as usize..])
+            {
+                if ids[resource] == NONE && *position != NONE {
+                    ids[resource] = resources(rows.resources.get(resource))?;
+                }
+            }
+        }
+        self.gathered_rows += layout.rows();
+        self.spans.add(sources, &ids, layout)?;
+        self.requests.add(sources, &ids, layout)
+    }
+
+    pub(crate) fn finish(self) -> SpanSummaries {
+        let (fine, hours) = (self.spans.summary(Grain::FiveMinutes), self.spans.summary(Grain::Hour));
+        let mut sum = self.counted.unwrap_or_default();
+        sum.add(SpanSummaries {
+            fine,
+            hours,
+            counts: Some(self.requests.finish()),
+        });
+        sum
+    }
+}
+
+/// A group, packed because it is hashed for every span: service, weight, kind, status and flags; then the name.
+type Key = (u64, u32);
+
+#[derive(Debug, Default)]
+struct SpanCounter {
+    /// Groups with only a service and a deployment.
+    services: Vec<Group>,
+    service_numbers: HashMap<Group, u32>,
+    service_of_resource: HashMap<u32, u32>,
+    names: Interner,
+    weights: Vec<u64>,
+    /// The interval and the duration of each span.
+    spans: HashMap<Key, Vec<(u32, i64)>>,
+}
+
+impl SpanCounter {
+    fn add(&mut self, sources: &[RowsView<'_>], ids: &[Vec<u32>], layout: &Layout) -> Result<()> {
+        let has_many_names = sources.iter().map(|rows| rows.names.len()).sum::<usize>() > OPERATIONS_MAX;
+        let listed = has_many_names.then(|| listed_names(sources));
+        for ((rows, ids), base) in sources.iter().zip(ids).zip(bases(sources)) {
+            let services = ids
+                .iter()
+                .zip(rows.resources.iter())
+                .map(|(id, blob)| self.service(*id, blob));
+            let services = services.collect::<Result<Vec<u32>>>()?;
+            let service = |row: usize| services[rows.resource[row] as usize];
+            let flags = own_services(rows, |row| {
+                self.services
+                    .get(service(row) as usize)
+                    .map_or(&Service::Unnamed, |group| &group.service)
+            });
+            let (weights, mut names) = (weight_numbers(rows, &mut self.weights), vec![None; rows.names.len()]);
+            for (row, position) in layout.position[base as usize..][..rows.len()].iter().enumerate() {
+                if *position == NONE || rows.completion(row).is_part() {
+                    continue;
+                }
+                let name = *names[rows.name[row] as usize].get_or_insert_with(|| {
+                    let name = rows.names.get(rows.name[row] as usize);
+                    match name.len() <= NAME_BYTES_MAX && listed.as_ref().is_none_or(|listed| listed.contains(name)) {
+                        true => self.names.intern(name),
+                        false => NONE,
+                    }
+                });
+                let is_root = rows.parent_span_id[row] == [0; 8] && layout.pdelta[*position as usize] == 0;
+                let (status, flags) = (
+                    rows.status[row].saturating_sub(1),
+                    flags[row] | if is_root { IS_ROOT } else { 0 },
+                );
+                let rest = u32::from_le_bytes([weights[row], rows.kind[row], status, flags]);
+                let spans = self
+                    .spans
+                    .entry((u64::from(service(row)) << 32 | u64::from(rest), name))
+                    .or_default();
+                spans.push((interval_of(rows.start[row]), rows.duration[row]));
+            }
+        }
+        Ok(())
+    }
+
+    /// [`NONE`] for a resource without rows.
+    fn service(&mut self, resource: u32, blob: &[u8]) -> Result<u32> {
+        if let Some(known) = (resource == NONE)
+            .then_some(NONE)
+            .or_else(|| self.service_of_resource.get(&resource).copied())
+        {
+            return Ok(known);
+        }
+        let number = *self
+            .service_numbers
+            .entry(Group {
+                deployment: deployment_of(blob),
+                ..Group::new(service_of(blob)?, 0, 0)
+            })
+            .or_insert_with_key(|service| {
+                self.services.push(service.clone());
+                self.services.len() as u32 - 1
+            });
+        self.service_of_resource.insert(resource, number);
+        Ok(number)
+    }
+
+    /// Only hours have names. The groups are in no order.
+    fn summary(&self, grain: Grain) -> Summary {
+        let keyed = self
+            .spans
             .iter()
-            .map(|name| name_numbers.get(name).copied().unwrap_or(UNLISTED));
-        let name_of: Vec<u16> = name_of.collect();
-        let weight_of = weight_numbers(rows, &mut weights);
-        let mut flags = own_services(rows, |row| &services[service(row)]);
-        for (row, flags) in flags.iter_mut().enumerate() {
-            if rows.completion(row).is_part() || left_out.binary_search(&(base + row as u32)).is_ok() {
-                continue;
-            }
-            let is_called = || rows.kind[row] == SERVER && called.contains(&rows.span_key(row));
-            if rows.parent_span_id[row] == [0; 8] && !is_called() {
-                *flags |= IS_ROOT;
-            }
-            let ([name, name_high], [weight, weight_high]) = (
-                name_of[rows.name[row] as usize].to_le_bytes(),
-                weight_of[row].to_le_bytes(),
+            .map(|((rest, name), spans)| ((*rest, if grain == Grain::Hour { *name } else { NONE }), spans));
+        let (mut keyed, mut spans) = (Vec::from_iter(keyed), Vec::new());
+        keyed.sort_unstable_by_key(|(key, _)| *key);
+        let (mut summary, mut histogram) = (
+            Summary {
+                grain: Some(grain),
+                ..Summary::default()
+            },
+            Histogram::default(),
+        );
+        for (group, run) in (0..).zip(keyed.chunk_by(|a, b| a.0 == b.0)) {
+            spans.clear();
+            spans.extend(
+                run.iter()
+                    .flat_map(|(_, spans)| *spans)
+                    .map(|(interval, nanos)| (interval.div_ceil(grain.intervals()), *nanos)),
             );
-            let status = rows.status[row].saturating_sub(1);
-            let key = (
-                (service(row) as u64) << 32 | u64::from(interval_of(rows.start[row])),
-                u64::from_le_bytes([name, name_high, weight, weight_high, rows.kind[row], status, *flags, 0]),
-            );
-            durations.entry(key).or_default().push(rows.duration[row]);
+            spans.sort_unstable_by_key(|(interval, _)| *interval);
+            for cell in spans.chunk_by(|a, b| a.0 == b.0) {
+                let (interval, spans, mut totals) = (cell[0].0, cell.len() as u64, Totals::default());
+                for (_, nanos) in cell {
+                    histogram.add(*nanos);
+                    totals.add(*nanos);
+                }
+                summary.cells.push_histogram(group, interval, spans, &mut histogram);
+                summary.totals.push(Cell {
+                    group,
+                    interval,
+                    spans,
+                    durations: &totals.packed(),
+                });
+            }
+            let (rest, name) = run[0].0;
+            let [weight, kind, status, flags, ..] = rest.to_le_bytes();
+            summary.groups.push(Group {
+                details: Some(Details {
+                    is_root: flags & IS_ROOT != 0,
+                    has_own_service: flags & HAS_OWN_SERVICE != 0,
+                    weight: self.weights.get(usize::from(weight)).copied(),
+                }),
+                name: (name != NONE).then(|| Arc::from(self.names.get(name))),
+                kind,
+                status,
+                ..self.services[(rest >> 32) as usize].clone()
+            });
         }
+        summary
     }
-    // One group per cell; `sum` then merges equal groups.
-    let names: Vec<Arc<[u8]>> = names.into_iter().map(Arc::from).collect();
-    let (mut counted, mut histogram) = (Summary::default(), Histogram::default());
-    for (group, ((place, rest), durations)) in (0..).zip(durations) {
-        let (interval, spans, mut totals) = (place as u32, durations.len() as u64, Totals::default());
-        for nanos in durations {
-            histogram.add(nanos);
-            totals.add(nanos);
+}
+
+/// The [`Group::deployment`] of a resource, given as a blob.
+fn deployment_of(resource: &[u8]) -> Option<Arc<[u8]>> {
+    let (mut message, mut pair) = (Vec::new(), Vec::new());
+    let mut kept = Vec::from_iter(
+        attributes(resource_message(resource).ok()?, 1)
+            .map_while(Result::ok)
+            .filter(|(key, _)| DEPLOYMENT_KEYS.iter().any(|known| known.as_bytes() == *key)),
+    );
+    kept.sort_by_key(|(key, _)| *key);
+    kept.dedup_by_key(|(key, _)| *key);
+    for (key, value) in kept {
+        if !matches!(ValueRef::from_any_value(value), Ok(ValueRef::String(text)) if text.len() <= NAME_BYTES_MAX) {
+            return None;
         }
-        counted.cells.push_histogram(group, interval, spans, &mut histogram);
-        counted.totals.push(Cell {
-            group,
-            interval,
-            spans,
-            durations: &totals.packed(),
-        });
-        let [.., kind, status, flags, _] = rest.to_le_bytes();
-        counted.groups.push(Group {
-            details: Some(Details {
-                is_root: flags & IS_ROOT != 0,
-                has_own_service: flags & HAS_OWN_SERVICE != 0,
-                weight: weights.get(usize::from((rest >> 16) as u16)).copied(),
-            }),
-            name: names.get(usize::from(rest as u16)).cloned(),
-            ..Group::new(services[(place >> 32) as usize].clone(), kind, status)
-        });
+        pair.clear();
+        write_bytes(&mut pair, 1, key);
+        write_bytes(&mut pair, 2, value);
+        write_bytes(&mut message, 1, &pair);
     }
-    Ok(Summary::sum(&[&counted], counted.grain))
+    Some(message.into())
 }
 
 /// The most frequent span names. Choosing them first keeps names with ids in them from making a cell of every span.
-fn listed_names<'a>(sources: &[RowsView<'a>]) -> Vec<&'a [u8]> {
+fn listed_names<'a>(sources: &[RowsView<'a>]) -> HashSet<&'a [u8]> {
     let mut spans: HashMap<&[u8], u64> = HashMap::new();
     for rows in sources {
         let mut counts = vec![0; rows.names.len()];
@@ -118,36 +254,19 @@ fn listed_names<'a>(sources: &[RowsView<'a>]) -> Vec<&'a [u8]> {
     ranked.into_iter().take(OPERATIONS_MAX).map(|(_, name)| name).collect()
 }
 
-/// The server spans without a parent id that are children of the client span with their id: see [`model::tree`].
-fn called_servers(sources: &[RowsView<'_>]) -> HashSet<(u128, u64)> {
-    let (mut servers, mut called) = (HashSet::new(), HashSet::new());
-    for rows in sources {
-        let is_candidate = |row: &usize| rows.kind[*row] == SERVER && rows.parent_span_id[*row] == [0; 8];
-        let keys = (0..rows.len()).filter(is_candidate).map(|row| rows.span_key(row));
-        servers.extend(keys.filter(|(_, id)| *id != 0));
-    }
-    for rows in sources {
-        let clients = (0..rows.len()).filter(|row| rows.kind[*row] == CLIENT);
-        called.extend(
-            clients
-                .map(|row| rows.span_key(row))
-                .filter(|key| servers.contains(key)),
-        );
-    }
-    called
-}
-
-/// For each row, the index of its sampling weight in `weights`, which grows up to its limit.
-fn weight_numbers(rows: &RowsView<'_>, weights: &mut Vec<u64>) -> Vec<u16> {
-    let mut numbers = vec![0; rows.len()];
-    for (row, state) in rows.trace_state.rows.iter().zip(rows.trace_state.text.iter()) {
-        let weight = of_trace_state(state).unwrap_or(ONE);
-        if !weights.contains(&weight) && weights.len() < WEIGHTS_MAX {
-            weights.push(weight);
+/// For each row, the index of its sampling weight in `known`, which grows up to its limit.
+fn weight_numbers(rows: &RowsView<'_>, known: &mut Vec<u64>) -> Vec<u8> {
+    let mut number = |weight| {
+        if !known.contains(&weight) && known.len() < WEIGHTS_MAX {
+            known.push(weight);
         }
-        let number = weights.iter().position(|known| *known == weight);
-        numbers[*row as usize] = number.map_or(UNLISTED, |number| number as u16);
-    }
+        known
+            .iter()
+            .position(|known| *known == weight)
+            .map_or(UNLISTED, |number| number as u8)
+    };
+    let mut numbers = vec![number(ONE); rows.len()];
+    weights(rows).for_each(|(row, weight)| numbers[row as usize] = number(weight));
     numbers
 }
 
@@ -167,7 +286,10 @@ fn own_services<'s>(rows: &RowsView<'_>, service: impl Fn(usize) -> &'s Service)
         }
     }
     for (row, tail) in rows.tail.rows.iter().zip(rows.tail.text.iter()) {
-        if tail.windows(SERVICE_KEY.len()).any(|bytes| bytes == SERVICE_KEY) {
+        if attributes(tail, span_field::ATTRIBUTES)
+            .map_while(Result::ok)
+            .any(|(key, _)| key == SERVICE_KEY)
+        {
             flags[*row as usize] = HAS_OWN_SERVICE;
         }
     }

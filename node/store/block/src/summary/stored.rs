@@ -2,12 +2,14 @@
 //! it and older readers skip it.
 //!
 //! ```text
+//! tables   + requests and calls (`stored_counts`), whose directory follows the compressed part 2
 //! part 0   five minutes: per cell its packed durations, length-prefixed; + per cell its packed totals, likewise
 //! part 1   hours: the same
 //! part 2   counts: tenant, groups; per grain, length-prefixed, per cell: group delta, interval delta, spans;
 //!          + extension:u8, the number of five-minute groups; per group: flags, weight, name
 //!          + extension:u8 = 2, the model calls (`model_usage`); absent if they are unknown
 //!          + extension:u8 = 3, their cache writes and caveats; absent if there are no calls
+//!          + extension:u8 = 4, the distinct deployments; per group: the number of its own + 1, or 0
 //! tail     3 x { stored:u32 plain:u32 crc:u32 } version:u16 reserved:u16 crc:u32 "VSUM"
 //! ```
 //! Parts are compressed with zstd; an omitted grain has no stored bytes. Counts usually take one read, and durations a
@@ -17,6 +19,7 @@
 //! up the groups that look equal without them.
 //! In its own summaries both grains share the groups, and hours may be omitted.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -27,7 +30,7 @@ use model::weight::HEAVIEST;
 use model::{ByteReader, TenantId};
 
 use super::model_usage::{Caveats, ModelUsage};
-use super::{CELLS_MAX, Details, Grain, Group, Service, Summaries, Summary};
+use super::{CELLS_MAX, Details, Grain, Group, Service, SpanSummaries, Summaries, Summary, stored_counts};
 use crate::decode::decompress_into;
 use crate::error::{Error, Result};
 use crate::format::{PART_BYTES_MAX, ZSTD_LEVEL};
@@ -36,7 +39,7 @@ use crate::range::{RangeReader, read_checked};
 
 const MAGIC: [u8; 4] = *b"VSUM";
 const VERSION: u16 = 1;
-const TAIL_BYTES: usize = 3 * 12 + 12;
+pub(super) const TAIL_BYTES: usize = 3 * 12 + 12;
 const COUNTS: usize = 2;
 /// The size of the first read: enough for the tail and the counts of a few thousand cells.
 const FIRST_READ_BYTES: u64 = 16 << 10;
@@ -44,6 +47,7 @@ const FIRST_READ_BYTES: u64 = 16 << 10;
 const EXTENSION: u8 = 1;
 const USAGE_EXTENSION: u8 = 2;
 const CACHE_WRITES_EXTENSION: u8 = 3;
+const DEPLOYMENTS_EXTENSION: u8 = 4;
 /// The flags of a group in the extension.
 const HAS_DETAILS: u8 = 1;
 const IS_ROOT: u8 = 2;
@@ -73,8 +77,8 @@ pub struct StoredSummary {
 }
 
 #[derive(Debug, Default)]
-struct Part {
-    range: Range<u64>,
+pub(super) struct Part {
+    pub(super) range: Range<u64>,
     plain: u32,
     crc: u32,
 }
@@ -82,14 +86,25 @@ struct Part {
 impl Summary {
     /// Encodes the summary, to be written directly before the index section of `tenant`.
     pub fn encode(self, tenant: &TenantId) -> Result<Vec<u8>> {
-        Summaries::from(self).encode(tenant)
+        Summaries {
+            usage: None,
+            ..Summaries::default()
+        }
+        .encode(self.into(), tenant)
     }
 }
 
 impl Summaries {
-    /// See [`Summary::encode`].
-    pub(crate) fn encode(self, tenant: &TenantId) -> Result<Vec<u8>> {
-        let (mut fine, mut hours) = (self.fine, self.hours.by_hour());
+    /// [`Summary::encode`] for a section whose rows have the summaries `of_rows`.
+    pub(crate) fn encode(self, of_rows: SpanSummaries, tenant: &TenantId) -> Result<Vec<u8>> {
+        let SpanSummaries {
+            mut fine,
+            mut hours,
+            counts: tables,
+        } = match self.inherited {
+            Some(inherited) => inherited.thinned(&of_rows),
+            None => of_rows,
+        };
         fine.shrink(CELLS_MAX);
         hours.shrink(CELLS_MAX);
         let fine = Some(&fine).filter(|fine| fine.grain == Some(Grain::FiveMinutes));
@@ -117,10 +132,13 @@ impl Summaries {
                 usage.write_extension(self.caveats, &mut counts);
             }
         }
-        let (mut out, mut tail) = (Vec::new(), Vec::new());
-        for plain in [fine, coarse, Some(counts)] {
+        write_deployments(&mut counts, &groups);
+        let tables = tables.map(|tables| stored_counts::encode(tables, tenant)).transpose()?;
+        let ((mut out, directory), mut tail) = (tables.unwrap_or_default(), Vec::new());
+        for (plain, skipped) in [(fine, Vec::new()), (coarse, Vec::new()), (Some(counts), directory)] {
             let stored = plain.as_ref().map(|plain| zstd::bulk::compress(plain, ZSTD_LEVEL));
-            let (stored, plain) = (stored.transpose()?.unwrap_or_default(), plain.unwrap_or_default());
+            let (mut stored, plain) = (stored.transpose()?.unwrap_or_default(), plain.unwrap_or_default());
+            stored.extend(skipped);
             tail.extend(
                 [stored.len() as u32, plain.len() as u32, crc32(&stored)]
                     .map(u32::to_le_bytes)
@@ -165,6 +183,31 @@ fn read_extension(from: &mut ByteReader<'_>, groups: &mut [Group]) -> Option<u32
         }
     }
     Some(fine_groups)
+}
+
+fn write_deployments(out: &mut Vec<u8>, groups: &[Group]) {
+    let distinct = Vec::from_iter(BTreeSet::from_iter(groups.iter().flat_map(|group| &group.deployment)));
+    out.push(DEPLOYMENTS_EXTENSION);
+    write_varint(out, distinct.len() as u64);
+    distinct.iter().for_each(|deployment| write_sized(out, deployment));
+    for group in groups {
+        write_varint(
+            out,
+            distinct.partition_point(|other| Some(*other) <= group.deployment.as_ref()) as u64,
+        );
+    }
+}
+
+fn read_deployments(from: &mut ByteReader<'_>, groups: &mut [Group]) -> Option<()> {
+    let distinct: Vec<Arc<[u8]>> = (0..from.count(CELLS_MAX)?)
+        .map(|_| from.bytes().map(Arc::from))
+        .collect::<Option<_>>()?;
+    for group in groups {
+        if let Some(number) = from.varint32()?.checked_sub(1) {
+            group.deployment = Some(Arc::clone(distinct.get(number as usize)?));
+        }
+    }
+    Some(())
 }
 
 fn write_groups(out: &mut Vec<u8>, groups: &[Group]) {
@@ -231,24 +274,34 @@ fn decode<'a>(counts: &'a [u8], durations: Option<&[u8]>, grain: Option<Grain>) 
     let from = &mut ByteReader::new(counts);
     let (tenant, mut groups, grains) = (from.bytes()?, read_groups(from)?, [from.bytes()?, from.bytes()?]);
     let (is_extended, mut first_group) = (from.u8() == Some(EXTENSION), 0);
-    if is_extended {
-        let fine_groups = read_extension(from, &mut groups)?;
-        let of_hours = groups.split_off(fine_groups as usize);
-        if grain == Some(Grain::Hour) {
-            (groups, first_group) = (of_hours, fine_groups);
-        }
-    }
-    let mut usage = match from.u8() {
-        Some(USAGE_EXTENSION) if is_extended => Some(ModelUsage::read(from)?),
-        _ => None,
+    let fine_groups = if is_extended {
+        read_extension(from, &mut groups)?
+    } else {
+        0
     };
-    let caveats = match (&mut usage, from.u8()) {
-        (Some(usage), Some(CACHE_WRITES_EXTENSION)) => usage.read_extension(from)?,
+    let is_next = |from: &mut ByteReader<'_>, extension| {
+        is_extended && from.rest().first() == Some(&extension) && from.u8().is_some()
+    };
+    let mut usage = match is_next(from, USAGE_EXTENSION) {
+        true => Some(ModelUsage::read(from)?),
+        false => None,
+    };
+    let caveats = match (&mut usage, is_next(from, CACHE_WRITES_EXTENSION)) {
+        (Some(usage), true) => usage.read_extension(from)?,
         (usage, _) => Caveats {
             has_former_counts: usage.as_ref().is_some_and(|usage| !usage.0.is_empty()),
             crosses_services: false,
         },
     };
+    if is_next(from, DEPLOYMENTS_EXTENSION) {
+        read_deployments(from, &mut groups)?;
+    }
+    if is_extended {
+        let of_hours = groups.split_off(fine_groups as usize);
+        if grain == Some(Grain::Hour) {
+            (groups, first_group) = (of_hours, fine_groups);
+        }
+    }
     let from = &mut ByteReader::new(grain.map_or(&[], |grain| grains[grain as usize]));
     let mut cells = CellTable::with_capacity(CELLS_MAX.min(from.len() / 3), durations.map_or(0, <[u8]>::len));
     let mut durations = durations.map(ByteReader::new);
@@ -291,12 +344,12 @@ fn decode<'a>(counts: &'a [u8], durations: Option<&[u8]>, grain: Option<Grain>) 
     Some((tenant, (summary, usage, caveats)))
 }
 
-fn corrupt(object: &Arc<str>, offset: u64) -> Error {
+pub(super) fn corrupt(object: &Arc<str>, offset: u64) -> Error {
     Error::corrupt(object, offset, "summary")
 }
 
 /// The parts that the tail at the end of `bytes` lists. `None` if the bytes do not end with a summary.
-fn read_tail(object: &Arc<str>, bytes: &[u8], end: u64) -> Result<Option<[Part; 3]>> {
+pub(super) fn read_tail(object: &Arc<str>, bytes: &[u8], end: u64) -> Result<Option<[Part; 3]>> {
     let Some(tail) = bytes.last_chunk::<TAIL_BYTES>() else {
         return Ok(None);
     };
@@ -428,9 +481,9 @@ pub(crate) fn fuzz(data: &[u8]) {
         let usage = usage.and_then(|usage| usage.clone().plus(usage));
         Summaries {
             usage,
-            ..summary.into()
+            ..Summaries::default()
         }
-        .encode(&TenantId::single())
+        .encode(summary.into(), &TenantId::single())
         .expect("encoding to memory does not fail");
     }
 }

@@ -106,13 +106,23 @@ fn the_main_blocks_index_has_nothing_of_a_moved_trace() {
 }
 
 #[test]
-fn one_trace_stays_for_a_name_of_the_summary_and_old_traces_stay() {
+fn one_trace_stays_for_a_service_with_model_calls_and_old_traces_stay() {
     let mut spans = sample_spans(100);
     let shared = [10, 20, 30].map(|at| trace_of(&spans[at])).to_vec();
     let [main, _] = separated(&spans, shared.clone(), spans[11].span.start_time_unix_nano);
     assert_eq!(main.traces, [shared[0]].into());
 
-    (spans[20].span.name, spans[30].span.name) = ("rare".into(), "rare".into());
+    let text = |key: &str| KeyValue {
+        key: key.to_owned(),
+        value: Some(AnyValue {
+            value: Some(any_value::Value::StringValue("rare".to_owned())),
+        }),
+        ..KeyValue::default()
+    };
+    for at in [20, 30] {
+        spans[at].span.attributes = vec![text("gen_ai.request.model")];
+        spans[at].resource.get_or_insert_default().attributes = vec![text("service.name")];
+    }
     let [main, seam] = separated(&spans, shared.clone(), 0);
     assert_eq!((main.traces.len(), seam.traces.len()), (1, 2));
     assert!(seam.traces.contains(&shared[0]));

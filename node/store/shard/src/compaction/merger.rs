@@ -127,7 +127,7 @@ impl Merger {
         self.upload(inputs, results).await
     }
 
-    /// Writes a block again with some of its traces, and with its summary and times. Below feature level 2 a block must
+    /// Writes a block again with some of its traces, and with its times. Below feature level 2 a block must
     /// have spans: if none is kept, the output deletes the block.
     pub async fn rewrite(&self, block: BlockId, rewrite: Rewrite) -> Result<JobOutput> {
         let view = self.catalog.view();
@@ -160,7 +160,10 @@ impl Merger {
         let inputs: Vec<_> = opening.try_collect().await?;
         let shared = splits::find(&self.blocks, view, job, &inputs).await?;
         let separation = Arc::new(splits::separation(job, &shared));
-        let written = self.merge_rows(&inputs, rewrite, Arc::clone(&separation)).await?;
+        let is_thinned = job.inputs.iter().any(|input| input.extent.is_thinned);
+        let written = self
+            .merge_rows(&inputs, rewrite, is_thinned, Arc::clone(&separation))
+            .await?;
         let has_spans = |at: usize| {
             written
                 .get(at)
@@ -224,6 +227,7 @@ impl Merger {
         &self,
         inputs: &[Arc<OpenBlock>],
         rewrite: Option<Rewrite>,
+        is_thinned: bool,
         separation: Arc<Separation>,
     ) -> Result<Vec<Merged>> {
         let inputs: Vec<Block> = inputs.iter().map(|open| open.block().clone()).collect();
@@ -249,10 +253,16 @@ impl Merger {
             };
             let written = match rewrite {
                 Some(Rewrite::Thin { keeps }) => alone(block::rewrite(&inputs[0], &*keeps, create()?).await?),
+                Some(Rewrite::Erase { keeps, forgets }) if !is_thinned => {
+                    alone(block::rewrite_recounting(&inputs[0], &*keeps, &*forgets, create()?).await?)
+                }
                 Some(Rewrite::Erase { keeps, forgets }) => {
                     alone(block::rewrite_forgetting(&inputs[0], &*keeps, &*forgets, create()?).await?)
                 }
-                None if separation.traces.is_empty() => alone(block::merge(&inputs, create()?, options).await?),
+                None if is_thinned => alone(block::merge(&inputs, create()?, options).await?),
+                None if separation.traces.is_empty() => {
+                    alone(block::merge_recounting(&inputs, create()?, options).await?)
+                }
                 None => {
                     let sinks = || {
                         create()
@@ -311,7 +321,7 @@ impl Merger {
                 holders: holders.map(|(holder, _)| holder.id).collect(),
             },
         };
-        // A summary still counts removed spans, so queries and retention need the inputs' time range. Each seam is made from an
+        // A summary may still count removed spans, so queries and retention need the inputs' time range. Each seam is made from an
         // earlier one, and would cover all times if it kept their beginning.
         let from = if role == Role::Seam {
             section.totals.min_start

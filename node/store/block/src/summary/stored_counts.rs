@@ -1,0 +1,273 @@
+//! The stored format of a summary's [`Counts`]: parts that a query reads one by one, and their directory.
+//!
+//! ```text
+//! parts       before the summary's own; each is a table (`counts::Table::encode`), compressed with zstd
+//! directory   tenant, is lossy:u8; per part: breakdown:u8, minutes:u8, partitions:u8, stored, plain, crc:u32
+//!             length:u32 crc:u32 "VCN1"
+//! ```
+//! The directory is a skippable zstd frame that ends the summary's last part. Earlier versions pass over it, and one read of the
+//! summary's end finds it. A large table is also stored at coarser grains, and in partitions by service.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use counts::{Breakdown, Counts, HOUR_MINUTES, Key, Plan, Table};
+use model::proto::{write_sized, write_varint};
+use model::{ByteReader, TenantId};
+
+use super::stored::{TAIL_BYTES, corrupt, read_tail};
+use crate::decode::decompress_into;
+use crate::error::{Error, Result};
+use crate::format::{PART_BYTES_MAX, ZSTD_LEVEL};
+use crate::page::crc32;
+use crate::range::{RangeReader, read_checked};
+
+const MAGIC: [u8; 4] = *b"VCN1";
+const SKIPPABLE_FRAME: u32 = 0x184d_2a50;
+/// Enough for the summary's tail and a directory of all parts.
+const FIRST_READ_BYTES: u64 = 2 << 10;
+/// A table with fewer cells is one part.
+const DIVIDED_CELLS_MIN: usize = 2_000;
+const PARTITIONS: u8 = 16;
+/// A coarser grain is stored if it has at most the cells of the finer one divided by this.
+const COARSER_DIVISOR: usize = 3;
+
+fn partition_of(service: &str, partitions: u8) -> usize {
+    match partitions {
+        0 | 1 => 0,
+        _ => (twox_hash::XxHash3_64::oneshot(service.as_bytes()) % u64::from(partitions)) as usize,
+    }
+}
+
+/// The parts, and the frame with their directory.
+pub(super) fn encode(counts: Counts, tenant: &TenantId) -> Result<(Vec<u8>, Vec<u8>)> {
+    let (mut parts, mut directory, mut plain) = (Vec::new(), Vec::new(), Vec::new());
+    let mut compressor = zstd::bulk::Compressor::new(ZSTD_LEVEL)?;
+    write_sized(&mut directory, tenant.as_str().as_bytes());
+    directory.push(counts.is_lossy.into());
+    for (breakdown, table) in Breakdown::ALL.into_iter().zip(counts.tables) {
+        let is_large = table.cell_count() >= DIVIDED_CELLS_MIN;
+        let (coarser, partitions): (&[u32], u8) = match breakdown {
+            _ if table.cell_count() == 0 => continue,
+            _ if !is_large => (&[], 1),
+            Breakdown::Services => (&[10, HOUR_MINUTES], 1),
+            Breakdown::Operations | Breakdown::Pods => (&[HOUR_MINUTES], PARTITIONS),
+            Breakdown::Calls => (&[HOUR_MINUTES], 1),
+        };
+        let mut grains = vec![(1, table)];
+        for minutes in coarser {
+            let finer = &grains[grains.len() - 1].1;
+            let cells_max = finer.cell_count() / COARSER_DIVISOR;
+            let coarse = (finer.keys().len() <= cells_max).then(|| finer.coarsened(*minutes));
+            grains.extend(
+                coarse
+                    .filter(|coarse| coarse.cell_count() <= cells_max)
+                    .map(|coarse| (*minutes as u8, coarse)),
+            );
+        }
+        for (minutes, table) in grains {
+            for partition in 0..usize::from(partitions) {
+                plain.clear();
+                table.encode(
+                    |key: &Key| partition_of(key.service.name(), partitions) == partition,
+                    &mut plain,
+                );
+                let stored = compressor.compress(&plain)?;
+                directory.extend([breakdown as u8, minutes, partitions]);
+                write_varint(&mut directory, stored.len() as u64);
+                write_varint(&mut directory, plain.len() as u64);
+                directory.extend(crc32(&stored).to_le_bytes());
+                parts.extend(stored);
+            }
+        }
+    }
+    let length = directory.len() as u32;
+    let [head, tail] =
+        [[SKIPPABLE_FRAME, length + 12], [length, crc32(&directory)]].map(|two| two.map(u32::to_le_bytes));
+    Ok((
+        parts,
+        [head.as_flattened(), &directory, tail.as_flattened(), &MAGIC].concat(),
+    ))
+}
+
+#[derive(Debug)]
+struct Part {
+    breakdown: u8,
+    minutes: u8,
+    partitions: u8,
+    range: Range<u64>,
+    plain: u32,
+    crc: u32,
+}
+
+/// The tenant, [`Counts::is_lossy`] and the parts, the last of which ends at `end`.
+fn read_directory(bytes: &[u8], mut end: u64) -> Option<(&[u8], bool, Vec<Part>)> {
+    let (mut from, mut parts) = (ByteReader::new(bytes), Vec::new());
+    let (tenant, is_lossy) = (from.bytes()?, from.u8()? != 0);
+    while let Some([breakdown, minutes, partitions]) = from.array() {
+        let [stored, plain] = [(); 2].map(|()| from.varint32().filter(|bytes| *bytes <= PART_BYTES_MAX));
+        parts.push(Part {
+            breakdown,
+            minutes,
+            partitions,
+            range: 0..stored?.into(),
+            plain: plain?,
+            crc: from.u32()?,
+        });
+    }
+    for part in parts.iter_mut().rev() {
+        part.range = end.checked_sub(part.range.end)?..end;
+        end = part.range.start;
+    }
+    Some((tenant, is_lossy, parts))
+}
+
+/// The neighbouring parts that a plan needs of one table: those of the coarsest grain that fits its steps.
+fn choose<'a>(parts: &'a [Part], breakdown: Breakdown, plan: &Plan) -> &'a [Part] {
+    let mut grains = parts.chunk_by(|a, b| (a.breakdown, a.minutes) == (b.breakdown, b.minutes));
+    let fits = |grain: &&[Part]| grain[0].breakdown == breakdown as u8 && plan.is_at_whole(grain[0].minutes.into());
+    let grain = grains.rfind(fits).unwrap_or_default();
+    let own = plan
+        .service_in(breakdown)
+        .and_then(|service| grain.get(partition_of(service, grain.first()?.partitions)));
+    own.map_or(grain, std::slice::from_ref)
+}
+
+/// Tables of a block, fetched and checked but still compressed.
+#[derive(Debug)]
+pub struct StoredCounts {
+    object: Arc<str>,
+    end: u64,
+    /// The stored bytes of each part, and their decompressed length.
+    parts: Vec<(Breakdown, Bytes, u32)>,
+    /// See [`Counts::is_lossy`].
+    pub is_lossy: bool,
+    pub reads: u64,
+}
+
+impl StoredCounts {
+    /// Fetches the tables that `plan` needs from the summary that ends at `end`, in two rounds of reads. `None`: the block has none.
+    ///
+    /// Errors: [`Error::WrongTenant`], [`Error::Corrupt`], and those of the store.
+    pub async fn read(
+        reader: &Arc<dyn RangeReader>,
+        object: &Arc<str>,
+        end: u64,
+        tenant: &TenantId,
+        plan: &Plan,
+    ) -> Result<Option<Self>> {
+        let with_directory = |bytes: Bytes| {
+            let Some([first, ..]) = read_tail(object, &bytes, end)? else {
+                return Ok(None);
+            };
+            let Some((before, tail)) = bytes[..bytes.len() - TAIL_BYTES].split_last_chunk::<12>() else {
+                return Ok(None);
+            };
+            let [length, crc] = [0, 1].map(|at| u32::from_le_bytes(tail.as_chunks().0[at]));
+            let directory = before.len().checked_sub(length as usize).map(|start| &before[start..]);
+            let directory = directory.filter(|directory| !directory.is_empty() && crc32(directory) == crc);
+            // As in the summary's tail, either the magic or the CRC tells a damaged directory from an absent one.
+            let has_magic = tail.ends_with(&MAGIC);
+            match directory.and_then(|directory| read_directory(directory, first.range.start)) {
+                None if !has_magic => Ok(None),
+                Some((owner, is_lossy, parts)) if has_magic => match owner == tenant.as_str().as_bytes() {
+                    true => Ok(Some((is_lossy, parts, bytes.clone()))),
+                    false => Err(Error::WrongTenant {
+                        object: Arc::clone(object),
+                        offset: end,
+                    }),
+                },
+                _ => Err(corrupt(object, end)),
+            }
+        };
+        let start = end.saturating_sub(FIRST_READ_BYTES);
+        let Some((is_lossy, parts, last)) = read_checked(reader, object, start..end, with_directory).await? else {
+            return Ok(None);
+        };
+        let (mut fetched, mut reading) = (Vec::new(), Vec::new());
+        for &breakdown in &plan.breakdowns {
+            let chosen = choose(&parts, breakdown, plan);
+            let Some(range) = chosen
+                .first()
+                .zip(chosen.last())
+                .map(|(first, last)| first.range.start..last.range.end)
+            else {
+                continue;
+            };
+            let base = range.start;
+            let split = move |bytes: Bytes| {
+                let checked = |part: &Part| {
+                    let stored = bytes.get((part.range.start - base) as usize..(part.range.end - base) as usize);
+                    let stored = stored
+                        .filter(|stored| crc32(stored) == part.crc)
+                        .ok_or_else(|| corrupt(object, part.range.start))?;
+                    Ok((breakdown, bytes.slice_ref(stored), part.plain))
+                };
+                chosen.iter().map(checked).collect::<Result<Vec<_>>>()
+            };
+            match base
+                .checked_sub(start)
+                .map(|at| split(last.slice(last.len().min(at as usize)..)))
+            {
+                Some(Ok(parts)) => fetched.extend(parts),
+                Some(Err(_)) | None => reading.push(read_checked(reader, object, range, split)),
+            }
+        }
+        let reads = 1 + reading.len() as u64;
+        fetched.extend(futures::future::try_join_all(reading).await?.concat());
+        Ok(Some(Self {
+            object: Arc::clone(object),
+            end,
+            parts: fetched,
+            is_lossy,
+            reads,
+        }))
+    }
+
+    pub fn stored_bytes(&self) -> usize {
+        self.parts.iter().map(|(_, stored, _)| stored.len()).sum()
+    }
+
+    /// Decodes the parts one at a time. Errors: [`Error::Corrupt`].
+    pub fn tables(&self) -> impl Iterator<Item = Result<(Breakdown, Table)>> {
+        let mut plain = Vec::new();
+        self.parts.iter().map(move |(breakdown, stored, length)| {
+            let table = decompress_into(stored, *length as usize, &mut plain)
+                .and_then(|()| Table::decode(&mut ByteReader::new(&plain)));
+            Ok((*breakdown, table.ok_or_else(|| corrupt(&self.object, self.end))?))
+        })
+    }
+
+    /// The parts together. Errors: [`Error::Corrupt`].
+    pub fn decode(&self) -> Result<Counts> {
+        let mut sums: [counts::Sum; 4] = Default::default();
+        for table in self.tables() {
+            let (breakdown, table) = table?;
+            sums[breakdown as usize].add(&table);
+        }
+        Ok(Counts {
+            tables: sums.map(counts::Sum::finish),
+            is_lossy: self.is_lossy,
+        })
+    }
+}
+
+/// Decodes the bytes as a directory, and as a table that is then thinned and stored again.
+pub(crate) fn fuzz(data: &[u8]) {
+    let plan = Plan {
+        service: Some(String::new()),
+        ..Plan::everything()
+    };
+    if let Some((.., parts)) = read_directory(data, 1 << 20) {
+        choose(&parts, Breakdown::Pods, &plan);
+    }
+    if let Some(table) = Table::decode(&mut ByteReader::new(data)) {
+        let mut counts = Counts {
+            tables: [table.clone(), table.clone(), table.edges(), table],
+            is_lossy: false,
+        };
+        counts.add(counts.clone());
+        encode(counts.thinned(&Counts::default()), &TenantId::single()).expect("encoding to memory does not fail");
+    }
+}
