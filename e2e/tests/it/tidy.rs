@@ -23,18 +23,28 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     // The WAL is independent of spans.
     ("vivace-wal", &["seeded-bugs"]),
     // `block` and `query` are independent of each other; `search` combines them.
-    ("vivace-block", &["model", "seeded-bugs"]),
-    ("vivace-query", &["conventions", "model"]),
+    ("vivace-block", &["counts", "model", "seeded-bugs"]),
+    ("vivace-query", &["conventions", "counts", "model"]),
     ("vivace-redaction", &["model", "query", "settings"]),
     // Protocols of other tracing systems: pure, without settings or storage.
     ("vivace-compat", &["model", "query", "wire"]),
     ("vivace-conventions", &[]),
+    ("vivace-counts", &["conventions", "model"]),
     ("vivace-span-metrics", &["conventions", "model", "settings"]),
     ("vivace-catalog", &["model", "seeded-bugs"]),
     // Storage is independent of queries.
     (
         "vivace-shard",
-        &["block", "catalog", "model", "seeded-bugs", "settings", "usage", "wire"],
+        &[
+            "block",
+            "catalog",
+            "counts",
+            "model",
+            "seeded-bugs",
+            "settings",
+            "usage",
+            "wire",
+        ],
     ),
     (
         "vivace-search",
@@ -43,6 +53,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "block",
             "catalog",
             "comparison",
+            "counts",
             "model",
             "query",
             "seeded-bugs",
@@ -74,6 +85,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "admin-protocol",
             "api-error",
             "comparison",
+            "counts",
             "lifecycle",
             "model",
             "query",
@@ -170,6 +182,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "comparison",
             "compat",
             "context",
+            "counts",
             "migrate",
             "model",
             "net",
@@ -195,6 +208,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "comparison",
             "consensus",
             "context",
+            "counts",
             "lifecycle",
             "model",
             "net",

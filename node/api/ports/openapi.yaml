@@ -264,6 +264,23 @@ paths:
       summary: One value for each series over the whole range
       parameters: [*metricsQuery, *start, *end, *since, *maxSeries, *explain, *tenant, *consistency]
       responses: *series
+  /api/counts:
+    get:
+      tags: [Metrics queries]
+      operationId: countRequests
+      summary: Requests, failures and percentiles by service, operation, pod or call, from summaries
+      parameters:
+        - {name: by, in: query, description: The subject of a row., schema: {type: string, enum: [service, operation, pod, call], default: service}}
+        - {name: service, in: query, description: "Only this service, or the calls from and to it.", schema: *text}
+        - {name: env, in: query, description: Only this environment., schema: *text}
+        - {name: q, in: query, description: Only the spans that this TraceQL search finds. They are scanned., schema: *text}
+        - *start
+        - *end
+        - *since
+        - {name: step, in: query, description: "The length of a step, such as `1m`. Default: the whole range.", schema: *text}
+        - *tenant
+        - *consistency
+      responses: *object
   /metrics/query:
     get:
       tags: [Metrics queries]
@@ -310,6 +327,7 @@ paths:
         - {name: new, in: query, description: "A version, image tag, pod-template hash, Deployment or TraceQL filter. Default: the newest pods.", schema: *text}
         - {name: old, in: query, description: "As `new`. Default: the other pods.", schema: *text}
         - {name: namespace, in: query, description: Only pods of this namespace., schema: *text}
+        - {name: env, in: query, description: Only pods of this environment., schema: *text}
         - {name: ignore, in: query, description: "Findings that contain one of these texts, with commas, do not fail.", schema: *text}
         - {name: ok, in: query, description: "Verdicts other than these, such as `pass,inconclusive`, are 409.", schema: *text}
         - {name: q, in: query, description: Compares the requests that this TraceQL search finds in place of versions., schema: *text}

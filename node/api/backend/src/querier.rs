@@ -194,6 +194,26 @@ pub struct MetricsAnswer {
     pub held: HeldMemory,
 }
 
+#[derive(Debug, Clone)]
+pub struct CountsQuery {
+    pub view: OptionalView,
+    pub tenants: Arc<[TenantId]>,
+    pub consistency: Consistency,
+    pub limits: query::budget::Limits,
+    pub plan: counts::Plan,
+    /// See [`query::counting::CountsPlan::filter`].
+    pub filter: Option<Arc<SearchPlan>>,
+}
+
+#[derive(Debug)]
+pub struct CountsAnswer {
+    /// The query's, without [`counts::Plan::exact`] if the range has too many spans for that.
+    pub plan: counts::Plan,
+    pub counts: counts::Counts,
+    pub stats: ScanStats,
+    pub held: HeldMemory,
+}
+
 /// The two sides of a comparison.
 #[derive(Debug, Clone)]
 pub enum Compared {
@@ -305,6 +325,18 @@ pub trait Querier: Send + Sync + 'static {
         query: MetricsQuery,
         on_progress: OnProgress<MetricsAnswer>,
     ) -> BoxFuture<'_, Result<MetricsAnswer, ApiError>>;
+    /// Counts of requests and calls. The default is that of an empty store.
+    fn counts(&self, query: CountsQuery) -> BoxFuture<'_, Result<CountsAnswer, ApiError>> {
+        let (counts, stats, held) = Default::default();
+        Box::pin(async {
+            Ok(CountsAnswer {
+                plan: query.plan,
+                counts,
+                stats,
+                held,
+            })
+        })
+    }
     /// Previews have the names found so far.
     fn tags(
         &self,

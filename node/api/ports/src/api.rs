@@ -13,6 +13,7 @@ mod compare;
 pub(crate) mod compat;
 mod compression;
 mod consistency;
+mod counts;
 mod diff;
 mod explain;
 mod export;
@@ -353,6 +354,7 @@ impl Api {
             Route::MetricsRange => self.metrics(Shape::Range, headers, query, format).await?,
             Route::MetricsInstant => self.metrics(Shape::Instant, headers, query, format).await?,
             Route::Compare => self.compare(headers, &Params::parse(query)?, &[]).await?,
+            Route::Counts => Box::pin(self.counts(headers, &Params::parse(query)?)).await?,
             Route::Changes => self.changes(headers, &Params::parse(query)?).await?,
             Route::TraceDiff | Route::TraceFile | Route::Mcp | Route::RetentionTrial | Route::SignInToken => {
                 return Err(ApiError::new(Kind::WrongMethod, "use POST"));

@@ -3,6 +3,7 @@
 
 mod answers;
 mod compare;
+mod counts;
 mod erasure_status;
 mod export;
 mod incidents;

@@ -54,6 +54,7 @@ pub struct Question {
     pub service: Option<String>,
     /// Pods without a namespace match any namespace.
     pub namespace: Option<String>,
+    pub environment: Option<String>,
     pub old: Selector,
     pub new: Selector,
     /// The window in which to search for the new pods.
@@ -103,7 +104,12 @@ impl Question {
     fn decide(&self, inventory: &Inventory, heading: &mut Answer) -> Result<(Checkpoint, Vec<Scan>), String> {
         let in_namespace =
             |pod: &Pod| pod.namespace.is_empty() || self.namespace.as_ref().is_none_or(|name| *name == pod.namespace);
-        let pods: Vec<_> = inventory.pods.iter().filter(|(pod, _)| in_namespace(pod)).collect();
+        let in_environment = |pod: &Pod| self.environment.as_ref().is_none_or(|name| *name == pod.environment);
+        let pods: Vec<_> = inventory
+            .pods
+            .iter()
+            .filter(|(pod, _)| in_namespace(pod) && in_environment(pod))
+            .collect();
         heading.service = self.service(&pods)?;
         let releases = releases(pods.iter().copied().filter(|(pod, _)| pod.service == heading.service));
         heading.versions = releases.iter().take(VERSIONS_MAX).map(Release::version).collect();

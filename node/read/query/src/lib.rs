@@ -42,6 +42,7 @@ pub mod ast;
 pub mod budget;
 mod check;
 pub mod codec;
+pub mod counting;
 mod elements;
 mod engine;
 mod error;

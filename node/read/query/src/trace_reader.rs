@@ -71,7 +71,7 @@ impl<'c> TraceReader<'c> {
         }
     }
 
-    fn read(&self, column: &ColumnRef) -> Result<Physical<'c>> {
+    pub(crate) fn read(&self, column: &ColumnRef) -> Result<Physical<'c>> {
         self.ctx.budget.check()?;
         self.ctx.checked(match self.is_cached {
             true => self.ctx.chunk.columns_once(column)?,

@@ -9,6 +9,8 @@ mod keys;
 
 use std::collections::BTreeMap;
 
+use counts::Breakdown;
+use counts::definitions::{SERVICE_KEYS, resource_keys};
 use model::Scope;
 use model::key_pattern::KeyPattern;
 use model::otlp::edit::{self, Edit, Editor, Message, Place};
@@ -45,7 +47,7 @@ pub struct View {
     written: Vec<WrittenGrant>,
     /// By bit of [`Grants`].
     grants: Vec<(Predicate, Vec<KeyPattern>)>,
-    /// Whether a span's service alone decides that it is the reader's own.
+    /// Whether [`SERVICE_KEYS`] alone decide that a span is the reader's own.
     is_of_services: bool,
     has_outlines: bool,
 }
@@ -213,7 +215,17 @@ impl View {
         self.grants.iter().any(|(filter, _)| matches!(filter, Predicate::All))
     }
 
-    /// The filter for own spans, if it reads nothing but their service.
+    /// Whether these stored tables give the counts of the viewed spans: the grants select by the attributes of a
+    /// [`counts::Service`] alone, and hide none that is counted.
+    pub fn can_judge_counts(&self, breakdowns: &[Breakdown]) -> bool {
+        let mut selecting = self.written.iter().flat_map(|(spans, _)| owner_keys(spans));
+        let of_resources =
+            resource_keys().filter(|key| SERVICE_KEYS.contains(key) || breakdowns.contains(&Breakdown::Pods));
+        let mut counted = of_resources.chain(counts::Attribute::of(breakdowns).into_iter().map(|one| one.key));
+        selecting.all(|key| SERVICE_KEYS.contains(&key.as_str())) && !counted.any(|key| self.hides(key))
+    }
+
+    /// The filter for own spans, if it reads nothing but [`SERVICE_KEYS`].
     pub(crate) fn services(&self) -> Option<Predicate> {
         let filters = self.grants.iter().map(|(filter, _)| filter.clone());
         self.is_of_services.then(|| or(filters.collect()))
@@ -237,13 +249,16 @@ impl<'a> Editor<'a> for Hider<'_> {
     }
 }
 
-/// Whether the filter reads only the service's name, and accepts no span without one: summaries count the spans of rare
+/// Whether the filter reads only [`SERVICE_KEYS`], and accepts no span for lacking one: summaries count the spans of rare
 /// services under no name.
 fn names_services(filter: &Expr) -> bool {
     match filter {
         Expr::Logic(_, operands) => operands.iter().all(names_services),
         _ => filter.as_comparison().is_some_and(|(field, _, value)| {
-            *field == Field::attribute(Some(Scope::Resource), SERVICE_KEY) && *value != Static::Nil
+            SERVICE_KEYS
+                .iter()
+                .any(|key| *field == Field::attribute(Some(Scope::Resource), key))
+                && *value != Static::Nil
         }),
     }
 }

@@ -31,6 +31,8 @@ pub struct QueryCaches {
     pub(crate) shared_traces: SharedTraces,
     /// [`block::BlockIndex::may_add_to_spans`], which outlives the index here.
     pub(crate) blocks_with_parts: Cache<BlockId, bool>,
+    /// For a block and the hash of a list of hidden traces: whether it may hold one.
+    pub(crate) blocks_with_hidden: Cache<(BlockId, u64), bool>,
     /// For a block and the hash of a tenant's `keep` rules: the traces that the kept traces link to.
     pub linked_traces: Cache<(BlockId, u64), Arc<[TraceId]>, TracesByBytes>,
     /// Hashes of recent metrics queries: the admission policy of `block_aggregates`.
@@ -56,6 +58,7 @@ impl QueryCaches {
             names: NameLists::new((block_cache_bytes / 8).max(1 << 20)),
             shared_traces: SharedTraces::default(),
             blocks_with_parts: Cache::new(BLOCKS_MAX),
+            blocks_with_hidden: Cache::new(BLOCKS_MAX),
             linked_traces: Cache::with_weighter(256, LINKED_BYTES_MAX, TracesByBytes),
             recent_queries: Cache::new(QUERIES_MAX),
         }

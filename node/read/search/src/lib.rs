@@ -34,6 +34,7 @@ mod parts;
 pub mod remote_plan;
 pub mod remote_scan;
 pub mod remote_worker;
+pub mod request_counts;
 pub mod scan;
 mod scan_plan;
 pub mod scan_request;

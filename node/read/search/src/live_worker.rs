@@ -24,7 +24,7 @@ use crate::scan_plan::{SplitTraceHandling, report};
 use crate::select::{Rules, Target};
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
-use crate::{compare, metrics_query, search, select, tags, trace};
+use crate::{compare, metrics_query, request_counts, search, select, tags, trace};
 
 /// Evaluates `plan` for the traces in the snapshot's tails.
 ///
@@ -96,6 +96,7 @@ fn joined_window(plan: &RemotePlan, split_handling: &SplitTraceHandling) -> Opti
         _ if matches!(split_handling, SplitTraceHandling::JoinOnly(traces) if traces.is_empty()) => None,
         RemotePlan::Search(_) | RemotePlan::Metrics(_) => Some(plan.window()),
         RemotePlan::Requests(scan, _) => Some(scan.window),
+        RemotePlan::Counts(counts) => counts.plan.exact.map(|_| plan.window()),
         RemotePlan::Select(selection) => {
             let window = selection.blocks.unwrap_or(TimeRange::ALWAYS);
             Rules::from(selection).joins().then_some(window)
@@ -179,6 +180,10 @@ async fn evaluate(
             let mut stats = ScanStats::default();
             stats.note_unavailable(std::mem::take(&mut selected.missing));
             (context.encode(tenant, selected).await?, stats)
+        }
+        RemotePlan::Counts(plan) => {
+            let (counts, stats) = Box::pin(request_counts::answer(snapshot, plan, context)).await?;
+            (context.encode(tenant, counts).await?, stats)
         }
         RemotePlan::Pods(window, filter) => {
             let (inventory, stats) = compare::pods(snapshot, *window, filter.as_ref(), context).await?;

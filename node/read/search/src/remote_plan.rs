@@ -34,6 +34,8 @@ pub enum RemotePlan {
     Pods(TimeRange, Option<Arc<SearchPlan>>),
     /// A sample of requests for a comparison.
     Requests(Scan, Sampling),
+    /// Counts of requests and calls.
+    Counts(query::counting::CountsPlan),
 }
 
 /// The spans from which tag names or values are collected.
@@ -102,6 +104,7 @@ impl RemotePlan {
             Self::Search(plan) | Self::Lookup(plan, _) => plan.window(),
             Self::Metrics(plan) | Self::LiveMetrics(plan) => plan.intervals().window(),
             Self::TagNames(lookup, _) | Self::TagValues(lookup, _) => lookup.window,
+            Self::Counts(counts) => query::counting::window(&counts.plan),
             _ => TimeRange::ALWAYS,
         }
     }
@@ -141,6 +144,7 @@ impl_enum_codec! {
         7: Select(selection),
         8: Pods(window, filter),
         9: Requests(scan, sampling),
+        10: Counts(plan),
     }
     Hidden { 0: Listed(traces), 1: FoundBy(rules) }
 }

@@ -14,6 +14,7 @@ use crate::error::Result;
 use crate::job::row_group_jobs;
 use crate::remote_plan::RemotePlan;
 use crate::remote_scan::RemoteScanResponse;
+use crate::request_counts::Sums;
 use crate::scan_plan::CONCURRENT_OPENS;
 use crate::scan_request::{RowGroups, ScanQuery};
 use crate::snapshot::Snapshot;
@@ -78,6 +79,12 @@ pub async fn run(
             let visitor = request_visitor(scan, &collector);
             let (joins, stats) = whole_traces::serve(&snapshot, (scan.window, visitor), assignment, context).await?;
             let encoding = context.compute(&snapshot.tenant, move |_| Ok(encode(&collector.finish())));
+            (encoding.await?, joins, stats)
+        }
+        RemotePlan::Counts(plan) => {
+            let (sums, window) = (Sums::new(plan, &snapshot, context), query.plan.window());
+            let (joins, stats) = whole_traces::serve(&snapshot, (window, sums.visitor()), assignment, context).await?;
+            let encoding = context.compute(&snapshot.tenant, move |budget| Ok(encode(&sums.finish(budget)?)));
             (encoding.await?, joins, stats)
         }
         _ => {

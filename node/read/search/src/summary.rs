@@ -7,7 +7,7 @@
 //! A cached sum lists its blocks. Newer blocks are added to it, and it is recomputed if one of its blocks was removed,
 //! so merges and deletions need not invalidate anything.
 //!
-//! Invariants: the series equal those of a scan unless a span was stored twice, or a model call has spans that no flush saw
+//! Invariants: the series equal those of a scan unless a span is in two blocks, or a model call has spans that no flush saw
 //! together ([`scans_model_calls`]); every block that is not counted is
 //! reported.
 
@@ -140,7 +140,7 @@ pub async fn answer(
             };
             let sum = summing.run().await?;
             let is_incomplete = (sum.lacks_names && !plan.is_long_range())
-                || (sum.lacks_details && (!plan.is_long_range() || plan.may_estimate()));
+                || (sum.lacks_details && (!plan.is_long_range() || plan.may_estimate() || pipeline.needs_deployments));
             // A scan for model calls skips the blocks without any, so it is affordable over long ranges too.
             let lacks_usage =
                 pipeline.usage.is_some() && sum.scan_is_better && thinned_until(snapshots, &plan).is_none();

@@ -217,6 +217,16 @@ async fn every_kind_of_query_sends_one_request_to_each_leader_and_copies_no_span
         assert_eq!(found["result"], expected["result"], "{path}");
         assert_eq!(found["requests"], expected["requests"], "{path}");
     }
+    for by in ["service", "operation", "pod", "call"] {
+        let path = format!("/api/counts?by={by}&since=3h");
+        let expected = answer(&twins.alone, &path, "strict").await;
+        assert!(expected["rows"][0]["count"].as_u64() > Some(0), "{expected}");
+        assert_eq!(
+            answer(&twins.members[2], &path, "strict").await["rows"],
+            expected["rows"],
+            "{path}"
+        );
+    }
     let changes = "/api/changes";
     let expected = answer(&twins.alone, changes, "strict").await;
     let found = answer(&twins.members[2], changes, "strict").await;

@@ -13,6 +13,7 @@ mod cluster;
 mod compare;
 mod connections;
 mod corpus;
+mod counts_api;
 mod damaged_log;
 mod distributed_queries;
 mod drilldown;

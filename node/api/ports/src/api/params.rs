@@ -9,6 +9,7 @@
 //! - a repeated parameter, an invalid percent escape or a NUL is rejected.
 
 mod compare;
+mod counts;
 mod ignored;
 mod metrics;
 mod pick;
@@ -27,6 +28,7 @@ use settings::{Limits, Period};
 use backend::api_error::{ApiError, Kind};
 use backend::querier::TraceSources;
 
+pub(crate) use self::counts::parse_counts;
 pub(crate) use compare::{parse_changes, parse_compare};
 pub(crate) use ignored::ignored_header;
 pub(crate) use metrics::{Shape, bounds, flag, long_scan_advice, parse_metrics, parse_scrape, window_of};

@@ -31,6 +31,7 @@ pub(crate) enum Route {
     TagValuesV2(String),
     MetricsRange,
     MetricsInstant,
+    Counts,
     Compare,
     Changes,
     Export,
@@ -79,6 +80,7 @@ static ROUTES: &[Route] = &[
     Route::TagValuesV2(String::new()),
     Route::MetricsRange,
     Route::MetricsInstant,
+    Route::Counts,
     Route::Compare,
     Route::Changes,
     Route::Export,
@@ -233,6 +235,7 @@ impl Route {
             | Self::TagValuesV2(_)
             | Self::MetricsRange
             | Self::MetricsInstant
+            | Self::Counts
             | Self::Compare
             | Self::Changes
             | Self::Export
@@ -257,6 +260,7 @@ impl Route {
             | Self::TagValuesV2(_)
             | Self::MetricsRange
             | Self::MetricsInstant
+            | Self::Counts
             | Self::Compare
             | Self::Changes
             | Self::Export
@@ -294,6 +298,7 @@ impl Route {
             Self::TagValues(_) => "/api/search/tag/{tagName}/values",
             Self::TagValuesV2(_) => "/api/v2/search/tag/{tagName}/values",
             Self::MetricsRange => "/api/metrics/query_range",
+            Self::Counts => "/api/counts",
             Self::MetricsInstant => "/api/metrics/query",
             Self::Compare => "/api/compare",
             Self::Changes => "/api/changes",

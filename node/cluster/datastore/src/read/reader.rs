@@ -40,9 +40,9 @@ use crate::write::router::Router;
 use backend::api_error::{ApiError, Kind};
 use backend::progress::OnProgress;
 use backend::querier::{
-    ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, ExportQuery, Incident, MetricsAnswer, MetricsQuery,
-    OptionalView, Querier, ScanStats, SearchAnswer, SearchQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery,
-    UsageQuery, ValuesAnswer, ValuesQuery,
+    ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, CountsAnswer, CountsQuery, ExportQuery, Incident,
+    MetricsAnswer, MetricsQuery, OptionalView, Querier, ScanStats, SearchAnswer, SearchQuery, TagsAnswer, TagsQuery,
+    TraceAnswer, TraceQuery, UsageQuery, ValuesAnswer, ValuesQuery,
 };
 use context::NodeContext;
 use peer::PeerTransport;
@@ -392,6 +392,13 @@ impl Querier for Reader {
                 Some(plan) => self.measure(&MetricsQuery { plan, ..query }, None).await,
                 None => outcome,
             }
+        })
+    }
+
+    fn counts(&self, query: CountsQuery) -> BoxFuture<'_, Result<CountsAnswer, ApiError>> {
+        Box::pin(async move {
+            let run = |snapshot| self.run_counts(snapshot, &query);
+            self.on_one_snapshot(query.consistency, Steps::One, run).await
         })
     }
 

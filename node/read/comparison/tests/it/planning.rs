@@ -30,6 +30,7 @@ fn plan(pods: &str, change: impl Fn(&mut Question)) -> String {
         new: Selector::Default,
         window: window(3600, 0),
         ago: None,
+        environment: None,
         only_running: false,
         now_unix_nanos: NOW,
     };

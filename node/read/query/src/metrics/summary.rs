@@ -1,6 +1,6 @@
 //! Metrics from block summaries (rollups) instead of spans: which queries qualify, and how cells become samples.
 //!
-//! A summary counts spans by service, kind, status, name and whether they are roots. Its groups are passed to the engine as a chunk with one span
+//! A summary counts spans by service, deployment, kind, status, name and whether they are roots. Its groups are passed to the engine as a chunk with one span
 //! each, so filters and `by` mean exactly what they mean in a scan.
 //!
 //! Out of scope: reading summaries and caching their sums (`search::summary`).
@@ -9,6 +9,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use counts::definitions::DEPLOYMENT_KEYS;
 use model::Scope;
 use model::cells::{Cell, CellTable, Durations, INTERVAL_NANOS, interval_of};
 use model::weight::ONE;
@@ -93,7 +94,11 @@ impl MetricsPlan {
             view: Some(Arc::clone(view)),
             ..self.clone()
         };
-        let lacks_summaries = self.summary_pipelines().is_some() && plan.summary_pipelines().is_none();
+        // Older summaries have no deployments.
+        let lacks_summaries = self.summary_pipelines().is_some()
+            && plan
+                .summary_pipelines()
+                .is_none_or(|all| all.iter().any(|one| one.needs_deployments));
         plan.may_estimate |= lacks_summaries && self.is_long_range && !self.has_sample_hint;
         plan
     }
@@ -161,6 +166,8 @@ pub struct SummaryPipeline {
     pub needs_services: bool,
     /// Whether it does so without a scope, so that an attribute of the span would take precedence.
     pub needs_unscoped_services: bool,
+    /// Whether it names a namespace, an environment or a cluster.
+    pub needs_deployments: bool,
     pub needs_names: bool,
     pub needs_roots: bool,
     /// Whether durations are added up, or counted by powers of two.
@@ -204,22 +211,26 @@ impl SummaryPipeline {
             Field::intrinsic(Intrinsic::Status),
         ];
         let [scoped, unscoped, needs_names, ..] = counted.each_ref().map(|field| fields.contains(field));
-        fields.iter().all(|field| counted.contains(field)).then(|| Self {
-            cache_key: format!(
-                "{needs_durations} {needs_totals} {needs_weights} {by:?} {}",
-                leg.spans_text
-            ),
-            filter: filter.clone(),
-            by,
-            needs_durations,
-            needs_services: scoped || unscoped,
-            needs_unscoped_services: unscoped,
-            needs_names,
-            needs_roots: filter.needs_roots(),
-            needs_totals,
-            needs_weights,
-            usage: None,
-        })
+        fields
+            .iter()
+            .all(|field| counted.contains(field) || is_of_deployment(field))
+            .then(|| Self {
+                cache_key: format!(
+                    "{needs_durations} {needs_totals} {needs_weights} {by:?} {}",
+                    leg.spans_text
+                ),
+                filter: filter.clone(),
+                by,
+                needs_durations,
+                needs_services: scoped || unscoped,
+                needs_unscoped_services: unscoped,
+                needs_deployments: fields.iter().any(is_of_deployment),
+                needs_names,
+                needs_roots: filter.needs_roots(),
+                needs_totals,
+                needs_weights,
+                usage: None,
+            })
     }
 
     fn for_model_calls(leg: &Leg, prices: &Prices) -> Option<Self> {
@@ -250,6 +261,7 @@ impl SummaryPipeline {
                 needs_durations: false,
                 needs_services: fields.contains(&service),
                 needs_unscoped_services: false,
+                needs_deployments: false,
                 needs_names: false,
                 needs_roots: false,
                 needs_totals: !matches!(usage, UsageMeasure::Calls),
@@ -262,8 +274,15 @@ impl SummaryPipeline {
         if self.usage.is_some() && model::llm::keys().any(|key| view.hides(key)) {
             return None;
         }
+        let (own, mut fields) = (view.services()?, Vec::new());
+        own.fields(&mut fields);
+        let needs_deployments = self.needs_deployments || fields.iter().any(is_of_deployment);
+        if needs_deployments && (self.usage.is_some() || DEPLOYMENT_KEYS.iter().any(|key| view.hides(key))) {
+            return None;
+        }
         Some(Self {
-            filter: and(vec![self.filter, view.services()?]),
+            filter: and(vec![self.filter, own]),
+            needs_deployments,
             cache_key: format!("{} {}", self.cache_key, view.cache_key()),
             needs_services: true,
             ..self
@@ -283,6 +302,12 @@ impl SummaryPipeline {
         }
         Ok(series)
     }
+}
+
+fn is_of_deployment(field: &Field) -> bool {
+    DEPLOYMENT_KEYS
+        .iter()
+        .any(|key| *field == Field::attribute(Some(Scope::Resource), key))
 }
 
 /// Whether only model calls can match.

@@ -204,6 +204,7 @@ impl DaySum {
 /// Whether the group has every property that the pipeline needs.
 fn suffices(group: &Group, pipeline: &SummaryPipeline) -> bool {
     match group.details {
+        _ if pipeline.needs_deployments && group.deployment.is_none() => false,
         Some(details) => {
             !(pipeline.needs_unscoped_services && details.has_own_service)
                 && (!pipeline.needs_weights || details.weight.is_some())
@@ -235,6 +236,7 @@ fn projected(group: &Group, pipeline: &SummaryPipeline) -> Group {
             .as_ref()
             .filter(|_| pipeline.needs_names || pipeline.usage.is_some())
             .cloned(),
+        deployment: group.deployment.clone().filter(|_| pipeline.needs_deployments),
         ..Group::new(group.service.clone(), group.kind, group.status)
     }
 }
@@ -257,6 +259,7 @@ pub(super) fn table_of(groups: &[&Group], usage: Option<&UsageMeasure>) -> query
             write_bytes(&mut pair, 2, &value);
             write_bytes(&mut resource, 1, &pair);
         }
+        resource.extend_from_slice(group.deployment.as_deref().unwrap_or_default());
         let parts = SpanParts {
             trace_id: [1; 16],
             span_id: id.to_be_bytes(),

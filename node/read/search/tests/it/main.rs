@@ -39,6 +39,7 @@ mod random;
 mod remote_scans;
 #[path = "../../../../testing/fuzz/replay.rs"]
 mod replay;
+mod request_counts;
 #[path = "../../../query/tests/suite/series.rs"]
 mod series;
 mod settled;

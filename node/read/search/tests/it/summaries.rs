@@ -240,14 +240,14 @@ fn other_fields_functions_and_hints_are_left_to_a_scan() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_stored_twice_counts_twice_only_in_summaries() {
+async fn a_batch_stored_twice_counts_twice_in_summaries_until_its_merge() {
     let spans: Vec<_> = (0..10).map(|number| at(number, TEN, 1, 1)).collect();
     let again: Vec<_> = spans.iter().rev().cloned().collect();
     let fixture = flushed(&[&spans, &again]).await;
-    for merges in [true, false] {
+    for (merges, spans) in [(true, 20.0), (false, 10.0)] {
         assert_eq!(
             samples(&long_range_query(&fixture, COUNT, month(HOUR)).await.0),
-            [(TEN, 20.0)]
+            [(TEN, spans)]
         );
         assert_eq!(samples(&fixture.measure(COUNT, month(HOUR)).await.0), [(TEN, 10.0)]);
         assert_eq!(fixture.merge().await, merges);
@@ -288,15 +288,15 @@ fn totals(set: &SeriesSet) -> Vec<(String, u64)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn names_beyond_two_thousand_are_counted_together_and_reported() {
+async fn names_beyond_fifty_thousand_are_counted_together_and_reported() {
     let named = |number: usize| Span {
-        name: format!("n{}", number % 2_003),
+        name: format!("n{}", number % 50_003),
         ..at(number, TEN, 1, 1)
     };
-    let fixture = flushed(&[&(0..4_003).map(named).collect::<Vec<_>>()]).await;
-    let (set, stats) = long_range_query(&fixture, BY_NAME, month(DAY)).await;
-    let totals = totals(&set);
-    assert_eq!((totals.len(), &totals[0]), (2_001, &(String::new(), 3)));
+    let fixture = flushed(&[&(0..50_010).map(named).collect::<Vec<_>>()]).await;
+    let query = r#"{ name = "" || name = "n6" } | count_over_time() by (name)"#;
+    let (set, stats) = long_range_query(&fixture, query, month(DAY)).await;
+    assert_eq!(totals(&set), [(String::new(), 3), ("n6".to_owned(), 2)]);
     assert!(stats.missing[0].starts_with("1 of 1 blocks count some spans together"));
     assert!(long_range_query(&fixture, COUNT, month(DAY)).await.1.missing.is_empty());
 }
@@ -331,7 +331,7 @@ async fn shared_ids_and_a_spans_own_service_name_are_not_miscounted() {
 }
 
 /// Modifies the bytes before the index of the oldest block, and clears the cache of day sums.
-async fn change_oldest(fixture: &mut Fixture, change: impl FnOnce(&mut [u8])) {
+pub(crate) async fn change_oldest(fixture: &mut Fixture, change: impl FnOnce(&mut [u8])) {
     let (view, store) = (fixture.catalog.view(), &fixture.flusher.store);
     let record = view.blocks_of(&fixture.tenant).next().unwrap();
     let path = store.path(&view.object(record.object).unwrap().path);

@@ -224,6 +224,13 @@ impl Round {
         );
         let counted = format!("{} | count_over_time() by (name)", self.filter);
         let sides = [self.trace, FIRST_REQUEST + 1].map(|trace| json!({"traceId": format!("{trace:x}")}));
+        let minutes = [self.start, self.end].map(|seconds| (seconds - seconds % 60).to_string());
+        let summarised = |by| {
+            self.get(
+                "/api/counts",
+                &[("by", by), ("start", &minutes[0]), ("end", &minutes[1])],
+            )
+        };
         vec![
             self.get("/api/traces/{traceID}", &[]),
             self.get("/api/v2/traces/{traceID}", &[]),
@@ -248,6 +255,12 @@ impl Round {
             within("/api/metrics/query_range", &metrics),
             within("/api/metrics/query", &metrics[..1]),
             self.get("/metrics/query", &[("name", "spans"), ("q", &counted), ("since", "2h")]),
+            within("/api/counts", &[("step", "7m")]),
+            within("/api/counts", &[("by", "call"), filter[0]]),
+            summarised("service"),
+            summarised("operation"),
+            summarised("pod"),
+            summarised("call"),
             within("/api/export", &filter),
             within("/api/compare", &filter),
             within("/api/compare", &[("service", self.service), ("new", "2"), ("old", "1")]),

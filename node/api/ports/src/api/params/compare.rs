@@ -18,7 +18,7 @@ use backend::api_error::ApiError;
 use backend::querier::Compared;
 
 const COMMON_PARAMS: [&str; 7] = ["q", "since", "start", "end", "errors", "times", "ok"];
-const ROLLOUT_PARAMS: [&str; 6] = ["service", "namespace", "old", "new", "ago", "ignore"];
+const ROLLOUT_PARAMS: [&str; 7] = ["service", "namespace", "env", "old", "new", "ago", "ignore"];
 const CHANGES_PARAMS: [&str; 7] = ["q", "since", "start", "end", "ago", "errors", "times"];
 /// Longer than an hour, so that the window still holds the start of the rollout when the last verdict is due.
 const DEFAULT_SINCE_NANOS: u64 = 70 * 60 * NANOS;
@@ -93,7 +93,7 @@ pub(crate) fn parse_changes(params: &Params, rules: &Rules<'_>) -> Result<(chang
     Ok((question, thresholds(params)?))
 }
 
-fn refuse_unknown(params: &Params, known: &[&str]) -> Result<(), ApiError> {
+pub(super) fn refuse_unknown(params: &Params, known: &[&str]) -> Result<(), ApiError> {
     match params.pairs.iter().find(|(name, _)| !known.contains(&name.as_str())) {
         Some((name, _)) => Err(refuse(format!(
             "invalid {}: the parameters are {}",
@@ -122,6 +122,7 @@ fn question(
         new: selector("new", "")?,
         window,
         ago: params.duration_nanos("ago")?.filter(|ago| *ago > 0),
+        environment: params.get("env").map(str::to_owned),
         only_running: canary.is_some(),
         namespace: params
             .get("namespace")
@@ -155,7 +156,7 @@ fn window(params: &Params, rules: &Rules<'_>) -> Result<TimeRange, ApiError> {
     })
 }
 
-fn search(name: &str, text: &str, rules: &Rules<'_>) -> Result<Arc<SearchPlan>, ApiError> {
+pub(super) fn search(name: &str, text: &str, rules: &Rules<'_>) -> Result<Arc<SearchPlan>, ApiError> {
     let text = &for_stored_values(text, rules)?;
     let request = SearchRequest {
         window: TimeRange::ALWAYS,

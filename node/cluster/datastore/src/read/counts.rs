@@ -1,0 +1,82 @@
+//! Counts of requests and calls, for `/api/counts` and the alert.
+
+use std::sync::Arc;
+
+use backend::api_error::ApiError;
+use backend::querier::{CountsAnswer, CountsQuery, ScanStats};
+use counts::{Counts, Plan};
+use model::TenantId;
+use query::counting::CountsPlan;
+use search::context::QueryContext;
+use search::remote_plan::RemotePlan;
+use search::request_counts;
+
+use super::query_snapshot::QuerySnapshot;
+use super::reader::Reader;
+
+impl QuerySnapshot<'_> {
+    /// The counts of the tenants together, stored and live, under the context's view. They stay charged to its budget.
+    pub(super) async fn counts(
+        &self,
+        tenants: &[TenantId],
+        plan: &Plan,
+        context: &QueryContext,
+    ) -> Result<(Counts, ScanStats), ApiError> {
+        self.filtered_counts(
+            tenants,
+            &CountsPlan {
+                plan: plan.clone(),
+                filter: None,
+            },
+            context,
+        )
+        .await
+    }
+
+    async fn filtered_counts(
+        &self,
+        tenants: &[TenantId],
+        plan: &CountsPlan,
+        context: &QueryContext,
+    ) -> Result<(Counts, ScanStats), ApiError> {
+        let (mut sum, mut stats) = (Counts::default(), ScanStats::default());
+        for snapshot in self.steps(tenants, RemotePlan::Counts(plan.clone()), context).await? {
+            let (counts, cost) = Box::pin(request_counts::answer(&snapshot, plan, context)).await?;
+            sum.tables
+                .iter_mut()
+                .zip(counts.tables)
+                .for_each(|(sum, table)| sum.add(table));
+            stats.add(cost);
+        }
+        Ok((sum, stats))
+    }
+}
+
+impl Reader {
+    pub(super) async fn run_counts(
+        &self,
+        snapshot: Arc<QuerySnapshot<'_>>,
+        query: &CountsQuery,
+    ) -> Result<CountsAnswer, ApiError> {
+        let (context, _cancel) = self.shared_context(&query.tenants, query.view.clone(), query.limits);
+        let mut plan = query.plan.clone();
+        let (counts, stats) = if query.filter.is_some() {
+            plan.exact = Some(plan.used_steps());
+            let filtered = CountsPlan {
+                plan: plan.clone(),
+                filter: query.filter.clone(),
+            };
+            snapshot.filtered_counts(&query.tenants, &filtered, &context).await?
+        } else {
+            plan.exact
+                .take_if(|_| !request_counts::may_be_exact(&self.stored_blocks(&query.tenants), &query.plan));
+            snapshot.counts(&query.tenants, &plan, &context).await?
+        };
+        Ok(CountsAnswer {
+            plan,
+            counts,
+            stats,
+            held: context.budget.into(),
+        })
+    }
+}
