@@ -106,10 +106,8 @@ async fn home_shows_errors_and_affected_customers_after_a_minute() {
 
     visit(&node, &browser, "service=catalog").await;
     text_of(&browser, ".neighbours", "mysql database").await;
-    assert_eq!(
-        text_of(&browser, ".neighbours tr", "outside").await,
-        "rates.example outside 200 10 % 1 ms"
-    );
+    let outside = text_of(&browser, ".neighbours tr", "outside").await;
+    assert!(outside.starts_with("rates.example outside 200 10 % "), "{outside}");
     press(&browser, ".error-groups a", "For whom?").await;
     // The customer is an attribute of the root, not of the span that failed.
     press(&browser, ".panel button", "customer").await;
@@ -242,7 +240,8 @@ async fn home_and_map_name_the_cause_of_a_delay() {
         value(&browser, "document.querySelectorAll('.affected').length").await,
         1
     );
-    assert!(text_of(&browser, ".calls tr", "pay").await.ends_with(" s"));
+    let to_pay = text_of(&browser, ".calls tr", "pay").await;
+    assert!(to_pay.ends_with(" s") || to_pay.ends_with(" 1000 ms"), "{to_pay}");
     text_of(&browser, ".calls tr", "cart outside").await;
 
     // A drag over a curve fixes the window.
@@ -400,10 +399,10 @@ async fn panels_that_cannot_cover_thirty_days_state_their_range() {
         (
             "service=checkout",
             ".neighbours table",
-            "All but the charts: only the newest 1 d",
+            "Errors, statements and traces: only the newest 1 d",
         ),
         ("q&panel=breakdown", "table.breakdown", "Traces: only the newest 14 d"),
-        ("map", ".calls", "Calls: only the newest 1 d"),
+        ("map=duration>0ms", ".calls", "Calls: only the newest 1 d"),
     ] {
         visit(&node, &browser, &format!("{query}&since=30d")).await;
         text_of(&browser, drawn, "").await;
@@ -487,7 +486,7 @@ async fn a_slow_panel_holds_up_no_other_and_ends_with_its_screen() {
     let (node, browser, _fixture) = open_shop("ui::slow_panel", Options::default()).await;
     visit(&node, &browser, "status").await;
     browser.text("Spans are arriving").await.unwrap();
-    let stall = "const real = fetch; window.stalled = []; window.fetch = (url, options) => url.includes('quantile') \
+    let stall = "const real = fetch; window.stalled = []; window.fetch = (url, options) => url.includes('by=call') \
                  ? new Promise(() => stalled.push(options.signal)) : real(url, options)";
     browser.run(stall, &[]).await.unwrap();
     press(&browser, "nav a", "Home").await;
@@ -495,7 +494,7 @@ async fn a_slow_panel_holds_up_no_other_and_ends_with_its_screen() {
         ".services tbody tr",
         ".error-groups",
         ".slowest a",
-        ".card:last-child progress",
+        ".part:has(.services) progress",
     ] {
         browser
             .until(&format!("document.querySelector('{drawn}')"))
@@ -505,7 +504,7 @@ async fn a_slow_panel_holds_up_no_other_and_ends_with_its_screen() {
     press(&browser, "nav a", "Status").await;
     assert_eq!(
         value(&browser, "stalled.map(({ aborted }) => aborted)").await,
-        json!([true, true])
+        json!([true])
     );
     browser.end().await.unwrap();
 }

@@ -57,6 +57,7 @@ files![
     "core/api_client.js",
     "core/comparison.js",
     "core/conventions.js",
+    "core/counts.js",
     "core/dom.js",
     "core/environment.js",
     "core/format.js",

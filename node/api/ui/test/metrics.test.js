@@ -4,13 +4,12 @@ import assert from 'node:assert/strict';
 import test from 'node:test';
 
 import './browser.js';
-import { peerName } from '../page/core/conventions.js';
 import { FAILURE } from '../page/core/requests.js';
 import { splitSymptom } from '../page/core/traceql.js';
 import { merged } from '../page/map/calls.js';
 import { groupErrors } from '../page/overview/error_groups.js';
 import { proposedAttributes } from '../page/search/breakdown.js';
-import { countOf, finished, measured, stepOf, trimmed } from '../page/core/metrics.js';
+import { finished, measured, stepOf } from '../page/core/metrics.js';
 
 /** @param {Record<string, string | number>} labels @param {number} value */
 const series = (labels, value) => ({ labels, value, points: [] });
@@ -33,10 +32,8 @@ test('series with gaps keep their times', () => {
 test('partial intervals are dropped', () => {
   const ends = [10_000, 20_000, 30_000, 40_000, 45_000];
   const rates = { series: [{ labels: {}, points: [1, 10, 10, 10, 10] }], ends };
-  assert.deepEqual(trimmed(rates, 9_000).series[0]?.points, [10, 10, 10, 10]);
   assert.deepEqual(finished(rates, 44_000).ends, [10_000, 20_000, 30_000, 40_000]);
   assert.deepEqual(finished(rates, 45_000).ends, ends);
-  assert.equal(countOf(rates.series[0], ends, 10), 360);
   assert.equal(stepOf(3600), 120);
 });
 
@@ -73,10 +70,6 @@ test('the calls between two vertices are one edge', () => {
     { ...call('pay', 100, 0.25, 9), q: '75', failed: '25' },
     call('db', 80, 0, 1),
   ]);
-});
-
-test('a peer is named without its port, and not by an IP address', () => {
-  assert.deepEqual(['cart:7070', 'cafe', '10.0.0.7:80', '[fe80::1]:80', 'fe80::1'].map(peerName), ['cart', 'cafe', '', '', '']);
 });
 
 test('errors of spans without a service have a valid query', () => {

@@ -1,11 +1,13 @@
-/** Tests of failures, environments, namespaces, releases and statements, built from series of the metrics API. */
+/** Tests of failures, environments, namespaces, releases and statements, built from the node's answers. */
 
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
 import './browser.js';
+import { endsOf, ratesOf } from '../page/core/counts.js';
 import { inEnvironment } from '../page/core/environment.js';
-import { servicesOf, unhealthyFirst, withFailures } from '../page/core/requests.js';
+import { unhealthyFirst } from '../page/core/requests.js';
+import { callOf } from '../page/map/calls.js';
 import { collapsed } from '../page/map/namespaces.js';
 import { releaseOf, rollouts } from '../page/service/pods.js';
 import { groupStatements } from '../page/service/statements.js';
@@ -16,29 +18,29 @@ test('the environment narrows every filter, and its name stays a value', () => {
   assert.equal(inEnvironment('} { .a', 'a'), '} { .a');
 });
 
-test('failures without a status are added to the steps of another answer', () => {
-  const { failed } = withFailures({ failed: [], ends: [20, 30, 34] }, { all: [{ points: [1, 2, 3, 4] }], ends: [10, 20, 30, 33] });
-  assert.deepEqual(failed, [{ points: [2, 3, 4] }]);
+test('a short last step has no false slope', () => {
+  const [counts, points] = [{ start: 0, end: 130, step: 60 }, [60, 130, 10]];
+  assert.deepEqual(ratesOf(counts, points), [1, 130 / 60, 2]);
+  assert.deepEqual(endsOf(counts, points), [60_000, 120_000, 130_000]);
 });
 
-test('a small service that answers 500 comes before a busy one with a few errors', () => {
-  const of = (name, kind, status, value) => ({
-    labels: { 'resource.service.name': name, 'resource.service.namespace': 'shop', kind, status },
-    value,
-  });
-  const spans = [
-    of('web', 'server', 'unset', 990),
-    of('web', 'server', 'error', 10),
-    of('web', 'client', 'error', 500),
-    of('pay', 'server', 'unset', 4),
-  ];
+test('a small service that fails comes before a busy one with a few errors', () => {
+  const counts = { web: [10, 1000], pay: [4, 4] };
   assert.deepEqual(
-    unhealthyFirst(servicesOf(spans, [spans[3]]), ({ failed, requests }) => [failed, requests]),
-    [
-      { name: 'pay', namespace: 'shop', requests: 4, failed: 4 },
-      { name: 'web', namespace: 'shop', requests: 1000, failed: 10 },
-    ],
+    unhealthyFirst(['web', 'pay'], (name) => counts[name]),
+    ['pay', 'web'],
   );
+});
+
+test('a call leads to the spans that show it', () => {
+  const of = (row) => callOf({ service: 'web', peer: 'a"b', count: 4, failed: 3, ...row }, '{ }');
+  const { from, to, q } = of({ type: 'consumes' });
+  assert.deepEqual(
+    [from, to, q.includes(String.raw`kind = consumer && (span.messaging.destination.name = "a\"b"`)],
+    ['a"b\tqueue', 'web', true],
+  );
+  const isAtClient = (failed) => of({ type: 'service', unanswered: { type: 'host', peer: 'h', failed } }).failed.includes('kind = client');
+  assert.deepEqual([1, 2].map(isAtClient), [false, true]);
 });
 
 test('services outside the open namespace become their namespace', () => {
@@ -51,18 +53,14 @@ test('services outside the open namespace become their namespace', () => {
 });
 
 test('a rollout and a rollback are marked, but no pause and no rare canary', () => {
-  const marks = (...all) =>
-    rollouts(
-      all.map((points, at) => ({ labels: { 'resource.service.version': `v${at}` }, points })),
-      5,
-    );
+  const marks = (...all) => rollouts(all.map((counts, at) => ({ release: `v${at}`, counts })));
   assert.deepEqual(marks([30, 10, 0, 0, 30], [0, 20, 30, 30, 0]), [
     { release: 'v0', at: 4 },
     { release: 'v1', at: 1 },
   ]);
   assert.deepEqual(marks([0, 30, 0, 0, 30]), []);
   assert.deepEqual(marks([99, 99, 99, 99, 99], [0, 1, 0, 0, 1]), []);
-  assert.equal(releaseOf({ labels: { 'resource.k8s.pod.name': 'pay-5d8f7c9b6-x2k4q' } }), '5d8f7c9b6');
+  assert.equal(releaseOf({ pod: 'pay-5d8f7c9b6-x2k4q' }), '5d8f7c9b6');
 });
 
 test('statements that differ in literals are one, by total time', () => {

@@ -49,7 +49,7 @@ export function open(root, state, context) {
   async function measure(q, range, step) {
     const answer = await queryMetrics(q, range.params, step);
     // Models without a price have a notice of their own.
-    lacks.push(...answer.lack.split('; ').filter((reason) => !reason.startsWith('no price for')));
+    if (answer.codes.some((code) => code !== 'unpriced')) lacks.push(answer.lack);
     return answer;
   }
 

@@ -1,8 +1,8 @@
 /** The header's choice of an environment. It is hidden while the spans name fewer than two. */
 
-import { fetchJson } from '../core/api_client.js';
+import { loadCounts } from '../core/counts.js';
 import { el, replace } from '../core/dom.js';
-import { ENVIRONMENT, hasEnvironment } from '../core/environment.js';
+import { hasEnvironment } from '../core/environment.js';
 import { acceptedReader } from '../core/settings.js';
 import { allowed } from '../core/time_range.js';
 import { go, read, windowOf } from '../core/url_state.js';
@@ -29,13 +29,11 @@ export function environmentPicker(select) {
 
   /** A failure is ignored, and the next screen asks again. */
   async function load() {
-    const [reader, { params }] = [acceptedReader(), allowed(allowed(windowOf(read())), 'search')];
-    const key = JSON.stringify([reader, params, Math.floor(Date.now() / LISTED_MS)]);
+    const [reader, range] = [acceptedReader(), allowed(windowOf(read()))];
+    const key = JSON.stringify([reader, range.params, Math.floor(Date.now() / LISTED_MS)]);
     if (!reader || key === known.key || !hasEnvironment(read())) return;
-    const lists = ENVIRONMENT.map((field) => fetchJson(`/api/v2/search/tag/${field}/values`, { ...params, limit: NAMES_MAX }));
-    /** @type {{ tagValues?: { value?: string }[] }[] | undefined} */
-    const answers = await Promise.all(lists).catch(() => undefined);
-    if (answers) known = { reader, key, names: answers.flatMap(({ tagValues = [] }) => tagValues.map(({ value = '' }) => value)) };
+    const counts = await loadCounts('service', range, { env: '' }).catch(() => undefined);
+    if (counts) known = { reader, key, names: counts.environments.slice(0, NAMES_MAX) };
     draw();
   }
 

@@ -17,8 +17,8 @@ export const shareLink = (share, q) =>
 /** The share of spans with the status error. @param {Series[]} series By status @param {string} filter */
 export const failedShare = (series, filter) => shareLink(total(failedOf(series)) / total(series), withFilter(filter, FAILED));
 
-/** @param {import('../core/requests.js').Rates} rates */
-export const failures = ({ all, failed, filter }) => shareLink(total(failed) / total(all), withFilter(filter, FAILURE));
+/** @param {import('../core/counts.js').Share | null | undefined} share @param {string} filter */
+export const failures = (share, filter) => shareLink(share ? share.failed / share.count : NaN, withFilter(filter, FAILURE));
 
 /** @typedef {(later: (load: () => Promise<void>) => void) => Child[]} Row `later` takes a query that completes its cells. */
 

@@ -56,7 +56,7 @@ export class ApiError extends Error {
 }
 
 /**
- * Fetches JSON from the node. `lack` is added as the reason for a partial answer, and `cursor` for the next page.
+ * Fetches JSON from the node. `lack` and `codes` are added as the reasons for a partial answer, and `cursor` for the next page.
  * @param {string} path as in `/api/search`
  * @param {Record<string, string | number | undefined>} [params]
  * @param {unknown} [body] sent with POST: a file as it is, anything else as JSON
@@ -67,7 +67,10 @@ export async function fetchJson(path, params = {}, body) {
   // Drops undefined parameters.
   const given = JSON.parse(JSON.stringify(params));
   const { tenant, env } = read();
-  if (env && hasEnvironment(read()) && QUERIES.test(path)) given.q = inEnvironment(given.q ?? '{ }', env);
+  if (env && hasEnvironment(read())) {
+    if (path === '/api/counts' || (path === '/api/compare' && !given.q)) given.env ??= env;
+    else if (QUERIES.test(path)) given.q = inEnvironment(given.q ?? '{ }', env);
+  }
   const token = sessionToken();
   const isFile = body instanceof Blob;
   /** @type {any} */
@@ -104,7 +107,11 @@ function answerOf(text, { headers, status }) {
   try {
     const answer = JSON.parse(text);
     const lack = (answer.status === 'PARTIAL' && answer.message) || (headers.get('X-Vivace-Partial') ?? '');
-    return Object.assign(answer, { lack, cursor: headers.get('X-Vivace-Cursor') });
+    return Object.assign(answer, {
+      lack,
+      codes: headers.get('X-Vivace-Partial-Code')?.split(', ') ?? [],
+      cursor: headers.get('X-Vivace-Cursor'),
+    });
   } catch {
     // The body is not JSON, typically because a proxy returned its login page.
     throw new ApiError(status, 'This answer is not from the node: a proxy in front of it has answered.', 'session');

@@ -10,9 +10,3 @@ export const ERROR_MESSAGE = ['error.message', 'exception.message', 'grpc.error_
 
 /** The attributes as TraceQL fields. @param {string[]} keys */
 export const ofSpan = (keys) => keys.map((key) => `span.${key}`);
-
-/** A peer's name without its port; empty for an IP address. @param {string} value */
-export function peerName(value) {
-  const name = value.replace(/:\d+$/, '');
-  return /^[\d.]*$|^\[|^[\da-f]*:[\da-f:]*$/i.test(name) ? '' : name;
-}

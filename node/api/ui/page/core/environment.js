@@ -5,7 +5,7 @@ import { literal, tokens, withFilter } from './traceql.js';
 export const ENVIRONMENT = ['resource.deployment.environment.name', 'resource.deployment.environment'];
 
 /** Whether a screen obeys the choice. A trace is shown whole, wherever it ran. @param {import('./url_state.js').State} state */
-export const hasEnvironment = ({ trace, file, status, usage, versions }) => (trace ?? file ?? status ?? usage ?? versions) === undefined;
+export const hasEnvironment = ({ trace, file, status, usage }) => (trace ?? file ?? status ?? usage) === undefined;
 
 /** @param {string} query @param {string} [name] Without it, the query stays as it is */
 export function inEnvironment(query, name) {

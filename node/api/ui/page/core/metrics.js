@@ -18,14 +18,19 @@ export const SERVICE = 'resource.service.name';
  * @param {Record<string, string | number>} when
  * @param {number} [step] seconds; without it there is one value for the whole window
  * @param {number} [exemplars] The most to return
- * @returns {Promise<Measured & { lack: string, exemplars: { labels: Series['labels'], value?: number, timestampMs: string }[] }>}
+ * @returns {Promise<Measured & { lack: string, codes: string[], exemplars: { labels: Series['labels'], value?: number, timestampMs: string }[] }>}
  */
 export async function queryMetrics(q, when, step, exemplars = 0) {
   const answer = await fetchJson(`/api/metrics/query${step ? '_range' : ''}`, { q, ...when, step: step && `${step}s`, exemplars });
   // The API reads `exemplars=0` as its default.
   /** @type {any[]} */
   const examples = ((exemplars && answer.series) || []).flatMap((/** @type {any} */ one) => one.exemplars ?? []);
-  return { ...measured(answer), lack: answer.lack, exemplars: examples.map((one) => ({ ...one, labels: labelsOf(one.labels) })) };
+  return {
+    ...measured(answer),
+    lack: answer.lack,
+    codes: answer.codes,
+    exemplars: examples.map((one) => ({ ...one, labels: labelsOf(one.labels) })),
+  };
 }
 
 /** Long integers are `BigInt`s, since they are often ids; arrays are `NaN`. @param {{ key: string, value?: any }[]} labels */
@@ -76,8 +81,8 @@ export const operationOf = keyOf('resource.service.name', 'name');
 /** @param {Series[]} series @param {Key} key */
 export const valuesBy = (series, key) => new Map(series.map((one) => [key(one), one.value ?? 0]));
 
-/** Whether an answer is partial because of `metrics_series_max`. @param {string} lack */
-export const hasTooManySeries = (lack) => lack.includes('metrics_series_max');
+/** Whether an answer is partial because of `metrics_series_max`. @param {string[]} codes */
+export const hasTooManySeries = (codes) => codes.includes('series');
 
 /** The sum of instant values. @param {Series[]} series */
 export const total = (series) => series.reduce((sum, { value = 0 }) => sum + value, 0);
@@ -118,32 +123,8 @@ const sliced = ({ series, ends }, first, end) => ({
 });
 
 /**
- * The steps that lie wholly after `fromMs`, where a window that fits the data begins: earlier ones are a false slope.
- * @param {Measured} measured
- * @param {number} fromMs
- */
-export function trimmed(measured, fromMs) {
-  const { ends } = measured;
-  const step = (ends[1] ?? 0) - (ends[0] ?? 0);
-  const first = ends.findIndex((end) => end - step >= fromMs - 1000);
-  return first < 0 || ends.length - first < 3 ? measured : sliced(measured, first);
-}
-
-/**
  * Leaves out the steps that end after `nowMs`, whose counts and sums are not yet complete.
  * @param {Measured} measured
  * @param {number} nowMs
  */
 export const finished = (measured, nowMs) => sliced(measured, 0, measured.ends.findLastIndex((end) => end <= nowMs) + 1);
-
-/**
- * The spans behind a series of rates. The rate of the step under way includes the end of the step before, which counts once.
- * @param {Pick<Series, 'points'>} series
- * @param {number[]} ends
- * @param {number} step seconds
- */
-export function countOf({ points }, ends, step) {
-  const passed = ((ends.at(-1) ?? 0) % (step * 1000)) / (step * 1000) || 1;
-  const repeated = (points.at(points.length > 1 ? -2 : -1) ?? 0) * (1 - passed);
-  return (totalOf({ points }) - repeated) * step;
-}

@@ -102,7 +102,7 @@ export function equals(field, value = 'nil') {
   return `${field} = ${typeof value === 'string' && !ENUMS.test(field) ? literal(value) : value}`;
 }
 
-/** The node's percentiles are exact to about 1 %. */
+/** The node's percentiles are exact to 2 %. */
 const PERCENTILE_MARGIN = 0.98;
 
 /** Selects spans from a percentile upwards, including the one that it was taken from. @param {string} field @param {number} seconds */
@@ -115,7 +115,8 @@ export const withoutHints = (query) => query.slice(0, tokens(query).find(({ text
 export const slowestFirst = (query) => `${withoutHints(query)} with(slowest=true)`;
 
 /** Conditions on a span's outcome rather than its identity. */
-const SYMPTOM = /^\(?((span:|trace:)?(duration|status|statusMessage)|traceDuration|(span|event)?\.(error\.|exception\.|grpc\.error_)\w+|[\w.]*status_code)\b/;
+const SYMPTOM =
+  /^\(?((span:|trace:)?(duration|status|statusMessage)|traceDuration|(span|event)?\.(error\.|exception\.|grpc\.error_)\w+|[\w.]*status_code)\b/;
 
 /**
  * Splits a single filter into the spans that it is about, and its conditions on their outcome. Other queries have no symptom.

@@ -11,13 +11,14 @@ import { go, href, read, windowOf } from '../core/url_state.js';
 import { changesLine, loadChanges } from '../components/changes.js';
 import { queryInput } from '../components/query_input.js';
 import { colourOf } from '../components/colour.js';
+import { loadCounts } from '../core/counts.js';
 import { el, replace, set, svg } from '../core/dom.js';
 import { count, counted, duration, percent } from '../core/format.js';
 import { layout } from './layout.js';
 import { collapsed, namespaceCards, namespaceName } from './namespaces.js';
 import { withProgress } from '../components/panel.js';
 import { pagedTable, refresh } from '../components/tables.js';
-import { countSpans, countUnmarked, ERRORS_BAD, servicesOf } from '../core/requests.js';
+import { ERRORS_BAD } from '../core/requests.js';
 import { allowed, rangeNote } from '../core/time_range.js';
 import { byHealth, callCells, callColumns, hasWait, loadCalls, vertexLabel } from './calls.js';
 import { attempt, partialNotice } from '../components/error_view.js';
@@ -78,34 +79,27 @@ export function open(root, state, context) {
 
   /** @type {Call[]} */
   let calls = [];
-  /** @type {Map<string, import('../core/requests.js').Service>} */
+  /** @type {Map<string, import('./namespaces.js').Service>} */
   let services = new Map();
   let isLoaded = false;
 
-  /** @param {import('../components/panel.js').OnProgress} onProgress */
-  async function load(onProgress) {
-    const range = allowed(window);
-    const [counting, unmarked] = [countSpans(filter, range), countUnmarked(filter, range)];
-    let mayHaveMessages = true;
-    async function loadServices() {
-      const { series, lack } = await counting;
-      mayHaveMessages = !!lack || series.some(({ labels }) => ['producer', 'consumer'].includes(labels.kind));
-      // `loadCalls` reports a failure of the second.
-      for (const more of [undefined, unmarked.catch(() => undefined)]) {
-        services = new Map(servicesOf(series, (await more)?.series ?? []).map((one) => [one.name, one]));
-        draw();
-      }
+  async function load() {
+    // A filter needs a scan.
+    const [only, range] = state.map ? [{ q: filter }, allowed(window)] : [{}, window];
+    const counting = loadCounts('service', range, only).then(({ rows, lack }) => {
+      services = new Map(
+        rows.map(({ service: name, namespace, count, failed }) => [name, { name, namespace, requests: Math.round(count), failed }]),
+      );
       replace(names, ...[...services.keys()].sort().map((value) => el('option', { value })));
-      return lack;
-    }
-    /** @type {Parameters<typeof loadCalls>[2]} */
-    const show = (found, done, all) => {
-      onProgress(done, all);
-      calls = found;
       draw();
-    };
-    const lacks = await Promise.all([loadServices(), loadCalls(filter, range, show, unmarked, () => mayHaveMessages)]);
-    replace(notes, rangeNote('Calls', window), partialNotice(...lacks.flat()));
+      return lack;
+    });
+    const calling = loadCalls(only, range, (found) => {
+      calls = found;
+      if (services.size > 0) draw();
+    });
+    const lacks = await Promise.all([counting, calling]);
+    replace(notes, range !== window && rangeNote('Calls', window), partialNotice(...lacks.flat()));
     isLoaded = true;
     draw();
   }
@@ -160,7 +154,7 @@ export function open(root, state, context) {
     set(body, { 'aria-busy': !isLoaded });
     if (isLoaded) context.announce(text);
     const isEmpty = isLoaded && wanted.length === 0;
-    const inputs = JSON.stringify([chosen, namespace, own, wanted.map((call) => call.calls), causes.length, isEmpty]);
+    const inputs = JSON.stringify([chosen, namespace, own, wanted.map((call) => [call.calls, call.wait]), causes.length, isEmpty]);
     if (inputs === drawn) return;
     drawn = inputs;
     const blamed = causes.map(({ service }) => service);
@@ -192,7 +186,7 @@ const isOnWay = ({ from, to }, causes) => causes.some(({ path }) => path.some((n
 
 /**
  * @param {Call[]} calls
- * @param {Map<string, import('../core/requests.js').Service>} services
+ * @param {Map<string, import('./namespaces.js').Service>} services
  * @param {Cause[]} causes
  * @param {number} room Pixels
  * @param {(service: string) => import('../core/dom.js').Props} link

@@ -1,6 +1,5 @@
 /** The map of many services: a card for each namespace, and calls with whole namespaces as their ends. */
 
-/** @import { Service } from '../core/requests.js' */
 /** @import { Changes } from '../core/url_state.js' */
 /** @import { Call } from './layout.js' */
 import { serviceLabel } from '../components/colour.js';
@@ -9,6 +8,8 @@ import { count, counted, percent } from '../core/format.js';
 import { ERRORS_BAD, unhealthyFirst } from '../core/requests.js';
 import { href } from '../core/url_state.js';
 import { merged } from './calls.js';
+
+/** @typedef {{ name: string, namespace: string, requests: number, failed: number }} Service */
 
 /** Services on all cards together, and the least on one. */
 const [LISTED, LISTED_MIN] = [60, 4];

@@ -153,7 +153,7 @@ async function countErrors(failed, params, step) {
     const countBy = (by) => queryMetrics(`${failed} !<< ${rest} | count_over_time() by (${SERVICE}, name, ${by})`, params, step);
     const detailed = await countBy(fields);
     // If the messages exceed the node's series limit, whole groups would be missing.
-    const isCut = hasTooManySeries(detailed.lack);
+    const isCut = hasTooManySeries(detailed.codes);
     const { series, ends, lack } = isCut ? await countBy(TYPES.slice(0, 3)) : detailed;
     all.lacks.push(lack || (detailed.lack && `error messages (${detailed.lack})`));
     if (rest === failed) all.ends = ends;

@@ -1,25 +1,24 @@
 /**
  * The frame of home and of a service's page: the empty state, the refresh of a window that ends now, and the panels that both have.
  *
- * Each round searches the newest traces, which also tells whether the reader is signed in and the window has spans. It then
- * starts every panel that is not still loading, and waits for none.
+ * Each round loads the counts and searches the newest traces, which also tells whether the reader is signed in and the window has
+ * spans. The panels that scan start after the counts, so that they do not compete for the node. Nothing waits for them.
  */
 
 /** @import { Panel } from '../components/panel.js' */
-/** @import { State, Window } from '../core/url_state.js' */
+/** @import { State } from '../core/url_state.js' */
 import { changesView, loadChanges, unknown } from '../components/changes.js';
 import { commands, nearest, nothingIn } from '../components/empty_state.js';
 import { attempt, partialNotice } from '../components/error_view.js';
 import { panel, withProgress } from '../components/panel.js';
 import { pagedTable, refresh } from '../components/tables.js';
-import { fetchJson, pause } from '../core/api_client.js';
+import { fetchJson, pause, rethrowAbort } from '../core/api_client.js';
+import { loadServices } from '../core/counts.js';
 import { el, replace } from '../core/dom.js';
 import { clock } from '../core/format.js';
-import { total } from '../core/metrics.js';
-import { measure } from '../core/requests.js';
 import { loadSettings, settings } from '../core/settings.js';
 import { thinningNote } from '../core/thinning.js';
-import { allowed, fitted, rangeNote } from '../core/time_range.js';
+import { allowed, rangeNote } from '../core/time_range.js';
 import { edges, href, windowOf } from '../core/url_state.js';
 import { ERROR_COLUMNS, errorRows } from './error_groups.js';
 import { unfinishedSpans } from './running_now.js';
@@ -30,8 +29,8 @@ const REFRESH_MS = 10_000;
 const REFRESHES_PER_WINDOW = 1440;
 /** Poll interval while the window is empty. */
 const WAIT_MS = 2000;
-/** The panels start without the newest traces after this time. */
-const PATIENCE_MS = 500;
+/** Scans start after this time even without the counts and the newest traces. */
+const PATIENCE_MS = 1500;
 /** Changes are looked for at most this often, and costly panels are refreshed this often. */
 const [CHANGES_MS, COSTLY_MS] = [30_000, 120_000];
 
@@ -49,20 +48,26 @@ export function liveScreen(root, state, context, spans) {
   const window = () => windowOf(state);
   const recent = () => allowed(allowed(window()), 'search');
 
-  /** @type {Promise<Window> | undefined} */
-  let fitting;
-  /** The range of charts and rates. Panels that ask at the same time share its queries. */
-  const range = () => (fitting ??= fitRange().finally(() => (fitting = undefined)));
-  async function fitRange() {
-    const fit = await fitted(state);
+  /** The counts by service of the latest round, and the range of its panels. @type {ReturnType<typeof loadServices> | undefined} */
+  let loaded;
+  let isLoading = false;
+  async function load() {
+    const whole = window();
+    isLoading = true;
+    const found = await loadServices(whole, state.service, !state.since && !state.start).finally(() => (isLoading = false));
+    const toWhole = el('a', { href: href({ ...state, since: '1h' }) }, 'Whole hour');
     refresh(
       note,
-      fit
-        ? [`Since ${clock(edges(fit)[0])}, the first span of this hour. `, el('a', { href: href({ ...state, since: '1h' }) }, 'Whole hour')]
-        : thinningNote(window()) + rangeNote(isAll ? 'Error groups and traces' : 'All but the charts', window()) || null,
+      found.range === whole
+        ? thinningNote(whole) + rangeNote(isAll ? 'Error groups and traces' : 'Errors, statements and traces', whole) || null
+        : [`Since ${clock(edges(found.range)[0])}, the first request of this hour. `, toWhole],
     );
-    return fit ?? window();
+    return found;
   }
+  const counts = async () => (await (loaded = isLoading && loaded ? loaded : load())).counts;
+  /** If the counts fail, their own panel says so. */
+  const latest = async () => (await loaded?.catch(rethrowAbort)) || undefined;
+  const range = async () => (!state.since && !state.start && (await latest())?.range) || window();
 
   let changesAskedAt = -Infinity;
   const causes = el('div', el('p.soft', 'Looking for changes…'));
@@ -99,8 +104,7 @@ export function liveScreen(root, state, context, spans) {
   const newest = el('section.part', el('h2', 'Newest traces'), newestList);
 
   /** Whether a long window has spans before its searchable part. */
-  const hasOlderSpans = async () =>
-    recent().seconds < window().seconds && total((await measure(`${spans} | count_over_time()`, window())).series) > 0;
+  const hasOlderSpans = async () => recent().seconds < window().seconds && (await counts()).rows.length > 0;
 
   async function drawNothing() {
     replace(note);
@@ -123,21 +127,24 @@ export function liveScreen(root, state, context, spans) {
 
   /**
    * @param {import('../core/dom.js').Child} layout
-   * @param {Panel[]} own The screen's panels, the most urgent first: a browser sends six requests at a time
-   * @param {Panel[]} [costly] Those that take many queries and rarely change
+   * @param {Panel[]} counted The panels that show counts; the first asks for `counts`
+   * @param {Panel[]} scanning
+   * @param {Panel[]} [costly] Those that scan much and rarely change
    */
-  function start(layout, own, costly = []) {
+  function start(layout, counted, scanning, costly = []) {
     replace(root, problems, partial, nothing, note, replace(content, layout));
-    const main = [...own, errors, changes];
+    const main = [errors, changes, ...scanning];
     let costlyAt = -Infinity;
-    [...main, ...costly, unfinished].forEach(follow);
+    [...counted, ...main, ...costly, unfinished].forEach(follow);
 
-    function loadPanels() {
+    /** A panel rests as long as it has loaded, so that an open page does not keep the node busy. @param {Panel[]} some */
+    const loadDue = (some) => Promise.all(some.filter(({ restedAtMs }) => restedAtMs <= Date.now()).map((one) => one.load()));
+
+    /** @param {Promise<unknown>} counting */
+    function startScans(counting) {
       const areDue = Date.now() - costlyAt >= COSTLY_MS;
       if (areDue) costlyAt = Date.now();
-      // A panel rests as long as it has loaded, so that an open page does not keep the node busy.
-      const due = [...main, ...(areDue ? costly : [])].filter(({ restedAtMs }) => restedAtMs <= Date.now());
-      Promise.all(due.map((one) => one.load())).then(() => (content.ariaBusy = 'false'));
+      Promise.all([counting, loadDue([...main, ...(areDue ? costly : [])])]).then(() => (content.ariaBusy = 'false'));
     }
 
     attempt(problems, async () => {
@@ -145,9 +152,15 @@ export function liveScreen(root, state, context, spans) {
       costlyAt = changesAskedAt = -Infinity;
       for (const one of panels) one.restedAtMs = 0;
       for (;;) {
+        const counting = content.hidden ? undefined : loadDue(counted);
         const searching = withProgress(newest, () => searchTraces(spans, recent()));
-        const isLate = !content.hidden && !(await Promise.race([searching, pause(PATIENCE_MS)]));
-        if (isLate) loadPanels();
+        // Without spans, nothing waits for the counts.
+        const both = searching.then(async ({ entries }) => entries.length === 0 || (await counting));
+        both.catch(() => {});
+        const isLate = counting && !(await Promise.race([both, pause(PATIENCE_MS)]));
+        // Throws if the screen was left meanwhile, which panels do not.
+        await pause(0);
+        if (isLate) startScans(counting);
         const found = await searching;
         const isEmpty = found.entries.length === 0 && !(await hasOlderSpans());
         if (isEmpty !== content.hidden) {
@@ -158,11 +171,12 @@ export function liveScreen(root, state, context, spans) {
         }
         if (isEmpty) {
           costlyAt = -Infinity;
+          for (const one of counted) one.restedAtMs = 0;
           await drawNothing();
         } else {
           replace(nothing);
           refresh(newestList, listItems(found.entries));
-          if (!isLate) loadPanels();
+          if (!isLate) startScans(counting ?? loadDue(counted));
         }
         ({ lack } = found);
         drawLacks();
@@ -175,5 +189,5 @@ export function liveScreen(root, state, context, spans) {
     });
   }
 
-  return { start, follow, range, recent, newest, changes: changes.element, errors: errors.element, unfinished: unfinishedPlace };
+  return { start, counts, latest, range, recent, newest, changes: changes.element, errors: errors.element, unfinished: unfinishedPlace };
 }

@@ -4,15 +4,13 @@
  * The charts and the table cover any window. The other parts cover its newest `metrics_range_max`.
  */
 
-/** @import { Rates } from '../core/requests.js' */
 import { serviceLabel } from '../components/colour.js';
 import { panel } from '../components/panel.js';
 import { refresh } from '../components/tables.js';
+import { loadCounts, together } from '../core/counts.js';
 import { el } from '../core/dom.js';
-import { SERVICE, total } from '../core/metrics.js';
-import { INCOMING, loadQuantiles, loadTraffic, ofKinds, OUTGOING, ROOT, splitBy, withKinds } from '../core/requests.js';
-import { allowed } from '../core/time_range.js';
-import { href, windowOf } from '../core/url_state.js';
+import { OUTGOING, requestsOf, ROOT, withKinds } from '../core/requests.js';
+import { href } from '../core/url_state.js';
 import { requestCharts } from './charts.js';
 import { liveScreen } from './live_screen.js';
 import { requestsTable } from './requests_table.js';
@@ -21,34 +19,28 @@ import { listItems, searchTraces } from './trace_lists.js';
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
   const screen = liveScreen(root, state, context, '{ }');
-  const [window, requests] = [windowOf(state), withKinds('{ }', INCOMING)];
-  // A request counts once, however many services it passes. The summaries of version 0.1 know no roots.
-  const ofRoots = allowed(window) === window ? [`{ ${ROOT} }`] : [];
-  const table = requestsTable('Service', SERVICE, [0.95], ({ name }) => el('a', { href: href({ service: name }) }, serviceLabel(name)));
-
-  /** A service that answers nobody, such as a job, has its roots as requests. @param {Rates} spans @param {Rates} [roots] */
-  function drawTable(spans, roots) {
-    const begun = roots && splitBy(roots, SERVICE);
-    table.showRates(
-      Array.from(splitBy(spans, SERVICE), ([name, own]) => {
-        const served = ofKinds(own, INCOMING);
-        return { name, served: (served.all.length === 0 && begun?.get(name)) || served, sent: ofKinds(own, OUTGOING) };
-      }),
-    );
-  }
-
-  const charts = requestCharts([...ofRoots, requests], screen.range, async (show) =>
-    loadTraffic(['{ }', ...ofRoots], SERVICE, await screen.range(), ([spans, roots]) => {
-      const [served, hasRoots] = [ofKinds(spans, INCOMING), roots?.all.length > 0];
-      // While no root fails, the errors of the services below are shown.
-      const judged = hasRoots && (total(roots.failed) > 0 || served.all.length === 0) ? roots : served;
-      show(hasRoots ? roots : served, judged, ofKinds(spans, OUTGOING), hasRoots ? 'Requests' : 'Requests to all services');
-      drawTable(spans, roots);
-    }),
-  );
+  const table = requestsTable('Service', ['p95'], (name) => el('a', { href: href({ service: name }) }, serviceLabel(name)));
+  const charts = requestCharts();
+  const requests = panel('', charts.element, async () => {
+    const counts = await screen.counts();
+    const served = {
+      curves: counts.all,
+      filter: requestsOf(
+        '{ }',
+        counts.rows.some((row) => row.isIncoming),
+      ),
+    };
+    // A request counts once, however many services it passes. While no root fails, the errors of the services below are shown.
+    const roots = { curves: counts.roots, filter: `{ ${ROOT} }` };
+    if (counts.roots) charts.show(counts, roots, counts.roots.failed > 0 ? roots : served);
+    else charts.show(counts, served, served, 'Requests to all services');
+    table.show(counts);
+    return [counts.lack];
+  });
   const services = panel('', table.content, async () => {
-    const { series, lack } = await loadQuantiles(requests, [SERVICE], [0.95], await screen.range());
-    table.showQuantiles(series);
+    const { callers, lack } = await loadCounts('call', await screen.range());
+    table.showCalls(callers);
+    charts.showCalls(together(callers), withKinds('{ }', OUTGOING));
     return [lack];
   });
   const list = el('ol.traces.slowest');
@@ -59,7 +51,8 @@ export function open(root, state, context) {
   });
 
   screen.start(
-    [screen.changes, charts.element, screen.errors, services.element, screen.unfinished, el('div.two', screen.newest, slowest.element)],
-    [...charts.panels, services, slowest],
+    [screen.changes, requests.element, screen.errors, services.element, screen.unfinished, el('div.two', screen.newest, slowest.element)],
+    [requests, services],
+    [slowest],
   );
 }

@@ -53,8 +53,8 @@ export async function searchTraces(filter, { params }, isSlowest = false) {
 export async function slowestSpans(filter, window, [least = 0, ...higher]) {
   const slow = withFilter(filter, `duration >= ${durationLiteral(least)}`);
   const q = `${slow} | max_over_time(duration) by (trace:id, span:id, ${SERVICE}, name) | topk(${LOADED})`;
-  const { series, lack } = await queryMetrics(q, window.params);
-  if (hasTooManySeries(lack) && higher.length > 0) return slowestSpans(filter, window, higher);
+  const { series, lack, codes } = await queryMetrics(q, window.params);
+  if (hasTooManySeries(codes) && higher.length > 0) return slowestSpans(filter, window, higher);
   const entries = series.map(({ labels, value = 0 }) => ({
     trace: labels['trace:id'],
     span: labels['span:id'],

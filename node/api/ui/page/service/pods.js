@@ -1,38 +1,41 @@
 /** The pods and releases that have served a service's requests, and the moments at which a release began to. */
 
 /** @import { Mark } from '../components/line_chart.js' */
-/** @import { Series } from '../core/metrics.js' */
+/** @import { Row } from '../core/counts.js' */
 /** @import { Window } from '../core/url_state.js' */
 import { sparkline } from '../components/line_chart.js';
 import { panel } from '../components/panel.js';
-import { pagedTable, shareLink } from '../components/tables.js';
+import { failures, pagedTable } from '../components/tables.js';
+import { endsOf, loadCounts, ratesOf, together } from '../core/counts.js';
 import { el } from '../core/dom.js';
 import { clock, count, inSeconds } from '../core/format.js';
-import { firstLabel, sum, totalOf } from '../core/metrics.js';
-import { FAILURE, loadPods, POD, RELEASE, unhealthyFirst } from '../core/requests.js';
-import { equals, withFilter } from '../core/traceql.js';
-import { edges, href } from '../core/url_state.js';
+import { totalOf } from '../core/metrics.js';
+import { requestsOf, unhealthyFirst } from '../core/requests.js';
+import { equals, serviceIs, withFilter } from '../core/traceql.js';
+import { href } from '../core/url_state.js';
+
+const POD = ['resource.k8s.pod.name', 'resource.host.name', 'resource.service.instance.id'];
+const RELEASE = ['resource.service.version', 'resource.container.image.tag'];
 
 /** A release is new, or back, if at its later share it would have served this many requests while it served none. */
 const [NEW_MIN, BACK_MIN] = [5, 20];
 
-/** The version, else the hash of the pod's template. @param {Pick<Series, 'labels'>} series */
-export const releaseOf = ({ labels }) => firstLabel(labels, RELEASE)[1] || (/-([a-z\d]{8,10})-[a-z\d]{5}$/.exec(labels[POD[0]])?.[1] ?? '');
+/** The version, else the hash of the pod's template. @param {Row} row */
+export const releaseOf = ({ pod, release }) => release || (/-([a-z\d]{8,10})-[a-z\d]{5}$/.exec(pod)?.[1] ?? '');
 
-/** @param {Series} series */
-const podOf = ({ labels }) => firstLabel(labels, POD)[1];
+/** @param {Row[]} rows */
+const sum = (rows) => (rows[0]?.counts ?? []).map((_, at) => rows.reduce((all, { counts }) => all + counts[at], 0));
 
 /**
  * The steps in which a release took over requests from another: rollouts and rollbacks. Pure.
- * @param {Series[]} series Counts of requests
- * @param {number} length
+ * @param {Row[]} rows
  */
-export function rollouts(series, length) {
-  const all = sum(series, length);
+export function rollouts(rows) {
+  const all = sum(rows);
   /** @param {number[]} points @param {number} from @param {number} to */
   const between = (points, from, to) => totalOf({ points: points.slice(from, to) });
-  return Array.from(Map.groupBy(series, releaseOf)).flatMap(([release, own]) => {
-    const points = sum(own, length);
+  return Array.from(Map.groupBy(rows, releaseOf)).flatMap(([release, own]) => {
+    const points = sum(own);
     const end = points.findLastIndex(Boolean) + 1;
     const active = points.flatMap((point, at) => (point > 0 ? at : []));
     return active.flatMap((at, index) => {
@@ -44,54 +47,44 @@ export function rollouts(series, length) {
 
 /**
  * @param {string} service
- * @param {string[]} filters The requests are the spans of the first that has any
  * @param {() => Promise<Window>} rangeOf
  * @param {(marks: Mark[]) => void} mark
  */
-export function podsPanel(service, filters, rangeOf, mark) {
+export function podsPanel(service, rangeOf, mark) {
   const columns = { Requests: 'number', 'Over time': 'curve', Errors: 'number', 'First seen': '', 'Last seen': '' };
   const pods = pagedTable('pods', { Pod: '', Release: '', p95: 'number', ...columns }, 8, 'Its spans name no pod, host or instance.');
   const releases = pagedTable('releases', { Release: '', Pods: 'number', ...columns }, 4, 'Its spans have no service.version.');
   return panel('', [el('h2', 'Pods'), pods.element, el('h2.later', 'Releases'), releases.element], async () => {
-    const range = await rangeOf();
-    const { filter, series, ends, step, failed, slow, lacks } = await loadPods(filters, range);
-    mark(rollouts(series, ends.length).map(({ release, at }) => ({ ms: ends[at] - step * 1000, text: release })));
+    const counts = await loadCounts('pod', await rangeOf(), { service, steps: 120 });
+    const { rows, start, step, lack } = counts;
+    /** @param {number} at */
+    const startOf = (at) => (start + at * step) * 1000;
+    mark(rollouts(rows).map(({ release, at }) => ({ ms: startOf(at), text: release })));
 
-    /** @param {(series: Series) => string} key @param {string[]} fields */
+    /** @param {(row: Row) => string} key @param {string[]} fields */
     function groups(key, fields) {
-      const failures = Map.groupBy(failed, key);
-      const all = Array.from(Map.groupBy(series, key), ([name, own]) => {
-        const [points, [field]] = [sum(own, ends.length), firstLabel(own[0].labels, fields)];
-        const q = withFilter(filter, field ? equals(field, name) : `${POD[0]} =~ ".*-${name}-.*"`);
-        return {
-          name,
-          own,
-          points,
-          q,
-          requests: totalOf({ points }),
-          errors: totalOf({ points: (failures.get(name) ?? []).map(totalOf) }),
-        };
+      const all = Array.from(Map.groupBy(rows, key), ([name, own]) => {
+        const isHash = fields === RELEASE && !own[0].release;
+        const condition = isHash ? `${POD[0]} =~ ".*-${name}-.*"` : `(${fields.map((field) => equals(field, name)).join(' || ')})`;
+        const q = withFilter(requestsOf(`{ ${serviceIs(service)} }`, own[0].isIncoming), condition);
+        return { name, own, points: sum(own), q, share: together(own) };
       });
-      return all.filter(({ name, requests }) => name && requests > 0);
+      return all.filter(({ name }) => name);
     }
     /** @param {ReturnType<typeof groups>[0]} group */
-    function cells({ points, q, requests, errors }) {
-      const [from, to] = edges(range);
-      const first = ends[points.findIndex(Boolean)] - step * 1000;
-      return [
-        count(requests),
-        sparkline(points),
-        shareLink(errors / requests, withFilter(q, FAILURE)),
-        el('time', first <= from ? 'from the start' : clock(first)),
-        el('time', clock(Math.min(to, ends[points.findLastIndex(Boolean)]))),
-      ];
-    }
-    const p95 = Map.groupBy(slow, podOf);
+    const cells = ({ points, q, share }) => [
+      count(Math.round(share.count)),
+      sparkline(ratesOf(counts, points)),
+      failures(share, q),
+      el('time', points[0] > 0 ? 'from the start' : clock(startOf(points.findIndex(Boolean)))),
+      el('time', clock(endsOf(counts, points)[points.findLastIndex(Boolean)] ?? startOf(0))),
+    ];
+    const byPod = groups(({ pod }) => pod, POD);
     await pods.show(
-      unhealthyFirst(groups(podOf, POD), ({ errors, requests }) => [errors, requests]).map((pod) => () => [
+      unhealthyFirst(byPod, ({ share }) => [share.failed, share.count]).map((pod) => () => [
         el('a.cut', { href: href({ q: pod.q }), title: pod.name }, pod.name),
         [...new Set(pod.own.map(releaseOf))].join(', ') || '–',
-        inSeconds(Math.max(...(p95.get(pod.name) ?? []).map(({ value = 0 }) => value))),
+        inSeconds(Math.max(...pod.own.map(({ p95 }) => p95))),
         ...cells(pod),
       ]),
     );
@@ -103,10 +96,10 @@ export function podsPanel(service, filters, rangeOf, mark) {
           el('a.cut', { href: href({ q: one.q }) }, one.name),
           newestFirst.length > 1 && el('a', { href: href({ versions: service, new: one.name }) }, 'Compare'),
         ),
-        new Set(one.own.map(podOf).filter(Boolean)).size || '–',
+        new Set(one.own.map(({ pod }) => pod).filter(Boolean)).size || '–',
         ...cells(one),
       ]),
     );
-    return lacks;
+    return [lack];
   });
 }

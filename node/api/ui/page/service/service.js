@@ -3,10 +3,9 @@
 import { serviceLabel } from '../components/colour.js';
 import { panel } from '../components/panel.js';
 import { refresh } from '../components/tables.js';
+import { loadCounts, together } from '../core/counts.js';
 import { el, set } from '../core/dom.js';
-import { SERVICE } from '../core/metrics.js';
-import { firstWithSpans, INCOMING, loadQuantiles, loadTraffic, ofKinds, OUTGOING, requestsOf, splitBy } from '../core/requests.js';
-import { allowed } from '../core/time_range.js';
+import { OUTGOING, requestsOf, withKinds } from '../core/requests.js';
 import { serviceIs } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
 import { neighboursPanel } from '../map/calls.js';
@@ -17,59 +16,48 @@ import { listItems, slowestSpans } from '../overview/trace_lists.js';
 import { podsPanel } from './pods.js';
 import { statementsPanel } from './statements.js';
 
-const QUANTILES = [0.5, 0.95, 0.99];
+/** Steps of the curve of an endpoint. A day then has hours, which are cheaper to read. */
+const STEPS = 30;
 
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
   const { service = '' } = state;
   const spans = `{ ${serviceIs(service)} }`;
-  const candidates = requestsOf(spans);
   const screen = liveScreen(root, state, context, spans);
-  const scanned = async () => allowed(await screen.range());
-  const forWhom = el('a', { href: href({ q: candidates[0], panel: 'breakdown' }) }, 'For whom?');
+  const forWhom = el('a', { href: href({ q: requestsOf(spans), panel: 'breakdown' }) }, 'For whom?');
   context.title(service);
 
-  /** The slowest requests are sought above the highest percentiles, if there are too many. */
-  let slow = { filter: spans, thresholds: [0] };
   const list = el('ol.traces.slowest');
   const slowest = panel('', [el('h2', 'Slowest requests'), list], async () => {
-    const { entries, lack } = await slowestSpans(slow.filter, screen.recent(), slow.thresholds);
+    const row = (await screen.latest())?.counts.rows[0];
+    // They are sought above the highest percentiles, if there are too many.
+    const thresholds = row ? [0, row.p99, row.p9999].map((seconds) => 0.97 * seconds) : [0];
+    const { entries, lack } = await slowestSpans(requestsOf(spans, row?.isIncoming), screen.recent(), thresholds);
     refresh(list, listItems(entries));
     return [lack];
   });
-  screen.follow(slowest);
 
-  const charts = requestCharts(
-    candidates,
-    screen.range,
-    async (show) =>
-      loadTraffic([spans, candidates[1]], SERVICE, await screen.range(), ([all, roots]) => {
-        const served = ofKinds(all, INCOMING);
-        const requests = served.all.length > 0 ? served : roots;
-        show(requests, requests, ofKinds(all, OUTGOING));
-      }),
-    (filter, seconds) => {
-      set(forWhom, { href: href({ q: filter, panel: 'breakdown' }) });
-      slow = { filter, thresholds: [0, ...seconds.slice(2)] };
-      slowest.load();
-    },
-  );
-
-  const table = requestsTable('Endpoint', 'name', QUANTILES, ({ name, served }) =>
-    el('a.cut', { href: href({ q: served.filter }), title: name }, name || '(no name)'),
-  );
-  const endpoints = panel('', table.content, async () => {
-    const range = await scanned();
-    const { filter, series, lack } = await firstWithSpans(candidates, (one) => loadQuantiles(one, ['name'], QUANTILES, range));
-    table.showQuantiles(series);
-    const lacks = await loadTraffic([filter], 'name', range, ([rates]) =>
-      table.showRates(Array.from(splitBy(rates, 'name'), ([name, served]) => ({ name, served }))),
-    );
-    return [lack, ...lacks];
+  const charts = requestCharts();
+  const requests = panel('', charts.element, async () => {
+    const counts = await screen.counts();
+    const served = { curves: counts.all, filter: requestsOf(spans, counts.rows[0]?.isIncoming) };
+    charts.show(counts, served, served);
+    set(forWhom, { href: href({ q: served.filter, panel: 'breakdown' }) });
+    return [counts.lack];
   });
 
-  const pods = podsPanel(service, candidates, scanned, charts.mark);
-  const costly = [neighboursPanel(service, screen.recent), statementsPanel(spans, screen.recent)];
+  const table = requestsTable('Endpoint', ['p50', 'p95', 'p99'], (name, q) =>
+    el('a.cut', { href: href({ q }), title: name }, name || '(no name)'),
+  );
+  const endpoints = panel('', table.content, async () => {
+    const counts = await loadCounts('operation', await screen.range(), { service, steps: STEPS });
+    table.show(counts);
+    return [counts.lack];
+  });
+
+  const pods = podsPanel(service, screen.range, charts.mark);
+  const neighbours = neighboursPanel(service, screen.range, (callers) => charts.showCalls(together(callers), withKinds(spans, OUTGOING)));
+  const statements = statementsPanel(spans, screen.recent);
   const head = el(
     'div.trace-head',
     el('h1', serviceLabel(service)),
@@ -80,11 +68,12 @@ export function open(root, state, context) {
   );
   screen.start(
     [
-      [head, screen.changes, charts.element, endpoints.element, screen.errors],
-      [...costly, pods].map(({ element }) => element),
+      [head, screen.changes, requests.element, endpoints.element, screen.errors],
+      [neighbours, statements, pods].map(({ element }) => element),
       [screen.unfinished, el('div.two', screen.newest, slowest.element)],
     ],
-    [...charts.panels, endpoints, pods],
-    costly,
+    [requests, endpoints, neighbours, pods],
+    [slowest],
+    [statements],
   );
 }
