@@ -242,7 +242,7 @@ fn compare(observed: &Observed, windows: Windows, thresholds: &Thresholds, level
         together: true,
         timed_min: new_min,
     };
-    let effects = effects(differences(tables.iter().chain(&parts), &rules), &rules);
+    let effects = effects(differences(tables.iter().chain(&parts), &rules));
     let suspects = causes::suspects(observed, &parts, &effects, &totals);
     let causes = report::causes(observed, &suspects, &effects, windows, &rules);
     let notes = report::notes(observed, &suspects, &effects, windows, &rules);

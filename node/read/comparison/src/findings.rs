@@ -34,16 +34,16 @@ pub(crate) struct Effect<'a> {
 }
 
 /// One effect for each fact, ordered by operation. Where both quantiles differ, the median is reported.
-pub(crate) fn effects<'a>(mut differences: Vec<Difference<'a>>, rules: &Rules<'_>) -> Vec<Effect<'a>> {
+pub(crate) fn effects<'a>(mut differences: Vec<Difference<'a>>) -> Vec<Effect<'a>> {
     let key = |one: &Difference<'a>| (one.table.operation, one.column.fact, one.column.measure);
     differences.sort_by_key(|one| (key(one), one.quantile != MEDIAN));
     differences.dedup_by_key(|one| key(one));
-    differences.into_iter().map(|one| Effect::of(one, rules)).collect()
+    differences.into_iter().map(Effect::of).collect()
 }
 
 /// `service` is the service of a rollout, whose facts do not include one.
 pub(crate) fn findings(differences: Vec<Difference<'_>>, rules: &Rules<'_>, service: &str) -> Vec<Finding> {
-    let effects = effects(differences, rules);
+    let effects = effects(differences);
     let mut ranked = Vec::new();
     for effects in effects.chunk_by(|one, next| one.difference.table.operation == next.difference.table.operation) {
         let of = |measure| effects.iter().filter(move |effect| effect.measure == measure);
@@ -92,7 +92,7 @@ pub(crate) fn findings(differences: Vec<Difference<'_>>, rules: &Rules<'_>, serv
 }
 
 impl<'a> Effect<'a> {
-    fn of(difference: Difference<'a>, rules: &Rules<'_>) -> Self {
+    fn of(difference: Difference<'a>) -> Self {
         let Difference {
             table, column, limit, ..
         } = difference;
@@ -120,11 +120,10 @@ impl<'a> Effect<'a> {
                 new > 1.0 && after - before >= new / 2.0
             }
             // Time also moves between spans, when a concurrent call gets faster or a span is no longer recorded.
-            Measure::Transit if fact.service.is_empty() => rules.together && new - old >= before / 2.0,
-            Measure::Time | Measure::Own | Measure::Transit => rules.together && after - before >= (new - old) / 4.0,
+            Measure::Transit if fact.service.is_empty() => new - old >= before / 2.0,
+            Measure::Time | Measure::Own | Measure::Transit => after - before >= (new - old) / 4.0,
             // A call without a target that took no time with it may only have lost its instrumentation.
             Measure::Missing => !fact.detail.is_empty() || after < before * 0.9,
-            Measure::Duration => rules.together,
             // The first calls to a model are a feature, or new instrumentation.
             Measure::Steps | Measure::Tokens => column.old > 0,
             Measure::Attribute => false,

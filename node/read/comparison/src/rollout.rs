@@ -4,7 +4,7 @@
 //! therefore does not make more harmless rollouts fail.
 
 use crate::MINUTE;
-use crate::answer::{Answer, Finding, Outcome, Sides, Verdict, rounded};
+use crate::answer::{Answer, Finding, Kind, Outcome, Sides, Verdict, rounded};
 pub use crate::differences::Thresholds;
 use crate::differences::{OLD_MIN, Rules, Subject, TIMED_MIN, differences};
 use crate::facts::{Request, Requests};
@@ -79,13 +79,24 @@ pub fn judge(heading: Answer, requests: &Requests, checkpoint: Checkpoint, thres
     let (confirmed, unconfirmed) = differences(tables.iter().chain(&vanished), &rules)
         .into_iter()
         .partition(|one| one.is_confirmed);
-    let [findings, unconfirmed_findings] =
+    let [mut findings, unconfirmed_findings] =
         [confirmed, unconfirmed].map(|some| findings(some, &rules, &heading.service));
+    // Without old pods beside them, the new ones may be slow because everything is. That neither fails nor passes.
+    let mut slower = None;
+    for finding in &mut findings {
+        if !rules.together && finding.kind == Kind::Time && std::mem::take(&mut finding.fails) {
+            slower.get_or_insert_with(|| finding.message.clone());
+        }
+    }
+    findings.sort_by_key(|finding| !finding.fails);
     let compared = compared_share(&tables, is_compared);
     let counts = request_counts(&tables);
 
     let (verdict, message) = if let Some(finding) = findings.iter().find(|finding| finding.fails) {
         (Verdict::Fail, finding.message.clone())
+    } else if let Some(message) = slower {
+        let advice = "no old pod runs beside the new ones to show that the release is the reason; roll back, or name it in ignore";
+        (Verdict::Inconclusive, format!("{message}, but {advice}"))
     } else if let Some(Finding { message, .. }) = unconfirmed_findings.iter().find(|finding| finding.fails) {
         let message = format!("{message}, but the old pods may do the same now; wait for more of their requests");
         (Verdict::Inconclusive, message)

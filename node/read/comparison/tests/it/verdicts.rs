@@ -62,6 +62,11 @@ fn some_findings_are_only_reported() {
         ),
         (
             answer(PLAIN, 101, SLOW, &[]),
+            Verdict::Inconclusive,
+            "Get: waits 45 ms for SELECT instead of 5",
+        ),
+        (
+            answer(PLAIN, 101, SLOW, &["SELECT"]),
             Verdict::Pass,
             "Get: waits 45 ms for SELECT instead of 5",
         ),
