@@ -8,10 +8,11 @@ use super::answer::{Note, NoteKind};
 use super::fallout::hits;
 use crate::facts::Requests;
 use crate::findings::Effect;
+use crate::statistics::{Count, fisher};
 use crate::{MINUTE, SECOND, is_within};
 
-/// A version or pod is new if it is this unlikely that the sample has missed it before, as a natural logarithm.
-const MISSED: f64 = -10.0;
+/// A version or pod is new if it is this unlikely that the sample has missed any of the old ones for as long.
+const MISSED: f64 = 1e-4;
 /// A release may explain a change that begins up to this much later, as a rolling update takes time.
 const ROLLOUT: u64 = 10 * MINUTE;
 /// A change may be dated this much too early.
@@ -38,6 +39,7 @@ impl Releases {
         for row in &all.rows {
             services.entry(&all.operation_of(row).service).or_default().push(row);
         }
+        let tests = hashbrown::HashSet::<_>::from_iter(all.rows.iter().map(|row| row.pod)).len() as f64;
         let mut releases = Self::default();
         for (service, mut rows) in services {
             rows.sort_by_key(|row| row.start_unix_nanos);
@@ -56,8 +58,9 @@ impl Releases {
                     }
                 }
                 let is_new = |[first, last, count]: [usize; 3]| {
-                    let share = count as f64 / (last - first + 2) as f64;
-                    count >= 3 && first as f64 * (1.0 - share).ln() < MISSED
+                    // The first and the last request set the bounds, so they are no evidence.
+                    let (hits, of) = (count.saturating_sub(2), (last - first).saturating_sub(1));
+                    fisher(Count { hits: 0, of: first }, Count { hits, of }) * tests * (count as f64) < MISSED
                 };
                 let new = places.into_iter().filter(|(_, requests)| is_new(*requests));
                 arrivals.extend(new.map(|(name, [first, ..])| Arrival {

@@ -172,3 +172,12 @@ fn a_database_for_which_several_services_wait_is_the_cause() {
         assert_eq!(Vec::from_iter(causes.iter().map(|cause| &cause.service)), [cause]);
     }
 }
+
+#[test]
+fn pods_that_the_sample_rarely_meets_are_not_new() {
+    let spans = each_second(0..3_000, |at| {
+        let pod = twox_hash::XxHash3_64::oneshot(&at.to_le_bytes()) % 1_000;
+        format!("1 0 app-{}/1/pod-{pod} server Get 0 5", pod % 50)
+    });
+    assert_eq!(changes(&question(None, 3_000), &spans).notes, []);
+}
