@@ -1,5 +1,6 @@
 //! The facts that a request has or lacks: attribute values, its route and the place where it ran.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use conventions::{ROUTE, is_generic_name};
@@ -29,6 +30,13 @@ const NO_INPUTS: [&str; 2] = [
      http.url url.full url.scheme http.scheme http.flavor http.method http.request.method \
      http.route url.path url.template rpc.",
     "status state error exception response result outcome retr",
+];
+/// The attributes of a flag's evaluation: its key, then its outcome in current and former conventions.
+const FLAG: &str = "feature_flag.key";
+const VARIANTS: [&str; 3] = [
+    "feature_flag.result.variant",
+    "feature_flag.variant",
+    "feature_flag.result.value",
 ];
 /// A route consists of this many segments of a path; later ones are mostly names and ids.
 const ROUTE_SEGMENTS: usize = 3;
@@ -140,6 +148,41 @@ impl Extraction<'_> {
                     if let Some(fact) = facts[*code as usize] {
                         by_request[*request as usize].push(fact);
                     }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds an `Attribute` fact for each feature flag that is evaluated in a span or in one of its events.
+    pub(super) fn add_flags(
+        &mut self,
+        rows: &[u32],
+        request_of_row: &[u32],
+        by_request: &mut [Vec<u32>],
+    ) -> Result<()> {
+        for scope in [Scope::Span, Scope::Event] {
+            let read = |key: &str| -> Result<BTreeMap<u32, Vec<String>>> {
+                let (column, mut found) = (ColumnRef::Attribute(scope, key.into()), Vec::new());
+                let values = self
+                    .reader
+                    .values(&column, rows, &mut |row, code| found.push((row, code)))?;
+                let mut by_row: BTreeMap<_, Vec<_>> = BTreeMap::new();
+                for (row, code) in found {
+                    by_row.entry(row).or_default().push(text(&values[code as usize]));
+                }
+                Ok(by_row)
+            };
+            let flags = read(FLAG)?;
+            let outcomes = VARIANTS.into_iter().filter(|_| !flags.is_empty()).map(read);
+            let outcomes = outcomes.collect::<Result<Vec<_>>>()?;
+            for (row, flags) in flags {
+                // Columns do not say which event a value is of, so values are paired only if every flag has one.
+                let variants = outcomes.iter().filter_map(|by_row| by_row.get(&row));
+                let variants = { variants }.find(|variants| variants.len() == flags.len());
+                for (flag, variant) in flags.iter().zip(variants.into_iter().flatten()) {
+                    let fact = Fact::new(Measure::Attribute, "", &format!("feature_flag.{flag}"), variant);
+                    by_request[request_of_row[row as usize] as usize].push(self.found.requests.facts.intern(&fact));
                 }
             }
         }

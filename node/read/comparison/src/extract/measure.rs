@@ -190,6 +190,7 @@ impl Extraction<'_> {
         let mut statements = Vec::new();
         if self.details_of.is_some() {
             self.add_inputs(&request_of_row, &mut binary)?;
+            self.add_flags(&rows, &request_of_row, &mut binary)?;
             statements = self.statements(&rows)?;
         }
 

@@ -151,6 +151,18 @@ fn an_error_has_its_example_and_the_parameter_that_its_requests_share() {
 }
 
 #[test]
+fn the_flag_of_the_affected_requests_is_found_among_their_events() {
+    let cause = only_cause(|at, is_new| {
+        let (millis, variant) = if is_new && at % 3 == 0 { (900, "on") } else { (9, "off") };
+        format!("1 0 web server Get 0 {millis} flag:dark=on flag:ranker={variant} flag:beta=off")
+    });
+    assert_eq!(
+        Vec::from_iter(cause.inputs),
+        [("feature_flag.ranker".into(), "on".into())]
+    );
+}
+
+#[test]
 fn the_slow_one_of_several_statements_is_named_without_its_literals() {
     let cause = only_cause(|at, is_new| {
         let end = if is_new { 900 } else { 9 };

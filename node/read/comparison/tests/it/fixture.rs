@@ -158,7 +158,7 @@ fn write_attribute(out: &mut Vec<u8>, field: u32, key: &str, value: &str) {
 
 /// Parses one span per line: id, parent, `service/version/pod`, kind, name, start and end in milliseconds after `second`,
 /// attributes as `key=value`, and an optional error message, or `!` for an error without one. `·` is a space in a value, and
-/// `link=ID` links to span 1 of that trace.
+/// `link=ID` links to span 1 of that trace. `flag:KEY=VARIANT` is the event of a feature flag.
 pub(crate) fn trace_at(id: u128, second: u64, lines: &str) -> impl Iterator<Item = Batch> {
     lines.trim().lines().map(move |line| {
         let (attributes, words): (Vec<&str>, Vec<&str>) = line.split_whitespace().partition(|word| word.contains('='));
@@ -176,6 +176,11 @@ pub(crate) fn trace_at(id: u128, second: u64, lines: &str) -> impl Iterator<Item
                 write_bytes(&mut link, 1, &value.parse::<u128>().unwrap().to_be_bytes());
                 write_bytes(&mut link, 2, &1_u64.to_be_bytes());
                 write_bytes(&mut span, 13, &link);
+            } else if let Some(flag) = key.strip_prefix("flag:") {
+                let mut event = Vec::new();
+                write_attribute(&mut event, 3, "feature_flag.key", flag);
+                write_attribute(&mut event, 3, "feature_flag.result.variant", value);
+                write_bytes(&mut span, 11, &event);
             } else {
                 write_attribute(&mut span, 9, key, &value.replace('·', " "));
             }
