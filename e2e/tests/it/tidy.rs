@@ -62,7 +62,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     // A client of nodes and of other tracing systems.
     ("vivace-migrate", &["admin-protocol", "compat", "model", "wire"]),
-    ("vivace-comparison", &["conventions", "model", "query"]),
+    ("vivace-comparison", &["conventions", "counts", "model", "query"]),
     (
         "vivace-lifecycle",
         &[

@@ -314,7 +314,7 @@ paths:
     get:
       tags: [Comparisons]
       operationId: scrapeChanges
-      summary: A gauge for each open incident, for Prometheus; empty on all nodes but the leader
+      summary: Gauges for each open incident, for Prometheus; empty on all nodes but the leader
       parameters: [*tenant]
       responses: *scraped
   /api/compare:

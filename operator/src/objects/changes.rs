@@ -47,7 +47,7 @@ pub(super) fn alert(cluster: &Cluster) -> Alert {
         severity: "warning",
         held: "0s",
         expression: format!(
-            "max by (tenant, service, kind, since, message) (max_over_time(vivace_change{{{of}}}[100s]))"
+            "max by (tenant, environment, service_namespace, service, kind, since, message) (max_over_time(vivace_change{{{of}}}[100s]))"
         ),
         summary: "{{ $labels.message }}",
         action: "The link leads to the affected traces, each beside a usual one.",

@@ -977,7 +977,7 @@ spec:
           https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivaceservicechanged
         summary: "{{ $labels.message }}"
       expr: >-
-        max by (tenant, service, kind, since, message)
+        max by (tenant, environment, service_namespace, service, kind, since, message)
         (max_over_time(vivace_change{namespace="tracing",pod=~"(main-node)-[0-9]+"}[100s]))
       for: 0s
       labels:

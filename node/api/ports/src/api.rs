@@ -19,7 +19,6 @@ mod explain;
 mod export;
 mod ingest;
 mod mcp;
-mod open_alerts;
 mod openapi;
 pub(crate) mod params;
 mod partial;
@@ -126,7 +125,6 @@ pub struct Api {
     pub(crate) encoding_pool: CpuPool,
     pub(crate) queue: query_queue::QueryQueue,
     span_counters: Arc<SpanCounters>,
-    open_alerts: open_alerts::OpenAlerts,
     /// `None` without a node behind the port, as in tests.
     pub(crate) admin: Option<Arc<dyn AdminService>>,
     /// Held while a posted file is read and converted.
@@ -166,7 +164,6 @@ impl Api {
                 context.metrics.queued_queries.clone(),
             ),
             admin: None,
-            open_alerts: open_alerts::OpenAlerts::default(),
             span_counters: Arc::clone(&context.span_counters),
             file_turn: Arc::new(tokio::sync::Semaphore::new(1)),
         }

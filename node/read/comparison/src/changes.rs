@@ -5,14 +5,24 @@
 //! sample ─► peers ─┬► a table for each service, operation and caller ─► differences ─► fallout ─► causes ─┬► details ─► Changes
 //!                  └► requests over time ─► absences ────────────────────────────────────────────────────┘
 //! ```
+//! The sample is uniform for a given window. Alerts, and the lasting causes of an answer without a start, begin with counts:
+//! ```text
+//! history ─► detection ─► anomalies ─► habit ─► diagnosis: a sample of their traces, as above ─► grouping ─► watch
+//! ```
 //! Time and errors count only where they arise: in a service's own spans, or on the link between a call and its callee.
 //! So a slow service does not make its callers suspects. [`causes`] decides which end of a link is at fault and ranks,
 //! [`onset`] dates a cause, [`inquiry`] runs the steps, and docs/query/changes.md states the rules.
 
 mod absence;
+mod anomaly;
 mod answer;
 mod causes;
+mod detection;
+mod diagnosis;
 mod fallout;
+mod grouping;
+mod habit;
+mod history;
 mod inquiry;
 mod onset;
 mod peers;
@@ -23,8 +33,8 @@ mod watch;
 
 use std::sync::Arc;
 
-use query::SearchPlan;
 use query::source::TimeRange;
+use query::{SearchPlan, SearchRequest};
 
 pub use self::answer::{Cause, Changes, Note, NoteKind, Symptom};
 use self::causes::Totals;
@@ -111,26 +121,43 @@ impl Question {
             Some(Sides { old, new }) => vec![new, old],
             None => AGES.windows(2).map(of_ages).collect(),
         };
-        let scan = |(stratum, window)| Scan {
-            window,
-            stride: Stride::NONE,
-            unit: Unit::Services {
-                search: self.search.clone(),
-                stratum,
-            },
-            service: None,
-            details_of: None,
-        };
+        let scan = |(stratum, window)| scan(self.search.clone(), stratum, window);
         (0..).zip(strata).map(scan).collect()
     }
 
     /// The causes among the requests that have come.
     fn explain(&self, observed: &Observed, thresholds: &Thresholds) -> Changes {
         match self.windows() {
-            Some(windows) => compare(observed, windows, thresholds, LEVEL),
+            Some(windows) => compare(observed, windows, thresholds, LEVEL, false),
             None => search(observed, self.end_unix_nanos, thresholds),
         }
     }
+}
+
+fn scan(search: Option<Arc<SearchPlan>>, stratum: u8, window: TimeRange) -> Scan {
+    Scan {
+        window,
+        stride: Stride::NONE,
+        unit: Unit::Services { search, stratum },
+        service: None,
+        details_of: None,
+    }
+}
+
+fn search_for(text: &str) -> query::Result<Arc<SearchPlan>> {
+    let request = SearchRequest {
+        window: TimeRange::ALWAYS,
+        limit: 1,
+        spans_per_spanset: 0,
+        after: None,
+    };
+    Ok(Arc::new(SearchPlan::new(&query::parse(text)?, request)?))
+}
+
+/// From unix seconds. Ranges that adjoin share no moment.
+fn seconds_between(seconds: std::ops::Range<u64>) -> TimeRange {
+    let start = seconds.start * SECOND;
+    between(start, (seconds.end * SECOND).saturating_sub(1).max(start))
 }
 
 /// A window and the time just before it.
@@ -161,7 +188,7 @@ fn search(observed: &Observed, end: u64, thresholds: &Thresholds) -> Changes {
     let level = LEVEL / tried.len() as f64;
     let answers = tried
         .into_iter()
-        .map(|windows| compare(observed, windows, thresholds, level));
+        .map(|windows| compare(observed, windows, thresholds, level, false));
     let (mut changed, quiet): (Vec<_>, Vec<_>) = answers.partition(|answer| !answer.causes.is_empty());
     // Several windows see one change, and the earliest has the cleanest baseline.
     let mut notes: Vec<Note> = Vec::new();
@@ -191,7 +218,7 @@ fn search(observed: &Observed, end: u64, thresholds: &Thresholds) -> Changes {
         // The latest window with enough traces stands for the hour.
         let same = quiet.into_iter().rfind(|answer| answer.result.verdict == Verdict::Same);
         let Some(mut same) = same else {
-            return compare(observed, after(at(1, 2), end), thresholds, level);
+            return compare(observed, after(at(1, 2), end), thresholds, level, false);
         };
         same.result.message = "nothing changed in the last hour".to_owned();
         let silence = end - starts.last().unwrap_or(&end);
@@ -211,6 +238,7 @@ fn search(observed: &Observed, end: u64, thresholds: &Thresholds) -> Changes {
         after(course.since, course.until.unwrap_or(end)),
         thresholds,
         LEVEL,
+        false,
     );
     let mut answer = if whole.causes.is_empty() { best } else { whole };
     for cause in &mut answer.causes {
@@ -219,7 +247,7 @@ fn search(observed: &Observed, end: u64, thresholds: &Thresholds) -> Changes {
     answer
 }
 
-fn compare(observed: &Observed, windows: Windows, thresholds: &Thresholds, level: f64) -> Changes {
+fn compare(observed: &Observed, windows: Windows, thresholds: &Thresholds, level: f64, has_anomaly: bool) -> Changes {
     let requests = &observed.requests;
     let period = |request: &Request| match request.start_unix_nanos {
         start if is_within(windows.new, start) => Some(Period::NewLate),
@@ -228,6 +256,7 @@ fn compare(observed: &Observed, windows: Windows, thresholds: &Thresholds, level
     let totals = Totals::of(requests, windows);
     let subject = Subject::Window {
         slice_nanos: (totals.nanos / 4).clamp(1, SLICE),
+        has_anomaly,
     };
     let (old_min, new_min) = subject.requests_min();
     let (mut tables, left_out) = tables(requests, OPERATIONS_MAX, period);

@@ -67,7 +67,8 @@ pub(crate) enum Subject {
     /// Selected traces and others.
     Selection,
     /// A window and the time before it. An incident lasts for several slices of this length.
-    Window { slice_nanos: u64 },
+    /// If counts have shown an anomaly, a thinner tail is tested too.
+    Window { slice_nanos: u64, has_anomaly: bool },
 }
 
 impl Subject {
@@ -127,6 +128,8 @@ pub(crate) fn differences<'a>(tables: impl Iterator<Item = &'a Table<'a>>, rules
             // The turns of one long conversation would pass for a tail of many requests with many tokens.
             let quantiles = if test.measure.is_binary() || test.measure == Measure::Tokens {
                 &QUANTILES[..1]
+            } else if matches!(rules.subject, Subject::Window { has_anomaly: true, .. }) {
+                &[MEDIAN, QUANTILES[1], 0.98][..]
             } else {
                 &QUANTILES
             };
@@ -246,7 +249,7 @@ impl<'a, 'r> Test<'a, 'r> {
         let (is_spread, excess) = match self.rules.subject {
             Subject::Rollout => (self.is_spread(limit, pod_share), None),
             Subject::Selection => (new.hits >= NEW_MIN, None),
-            Subject::Window { slice_nanos } => {
+            Subject::Window { slice_nanos, .. } => {
                 let lasting = self.lasting_value(limit, slice_nanos);
                 // Where the old times have two modes, a small shift between them moves the median a long way.
                 let is_shift = new.share() < (2.0 * old.share()).min(0.9);

@@ -8,7 +8,6 @@ use ::http::{HeaderMap, HeaderValue, StatusCode};
 use query::source::TimeRange;
 
 use super::answer::EncodedAnswer;
-use super::open_alerts::Onsets;
 use super::params::{Params, parse_changes, parse_compare, refuse};
 use super::queries::{Caller, Timeout};
 use super::query_log::Asked;
@@ -63,26 +62,7 @@ impl Api {
     pub(super) async fn changes(&self, headers: &HeaderMap, params: &Params) -> Result<EncodedAnswer, ApiError> {
         let caller = self.caller(headers)?;
         let (asked, query) = self.changes_query(&caller, params)?;
-        // Alerts tell of the whole tenant, so they must not change the answer for a view.
-        let onsets = match (&*caller.tenants, &caller.view) {
-            ([tenant], None) => self.open_alerts.at(tenant, query.compared.end_unix_nanos),
-            _ => Onsets::default(),
-        };
-        let running = async {
-            if let Some(compared) = onsets.question(&query.compared) {
-                let answer = self
-                    .querier
-                    .changes(ChangesQuery {
-                        compared,
-                        ..query.clone()
-                    })
-                    .await?;
-                if !answer.causes.is_empty() {
-                    return Ok(onsets.date(answer));
-                }
-            }
-            self.querier.changes(query).await
-        };
+        let running = self.querier.changes(query);
         json(
             &match self.run_queued(&caller, Timeout::Metrics, asked, running).await {
                 Err(error) if error.kind == Kind::Unavailable => incomplete(&error).into(),

@@ -1,5 +1,5 @@
 //! Gauges that Prometheus scrapes, for alerts and recording rules. `/metrics/query` has those of a TraceQL metrics query, and
-//! `/metrics/changes` one for each open incident.
+//! `/metrics/changes` those of each open incident.
 //!
 //! Invariant: the page is complete or the scrape fails, so that Prometheus never stores a sample that is too low.
 
@@ -12,7 +12,6 @@ use span_metrics::{Labels, Value};
 
 use super::Api;
 use super::answer::EncodedAnswer;
-use super::open_alerts::Onsets;
 use super::params::{Params, parse_scrape, refuse};
 use super::partial::Audience;
 use super::queries::Timeout;
@@ -42,32 +41,36 @@ impl Api {
         }
         let (asked, query) = self.changes_query(&caller, &Params::parse(None)?)?;
         let incidents = self.run_queued(&caller, Timeout::Metrics, asked, self.querier.incidents(query));
-        let incidents = incidents.await?;
-        let onsets = Onsets(
-            incidents
-                .iter()
-                .map(|open| (open.service.clone(), open.since))
-                .collect(),
-        );
-        self.open_alerts
-            .set(&caller.tenants[0], onsets, self.clock.unix_nanos());
-        let gauge = |incident: Incident| {
-            let labels = [
-                ("service", incident.service),
-                ("kind", incident.kind.word().to_owned()),
-                ("since", incident.since.to_string()),
-                ("message", incident.message),
-            ];
-            span_metrics::Series {
-                name: "vivace_change".into(),
-                labels: Labels::new(labels.map(|(name, value)| (name.into(), value.into())).into()),
-                started_ms: 0,
-                value: Value::Gauge(1.0),
-            }
-        };
-        let gauges = Vec::from_iter(incidents.into_iter().map(gauge));
+        let mut gauges = Vec::from_iter(incidents.await?.into_iter().flat_map(incident_gauges));
+        gauges.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(open_metrics(page::write(&gauges, "")))
     }
+}
+
+/// The label is not `namespace`, which Prometheus sets to that of the scraped pod.
+fn incident_gauges(incident: Incident) -> [span_metrics::Series; 3] {
+    let (rate, share) = incident.harm();
+    let labels = [
+        ("service", incident.service),
+        ("environment", incident.environment),
+        ("service_namespace", incident.namespace),
+        ("kind", incident.kind.word().to_owned()),
+        ("since", incident.since.to_string()),
+        ("message", incident.message),
+    ];
+    let labels = labels.into_iter().filter(|(_, value)| !value.is_empty());
+    let labels = Labels::new(labels.map(|(name, value)| (name.into(), value.into())).collect());
+    let values = [
+        ("vivace_change", 1.0),
+        ("vivace_change_affected_ratio", share),
+        ("vivace_change_affected_per_second", rate),
+    ];
+    values.map(|(name, value)| span_metrics::Series {
+        name: name.into(),
+        labels: labels.clone(),
+        started_ms: 0,
+        value: Value::Gauge(value),
+    })
 }
 
 /// Errors: two series would have the same labels, of which Prometheus would silently keep one.

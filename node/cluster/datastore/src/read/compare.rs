@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use admin_protocol::feature_level;
 use comparison::answer::Answer;
-use comparison::changes::{self, Changes};
+use comparison::changes::{self, Changes, Watch};
 use comparison::plan::Question;
 use comparison::pods::Inventory;
 use comparison::rollout::{self, judge};
@@ -17,7 +17,7 @@ use comparison::scan::{Collector, Sample, Scan};
 use comparison::selection::{Roots, Selection, TRACES_MAX};
 use model::TenantId;
 use query::budget::Limits;
-use query::metrics::{MetricsPartial, MetricsPlan, Series};
+use query::metrics::{MetricsPartial, MetricsPlan};
 use query::reason::{Code, Reason};
 use query::source::TimeRange;
 use search::context::QueryContext;
@@ -98,38 +98,64 @@ impl Reader {
         })
     }
 
-    pub(super) async fn run_changes(
-        &self,
-        snapshot: Arc<QuerySnapshot<'_>>,
-        query: &ChangesQuery,
-    ) -> Result<Changes, ApiError> {
+    fn for_changes<'a>(
+        &'a self,
+        snapshot: &'a QuerySnapshot<'a>,
+        query: &'a ChangesQuery,
+    ) -> (Comparison<'a, changes::Question>, CancelOnDrop) {
         // The scans bound their own reads.
         let limits = Limits {
             bytes_max: u64::MAX,
             ..query.limits
         };
-        let (context, _cancel) = self.comparing_context(query, limits);
-        let comparison = Comparison {
-            reader: self,
-            snapshot: &snapshot,
-            query,
-            context,
-        };
-        comparison.changes().await.or_else(|stop| match stop {
+        let (context, cancel) = self.comparing_context(query, limits);
+        (
+            Comparison {
+                reader: self,
+                snapshot,
+                query,
+                context,
+            },
+            cancel,
+        )
+    }
+
+    pub(super) async fn run_changes(
+        &self,
+        snapshot: Arc<QuerySnapshot<'_>>,
+        query: &ChangesQuery,
+        watch: &Watch,
+    ) -> Result<Changes, ApiError> {
+        let (comparison, _cancel) = self.for_changes(&snapshot, query);
+        comparison.changes(watch).await.or_else(|stop| match stop {
             Stop::Inconclusive(answer) => Ok((*answer).into()),
             Stop::Failed(error) => Err(error),
+        })
+    }
+
+    pub(super) async fn run_watch(
+        &self,
+        snapshot: Arc<QuerySnapshot<'_>>,
+        query: &ChangesQuery,
+        watch: Watch,
+    ) -> Result<Watch, ApiError> {
+        let (comparison, _cancel) = self.for_changes(&snapshot, query);
+        let advanced = Box::pin(watch.advance(&comparison, query.compared.end_unix_nanos)).await;
+        advanced.map_err(|stop| match stop {
+            Stop::Inconclusive(answer) => ApiError::new(Kind::Unavailable, answer.result.message),
+            Stop::Failed(error) => error,
         })
     }
 }
 
 impl Comparison<'_, changes::Question> {
-    async fn changes(&self) -> Result<Changes, Stop> {
+    async fn changes(&self, watch: &Watch) -> Result<Changes, Stop> {
         let question = &self.query.compared;
         if self.is_thinned(&question.scans()) {
             let reason = "only kept traces are left of this time, and they are no fair sample; see thin_after";
             return Ok(Answer::inconclusive(reason).into());
         }
-        Box::pin(question.answer(self, &self.query.thresholds)).await
+        Box::pin(question.answer(self, &self.query.thresholds, watch)).await
     }
 }
 
@@ -161,28 +187,12 @@ impl changes::Store for Comparison<'_, changes::Question> {
         Ok(all)
     }
 
-    async fn count(&self, plan: Arc<MetricsPlan>) -> Result<Option<Vec<Series>>, Stop> {
-        let (tenants, budget) = (&self.query.tenants, self.context.budget.clone());
-        let stored = self.reader.stored_blocks(tenants);
-        if stored
-            .iter()
-            .any(|blocks| blocks.thinned_until(plan.intervals().window()).is_some())
-        {
-            return Ok(None);
-        }
-        let found = search::metrics_source::scan(
-            &plan,
-            &stored,
-            |plan| self.snapshot.steps(tenants, plan, &self.context),
-            &self.context,
-            None,
-        );
-        let found = Box::pin(found).await?;
-        let is_complete = found.stats.missing.iter().all(|note| note.code == Code::Estimated);
-        let set = self
-            .run_blocking(move || found.partial.finish(&plan, &budget))
-            .await??;
-        Ok(Some(set.series).filter(|_| is_complete && !set.is_cut))
+    async fn counts(&self, plan: counts::Plan) -> Result<counts::Table, Stop> {
+        let (mut counts, mut stats) = Box::pin(self.snapshot.counts(&self.query.tenants, &plan, &self.context)).await?;
+        // Older blocks without names only shorten the baseline. An erasure or an upgrade must not stop the alert.
+        stats.missing.retain(|reason| reason.code != Code::Summarised);
+        require_complete(stats)?;
+        Ok(std::mem::take(&mut counts[counts::Breakdown::Operations]))
     }
 
     async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Stop> {

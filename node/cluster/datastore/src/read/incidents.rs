@@ -2,22 +2,27 @@
 //! nothing runs between scrapes.
 //!
 //! A tenant's [`Watch`] is in the bucket while it has anything to remember, so that an alert keeps its labels and its baseline
-//! when the leader changes or restarts.
+//! when the leader changes or restarts. Every node reads it for `/api/changes`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use backend::api_error::{ApiError, Kind};
-use backend::querier::{ChangesQuery, Querier as _};
+use backend::querier::ChangesQuery;
 use comparison::changes::{Incident, Watch};
 use model::TenantId;
 use parking_lot::Mutex;
 use shard::store::Store;
 
+use super::query_snapshot::Steps;
 use super::reader::Reader;
 
 /// Scrapes within this time get the same answer, so that a pair of Prometheus servers costs as much as one.
 const REUSED_NANOS: u64 = 20_000_000_000;
+
+/// An answer goes without the open incidents if the bucket takes longer.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The latest incidents of a tenant, with their time in unix nanoseconds. The lock is held while they are computed.
 type Latest = Arc<tokio::sync::Mutex<Option<(u64, Vec<Incident>)>>>;
@@ -25,6 +30,10 @@ type Latest = Arc<tokio::sync::Mutex<Option<(u64, Vec<Incident>)>>>;
 pub(super) struct Incidents {
     store: Store,
     latest: Mutex<HashMap<TenantId, Latest>>,
+}
+
+fn key(tenant: &TenantId) -> String {
+    format!("incidents/{}.json", tenant.path_segment())
 }
 
 impl Incidents {
@@ -44,6 +53,15 @@ impl Incidents {
                     .is_ok_and(|known| known.as_ref().is_some_and(&is_fresh))
         });
         Arc::clone(all.entry(tenant.clone()).or_default())
+    }
+
+    /// The incidents that an answer without a start has to name. They tell of the whole tenant, so a view gets none.
+    pub(super) async fn watch_for(&self, query: &ChangesQuery) -> Watch {
+        let ([tenant], None, None) = (&*query.tenants, &query.view, query.compared.start_unix_nanos) else {
+            return Watch::default();
+        };
+        let loaded = tokio::time::timeout(LOAD_TIMEOUT, self.load(&key(tenant))).await;
+        loaded.ok().and_then(Result::ok).unwrap_or_default()
     }
 
     async fn load(&self, key: &str) -> shard::Result<Watch> {
@@ -81,15 +99,10 @@ impl Reader {
             return Ok(incidents.clone());
         }
         let unavailable = |error: shard::Error| ApiError::new(Kind::Unavailable, error.to_string());
-        let key = format!("incidents/{}.json", tenant.path_segment());
+        let key = key(tenant);
         let before = self.incidents.load(&key).await.map_err(unavailable)?;
-        let mut watch = before.clone();
-        let compared = watch.question(now);
-        let answer = self.changes(ChangesQuery { compared, ..query }).await?;
-        if !answer.missing.is_empty() {
-            return Err(ApiError::new(Kind::Unavailable, answer.result.message));
-        }
-        watch.update(&answer, now);
+        let run = |snapshot| self.run_watch(snapshot, &query, before.clone());
+        let watch = self.on_one_snapshot(query.consistency, Steps::Several, run).await?;
         if watch != before {
             self.incidents.save(&key, &watch).await.map_err(unavailable)?;
         }

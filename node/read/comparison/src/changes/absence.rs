@@ -26,9 +26,7 @@ const NONE: f64 = 0.01;
 const WITNESSES: usize = 10;
 /// Falls that begin within this time are one incident.
 const TOGETHER: u64 = MINUTE;
-/// A day earlier, a lull may have come this much sooner or later. After a shorter run of requests it must not have come later.
-const SHIFT: u64 = 15 * MINUTE;
-const DAY: u64 = 24 * 60 * MINUTE;
+pub(super) const SILENCE: &str = "; no other spans arrive either, so either the traffic or its export has stopped";
 /// The operations with the most requests that are judged.
 const ENTRIES_MAX: usize = 500;
 
@@ -49,33 +47,15 @@ pub(super) struct Absence {
 }
 
 impl Absence {
-    /// The time a day earlier that [`Absence::is_daily`] needs.
-    pub(super) fn day_before(&self) -> TimeRange {
-        let since = self.fall.sides[1].start_unix_nanos.saturating_sub(DAY);
-        let steady = self.fall.sides[0];
-        let shift = SHIFT.min((steady.end_unix_nanos - steady.start_unix_nanos).saturating_sub(SHIFT));
-        between(since.saturating_sub(2 * SHIFT), since + shift + self.nanos())
+    /// Its time in unix seconds, up to an hour.
+    pub(super) fn first_hour(&self) -> std::ops::Range<u64> {
+        self.cause.since..(self.fall.sides[1].end_unix_nanos / SECOND).min(self.cause.since + 3_600)
     }
 
-    fn nanos(&self) -> u64 {
-        let TimeRange {
-            start_unix_nanos,
-            end_unix_nanos,
-        } = self.fall.sides[1];
-        (end_unix_nanos - start_unix_nanos).min(SHIFT)
-    }
-
-    pub(super) fn is_daily(&self, day_before: &Traffic) -> bool {
-        day_before.has_lull(&Vec::from_iter(&self.keys), self.nanos())
-    }
-
-    pub(super) fn into_daily_note(self) -> Note {
-        note(
-            NoteKind::Traffic,
-            &self.cause.service,
-            format!("{}, as a day ago", self.cause.message),
-            self.cause.course.since,
-        )
+    pub(super) fn has(&self, key: &counts::Key) -> bool {
+        self.keys
+            .iter()
+            .any(|(service, name)| service == key.service.name() && **name == *key.name)
     }
 }
 
@@ -93,11 +73,12 @@ pub(super) fn absences(
     observed: &Observed,
     traffic: &Traffic,
     window: TimeRange,
+    is_judged: impl Fn(&str) -> bool,
     notes: &mut Vec<Note>,
 ) -> Vec<Absence> {
     let (all, first) = (&observed.requests, traffic.first_step());
     let entries = entries(all);
-    let entries = Vec::from_iter(&entries);
+    let entries = Vec::from_iter(entries.iter().filter(|((service, _), _)| is_judged(service)));
     let mut found = Vec::new();
     for group in entries.chunk_by(|one, next| one.0.0 == next.0.0) {
         let (consumers, servers): (Vec<_>, Vec<_>) = group.iter().partition(|(_, entry)| entry.queue.is_some());
@@ -148,6 +129,12 @@ pub(super) fn absences(
     incidents
 }
 
+/// Whether requests enter at one of the chosen services.
+pub(super) fn has_entries(all: &Requests, is_chosen: impl Fn(&str) -> bool) -> bool {
+    entries(all).keys().any(|(service, _)| is_chosen(service))
+}
+
+/// An operation of which a third enters cannot fall far unless that part does.
 fn entries(all: &Requests) -> BTreeMap<Key, Entry<'_>> {
     let mut operations: BTreeMap<(&str, &str), (Entry<'_>, usize)> = BTreeMap::new();
     for row in &all.rows {
@@ -162,7 +149,7 @@ fn entries(all: &Requests) -> BTreeMap<Key, Entry<'_>> {
     let mut entries = Vec::from_iter(
         operations
             .into_iter()
-            .filter(|(_, (entry, count))| entry.rows.len() * 10 > count * 9),
+            .filter(|(_, (entry, count))| entry.rows.len() * 3 > *count),
     );
     entries.sort_by_key(|(_, (_, count))| std::cmp::Reverse(*count));
     let named = |((service, name), (entry, _)): ((&str, &str), _)| ((service.to_owned(), name.to_owned()), entry);
@@ -191,10 +178,13 @@ impl Absence {
     fn new(observed: &Observed, traffic: &Traffic, entries: &[(&Key, &Entry<'_>)], fall: Fall, is_whole: bool) -> Self {
         let (((service, name), entry), [before, during]) = (entries[0], fall.sides);
         let [old, new] = fall.rates.map(number);
-        let operation = if is_whole {
-            String::new()
-        } else {
-            format!(" for {}", short(name))
+        // The sample may lack the operations that go on.
+        let rest = traffic.rate(during, |key| key.0 == *service) - fall.rates[1];
+        let is_whole = is_whole && (entry.queue.is_some() || rest <= fall.rates[0] / 4.0);
+        let operation = match entries.len() {
+            _ if is_whole => String::new(),
+            1 => format!(" for {}", short(name)),
+            count => format!(" for {} and {} more", short(name), count - 1),
         };
         let amount = if fall.rates[1] <= fall.rates[0] * NONE {
             "no"
@@ -214,13 +204,8 @@ impl Absence {
             None => format!("{service} gets {amount} requests{operation} {rate}"),
         };
         let settled = between(during.start_unix_nanos + LATE / 2, during.end_unix_nanos);
-        if !observed
-            .requests
-            .rows
-            .iter()
-            .any(|row| is_within(settled, row.start_unix_nanos))
-        {
-            message += "; no other spans arrive either, so either the traffic or its export has stopped";
+        if traffic.rate(settled, |_| true) == 0.0 {
+            message += SILENCE;
         }
         let keys = Vec::from_iter(entries.iter().map(|(key, _)| (*key).clone()));
         let is_entry = |key: &Key| {
@@ -269,6 +254,8 @@ impl Absence {
                 since: during.start_unix_nanos,
                 until: None,
             },
+            witnesses: [service.clone()].into(),
+            is_absence: true,
             ..Cause::default()
         };
         Self {
@@ -319,8 +306,13 @@ impl Absence {
         let is_none = |rate: f64| rate <= usual * NONE;
         let is_other = |key: &Key| key.0 == *service && !self.keys.contains(key);
         let gained = traffic.rate(during, is_other) - traffic.rate(before, is_other);
+        // A rolling update brings the new name minutes before the old one is gone.
+        let early = between(
+            before.start_unix_nanos,
+            before.start_unix_nanos.midpoint(before.end_unix_nanos),
+        );
         let renamed = traffic.rate(during, |key| {
-            is_other(key) && is_none(traffic.rate(before, |other| other == key))
+            is_other(key) && is_none(traffic.rate(early, |other| other == key))
         });
         (if is_none(left) { renamed } else { gained } >= (usual - left) / 2.0).then(|| {
             let message = format!("{}, and more for other operations", self.cause.message);
@@ -346,7 +338,8 @@ pub(super) fn unexported(all: &Requests, window: TimeRange) -> Vec<Note> {
     {
         for (fact, _) in all.facts_of(row, Measure::RoundTrip) {
             if let Some((last, answers)) = lasts.get_mut(&*fact.detail) {
-                *answers += usize::from(row.start_unix_nanos > *last);
+                // When all spans stop, those of one service may stop an export earlier.
+                *answers += usize::from(row.start_unix_nanos > *last + LATE / 2);
             }
         }
     }

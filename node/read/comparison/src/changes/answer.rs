@@ -1,9 +1,10 @@
 //! The JSON of `/api/changes`. Times are in milliseconds, instants in unix seconds, shares from 0 to 1.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::anomaly::Anomaly;
 use super::onset::Course;
 use crate::answer::{Answer, Kind, Outcome, Sides};
 use crate::details::Clue;
@@ -49,6 +50,9 @@ impl From<Answer> for Changes {
 pub struct Cause {
     /// A service, or a peer that sends no spans.
     pub service: String,
+    /// Empty if the spans name none, or if the cause was not found from counts.
+    pub environment: String,
+    pub namespace: String,
     pub kind: Kind,
     pub message: String,
     /// The operation in which it shows most.
@@ -90,7 +94,30 @@ pub struct Cause {
     pub(super) impact: f64,
     #[serde(skip)]
     pub(super) course: Course,
+    /// The services whose spans show it, and the database for which they wait.
+    #[serde(skip)]
+    pub(super) witnesses: BTreeSet<String>,
+    #[serde(skip)]
+    pub(super) hits: Hits,
+    /// The anomalies that it explains.
+    #[serde(skip)]
+    pub(super) anomalies: Vec<Anomaly>,
+    #[serde(skip)]
+    pub(super) has_errors: bool,
+    #[serde(skip)]
+    pub(super) has_lag: bool,
+    #[serde(skip)]
+    pub(super) is_absence: bool,
+    /// Whether only counts show it, so that its service may be a victim.
+    #[serde(skip)]
+    pub(super) is_symptom: bool,
+    /// Whether it matters although no request fails or waits: more tokens, or a step that is skipped without a release.
+    #[serde(skip)]
+    pub(super) is_uncounted: bool,
 }
+
+/// Requests of a sample, by trace and operation.
+pub(super) type Hits = hashbrown::HashSet<(model::TraceId, u32)>;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Symptom {
@@ -118,9 +145,9 @@ pub enum NoteKind {
     Release,
     /// New pods of the same release.
     Restart,
-    /// A query or a call to the outside is no longer made.
+    /// Calls have vanished, multiplied or failed, without unusual or lasting harm.
     Calls,
-    /// A service is slower, by too little for its users to notice.
+    /// A service is slower, but too little, too briefly or as at earlier times.
     Time,
     /// Requests have fallen, as they do every day, or have moved to other operations.
     Traffic,

@@ -43,7 +43,12 @@ const LAG_MIN: f64 = 5_000.0;
 const LAG_WEIGHT: f64 = 0.25;
 /// A request with more tokens counts as this part of one that fails, and one with more model calls, which explain them, twice.
 const TOKENS_WEIGHT: f64 = 0.1;
-const CAUSES_MAX: usize = 10;
+pub(super) const CAUSES_MAX: usize = 10;
+
+/// The added milliseconds that users feel in a request of this usual duration.
+pub(super) fn felt_millis(usual: f64) -> f64 {
+    (((usual * usual + 4.0 * FELT_MILLIS * FELT_TIMES * usual).sqrt() - usual) / 2.0).clamp(2.0, FELT_MILLIS)
+}
 
 /// The traces of both sides.
 pub(super) struct Totals {
@@ -109,6 +114,7 @@ impl<'a> Evidence<'a> {
             _ if self.fallout.iter().any(|effect| !effect.measure.is_time()) => return 1.0,
             Measure::Transit => (effect.old, effect.new - effect.old),
             Measure::Time | Measure::Own => (usual.max(effect.old), (effect.new - effect.old).min(now - usual)),
+            Measure::Error if is_rejection(requests, effect) => return 0.0,
             _ => return 1.0,
         };
         added * mean_weight(requests, effect).max(1.0) / (FELT_MILLIS * (FELT_TIMES * usual / (usual + added)).min(1.0))
@@ -185,6 +191,20 @@ pub(super) fn suspects<'a>(
     let is_time = |evidence: &Evidence<'_>| evidence.effect.measure.is_time();
     suspects.retain(|suspect| suspect.impact >= largest * MINOR || !suspect.evidence.iter().all(is_time));
     suspects
+}
+
+/// Whether calls are answered with "not found" or "bad request", and their caller does not fail for it.
+fn is_rejection(requests: &Requests, effect: &Effect<'_>) -> bool {
+    let status = effect
+        .fact
+        .detail
+        .strip_prefix("status ")
+        .and_then(|rest| rest.split(':').next());
+    let failed = fallout::hits(effect).filter(|row| requests.value_of(row, Measure::Failed).is_some());
+    matches!(
+        status,
+        Some("400" | "404" | "410" | "422" | "NOT_FOUND" | "INVALID_ARGUMENT")
+    ) && 2 * failed.count() < effect.hits.len()
 }
 
 /// Differences add up if most requests of one operation have them.

@@ -2,24 +2,29 @@
 //!
 //! | step | reads | when |
 //! |---|---|---|
-//! | sample | the requests of the window and its baseline | always |
+//! | survey | a uniform sample of the requests of the window and its baseline | always |
 //! | waits | the spans that consumers link to | if there are such consumers |
-//! | counts | the requests to each operation over time | if the sample has skipped chunks, so that it has gaps in time |
-//! | day before | the same counts | if requests have fallen |
+//! | counts | the requests to each operation over time | without a start, or if the sample has gaps in time |
+//! | earlier days | the same counts | if requests have fallen, or there is an anomaly |
+//! | diagnosis | the traces of the operations that suffer | without a start, if there is an anomaly |
 //! | details | statements, errors and attributes of a few traces | if there is a cause |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use query::links::{DISTANCE_NANOS, ends_of};
-use query::metrics::{MetricsPartial, MetricsPlan, Series};
+use query::metrics::{MetricsPartial, MetricsPlan};
 use query::source::TimeRange;
 
 use super::absence::{Absence, absences, unexported};
 use super::answer::{Cause, Changes, Note, NoteKind};
+use super::causes::CAUSES_MAX;
+use super::diagnosis::Diagnoser;
+use super::habit::EarlierDays;
+use super::history::History;
 use super::releases::Releases;
-use super::traffic::Traffic;
-use super::{Observed, Question, REQUESTS_MAX, peers};
+use super::traffic::{STEP, Traffic};
+use super::{Observed, Question, REQUESTS_MAX, Watch, grouping, peers};
 use crate::answer::{Outcome, Verdict, rounded};
 use crate::details::{CLUES_MAX, Clue};
 use crate::differences::Thresholds;
@@ -40,8 +45,8 @@ pub trait Store: Sync {
     fn sample(&self, scans: &[Scan]) -> impl Future<Output = Result<Sample, Self::Error>> + Send;
     /// Runs a plan of [`query::links`].
     fn collect(&self, plan: Arc<MetricsPlan>) -> impl Future<Output = Result<MetricsPartial, Self::Error>> + Send;
-    /// Answers or estimates a metrics query; `None` if spans or series are missing.
-    fn count(&self, plan: Arc<MetricsPlan>) -> impl Future<Output = Result<Option<Vec<Series>>, Self::Error>> + Send;
+    /// The counts of operations. Errors: also if some are missing.
+    fn counts(&self, plan: counts::Plan) -> impl Future<Output = Result<counts::Table, Self::Error>> + Send;
     /// Runs statistics where they may block.
     fn compute<T: Send + 'static>(
         &self,
@@ -50,83 +55,208 @@ pub trait Store: Sync {
 }
 
 impl Question {
+    /// The open incidents of `watch` keep their baselines, however long ago they began.
+    ///
     /// Errors: those of the store.
-    pub async fn answer<S: Store>(&self, store: &S, thresholds: &Thresholds) -> Result<Changes, S::Error> {
-        let mut scans = self.scans();
-        let sample = sample(store, &mut scans).await?;
-        let mut ranges = Vec::from_iter(scans.iter().map(|scan| scan.window));
-        ranges.reverse();
-        let (linked, mut ends) = (peers::linked_spans(&sample.requests), BTreeMap::new());
-        if !linked.is_empty() {
-            let near = between(
-                ranges[0].start_unix_nanos.saturating_sub(DISTANCE_NANOS),
-                self.end_unix_nanos,
-            );
-            ends = ends_of(linked, near, |plan| store.collect(plan)).await?;
+    pub async fn answer<S: Store>(
+        &self,
+        store: &S,
+        thresholds: &Thresholds,
+        watch: &Watch,
+    ) -> Result<Changes, S::Error> {
+        let mut changes = self.survey(store, thresholds).await?;
+        if self.windows().is_none() {
+            let is_plain = self.search.is_none() && *thresholds == Thresholds::default();
+            Box::pin(self.judge_by_counts(store, &mut changes, watch, is_plain)).await?;
         }
+        Ok(changes.finish())
+    }
+
+    /// The differences in a uniform sample.
+    async fn survey<S: Store>(&self, store: &S, thresholds: &Thresholds) -> Result<Changes, S::Error> {
+        let mut scans = strided(store, self.scans());
+        let sample = sample(store, &mut scans).await?;
+        let (has_gaps, is_partial) = (sample.skips_chunks, sample.is_partial());
+        let observed = observe(store, sample, &scans).await?;
+        let ranges = Vec::from_iter(scans.iter().rev().map(|scan| scan.window));
         // Counts cannot be narrowed to the traces of a search.
-        let counted = match (sample.skips_chunks, &self.search) {
-            (true, None) => count(store, &ranges).await?,
-            _ => None,
+        let mut traffic = match (has_gaps, &self.search) {
+            (true, None) => count(store, &ranges, None).await?,
+            _ => Traffic::over(&ranges, STEP),
         };
-        let weights = Vec::from_iter(
-            scans
-                .iter()
-                .zip(sample.levels.0)
-                .map(|(scan, level)| scan.stride.steps[0] as f64 * f64::from(level).exp2()),
-        );
         let (question, thresholds) = (self.clone(), thresholds.clone());
         let analysing = store.compute(move || {
-            let (requests, peers) = peers::resolve(&sample.requests, &ends);
-            let releases = Releases::of(&requests);
-            let observed = Observed {
-                requests,
-                peers,
-                releases,
-                weights,
-            };
             let (mut changes, window) = (question.explain(&observed, &thresholds), question.window());
-            changes.sampled = sample.is_partial();
+            changes.sampled = is_partial;
             changes.notes.extend(observed.releases.notes(window));
             changes.notes.extend(unexported(&observed.requests, window));
-            let traffic = counted.unwrap_or_else(|| {
-                let mut traffic = Traffic::over(&ranges);
-                if !sample.skips_chunks {
-                    traffic.add_sample(&observed);
-                }
-                traffic
-            });
-            let absences = absences(&observed, &traffic, window, &mut changes.notes);
+            if !has_gaps {
+                traffic.add_sample(&observed);
+            }
+            let absences = absences(&observed, &traffic, window, |_| true, &mut changes.notes);
             (changes, absences)
         });
         let (mut changes, absences) = analysing.await?;
+        changes.causes = add_details(store, changes.causes, &scans).await?;
+        grouping::merge(&mut changes.causes);
         for absence in absences.into_iter().take(CLUES_MAX) {
-            let day_before = count(store, &[absence.day_before()]).await?;
-            match day_before.is_some_and(|day_before| absence.is_daily(&day_before)) {
-                true => changes.notes.push(absence.into_daily_note()),
-                false => changes.add_absence(absence, self.start_unix_nanos.or(self.ago).is_none()),
+            let days = EarlierDays::read(store, absence.first_hour(), false).await;
+            match days.has_lulls(&|key| absence.has(key), absence.first_hour(), absence.cause.old) {
+                true => changes.notes.push(absence.cause.into_note(", as at earlier times")),
+                false => changes.add_absence(absence, self.windows().is_none()),
             }
         }
-        let clues = changes
+        Ok(changes)
+    }
+
+    /// Replaces the survey's lasting causes by those of the anomalies. The survey's stay where counts cannot judge: for a kind
+    /// of change that they lack, after too short a history, and unless the question `is_plain`.
+    async fn judge_by_counts<S: Store>(
+        &self,
+        store: &S,
+        changes: &mut Changes,
+        watch: &Watch,
+        is_plain: bool,
+    ) -> Result<(), S::Error> {
+        let mut history = History::recent(store, self.end_unix_nanos / SECOND).await?;
+        let is_judged = |cause: &mut Cause| {
+            is_plain && cause.until.is_none() && !cause.is_uncounted && history.knows_time_before(cause.since)
+        };
+        let mut judged = Vec::from_iter(changes.causes.extract_if(.., is_judged));
+        let has_cause = changes
             .causes
             .iter()
-            .take(CLUES_MAX)
-            .filter_map(|cause| cause.clue.as_ref());
-        let scans = Clue::scans(clues, &scans);
-        let details = if scans.is_empty() {
-            Sample::default()
-        } else {
-            store.sample(&scans).await?
+            .any(|cause| cause.until.is_none() && !cause.is_uncounted);
+        if has_cause && judged.is_empty() && watch.open_at(history.end).next().is_none() {
+            return Ok(());
+        }
+        if judged.iter().any(|cause| cause.has_lag) || watch.open_at(history.end).any(|open| open.has_lag()) {
+            history.add_lags(store).await?;
+        }
+        let (history, search) = (&Arc::new(history), self.search.as_deref());
+        let (shared, known) = (Arc::clone(history), watch.clone());
+        let anomalies = store.compute(move || known.all_anomalies(&shared)).await?;
+        // A sample has no weights, so only counts tell whether requests have fallen at all.
+        judged.retain(|cause| !cause.is_absence || anomalies.iter().any(|one| one.scope.service == cause.service));
+        let mut found = Diagnoser { store, history, search }.diagnose(anomalies).await?;
+        if search.is_none() {
+            for incident in watch.open_at(history.end) {
+                if !found.causes.iter().any(|cause| incident.is_named_by(cause)) {
+                    found.causes.push(incident.as_cause());
+                }
+            }
+            found.notes.retain(|note| {
+                !changes
+                    .notes
+                    .iter()
+                    .any(|known| (known.kind, &known.service) == (note.kind, &note.service))
+            });
+            changes.notes.append(&mut found.notes);
+        }
+        // Of a service's causes, the latest describes its present state.
+        let all = found.causes.clone();
+        found.causes.retain(|one| {
+            !all.iter().any(|other| {
+                (&other.service, &other.environment, &other.namespace)
+                    == (&one.service, &one.environment, &one.namespace)
+                    && (other.until.is_none(), other.since) > (one.until.is_none(), one.since)
+            })
+        });
+        let is_new = |one: &Cause| {
+            !all.iter()
+                .any(|other| other.service == one.service || !other.witnesses.is_disjoint(&one.witnesses))
         };
-        store.compute(move || changes.finish(&details)).await
+        changes.causes.retain(is_new);
+        for cause in judged.into_iter().filter(is_new) {
+            let note = cause.into_note("");
+            if !changes
+                .notes
+                .iter()
+                .any(|known| (known.kind, &known.service) == (note.kind, &note.service))
+            {
+                changes.notes.push(note);
+            }
+        }
+        if let Some(first) = found.causes.first() {
+            (changes.start, changes.end) = (first.since, first.until.unwrap_or(history.end));
+        }
+        // Each round has a sample of its own, so only counts compare its causes with those of another.
+        for cause in &mut found.causes {
+            cause.impact =
+                cause.anomalies.iter().map(|one| one.hit_rate).fold(0.0, f64::max) * cause.impact.clamp(0.01, 1.0);
+        }
+        found.causes.sort_by(|a, b| b.impact.total_cmp(&a.impact));
+        if !found.causes.is_empty() {
+            changes.causes.iter_mut().for_each(|cause| cause.impact = 0.0);
+        }
+        changes.causes.splice(..0, found.causes);
+        changes.causes.sort_by_key(|cause| cause.until.is_some());
+        changes.causes.truncate(CAUSES_MAX);
+        if changes.causes.is_empty() && changes.result.verdict == Verdict::Changed {
+            let message = "nothing changed that does unusual or lasting harm".to_owned();
+            changes.result = Outcome {
+                verdict: Verdict::Same,
+                message,
+            };
+        }
+        Ok(())
     }
 }
 
-/// Gives the scans their strides, and shortens those until each stratum has enough requests.
-async fn sample<S: Store>(store: &S, scans: &mut [Scan]) -> Result<Sample, S::Error> {
-    for scan in &mut *scans {
+/// The scans with strides that bound their cost.
+pub(super) fn strided(store: &impl Store, mut scans: Vec<Scan>) -> Vec<Scan> {
+    for scan in &mut scans {
         scan.stride.steps = [store.step(scan.window); 2];
     }
+    scans
+}
+
+/// Resolves the peers and links of the sample of `scans`, of which the latest is first.
+pub(super) async fn observe<S: Store>(store: &S, sample: Sample, scans: &[Scan]) -> Result<Observed, S::Error> {
+    let (linked, mut ends) = (peers::linked_spans(&sample.requests), BTreeMap::new());
+    if !linked.is_empty() {
+        let start = scans[scans.len() - 1].window.start_unix_nanos;
+        let near = between(start.saturating_sub(DISTANCE_NANOS), scans[0].window.end_unix_nanos);
+        ends = ends_of(linked, near, |plan| store.collect(plan)).await?;
+    }
+    let weight = |(scan, level): (&Scan, u32)| scan.stride.steps[0] as f64 * f64::from(level).exp2();
+    let weights = Vec::from_iter(scans.iter().zip(sample.levels.0).map(weight));
+    let resolving = store.compute(move || {
+        let (requests, peers) = peers::resolve(&sample.requests, &ends);
+        let releases = Releases::of(&requests);
+        Observed {
+            requests,
+            peers,
+            releases,
+            weights,
+        }
+    });
+    resolving.await
+}
+
+/// Reads the details of the first causes that were found by `scans`.
+pub(super) async fn add_details<S: Store>(
+    store: &S,
+    mut causes: Vec<Cause>,
+    scans: &[Scan],
+) -> Result<Vec<Cause>, S::Error> {
+    let scans = Clue::scans(
+        causes.iter().take(CLUES_MAX).filter_map(|cause| cause.clue.as_ref()),
+        scans,
+    );
+    if scans.is_empty() {
+        return Ok(causes);
+    }
+    let details = store.sample(&scans).await?;
+    let adding = store.compute(move || {
+        causes.iter_mut().for_each(|cause| cause.add_details(&details));
+        causes
+    });
+    adding.await
+}
+
+/// Shortens the strides of the scans until each stratum has enough requests.
+async fn sample<S: Store>(store: &S, scans: &mut [Scan]) -> Result<Sample, S::Error> {
     loop {
         let (sample, mut is_enough) = (store.sample(scans).await?, true);
         for (stratum, scan) in (0..).zip(&mut *scans) {
@@ -139,15 +269,19 @@ async fn sample<S: Store>(store: &S, scans: &mut [Scan]) -> Result<Sample, S::Er
     }
 }
 
-async fn count<S: Store>(store: &S, ranges: &[TimeRange]) -> Result<Option<Traffic>, S::Error> {
-    let mut traffic = Traffic::over(ranges);
-    for plan in traffic.plans()? {
-        let Some(series) = store.count(plan).await? else {
-            return Ok(None);
-        };
-        traffic.add_series(&series);
+pub(super) async fn count<S: Store>(
+    store: &S,
+    ranges: &[TimeRange],
+    environment: Option<&str>,
+) -> Result<Traffic, S::Error> {
+    let mut traffic = Traffic::over(ranges, MINUTE);
+    for plan in traffic.plans() {
+        let (table, environment) = (store.counts(plan.clone()).await?, environment.map(str::to_owned));
+        traffic = store
+            .compute(move || traffic.with_counts(&plan, &table, environment.as_deref()))
+            .await?;
     }
-    Ok(Some(traffic))
+    Ok(traffic)
 }
 
 impl Changes {
@@ -169,14 +303,13 @@ impl Changes {
         self.causes.insert(at.unwrap_or(self.causes.len()), cause);
     }
 
-    fn finish(mut self, details: &Sample) -> Self {
+    fn finish(mut self) -> Self {
         let (total, count) = (
             self.causes.iter().map(|cause| cause.impact).sum::<f64>(),
             self.causes.len() as f64,
         );
         for cause in &mut self.causes {
             cause.share = rounded(if total > 0.0 { cause.impact / total } else { 1.0 / count });
-            cause.add_details(details);
         }
         if let Some(cause) = self.causes.first() {
             self.result = Outcome {

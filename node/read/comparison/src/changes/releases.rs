@@ -1,12 +1,12 @@
 //! The releases and restarts in a sample: versions and pods that appear.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use query::source::TimeRange;
 
-use super::answer::{Note, NoteKind};
+use super::answer::{Hits, Note, NoteKind};
 use super::fallout::hits;
-use crate::facts::Requests;
+use crate::facts::{Request, Requests};
 use crate::findings::Effect;
 use crate::statistics::{Count, fisher};
 use crate::{MINUTE, SECOND, is_within};
@@ -17,6 +17,9 @@ const MISSED: f64 = 1e-4;
 const ROLLOUT: u64 = 10 * MINUTE;
 /// A change may be dated this much too early.
 const SLACK: u64 = MINUTE;
+
+/// A new pod may be slow for this long.
+const WARM_UP: u64 = 75 * SECOND;
 
 /// A version or pod that has appeared.
 struct Arrival {
@@ -128,4 +131,23 @@ impl Releases {
         }
         notes
     }
+}
+
+/// Whether nine in ten of these requests came to a pod that had just started, and those pods have recovered since.
+pub(super) fn is_warm_up(all: &Requests, hits: &Hits) -> bool {
+    let is_hit = |row: &Request| hits.contains(&(row.trace, row.operation));
+    let mut starts = BTreeMap::new();
+    for row in &all.rows {
+        let start = starts.entry(row.pod).or_insert(u64::MAX);
+        *start = row.start_unix_nanos.min(*start);
+    }
+    let is_early = |row: &Request| row.start_unix_nanos < starts[&row.pod] + WARM_UP;
+    let cold = all.rows.iter().filter(|row| is_hit(row) && is_early(row));
+    let cold = BTreeSet::from_iter(cold.map(|row| (row.pod, row.operation)));
+    let mut counts = [Count::default(); 2];
+    for row in all.rows.iter().filter(|row| cold.contains(&(row.pod, row.operation))) {
+        counts[usize::from(is_early(row))].add(is_hit(row));
+    }
+    let [late, early] = counts;
+    early.hits * 10 >= hits.len() * 9 && late.of >= 5 && late.share() <= early.share() / 4.0
 }

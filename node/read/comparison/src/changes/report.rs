@@ -16,7 +16,7 @@ use crate::facts::{Measure, Request, Requests};
 use crate::findings::{Effect, number, short};
 use crate::{SECOND, between, is_within};
 
-const EFFECTS_MAX: usize = 8;
+pub(super) const EFFECTS_MAX: usize = 8;
 
 pub(super) fn causes(
     observed: &Observed,
@@ -84,7 +84,17 @@ pub(super) fn notes(
     let slower = suspects
         .iter()
         .filter(|suspect| !suspect.is_felt)
-        .map(|suspect| (NoteKind::Time, suspect.evidence[0].effect));
+        .map(|suspect| suspect.evidence[0].effect)
+        .map(|effect| {
+            (
+                if effect.measure.is_time() {
+                    NoteKind::Time
+                } else {
+                    NoteKind::Calls
+                },
+                effect,
+            )
+        });
     let models = other_models(effects).map(|effect| (NoteKind::Model, effect));
     let mut notes = Vec::new();
     for (kind, effect) in savings.chain(slower).chain(models) {
@@ -110,15 +120,41 @@ fn cause(observed: &Observed, suspect: &Suspect<'_>, windows: Windows, rules: &R
     let during = between(course.since, until.unwrap_or(window.end_unix_nanos));
     let place_in = |service| timeline.confinement(requests, during, service);
     // If only some of a caller's pods have trouble with a callee, and all of the callee's pods, the fault is the caller's.
+    // The reverse holds too.
     let is_confined = |service| place_in(service).best.is_some();
     let service = match (effect.measure, lead.other) {
         (Measure::Transit, Some(caller)) if !lead.is_queueing && is_confined(caller) && !is_confined(lead.service) => {
             caller
         }
+        (Measure::Transit, Some(caller)) if is_confined(lead.service) && !is_confined(caller) => lead.service,
         (Measure::Error, _) if is_confined(lead.service) => lead.service,
         _ => suspect.service,
     };
     let (mut place, (mut message, values)) = (place_in(service), message(requests, lead, service));
+    // Slow links to several services have a machine or a zone in common, but no pod.
+    let others = suspect
+        .evidence
+        .iter()
+        .filter(|one| one.service != service && service == lead.service);
+    let others = others.take(EFFECTS_MAX).filter(|_| place.best.is_some()).map(|one| {
+        Timeline::of(requests, one.effect, [windows.old, window])
+            .confinement(requests, during, one.service)
+            .places
+    });
+    let others = Vec::from_iter(others.filter(|places| !places.is_empty()));
+    let is_shared = |key: &&str| {
+        place.places.contains_key(*key) && others.iter().all(|other| other.get(*key) == place.places.get(*key))
+    };
+    if let Some(key) = ["node", "zone"]
+        .into_iter()
+        .find(is_shared)
+        .filter(|_| !others.is_empty())
+    {
+        place
+            .places
+            .retain(|known, value| others.iter().all(|other| other.get(known) == Some(value)));
+        place.best = Some(key);
+    }
     let is_callee = effect.measure == Measure::Error && service != lead.service;
     let silent = if is_callee {
         silent_pods(observed, effect, course.since)
@@ -161,7 +197,28 @@ fn cause(observed: &Observed, suspect: &Suspect<'_>, windows: Windows, rules: &R
             .filter(move |row| is_within(side, row.start_unix_nanos));
         within.filter(|row| asks_service(row)).map(|row| row.trace)
     };
+    let database = lead.other.filter(|peer| observed.peers.is_database(peer));
+    let explained = Vec::from_iter(others.clone().chain([effect]));
+    let release = observed.releases.behind(requests, service, effect, course.since);
     Cause {
+        witnesses: suspect
+            .evidence
+            .iter()
+            .map(|one| one.service)
+            .chain(database)
+            .map(str::to_owned)
+            .collect(),
+        hits: explained
+            .iter()
+            .flat_map(|effect| hits(effect))
+            .map(|row| (row.trace, row.operation))
+            .collect(),
+        has_lag: explained.iter().any(|effect| effect.measure == Measure::Lag),
+        has_errors: explained.iter().any(|effect| effect.measure == Measure::Error),
+        is_uncounted: match effect.measure {
+            Measure::Missing => release.is_none() && effect.difference.new.share() >= 0.99,
+            measure => matches!(measure, Measure::Steps | Measure::Tokens),
+        },
         service: service.to_owned(),
         kind: finding.kind,
         message,
@@ -172,15 +229,12 @@ fn cause(observed: &Observed, suspect: &Suspect<'_>, windows: Windows, rules: &R
         until: until.map(|until| until.div_ceil(SECOND)),
         confined_to: place.places,
         path: path(requests, effect, service),
-        share: 0.0,
         confidence: finding.confidence,
         filter: finding.filter,
         requests: finding.requests,
         traces: examples(requests, effect, finding.traces),
         effects: others.take(EFFECTS_MAX).map(|effect| symptom(effect, rules)).collect(),
-        release: observed.releases.behind(requests, service, effect, course.since),
-        statement: None,
-        inputs: BTreeMap::new(),
+        release,
         clue: Some(Clue::of(effect).with_load([windows.old, during].map(load))),
         error: Some(&effect.fact.detail)
             .filter(|_| effect.measure == Measure::Error)
@@ -188,6 +242,7 @@ fn cause(observed: &Observed, suspect: &Suspect<'_>, windows: Windows, rules: &R
             .unwrap_or_default(),
         impact: suspect.impact,
         course,
+        ..Cause::default()
     }
 }
 

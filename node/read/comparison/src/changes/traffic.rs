@@ -1,22 +1,21 @@
 //! The number of requests to each operation over time, and the moment at which it falls.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use query::metrics::{Intervals, MetricsPlan, MetricsRequest, Series};
 use query::source::TimeRange;
 
+use super::history::{Cell, plan};
 use super::{BASELINE, Observed};
-use crate::facts::text;
 use crate::{MINUTE, SECOND, between};
 
-const STEP: u64 = 5 * SECOND;
+/// The step for a sample; counts have minutes.
+pub(super) const STEP: u64 = 5 * SECOND;
 /// A longer time has fewer, longer steps.
 const STEPS_MAX: u64 = 1_200;
 /// Requests have fallen far if at most this share of them is left.
 const LEFT: f64 = 0.2;
 /// Requests were steady if no part of the baseline had less than this share of the mean.
-const STEADY: f64 = 0.3;
+pub(super) const STEADY: f64 = 0.3;
 /// This many sampled requests have to be missing, for at least this long, after a baseline of at least that long.
 const MISSING_MIN: f64 = 25.0;
 const FALLEN_MIN: u64 = 20 * SECOND;
@@ -46,12 +45,12 @@ pub(super) struct Fall {
 
 impl Traffic {
     /// No requests yet, in the whole steps of these ascending ranges.
-    pub(super) fn over(ranges: &[TimeRange]) -> Self {
+    pub(super) fn over(ranges: &[TimeRange], step_min: u64) -> Self {
         let nanos: u64 = ranges
             .iter()
             .map(|range| range.end_unix_nanos - range.start_unix_nanos)
             .sum();
-        let step = nanos.div_ceil(STEPS_MAX).max(1).next_multiple_of(STEP);
+        let step = nanos.div_ceil(STEPS_MAX).max(1).next_multiple_of(step_min);
         let mut joined: Vec<TimeRange> = Vec::new();
         for range in ranges {
             match joined
@@ -107,48 +106,44 @@ impl Traffic {
         }
     }
 
-    /// The queries for [`Traffic::add_series`]. A store estimates them from a bounded number of spans.
-    pub(super) fn plans(&self) -> query::Result<Vec<Arc<MetricsPlan>>> {
-        let text = "{ kind = server || kind = consumer } | count_over_time() by (resource.service.name, name) with (sample=true)";
-        let plan = |starts: &[u64]| {
-            let (first, last) = (starts[0], starts[starts.len() - 1]);
-            let intervals = Intervals::range(first + self.step, last.max(first + 1) + self.step, self.step)?;
-            let plan = MetricsPlan::new(
-                &query::parse(text)?,
-                MetricsRequest {
-                    intervals,
-                    exemplars: 0,
-                },
-            )?;
-            Ok(Arc::new(plan.into_long_range()))
-        };
-        self.starts
-            .chunk_by(|one, next| one + self.step == *next)
-            .map(plan)
+    /// One operation, with the default key.
+    pub(super) fn of_minutes(start_unix_nanos: u64, line: &[Cell]) -> Self {
+        Self {
+            step: MINUTE,
+            starts: (0..line.len() as u64)
+                .map(|at| start_unix_nanos + at * MINUTE)
+                .collect(),
+            weights: line
+                .iter()
+                .map(|cell| (cell.requests / cell.spans.max(1.0)).max(1.0))
+                .collect(),
+            counts: [(Key::default(), line.iter().map(|cell| cell.requests).collect())].into(),
+        }
+    }
+
+    /// The plans for [`Traffic::with_counts`].
+    pub(super) fn plans(&self) -> Vec<counts::Plan> {
+        let runs = self.starts.chunk_by(|one, next| one + self.step == *next);
+        runs.map(|starts| plan(starts[0] / MINUTE, self.step / MINUTE, starts.len()))
             .collect()
     }
 
-    pub(super) fn add_series(&mut self, all: &[Series]) {
-        for series in all {
-            let label = |name: &str| {
+    pub(super) fn with_counts(mut self, plan: &counts::Plan, table: &counts::Table, environment: Option<&str>) -> Self {
+        let first = self.step_of(u64::from(plan.start_minute) * MINUTE).unwrap_or(0);
+        for series in table.series() {
+            let counts::Key { service, name, .. } = series.key;
+            if series.key.is_incoming() && environment.is_none_or(|name| name == service.environment()) {
+                let counts = self
+                    .counts
+                    .entry((service.name().to_owned(), name.to_string()))
+                    .or_default();
+                counts.resize(self.starts.len(), 0.0);
                 series
-                    .labels
-                    .iter()
-                    .find(|(known, _)| known == name)
-                    .map(|(_, value)| text(value))
-            };
-            let key = (
-                label("resource.service.name").unwrap_or_default(),
-                label("name").unwrap_or_default(),
-            );
-            let samples = series
-                .samples
-                .iter()
-                .filter_map(|(end, count)| Some((self.step_of(end.checked_sub(self.step)?)?, *count)));
-            let (samples, counts) = (Vec::from_iter(samples), self.counts.entry(key).or_default());
-            counts.resize(self.starts.len(), 0.0);
-            samples.into_iter().for_each(|(at, count)| counts[at] += count);
+                    .points()
+                    .for_each(|(at, tally)| counts[first + at as usize] += tally.weighted());
+            }
         }
+        self
     }
 
     /// By position: the requests to these operations in all earlier steps.
@@ -213,7 +208,7 @@ impl Traffic {
         let (from, before) = (baseline(onset), mean(baseline(onset), onset));
         let weight = self.weights[onset - 1].max(self.weights[end - 1]);
         let enough = (MISSING_MIN * weight / before).ceil() as usize;
-        let slice = enough.max(((end - onset) / 3).min(self.steps(PAUSE)));
+        let slice = enough.max(((end - onset) / 3).min(self.steps(PAUSE))).max(3);
         let was_steady =
             (from..=onset.checked_sub(slice)?.max(from)).all(|at| mean(at, onset.min(at + slice)) >= before * STEADY);
         let lately = end
@@ -222,22 +217,12 @@ impl Traffic {
         (was_steady && onset - from >= enough && mean(lately, end) <= before * STEADY).then(|| Fall {
             sides: [(from, onset), (onset, end)]
                 .map(|(from, to)| between(self.starts[from], self.starts[to - 1] + self.step - 1)),
-            rates: [before, mean(onset, end)].map(|mean| mean / self.seconds(1)),
-        })
-    }
-
-    /// Whether these operations have a lull of `nanos`, with far fewer requests than in an earlier time of that length.
-    pub(super) fn has_lull(&self, keys: &[&Key], nanos: u64) -> bool {
-        let sums = self.sums(keys);
-        let mean = sums[self.starts.len()] / self.starts.len() as f64;
-        let length = self
-            .steps(nanos)
-            .max((MISSING_MIN / mean).ceil() as usize)
-            .min(self.starts.len() / 2);
-        let mut busiest = 0.0;
-        sums.iter().zip(&sums[length..]).any(|(from, to)| {
-            busiest = f64::max(busiest, to - from);
-            busiest > 0.0 && to - from <= busiest * STEADY
+            // Either step at the onset may have both rates.
+            rates: [
+                mean(from, (onset - 1).max(from + 1)),
+                mean((onset + 1).min(end - 1), end),
+            ]
+            .map(|mean| mean / self.seconds(1)),
         })
     }
 }

@@ -5,6 +5,7 @@
 //! afterwards, so the error is that of the call.
 
 use conventions::{ERROR_MESSAGE, ERROR_TYPE, STATEMENT, STATUS, has_given_up, is_timeout, status_name};
+use counts::definitions::{HTTP_STATUS, is_failure};
 use model::Scope;
 use model::llm::Step;
 use query::Result;
@@ -83,6 +84,19 @@ impl SpanError {
 }
 
 impl Extraction<'_> {
+    /// By row: the status, which is that of an error wherever counts see a failure.
+    pub(super) fn statuses(&self, rows: &[u32]) -> Result<Vec<u64>> {
+        let mut statuses = self.reader.numbers(&ColumnRef::Status)?;
+        let groups = self.reader.group(&HTTP_STATUS.map(of_span), rows)?;
+        let answers = Vec::from_iter(groups.values.iter().map(|values| first_text(values).parse().ok()));
+        for row in rows.iter().map(|row| *row as usize) {
+            if is_failure(statuses[row] as u8, answers[groups.of_row[row] as usize]) {
+                statuses[row] = STATUS_ERROR;
+            }
+        }
+        Ok(statuses)
+    }
+
     /// By request: the `Failed` fact, and an `Error` fact for each span where an error originated. `groups` are those of
     /// [`Extraction::group_by_target`].
     pub(super) fn errors(

@@ -167,11 +167,12 @@ impl Extraction<'_> {
         self.chunk.expect(&Expected {
             columns: target_columns()
                 .chain([ColumnRef::Duration, ColumnRef::Status])
+                .chain(counts::definitions::HTTP_STATUS.map(of_span))
                 .collect(),
             ..Expected::default()
         })?;
         let durations = self.reader.numbers(&ColumnRef::Duration)?;
-        let statuses = self.reader.numbers(&ColumnRef::Status)?;
+        let statuses = self.statuses(&rows)?;
         let groups = self.group_by_target(&rows)?;
         let targets = Vec::from_iter(groups.values.iter().map(|group| Target::of(group)));
         let mut binary = self.errors(&rows, &statuses, &groups, grain)?;

@@ -1,4 +1,4 @@
-//! Tests of requests that no longer come, counted from a sample and by a metrics query.
+//! Tests of requests that no longer come, counted from a sample and from counts.
 
 use comparison::changes::{Changes, NoteKind};
 
@@ -40,7 +40,7 @@ fn an_endpoint_that_stops_is_a_cause_unless_it_did_so_a_day_ago() {
 
 #[test]
 fn a_day_ago_explains_nothing_if_requests_only_began_or_went_on_much_longer() {
-    for (yesterday, today) in [(1_900..4_200, 0..2_000), (2_200..2_500, 2_200..2_300)] {
+    for (yesterday, today) in [(1_900..4_200, 0..2_000), (1_980..2_580, 1_980..2_220)] {
         let is_busy = |day, at| [&yesterday, &today][day as usize].contains(&at);
         let found = answer(|day, at| vec![LIST; 5 * usize::from(is_busy(day, at))]);
         assert_eq!(found.causes.len(), 1, "{yesterday:?}: {found:?}");
@@ -89,4 +89,17 @@ fn a_consumer_is_a_cause_only_while_messages_are_sent() {
             [service]
         );
     }
+}
+
+#[test]
+fn a_callee_whose_last_export_is_missing_does_not_go_on_answering() {
+    const CALL: &str = "1 0 web server Buy 0 5\n2 1 web client POST 1 4 server.address=pay";
+    const ANSWERED: &str =
+        "1 0 web server Buy 0 5\n2 1 web client POST 1 4 server.address=pay\n3 2 pay server Charge 2 3";
+    let found = answer(|day, at| match at * day {
+        1_000..2_000 => vec![ANSWERED],
+        2_000..2_012 => vec![CALL],
+        _ => vec![],
+    });
+    assert!(found.notes.iter().all(|note| note.kind != NoteKind::Spans), "{found:?}");
 }

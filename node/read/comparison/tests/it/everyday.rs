@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use comparison::changes::{Cause, NoteKind, Store};
+use comparison::changes::{Cause, NoteKind, Store, Watch};
 use comparison::rollout::Thresholds;
 use comparison::scan::{Sample, Scan};
 use futures::FutureExt as _;
 use parking_lot::Mutex;
-use query::metrics::{MetricsPartial, MetricsPlan, Series};
+use query::metrics::{MetricsPartial, MetricsPlan};
 use query::source::TimeRange;
 
 use crate::fixture::{Tables, changes, each_second, question, table, trace_at};
@@ -163,6 +163,21 @@ fn the_flag_of_the_affected_requests_is_found_among_their_events() {
 }
 
 #[test]
+fn status_500_is_a_failure_without_a_span_status() {
+    let cause = only_cause(|_, is_new| {
+        format!(
+            "1 0 proxy server Get 0 5 http.status_code={}",
+            if is_new { 500 } else { 200 }
+        )
+    });
+    assert_eq!(
+        cause.message,
+        "proxy fails in 100 % of requests instead of 0 % for Get: status 500"
+    );
+    assert!(cause.filter.contains(r#"span.http.status_code = "500""#), "{cause:?}");
+}
+
+#[test]
 fn the_slow_one_of_several_statements_is_named_without_its_literals() {
     let cause = only_cause(|at, is_new| {
         let end = if is_new { 900 } else { 9 };
@@ -266,7 +281,7 @@ impl Store for Counting<'_> {
         self.0.collect(plan).await
     }
 
-    async fn count(&self, _: Arc<MetricsPlan>) -> query::Result<Option<Vec<Series>>> {
+    async fn counts(&self, _: counts::Plan) -> query::Result<counts::Table> {
         panic!("no requests are missing, and the sample is whole")
     }
 
@@ -293,7 +308,7 @@ fn details_and_links_are_read_for_few_traces() {
         Mutex::default(),
     );
     let answer = question(Some(1_800), 3_600)
-        .answer(&store, &Thresholds::default())
+        .answer(&store, &Thresholds::default(), &Watch::default())
         .now_or_never();
     assert_eq!(answer.unwrap().unwrap().causes.len(), 1);
     assert_eq!(store.1.into_inner(), [3_600, 2 * 400, 2 * 120]);

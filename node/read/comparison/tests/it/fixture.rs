@@ -1,17 +1,23 @@
 //! Tables of generated or written spans, and scans over them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use comparison::changes::{Changes, Question, REQUESTS_MAX, Store};
+use comparison::changes::{Changes, Question, REQUESTS_MAX, Store, Watch};
 use comparison::pods::Pod;
 use comparison::rollout::Thresholds;
 use comparison::scan::{Collector, Sample, Scan};
+use counts::definitions::{ENVIRONMENT, HTTP_STATUS, NAMESPACE, is_failure, is_incoming};
+use counts::{Key, Service, Tally};
 use futures::FutureExt as _;
-use model::SpanTable;
 use model::proto::{write_bytes, write_fixed64, write_varint_field};
+use model::weight::ONE;
+use model::{Scope, SpanTable};
 use query::budget::{Budget, Limits};
-use query::metrics::{MetricsPartial, MetricsPlan, Series, metrics_chunk};
-use query::source::{Chunk as _, TimeRange};
+use query::metrics::{MetricsPartial, MetricsPlan, metrics_chunk};
+use query::source::{Chunk as _, ColumnRef, TimeRange};
+use query::trace_reader::TraceReader;
+use query::value::Static;
 use query::{SearchPlan, SearchRequest};
 use search::chunk::TableChunk;
 use traffic::template::Batch;
@@ -43,7 +49,7 @@ pub(crate) fn collect<'a>(scan: &Scan, tables: impl IntoIterator<Item = &'a Span
 /// Tables as the chunks of a store.
 pub(crate) struct Tables<'a> {
     pub(crate) tables: &'a [&'a SpanTable],
-    /// Whether samples say that they have skipped chunks, so that requests are counted by a metrics query.
+    /// Whether samples say that they have skipped chunks, so that requests are taken from counts.
     pub(crate) is_large: bool,
 }
 
@@ -82,9 +88,72 @@ impl Store for Tables<'_> {
         Ok(all)
     }
 
-    async fn count(&self, plan: Arc<MetricsPlan>) -> query::Result<Option<Vec<Series>>> {
-        let partial = self.collect(Arc::clone(&plan)).await?;
-        Ok(Some(partial.finish(&plan, &Budget::new(Limits::default()))?.series))
+    /// Roots, server spans and consumer spans are the requests. The attribute `weight` stands for a sampler's.
+    async fn counts(&self, plan: counts::Plan) -> query::Result<counts::Table> {
+        let (mut cells, budget, window) = (Vec::new(), Budget::new(Limits::default()), plan.unix_nanos());
+        for chunk in self.tables.iter().map(|table| TableChunk::new(table)) {
+            if chunk.time_range().end_unix_nanos < *window.start()
+                || *window.end() < chunk.time_range().start_unix_nanos
+            {
+                continue;
+            }
+            let reader = TraceReader::new(&chunk, &budget);
+            let numbers = [
+                ColumnRef::Start,
+                ColumnRef::Duration,
+                ColumnRef::Kind,
+                ColumnRef::Status,
+            ];
+            let [starts, nanos, kinds, statuses] = numbers.map(|column| reader.numbers(&column).unwrap());
+            let is_request = |row: &u32| is_incoming(kinds[*row as usize] as u8) || reader.is_root(*row).unwrap();
+            let rows = Vec::from_iter(
+                (0..starts.len() as u32)
+                    .filter(|row| window.contains(&starts[*row as usize]))
+                    .filter(is_request),
+            );
+            let resource = [ENVIRONMENT[0], NAMESPACE[0], "service.name"]
+                .map(|key| ColumnRef::Attribute(Scope::Resource, key.into()));
+            let span = [HTTP_STATUS[0], "weight"].map(|key| ColumnRef::Attribute(Scope::Span, key.into()));
+            let groups = reader.group(&[&resource[..], &[ColumnRef::Name], &span].concat(), &rows)?;
+            let described = Vec::from_iter(groups.values.iter().map(|values| {
+                let text = |at: usize| {
+                    if matches!(values[at], Static::Nil) {
+                        String::new()
+                    } else {
+                        values[at].display()
+                    }
+                };
+                let key = Key {
+                    service: Service::new(&text(0), &text(1), &text(2)),
+                    name: text(3).into(),
+                    ..Key::default()
+                };
+                (key, text(4).parse().ok(), text(5).parse().unwrap_or(1) * ONE)
+            }));
+            let mut sums: BTreeMap<_, Tally> = BTreeMap::new();
+            for row in rows.into_iter().map(|row| row as usize) {
+                let (group, minute) = (
+                    groups.of_row[row] as usize,
+                    (starts[row] - window.start()) / (60 * SECOND),
+                );
+                let (_, answer, weight) = described[group];
+                let tally = Tally::of(nanos[row] as i64, is_failure(statuses[row] as u8, answer), weight);
+                sums.entry((group, kinds[row] as u8, minute as u32 / plan.step_minutes))
+                    .or_default()
+                    .add(&tally);
+            }
+            cells.extend(sums.into_iter().map(|((group, kind, step), tally)| {
+                (
+                    Key {
+                        kind,
+                        ..described[group].0.clone()
+                    },
+                    step,
+                    tally,
+                )
+            }));
+        }
+        Ok(cells.into_iter().collect())
     }
 
     async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> query::Result<T> {
@@ -94,7 +163,9 @@ impl Store for Tables<'_> {
 
 impl Tables<'_> {
     pub(crate) fn changes(&self, question: &Question) -> Changes {
-        let answer = question.answer(self, &Thresholds::default()).now_or_never();
+        let answer = question
+            .answer(self, &Thresholds::default(), &Watch::default())
+            .now_or_never();
         answer.unwrap().unwrap()
     }
 }
@@ -156,7 +227,7 @@ fn write_attribute(out: &mut Vec<u8>, field: u32, key: &str, value: &str) {
     write_bytes(out, field, &pair);
 }
 
-/// Parses one span per line: id, parent, `service/version/pod`, kind, name, start and end in milliseconds after `second`,
+/// Parses one span per line: id, parent, `service/version/pod/node/environment`, kind, name, start and end in milliseconds after `second`,
 /// attributes as `key=value`, and an optional error message, or `!` for an error without one. `·` is a space in a value, and
 /// `link=ID` links to span 1 of that trace. `flag:KEY=VARIANT` is the event of a feature flag.
 pub(crate) fn trace_at(id: u128, second: u64, lines: &str) -> impl Iterator<Item = Batch> {
@@ -164,9 +235,15 @@ pub(crate) fn trace_at(id: u128, second: u64, lines: &str) -> impl Iterator<Item
         let (attributes, words): (Vec<&str>, Vec<&str>) = line.split_whitespace().partition(|word| word.contains('='));
         let number = |at: usize| words[at].parse::<u64>().unwrap();
         let (mut resource, mut span) = (Vec::new(), Vec::new());
-        for (key, value) in ["service.name", "service.version", "k8s.pod.name"]
-            .into_iter()
-            .zip(words[2].split('/'))
+        for (key, value) in [
+            "service.name",
+            "service.version",
+            "k8s.pod.name",
+            "k8s.node.name",
+            ENVIRONMENT[0],
+        ]
+        .into_iter()
+        .zip(words[2].split('/'))
         {
             write_attribute(&mut resource, 1, key, value);
         }

@@ -1,119 +1,307 @@
 //! Tests of the incidents behind alerts, polled as by Prometheus. `ROUNDS=12` makes the healthy traffic last a day.
 
-use std::collections::BTreeSet;
+use std::ops::Range;
 
-use comparison::changes::{Cause, Changes, Watch};
+use comparison::changes::{Incident, Watch};
+use comparison::rollout::Thresholds;
+use futures::FutureExt as _;
 use model::SpanTable;
 use traffic::incidents::named;
 use traffic::rollout::{BASELINE_NANOS, Rollout};
 
-use crate::fixture::{NOW, SECOND, Tables, each_second, table};
+use crate::fixture::{NOW, SECOND, Tables, each_second, question, table};
 use crate::ground_truth::rounds;
 
-/// The open incidents after each poll. `spans` are those that have arrived by a second.
-fn polled<'a>(
-    seconds: impl Iterator<Item = u64>,
-    spans: impl Fn(u64) -> Vec<&'a SpanTable>,
-) -> Vec<(u64, Vec<String>)> {
-    let mut watch = Watch::default();
-    let poll = |at: u64| {
-        let (now, tables) = (NOW + at * SECOND, &spans(at));
-        let answer = Tables {
-            tables,
+const DAY: u64 = 86_400;
+/// The onset of most faults here.
+const ONSET: u64 = 1_800;
+
+/// The trace of a second.
+type Lines = fn(u64) -> String;
+/// An incident as it was last seen, and the seconds of its first and last poll in a row.
+type Alert = (Incident, Range<u64>);
+
+/// Polls every minute. `spans` are those that have arrived by a second.
+fn polled<'a>(seconds: Range<u64>, spans: impl Fn(u64) -> Vec<&'a SpanTable>) -> (Vec<Alert>, Watch) {
+    let (mut watch, mut alerts) = (Watch::default(), Vec::<Alert>::new());
+    for at in seconds.step_by(60) {
+        let store = Tables {
+            tables: &spans(at),
             is_large: false,
+        };
+        watch = watch
+            .advance(&store, NOW + at * SECOND)
+            .now_or_never()
+            .unwrap()
+            .unwrap();
+        for open in watch.open_incidents() {
+            let is_same = |(known, polls): &&mut Alert| {
+                (&known.message, known.since, polls.end + 60) == (&open.message, open.since, at)
+            };
+            match alerts.iter_mut().find(is_same) {
+                Some((known, polls)) => (*known, polls.end) = (open, at),
+                None => alerts.push((open, at..at)),
+            }
         }
-        .changes(&watch.question(now));
-        watch.update(&answer, now);
-        (
-            at,
-            Vec::from_iter(
-                watch
-                    .open_incidents()
-                    .iter()
-                    .map(|incident| format!("{incident:?}").replace("misses: 1", "misses: 0")),
-            ),
-        )
-    };
-    seconds.map(poll).collect()
+    }
+    (alerts, watch)
 }
 
-fn minutes(count: u64, lines: impl Fn(u64) -> String) -> Vec<SpanTable> {
-    (0..count)
-        .map(|minute| each_second(minute * 60..(minute + 1) * 60, &lines))
-        .collect()
+/// The alerts for one trace a second, from just before [`ONSET`] until `end`.
+fn alerts(end: u64, lines: impl Fn(u64) -> String) -> Vec<Alert> {
+    let spans = each_second(0..end, lines);
+    polled(ONSET - 60..end, |_| vec![&spans]).0
+}
+
+fn messages(alerts: &[Alert]) -> Vec<&str> {
+    alerts.iter().map(|(incident, _)| &*incident.message).collect()
+}
+
+fn buy(millis: u64, error: &str) -> String {
+    format!("1 0 web server Buy 0 {millis} {error}")
+}
+
+fn slow_if(is_slow: bool) -> String {
+    buy(if is_slow { 900 } else { 10 }, "")
+}
+
+fn failing_if(fails: bool) -> String {
+    buy(10, if fails { "broken" } else { "" })
 }
 
 #[test]
-fn an_incident_of_two_hours_is_open_once_and_ends() {
-    let incident = 1_200..8_400;
-    let spans = minutes(190, |at| {
-        format!(
-            "1 0 web server Buy 0 {}",
-            at % 7 + if incident.contains(&at) { 500 + at / 10 } else { 10 }
-        )
-    });
-    let polls = polled((600..11_400).step_by(30), |_| spans.iter().collect());
-    let open = Vec::from_iter(polls.iter().filter(|(_, open)| !open.is_empty()));
-    let [first, last] = [open[0].0, open[open.len() - 1].0];
-    assert!(
-        first <= incident.start + 90 && (incident.end..incident.end + 90).contains(&last),
-        "{first} {last}"
-    );
-    assert_eq!(open.len() as u64, (last - first) / 30 + 1);
+fn an_incident_of_three_hours_is_open_once_stays_in_answers_and_ends() {
+    let spans = each_second(0..13_200, |at| slow_if((ONSET..12_600).contains(&at)));
+    let (all, _) = polled(ONSET..13_200, |_| vec![&spans]);
     assert_eq!(
-        BTreeSet::from_iter(open.iter().map(|(_, open)| open)).len(),
-        1,
-        "the labels stay"
+        Vec::from_iter(all.into_iter().map(|(_, polls)| polls)),
+        vec![ONSET + 120..12_780; 1]
     );
+
+    let store = Tables {
+        tables: &[&spans],
+        is_large: false,
+    };
+    let watch = polled(ONSET..ONSET + 180, |_| vec![&spans]).1;
+    let watch = watch
+        .advance(&store, NOW + 12_000 * SECOND)
+        .now_or_never()
+        .unwrap()
+        .unwrap();
+    let answer = question(None, 12_000)
+        .answer(&store, &Thresholds::default(), &watch)
+        .now_or_never();
+    let cause = answer.unwrap().unwrap().causes.remove(0);
+    assert_eq!(
+        (&*cause.message, cause.since),
+        ("web takes 900 ms instead of 10 for Buy", NOW / SECOND + ONSET)
+    );
+    assert!(!cause.traces.new.is_empty());
 }
 
 #[test]
 fn a_silence_is_open_until_requests_return() {
-    let mut spans = minutes(130, |_| "1 0 web server Buy 0 5".to_owned());
-    spans.drain(20..120);
-    let polls = polled((600..7_800).step_by(30), |_| spans.iter().collect());
-    let open = Vec::from_iter(polls.iter().filter(|(_, open)| open.len() == 1).map(|(at, _)| *at));
+    let all = alerts(12_600, |at| {
+        if (ONSET..12_000).contains(&at) {
+            String::new()
+        } else {
+            slow_if(false)
+        }
+    });
+    let [(incident, polls)] = &all[..] else {
+        panic!("{all:?}")
+    };
     assert!(
-        open[0] <= 1_200 + 120 && (7_200..7_320).contains(&open[open.len() - 1]),
-        "{open:?}"
+        incident.message.starts_with("web gets no requests any more"),
+        "{incident:?}"
     );
-    assert_eq!(open.len() as u64, (open[open.len() - 1] - open[0]) / 30 + 1);
+    assert_eq!(*polls, ONSET + 240..12_180);
 }
 
 #[test]
-fn a_brief_fault_and_spans_that_are_always_late_open_nothing() {
-    let brief = minutes(30, |at| {
+fn changes_without_lasting_harm_open_nothing() {
+    let changes: [(&str, Lines); 7] = [
+        ("half a minute of failures", |age| failing_if((45..75).contains(&age))),
+        ("a minute of slowness", |age| slow_if(age < 60)),
+        ("a new name", |_| slow_if(false).replace("web", "edge")),
+        (
+            "lost spans",
+            |age| if age < 180 { String::new() } else { slow_if(false) },
+        ),
+        ("less sampling", |age| {
+            if age % 10 == 0 {
+                buy(10, "weight=10")
+            } else {
+                String::new()
+            }
+        }),
+        ("404s", |_| buy(10, "\n2 1 web client GET 1 5 http.status_code=404 !")),
+        ("cold starts", |age| {
+            slow_if(age % 120 < 40).replace("web", &format!("web/1/pod-{}", age / 120))
+        }),
+    ];
+    for (name, lines) in changes {
+        let all = alerts(ONSET + 600, |at| at.checked_sub(ONSET).map_or(slow_if(false), lines));
+        assert!(all.is_empty(), "{name}: {all:?}");
+    }
+}
+
+#[test]
+fn spans_that_are_always_late_open_nothing() {
+    let minutes = Vec::from_iter((0..45).map(|at| each_second(at * 60..(at + 1) * 60, |_| slow_if(false))));
+    assert_eq!(
+        polled(ONSET..2_700, |at| minutes[..at as usize / 60 - 6].iter().collect()).0,
+        []
+    );
+}
+
+#[test]
+fn a_precedent_excuses_only_its_like() {
+    for age in [3_600, DAY, 7 * DAY] {
+        for (seconds, millis, expected) in [(300, 900, 0), (900, 900, 1), (300, 9_000, 1)] {
+            let then = each_second(0..3_600, |at| slow_if((ONSET..ONSET + 300).contains(&at)));
+            let now = each_second(age..age + 3_000, |at| {
+                buy(
+                    if (ONSET..ONSET + seconds).contains(&(at - age)) {
+                        millis
+                    } else {
+                        10
+                    },
+                    "",
+                )
+            });
+            let (all, _) = polled(age + ONSET..age + 3_000, |_| vec![&then, &now]);
+            assert_eq!(all.len(), expected, "{age} {seconds} {millis}: {all:?}");
+        }
+    }
+}
+
+#[test]
+fn a_long_lull_of_an_earlier_day_excuses_a_silence_and_a_short_outage_does_not() {
+    for (age, seconds, expected) in [(DAY, 600, 1), (DAY, 7_200, 0), (7 * DAY, 7_200, 0)] {
+        let tables = [0..ONSET, ONSET + seconds..9_600, age..age + ONSET]
+            .map(|seconds| each_second(seconds, |_| slow_if(false)));
+        let (all, _) = polled(age + ONSET..age + ONSET + 360, |_| tables.iter().collect());
+        assert_eq!(all.len(), expected, "{age} {seconds}: {all:?}");
+    }
+}
+
+#[test]
+fn a_leak_a_flapping_fault_a_backlog_and_rare_failures_are_one_alert_each() {
+    let faults: [(&str, Lines); 5] = [
+        ("web takes", |age| buy(100 + age / 2, "")),
+        ("web fails", |age| failing_if(age > 0 && age % 300 < 120)),
+        ("web fails", |age| failing_if(age % 40 == 1)),
+        ("messages wait", |age| {
+            format!(
+                "1 0 web producer send 0 1\n2 1 mail consumer run {0} {0}",
+                5 + age * 200
+            )
+        }),
+        ("calls from web to pay", |age| {
+            if age > 0 {
+                buy(9, "!\n2 1 web client GET 1 5 server.address=pay refused")
+            } else {
+                buy(9, "")
+            }
+        }),
+    ];
+    for (words, lines) in faults {
+        let all = alerts(3_600, |at| lines(at.saturating_sub(ONSET)));
+        assert!(
+            all.len() == 1 && messages(&all)[0].starts_with(words) && all[0].1.end == 3_540,
+            "{words}: {all:?}"
+        );
+    }
+}
+
+#[test]
+fn a_new_or_far_worse_cause_in_the_same_service_is_a_new_alert() {
+    let stages: [(Lines, String, &str); 3] = [
+        (|_| slow_if(true), buy(900, "down"), "web fails in 100 %"),
+        (|_| slow_if(true), buy(9_000, ""), "web takes 9000 ms"),
+        (|at| failing_if(at % 10 == 0), failing_if(true), "web fails in 100 %"),
+    ];
+    for (first, second, words) in stages {
+        let all = alerts(3_300, |at| match at {
+            ..ONSET => slow_if(false),
+            ONSET..2_400 => first(at),
+            _ => second.clone(),
+        });
+        assert!(
+            all.len() == 2 && messages(&all)[1].starts_with(words) && all[1].1.start <= 2_580,
+            "{all:?}"
+        );
+    }
+}
+
+#[test]
+fn a_bad_machine_is_one_alert() {
+    let all = alerts(2_400, |at| {
+        slow_if(at >= ONSET && at % 2 == 0).replace("web", &format!("app-{}/1/pod-{}/m{}", at % 3, at % 6, at % 2))
+    });
+    assert!(
+        all.len() == 1 && messages(&all)[0].starts_with("the node m0 affects several services"),
+        "{all:?}"
+    );
+}
+
+#[test]
+fn a_slow_network_is_blamed_on_the_machine_of_the_callees() {
+    let all = alerts(2_400, |at| {
+        let (end, callee) = (
+            if at >= ONSET && at % 2 == 0 { 500 } else { 9 },
+            format!("app-{}/1/pod-{}/m{}", at % 3, at % 6, at % 2),
+        );
         format!(
-            "1 0 web server Buy 0 {}",
-            if (1_200..1_230).contains(&at) { 900 } else { 10 }
+            "{}\n2 1 web client GET 0 {end}\n3 2 {callee} server Get 1 8",
+            buy(end, "")
         )
     });
-    let late = Vec::from_iter(
-        (0..180).map(|part| each_second(part * 10..(part + 1) * 10, |_| "1 0 web server Buy 0 5".to_owned())),
+    assert!(all.len() == 1 && messages(&all)[0].contains("node m0"), "{all:?}");
+}
+
+#[test]
+fn an_earlier_episode_neither_hides_nor_dates_an_outage() {
+    let all = alerts(2_100, |at| failing_if((600..900).contains(&at) || at >= ONSET));
+    assert_eq!(
+        Vec::from_iter(all.iter().map(|(incident, _)| incident.since)),
+        [NOW / SECOND + ONSET]
     );
-    let seconds = || (600..1_800).step_by(30);
-    let mut polls = polled(seconds(), |_| brief.iter().collect());
-    polls.extend(polled(seconds(), |at| {
-        late[..(at as usize - 120) / 10].iter().collect()
-    }));
-    assert!(polls.iter().all(|(_, open)| open.is_empty()), "{polls:?}");
+}
+
+#[test]
+fn environments_are_judged_apart_and_an_incident_has_its_harm() {
+    let all = alerts(2_400, |at| {
+        failing_if(at >= ONSET && at % 4 == 0).replace("web", ["web/1/a/m/staging", "web"][at as usize % 2])
+    });
+    assert_eq!(
+        messages(&all),
+        ["web fails in 50 % of requests instead of 0 % for Buy: broken; in staging"]
+    );
+    let (incident, (rate, share)) = (&all[0].0, all[0].0.harm());
+    assert_eq!(
+        format!("{} {rate:.2} {share:.2}", incident.environment),
+        "staging 0.25 0.50"
+    );
 }
 
 #[test]
 fn incidents_and_their_messages_are_bounded() {
-    let (mut watch, mut answer) = (Watch::default(), Changes::default());
-    for number in 0..30 {
-        let mut cause = Cause::default();
-        (cause.service, cause.message) = (number.to_string(), "é".repeat(400));
-        (cause.since, cause.confidence, cause.requests.new) = (NOW / SECOND, 1.0, [99, 99]);
-        answer.causes.push(cause);
-    }
-    (0..2).for_each(|_| watch.update(&answer, NOW + 90 * SECOND));
-    let lengths = watch
-        .open_incidents()
-        .into_iter()
-        .map(|incident| incident.message.len());
-    assert_eq!(Vec::from_iter(lengths), [500; 10]);
+    let long = "é".repeat(120);
+    let all = alerts(2_400, |at| {
+        format!(
+            "1 0 {}{long} server {long} 0 5 {}",
+            at % 12,
+            if at < ONSET { "" } else { &long }
+        )
+    });
+    assert_eq!(all.len(), 10);
+    assert!(
+        messages(&all)
+            .iter()
+            .all(|message| (499..=500).contains(&message.len()))
+    );
 }
 
 /// Every 20 minutes all pods are new ones, and half way through one service restarts or is released.
@@ -129,10 +317,9 @@ fn healthy_traffic_with_a_daily_curve_restarts_and_releases_opens_nothing() {
         table(templates.batches(0, templates.base_in_the_past(0, 0).unwrap()))
     };
     let spans = Vec::from_iter((0..6 * rounds()).map(part));
-    let polls = polled((600..spans.len() as u64 * length / SECOND).step_by(30), |at| {
+    let (open, _) = polled(600..spans.len() as u64 * length / SECOND, |at| {
         let newest = (at * SECOND / length) as usize;
         spans[newest.saturating_sub(5)..=newest].iter().collect()
     });
-    let open = Vec::from_iter(polls.iter().filter(|(_, open)| !open.is_empty()));
     assert!(open.is_empty(), "{open:?}");
 }

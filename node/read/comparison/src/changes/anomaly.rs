@@ -1,0 +1,225 @@
+//! An anomaly is the harm to one operation, as counts show it. It keeps the limit and the usual share with which it was found, so
+//! it can be followed for a day without becoming its own baseline. All times are unix seconds.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use super::BASELINE;
+use super::history::{Cell, History, Scope};
+use super::traffic::STEADY;
+use crate::SECOND;
+
+/// The log-likelihood ratios at which an episode begins and ends.
+const RELAPSED: f64 = 7.0;
+const RECOVERED: f64 = 7.0;
+/// As with burn rates, great harm counts sooner: when it amounts to this many seconds in which every request fails, or is slow.
+const OUTAGE_SECONDS: [f64; 2] = [40.0, 90.0];
+/// Any other harm has to last this long. Cold starts, failovers and pauses are over sooner.
+const LASTED: u64 = 210;
+/// Spans that have not come for this long are no longer taken for late.
+const SILENT: u64 = 240;
+/// The newest minute lacks the requests that are still running, so a recovery is believed only after this time.
+const SETTLED: u64 = 90;
+/// An operation without requests for this long is no longer harmed.
+const UNUSED: u64 = 30 * 60;
+/// The present harm is that of this many minutes.
+const PRESENT: usize = 5;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Harm {
+    #[default]
+    Failure,
+    Slowness,
+    /// Messages wait for their consumer.
+    Lag,
+    /// Requests stay away.
+    Absence,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Anomaly {
+    pub(super) scope: Scope,
+    pub(super) harm: Harm,
+    /// The milliseconds from which a request or a wait is a hit.
+    pub(super) limit: Option<f64>,
+    /// The shares of hits before and after the onset. For an absence `usual` is in requests per second.
+    pub(super) usual: f64,
+    pub(super) unusual: f64,
+    pub(super) dispersion: f64,
+    pub(super) evidence: f64,
+    /// The time whose traces are the usual ones.
+    pub(super) baseline: Range<u64>,
+    pub(super) since: u64,
+    /// The end of the last harmed minute.
+    pub(super) seen: u64,
+    pub(super) is_over: bool,
+    /// Whether it has done enough harm to be a cause.
+    pub(super) is_serious: bool,
+    /// Whether it is a far worse stage of another anomaly.
+    pub(super) is_escalation: bool,
+    /// When its traces were read for an alert.
+    pub(super) diagnosed: u64,
+    /// Per second, at present: the additional hits, all requests, and their spans.
+    pub(super) hit_rate: f64,
+    pub(super) request_rate: f64,
+    pub(super) span_rate: f64,
+}
+
+impl Anomaly {
+    pub(super) fn new(scope: &Scope, harm: Harm, since: u64) -> Self {
+        // The minute before the onset may hold its first seconds.
+        let end = since.saturating_sub(60);
+        Self {
+            scope: scope.clone(),
+            harm,
+            dispersion: 1.0,
+            baseline: end.saturating_sub(BASELINE / SECOND)..end,
+            since,
+            seen: since,
+            ..Self::default()
+        }
+    }
+
+    /// Whether `other` tells nothing new beside this one.
+    pub(super) fn includes(&self, other: &Self) -> bool {
+        let is_part = self.harm == Harm::Absence && self.scope == other.scope.whole_service();
+        let is_sum = self.harm == Harm::Failure && self.scope.whole_service() == other.scope;
+        self.harm == other.harm && (self.scope == other.scope || is_part || is_sum)
+    }
+
+    pub(super) fn lasts(&self, now: u64) -> bool {
+        !self.is_over || (self.harm != Harm::Absence && now < self.seen + SETTLED)
+    }
+
+    /// Its hits by minute; `None` for a lag if the history has none.
+    pub(super) fn line(&self, history: &History) -> Option<Vec<Cell>> {
+        let table = if self.harm == Harm::Lag {
+            history.lags.as_ref()?
+        } else {
+            &history.operations
+        };
+        Some(history.line(table, |key| self.scope.has(key), self.limit))
+    }
+
+    /// The runs of minutes with this harm, by a cumulative sum (CUSUM) in each direction, and whether the last run is over.
+    /// Minutes without requests change nothing.
+    pub(super) fn episodes(&self, line: &[Cell], begins_harmed: bool) -> (Vec<Range<usize>>, bool) {
+        let harmed = self.usual + 0.75 * (self.unusual - self.usual);
+        let ratio = |cell: &Cell, share| (cell.likelihood(share) - cell.likelihood(self.usual)) / self.dispersion;
+        let mut episodes = Vec::from_iter(begins_harmed.then_some(0..0));
+        let (mut is_harmed, mut sum, mut from) = (begins_harmed, 0.0, 0);
+        for (at, cell) in line.iter().enumerate().filter(|(_, cell)| cell.spans > 0.0) {
+            from = if sum == 0.0 { at } else { from };
+            // An outage of which a tenth is left has not ended.
+            let milder = ratio(cell, harmed.min(3.0 * self.usual + 0.03));
+            sum += if milder > RELAPSED { milder } else { ratio(cell, harmed) };
+            match episodes.last_mut().filter(|_| is_harmed) {
+                Some(episode) if sum >= 0.0 => (episode.end, sum) = (at + 1, 0.0),
+                Some(_) if sum < -RECOVERED => (is_harmed, sum) = (false, 0.0),
+                Some(_) => {}
+                None if sum > RELAPSED => {
+                    episodes.push(from..at + 1);
+                    (is_harmed, sum) = (true, 0.0);
+                }
+                None => sum = sum.max(0.0),
+            }
+        }
+        (episodes, !is_harmed)
+    }
+
+    /// Brings its course and its present harm up to the end of `history`.
+    pub(super) fn follow(&mut self, history: &History) {
+        let Some(line) = self.line(history) else { return };
+        let (onset, end) = (history.minute_of(self.since), history.minutes());
+        let present = end.saturating_sub(PRESENT).max(onset + usize::from(onset + 2 < end))..end;
+        let seconds = history.seconds(present.clone());
+        let counted = history.line(&history.operations, |key| self.scope.has(key), None);
+        let Cell { requests, spans, .. } = Cell::sum(&counted[present.clone()]);
+        if self.harm == Harm::Absence {
+            let has_returned = |from: usize| {
+                let come = Cell::sum(&line[from..]);
+                come.spans >= 10.0 && come.requests >= 1.5 * STEADY * self.usual * history.seconds(from..end)
+            };
+            self.is_over |= (onset + 1..end).any(has_returned);
+            self.seen = if self.is_over { self.seen } else { history.end };
+            self.is_serious = self.seen >= self.since + SILENT;
+            (self.hit_rate, self.request_rate) = ((self.usual - requests / seconds).max(0.0), self.usual);
+            self.span_rate = self
+                .span_rate
+                .max(Cell::sum(&line[..onset]).spans / history.seconds(0..onset));
+            return;
+        }
+        (self.request_rate, self.span_rate) = (requests / seconds, spans / seconds);
+        self.hit_rate = (Cell::sum(&line[present]).share() - self.usual).max(0.0) * self.request_rate;
+        let (episodes, is_over) = self.episodes(&line[onset..], true);
+        let harmed = &line[onset..onset + episodes.last().map_or(0, |episode| episode.end)];
+        self.seen = history.time_of(onset + harmed.len());
+        self.is_over = is_over || history.end >= self.seen + UNUSED;
+
+        let excess = |cells: &[Cell]| (Cell::sum(cells).share() - self.usual).max(0.0);
+        let outage = |at: usize| excess(&line[at..=at]) * history.seconds(at..at + 1);
+        // Small excesses must not add up to an outage, since chance gives every other minute one.
+        let outage: f64 = (onset..onset + harmed.len()).rev().take(PRESENT).map(outage).sum();
+        let is_severe = self.harm != Harm::Lag && outage >= OUTAGE_SECONDS[usize::from(self.harm != Harm::Failure)];
+        let third = |part: usize| &harmed[(harmed.len() * part).div_ceil(3)..(harmed.len() * (part + 1)).div_ceil(3)];
+        let is_lasting =
+            self.seen >= self.since + LASTED && (0..3).all(|part| excess(third(part)) > excess(harmed) / 4.0);
+        self.is_serious |= (is_severe && self.seen >= self.since + SETTLED) || is_lasting;
+    }
+
+    /// The same harm, if it has come back since `after`.
+    pub(super) fn relapse(&self, history: &History, after: u64) -> Option<Self> {
+        let (line, from) = (
+            self.line(history).filter(|_| self.harm != Harm::Absence)?,
+            history.minute_of(after),
+        );
+        let episode = self.episodes(&line[from..], false).0.pop()?;
+        let mut relapse = Self {
+            since: history.time_of(from + episode.start),
+            is_serious: false,
+            is_escalation: false,
+            ..self.clone()
+        };
+        relapse.follow(history);
+        (relapse.lasts(history.end) && Cell::sum(&line[from..][episode]).hits >= 5.0).then_some(relapse)
+    }
+
+    /// A sudden step to far more hits than in its worst minute so far, or to hits three times as slow. A leak has no such step.
+    pub(super) fn escalation(&self, history: &History) -> Option<Self> {
+        let line = self
+            .line(history)
+            .filter(|_| matches!(self.harm, Harm::Failure | Harm::Slowness))?;
+        let (first, end) = (history.minute_of(self.since), history.minutes());
+        let earliest = (history.minute_of(self.diagnosed) + 1)
+            .max(first + 3)
+            .max(end.saturating_sub(PRESENT + 1));
+        (earliest..end - 1).find_map(|onset| {
+            // The minute of the step belongs to neither side.
+            let before = first..onset - 1;
+            let worst = |line: &[Cell], of: fn(&Cell) -> f64| line[before.clone()].iter().map(of).fold(0.0, f64::max);
+            let slower = self
+                .limit
+                .map(|limit| Some(3.0 * worst(&line, Cell::hit_millis).max(limit)));
+            [self.limit].into_iter().chain(slower).find_map(|limit| {
+                let mut worse = Self {
+                    limit,
+                    is_escalation: true,
+                    ..Self::new(&self.scope, self.harm, history.time_of(onset))
+                };
+                let line = worse.line(history)?;
+                let (peak, new) = (worst(&line, Cell::share), Cell::sum(&line[onset..]));
+                let bar = peak + (3.0 * peak).clamp(0.15, 0.4);
+                (new.hits >= 15.0 && line[onset].share().min(new.share()) >= bar).then(|| {
+                    (worse.usual, worse.unusual) =
+                        (Cell::sum(&line[before.clone()]).expected_share(), new.expected_share());
+                    worse.evidence = new.likelihood(worse.unusual) - new.likelihood(worse.usual);
+                    worse.follow(history);
+                    worse
+                })
+            })
+        })
+    }
+}

@@ -1,0 +1,490 @@
+//! Root cause analysis for anomalies: reads the traces of the operations that suffer, and keeps the causes that explain their hits.
+//!
+//! A round takes the anomalies of one environment that began together. Those that it leaves unexplained get a round of their own,
+//! so a large incident hides no small one. The counts tell how many chunks a round has to read.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+use counts::definitions::CONSUMER;
+use query::SearchPlan;
+
+use super::absence::{absences, has_entries};
+use super::anomaly::{Anomaly, Harm};
+use super::answer::{Cause, Note, NoteKind};
+use super::habit::EarlierDays;
+use super::history::{Cell, History, Scope};
+use super::inquiry::{Store, add_details, count, observe};
+use super::releases::is_warm_up;
+use super::{LEVEL, Observed, Windows, compare, scan, search_for, seconds_between};
+use crate::answer::{Kind, Sides, rounded};
+use crate::differences::Thresholds;
+use crate::facts::{Measure, Request};
+use crate::findings::{number, short};
+use crate::scan::Scan;
+use crate::{SECOND, between, is_within};
+
+/// Anomalies that begin within this many seconds may have one cause.
+pub(super) const TOGETHER: u64 = 180;
+/// A scrape that runs out of time opens no incident, so its rounds are few, and read at most this many times a survey's spans.
+const ROUNDS_MAX: usize = 2;
+const DEEPER_MAX: usize = 8;
+/// The services of one round. Up to as many operations are selected by name.
+const SCOPES_MAX: usize = 24;
+/// A round reads enough chunks for this many hits.
+const HITS: f64 = 150.0;
+/// Of a longer anomaly only this many seconds are read, if they have the hits.
+const WINDOW: u64 = 600;
+/// A cause explains an anomaly if it lies at or below this share of its hits.
+const EXPLAINS: f64 = 0.25;
+/// Counts cannot tell a fault of fewer seconds that straddles two minutes from a longer, milder one.
+const BRIEF: u64 = 70;
+/// The factors on times that are tried in turn. The counts have shown that something is slower, if not twice as slow.
+const TIMES: [f32; 2] = [2.0, 1.25];
+
+#[derive(Default)]
+pub(super) struct Diagnosis {
+    /// Each with its anomalies.
+    pub(super) causes: Vec<Cause>,
+    pub(super) notes: Vec<Note>,
+    /// Serious anomalies that are habits, or harmless, or have no cause in their traces.
+    pub(super) dismissed: Vec<Anomaly>,
+}
+
+/// The inputs of all rounds.
+pub(super) struct Diagnoser<'a, S> {
+    pub(super) store: &'a S,
+    pub(super) history: &'a Arc<History>,
+    /// Only traces that match count.
+    pub(super) search: Option<&'a SearchPlan>,
+}
+
+impl<S: Store> Diagnoser<'_, S> {
+    /// Anomalies that are not serious yet only help to explain the others. Those beyond the last round are left out.
+    pub(super) async fn diagnose(&self, anomalies: Vec<Anomaly>) -> Result<Diagnosis, S::Error> {
+        let mut found = Diagnosis::default();
+        let mut rest = self.without_habits(anomalies, &mut found).await?;
+        // Requests also stay away because of other causes, so absences come last.
+        rest.sort_by_key(|one| {
+            (
+                !one.is_serious,
+                one.harm == Harm::Absence,
+                std::cmp::Reverse(one.evidence.to_bits()),
+            )
+        });
+        for _ in 0..ROUNDS_MAX {
+            let Some(lead) = rest.first().filter(|lead| lead.is_serious).cloned() else {
+                break;
+            };
+            let is_along = |one: &&Anomaly| {
+                one.scope.environment == lead.scope.environment
+                    && one.since.abs_diff(lead.since) <= TOGETHER
+                    && (one.harm == Harm::Absence) == (lead.harm == Harm::Absence)
+            };
+            // Any other service would be seen only through its calls to these, which would seem to explain all its hits.
+            let mut services = BTreeSet::new();
+            let has_room = |one: &&Anomaly| {
+                services.extend((services.len() < SCOPES_MAX).then(|| one.scope.whole_service()));
+                services.contains(&one.scope.whole_service())
+            };
+            let group = Vec::from_iter(rest.iter().filter(is_along).filter(has_room).cloned());
+            let outcome = match lead.harm {
+                Harm::Absence => self.explain_absences(&group).await,
+                _ => self.explain_hits(&group).await,
+            };
+            let (mut causes, notes) = match outcome {
+                // The baseline of an old alert may have been thinned since.
+                Err(_) if lead.baseline.start < self.history.start => Default::default(),
+                other => other?,
+            };
+            let is_explained = |one: &Anomaly| causes.iter().any(|cause| cause.anomalies.contains(one));
+            rest.retain(|one| !is_explained(one));
+            if !group.iter().any(is_explained) || lead.harm == Harm::Absence {
+                let was_read =
+                    |one: &mut Anomaly| one.is_serious && group.contains(one) && one.span_rate >= lead.span_rate / 4.0;
+                found.dismissed.extend(rest.extract_if(.., was_read));
+            }
+            causes.iter_mut().for_each(|cause| self.locate(cause));
+            found.causes.extend(causes);
+            found.notes.extend(notes);
+        }
+        super::grouping::merge(&mut found.causes);
+        found
+            .causes
+            .retain(|cause| cause.anomalies.iter().any(|anomaly| anomaly.is_serious));
+        Ok(found)
+    }
+
+    async fn without_habits(&self, all: Vec<Anomaly>, found: &mut Diagnosis) -> Result<Vec<Anomaly>, S::Error> {
+        let is_new = |one: &Anomaly| one.is_serious && one.diagnosed == 0;
+        let Some(since) = all.iter().filter(|one| is_new(one)).map(|one| one.since).min() else {
+            return Ok(all);
+        };
+        let has_lags = all.iter().any(|one| is_new(one) && one.harm == Harm::Lag);
+        let days = EarlierDays::read(self.store, since..self.history.end, has_lags).await;
+        let today = Arc::clone(self.history);
+        let dividing = move || {
+            all.into_iter()
+                .partition(|one| is_new(one) && days.is_habit(one, &today))
+        };
+        let (habits, rest): (Vec<_>, Vec<_>) = self.store.compute(dividing).await?;
+        found.notes.extend(
+            habits
+                .iter()
+                .map(|one| one.symptom().into_note(", as at earlier times")),
+        );
+        found.dismissed = habits;
+        Ok(rest)
+    }
+
+    /// Scans of the window and the baseline of the first anomaly, for the traces that meet one of the conditions.
+    fn scans(&self, lead: &Anomaly, window: Range<u64>, conditions: &BTreeSet<String>) -> query::Result<Vec<Scan>> {
+        let any = Vec::from_iter(conditions.iter().map(|condition| format!("({condition})"))).join(" || ");
+        let own = self.history.selecting(&lead.scope.environment, &any);
+        let search = match self.search {
+            // Not every search can be an operand.
+            Some(asked) => search_for(&format!("({}) && {own}", asked.text())).or_else(|_| search_for(asked.text()))?,
+            None => search_for(&own)?,
+        };
+        let of_stratum = |(stratum, seconds): (u8, Range<u64>)| {
+            let enough = (seconds.end.saturating_sub(seconds.start) / lead.seconds_for_hits()) as usize;
+            let mut scan = scan(Some(Arc::clone(&search)), stratum, seconds_between(seconds));
+            let step = self.store.step(scan.window).max(1);
+            scan.stride.steps = [enough.clamp(step.div_ceil(DEEPER_MAX), step); 2];
+            scan
+        };
+        Ok((0..).zip([window, lead.baseline.clone()]).map(of_stratum).collect())
+    }
+
+    async fn explain_hits(&self, group: &[Anomaly]) -> Result<(Vec<Cause>, Vec<Note>), S::Error> {
+        let (store, lead) = (self.store, &group[0]);
+        // The trace of a message began before its wait.
+        let line = lead
+            .line(self.history)
+            .filter(|_| lead.harm == Harm::Lag)
+            .unwrap_or_default();
+        let wait = (line.iter().map(Cell::hit_millis).fold(0.0, f64::max) / 1e3) as u64;
+        let recent = lead
+            .seen
+            .saturating_sub(lead.seconds_for_hits().clamp(WINDOW, 6 * WINDOW) + wait);
+        let has_onset = recent <= lead.since;
+        let from = if has_onset {
+            lead.since.saturating_sub(60)
+        } else {
+            recent
+        };
+        let scans = self.scans(lead, from..self.history.end, &conditions(group))?;
+        let observed = observe(store, store.sample(&scans).await?, &scans).await?;
+        let windows = Sides {
+            old: scans[1].window,
+            new: seconds_between(recent.max(lead.since)..lead.seen),
+        };
+        let (group, now, is_narrowed) = (group.to_vec(), self.history.end, self.search.is_some());
+        let comparing = store.compute(move || {
+            let mut causes = causes_of(&observed, windows, &group);
+            // Shares are exact only from the first affected trace on.
+            if let Some(first) = causes
+                .iter()
+                .map(|cause| cause.course.since)
+                .min()
+                .filter(|_| has_onset)
+            {
+                let exact = Sides {
+                    new: between(first, windows.new.end_unix_nanos),
+                    ..windows
+                };
+                causes = Some(causes_of(&observed, exact, &group))
+                    .filter(|exact| !exact.is_empty())
+                    .unwrap_or(causes);
+            }
+            // Failures are certain without a cause. Slowness may be another mix of requests.
+            if causes.is_empty() && group[0].harm == Harm::Failure && !is_narrowed {
+                let anomalies = group.iter().filter(|one| one.harm == Harm::Failure).cloned().collect();
+                return (
+                    vec![Cause {
+                        anomalies,
+                        ..group[0].symptom()
+                    }],
+                    Vec::new(),
+                );
+            }
+            let (mut kept, mut notes) = (Vec::new(), Vec::new());
+            for mut cause in causes {
+                let first = cause.anomalies.iter().map(|one| one.since).min().unwrap_or(cause.since);
+                let last = cause.anomalies.iter().map(|one| one.seen).max().unwrap_or(now);
+                // Traces date one episode to the second, and counts know all episodes.
+                if !has_onset || cause.since > first + TOGETHER {
+                    cause.since = first;
+                }
+                let end = cause
+                    .course
+                    .until
+                    .map(|until| until / SECOND)
+                    .filter(|until| until + 90 >= last);
+                cause.until = end.or((!cause.anomalies.iter().any(|one| one.lasts(now))).then_some(last));
+                if end.unwrap_or(now) < cause.since + BRIEF && last <= first + TOGETHER {
+                    notes.push(cause.into_note(", briefly"));
+                } else if has_onset && cause.kind == Kind::Time && is_warm_up(&observed.requests, &cause.hits) {
+                    notes.push(cause.into_note(", while new pods warm up"));
+                } else {
+                    kept.push(cause);
+                }
+            }
+            (kept, notes)
+        });
+        let (causes, notes) = comparing.await?;
+        Ok((add_details(store, causes, &scans).await?, notes))
+    }
+
+    async fn explain_absences(&self, group: &[Anomaly]) -> Result<(Vec<Cause>, Vec<Note>), S::Error> {
+        let (store, history, lead) = (self.store, self.history, &group[0]);
+        let recent = history
+            .end
+            .saturating_sub(lead.seconds_for_hits().clamp(WINDOW, 6 * WINDOW));
+        let (window, mut conditions) = (recent.max(lead.baseline.end)..history.end, conditions(group));
+        let scans = self.scans(lead, window.clone(), &conditions)?;
+        let usual = store.sample(&scans[1..]).await?.requests;
+        let is_absent = |service: &str| group.iter().any(|one| one.scope.service == service);
+        let (mut causes, mut notes) = (Vec::new(), Vec::new());
+        if has_entries(&usual, is_absent) {
+            // Callees and producers tell whether only the spans are missing, or the messages.
+            let callees = usual
+                .operations
+                .entries
+                .iter()
+                .filter(|operation| is_absent(&operation.caller));
+            conditions.extend(callees.take(SCOPES_MAX).map(|callee| {
+                Scope {
+                    service: callee.service.clone(),
+                    operation: Some((0, callee.name.clone())),
+                    ..Scope::default()
+                }
+                .condition()
+            }));
+            if history
+                .operations
+                .series()
+                .any(|series| series.key.kind == CONSUMER && is_absent(series.key.service.name()))
+            {
+                conditions.insert("kind = producer".to_owned());
+            }
+            let scans = self.scans(lead, window, &conditions)?;
+            let observed = observe(store, store.sample(&scans).await?, &scans).await?;
+            let traffic = count(
+                store,
+                &[scans[1].window, scans[0].window],
+                Some(&lead.scope.environment),
+            )
+            .await?;
+            let group = group.to_vec();
+            let judging = store.compute(move || {
+                let is_judged = |service: &str| group.iter().any(|one| one.scope.service == service);
+                let found = absences(&observed, &traffic, scans[0].window, is_judged, &mut notes);
+                let first = found.into_iter().next().map(|absence| Cause {
+                    anomalies: group,
+                    ..absence.cause
+                });
+                (Vec::from_iter(first), notes)
+            });
+            (causes, notes) = judging.await?;
+        }
+        // If nothing at all arrives, it does not matter where requests used to enter.
+        if causes.is_empty() && self.search.is_none() && lead.is_total_silence(history) {
+            let mut cause = Cause {
+                anomalies: group.to_vec(),
+                ..lead.symptom()
+            };
+            cause.message += super::absence::SILENCE;
+            causes.push(cause);
+        }
+        for cause in &mut causes {
+            (cause.since, cause.until) = (lead.since, lead.is_over.then_some(lead.seen));
+        }
+        Ok((causes, notes))
+    }
+
+    fn locate(&self, cause: &mut Cause) {
+        let scopes = || cause.anomalies.iter().map(|anomaly| &anomaly.scope);
+        let Some(Scope { environment, .. }) = scopes().next() else {
+            return;
+        };
+        let services = || self.history.operations.series().map(|series| &series.key.service);
+        // A peer that sends no spans gets the namespace of a caller.
+        let namespace = [&cause.service].into_iter().chain(&cause.witnesses).find_map(|name| {
+            let harmed = scopes()
+                .find(|scope| scope.service == *name)
+                .map(|scope| &*scope.namespace);
+            harmed.or_else(|| {
+                Some(
+                    services()
+                        .find(|one| one.name() == name && one.environment() == environment)?
+                        .namespace(),
+                )
+            })
+        });
+        (cause.environment, cause.namespace) = (environment.clone(), namespace.unwrap_or_default().to_owned());
+        if !cause.environment.is_empty() && self.history.has_other_environments(&cause.environment) {
+            cause.message += &format!("; in {}", cause.environment);
+        }
+    }
+}
+
+fn conditions(group: &[Anomaly]) -> BTreeSet<String> {
+    let condition = |one: &Anomaly| match group.len() > SCOPES_MAX {
+        true => one.scope.whole_service().condition(),
+        false => one.scope.condition(),
+    };
+    group.iter().map(condition).collect()
+}
+
+/// The causes that explain one of the anomalies, each with those that it explains.
+fn causes_of(observed: &Observed, windows: Windows, group: &[Anomaly]) -> Vec<Cause> {
+    let all = &observed.requests;
+    let hits = Vec::from_iter(group.iter().map(|anomaly| {
+        let is_in_scope = Vec::from_iter(
+            all.operations
+                .entries
+                .iter()
+                .map(|operation| anomaly.scope.has_sampled(operation)),
+        );
+        let measure = match anomaly.harm {
+            Harm::Slowness => Measure::Duration,
+            Harm::Lag => Measure::Lag,
+            Harm::Failure | Harm::Absence => Measure::Failed,
+        };
+        let is_hit = |row: &&Request| {
+            is_in_scope[row.operation as usize]
+                && is_within(windows.new, row.start_unix_nanos)
+                && all
+                    .value_of(row, measure)
+                    .is_some_and(|value| f64::from(value) >= anomaly.limit.unwrap_or(1.0))
+        };
+        Vec::from_iter(all.rows.iter().filter(is_hit))
+    }));
+    let at_factor = |times| {
+        let thresholds = Thresholds {
+            errors: Thresholds::default().errors / 2.0,
+            times,
+            ignore: Vec::new(),
+        };
+        let mut causes = compare(observed, windows, &thresholds, LEVEL, true).causes;
+        causes.retain_mut(|cause| {
+            let reached = with_callers(observed, cause);
+            for (anomaly, hits) in group.iter().zip(&hits) {
+                let explained = hits
+                    .iter()
+                    .filter(|row| reached.contains(&(row.trace, row.operation)))
+                    .count();
+                if explained as f64 > EXPLAINS * hits.len() as f64
+                    && (anomaly.harm != Harm::Failure || cause.has_errors)
+                {
+                    cause.anomalies.push(anomaly.clone());
+                }
+            }
+            cause.impact > 0.0 && !cause.anomalies.is_empty()
+        });
+        causes
+    };
+    TIMES
+        .into_iter()
+        .map(at_factor)
+        .find(|causes| !causes.is_empty())
+        .unwrap_or_default()
+}
+
+/// The requests that a cause affects, and those above them.
+fn with_callers(observed: &Observed, cause: &Cause) -> super::answer::Hits {
+    let (all, mut reached) = (&observed.requests, cause.hits.clone());
+    for trace in all.traces() {
+        let mut callers = Vec::new();
+        // Callers precede their callees.
+        for row in trace.iter().rev() {
+            let (operation, id) = (all.operation_of(row), (row.trace, row.operation));
+            if cause.hits.contains(&id) || callers.contains(&&operation.service) {
+                reached.insert(id);
+                callers.push(&operation.caller);
+            }
+        }
+    }
+    reached
+}
+
+impl Anomaly {
+    /// The time in which it has [`HITS`] hits; at least 1.
+    fn seconds_for_hits(&self) -> u64 {
+        let share = if self.harm == Harm::Absence {
+            1.0
+        } else {
+            self.unusual - self.usual
+        };
+        (HITS / (share * self.span_rate).max(1e-3)).ceil() as u64
+    }
+
+    pub(super) fn is_total_silence(&self, history: &History) -> bool {
+        self.harm == Harm::Absence && history.active(history.minute_of(self.since + 90)..history.minutes()) == 0
+    }
+
+    /// The anomaly in the words that its counts allow.
+    pub(super) fn symptom(&self) -> Cause {
+        let (service, operation) = (&self.scope.service, self.scope.operation.clone().unwrap_or_default().1);
+        let of = if operation.is_empty() {
+            String::new()
+        } else {
+            format!(" for {}", short(&operation))
+        };
+        let [old, new, limit] = [self.usual * 100.0, self.unusual * 100.0, self.limit.unwrap_or(0.0)].map(number);
+        let shares = format!("in {new} % of requests instead of {old} %{of}");
+        let (kind, message) = match self.harm {
+            Harm::Failure => (Kind::Errors, format!("{service} fails {shares}")),
+            Harm::Slowness => (Kind::Time, format!("{service} takes over {limit} ms {shares}")),
+            Harm::Lag => (Kind::Time, format!("{service} begins over {limit} ms late {shares}")),
+            Harm::Absence => {
+                let amount = if self.hit_rate >= 0.95 * self.usual {
+                    "no"
+                } else {
+                    "few"
+                };
+                (
+                    Kind::Calls,
+                    format!(
+                        "{service} gets {amount} requests{of}, after {} a second",
+                        number(self.usual)
+                    ),
+                )
+            }
+        };
+        Cause {
+            service: service.clone(),
+            kind,
+            message,
+            operation,
+            old: rounded(self.usual),
+            new: rounded(self.unusual),
+            since: self.since,
+            path: vec![service.clone()],
+            confidence: 0.9999,
+            filter: self.scope.condition(),
+            witnesses: [service.clone()].into(),
+            is_absence: self.harm == Harm::Absence,
+            is_symptom: true,
+            ..Cause::default()
+        }
+    }
+}
+
+impl Cause {
+    pub(super) fn into_note(self, ending: &str) -> Note {
+        let kind = match self.kind {
+            _ if self.is_absence => NoteKind::Traffic,
+            Kind::Time => NoteKind::Time,
+            _ => NoteKind::Calls,
+        };
+        Note {
+            kind,
+            service: self.service,
+            message: self.message + ending,
+            since: self.since,
+        }
+    }
+}

@@ -1,0 +1,337 @@
+//! The counts of all operations by minute, and their reduction to *hits*: requests that fail, or that reach a limit of time.
+//!
+//! Shares follow the senders' sampling weights, but evidence follows the spans that were kept. All times are unix seconds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::LazyLock;
+
+use counts::definitions::CONSUMER;
+use counts::{Breakdown, Key, Plan, Series, Service, Table, Tally, bucket_nanos};
+use model::weight::ONE;
+use query::value::Static;
+use serde::{Deserialize, Serialize};
+
+use super::inquiry::{Store, observe, strided};
+use super::{Question, search_for};
+use crate::SECOND;
+use crate::facts::{Measure, Operation};
+
+/// Two earlier runs of an hourly job fit into this time.
+const RECENT: u64 = 135 * 60;
+/// Counts tell what is usual once this many minutes have requests.
+pub(super) const KNOWN_MINUTES: usize = 15;
+/// Each environment needs a sample of its own, so lags are read for those with the most messages.
+const LAG_ENVIRONMENTS_MAX: usize = 3;
+
+/// By bucket of a histogram, up to durations of years.
+static BUCKET_MILLIS: LazyLock<[f64; 1_024]> =
+    LazyLock::new(|| std::array::from_fn(|bucket| bucket_nanos(bucket as u16) / 1e6));
+
+/// An operation, or all incoming requests of a service.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Scope {
+    pub(super) environment: String,
+    pub(super) namespace: String,
+    pub(super) service: String,
+    /// The span's kind and name.
+    pub(super) operation: Option<(u8, String)>,
+}
+
+impl Scope {
+    pub(super) fn of(key: &Key) -> Self {
+        Self {
+            environment: key.service.environment().to_owned(),
+            namespace: key.service.namespace().to_owned(),
+            service: key.service.name().to_owned(),
+            operation: Some((key.kind, key.name.to_string())),
+        }
+    }
+
+    pub(super) fn whole_service(&self) -> Self {
+        Self {
+            operation: None,
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn has(&self, key: &Key) -> bool {
+        let is_named = |(kind, name): &(u8, String)| *kind == key.kind && **name == *key.name;
+        key.service.name() == self.service
+            && key.service.environment() == self.environment
+            && key.service.namespace() == self.namespace
+            && self.operation.as_ref().map_or(key.is_incoming(), is_named)
+    }
+
+    /// Counts name a request after an inner span if its first one has a generic name.
+    pub(super) fn has_sampled(&self, operation: &Operation) -> bool {
+        let is_named =
+            |(_, name): &(u8, String)| *name == operation.name || conventions::is_generic_name(&operation.name);
+        operation.service == self.service && self.operation.as_ref().is_none_or(is_named)
+    }
+
+    /// A TraceQL condition for its spans, in any environment.
+    pub(super) fn condition(&self) -> String {
+        let mut condition = format!("resource.service.name = {}", Static::str(&self.service));
+        if !self.namespace.is_empty() {
+            condition += &format!(
+                " && {}",
+                resource_condition(&counts::definitions::NAMESPACE, &self.namespace)
+            );
+        }
+        if let Some((_, name)) = &self.operation {
+            condition += &format!(" && name = {}", Static::str(name));
+        }
+        condition
+    }
+}
+
+/// A TraceQL condition: one of these attributes has the value, or none is present if the value is empty.
+pub(super) fn resource_condition(keys: &[&str], value: &str) -> String {
+    let (value, joint) = match value {
+        "" => ("nil".to_owned(), " && "),
+        _ => (Static::str(value).to_string(), " || "),
+    };
+    let conditions = Vec::from_iter(keys.iter().map(|key| format!("resource.{key} = {value}")));
+    format!("({})", conditions.join(joint))
+}
+
+pub(super) struct History {
+    /// A whole minute.
+    pub(super) start: u64,
+    pub(super) end: u64,
+    pub(super) operations: Table,
+    /// The waits of messages as durations, by the minute in which they were taken. `None` if they were not read.
+    pub(super) lags: Option<Table>,
+    /// By minute: whether the tenant has any request.
+    pub(super) is_active: Vec<bool>,
+}
+
+impl History {
+    pub(super) async fn recent<S: Store>(store: &S, end: u64) -> Result<Self, S::Error> {
+        Self::read(store, end.saturating_sub(RECENT)..end).await
+    }
+
+    pub(super) async fn read<S: Store>(store: &S, Range { start, end }: Range<u64>) -> Result<Self, S::Error> {
+        let minutes = (end.div_ceil(60) - start / 60).max(1) as usize;
+        let operations = store.counts(plan(start / 60, 1, minutes)).await?;
+        let building = store.compute(move || {
+            // Each scope becomes one series, whatever its cluster.
+            let operations = operations.regroup(
+                |Key {
+                     service, kind, name, ..
+                 }| {
+                    let service = Service::new(service.environment(), service.namespace(), service.name());
+                    Some(Key {
+                        service,
+                        kind: *kind,
+                        name: name.clone(),
+                        ..Key::default()
+                    })
+                },
+            );
+            let mut is_active = vec![false; minutes];
+            for series in operations.series() {
+                let (first, last) = series.seen();
+                if is_active[first as usize..=last as usize].contains(&false) {
+                    series.points().for_each(|(at, _)| is_active[at as usize] = true);
+                }
+            }
+            Self {
+                start: start / 60 * 60,
+                end,
+                operations,
+                lags: None,
+                is_active,
+            }
+        });
+        building.await
+    }
+
+    /// A wait lies between two spans, so no summary has it. It is taken from a sample of the traces with consumers.
+    pub(super) async fn add_lags<S: Store>(&mut self, store: &S) -> Result<(), S::Error> {
+        let mut environments: BTreeMap<&str, (u64, BTreeSet<&Service>)> = BTreeMap::new();
+        for series in self.operations.series().filter(|series| series.key.kind == CONSUMER) {
+            let (spans, services) = environments.entry(series.key.service.environment()).or_default();
+            *spans += series.total().spans;
+            services.insert(&series.key.service);
+        }
+        let (mut environments, mut cells) = (Vec::from_iter(environments), Vec::new());
+        environments.sort_by_key(|(_, (spans, _))| std::cmp::Reverse(*spans));
+        environments.truncate(LAG_ENVIRONMENTS_MAX);
+        for (environment, (_, services)) in environments {
+            let question = Question {
+                search: Some(search_for(&self.selecting(environment, "kind = consumer"))?),
+                start_unix_nanos: None,
+                end_unix_nanos: self.end * SECOND,
+                ago: None,
+            };
+            let scans = strided(store, question.scans());
+            let all = &observe(store, store.sample(&scans).await?, &scans).await?.requests;
+            cells.extend(all.rows.iter().filter_map(|row| {
+                let (operation, nanos) = (all.operation_of(row), (all.value_of(row, Measure::Lag)? * 1e6) as i64);
+                let service: &Service = services.iter().find(|service| service.name() == operation.service)?;
+                let key = Key {
+                    service: service.clone(),
+                    kind: CONSUMER,
+                    name: operation.name.as_str().into(),
+                    ..Key::default()
+                };
+                let taken = row.start_unix_nanos.saturating_add_signed(nanos) / SECOND;
+                (self.start..self.end)
+                    .contains(&taken)
+                    .then(|| (key, self.minute_of(taken) as u32, Tally::of(nanos, false, ONE)))
+            }));
+        }
+        self.lags = Some(Table::from_iter(cells));
+        Ok(())
+    }
+
+    pub(super) fn has_other_environments(&self, environment: &str) -> bool {
+        self.operations
+            .series()
+            .any(|series| series.key.service.environment() != environment)
+    }
+
+    /// A TraceQL search for the spans of an environment that meet a condition.
+    pub(super) fn selecting(&self, environment: &str, condition: &str) -> String {
+        match self.has_other_environments(environment) {
+            true => format!(
+                "{{ {} && ({condition}) }}",
+                resource_condition(&counts::definitions::ENVIRONMENT, environment)
+            ),
+            false => format!("{{ {condition} }}"),
+        }
+    }
+
+    pub(super) fn minutes(&self) -> usize {
+        self.is_active.len()
+    }
+
+    pub(super) fn minute_of(&self, time: u64) -> usize {
+        ((time.saturating_sub(self.start) / 60) as usize).min(self.minutes())
+    }
+
+    pub(super) fn time_of(&self, minute: usize) -> u64 {
+        (self.start + minute as u64 * 60).min(self.end)
+    }
+
+    /// At least 1. The last minute is not over yet.
+    pub(super) fn seconds(&self, minutes: Range<usize>) -> f64 {
+        self.time_of(minutes.end)
+            .saturating_sub(self.time_of(minutes.start))
+            .max(1) as f64
+    }
+
+    pub(super) fn active(&self, minutes: Range<usize>) -> usize {
+        self.is_active[minutes].iter().filter(|is_active| **is_active).count()
+    }
+
+    /// Whether the half hour before this time tells what is usual.
+    pub(super) fn knows_time_before(&self, time: u64) -> bool {
+        let minute = self.minute_of(time);
+        self.active(minute.saturating_sub(2 * KNOWN_MINUTES)..minute) >= KNOWN_MINUTES
+    }
+
+    /// By minute, the sum of the chosen series of one of its tables.
+    pub(super) fn line(&self, table: &Table, is_chosen: impl Fn(&Key) -> bool, limit: Option<f64>) -> Vec<Cell> {
+        let mut line = vec![Cell::default(); self.minutes()];
+        for series in table.series().filter(|series| is_chosen(series.key)) {
+            series
+                .points()
+                .for_each(|(at, tally)| line[at as usize].add(&Cell::of(&tally, limit)));
+        }
+        line
+    }
+
+    pub(super) fn tallies(&self, series: &Series<'_>) -> Vec<Tally> {
+        let mut tallies = vec![Tally::default(); self.minutes()];
+        series.points().for_each(|(at, tally)| tallies[at as usize] = tally);
+        tallies
+    }
+}
+
+pub(super) fn plan(start_minute: u64, step_minutes: u64, steps: usize) -> Plan {
+    Plan {
+        start_minute: start_minute as u32,
+        step_minutes: step_minutes as u32,
+        steps: steps as u32,
+        exact: None,
+        breakdowns: vec![Breakdown::Operations],
+        service: None,
+        environment: None,
+    }
+}
+
+/// The requests of one or more minutes.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Cell {
+    pub(super) spans: f64,
+    /// With sampling weights.
+    pub(super) requests: f64,
+    /// The weighted share of hits, times `spans`.
+    pub(super) hits: f64,
+    /// The sum of the durations of `hits`; 0 for failures.
+    millis: f64,
+}
+
+impl Cell {
+    /// Hits take at least `limit` milliseconds; without one they are the failures.
+    pub(super) fn of(tally: &Tally, limit: Option<f64>) -> Self {
+        let per_weight = tally.spans as f64 / tally.weight.max(1) as f64;
+        let mut cell = Self {
+            spans: tally.spans as f64,
+            requests: tally.weighted(),
+            ..Self::default()
+        };
+        let Some(limit) = limit else {
+            cell.hits = tally.failed_weight as f64 * per_weight;
+            return cell;
+        };
+        let millis = &*BUCKET_MILLIS;
+        let buckets = tally.histogram.iter().rev().map(|(bucket, weight)| {
+            (
+                millis[usize::from(*bucket).min(millis.len() - 1)],
+                *weight as f64 * per_weight,
+            )
+        });
+        for (millis, hits) in buckets.take_while(|(millis, _)| *millis >= limit) {
+            cell.hits += hits;
+            cell.millis += hits * millis;
+        }
+        cell
+    }
+
+    pub(super) fn add(&mut self, other: &Self) {
+        self.spans += other.spans;
+        self.requests += other.requests;
+        self.hits += other.hits;
+        self.millis += other.millis;
+    }
+
+    pub(super) fn sum(cells: &[Self]) -> Self {
+        let mut sum = Self::default();
+        cells.iter().for_each(|cell| sum.add(cell));
+        sum
+    }
+
+    pub(super) fn share(&self) -> f64 {
+        (self.hits / self.spans.max(1.0)).min(1.0)
+    }
+
+    /// The share as an estimate for other requests: never 0 or 1.
+    pub(super) fn expected_share(&self) -> f64 {
+        (self.hits + 0.5) / (self.spans + 1.0)
+    }
+
+    /// The mean duration of the hits.
+    pub(super) fn hit_millis(&self) -> f64 {
+        self.millis / self.hits.max(1e-9)
+    }
+
+    /// The natural logarithm of the likelihood of its hits at this share, but for a constant.
+    pub(super) fn likelihood(&self, share: f64) -> f64 {
+        let share = share.clamp(1e-12, 1.0 - 1e-12);
+        self.hits * share.ln() + (self.spans - self.hits) * (1.0 - share).ln()
+    }
+}
