@@ -32,6 +32,7 @@ pub mod tree;
 pub mod value;
 pub mod versioned;
 pub mod weight;
+pub mod words;
 
 pub use byte_reader::ByteReader;
 pub use clock::{Clock, ManualClock};
