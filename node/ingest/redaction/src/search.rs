@@ -307,7 +307,7 @@ fn fields(expr: &Expr) -> Vec<&Field> {
 #[derive(Default)]
 struct Spelt {
     texts: BTreeSet<String>,
-    /// `.*` or nothing, around each text.
+    /// `.*`, with or without a word boundary, or nothing, around each text.
     before: &'static str,
     after: &'static str,
     /// Whether there is no other text, but for letter case and `.*`.
@@ -336,8 +336,17 @@ impl Spelt {
     fn of(pattern: &str) -> Self {
         let pattern = pattern.trim_start_matches("(?s)");
         let cased = pattern.replace("(?i)", "").replace("(?i:", "(?:");
-        let (before, rest) = cased.strip_prefix(".*").map_or(("", &*cased), |rest| (".*", rest));
-        let (rest, after) = rest.strip_suffix(".*").map_or((rest, ""), |rest| (rest, ".*"));
+        let before = [r".*\b", ".*"]
+            .into_iter()
+            .find(|end| cased.starts_with(end))
+            .unwrap_or_default();
+        let rest = &cased[before.len()..];
+        let is_end = |end: &&str| {
+            rest.strip_suffix(end)
+                .is_some_and(|rest| *end == ".*" || !rest.ends_with('\\'))
+        };
+        let after = [r"\b.*", ".*"].into_iter().find(is_end).unwrap_or_default();
+        let rest = &rest[..rest.len() - after.len()];
         let Ok(parsed) = regex_syntax::Parser::new().parse(&query::translate_pattern(rest)) else {
             return Self::default();
         };

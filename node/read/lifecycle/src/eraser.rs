@@ -4,6 +4,7 @@
 //! ```text
 //! count the matches ─► judge the settled suspects ─► tombstones ─► rewrite their blocks
 //!       ─► when none is left, record the objects that may still have their bytes ([`crate::shared_objects`])
+//!       ─► rewrite the word indexes that have their words ([`crate::stale_words`])
 //!       ─► move other blocks out of those objects ─► wait until retention and the garbage collector delete the objects
 //! ```
 //! The same moves free the objects in which expired spans lie beside another tenant's.
@@ -22,6 +23,7 @@ use shard::jobs::{JobRunner, JobSpec, TRACES_MAX};
 
 use crate::erasures::{Erasures, Findings};
 use crate::probes::probe;
+use crate::stale_words::StaleWords;
 use crate::verdicts::{self, Holder, Verdicts};
 use crate::{HOUR_NANOS, Host, must_wait, percent, shared_objects, sorted, tombstones};
 
@@ -81,6 +83,7 @@ struct Clean {
     since_unix_nanos: u64,
     /// Objects that had bytes outside of any block at that moment.
     tainted: Arc<BTreeSet<ObjectId>>,
+    words: StaleWords,
     /// Whether those objects were already deleted a round ago, so that every node has evicted them from its caches.
     were_deleted: bool,
 }
@@ -136,7 +139,11 @@ impl Eraser {
             let progress = progress_by_tenant.entry(tenant.clone()).or_default();
             let reason = match round.list_holders(&tenant, &findings, progress).await {
                 Some(reason) => Some(reason),
-                None => round.wait_for_objects(findings.epoch, &mut progress.clean),
+                None => {
+                    round
+                        .wait_for_objects(&tenant, findings.epoch, &mut progress.clean)
+                        .await
+                }
             };
             let reason = reason.map(|reason| failures.remove(&tenant).unwrap_or(reason));
             bucket.insert(tenant, (findings.epoch, reason));
@@ -412,7 +419,7 @@ impl Round<'_> {
     }
 
     /// Returns why the bucket may still have bytes that no block holds.
-    fn wait_for_objects(&mut self, epoch: u64, clean: &mut Option<Clean>) -> Option<String> {
+    async fn wait_for_objects(&mut self, tenant: &TenantId, epoch: u64, clean: &mut Option<Clean>) -> Option<String> {
         let (view, now) = (&self.view, self.host.catalog().now());
         let Some(clean) = clean.as_mut().filter(|clean| clean.epoch == epoch && now.is_trusted) else {
             let tainted = Arc::clone(self.tainted.get_or_insert_with(|| {
@@ -423,13 +430,18 @@ impl Round<'_> {
                 epoch,
                 since_unix_nanos: now.unix_nanos,
                 tainted,
+                words: StaleWords::new(Arc::clone(view), now.unix_nanos),
                 were_deleted: false,
             });
             return Some("no block holds a match; waiting for live spans and replaced objects".to_owned());
         };
         self.vacated
             .extend(clean.tainted.iter().filter(|object| view.object(**object).is_some()));
-        let left = clean.tainted.iter().filter(|id| view.knows_object(**id)).count();
+        let indexes = match clean.words.remove(self.host, self.runner, view, tenant).await {
+            Ok(indexes) => indexes.into_iter().filter(|id| !clean.tainted.contains(id)).count(),
+            Err(error) => return Some(format!("a word index cannot be rewritten: {}", chain(&error))),
+        };
+        let left = indexes + clean.tainted.iter().filter(|id| view.knows_object(**id)).count();
         // A merge chooses its output's id before it reads, so an earlier merge has an earlier id, whenever it is
         // announced.
         let announced_id_millis_max = (clean.since_unix_nanos + HOUR_NANOS / 4) / 1_000_000;

@@ -40,9 +40,11 @@ impl JobRunner for RuleJobs<'_> {
             } => Box::pin(self.thin(block, keep, keep_percent)),
             JobSpec::Erase { block, traces, erase } => Box::pin(self.erase(block, traces, erase)),
             JobSpec::Probe { blocks, traces } => Box::pin(async move { Ok(self.probe(blocks.view(), &traces).await) }),
-            JobSpec::Merge { .. } | JobSpec::Settle { .. } | JobSpec::Index { .. } | JobSpec::Delete { .. } => {
-                Box::pin(async { Err(JobFailure::unexpected()) })
-            }
+            JobSpec::Merge { .. }
+            | JobSpec::Settle { .. }
+            | JobSpec::Index { .. }
+            | JobSpec::IndexWords { .. }
+            | JobSpec::Delete { .. } => Box::pin(async { Err(JobFailure::unexpected()) }),
         }
     }
 }

@@ -30,6 +30,7 @@ mod probes;
 mod scanner;
 mod shared_objects;
 mod sorted;
+mod stale_words;
 mod suspects;
 mod thinner;
 pub mod tombstones;

@@ -19,5 +19,4 @@ pub(crate) mod row_expr;
 pub(crate) mod search;
 pub(crate) mod structure;
 pub(crate) mod tree;
-mod trigrams;
 mod vectorized;

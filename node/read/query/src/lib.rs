@@ -73,6 +73,7 @@ pub mod value;
 mod value_set;
 pub mod view;
 mod walk;
+mod words;
 
 /// The former name of [`codec`].
 #[deprecated(note = "use `codec`")]
@@ -114,12 +115,43 @@ pub fn parse(text: &str) -> Result<ast::Query> {
 /// assert_eq!(query::any_value_search("ORD-4711 (\"a\")"), r#"{ .* =~ ".*ORD-4711 \\(\"a\"\\).*" }"#);
 /// ```
 pub fn any_value_search(text: &str) -> String {
-    let mut pattern = String::from(".*");
-    for c in text.chars() {
-        pattern.extend(r"\.+*?()|[]{}^$".contains(c).then_some('\\'));
-        pattern.push(c);
+    search_containing(&escaped(text))
+}
+
+/// The search for spans that have `text` as whole words in any value, which word indexes answer. A UUID, or its 32 digits, is
+/// found in both forms and in either case.
+///
+/// ```
+/// assert_eq!(query::whole_word_search("ORD-4711"), r#"{ .* =~ ".*\\bORD-4711\\b.*" }"#);
+/// ```
+pub fn whole_word_search(text: &str) -> String {
+    let digits = text.replace('-', "");
+    if digits.len() == 32 && digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        let uuid = [0..8, 8..12, 12..16, 16..20, 20..32]
+            .map(|part| &digits[part])
+            .join("-");
+        if text == digits || text == uuid {
+            return search_containing(&format!(r"\b(?i:{digits}|{uuid})\b"));
+        }
     }
-    format!("{{ .* =~ {} }}", value::Static::str(&(pattern + ".*")))
+    let ends = [text.chars().next(), text.chars().next_back()];
+    let [before, after] = ends.map(|end| {
+        if end.is_some_and(|c| c.is_ascii_alphanumeric()) {
+            r"\b"
+        } else {
+            ""
+        }
+    });
+    search_containing(&format!("{before}{}{after}", escaped(text)))
+}
+
+fn escaped(text: &str) -> String {
+    let with_backslash = |c| r"\.+*?()|[]{}^$".contains(c).then_some('\\').into_iter().chain([c]);
+    text.chars().flat_map(with_backslash).collect()
+}
+
+fn search_containing(pattern: &str) -> String {
+    format!("{{ .* =~ {} }}", value::Static::str(&format!(".*{pattern}.*")))
 }
 
 /// A regular expression as TraceQL takes it, in the syntax of the `regex` crate.

@@ -65,6 +65,15 @@ impl Regex {
         &self.text
     }
 
+    /// The anchored syntax tree; `None` for a list that is too long to parse again.
+    pub(crate) fn parsed(&self) -> Option<Hir> {
+        match self.values {
+            None => regex_syntax::parse(&self.text).ok(),
+            Some(_) if self.text.len() > crate::limits::QUERY_BYTES_MAX => None,
+            Some(_) => regex_syntax::parse(&format!(r"\A(?:{})\z", crate::translate_pattern(&self.text))).ok(),
+        }
+    }
+
     pub(crate) fn is_match(&self, text: &str) -> bool {
         self.regex.as_ref().is_some_and(|regex| regex.is_match(text))
             || self.values.as_ref().is_some_and(|values| values.contains(text))

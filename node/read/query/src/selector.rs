@@ -54,6 +54,11 @@ impl TraceSelector {
         self.0.plan.needs_whole_trace()
     }
 
+    /// The words by which a scan for the matches of all these selectors can be pruned, if any.
+    pub fn sought(selectors: &[Self]) -> Option<model::words::Sought> {
+        crate::words::sought_by_any(&Vec::from_iter(selectors.iter().map(|selector| &selector.0.plan)))
+    }
+
     /// See [`crate::ast::Query::is_of_level_two`].
     pub fn is_of_level_two(&self) -> bool {
         self.0.is_of_level_two()

@@ -101,6 +101,21 @@ pub struct Resources {
     pub values: Vec<Option<Arc<Dict>>>,
 }
 
+/// A condition on any attribute, for [`Chunk::keys_with_value`].
+#[derive(Clone, Copy)]
+pub struct ValueTest<'a> {
+    /// False only if the chunk's metadata rules the key out.
+    pub may_match: &'a dyn Fn(&Arc<str>) -> bool,
+    /// False only if the value does not match.
+    pub may_accept: &'a dyn Fn(model::ValueRef<'_>) -> bool,
+}
+
+impl std::fmt::Debug for ValueTest<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ValueTest").finish_non_exhaustive()
+    }
+}
+
 /// One head table or one row group.
 ///
 /// Errors of all methods: [`crate::Error::Source`] when bytes are unavailable or corrupt.
@@ -265,12 +280,14 @@ pub trait Chunk: Send + Sync {
     }
 
     /// The cached filter of a column's values, if any. A hit is charged as a read of the column.
+    #[deprecated(note = "the engine no longer calls it")]
     fn column_filter(&self, column: &ColumnRef) -> Result<Option<Note>> {
         let _ = column;
         Ok(None)
     }
 
     /// Caches a filter of a whole column, unless it is cached. `build` returns it with its bytes of memory.
+    #[deprecated(note = "the engine no longer calls it")]
     fn keep_column_filter(&self, column: &ColumnRef, build: &dyn Fn() -> (Note, usize)) -> Result<()> {
         let _ = (column, build);
         Ok(())
@@ -292,5 +309,12 @@ pub trait Chunk: Send + Sync {
     /// keys too, which is cheaper.
     fn possible_attribute_keys(&self, scope: Scope) -> Result<Arc<[Arc<str>]>> {
         self.attribute_key_list(scope)
+    }
+
+    /// [`Chunk::possible_attribute_keys`], perhaps without some keys of which no value passes the test. Storage that keeps many
+    /// keys in one column overrides this.
+    fn keys_with_value(&self, scope: Scope, test: &ValueTest<'_>) -> Result<Arc<[Arc<str>]>> {
+        let _ = test;
+        self.possible_attribute_keys(scope)
     }
 }

@@ -49,7 +49,7 @@ pub async fn run(mut snapshot: Snapshot, plan: &RemotePlan, context: &QueryConte
         result.claimed.clone_from(&shared.traces);
         let starts = shared.blocks.iter().map(|record| record.min_unix_nanos);
         result.claimed_from_unix_nanos = starts.min().unwrap_or(u64::MAX);
-        snapshot.view = Arc::new(snapshot.view.only(&shared.blocks));
+        snapshot.view = Arc::new(snapshot.view.only_with_words(&shared.blocks));
         snapshot.only_in_blocks = Some(shared.traces.into());
     } else {
         snapshot.view = Arc::default();

@@ -116,12 +116,13 @@ pub(crate) async fn scan_window(
     let scan = MetricsScan {
         cache: BlockAggregates::new(snapshot, plan, context),
         joins: !matches!(&split_handling, SplitTraceHandling::JoinOnly(traces) if traces.is_empty()),
-        observer,
+        // A report follows a job, and so would confirm a word that the view hides.
+        observer: observer.filter(|_| context.view.is_none() || plan.sought().is_none()),
         ..MetricsScan::new(plan, context)
     };
     let mut driver = Driver::new(snapshot, context, scan);
     driver.stats = stats;
-    driver.plan(window, split_handling);
+    driver.plan(window, split_handling).prune(plan.sought()).await;
     driver.merge_live().await?;
     while let Some(jobs) = driver.next().await? {
         run_uncached(&mut driver, jobs, snapshot, context).await?;

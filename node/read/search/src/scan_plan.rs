@@ -1,4 +1,4 @@
-//! The scan planner: prunes blocks by time range and lists a query's jobs, stage by stage.
+//! The scan planner: prunes blocks by time range and by words, and lists a query's jobs, stage by stage.
 //!
 //! ```text
 //! records of the catalog ─► blocks in the window, newest first ─► a batch of them: a stage ─► opened ─► jobs
@@ -14,13 +14,15 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use catalog::{BlockRecord, SplitTraces};
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use hashbrown::{HashMap, HashSet};
 use model::times::JOINED_WITHIN_NANOS;
+use model::words::Sought;
 use model::{BlockId, TimeCoverage, TraceId};
 use query::budget::Budget;
 use query::source::TimeRange;
 use shard::blocks::{Blocks, OpenBlock};
+use shard::word_index::Pruning;
 
 use crate::caches::shared_traces::{FilteredBlock, SharedTraces};
 use crate::context::QueryContext;
@@ -72,6 +74,11 @@ pub(crate) struct ScanPlanner<'a> {
     split_tails: HashSet<TraceId>,
     /// Blocks outside the window of which at least one row group was scanned.
     scanned_outside: HashSet<BlockId>,
+    pruning: Option<Pruning>,
+    /// Row groups that words have ruled out since the last stage.
+    pruned: usize,
+    /// Blocks that stay out of the stages in which leaders' claims hold, although pruning has moved them up.
+    unclaimed: HashSet<BlockId>,
 }
 
 impl<'a> ScanPlanner<'a> {
@@ -102,6 +109,9 @@ impl<'a> ScanPlanner<'a> {
             split_tails: HashSet::new(),
             scanned_outside: HashSet::new(),
             checks_all_neighbours: false,
+            pruning: None,
+            pruned: 0,
+            unclaimed: HashSet::new(),
         }
     }
 
@@ -160,6 +170,7 @@ impl<'a> ScanPlanner<'a> {
             }
         }
         report(missing, stats);
+        self.prune_jobs(&mut jobs, &stage.split, stats).await;
         self.stages += 1;
         Some((newest_jobs_first(jobs), stage))
     }
@@ -202,6 +213,71 @@ impl<'a> ScanPlanner<'a> {
         self.checks_all_neighbours = true;
     }
 
+    /// The blocks in the window that will be opened.
+    pub(crate) fn blocks(&self) -> &[Arc<BlockRecord>] {
+        &self.inside
+    }
+
+    /// Leaves out the blocks and row groups that word indexes rule out; call it before the first stage.
+    pub(crate) async fn prune(&mut self, sought: Option<Sought>) {
+        let Some(sought) = sought.filter(|_| !self.inside.is_empty()) else {
+            return;
+        };
+        let (snapshot, joins) = (self.snapshot, self.split_handling != SplitTraceHandling::Ignore);
+        let near = TimeRange {
+            start_unix_nanos: self.window.start_unix_nanos.saturating_sub(JOINED_WITHIN_NANOS),
+            end_unix_nanos: self.window.end_unix_nanos.saturating_add(JOINED_WITHIN_NANOS),
+        };
+        let records: Vec<&BlockRecord> = match joins {
+            true => snapshot.blocks_in(near).map(Arc::as_ref).collect(),
+            false => self.inside.iter().map(Arc::as_ref).collect(),
+        };
+        self.pruning = Pruning::look_up(self.blocks, &snapshot.view, &records, sought)
+            .boxed()
+            .await;
+        let Some(pruning) = &self.pruning else { return };
+        let opened = pruning.blocks(&records, joins.then_some(&self.times(&[]).1));
+        if !snapshot.scanned.claimed.is_empty() {
+            let claimed_from = snapshot
+                .scanned
+                .claimed_from_unix_nanos
+                .saturating_sub(JOINED_WITHIN_NANOS);
+            let later = self.inside[next_stage(&self.inside).len()..].iter().rev();
+            self.unclaimed = later
+                .take_while(|record| record.max_unix_nanos < claimed_from)
+                .map(|record| record.id)
+                .collect();
+        }
+        let pruned = self.inside.extract_if(.., |record| !opened.contains(&record.id));
+        self.pruned = pruned.map(|record| record.row_groups.len()).sum();
+    }
+
+    async fn prune_jobs(&mut self, jobs: &mut Vec<Job>, split: &SplitSet, stats: &mut ScanStats) {
+        let Some(pruning) = &self.pruning else { return };
+        let (before, mut fetching) = (jobs.len(), Vec::new());
+        jobs.retain(|job| {
+            let Job::RowGroup {
+                block,
+                group,
+                id: Some(id),
+                outside,
+            } = job
+            else {
+                return true;
+            };
+            fetching.extend(pruning.prefetch(*id, block, *group));
+            pruning.scans(*id, block.index(), *group, || {
+                outside.is_some() || split.may_be_in(block, Some(*id), *group)
+            })
+        });
+        futures::future::join_all(fetching).await;
+        // They count as jobs, so that the progress does not depend on values that a view hides.
+        let pruned = (std::mem::take(&mut self.pruned) + before - jobs.len()) as u32;
+        for count in [&mut stats.jobs, &mut stats.jobs_done, &mut stats.row_groups_skipped] {
+            *count += pruned;
+        }
+    }
+
     /// Extrapolates the bytes read so far to all blocks in the window, and fails early if the query would far exceed
     /// its limit.
     pub(crate) fn check_projected_bytes(&self, budget: &Budget) -> query::Result<()> {
@@ -215,7 +291,10 @@ impl<'a> ScanPlanner<'a> {
 
     /// The blocks of the next stage.
     fn take(&mut self) -> Vec<Arc<BlockRecord>> {
-        let records = next_stage(self.inside.get(self.taken..).unwrap_or_default());
+        let mut records = next_stage(self.inside.get(self.taken..).unwrap_or_default());
+        if self.stages == 0 || records.first().is_some_and(|first| !self.unclaimed.contains(&first.id)) {
+            records.retain(|record| !self.unclaimed.contains(&record.id));
+        }
         self.taken += records.len();
         records
     }

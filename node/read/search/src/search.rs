@@ -105,6 +105,9 @@ async fn search_once(
     observer: Option<SearchObserver>,
     reads_eagerly: bool,
 ) -> Result<Option<SearchAnswer>> {
+    let sought = plan.sought();
+    // A report follows a job, and so would confirm a word that the view hides.
+    let observer = observer.filter(|_| sought.is_none() || context.view.is_none());
     let search = Search {
         reads_eagerly,
         cutoff: plan
@@ -120,8 +123,9 @@ async fn search_once(
         driver.merge_live().await?;
         let window = plan.window();
         let planner = driver.plan(window, SplitTraceHandling::Join);
+        planner.prune(sought).await;
         if plan.needs_running() && snapshot.only_in_blocks.is_none() {
-            let (records, asked) = (snapshot.blocks_in(window).cloned(), plan.request().window);
+            let (records, asked) = (planner.blocks().iter().cloned(), plan.request().window);
             let (start, end) = (asked.start_unix_nanos, asked.end_unix_nanos);
             // Blocks inside a range stay, so that an unreadable one is reported.
             let (inside, before): (Vec<_>, _) = records.partition(|record| start < end && record.overlaps(start, end));

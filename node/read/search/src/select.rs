@@ -196,7 +196,11 @@ pub async fn select(
             &[]
         }
     };
-    driver.plan(TimeRange::ALWAYS, split_handling).only(blocks);
+    let planner = driver.plan(TimeRange::ALWAYS, split_handling);
+    planner.only(blocks);
+    planner
+        .prune(TraceSelector::sought(&rules.selectors).filter(|_| !rules.joins()))
+        .await;
     let mut split = Vec::new();
     let is_wanted = |job: &Job| {
         if let Job::Join { traces, .. } = job {

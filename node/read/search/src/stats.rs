@@ -48,7 +48,7 @@ query::impl_codec! {
 
 impl ScanStats {
     /// Keeps only the progress, in per cent, and the missing data. Under a view the cost would tell whether a foreign span has a
-    /// value, because Bloom filters prune by it.
+    /// value, because indexes prune by it.
     pub fn hide_cost(&mut self) {
         let done = (100 * u64::from(self.jobs_done)).checked_div(self.jobs.into());
         *self = Self {

@@ -128,10 +128,7 @@ impl<'a> Batch<'a> {
             batch.payloads.clear();
             batch.payloads.resize(group.rows() as usize, 0);
             let (extent, values) = (Extent::required(group.rows()), [tenant.as_str().as_bytes()]);
-            Ok(batch
-                .chunker
-                .interned(extent, &batch.payloads, &values, Heat::Hot, None)?
-                .0)
+            Ok(batch.chunker.interned(extent, &batch.payloads, &values, Heat::Hot)?.0)
         })?;
         self.per_trace(Field::TraceId, |slot| slot.id.0)?;
 
@@ -262,7 +259,7 @@ impl<'a> Batch<'a> {
         self.section.add_names(global.used_by(&names).into_iter());
         self.field(Field::Name, |batch, group| {
             let (extent, ids) = (Extent::required(group.rows()), &names[group.positions()]);
-            Ok(batch.chunker.interned(extent, ids, &global.values, Heat::Hot, None)?.0)
+            Ok(batch.chunker.interned(extent, ids, &global.values, Heat::Hot)?.0)
         })?;
 
         let resources = self.resource_ids(|s| (s.resource, s.resources), Section::resource)?;
@@ -317,7 +314,7 @@ impl<'a> Batch<'a> {
                 }
             }
             let (extent, ids) = (Extent::optional(group.rows(), &batch.rows), &batch.payloads);
-            Ok(batch.chunker.interned(extent, ids, values, Heat::Hot, None)?.0)
+            Ok(batch.chunker.interned(extent, ids, values, Heat::Hot)?.0)
         })
     }
 
@@ -396,7 +393,7 @@ impl<'a> Batch<'a> {
             let extent = reordered.group(group, &mut batch.rows, &mut batch.payloads);
             let indexes = &batch.payloads;
             match field.form() {
-                Form::Text => Ok(batch.chunker.text(extent, indexes, &values, Heat::Cold, None)?.0),
+                Form::Text => Ok(batch.chunker.text(extent, indexes, &values, Heat::Cold)?.0),
                 _ => batch.chunker.blobs(extent, indexes, &values),
             }
         })

@@ -1,4 +1,4 @@
-//! Bloom filters for trace ids and for high-cardinality, id-like attributes.
+//! Bloom filters for trace ids and, in blocks up to version 0.2, for id-like attributes.
 //!
 //! A split-block filter as Parquet specifies it (eight odd multipliers, 256-bit blocks, the block picked by
 //! multiply-shift), but with any number of blocks: Parquet's own writer rounds up to a power of two, which takes up to
@@ -76,11 +76,11 @@ pub(crate) fn may_contain(filter: &[u8], hash: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::format::{TRACE_FILTER_BITS, VALUE_FILTER_BITS};
+    use crate::format::TRACE_FILTER_BITS;
 
     #[test]
     fn no_false_negatives_and_few_false_positives() {
-        for (rate, bits) in [(0.01, VALUE_FILTER_BITS), (0.001, TRACE_FILTER_BITS)] {
+        for (rate, bits) in [(0.01, 10.5), (0.001, TRACE_FILTER_BITS)] {
             let keys: Vec<u64> = (0..20_000u64).map(|i| hash(7, &i.to_le_bytes())).collect();
             let filter = build(&keys, bytes_for(keys.len(), bits));
             assert!(keys.iter().all(|k| may_contain(&filter, *k)));

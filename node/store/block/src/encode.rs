@@ -22,9 +22,6 @@ const TEXT_SAMPLE: usize = 2048;
 /// Numbers within a range of this size are looked up in an array instead of a hash table.
 const DIRECT_RANGE: u64 = 1 << 16;
 
-/// Called for each distinct string of a chunk, to feed the column's Bloom filter if it has one.
-pub(crate) type OnDistinct<'a> = Option<&'a mut dyn FnMut(&[u8])>;
-
 /// Encodes the chunks of one writer. Keeps every scratch buffer between chunks.
 #[derive(Debug)]
 pub(crate) struct Chunker {
@@ -116,7 +113,6 @@ impl Chunker {
         ids: &[u32],
         values: &[&[u8]],
         heat: Heat,
-        on_distinct: OnDistinct<'_>,
     ) -> io::Result<(EncodedChunk, usize)> {
         if self.local.len() < values.len() {
             self.local.resize(values.len(), NONE);
@@ -140,9 +136,6 @@ impl Chunker {
             self.dictionary.extend_from_slice(&(value.len() as u32).to_le_bytes());
             self.dictionary.extend_from_slice(value);
         }
-        if let Some(on_distinct) = on_distinct {
-            self.touched.iter().for_each(|id| on_distinct(values[*id as usize]));
-        }
         let chunk = if distinct > 0 && should_use_dictionary(ids.len(), distinct) {
             self.dictionary_chunk(extent, distinct, heat)?
         } else {
@@ -159,19 +152,10 @@ impl Chunker {
         indexes: &[u32],
         values: &[&[u8]],
         heat: Heat,
-        on_distinct: OnDistinct<'_>,
     ) -> io::Result<(EncodedChunk, usize)> {
         let Some(distinct) = self.build_text_dictionary(indexes, values) else {
-            if let Some(on_distinct) = on_distinct {
-                indexes.iter().for_each(|p| on_distinct(values[*p as usize]));
-            }
             return Ok((self.blobs(extent, indexes, values)?, indexes.len()));
         };
-        if let Some(on_distinct) = on_distinct {
-            for (from, to) in &self.entry_starts {
-                on_distinct(&self.dictionary[*from as usize..*to as usize]);
-            }
-        }
         Ok((self.dictionary_chunk(extent, distinct, heat)?, distinct))
     }
 

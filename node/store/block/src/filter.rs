@@ -1,21 +1,20 @@
-//! Reads and probes a section's Bloom filters, which rule out trace ids and attribute values.
+//! Reads and probes a section's Bloom filters, which rule out trace ids. Blocks up to version 0.2 also have filters of
+//! attribute values, which queries no longer read.
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::lock::Mutex;
 use model::TraceId;
 
 use crate::bloom;
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, Result};
 use crate::format::TRACE_FILTER_BITS;
 use crate::index::BlockIndex;
 use crate::range::{RangeReader, read_checked};
 use crate::schema::AttributeKey;
 use crate::section::{
-    DIRECTORY_BYTES_MAX, FilterLocation, TAIL_SEED, TRACE_CHECK_SEED, TRACE_SEED, read_directory, read_filters,
-    trace_check,
+    DIRECTORY_BYTES_MAX, TAIL_SEED, TRACE_CHECK_SEED, TRACE_SEED, read_directory, read_filters, trace_check,
 };
 
 /// A trace id hashed once, for probing the filters of many blocks.
@@ -43,7 +42,32 @@ pub struct TraceFilter {
 impl TraceFilter {
     /// Reads the start of a bloom section with about `traces` traces: one request, rarely two.
     pub async fn read(reader: &Arc<dyn RangeReader>, object: &str, section: Range<u64>, traces: u64) -> Result<Self> {
-        Ok(ValueFilters::open(reader, object, section, traces).await?.0)
+        let object: Arc<str> = object.into();
+        let traces = usize::try_from(traces).unwrap_or(usize::MAX / 64);
+        let expected = DIRECTORY_BYTES_MAX + 2 * bloom::bytes_for(traces, TRACE_FILTER_BITS);
+        let front = section.start..section.end.min(section.start.saturating_add(expected as u64));
+        let corrupt = || Error::corrupt(&object, section.start, "bloom section");
+        // `None`: the trace filters extend beyond these bytes.
+        let open = |bytes: Bytes| {
+            let (mut ids, mut checks) = (Bytes::new(), Bytes::new());
+            for place in read_directory(&bytes).ok_or_else(corrupt)? {
+                let filter = match place.seed {
+                    TRACE_SEED => &mut ids,
+                    TRACE_CHECK_SEED => &mut checks,
+                    _ => continue,
+                };
+                if place.range.end > bytes.len() {
+                    return Ok(None);
+                }
+                *filter = bytes.slice_ref(place.of(&bytes).ok_or_else(corrupt)?);
+            }
+            Ok(Some(Self { ids, checks }))
+        };
+        if let Some(opened) = read_checked(reader, &object, front, open).await? {
+            return Ok(opened);
+        }
+        let whole = read_checked(reader, &object, section.clone(), open).await?;
+        whole.ok_or_else(corrupt)
     }
 
     /// False only if the trace is not in the section.
@@ -57,94 +81,10 @@ impl TraceFilter {
     }
 }
 
-/// The filters of a section's attribute values. Each is read when it is first probed, and then kept.
-#[derive(Debug)]
-pub struct ValueFilters {
-    reader: Arc<dyn RangeReader>,
-    object: Arc<str>,
-    offset: u64,
-    filters: Vec<(FilterLocation, Mutex<Option<Bytes>>)>,
-}
-
-impl ValueFilters {
-    /// [`TraceFilter::read`], which also learns where the other filters are.
-    pub async fn open(
-        reader: &Arc<dyn RangeReader>,
-        object: &str,
-        section: Range<u64>,
-        traces: u64,
-    ) -> Result<(TraceFilter, Self)> {
-        let object: Arc<str> = object.into();
-        let traces = usize::try_from(traces).unwrap_or(usize::MAX / 64);
-        let expected = DIRECTORY_BYTES_MAX + 2 * bloom::bytes_for(traces, TRACE_FILTER_BITS);
-        let front = section.start..section.end.min(section.start.saturating_add(expected as u64));
-        let corrupt = || Error::corrupt(&object, section.start, "bloom section");
-        // `None`: the trace filters extend beyond these bytes.
-        let open = |bytes: Bytes| {
-            let (mut ids, mut checks, mut filters) = (Bytes::new(), Bytes::new(), Vec::new());
-            for place in read_directory(&bytes).ok_or_else(corrupt)? {
-                let fetched = (place.range.end <= bytes.len()).then(|| place.of(&bytes).ok_or_else(corrupt));
-                match (place.seed, fetched.transpose()?.map(|part| bytes.slice_ref(part))) {
-                    (TRACE_SEED | TRACE_CHECK_SEED, None) => return Ok(None),
-                    (TRACE_SEED, Some(filter)) => ids = filter,
-                    (TRACE_CHECK_SEED, Some(filter)) => checks = filter,
-                    (_, filter) => filters.push((place, Mutex::new(filter))),
-                }
-            }
-            let values = Self {
-                reader: Arc::clone(reader),
-                object: Arc::clone(&object),
-                offset: section.start,
-                filters,
-            };
-            Ok(Some((TraceFilter { ids, checks }, values)))
-        };
-        if let Some(opened) = read_checked(reader, &object, front, open).await? {
-            return Ok(opened);
-        }
-        let whole = read_checked(reader, &object, section.clone(), open).await?;
-        whole.ok_or_else(corrupt)
-    }
-
-    /// See [`Filters::may_contain`]. A filter that cannot be read rules nothing out.
-    pub async fn may_contain(&self, index: &BlockIndex, attribute: &AttributeKey, value: &[u8]) -> bool {
-        let Some(seeds) = deciding_seeds(index, attribute, value) else {
-            return true;
-        };
-        let hash = bloom::hash(attribute.seed(), value);
-        for seed in seeds {
-            if self
-                .filter(seed)
-                .await
-                .is_none_or(|filter| bloom::may_contain(&filter, hash))
-            {
-                return true;
-            }
-        }
-        false
-    }
-
-    async fn filter(&self, seed: u64) -> Option<Bytes> {
-        let (place, known) = self.filters.iter().find(|(place, _)| place.seed == seed)?;
-        let mut known = known.lock().await;
-        if known.is_none() {
-            let [start, end] = [place.range.start, place.range.end].map(|at| self.offset + at as u64);
-            let check = |bytes: Bytes| match place.is_intact(&bytes) {
-                true => Ok(bytes),
-                false => Err(Error::corrupt(&self.object, start, "bloom section")),
-            };
-            *known = match read_checked(&self.reader, &self.object, start..end, check).await {
-                // An empty filter accepts every value, and spares each row group two more reads.
-                Err(error) if error.kind() == Kind::Corrupt => Some(Bytes::new()),
-                read => read.ok(),
-            };
-        }
-        known.clone()
-    }
-
-    /// The bytes of all filters, read or not.
-    pub fn memory_bytes_max(&self) -> usize {
-        self.filters.iter().map(|(place, _)| place.range.len() + 128).sum()
+impl BlockIndex {
+    /// False only if the lists of keys and values show that no span has `attribute` with the string `value`.
+    pub fn may_have_text(&self, attribute: &AttributeKey, value: &[u8]) -> bool {
+        deciding_seeds(self, attribute, value).is_none_or(|seeds| !seeds.is_empty())
     }
 }
 

@@ -95,18 +95,8 @@ pub(crate) fn should_use_number_dictionary(values: usize, distinct: usize) -> bo
     distinct * 4 <= values || values < 64
 }
 
-/// A string column with at least this many distinct values per 64k rows counts as id-like and gets a Bloom filter. A
-/// request id is repeated in every span of its trace, so 64k spans have about two thousand. A filter costs ten bits per
-/// distinct value, so a wrong choice is cheap.
-pub(crate) const ID_LIKE_DISTINCT: u64 = 1_024;
-/// Maximum mean length of an id-like column's values; longer strings are not searched by equality.
-pub(crate) const ID_LIKE_MEAN_BYTES: u64 = 64;
 /// Bits per key of the trace-id filter, for a false positive rate of 0.1 %.
 pub(crate) const TRACE_FILTER_BITS: f64 = 16.9;
-/// Bits per key of attribute filters, for a false positive rate of 1 %.
-pub(crate) const VALUE_FILTER_BITS: f64 = 10.5;
-/// Attribute filters may take the row groups' bytes divided by this: 1.5 %.
-pub(crate) const VALUE_FILTER_DIVISOR: u64 = 66;
 
 /// Maximum distinct values per key that the catalogue (the attribute statistics) lists. The lists feed autocompletion.
 pub const CATALOGUE_VALUES_MAX: usize = 256;

@@ -92,6 +92,20 @@ pub fn trace_index(data: &[u8]) {
     let _ = read.now_or_never().expect("reads from memory never block");
 }
 
+/// Decodes the directory and a page of a word index, bypassing their checksums.
+pub fn word_index(data: &[u8]) {
+    let _ = crate::word_index::read_directory(data);
+    for slots in [0, 2, 300] {
+        let mut postings = Vec::new();
+        let _ = crate::word_index::page::decode(data, 0, slots, &mut postings);
+        assert!(
+            postings
+                .iter()
+                .all(|posting| posting % crate::word_index::SLOTS_MAX < slots)
+        );
+    }
+}
+
 /// Decodes a column chunk, with its page checksums recomputed. The input is `[form][rows low][rows high][length of the
 /// page list][page list][chunk bytes]`.
 pub fn column_chunk(data: &[u8]) {

@@ -59,7 +59,7 @@ pub struct AttributeSummary {
     pub attribute: AttributeKey,
     /// The number of spans with this attribute.
     pub values: u64,
-    /// The number of distinct values, which decides whether a column is id-like. Exact if [`AttributeSummary::listed`]
+    /// The number of distinct values. Exact if [`AttributeSummary::listed`]
     /// is set, else the sum over the row groups. 0 for non-string types.
     pub distinct: u64,
     /// Total bytes of the distinct strings.
@@ -261,7 +261,6 @@ impl BlockIndex {
                 Some(AttributeDef {
                     attribute,
                     hot: flags & 1 != 0,
-                    id_like: flags & 2 != 0,
                 })
             })
             .collect::<Option<Vec<_>>>()?;

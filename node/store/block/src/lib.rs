@@ -44,6 +44,7 @@ mod section;
 mod split;
 pub mod summary;
 pub mod trace_index;
+pub mod word_index;
 mod writer;
 
 /// The former name of [`trace_index`].
@@ -56,7 +57,7 @@ pub mod tindex {
 pub type CatalogueEntry = AttributeSummary;
 
 pub use error::{Error, Kind, Result};
-pub use filter::{Filters, TraceFilter, TraceHash, ValueFilters};
+pub use filter::{Filters, TraceFilter, TraceHash};
 pub use footer::{NamedSection, sections};
 pub use format::PAGE_ROWS;
 pub use index::{AttributeSummary, BlockIndex, Fence, Totals};

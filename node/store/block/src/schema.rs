@@ -14,9 +14,7 @@ use parquet::basic::{LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::schema::types::Type as ParquetType;
 
 use crate::error::Result;
-use crate::format::{
-    ATTRIBUTE_COLUMNS_MAX, ID_LIKE_DISTINCT, ID_LIKE_MEAN_BYTES, PRESENCE_FLOOR_DIVISOR, ROW_GROUP_ROWS,
-};
+use crate::format::{ATTRIBUTE_COLUMNS_MAX, PRESENCE_FLOOR_DIVISOR};
 
 /// A column that every block has. The discriminant is its position in the file and its code in the index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -209,7 +207,8 @@ impl AttributeKey {
 
     /// The seed of its filter keys ([`crate::bloom::hash`]). Part of the format.
     pub fn seed(&self) -> u64 {
-        seed_of(&self.key, self.value_type)
+        // Seeds 0 and 1 are reserved for the filters of trace ids and of the tail.
+        twox_hash::XxHash3_64::oneshot_with_seed(self.value_type as u64, &self.key).max(2)
     }
 
     pub(crate) fn form(&self) -> Form {
@@ -223,20 +222,12 @@ impl AttributeKey {
     }
 }
 
-/// [`AttributeKey::seed`] without an allocation.
-pub(crate) fn seed_of(key: &[u8], value_type: ValueType) -> u64 {
-    // Seeds 0 and 1 are reserved for the filters of trace ids and of the tail.
-    twox_hash::XxHash3_64::oneshot_with_seed(value_type as u64, key).max(2)
-}
-
 /// One attribute column of a block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AttributeDef {
     pub attribute: AttributeKey,
     /// Whether more than a tenth of the spans have the attribute, so that its dictionary ids stay uncompressed.
     pub(crate) hot: bool,
-    /// Whether the values look like ids, and so get a Bloom filter.
-    pub(crate) id_like: bool,
 }
 
 /// An attribute's statistics, collected before a block is written.
@@ -312,7 +303,6 @@ impl Schema {
             .map(|(key, s)| AttributeDef {
                 attribute: key.clone(),
                 hot: s.values * crate::format::HOT_DIVISOR > stats.spans,
-                id_like: key.value_type == ValueType::String && id_like(s, stats.spans),
             })
             .collect();
         Self { attributes }
@@ -409,10 +399,4 @@ impl Schema {
             ParquetType::group_type_builder("span").with_fields(fields).build()?,
         ))
     }
-}
-
-fn id_like(stats: &ColumnStats, spans: u64) -> bool {
-    stats.distinct * u64::from(ROW_GROUP_ROWS) > ID_LIKE_DISTINCT * spans
-        && stats.distinct >= 64
-        && stats.distinct_bytes <= ID_LIKE_MEAN_BYTES * stats.distinct
 }

@@ -8,9 +8,7 @@ use model::{ByteReader, TenantId, TraceId, ValueRef};
 use crate::attribute_stats::{AttributeStats, DistinctTexts};
 use crate::bloom;
 use crate::error::Result;
-use crate::format::{
-    BLOOM_MAGIC, CATALOGUE_VALUE_BYTES_MAX, TRACE_FILTER_BITS, VALUE_FILTER_BITS, VALUE_FILTER_DIVISOR, VERSION,
-};
+use crate::format::{BLOOM_MAGIC, CATALOGUE_VALUE_BYTES_MAX, TRACE_FILTER_BITS, VERSION};
 use crate::index::{Fence, IndexParts, LISTED_NAMES_MAX, Totals};
 use crate::nested::NestedKeys;
 use crate::order::NONE;
@@ -24,7 +22,7 @@ pub(crate) const TRACE_SEED: u64 = 0;
 /// The seed of a second trace-id filter, over the first one's hashes. Together they give one false positive in a
 /// million. Blocks of earlier releases have only the first.
 pub(crate) const TRACE_CHECK_SEED: u64 = 2;
-/// The seed of the filter of all strings in the tail.
+/// The seed of the filter of all strings in the tail, in blocks up to version 0.2.
 pub(crate) const TAIL_SEED: u64 = 1;
 
 #[derive(Debug)]
@@ -48,9 +46,6 @@ pub(crate) struct Section {
     pub attribute_stats: AttributeStats,
     pub nested: NestedKeys,
     pub trace_hashes: Vec<u64>,
-    /// Per attribute column of the schema; empty for those without a filter.
-    pub value_hashes: Vec<Vec<u64>>,
-    pub tail_hashes: Vec<u64>,
     /// Traces that were split over several row groups.
     pub split_traces: Vec<TraceId>,
     pub last_trace: Option<TraceId>,
@@ -83,8 +78,6 @@ impl Section {
             attribute_stats: AttributeStats::default(),
             nested: NestedKeys::default(),
             trace_hashes: Vec::new(),
-            value_hashes: vec![Vec::new(); schema.attributes().len()],
-            tail_hashes: Vec::new(),
             split_traces: Vec::new(),
             last_trace: None,
             summary,
@@ -113,47 +106,16 @@ impl Section {
         }
     }
 
-    /// The bloom section's bytes. Attribute filters share a budget; the largest are left out first.
-    pub(crate) fn blooms(&mut self, schema: &Schema) -> Vec<u8> {
-        let distinct = |hashes: &mut Vec<u64>| {
-            hashes.sort_unstable();
-            hashes.dedup();
-            hashes.shrink_to_fit();
-        };
-        distinct(&mut self.trace_hashes);
-        distinct(&mut self.tail_hashes);
-        self.value_hashes.iter_mut().for_each(distinct);
-        let row_group_bytes: u64 = self.fences.iter().map(|f| f.length).sum();
-        let mut bytes_left = (row_group_bytes / VALUE_FILTER_DIVISOR) as usize;
-        let mut wanted: Vec<(u64, &[u64], usize)> = schema
-            .attributes()
-            .iter()
-            .zip(&self.value_hashes)
-            .filter(|(def, hashes)| def.id_like && !hashes.is_empty())
-            .map(|(def, hashes)| (def.attribute.seed(), hashes.as_slice()))
-            .chain(
-                [(TAIL_SEED, self.tail_hashes.as_slice())]
-                    .into_iter()
-                    .filter(|(_, h)| !h.is_empty()),
-            )
-            .map(|(seed, hashes)| (seed, hashes, bloom::bytes_for(hashes.len(), VALUE_FILTER_BITS)))
-            .collect();
-        wanted.sort_by_key(|(_, _, size)| *size);
+    /// The bloom section's bytes.
+    pub(crate) fn blooms(&mut self) -> Vec<u8> {
+        self.trace_hashes.sort_unstable();
+        self.trace_hashes.dedup();
         let size = bloom::bytes_for(self.trace_hashes.len(), TRACE_FILTER_BITS);
         let checks: Vec<u64> = self.trace_hashes.iter().map(|hash| trace_check(*hash)).collect();
-        // The trace filters come first, because they are read without the others ([`crate::TraceFilter`]).
-        let mut filters = vec![
+        encode_filters(&[
             (TRACE_SEED, bloom::build(&self.trace_hashes, size)),
             (TRACE_CHECK_SEED, bloom::build(&checks, size)),
-        ];
-        for (seed, hashes, size) in wanted {
-            // A filter of up to 4 KiB is negligible next to the block's own overhead, so tiny blocks get filters too.
-            if size <= bytes_left || size <= 4096 {
-                bytes_left = bytes_left.saturating_sub(size);
-                filters.push((seed, bloom::build(hashes, size)));
-            }
-        }
-        encode_filters(&filters)
+        ])
     }
 
     /// The index section's bytes, the totals and the split traces.
@@ -245,11 +207,9 @@ pub(crate) struct FilterLocation {
 impl FilterLocation {
     /// The filter's bytes; `None` if they are missing or corrupt.
     pub(crate) fn of<'a>(&self, section: &'a [u8]) -> Option<&'a [u8]> {
-        section.get(self.range.clone()).filter(|filter| self.is_intact(filter))
-    }
-
-    pub(crate) fn is_intact(&self, filter: &[u8]) -> bool {
-        crc32(filter) == self.crc
+        section
+            .get(self.range.clone())
+            .filter(|filter| crc32(filter) == self.crc)
     }
 }
 

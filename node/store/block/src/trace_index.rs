@@ -23,6 +23,7 @@ use model::{ByteReader, TenantId, TraceId};
 use twox_hash::XxHash3_64;
 
 pub use self::writer::TraceIndexWriter;
+pub(crate) use self::writer::ending;
 use crate::error::{Error, Result};
 use crate::format::{ROW_GROUPS_MAX, part_is_sane};
 use crate::page::crc32;
@@ -43,7 +44,7 @@ const PAGE_BYTES: usize = 16 << 10;
 const PAGES_MAX: usize = 8 << 20;
 const VERSION: u16 = 1;
 const MAGIC: [u8; 4] = *b"VTIX";
-const TAIL_BYTES: u64 = 28;
+pub(crate) const TAIL_BYTES: u64 = 28;
 const HASH_BITS: u32 = 40;
 
 fn hash_of(trace: &TraceId) -> u64 {
@@ -152,7 +153,7 @@ fn read_entry(c: &mut ByteReader<'_>) -> Option<(u64, Place)> {
 }
 
 /// Parses the bytes from the directory's start at `offset` to the end of the index.
-fn open_directory(object: &Arc<str>, offset: u64, bytes: &[u8]) -> Result<Directory> {
+pub(crate) fn open_directory(object: &Arc<str>, offset: u64, bytes: &[u8]) -> Result<Directory> {
     let corrupt = |at: usize, what| Error::corrupt(object, offset + at as u64, what);
     let start = bytes.len().saturating_sub(TAIL_BYTES as usize);
     let (packed, tail) = bytes.split_at(start);

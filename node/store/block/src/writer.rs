@@ -249,7 +249,7 @@ impl<W: Write + Send> BlockWriter<W> {
         let mut blooms = Vec::with_capacity(self.done.len());
         for section in &mut self.done {
             let start = self.file.bytes_written() as u64;
-            self.file.write_all(&section.blooms(&self.schema))?;
+            self.file.write_all(&section.blooms())?;
             blooms.push(start..self.file.bytes_written() as u64);
         }
         for (mut section, bloom) in std::mem::take(&mut self.done).into_iter().zip(blooms) {

@@ -190,7 +190,15 @@ pub struct TraceIndexRecord {
     pub hashes: Option<(u64, u64)>,
 }
 
+/// The start of a word index's key. Nodes of version 0.2 keep a key, but drop a field that they do not know.
+pub const WORD_INDEX_PREFIX: &str = "traces/words=";
+
 impl TraceIndexRecord {
+    /// Whether the object is a word index, which has no trace ids.
+    pub fn has_words(&self) -> bool {
+        self.object.path.starts_with(WORD_INDEX_PREFIX)
+    }
+
     /// Whether the index may list a trace with this placement hash.
     pub fn may_hold_hash(&self, hash: u64) -> bool {
         self.hashes.is_none_or(|(first, last)| (first..=last).contains(&hash))

@@ -136,6 +136,19 @@ impl CatalogView {
         &'a self,
         tenant: &TenantId,
     ) -> impl Iterator<Item = &'a Arc<TraceIndexRecord>> + use<'a> {
+        self.indexes_of(tenant).filter(|index| !index.has_words())
+    }
+
+    /// The word indexes of a tenant, oldest id first.
+    pub fn word_indexes_of<'a>(
+        &'a self,
+        tenant: &TenantId,
+    ) -> impl Iterator<Item = &'a Arc<TraceIndexRecord>> + use<'a> {
+        self.indexes_of(tenant).filter(|index| index.has_words())
+    }
+
+    /// The indexes of both kinds.
+    pub fn indexes_of<'a>(&'a self, tenant: &TenantId) -> impl Iterator<Item = &'a Arc<TraceIndexRecord>> + use<'a> {
         let blocks = self.tenants.get(tenant);
         blocks.into_iter().flat_map(|blocks| blocks.indexes.values())
     }
@@ -201,6 +214,19 @@ impl CatalogView {
         for record in records {
             part.add_object(Arc::clone(&self.objects[&record.object].record));
             part.add(Arc::clone(record));
+        }
+        part
+    }
+
+    /// [`CatalogView::only`] for blocks of one tenant, with its word indexes.
+    pub fn only_with_words(&self, records: &[Arc<BlockRecord>]) -> Self {
+        let mut part = self.only(records);
+        for index in records
+            .iter()
+            .take(1)
+            .flat_map(|record| self.word_indexes_of(&record.tenant))
+        {
+            part.add_index((**index).clone());
         }
         part
     }

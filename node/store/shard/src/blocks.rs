@@ -12,10 +12,12 @@ use std::sync::{Arc, OnceLock};
 
 use block::summary::{Detail, Grain, StoredCounts, StoredSummary};
 use block::trace_index::{Place, TraceIndex};
-use block::{Block, BlockIndex, RangeReader, SectionLocation, SectionSummary, TraceFilter, ValueFilters};
-use catalog::{BlockRecord, CatalogView, ObjectId, TraceIndexRecord};
-use hashbrown::HashMap;
+use block::word_index::WordIndex;
+use block::{Block, BlockIndex, RangeReader, SectionLocation, SectionSummary, TraceFilter};
+use catalog::{BlockRecord, CatalogView, ObjectId, ObjectRecord, TraceIndexRecord};
+use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TenantId, TraceId};
+use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
@@ -27,7 +29,6 @@ use crate::store::Store;
 #[derive(Debug)]
 pub struct OpenBlock {
     block: Block,
-    value_filters: ValueFilters,
     trace_filter: Arc<TraceFilter>,
     attachment: OnceLock<Box<dyn Any + Send + Sync>>,
     /// Keeps the file of a spooled block from being deleted.
@@ -46,11 +47,6 @@ impl OpenBlock {
     /// The Bloom filter of trace ids.
     pub fn trace_filter(&self) -> &Arc<TraceFilter> {
         &self.trace_filter
-    }
-
-    /// The block's filters, which rule out absent values.
-    pub fn value_filters(&self) -> &ValueFilters {
-        &self.value_filters
     }
 
     /// Whether the block is still in the spool; after its upload it is read under another name.
@@ -79,7 +75,7 @@ impl Weighter<BlockId, Arc<OpenBlock>> for ByBytes {
     fn weight(&self, _: &BlockId, block: &Arc<OpenBlock>) -> u64 {
         // The index's own estimate leaves out its fixed part and its attribute columns, each of which it names twice.
         let columns = block.index().schema().attributes().len() * 160;
-        let filters = block.trace_filter.memory_bytes() + block.value_filters.memory_bytes_max();
+        let filters = block.trace_filter.memory_bytes();
         (block.index().memory_bytes() + filters + columns + 2048) as u64
     }
 }
@@ -129,6 +125,12 @@ impl Weighter<ObjectId, Arc<OpenIndex>> for IndexByBytes {
     }
 }
 
+impl Weighter<ObjectId, Arc<WordIndex>> for IndexByBytes {
+    fn weight(&self, _: &ObjectId, index: &Arc<WordIndex>) -> u64 {
+        (index.memory_bytes() + 512) as u64
+    }
+}
+
 #[derive(Debug, Clone)]
 struct FilterByBytes;
 
@@ -141,10 +143,13 @@ impl Weighter<BlockId, Arc<TraceFilter>> for FilterByBytes {
 #[derive(Debug)]
 pub struct Blocks {
     store: Store,
-    reader: Arc<dyn RangeReader>,
+    pub(crate) reader: Arc<dyn RangeReader>,
     spool: Arc<dyn RangeReader>,
     open: Cache<BlockId, Arc<OpenBlock>, ByBytes>,
     indexes: Cache<ObjectId, Arc<OpenIndex>, IndexByBytes>,
+    word_indexes: Cache<ObjectId, Arc<WordIndex>, IndexByBytes>,
+    /// If this node leads the ring, it replaces these indexes.
+    pub(crate) damaged_word_indexes: Mutex<HashSet<ObjectId>>,
     /// Trace-id filters of blocks that are not open.
     trace_filters: Cache<BlockId, Arc<TraceFilter>, FilterByBytes>,
     damaged_filters: AtomicU64,
@@ -160,13 +165,16 @@ impl Blocks {
             // About 300 KB per block of a million spans.
             open: Cache::with_weighter(
                 (cache_bytes / (256 << 10)).max(64) as usize,
-                cache_bytes / 8 * 7,
+                cache_bytes / 8 * 6,
                 ByBytes,
             ),
             // In addition to `cache_bytes`; about 40 KB per million traces.
             indexes: Cache::with_weighter(256, (cache_bytes / 4).max(1 << 20), IndexByBytes),
+            // About 1 MB per billion spans.
+            word_indexes: unsharded((cache_bytes / 8).max(1 << 20), IndexByBytes),
+            damaged_word_indexes: Mutex::default(),
             // 4 bytes per trace. Flushes are compared with up to two hours of their shard: 144 MB at 50,000 spans a second.
-            trace_filters: filter_cache((cache_bytes / 8 * 3).max(1 << 20)),
+            trace_filters: unsharded((cache_bytes / 8 * 3).max(1 << 20), FilterByBytes),
             damaged_filters: AtomicU64::new(0),
         }
     }
@@ -192,6 +200,33 @@ impl Blocks {
             Ok(Arc::new(OpenIndex { index, numbers }))
         };
         self.indexes.get_or_insert_async(&record.object.id, load).await
+    }
+
+    /// Opens a tenant's word index: one read, or none if it is cached.
+    pub async fn open_word_index(&self, tenant: &TenantId, object: &ObjectRecord) -> Result<Arc<WordIndex>> {
+        let load = async {
+            let (path, offset) = (self.store.path(&object.path), object.footer.offset);
+            let index = WordIndex::open(&self.reader, path.as_ref(), offset..object.bytes).await?;
+            if index.tenant() != tenant {
+                let object = path.as_ref().into();
+                return Err(block::Error::WrongTenant { object, offset }.into());
+            }
+            Ok(Arc::new(index))
+        };
+        self.word_indexes.get_or_insert_async(&object.id, load).await
+    }
+
+    /// Records a failed read of a word index, and returns whether the index is damaged.
+    pub(crate) fn note_word_index_error(&self, index: ObjectId, error: &Error) -> bool {
+        let is_damaged = error.damaged_object().is_some();
+        if is_damaged && self.damaged_word_indexes.lock().insert(index) {
+            let error = error as &dyn std::error::Error;
+            tracing::error!(
+                error,
+                "a word index is damaged; its blocks are scanned until it is replaced"
+            );
+        }
+        is_damaged
     }
 
     /// Reads a byte range of a block's object, without verifying checksums.
@@ -230,7 +265,7 @@ impl Blocks {
         Ok(StoredCounts::read(&self.reader, &path, record.index.offset, &record.tenant, plan).await?)
     }
 
-    fn path_of(&self, view: &CatalogView, record: &BlockRecord) -> Result<object_store::path::Path> {
+    pub(crate) fn path_of(&self, view: &CatalogView, record: &BlockRecord) -> Result<object_store::path::Path> {
         let object = view.object(record.object);
         let object = object.ok_or_else(|| Error::Ring("block without object".to_owned()))?;
         Ok(self.store.path(&object.path))
@@ -285,12 +320,11 @@ impl Blocks {
         spooled: Option<Arc<SpooledBlock>>,
     ) -> Result<Arc<OpenBlock>> {
         let block = Block::open(Arc::clone(reader), path, location, tenant);
-        let filters = ValueFilters::open(reader, path, location.bloom.clone(), traces);
-        let (block, (trace_filter, value_filters)) = futures::try_join!(block, filters)?;
+        let filters = TraceFilter::read(reader, path, location.bloom.clone(), traces);
+        let (block, trace_filter) = futures::try_join!(block, filters)?;
         Ok(Arc::new(OpenBlock {
             block,
             trace_filter: Arc::new(trace_filter),
-            value_filters,
             attachment: OnceLock::new(),
             spooled,
         }))
@@ -341,8 +375,10 @@ impl Blocks {
     pub fn keep_only(&self, view: &CatalogView) {
         self.open.retain(|id, _| view.block(*id).is_some());
         self.trace_filters.retain(|id, _| view.block(*id).is_some());
-        self.indexes
-            .retain(|id, _| view.knows_object(*id) && !view.is_pending(*id));
+        let is_listed = |id: &ObjectId| view.knows_object(*id) && !view.is_pending(*id);
+        self.indexes.retain(|id, _| is_listed(id));
+        self.word_indexes.retain(|id, _| is_listed(id));
+        self.damaged_word_indexes.lock().retain(is_listed);
     }
 
     /// Bytes of indexes and filters in memory.
@@ -351,17 +387,17 @@ impl Blocks {
     }
 
     pub fn cached_bytes(&self) -> u64 {
-        self.open.weight() + self.indexes.weight() + self.trace_filters.weight()
+        self.open.weight() + self.indexes.weight() + self.word_indexes.weight() + self.trace_filters.weight()
     }
 }
 
 /// A cache with one shard. By default it has four for each core, and never admits a filter that is larger than one of
 /// them, so that every flush would read the filters of full blocks again.
-fn filter_cache(bytes: u64) -> Cache<BlockId, Arc<TraceFilter>, FilterByBytes> {
+fn unsharded<K: Eq + std::hash::Hash, V: Clone, W: Weighter<K, V> + Clone>(bytes: u64, weighter: W) -> Cache<K, V, W> {
     let mut options = quick_cache::OptionsBuilder::new();
     let options = options.shards(1).estimated_items_capacity(4096).weight_capacity(bytes);
     let options = options.build().expect("both capacities are set");
-    Cache::with_options(options, FilterByBytes, Default::default(), Default::default())
+    Cache::with_options(options, weighter, Default::default(), Default::default())
 }
 
 /// The byte ranges of a block's index and filters in its object.

@@ -4,6 +4,7 @@
 //! are not checked. Nothing is written.
 
 pub mod absence;
+mod absent_words;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher as _;

@@ -52,6 +52,12 @@ pub enum JobSpec {
         old: Vec<ObjectId>,
         blocks: Vec<BlockId>,
     },
+    /// Build a word index of `blocks` and of the indexes `old`, which it replaces. Nodes of version 0.2 refuse it.
+    IndexWords {
+        tenant: TenantId,
+        old: Vec<ObjectId>,
+        blocks: Vec<BlockId>,
+    },
     /// Rewrite a block with the traces that a query of `keep` matches, and a sample of the others.
     Thin {
         block: BlockId,

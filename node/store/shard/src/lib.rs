@@ -38,5 +38,6 @@ pub mod spool;
 pub mod store;
 pub mod trace_index;
 pub mod usage;
+pub mod word_index;
 
 pub use error::{Error, Kind, Result};

@@ -49,6 +49,14 @@ impl ScratchFile {
         Ok((scratch, sink))
     }
 
+    /// Creates a file that is read back instead of uploaded.
+    pub(crate) fn create_readable(path: PathBuf) -> Result<(Self, File)> {
+        let (scratch, _) = Self::create(path)?;
+        let file = File::options().read(true).write(true).open(&scratch.path);
+        let file = file.map_err(|source| scratch.error(source))?;
+        Ok((scratch, file))
+    }
+
     /// Flushes the buffer and returns the xxh3-64 of all bytes.
     pub(crate) fn finish(&self, mut sink: Sink) -> Result<u64> {
         sink.inner.flush().map_err(|source| self.error(source))?;

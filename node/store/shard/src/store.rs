@@ -92,6 +92,11 @@ impl Store {
         format!("traces/{}/{id}.index", tenant.path_segment())
     }
 
+    /// The key of a word index. No tenant's name has a `=`.
+    pub fn word_index_key(tenant: &TenantId, id: BlockId) -> String {
+        format!("{}{}/{id}.index", catalog::WORD_INDEX_PREFIX, tenant.path_segment())
+    }
+
     /// The object id in a key of ours; `None` for foreign objects.
     pub fn object_of_key(key: &str) -> Option<ObjectId> {
         let name = key.rsplit('/').next()?;

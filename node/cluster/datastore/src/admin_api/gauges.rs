@@ -60,7 +60,7 @@ impl Collector for Gauges {
             ("blocks", "Blocks in the catalog", view.block_count() as u64),
             (
                 "trace_indexes",
-                "Merged trace-id indexes in the catalog",
+                "Trace-id and word indexes in the catalog",
                 view.trace_index_count() as u64,
             ),
             (
@@ -247,7 +247,7 @@ impl Collector for Gauges {
             ),
             (
                 "trace_indexes_written",
-                "Merged trace-id indexes made",
+                "Trace-id and word indexes made",
                 load(&housekeeping.trace_indexes_written),
             ),
             (

@@ -233,7 +233,7 @@ type Gauge = ([&'static str; 2], &'static str, fn(&Totals) -> Option<u64>);
 const GAUGES: [Gauge; 8] = [
     (
         ["tenant_stored_bytes", "cluster_stored_bytes"],
-        "Bytes of blocks and trace-id indexes",
+        "Bytes of blocks and their indexes",
         |totals| Some(totals.stored_bytes),
     ),
     (

@@ -16,6 +16,7 @@ use shard::jobs::{
 };
 use shard::retention::deletion;
 use shard::trace_index::{self, Indexer};
+use shard::word_index::WordIndexer;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -57,6 +58,9 @@ impl JobRunner for LocalJobs {
             JobSpec::Merge { .. } | JobSpec::Settle { .. } => merger.run(job),
             JobSpec::Index { tenant, old, blocks } => {
                 Box::pin(async move { self.indexer.build(&tenant, old, &blocks).await })
+            }
+            JobSpec::IndexWords { tenant, old, blocks } => {
+                Box::pin(async move { self.indexer.build_words(&tenant, old, &blocks).await })
             }
             JobSpec::Delete { objects } => {
                 let Indexer { store, catalog, .. } = &self.indexer;
@@ -246,8 +250,34 @@ impl Planner for Indexer {
     }
 }
 
+impl Planner for WordIndexer {
+    async fn plan(&self, is_leader: bool) {
+        if !is_leader {
+            self.on_leadership_lost();
+        } else if let Err(error) = WordIndexer::plan(self).await {
+            indexing_failed(&self.indexer, &error);
+        }
+    }
+
+    fn has_planned(&self) -> bool {
+        WordIndexer::has_planned(self)
+    }
+
+    fn start_next(&self, runner: LeasedRunner) -> Option<Running> {
+        let (words, claim) = (self.clone(), self.next_planned()?);
+        let tenant = claim.tenant.clone();
+        Some(Box::pin(async move {
+            if let Err(error) = words.index(claim, &runner).await {
+                tracing::warn_span!("index", %tenant).in_scope(|| indexing_failed(&words.indexer, &error));
+            }
+            // A plan lists the whole backlog. Planning again at once would index flushes that are about to be merged.
+            false
+        }))
+    }
+}
+
 fn indexing_failed(indexer: &Indexer, error: &shard::Error) {
     let failed = &indexer.metrics.runs_failed;
     failed.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-    tracing::warn!(error = error as &dyn std::error::Error, "trace-id indexing failed");
+    tracing::warn!(error = error as &dyn std::error::Error, "indexing failed");
 }

@@ -32,6 +32,10 @@ fn every_form_of_search_asks_for_the_hash() {
     for (condition, value) in [
         (r#".a =~ "(?i).*Ada@example\\.com.*""#, "Ada@example.com"),
         (r#".a =~ "(?i).*Ada@example\\.com.*""#, "ada@example.com"),
+        (
+            r".* =~ `.*\b(?i:abcdef12abcdef34|abcdef12-abcdef34)\b.*`",
+            "ABCDEF12-ABCDEF34",
+        ),
         (r#".* =~ ".*(?i:abcdef12-?abcdef34).*""#, "ABCDEF12-ABCDEF34"),
         (
             r#"resource.service.name =~ "(?i:checkout-service)""#,

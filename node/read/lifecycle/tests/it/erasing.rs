@@ -12,6 +12,7 @@ use query::budget::Budget;
 use query::source::{Chunk, TimeRange};
 use query::tags::{TagFilter, TagNames, TagValues, collect_tag_names, collect_tag_values};
 use shard::fsck::absence::{SecretSearch, objects_holding};
+use shard::jobs::{JobOutput, JobRunner as _, JobSpec};
 
 use crate::fixture::{Fixture, span, text, trace_id};
 use crate::node::{DAY, HOUR, MINUTE, Node, first_hours};
@@ -297,5 +298,42 @@ async fn another_node_uses_the_findings_once_all_blocks_are_searched() {
     assert!(
         node.erasures.found_by(&tenant, &newer).is_none(),
         "this node lacks a rule"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn erasure_removes_words_from_indexes_also_from_one_that_is_committed_late() {
+    let mut node = node_with_leak().await;
+    let fixture = &node.host.fixture;
+    fixture.index_words().await;
+    let (_, holding) = objects_holding(&fixture.flusher.store, &[SECRET.as_bytes()])
+        .await
+        .unwrap();
+    assert!(
+        holding.iter().any(|key| key.starts_with(catalog::WORD_INDEX_PREFIX)),
+        "{holding:?}"
+    );
+    let (tenant, view) = (TenantId::single(), node.host.catalog().view());
+    let blocks = view.blocks_of(&tenant).map(|record| record.id).collect();
+    let late = fixture
+        .run(JobSpec::IndexWords {
+            tenant,
+            old: Vec::new(),
+            blocks,
+        })
+        .await;
+    let Ok(JobOutput::Change { command, .. }) = late else {
+        panic!("{late:?}")
+    };
+    // The tenant keeps an indexed block throughout.
+    node.flush(&harmless(30..40)).await;
+    node.host.fixture.index_words().await;
+    node.configure(&format!("erase: ['{{ span.db.password = `{SECRET}` }}']"));
+    node.run_until(HOUR).await;
+    node.host.catalog().change(*command).await.unwrap();
+    run_until_erased(&mut node).await;
+    assert_eq!(
+        node.host.catalog().view().word_indexes_of(&TenantId::single()).count(),
+        1
     );
 }

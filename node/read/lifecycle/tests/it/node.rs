@@ -17,7 +17,7 @@ use search::select::{Rules, Target};
 use search::snapshot::Snapshot;
 use settings::{LimitSettings, NodeSettings, RetentionSettings};
 use shard::catalog_client::CatalogClient;
-use shard::jobs::JobRunner;
+use shard::jobs::{JobOutput, JobRunner, JobSpec};
 use shard::retention::{Retention, Safeguards};
 
 use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, span};
@@ -99,6 +99,19 @@ impl Host for TestHost {
     }
 }
 
+impl JobRunner for TestHost {
+    fn run(&self, job: JobSpec) -> BoxFuture<'_, shard::Result<JobOutput>> {
+        if matches!(job, JobSpec::IndexWords { .. }) {
+            return self.fixture.run(job);
+        }
+        Box::pin(async move {
+            let (host, compactor) = (self, self.fixture.compactor());
+            let merger = compactor.merger();
+            RuleJobs { host, merger }.run(job).await
+        })
+    }
+}
+
 pub(crate) struct Node {
     pub(crate) host: TestHost,
     pub(crate) erasures: Arc<Erasures>,
@@ -176,9 +189,7 @@ impl Node {
     }
 
     pub(crate) async fn plan_erasure(&self) {
-        let (host, compactor) = (&self.host, self.host.fixture.compactor());
-        let merger = compactor.merger();
-        self.eraser.plan(host, &RuleJobs { host, merger }).await;
+        self.eraser.plan(&self.host, &self.host).await;
     }
 
     /// Rewrites the next planned block on this node; false if there is none.

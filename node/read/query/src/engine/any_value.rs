@@ -1,21 +1,22 @@
 //! Conditions on any attribute (`.*`): expands them to the keys that a chunk has.
 //!
-//! A key is read only if the chunk's lists and filters leave a match possible. Its columns are dropped before the next is read.
-//! The first pattern that reads a stored column leaves its [`Trigrams`] in the cache, for all later patterns.
+//! A key is read only if the chunk's lists leave a match possible. Its columns are dropped before the next is read.
+//! Storage may first [narrow](crate::source::Chunk::keys_with_value) thousands of rare keys to those with a match, in one pass.
 
-use model::Scope;
+use std::sync::Arc;
+
+use model::{Scope, ValueRef};
 
 use super::context::Context;
 use super::filter::match_group;
 use super::physical::LogicalType;
 use super::read::{Group, Reader, intrinsic_column};
-use super::trigrams::Trigrams;
 use crate::error::Result;
 use crate::field::{Field, Intrinsic, Name, PRECEDENCE, scope_repeats};
 use crate::matcher::Matcher;
 use crate::predicate::may_match_field;
 use crate::rowset::RowSet;
-use crate::source::{ColumnRef, Expected};
+use crate::source::{ColumnRef, Expected, ValueTest};
 use crate::value::Static;
 
 /// The intrinsics that `.*` covers.
@@ -26,31 +27,33 @@ const PREFETCHED_MAX: usize = 64;
 /// The fields of `scope` in which the chunk may have a match.
 fn candidates(ctx: &Context<'_>, scope: Option<Scope>, matcher: &Matcher) -> Result<Vec<Field>> {
     let mut fields = Vec::from_iter(TEXTS.into_iter().filter(|_| scope.is_none()).map(Field::intrinsic));
+    let needle = matcher.needle().unwrap_or_default();
+    let (finder, rejects_integers) = (memchr::memmem::Finder::new(needle), matcher.rejects_integers());
+    let may_accept = |value: ValueRef<'_>| match value {
+        ValueRef::String(text) => finder.find(text).is_some() && matcher.accepts_bytes(text),
+        ValueRef::Int(number) => !rejects_integers && matcher.accepts_int(number),
+        ValueRef::Double(number) => matcher.accepts_double(number),
+        ValueRef::Bool(flag) => matcher.accepts_bool(flag),
+        // A view may edit a nested value.
+        ValueRef::Raw(_) => true,
+    };
     for one in PRECEDENCE
         .into_iter()
         .filter(|one| scope.is_none_or(|scope| scope == *one))
     {
-        fields.extend(ctx.chunk.possible_attribute_keys(one)?.iter().map(|key| Field {
+        let field = |key: &Arc<str>| Field {
             of_parent: false,
-            name: Name::Attribute(Some(one), key.clone()),
-        }));
+            name: Name::Attribute(Some(one), Arc::clone(key)),
+        };
+        let test = ValueTest {
+            may_match: &|key| may_match_field(&field(key), matcher, ctx.chunk),
+            may_accept: &may_accept,
+        };
+        fields.extend(ctx.chunk.keys_with_value(one, &test)?.iter().map(field));
     }
     ctx.budget.check()?;
     fields.retain(|field| may_match_field(field, matcher, ctx.chunk));
-    if !Trigrams::apply_to(matcher) {
-        return Ok(fields);
-    }
-    let mut kept = Vec::new();
-    for field in fields {
-        let note = column_of(&field).map_or(Ok(None), |column| ctx.chunk.column_filter(&column))?;
-        let trigrams = note.as_ref().and_then(|note| note.downcast_ref::<Trigrams>());
-        kept.extend(
-            trigrams
-                .is_none_or(|trigrams| trigrams.may_satisfy(matcher))
-                .then_some(field),
-        );
-    }
-    Ok(kept)
+    Ok(fields)
 }
 
 fn column_of(field: &Field) -> Option<ColumnRef> {
@@ -78,10 +81,6 @@ pub(super) fn rows(ctx: &Context<'_>, scope: Option<Scope>, matcher: &Matcher, w
                 each: matches!(column, ColumnRef::Attribute(scope, _) if scope_repeats(*scope)),
             };
             found.add_all(&match_group(within, &group, matcher, false)?.1);
-            if Trigrams::apply_to(matcher) {
-                let build = || Trigrams::of(&group.columns).into_note();
-                ctx.chunk.keep_column_filter(column, &build)?;
-            }
         }
     }
     Ok(found)

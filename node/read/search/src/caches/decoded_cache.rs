@@ -10,7 +10,7 @@
 //! A row group's entries also include notes: results that queries derived from all its rows, such as an attribute's
 //! sorted values.
 //!
-//! A quarter of the capacity is set aside for extracts: filters, aggregates and few rows. They save far more time for each byte
+//! A quarter of the capacity is set aside for extracts: aggregates and few rows. They save far more time for each byte
 //! than whole columns do, and the columns of the scan that makes them would evict them before their first use.
 //!
 //! Out of scope: stored bytes ([`shard::column_cache`]), indexes and filters ([`shard::blocks`]).
@@ -111,8 +111,6 @@ pub enum Part {
     Column(ColumnRef),
     /// Selected rows of a column, for a query that read only a few.
     Rows(ColumnRef, Arc<[u32]>),
-    /// See [`query::source::Chunk::column_filter`].
-    Filter(ColumnRef),
     Traces,
     Trees,
     Seconds,
@@ -185,7 +183,7 @@ impl DecodedCache {
 
     fn partition(&self, key: &Key) -> &Cache<Key, CachedItem, ByBytes> {
         match &key.part {
-            Part::Filter(_) | Part::Copies | Part::Aggregates(..) => &self.extracts,
+            Part::Copies | Part::Aggregates(..) => &self.extracts,
             Part::Rows(_, rows) if rows.len() <= EXTRACT_ROWS_MAX => &self.extracts,
             _ => &self.entries,
         }
@@ -273,12 +271,7 @@ mod tests {
     fn the_cache_stays_within_its_capacity() {
         let capacity = 1 << 20;
         let cache = DecodedCache::new(capacity);
-        let extracts = [
-            Part::Filter(ColumnRef::Name),
-            Part::Copies,
-            Part::Aggregates("rate".into(), String::new()),
-        ]
-        .map(|part| key("a", 0, part));
+        let extracts = [Part::Copies, Part::Aggregates("rate".into(), String::new())].map(|part| key("a", 0, part));
         for offset in 0..2_000 {
             for extract in extracts.iter().filter(|_| offset == 1_000) {
                 cache.keep(extract.clone(), column(10), Arc::default());

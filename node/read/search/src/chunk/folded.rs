@@ -371,6 +371,10 @@ impl Chunk for FoldedChunk<'_> {
         true
     }
 
+    fn keys_with_value(&self, scope: Scope, test: &query::source::ValueTest<'_>) -> query::Result<Arc<[Arc<str>]>> {
+        self.inner.keys_with_value(scope, test)
+    }
+
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {
         self.inner.attribute_keys(scope)
     }

@@ -515,6 +515,15 @@ impl Chunk for JoinedChunk<'_> {
         sources.any(|source| source.input.chunk().has_folded_parts())
     }
 
+    fn keys_with_value(&self, scope: Scope, test: &query::source::ValueTest<'_>) -> query::Result<Arc<[Arc<str>]>> {
+        let mut keys = BTreeSet::new();
+        self.each_source(None, |input, _, _| {
+            keys.extend(input.chunk().keys_with_value(scope, test)?.iter().cloned());
+            Ok(())
+        })?;
+        Ok(keys.into_iter().collect())
+    }
+
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {
         let mut keys = BTreeSet::new();
         self.each_source(None, |input, _, _| {

@@ -31,7 +31,7 @@ use model::column::{Column, ColumnCow, Dict, OwnedValues, Seconds, Sorted, Verdi
 use model::{Scope, Value};
 use parking_lot::Mutex;
 use query::budget::Budget;
-use query::source::{Chunk, ColumnRef, Distinct, Expected, Note, Preorder, Resources, TimeRange, TraceRows};
+use query::source::{Chunk, ColumnRef, Distinct, Expected, Note, Preorder, Resources, TimeRange, TraceRows, ValueTest};
 use query::value::Static;
 use shard::blocks::OpenBlock;
 
@@ -607,27 +607,8 @@ impl Chunk for RowGroupChunk {
         self.store_in_cache(&Part::Note(name.into()), Decoded::Note { note, bytes }, 0);
     }
 
-    fn column_filter(&self, column: &ColumnRef) -> query::Result<Option<Note>> {
-        Ok(match self.cached(&Part::Filter(column.clone()))? {
-            Some(Decoded::Note { note, .. }) => Some(note),
-            _ => None,
-        })
-    }
-
-    fn keep_column_filter(&self, column: &ColumnRef, build: &dyn Fn() -> (Note, usize)) -> query::Result<()> {
-        let entry = self.cache_entry(&Part::Filter(column.clone()));
-        let Some((cache, key)) = entry.filter(|(cache, key)| !cache.has(key)) else {
-            return Ok(());
-        };
-        let read_columns = match self.stored(column)? {
-            Stored::Field(field) | Stored::Nested(field) => vec![field.ordinal()],
-            Stored::Attribute(_, columns) => columns,
-            // The block's index has these values.
-            _ => return Ok(()),
-        };
-        let (note, bytes) = build();
-        cache.keep(key, Decoded::Note { note, bytes }, read_columns.into());
-        Ok(())
+    fn keys_with_value(&self, scope: Scope, test: &ValueTest<'_>) -> query::Result<NameList> {
+        self.narrowed_keys(scope, test)
     }
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {

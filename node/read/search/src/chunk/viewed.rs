@@ -23,7 +23,7 @@ use model::column::{Column, ColumnCow, Dict, OwnedValues, Seconds};
 use model::{Scope, TraceId};
 use parking_lot::Mutex;
 use query::budget::Budget;
-use query::source::{Chunk, ColumnRef, Distinct, Expected, Note, Preorder, Resources, TimeRange, TraceRows};
+use query::source::{Chunk, ColumnRef, Distinct, Expected, Note, Preorder, Resources, TimeRange, TraceRows, ValueTest};
 use query::value::Static;
 use query::view::{Grants, View};
 
@@ -502,6 +502,10 @@ impl Chunk for ViewedChunk<'_> {
             .notes
             .get(&format!("keys {scope:?}"), bytes, || self.derive_keys(scope))?)
         .clone())
+    }
+
+    fn keys_with_value(&self, scope: Scope, test: &ValueTest<'_>) -> query::Result<Arc<[Arc<str>]>> {
+        self.inner.keys_with_value(scope, test)
     }
 
     fn possible_attribute_keys(&self, scope: Scope) -> query::Result<Arc<[Arc<str>]>> {

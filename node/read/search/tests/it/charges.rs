@@ -82,7 +82,7 @@ async fn numbers_in_text_are_compared_by_value_and_still_prune() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pattern_on_any_attribute_finds_the_same_with_the_filters_of_earlier_ones() {
+async fn a_pattern_on_any_attribute_finds_and_costs_the_same_after_earlier_ones() {
     let shared = stored().await;
     for (pattern, is_there) in [
         (".*nope.*", false),

@@ -37,8 +37,11 @@ use shard::circuit_breaker::CircuitBreakerReader;
 use shard::command::ShardCommand;
 use shard::compaction::{Compactor, CompactorOptions};
 use shard::flush::Flusher;
+use shard::jobs::{JobOutput, JobRunner, JobSpec};
 use shard::shard_state::{Appended, Shard, ShardOptions};
 use shard::store::Store;
+use shard::trace_index::Indexer;
+use shard::word_index::WordIndexer;
 use wire::frame::{BatchHash, EntryBuilder};
 use wire::ingest::{IngestLimits, scan};
 
@@ -289,6 +292,50 @@ impl Fixture {
         true
     }
 
+    /// With so little memory that it spills.
+    fn indexer(&self) -> Indexer {
+        Indexer {
+            store: self.flusher.store.clone(),
+            catalog: Arc::clone(&self.catalog) as _,
+            blocks: Arc::clone(&self.blocks),
+            new_block_id: Arc::clone(&self.flusher.new_block_id),
+            scratch_dir: self.dir.path().to_owned(),
+            memory: 64 << 10,
+            metrics: Arc::default(),
+            state: Arc::default(),
+        }
+    }
+
+    /// Replaces the word indexes by one of all blocks, however small they are.
+    pub(crate) async fn index_words(&self) {
+        let view = self.catalog.view();
+        let old = view
+            .word_indexes_of(&self.tenant)
+            .map(|index| index.object.id)
+            .collect();
+        let blocks = Vec::from_iter(view.blocks_of(&self.tenant).map(|record| record.id));
+        if !blocks.is_empty() {
+            self.build_words(old, &blocks).await;
+        }
+    }
+
+    pub(crate) async fn build_words(&self, old: Vec<ObjectId>, blocks: &[BlockId]) {
+        let built = self.indexer().build_words(&self.tenant, old, blocks).await.unwrap();
+        let JobOutput::Change { command, .. } = built else {
+            panic!("{built:?}")
+        };
+        self.catalog.change(*command).await.unwrap();
+    }
+
+    /// Runs the jobs for word indexes that are due.
+    pub(crate) async fn run_word_jobs(&self) {
+        let words = WordIndexer::new(self.indexer());
+        words.plan().await.unwrap();
+        while let Some(claim) = words.next_planned() {
+            words.index(claim, self).await.unwrap();
+        }
+    }
+
     pub(crate) async fn find(&self, query: &str) -> Vec<TraceMatch> {
         let answer = self.search(query, TimeRange::ALWAYS).await;
         assert_eq!(answer.stats.missing, Vec::<String>::new());
@@ -343,6 +390,15 @@ impl Fixture {
     pub(crate) async fn flush(&self) {
         self.flusher.cut().await.unwrap();
         while self.flusher.flush_oldest().await.unwrap().is_some() {}
+    }
+}
+
+impl JobRunner for Fixture {
+    fn run(&self, job: JobSpec) -> futures::future::BoxFuture<'_, shard::Result<JobOutput>> {
+        let JobSpec::IndexWords { tenant, old, blocks } = job else {
+            panic!("{job:?}")
+        };
+        Box::pin(async move { self.indexer().build_words(&tenant, old, &blocks).await })
     }
 }
 

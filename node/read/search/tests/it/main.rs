@@ -55,6 +55,7 @@ mod threads;
 mod trace_indexes;
 mod views;
 mod width;
+mod word_indexes;
 mod zero_ids;
 
 // `store_fixture` belongs to `shard`, and imports these modules through `crate::`.

@@ -33,7 +33,7 @@ fn take_last<T: PartialEq>(items: &mut Vec<T>) -> Vec<T> {
 }
 
 /// Rows that add up to `whole`. The bits of `form` choose a running version and an addition.
-fn parts_of(whole: &Span, form: u8) -> Vec<Span> {
+pub(crate) fn parts_of(whole: &Span, form: u8) -> Vec<Span> {
     let (mut main, mut parts) = (whole.clone(), Vec::new());
     if form & 3 != 0 {
         // The values of one key must not be spread over the parts.

@@ -1,11 +1,10 @@
-//! Encodes attribute columns, and collects their statistics and the hashes for their Bloom filters.
+//! Encodes attribute columns, and collects their statistics.
 
 use model::ValueType;
 use model::column::{DictView, Values};
 
 use super::{Batch, GlobalText, numbered};
-use crate::bloom;
-use crate::encode::{EncodedColumn, Heat, OnDistinct};
+use crate::encode::{EncodedColumn, Heat};
 use crate::error::Result;
 use crate::gather::Reordered;
 use crate::page::{Compress, Data};
@@ -29,7 +28,7 @@ impl<'a> Batch<'a> {
             None
         };
         match key.value_type {
-            ValueType::String => self.text_attribute(at, def, &found, heat, number),
+            ValueType::String => self.text_attribute(&found, heat, number),
             ValueType::Int | ValueType::Double | ValueType::Bool | ValueType::Raw => {
                 self.other_attribute(key.value_type, &found, heat, number)
             }
@@ -38,15 +37,10 @@ impl<'a> Batch<'a> {
 
     fn text_attribute(
         &mut self,
-        at: usize,
-        def: &AttributeDef,
         found: &[Option<AttributeView<'a>>],
         heat: Heat,
         number: Option<u32>,
     ) -> Result<EncodedColumn> {
-        let seed = def.attribute.seed();
-        let mut hashes = std::mem::take(&mut self.section.value_hashes[at]);
-        let mut add_hash = |value: &[u8]| hashes.push(bloom::hash(seed, value));
         let is_interned = found
             .iter()
             .flatten()
@@ -71,9 +65,8 @@ impl<'a> Batch<'a> {
             let (mut written, mut distinct) = (Vec::new(), 0u64);
             let column = self.column(|batch, group| {
                 let extent = reordered.group(group, &mut batch.rows, &mut batch.payloads);
-                let sink: OnDistinct<'_> = if def.id_like { Some(&mut add_hash) } else { None };
                 let ids = &batch.payloads;
-                let (chunk, in_chunk) = batch.chunker.interned(extent, ids, &global.values, heat, sink)?;
+                let (chunk, in_chunk) = batch.chunker.interned(extent, ids, &global.values, heat)?;
                 distinct += in_chunk as u64;
                 written.extend_from_slice(ids);
                 Ok(chunk)
@@ -87,8 +80,7 @@ impl<'a> Batch<'a> {
             let reordered = Reordered::new(self.layout, numbered(rows_of(&self.bases, found)));
             self.column(|batch, group| {
                 let extent = reordered.group(group, &mut batch.rows, &mut batch.payloads);
-                let sink: OnDistinct<'_> = if def.id_like { Some(&mut add_hash) } else { None };
-                let (chunk, distinct) = batch.chunker.text(extent, &batch.payloads, &values, heat, sink)?;
+                let (chunk, distinct) = batch.chunker.text(extent, &batch.payloads, &values, heat)?;
                 let bytes: u64 = batch.payloads.iter().map(|p| values[*p as usize].len() as u64).sum();
                 let count = batch.payloads.len() as u64;
                 let distinct_bytes = (bytes * distinct as u64).checked_div(count).unwrap_or(0);
@@ -97,7 +89,6 @@ impl<'a> Batch<'a> {
                 Ok(chunk)
             })?
         };
-        self.section.value_hashes[at] = hashes;
         Ok(column)
     }
 

@@ -4,20 +4,18 @@ use model::column::{DictView, Values};
 use model::{ValueRef, ValueType, llm_messages};
 
 use super::Batch;
-use crate::bloom;
 use crate::encode::EncodedColumn;
 use crate::error::Result;
 use crate::order::NONE;
 use crate::page::{Compress, Data, Extent, RawFields};
 use crate::rows::{AttributeView, TextView, value_at};
-use crate::schema::{Schema, seed_of};
+use crate::schema::Schema;
 
 /// An attribute column of one source that is stored in the tail.
 struct TailColumn<'a> {
     base: u32,
     view: AttributeView<'a>,
     number: Option<u32>,
-    seed: u64,
     /// Blocks of earlier releases have columns of LLM messages.
     has_messages: bool,
 }
@@ -61,7 +59,7 @@ impl<'a> Batch<'a> {
             // Parallel to the rows of `text`, up to the last one with messages.
             let mut messages = Vec::new();
             self.rows.clear();
-            let (mut keys, mut has_messages, hashes_before) = (Vec::new(), false, self.section.tail_hashes.len());
+            let (mut keys, mut has_messages) = (Vec::new(), false);
             for (at, &(position, c, index)) in here.iter().enumerate() {
                 match columns.get(c as usize) {
                     Some(tail) => {
@@ -94,9 +92,6 @@ impl<'a> Batch<'a> {
             self.group_stats[g].tail_keys = keys;
             let rows: Vec<RawFields<'_>>;
             let data = if has_messages {
-                // A run repeats each flattened message hundreds of times.
-                let distinct = hashbrown::HashSet::<u64>::from_iter(self.section.tail_hashes.drain(hashes_before..));
-                self.section.tail_hashes.extend(distinct);
                 messages.resize(self.rows.len(), None);
                 let pairs = text.view().iter().zip(messages);
                 rows = pairs
@@ -157,12 +152,10 @@ impl<'a> Batch<'a> {
                         .collect();
                     attribute_stats.count_texts(number, 0, used.len() as u64, used.iter().copied());
                 }
-                let seed = seed_of(view.key, view.value_type);
                 TailColumn {
                     base,
                     view,
                     number,
-                    seed,
                     has_messages: llm_messages::is_key(view.key),
                 }
             })
@@ -176,9 +169,6 @@ impl<'a> Batch<'a> {
         model::table::write_attribute(out, tail.view.key, value);
         self.section.attribute_stats.count_others(tail.number, 1, None);
         self.record_tail_key(tail.number, g, keys);
-        if let ValueRef::String(text) = value {
-            self.section.tail_hashes.push(bloom::hash(tail.seed, text));
-        }
     }
 
     /// Records the keys and strings of raw fields from a source's tail: repeated keys, and keys beyond the table's
@@ -198,9 +188,6 @@ impl<'a> Batch<'a> {
                         true => stats.count_unlisted(number, 1, 1, text.len() as u64),
                         false => stats.count_texts(number, 1, 1, std::iter::once(text)),
                     }
-                    self.section
-                        .tail_hashes
-                        .push(bloom::hash(seed_of(key, value_type), text));
                 }
                 _ => self.section.attribute_stats.count_others(number, 1, None),
             }

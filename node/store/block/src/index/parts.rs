@@ -109,7 +109,7 @@ impl IndexParts<'_> {
         write_varint(&mut out, self.schema.attributes().len() as u64);
         for def in self.schema.attributes() {
             put_attribute(&mut out, &def.attribute);
-            out.push(u8::from(def.hot) | u8::from(def.id_like) << 1);
+            out.push(u8::from(def.hot));
         }
         write_varint(&mut out, self.fences.len() as u64);
         for f in self.fences {

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use hashbrown::HashSet;
 use model::column::{Column, Dict, OwnedValues};
-use model::{Scope, Value, ValueType};
+use model::{Scope, Value, ValueRef, ValueType};
 
 use super::RowGroup;
 use crate::error::Result;
@@ -98,6 +99,20 @@ fn attribute_types(key: &[u8]) -> impl Iterator<Item = AttributeKey> {
 }
 
 impl BlockIndex {
+    /// The keys of resource attributes with a value that `accepts` takes.
+    pub fn resource_keys_with(&self, accepts: &dyn Fn(ValueRef<'_>) -> bool) -> Result<HashSet<Vec<u8>>> {
+        let mut keys = HashSet::new();
+        for blob in self.owners().resources.view().iter() {
+            super::tail::add_keys(
+                model::table::read_owner(blob)?.0.unwrap_or_default(),
+                1,
+                accepts,
+                &mut keys,
+            )?;
+        }
+        Ok(keys)
+    }
+
     /// The values of a resource or scope attribute, indexed by resource or scope id. Returns `None` if no resource or
     /// scope has the attribute. Callers should decode it once per query and block.
     pub fn owner_values(&self, scope: Scope, key: &[u8]) -> Result<Option<Arc<Dict>>> {

@@ -1,8 +1,10 @@
 //! Reads attributes without a column of their own from the tail column.
 
-use hashbrown::HashMap;
 use hashbrown::hash_map::EntryRef;
+use hashbrown::{HashMap, HashSet};
 use model::column::Column;
+use model::otlp::span_field::ATTRIBUTES;
+use model::proto::Malformed;
 use model::{ValueRef, ValueType};
 
 use super::RowGroup;
@@ -11,29 +13,44 @@ use crate::error::Result;
 use crate::rows::{Builder, Sparse};
 use crate::schema::Field;
 
-/// A longer tail of a span has long values, which a walk over its fields skips.
-const SEARCHED_BYTES_MAX: usize = 4 << 10;
-
 impl RowGroup {
     /// The values of `key` in the tail, as one sparse column per type. If a row has several values of one type, the
     /// extra values go into additional columns. Needs [`Field::Tail`].
     pub fn tail_columns(&self, key: &[u8]) -> Result<Vec<Column>> {
         let mut builders: Vec<(ValueType, Builder)> = Vec::new();
-        self.each_row(Field::Tail, &(0..self.len() as u32), |row, fields| {
-            // Most rows of the tail lack the key: a substring search is cheaper than walking their fields.
-            if fields.len() <= SEARCHED_BYTES_MAX && !contains(fields, key) {
-                return Ok(());
-            }
-            let mut walk = model::proto::Fields::new(fields);
-            while let Some(entry) = walk.next_field()? {
-                let pair = model::otlp::read_key_value(entry.bytes()?)?;
-                if pair.key == key {
-                    push(&mut builders, row, ValueRef::from_any_value(pair.value)?);
+        let mut visit = |row, fields: &[u8]| {
+            for pair in model::otlp::attributes(fields, ATTRIBUTES) {
+                let (other, value) = pair?;
+                if other == key {
+                    push(&mut builders, row, ValueRef::from_any_value(value)?);
                 }
             }
             Ok(())
-        })?;
+        };
+        let rows = 0..self.len() as u32;
+        if self.is_streamed(Field::Tail) {
+            self.each_row(Field::Tail, &rows, visit)?;
+        } else {
+            // Most rows lack the key, and one substring search over all of them skips those.
+            let (Sparse { rows, text }, finder) = (self.sparse(Field::Tail, &rows)?, memchr::memmem::Finder::new(key));
+            let mut from = 0;
+            while let Some(found) = finder.find(&text.bytes[from..]).filter(|_| from < text.bytes.len()) {
+                let at = text.offsets.partition_point(|offset| *offset as usize <= from + found) - 1;
+                let visited = rows.get(at).and_then(|row| visit(*row, text.view().get(at)).ok());
+                visited.ok_or_else(|| self.corrupt_field(Field::Tail, "raw fields"))?;
+                from = text.offsets[at + 1] as usize;
+            }
+        }
         Ok(builders.into_iter().map(|(_, b)| b.finish()).collect())
+    }
+
+    /// The keys in the tail with a value that `accepts` takes. Needs [`Field::Tail`].
+    pub fn tail_keys_with(&self, accepts: &dyn Fn(ValueRef<'_>) -> bool) -> Result<HashSet<Vec<u8>>> {
+        let mut keys = HashSet::new();
+        self.each_row(Field::Tail, &(0..self.len() as u32), |_, fields| {
+            add_keys(fields, ATTRIBUTES, accepts, &mut keys)
+        })?;
+        Ok(keys)
     }
 
     /// All attributes in the tail by key, each as [`RowGroup::tail_columns`] returns it. Makes a single pass, for
@@ -96,17 +113,18 @@ fn push(builders: &mut Vec<(ValueType, Builder)>, row: u32, value: ValueRef<'_>)
     builders.push((value_type, builder));
 }
 
-/// Whether `needle` occurs in `haystack`. Keys are short and the tail of a span is a few hundred bytes.
-fn contains(haystack: &[u8], needle: &[u8]) -> bool {
-    let Some((first, rest)) = needle.split_first() else {
-        return true;
-    };
-    let mut from = haystack;
-    while let Some(at) = from.iter().position(|b| b == first) {
-        if from[at + 1..].starts_with(rest) {
-            return true;
+/// Adds the keys of the attributes in field `number` of a message whose value `accepts` takes.
+pub(super) fn add_keys(
+    message: &[u8],
+    number: u32,
+    accepts: &dyn Fn(ValueRef<'_>) -> bool,
+    keys: &mut HashSet<Vec<u8>>,
+) -> Result<(), Malformed> {
+    for pair in model::otlp::attributes(message, number) {
+        let (key, value) = pair?;
+        if accepts(ValueRef::from_any_value(value)?) && !keys.contains(key) {
+            keys.insert(key.to_vec());
         }
-        from = &from[at + 1..];
     }
-    false
+    Ok(())
 }

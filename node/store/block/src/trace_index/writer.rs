@@ -266,14 +266,7 @@ impl TraceIndexWriter {
         directory.extend_from_slice(&blocks);
         write_varint(&mut directory, page_count);
         directory.extend_from_slice(&pages);
-        let mut end = zstd::bulk::compress(&directory, ZSTD_LEVEL)?;
-        let head = [end.len() as u32, directory.len() as u32, crc32(&end)];
-        end.extend_from_slice(&length.to_le_bytes());
-        head.iter().for_each(|n| end.extend_from_slice(&n.to_le_bytes()));
-        end.extend_from_slice(&VERSION.to_le_bytes());
-        end.extend_from_slice(&0u16.to_le_bytes());
-        end.extend_from_slice(&MAGIC);
-        debug_assert!(end.len() as u64 > TAIL_BYTES);
+        let end = ending(Vec::new(), &directory, length)?;
         sink.write_all(&end)?;
         Ok((sink, length, length + end.len() as u64))
     }
@@ -284,4 +277,17 @@ impl TraceIndexWriter {
         let (bytes, directory, _) = written.expect("only existing indexes have to be waited for")?;
         Ok((bytes, directory))
     }
+}
+
+/// Appends the compressed directory and the tail to `end`, which begins at `offset` and may have skippable zstd frames.
+pub(crate) fn ending(mut end: Vec<u8>, directory: &[u8], offset: u64) -> Result<Vec<u8>> {
+    end.extend(zstd::bulk::compress(directory, ZSTD_LEVEL)?);
+    let head = [end.len() as u32, directory.len() as u32, crc32(&end)];
+    end.extend_from_slice(&offset.to_le_bytes());
+    head.iter().for_each(|n| end.extend_from_slice(&n.to_le_bytes()));
+    end.extend_from_slice(&VERSION.to_le_bytes());
+    end.extend_from_slice(&0u16.to_le_bytes());
+    end.extend_from_slice(&MAGIC);
+    debug_assert!(end.len() as u64 > TAIL_BYTES);
+    Ok(end)
 }

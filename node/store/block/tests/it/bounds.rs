@@ -68,7 +68,7 @@ fn only_the_64_most_frequent_attributes_get_columns() {
 }
 
 #[test]
-fn few_values_are_listed_and_many_are_filtered() {
+fn only_few_values_are_listed() {
     let key = AttributeKey::new(b"k", ValueType::String);
     for (values, is_listed) in [(255, true), (256, true), (257, false)] {
         let table = spans_with(600, |i| vec![text("k", &format!("value-{}", i % values))]);
@@ -81,30 +81,10 @@ fn few_values_are_listed_and_many_are_filtered() {
         assert!((0..values).all(|v| filters.may_contain(opened.index(), &key, format!("value-{v}").as_bytes())));
         let false_positives =
             (0..1_000).filter(|v| filters.may_contain(opened.index(), &key, format!("other-{v}").as_bytes()));
-        assert!(false_positives.count() < 50);
+        assert_eq!(false_positives.count() == 0, is_listed);
         let absent = AttributeKey::new(b"absent", ValueType::String);
         assert!(!filters.may_contain(opened.index(), &absent, b"x"));
     }
-}
-
-#[test]
-fn text_in_the_tail_is_filtered_too() {
-    let key = AttributeKey::new(b"z", ValueType::String);
-    let table = spans_with(400, |i| {
-        let mut all: Vec<KeyValue> = (0..64).map(|k| text(&format!("k{k:02}"), "v")).collect();
-        if i < 300 {
-            all.push(text("z", &format!("value-{i}")));
-        }
-        all
-    });
-    let (bytes, block) = write(&[(&tenant("t"), &[&table])]);
-    let opened = open(&bytes, &block, 0).unwrap();
-    assert!(opened.index().attribute_column(&key).is_none() && opened.index().tail_may_hold(0, &key));
-    let filters = wait(opened.filters(&(&block.sections[0]).into())).unwrap();
-    assert!((0..300).all(|v| filters.may_contain(opened.index(), &key, format!("value-{v}").as_bytes())));
-    let false_positives =
-        (0..1_000).filter(|v| filters.may_contain(opened.index(), &key, format!("other-{v}").as_bytes()));
-    assert!(false_positives.count() < 50);
 }
 
 #[test]

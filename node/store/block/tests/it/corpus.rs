@@ -100,3 +100,11 @@ fn column_chunk() {
         (0..9).map(form).collect()
     });
 }
+
+#[test]
+fn word_index() {
+    replay("word_index", fuzzing::word_index, ROUNDS, || {
+        let directory = [&[0x50, 0x2a, 0x4d, 0x18, 44, 0, 0, 0, 1, 0][..], &[1; 42]].concat();
+        vec![directory, [&[9, 4][..], &[0x5b; 60]].concat()]
+    });
+}

@@ -3,15 +3,20 @@
 //!
 //! A node compresses only with zstd, and stores strings contiguously. So the search needs no knowledge of formats: it
 //! scans the raw bytes, and decompresses wherever a zstd frame seems to begin.
+//!
+//! A word index has only hashes. It holds a secret if it has all its words for one row group, unless the object with that row
+//! group is there and lacks the secret: then the words are those of other values.
 
 use std::collections::BTreeSet;
 
+use catalog::{ObjectId, WORD_INDEX_PREFIX};
 use futures::TryStreamExt as _;
 use memchr::memmem;
 use object_store::GetOptions;
 use object_store::path::Path;
 use zstd::stream::raw::{Decoder, Operation as _};
 
+use super::absent_words::Version;
 use crate::error::{Error, Result};
 use crate::store::Store;
 
@@ -24,7 +29,7 @@ const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 /// again, until a further listing has no new object that vanishes.
 pub async fn objects_holding(store: &Store, secrets: &[&[u8]]) -> Result<(u64, Vec<String>)> {
     let (mut seen, mut objects, mut holding) = (BTreeSet::new(), 0, Vec::new());
-    let mut lists_again = true;
+    let (mut lists_again, mut clean, mut indexes) = (true, BTreeSet::new(), Vec::new());
     for listing in 0.. {
         if !std::mem::replace(&mut lists_again, listing == 0) {
             break;
@@ -34,16 +39,27 @@ pub async fn objects_holding(store: &Store, secrets: &[&[u8]]) -> Result<(u64, V
             if !seen.insert(key.clone()) {
                 continue;
             }
-            match object_holds(store, &meta.location, None, secrets).await? {
+            let found = search(store, &meta.location, None, secrets).await?;
+            objects += u64::from(found.is_some());
+            match found {
                 None => lists_again = true,
-                Some(holds) => {
-                    objects += 1;
-                    holding.extend(holds.then_some(key));
-                }
+                Some(Found::Bytes) => holding.push(key),
+                Some(Found::WordsOf(holders)) => indexes.push((key, holders)),
+                Some(Found::Nothing) => clean.extend(Store::object_of_key(&key)),
             }
         }
     }
+    indexes.retain(|(_, holders)| !holders.is_subset(&clean));
+    holding.extend(indexes.into_iter().map(|(key, _)| key));
     Ok((objects, holding))
+}
+
+#[derive(PartialEq, Eq)]
+enum Found {
+    Nothing,
+    Bytes,
+    /// A word index has the words of a secret for these objects.
+    WordsOf(BTreeSet<ObjectId>),
 }
 
 /// Whether an object, or a former version of it, contains any of `secrets`; `None` if it does not exist.
@@ -53,18 +69,40 @@ pub async fn object_holds(
     version: Option<String>,
     secrets: &[&[u8]],
 ) -> Result<Option<bool>> {
+    let found = search(store, path, version, secrets).await?;
+    Ok(found.map(|found| found != Found::Nothing))
+}
+
+async fn search(store: &Store, path: &Path, version: Option<String>, secrets: &[&[u8]]) -> Result<Option<Found>> {
     let read = async {
-        let (mut search, options) = (SecretSearch::new(secrets), GetOptions::new().with_version(version));
-        let mut parts = store.inner().get_opts(path, options).await?.into_stream();
+        let (mut search, options) = (
+            SecretSearch::new(secrets),
+            GetOptions::new().with_version(version.clone()),
+        );
+        let (mut parts, mut bytes) = (store.inner().get_opts(path, options).await?.into_stream(), 0);
         while let Some(part) = parts.try_next().await? {
+            bytes += part.len() as u64;
             if search.finds_in_next(&part) {
-                return Ok(true);
+                return Ok((Found::Bytes, bytes));
             }
         }
-        Ok(false)
+        Ok((Found::Nothing, bytes))
     };
+    let is_word_index =
+        path.as_ref().starts_with(store.path(WORD_INDEX_PREFIX).as_ref()) && path.extension() == Some("index");
     match read.await {
-        Ok(holds) => Ok(Some(holds)),
+        Ok((Found::Nothing, bytes)) if is_word_index => {
+            let (store, path) = (std::sync::Arc::clone(store.inner()), path.clone());
+            let holders = Version { store, path, version }.holders(bytes, secrets).await?;
+            Ok(holders.map(|holders| {
+                if holders.is_empty() {
+                    Found::Nothing
+                } else {
+                    Found::WordsOf(holders)
+                }
+            }))
+        }
+        Ok((found, _)) => Ok(Some(found)),
         Err(object_store::Error::NotFound { .. }) => Ok(None),
         Err(source) => Err(Error::store("read", path)(source)),
     }

@@ -68,6 +68,11 @@ impl LeaseRequest {
             8 => JobSpec::Settle {
                 inputs: message.ids(4)?,
             },
+            9 => JobSpec::IndexWords {
+                tenant: TenantId::new(&text(message.bytes(4)?)?)?,
+                old: message.ids(5)?.into_iter().map(ObjectId).collect(),
+                blocks: message.ids(6)?,
+            },
             _ => return Err(DecodeError::OutOfRange("kind")),
         };
         let revision = message.varint(3)?;
@@ -82,11 +87,11 @@ fn put_job(out: &mut Vec<u8>, job: &JobSpec) -> u64 {
             put_ids(out, 4, inputs);
             2
         }
-        JobSpec::Index { tenant, old, blocks } => {
+        JobSpec::Index { tenant, old, blocks } | JobSpec::IndexWords { tenant, old, blocks } => {
             write_bytes(out, 4, tenant.as_str().as_bytes());
             put_ids(out, 5, old.iter().map(|object| &object.0));
             put_ids(out, 6, blocks);
-            3
+            if matches!(job, JobSpec::Index { .. }) { 3 } else { 9 }
         }
         JobSpec::Thin {
             block,

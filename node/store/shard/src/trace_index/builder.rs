@@ -12,7 +12,7 @@ use super::picker::{PlannedIndex, entries, hashes_of};
 use crate::blocks::location_of;
 use crate::error::Result;
 use crate::jobs::JobOutput;
-use crate::scratch::ScratchFile;
+use crate::scratch::{ScratchFile, Sink};
 use crate::store::Store;
 
 impl Indexer {
@@ -95,24 +95,34 @@ impl Indexer {
         let runtime = tokio::runtime::Handle::current();
         let writing = tokio::task::spawn_blocking(move || runtime.block_on(writer.write(sink)));
         let (sink, directory, bytes) = writing.await.expect("writing an index does not panic")?;
-        let checksum = file.finish(sink)?;
-        self.catalog.change(Command::Announce { object: id }).await?;
         let key = Store::trace_index_key(tenant, id.0);
-        let etag = self.store.upload_file(&key, file.path(), bytes).await?;
         Ok(Some(TraceIndexRecord {
             tenant: tenant.clone(),
-            object: ObjectRecord {
-                id,
-                path: Arc::from(key),
-                bytes,
-                footer: (directory..bytes).into(),
-                checksum,
-                etag,
-            },
+            object: self.upload(id, key, (&file, sink), directory..bytes).await?,
             blocks: u32::try_from(covered.len()).unwrap_or(u32::MAX),
             entries: covered.iter().map(|record| entries(record)).sum(),
             hashes: hashes_of(covered).filter(|_| self.catalog.is_scaled_out()),
         }))
+    }
+
+    /// Announces and uploads a written index, whose `footer` extends from its directory to its end.
+    pub(crate) async fn upload(
+        &self,
+        id: ObjectId,
+        key: String,
+        (file, sink): (&ScratchFile, Sink),
+        footer: std::ops::Range<u64>,
+    ) -> Result<ObjectRecord> {
+        let (checksum, bytes) = (file.finish(sink)?, footer.end);
+        self.catalog.change(Command::Announce { object: id }).await?;
+        Ok(ObjectRecord {
+            id,
+            etag: self.store.upload_file(&key, file.path(), bytes).await?,
+            path: Arc::from(key),
+            bytes,
+            footer: footer.into(),
+            checksum,
+        })
     }
 
     async fn add(&self, view: &CatalogView, record: &BlockRecord, writer: &mut TraceIndexWriter) -> Result<()> {

@@ -67,7 +67,7 @@ impl Inventory {
         for (tenant, blocks) in view.tenants() {
             let mut blocks: Vec<SizedBlock> = blocks.iter().map(sized).collect();
             blocks.sort_by_cached_key(|block| block.record.ages_from_unix_nanos());
-            let index_bytes = view.trace_indexes_of(tenant).map(|index| index.object.bytes).sum();
+            let index_bytes = view.indexes_of(tenant).map(|index| index.object.bytes).sum();
             inventory.live_bytes += index_bytes;
             inventory
                 .tenants

@@ -2,12 +2,12 @@
 
 use std::sync::{Arc, Weak};
 
-use block::AttributeKey;
+use block::{AttributeKey, Field};
 use hashbrown::HashMap;
 use model::column::Dict;
 use model::{Scope, ValueType};
 use parking_lot::Mutex;
-use query::source::ColumnRef;
+use query::source::{ColumnRef, ValueTest};
 
 use super::{RowGroupChunk, read_error};
 use crate::caches::names::{CachedList, NameList};
@@ -110,6 +110,28 @@ impl RowGroupChunk {
         let (list, known) = self.fetch_context.caches.names.keep(self.block.index().tenant(), keys);
         self.attribute_cache().keys.lock().insert((group, scope), known);
         list
+    }
+
+    /// See [`query::source::Chunk::keys_with_value`].
+    pub(super) fn narrowed_keys(&self, scope: Scope, test: &ValueTest<'_>) -> query::Result<NameList> {
+        let (index, keys) = (self.block.index(), self.keys(scope)?);
+        let is_in_tail = |key: &str| {
+            block::RowGroup::attribute_columns(index, self.group, key.as_bytes()).contains(&Field::Tail.ordinal())
+        };
+        let kept = match scope {
+            Scope::Resource => index.resource_keys_with(test.may_accept).map_err(read_error)?,
+            Scope::Span if keys.iter().any(|key| is_in_tail(key) && (test.may_match)(key)) => {
+                let mut kept = self.fetch_fields(&[Field::Tail], |rows| rows.tail_keys_with(test.may_accept))?;
+                kept.extend(index.attribute_columns().map(|column| column.key.to_vec()));
+                kept
+            }
+            _ => return Ok(keys),
+        };
+        Ok(keys
+            .iter()
+            .filter(|key| kept.contains(key.as_bytes()))
+            .cloned()
+            .collect())
     }
 
     /// See [`query::source::Chunk::attribute_key_list`].

@@ -30,7 +30,7 @@ pub(crate) fn traces_in_row_group<'h>(traces: &'h [TraceId], block: &OpenBlock, 
 impl RowGroupChunk {
     /// See [`query::source::Chunk::may_contain`].
     pub(super) fn may_hold(&self, column: &ColumnRef, value: &Static) -> bool {
-        let (index, filters) = (self.block.index(), self.block.value_filters());
+        let index = self.block.index();
         match (column, value) {
             (ColumnRef::Unfinished, _) => !self.lacks_parts(),
             (ColumnRef::Links | ColumnRef::LinkTraceId | ColumnRef::LinkSpanId, _) => index.may_have_links(self.group),
@@ -46,13 +46,10 @@ impl RowGroupChunk {
             (ColumnRef::Attribute(Scope::Span, key), Static::Str(text)) => {
                 let attribute = AttributeKey::new(key.as_bytes(), ValueType::String);
                 let raw = AttributeKey::new(key.as_bytes(), ValueType::Raw);
-                // An array may hold the text; arrays have no filter.
-                index.catalogue_number(&raw).is_some()
-                    || self
-                        .fetch_context
-                        .wait(filters.may_contain(index, &attribute, text.as_bytes()))
+                // An array may hold the text; arrays have no list.
+                index.catalogue_number(&raw).is_some() || index.may_have_text(&attribute, text.as_bytes())
             }
-            // Numbers have no filter, and as text too many spellings for one. The catalogue records which types a key has.
+            // Numbers have no list, and as text too many spellings for one. The catalogue records which types a key has.
             (ColumnRef::Attribute(Scope::Span, key), Static::Int(_) | Static::Float(_) | Static::Bool(_)) => {
                 let types: &[ValueType] = match value {
                     Static::Bool(_) => &[ValueType::Bool, ValueType::String, ValueType::Raw],
