@@ -42,9 +42,9 @@ pub struct QueryArgs {
     /// Tenant, sent as X-Scope-OrgID; `a|b` reads both
     #[arg(long, env = "VIVACE_TENANT")]
     pub tenant: Option<String>,
-    /// Query this much time before now, or from this time on
-    #[arg(long, default_value = "1h", conflicts_with = "start", value_name = "TIME", value_parser = time_arg::age)]
-    pub since: Period,
+    /// Query this much time before now, or from this time on [default: 1h; for whole words, the retention]
+    #[arg(long, conflicts_with = "start", value_name = "TIME", value_parser = time_arg::age)]
+    pub since: Option<Period>,
     /// Start of the range: RFC 3339, unix seconds, or an age such as 7d
     #[arg(long, value_name = "TIME", value_parser = time_arg::instant)]
     pub start: Option<jiff::Timestamp>,
@@ -57,6 +57,9 @@ pub struct QueryArgs {
     /// List the slowest traces of the whole range instead of the newest
     #[arg(long)]
     pub slowest: bool,
+    /// Scan for text also inside words, instead of looking it up as whole words first
+    #[arg(long)]
+    pub substring: bool,
     /// Maximum number of spans per trace of a search
     #[arg(long, default_value_t = 3)]
     pub spss: u32,
@@ -84,7 +87,9 @@ pub enum Output {
 enum Operation {
     Trace(TraceId),
     Search(String),
-    /// Text to find in any attribute, name or status message.
+    /// Whole words to find in any attribute, name or status message.
+    Words(String),
+    /// The same as a substring.
     Text(String),
     Range(String),
     Instant(String),
@@ -125,17 +130,25 @@ impl Operation {
             ["explain" | "values"] | ["tags" | "values", ..] => {
                 anyhow::bail!("usage: explain QUERY, tags [SCOPE] or values TAG")
             }
-            [id] if TraceId::parse_hex(id).is_some() => Ok(Self::Trace(TraceId::parse_hex(id).unwrap_or_default())),
+            [id] if let Some(id) = trace_id_in(id) => Ok(Self::Trace(id)),
             query => {
                 let query = query.join(" ");
                 Ok(match (is_metrics(&query), instant) {
-                    (false, _) if is_text(&query) => Self::Text(query.trim().to_owned()),
+                    (false, _) if is_text(&query) => Self::Words(query.trim().to_owned()),
                     (false, _) => Self::Search(query),
                     (true, false) => Self::Range(query),
                     (true, true) => Self::Instant(query),
                 })
             }
         }
+    }
+}
+
+/// A trace id in hexadecimal digits, or with the dashes of a UUID.
+fn trace_id_in(text: &str) -> Option<TraceId> {
+    match text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) {
+        true => TraceId::parse_hex(&text.replace('-', "")),
+        false => TraceId::parse_hex(text),
     }
 }
 
@@ -176,16 +189,21 @@ pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::R
     } else {
         "application/protobuf"
     };
-    let (path, parameters) = request(&operation, &args);
-    let mut response = node.get(&path, &parameters, accept).await?;
-    // An order number reads as a trace id without its leading zeros.
-    if matches!(operation, Operation::Trace(_)) && !is_json && is_absent(&response) {
-        let text = Operation::Text(args.words.concat());
-        let (path, parameters) = request(&text, &args);
-        if let Ok(found) = node.get(&path, &parameters, accept).await
-            && tempopb::SearchResponse::decode(found.body.clone()).is_ok_and(|found| !found.traces.is_empty())
-        {
-            (operation, response) = (text, found);
+    let mut response;
+    if let Operation::Words(text) = operation {
+        (operation, response) = find_text(&node, text, &args, accept).await?;
+    } else {
+        let (path, parameters) = request(&operation, &args);
+        response = node.get(&path, &parameters, accept).await?;
+    }
+    // An order number reads as a trace id without its leading zeros. In JSON, only a UUID is also taken as a value.
+    let typed = args.words.concat();
+    let is_uuid = typed.contains('-');
+    if matches!(operation, Operation::Trace(_)) && (is_uuid || !is_json) && is_absent(&response, is_json) {
+        match find_text(&node, typed, &args, accept).await {
+            Ok(found) if is_uuid || has_traces(&found.1, is_json) => (operation, response) = found,
+            Err(error) if is_uuid => return Err(error),
+            _ => {}
         }
     }
     let missing = missing(&operation, &response, is_json);
@@ -204,8 +222,52 @@ pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::R
     Ok(())
 }
 
-/// Whether the protobuf response to a trace id says that there is no such trace.
-fn is_absent(response: &Fetched) -> bool {
+/// Looks a text up as whole words, by default in the whole retention. If that finds nothing, scans for it as a substring.
+async fn find_text(
+    node: &ApiClient,
+    text: String,
+    args: &QueryArgs,
+    accept: &'static str,
+) -> anyhow::Result<(Operation, Fetched)> {
+    if !args.substring {
+        let (words, mut args) = (Operation::Words(text.clone()), args.clone());
+        if args.since.is_none() && args.start.is_none() {
+            let settings = node.get("/api/status/ui", &[], "application/json").await.ok();
+            let seconds = settings.and_then(|settings| json_of(&settings)["search_range_max_seconds"].as_u64());
+            // Nodes of version 0.1 allow a week.
+            args.since = Some(seconds.map_or(Period::hours(7 * 24), Period::secs));
+        }
+        let (path, parameters) = request(&words, &args);
+        let found = node.get(&path, &parameters, accept).await?;
+        if found.missing.is_some() || has_traces(&found, args.output == Output::Json) {
+            return Ok((words, found));
+        }
+        if std::io::stderr().is_terminal() {
+            eprintln!("no value has this as whole words; scanning for it inside words");
+        }
+    }
+    let text = Operation::Text(text);
+    let (path, parameters) = request(&text, args);
+    Ok((text, node.get(&path, &parameters, accept).await?))
+}
+
+fn json_of(response: &Fetched) -> serde_json::Value {
+    serde_json::from_slice(&response.body).unwrap_or_default()
+}
+
+fn has_traces(response: &Fetched, is_json: bool) -> bool {
+    match is_json {
+        true => json_of(response)["traces"][0].is_object(),
+        false => tempopb::SearchResponse::decode(response.body.clone()).is_ok_and(|found| !found.traces.is_empty()),
+    }
+}
+
+/// Whether the response to a trace id says that there is no such trace.
+fn is_absent(response: &Fetched, is_json: bool) -> bool {
+    if is_json {
+        let found = json_of(response);
+        return found["trace"]["resourceSpans"][0].is_null() && found["message"].as_str().is_none_or(str::is_empty);
+    }
     let found = tempopb::TraceByIdResponse::decode(response.body.clone());
     found.is_ok_and(|found| found.message.is_empty() && found.trace.is_none_or(|trace| trace.resource_spans.is_empty()))
 }
@@ -215,8 +277,7 @@ fn missing(operation: &Operation, response: &Fetched, is_json: bool) -> Option<S
     let body = response.body.clone();
     let message = match operation {
         Operation::Trace(_) | Operation::Range(_) | Operation::Instant(_) if is_json => {
-            let json: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
-            json["message"].as_str().map(str::to_owned)
+            json_of(response)["message"].as_str().map(str::to_owned)
         }
         Operation::Trace(_) => tempopb::TraceByIdResponse::decode(body).ok().map(|found| found.message),
         Operation::Range(_) => tempopb::QueryRangeResponse::decode(body)
@@ -265,7 +326,9 @@ fn print(operation: &Operation, response: Fetched, screen: Screen) -> anyhow::Re
             with_notes(tree::print(&trace, screen), unless_empty(found.message))
         }
         Operation::Search(_) => with_notes(table::print_search(&Message::decode(body)?, screen), missing),
-        Operation::Text(text) => with_notes(table::print_matches(&Message::decode(body)?, text), missing),
+        Operation::Words(text) | Operation::Text(text) => {
+            with_notes(table::print_matches(&Message::decode(body)?, text), missing)
+        }
         Operation::Range(_) => {
             let found = tempopb::QueryRangeResponse::decode(body)?;
             with_notes(chart::print(&found, screen), unless_empty(found.message))
@@ -289,11 +352,12 @@ fn with_notes(mut text: String, notes: Option<String>) -> String {
 
 /// Path and parameters of a query.
 fn request(operation: &Operation, args: &QueryArgs) -> (String, Vec<(&'static str, String)>) {
+    let since = args.since.unwrap_or(Period::hours(1));
     let window = match (args.start, args.end) {
-        (None, None) => vec![("since", args.since.to_string())],
+        (None, None) => vec![("since", since.to_string())],
         (start, end) => {
             let now = time_arg::now().as_second();
-            let since = now.saturating_sub_unsigned(args.since.duration().as_secs()).max(0);
+            let since = now.saturating_sub_unsigned(since.duration().as_secs()).max(0);
             // The range includes the present second.
             let end = end.map_or(now + 1, |end| end.as_second() + i64::from(end.subsec_nanosecond() > 0));
             let start = start.map_or(since, |start| start.as_second());
@@ -318,6 +382,7 @@ fn request(operation: &Operation, args: &QueryArgs) -> (String, Vec<(&'static st
         // No time range: searching all blocks for an id is cheap, and users rarely know a trace's time.
         Operation::Trace(id) => (format!("/api/v2/traces/{id}"), Vec::new()),
         Operation::Search(query) => ("/api/search".to_owned(), search(query)),
+        Operation::Words(text) => ("/api/search".to_owned(), search(&query::whole_word_search(text))),
         Operation::Text(text) => ("/api/search".to_owned(), search(&query::any_value_search(text))),
         Operation::Range(query) => ("/api/metrics/query_range".to_owned(), measure(query)),
         Operation::Instant(query) => ("/api/metrics/query".to_owned(), measure(query)),

@@ -51,7 +51,11 @@ fn arguments_become_requests() {
         ),
         (
             "order|ORD-4711",
-            r#"/api/search?q={ .* =~ ".*order ORD-4711.*" }&limit=20&spss=3&since=1h"#,
+            r#"/api/search?q={ .* =~ ".*\\border ORD-4711\\b.*" }&limit=20&spss=3&since=1h"#,
+        ),
+        (
+            "123e4567-e89b-12d3-a456-426614174000",
+            "/api/v2/traces/123e4567e89b12d3a456426614174000?",
         ),
         ("({ a", "/api/search?q=({ a&limit=20&spss=3&since=1h"),
         ("{", "/api/search?q={&limit=20&spss=3&since=1h"),
