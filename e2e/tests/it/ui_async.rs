@@ -154,6 +154,11 @@ async fn typed_text_is_found_in_any_attribute() {
         texts(&browser, ".row .services", &["note <b>ORD-4711</b> (urgent)"]).await;
         texts(&browser, ".row mark", &[typed]).await;
     }
+    browser.open(&format!("{}/?status", node.http_url())).await.unwrap();
+    browser.keys(&format!("/RD-47{}", key::ENTER)).await.unwrap();
+    let scanning = "!!document.querySelector('.nothing') && !document.querySelector('.range a').click()";
+    browser.until(scanning).await.unwrap();
+    texts(&browser, ".row mark", &["RD-47"]).await;
     browser.keys("/{ } <<").await.unwrap();
     texts(&browser, ".proposals code", &["<<", "<<-", "&<<-"]).await;
     browser.end().await.unwrap();

@@ -8,7 +8,7 @@
 import { between, edges, go, href, parse, read, windowOf } from './core/url_state.js';
 import { endRequests, fetchJson } from './core/api_client.js';
 import { acceptedReader, loadSettings, settings } from './core/settings.js';
-import { allowed } from './core/time_range.js';
+import { allowed, searchWindow } from './core/time_range.js';
 import { loadThinning } from './core/thinning.js';
 import { finishSignIn, takeTokenFromUrl } from './core/sign_in.js';
 import { claimsOf, sessionToken, shareToken, signOut } from './core/token.js';
@@ -19,7 +19,7 @@ import { queryInput, rememberSearch } from './components/query_input.js';
 import { el, hasModifier, replace, set, table } from './core/dom.js';
 import { clock, iso, isUtc, store, stored, zoneName } from './core/format.js';
 import { errorView } from './components/error_view.js';
-import { idIn, queryOf } from './core/traceql.js';
+import { idIn, queryOf, seeksWords } from './core/traceql.js';
 import { MODEL_CALLS } from './agents/model_calls.js';
 
 /** @import { State } from './core/url_state.js' */
@@ -64,7 +64,7 @@ const SHORT_WINDOW_SECONDS = 3600;
 const AGENTS_PROBE_MS = 60_000;
 
 /** @param {string} screen */
-const defaultWindow = (screen) => ({ map: '15m', incidents: '24h' })[screen] ?? '1h';
+const defaultWindow = (screen) => ({ map: '15m', incidents: '24h', search: searchWindow(read().q) })[screen] ?? '1h';
 
 /**
  * The screen that a URL names, and the parameters whose change reopens it.
@@ -97,7 +97,8 @@ const announce = (text) => void (byId('said').textContent = text);
 function submit(text) {
   const id = idIn(text);
   if (!id) rememberSearch(text.trim());
-  go(id ?? { q: queryOf(text) });
+  const q = queryOf(text);
+  go(id ?? { q, ...(q !== text.trim() && seeksWords(q) && { since: null }) });
 }
 
 /** The URL with absolute times, so that it shows the same data later. */
@@ -138,6 +139,8 @@ async function draw() {
     const module = await MODULES[name]();
     if (state.start || windowOf(state, defaultWindow(name)).seconds > SHORT_WINDOW_SECONDS) await Promise.all([loading, loadThinning()]);
     if (open !== mine) return;
+    // The retention is known only now.
+    if (name === 'search' && seeksWords(queryOf(state.q ?? ''))) frame(read(), name);
     const place = el(`div.screen.${name}`);
     replace(byId('screen'), place);
     // The URL may have changed while the module was loaded.

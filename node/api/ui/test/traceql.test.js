@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import test from 'node:test';
 
 import {
+  asSubstring,
   conditions,
   durationsOf,
   hasFilter,
@@ -57,7 +58,9 @@ test('TraceQL is kept, and other text is searched in all values', () => {
   ]) {
     assert.equal(queryOf(query), query);
   }
-  assert.equal(queryOf('GET /a.b'), '{ .* =~ ".*GET /a\\\\.b.*" }');
+  assert.equal(queryOf('ORD-1'), '{ .* =~ ".*\\\\bORD-1\\\\b.*" }');
+  assert.equal(soughtText(queryOf('\\b C:\\b')), '\\b c:\\b');
+  assert.equal(asSubstring(queryOf('GET /a.b')), '{ .* =~ ".*GET /a\\\\.b.*" }');
   assert.equal(queryOf('*=ORD-1'), '{ .* = "ORD-1" }');
   for (const text of ['ORD-4711', 'GET /users/{id}', 'https://a.test/?b=c', 'YQ==', '{"order": 1}', '<b>', 'C:\\a "b"', 'a.*']) {
     assert.equal(soughtText(queryOf(text)), text.toLowerCase(), text);

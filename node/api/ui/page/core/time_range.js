@@ -5,6 +5,7 @@ import { fetchJson } from './api_client.js';
 import { inSeconds } from './format.js';
 import { queryMetrics, stepOf } from './metrics.js';
 import { settings } from './settings.js';
+import { queryOf, seeksWords } from './traceql.js';
 import { edges, windowOf } from './url_state.js';
 
 /** A window with spans in its first five minutes is not fitted. */
@@ -24,6 +25,13 @@ export function allowed(window, kind = 'metrics') {
   if (window.seconds <= seconds) return window;
   const end = Number(window.params.end);
   return { ...window, seconds, params: window.isLive ? { since: `${seconds}s` } : { start: end - seconds, end } };
+}
+
+/** The window of a search whose URL names none. Whole words have an index, and get the whole retention. @param {string} [q] */
+export function searchWindow(q = '') {
+  if (!seeksWords(queryOf(q))) return '1h';
+  const minutes = Math.floor(settings.search_range_max_seconds / 60);
+  return minutes % 1440 === 0 || minutes > 999_999 ? `${Math.ceil(minutes / 1440)}d` : `${minutes}m`;
 }
 
 /** The step of a chart, in seconds. @param {Window} range */

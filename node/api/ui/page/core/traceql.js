@@ -26,7 +26,7 @@ export function idIn(text) {
 
 /**
  * The query for typed text: TraceQL is kept, `key=value` pairs become a filter, and other text, or any in quotes, is
- * searched in all values.
+ * searched as whole words in all values.
  * @param {string} text
  * @returns {string}
  */
@@ -36,7 +36,9 @@ export function queryOf(text) {
   const signs = typed.replace(/"(?:\\.|[^"\\])*"/g, '');
   if (QUERY.test(signs) && !JSON_OBJECT.test(typed)) return typed;
   if (CONDITION.test(typed)) return `{ ${typed.replace(PAIR, expandPair)} }`;
-  return anyValue(escapeRegex(/^"(.+)"$/s.exec(typed)?.[1] ?? typed));
+  const words = /^"(.+)"$/s.exec(typed)?.[1] ?? typed;
+  const [before, after] = [/^[a-z\d]/i, /[a-z\d]$/i].map((end) => (end.test(words) ? '\\b' : ''));
+  return anyValue(before + escapeRegex(words) + after);
 }
 
 /** Before its first brace a query has only brackets and arithmetic, or a stage such as `by(name) |`. */
@@ -50,9 +52,18 @@ const anyValue = (pattern) => `{ .* =~ ${literal(`.*${pattern}.*`)} }`;
 
 /** The search for an id as a value, in the forms that `idIn` takes: either case, and with the dashes of a UUID. @param {string} id */
 export function idAsValue(id) {
-  const pattern = escapeRegex(id).replace(/^(\w{8})(\w{4})(\w{4})(\w{4})(\w{12})$/, '$1-?$2-?$3-?$4-?$5');
-  return anyValue(/[a-f]/i.test(id) ? `(?i:${pattern})` : pattern);
+  const pattern = escapeRegex(id).replace(/^(\w{8})(\w{4})(\w{4})(\w{4})(\w{12})$/, '$&|$1-$2-$3-$4-$5');
+  return anyValue(`\\b${/[a-f|]/i.test(pattern) ? `(?i:${pattern})` : pattern}\\b`);
 }
+
+/** The word boundaries that `queryOf` and `idAsValue` put around a text. */
+const BOUNDARIES = /(?<=\.\* =~ "\.\*)\\\\b|(?<!\\)\\\\b(?=\.\*")/g;
+
+/** A search for whole words as one for a substring; any other query is returned as it is. @param {string} query */
+export const asSubstring = (query) => (query.includes('.* =~ ".*') ? query.replace(BOUNDARIES, '') : query);
+
+/** @param {string} query */
+export const seeksWords = (query) => asSubstring(query) !== query;
 
 export const ANY_ATTRIBUTE = ['.*', 'span.*', 'resource.*', 'event.*'];
 
@@ -62,7 +73,7 @@ export const ANY_ATTRIBUTE = ['.*', 'span.*', 'resource.*', 'event.*'];
  * @param {string} query
  */
 export function soughtText(query) {
-  const all = tokens(query).map(({ text }) => text);
+  const all = tokens(asSubstring(query)).map(({ text }) => text);
   const at = all.findIndex((text) => ANY_ATTRIBUTE.includes(text));
   if (at < 0) return undefined;
   const value = (all[at + 2] ?? '').replace(/^["\x60]|["\x60]$/g, '').replace(/\\(["\\])/g, '$1');

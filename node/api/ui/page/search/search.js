@@ -14,7 +14,7 @@ import { chooseColumns } from './column_chooser.js';
 import { cellOf, picksSpans, resultKey, splitColumns, withColumns } from './columns.js';
 import { download, foundOf, nameByTopmost, spanFields, spansOf } from './results.js';
 import { thinningNote } from '../core/thinning.js';
-import { allowed, fitted, rangeNote } from '../core/time_range.js';
+import { allowed, fitted, rangeNote, searchWindow } from '../core/time_range.js';
 import { showBreakdown } from './breakdown.js';
 import { showDifferences } from './differences.js';
 import { matchedValues, runningSpan } from './matched.js';
@@ -29,6 +29,7 @@ import { attempt, partialNotice, errorView } from '../components/error_view.js';
 import { virtualList } from '../components/virtual_list.js';
 import { isMetrics, showSeries } from './series.js';
 import {
+  asSubstring,
   atLeast,
   durationLiteral,
   durationsOf,
@@ -37,6 +38,7 @@ import {
   marksSpans,
   onlyFilter,
   queryOf,
+  seeksWords,
   serviceIs,
   slowestFirst,
   soughtText,
@@ -104,7 +106,7 @@ export function open(root, state, context) {
   const listsSpans = state.list ? state.list === 'spans' : columns.length > 0 || (!showsMatches && picksSpans(query));
   const orders = listsSpans ? spanOrders(columns) : ORDERS;
   const defaultSort = isRunning || /slowest\s*=\s*true/.test(typed.slice(withoutHints(typed).length)) ? 'took' : 'started';
-  const wanted = windowOf(state);
+  const wanted = windowOf(state, searchWindow(state.q));
   const window = allowed(wanted, 'search');
   const conditions = onlyFilter(query);
   context.title(query === '{ }' ? 'Search' : query);
@@ -210,6 +212,10 @@ export function open(root, state, context) {
     'p.soft.range',
     thinningNote(window) + rangeNote('Traces', wanted, 'search') + rangeNote('Plot, p95 and panels', wanted) || null,
   );
+  if (seeksWords(query)) {
+    const scan = href({ ...state, q: asSubstring(typed), ...(!state.start && wanted.params) });
+    note.prepend('Whole words only. ', el('a', { href: scan }, 'Scan for the text inside words too'), '. ');
+  }
   const failure = [FAILURE, FAILED].find((condition) => hasFilter(query, condition));
   const tools = el(
     'div.tools',
@@ -498,7 +504,7 @@ export function open(root, state, context) {
     return el(
       'div.nothing',
       nothingIn(window),
-      el('p', last ? ['The last match is from ', last] : 'Nothing matches in the last 7 days either.'),
+      el('p', last ? ['The last match is from ', last] : (!window.isLive || window.seconds < 604_800) && 'Nothing matches in the last 7 days either.'),
       alone.map((one, at) => !others[at] && el('p', el('code', one), ' finds nothing by itself.')),
     );
   }

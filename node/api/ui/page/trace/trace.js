@@ -11,7 +11,7 @@
 import { chat, droppedNotice, runFacts } from '../agents/chat.js';
 import { countedCalls } from '../agents/duplicates.js';
 import { usageOf } from '../agents/model_calls.js';
-import { go, href, read, windowOf } from '../core/url_state.js';
+import { go, href, read } from '../core/url_state.js';
 import { fetchJson, pause } from '../core/api_client.js';
 import { loadSettings, settings } from '../core/settings.js';
 import { serviceLabel } from '../components/colour.js';
@@ -27,7 +27,6 @@ import { linked, neighboursText } from './linked.js';
 import { minimap } from './minimap.js';
 import { criticalPath } from './critical_path.js';
 import { attempt } from '../components/error_view.js';
-import { allowed } from '../core/time_range.js';
 import { toTrace } from './spans.js';
 import { statistics } from './statistics.js';
 import { timeline } from './timeline.js';
@@ -84,8 +83,9 @@ export function open(root, state, context) {
             isLast ? button('Ask again', load) : el('p.soft', 'It is asked for again every 2 seconds.'),
           ),
         );
-        if (isLast || (tries === 1 && (await openAsSpanId(state.trace ?? '')))) return;
+        // A value has an index, and a span id takes a scan.
         if (tries === 1 && (await openAsValue(state.trace ?? '', asValue))) return;
+        if (isLast || (tries === 1 && (await openAsSpanId(state.trace ?? '')))) return;
         await pause(TRY_AGAIN_MS);
       }
     });
@@ -116,17 +116,18 @@ async function openAsSpanId(span) {
 }
 
 /**
- * Digits that name no trace may be an order number. Returns whether their search was opened; for a long id it is only offered,
- * because the trace may still arrive.
+ * Digits that name no trace may be an order number. Returns whether their search was opened; for a long id that is no UUID it is
+ * only offered, because the trace may still arrive.
  * @param {string} id
  * @param {HTMLElement} offer
  */
 async function openAsValue(id, offer) {
   const q = idAsValue(id);
-  const { traces = [] } = await fetchJson('/api/search', { q, limit: 1, spss: 1, ...allowed(windowOf(read()), 'search').params });
-  const isOpened = traces.length > 0 && id.length < ID_DIGITS_MIN;
-  if (isOpened) go({ q }, { push: false });
-  else replace(offer, el('a', { href: href({ q }) }, traces.length > 0 ? 'Other traces have it as a value' : 'Search for it as a value'));
+  const { traces = [] } = await fetchJson('/api/search', { q, limit: 1, spss: 1, since: `${settings.search_range_max_seconds}s` });
+  const isOpened = traces.length > 0 && (id.length < ID_DIGITS_MIN || /^\w{12}[1-8]\w{3}[89ab]\w{15}$/.test(id));
+  const search = { q, since: null };
+  if (isOpened) go(search, { push: false });
+  else replace(offer, el('a', { href: href(search) }, traces.length > 0 ? 'Other traces have it as a value' : 'Search for it as a value'));
   return isOpened;
 }
 
