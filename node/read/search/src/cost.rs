@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use query::metrics::MetricsPlan;
+use shard::word_index::Pruning;
 
 use crate::context::QueryContext;
 use crate::job::row_group_jobs;
@@ -16,6 +17,25 @@ use crate::stats::ScanStats;
 const PILOT_ROW_GROUPS: u64 = 12;
 /// With fewer spans the pilot would be more than a twentieth of the scan.
 pub(crate) const SPANS_MIN: u64 = 20 * PILOT_ROW_GROUPS * block::format::MERGED_ROW_GROUP_ROWS as u64;
+
+/// Whether word indexes leave so little of a large window that it needs neither a pilot nor a sample, which would miss an id.
+pub async fn is_pruned(stored: &[Arc<Snapshot>], plan: &MetricsPlan, context: &QueryContext) -> bool {
+    let Some(sought) = plan.sought().filter(|_| !plan.is_comparison()) else {
+        return false;
+    };
+    let (mut all, mut left) = (0, 0);
+    for snapshot in stored {
+        let records = Vec::from_iter(snapshot.blocks_in(plan.intervals().window()).map(Arc::as_ref));
+        let pruning = Pruning::look_up(&context.blocks, &snapshot.view, &records, sought.clone()).await;
+        for record in records {
+            all += record.spans;
+            left += pruning
+                .as_ref()
+                .map_or(record.spans, |pruning| pruning.spans_left(record));
+        }
+    }
+    left < all / PILOT_ROW_GROUPS && left < context.budget.limits().spans_max / 8
+}
 
 /// Fails if the plan's window has at least `spans_min` spans, and scanning them would clearly exceed a limit.
 pub async fn check(

@@ -61,8 +61,10 @@ where
     F: Future<Output = Result<Vec<Arc<Snapshot>>, E>>,
 {
     let limits = context.budget.limits();
-    let share = estimate::share(stored, plan, limits);
-    if share.is_none() {
+    let is_pruned = Box::pin(cost::is_pruned(stored, plan, context)).await;
+    // Under a view, the note on an estimate would confirm a hidden word.
+    let share = estimate::share(stored, plan, limits).filter(|_| !is_pruned || context.view.is_some());
+    if share.is_none() && !is_pruned {
         Box::pin(cost::check(stored, plan, cost::SPANS_MIN, context))
             .await
             .map_err(Error::from)?;

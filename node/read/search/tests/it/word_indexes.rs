@@ -369,6 +369,12 @@ async fn an_id_among_ten_billion_spans_takes_under_200_reads() {
     for blocks in &indexes {
         fixture.build_words(Vec::new(), blocks).await;
     }
+    let (stored, context) = ([fixture.snapshot().await], fixture.context(Default::default()));
+    for (id, is_rare) in [(uuid, true), ("ORD-5f3a9c1b77e2", false)] {
+        let month = Intervals::range(NOW - 30 * DAY, NOW + DAY, DAY).unwrap();
+        let plan = crate::fixture::metrics_plan(&format!("{{ .* = `{id}` }} | rate()"), month);
+        assert_eq!(search::cost::is_pruned(&stored, &plan, &context).await, is_rare);
+    }
     // So many are read at once: directories, pages, the block and its row group are four reads in sequence.
     assert!(indexes.len() <= 64, "{} indexes", indexes.len());
     for query in [

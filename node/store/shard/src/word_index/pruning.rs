@@ -143,6 +143,14 @@ impl Pruning {
         Some(self.masks.get(&block)?.get(group).copied().unwrap_or(0))
     }
 
+    /// About how many spans of a block lie in row groups that may have the words.
+    pub fn spans_left(&self, record: &BlockRecord) -> u64 {
+        self.masks.get(&record.id).map_or(record.spans, |masks| {
+            let hits = masks.iter().filter(|mask| self.holds(&self.sought.trace, **mask));
+            record.spans * hits.count() as u64 / masks.len().max(1) as u64
+        })
+    }
+
     /// Whether a row group of an opened block has to be scanned.
     pub fn scans(&self, block: BlockId, index: &BlockIndex, group: usize, has_split: impl FnOnce() -> bool) -> bool {
         self.mask(block, group).is_none_or(|mask| {
