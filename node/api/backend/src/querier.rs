@@ -199,7 +199,7 @@ pub struct CountsQuery {
     pub view: OptionalView,
     pub tenants: Arc<[TenantId]>,
     pub consistency: Consistency,
-    pub limits: query::budget::Limits,
+    pub limits: Limits,
     pub plan: counts::Plan,
     /// See [`query::counting::CountsPlan::filter`].
     pub filter: Option<Arc<SearchPlan>>,

@@ -233,7 +233,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_duration_is_kept_within_two_per_cent(nanos in any::<i64>(), shift in 0..64) {
+        fn a_duration_is_kept_within_two_per_cent(nanos in any::<i64>(), shift in 0..64_u32) {
             let (kept, nanos) = (Tally::of(nanos >> shift, false, ONE).quantile_nanos(0.5).unwrap(), (nanos >> shift).max(0) as f64);
             prop_assert!((kept - nanos).abs() <= 0.0202 * nanos, "{kept} {nanos}");
         }

@@ -119,9 +119,10 @@ fn one_trace_stays_for_a_service_with_model_calls_and_old_traces_stay() {
         }),
         ..KeyValue::default()
     };
+    spans.iter_mut().for_each(|span| span.resource = 0);
     for at in [20, 30] {
         spans[at].span.attributes = vec![text("gen_ai.request.model")];
-        spans[at].resource.get_or_insert_default().attributes = vec![text("service.name")];
+        spans[at].resource = 2;
     }
     let [main, seam] = separated(&spans, shared.clone(), 0);
     assert_eq!((main.traces.len(), seam.traces.len()), (1, 2));
