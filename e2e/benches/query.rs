@@ -12,6 +12,8 @@
 //! newest build). `VIVACE_BENCH_QUESTION=p99` runs only the queries whose names contain that text. For one core, use
 //! `taskset -c 0 cargo bench …`. No latency is asserted; only a wrong response fails the run.
 
+#[path = "query/company.rs"]
+mod company;
 #[path = "query/rollout.rs"]
 mod rollout;
 
@@ -22,7 +24,7 @@ use serde_json::{Value, json};
 use vivace_e2e::process::{Node, NodeOptions, Scratch, vivace_bin};
 
 /// Longest wait for the last block.
-const SETTLE_MAX: Duration = Duration::from_secs(180);
+const SETTLE_MAX: Duration = Duration::from_secs(1_200);
 /// Measured runs of each query, with warm caches.
 const ROUNDS: usize = 30;
 
@@ -62,11 +64,12 @@ async fn run(spans: u64) -> anyhow::Result<()> {
     let scratch = Scratch::new("bench-query")?;
     match std::env::var("VIVACE_BENCH_QUESTION").as_deref() {
         Ok("rollout") => return rollout::run(&scratch).await,
+        Ok("company") => return company::run(&scratch, spans).await,
         Ok(_) => {}
         Err(_) => rollout::run(&scratch).await?,
     }
     let node = start(&scratch, "blocks", without_compaction()).await?;
-    load(&node, spans).await?;
+    load(&node, spans, &[]).await?;
     until(&node, "all spans are flushed", |metric| {
         metric("vivace_live_spans") == 0.0 && metric("vivace_spooled_blocks") == 0.0
     })
@@ -91,7 +94,7 @@ async fn run(spans: u64) -> anyhow::Result<()> {
     )
     .await?;
     let live_spans = spans.min(300_000);
-    load(&live, live_spans).await?;
+    load(&live, live_spans, &[]).await?;
     let client = reqwest::Client::new();
     println!("\n{live_spans} live spans, {cpus} cores");
     header();
@@ -135,11 +138,12 @@ async fn start(scratch: &Scratch, name: &str, settings: Value) -> anyhow::Result
     .await
 }
 
-async fn load(node: &Node, spans: u64) -> anyhow::Result<()> {
+async fn load(node: &Node, spans: u64, flags: &[&str]) -> anyhow::Result<()> {
     let bin = vivace_bin().map_err(|why| anyhow::anyhow!("{why}"))?;
     let status = tokio::process::Command::new(bin)
         .args(["load", "--seed", "7", "--endpoint", &node.otlp_grpc.to_string()])
         .args(["--spans", &spans.to_string()])
+        .args(flags)
         .stdout(std::process::Stdio::null())
         .stderr(std::process::Stdio::null())
         .status()
