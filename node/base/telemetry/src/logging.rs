@@ -81,7 +81,7 @@ const FORMER_TARGETS: [(&str, &str); 3] = [
     ("span_metrics", "remote_write"),
 ];
 
-/// The directive, and its equivalents if it names the server or one of its modules by a former name.
+/// The directive, and its equivalents if it names a crate by its folder, or the server or one of its modules by a former name.
 fn in_server_crates(directive: &str) -> Vec<String> {
     let (target, level) = directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()));
     let prefixes = ["server::", "server_base::", "server_api::", "server_"];
@@ -96,6 +96,8 @@ fn in_server_crates(directive: &str) -> Vec<String> {
                 .find_map(|(former, today)| Some(format!("{today}{}", path.strip_prefix(former)?)));
             vec![renamed.unwrap_or_else(|| path.to_owned()), format!("ports::{path}")]
         }
+        // Some crates log under the name of their package.
+        (_, None) if !target.is_empty() && !level.is_empty() => vec![format!("vivace_{target}")],
         (_, None) => Vec::new(),
     };
     let equivalents = targets.into_iter().map(|target| target + level);
@@ -256,12 +258,13 @@ mod tests {
             tracing::subscriber::with_default(tracing_subscriber::registry().with(filter), || {
                 [
                     tracing::enabled!(target: "openraft::raft", tracing::Level::ERROR),
-                    tracing::enabled!(target: "consensus::group", tracing::Level::ERROR),
+                    tracing::enabled!(target: "vivace_consensus::group", tracing::Level::ERROR),
                 ]
             })
         };
         assert_eq!(enabled("info"), [false, true]);
         assert_eq!(enabled("info,shard=debug"), [false, true]);
+        assert_eq!(enabled("off,consensus=debug"), [false, true]);
         assert_eq!(enabled("info,openraft=warn"), [true, true]);
     }
 
