@@ -15,8 +15,8 @@
 //! - A trace is erased if one span matches, or if the whole trace matches an hour after its last span arrived.
 //! - No block is thinned by a selection that could not read everything.
 //! - Only the leader commits a rewrite, by its own rules and safeguards, whichever node wrote the block.
-//! - A rewrite changes no query result that is computed from summaries, but for the name of an erased service and the
-//!   span names that no kept span has.
+//! - Thinning changes no count of a summary, but drops the names that no kept span has. Erased spans leave the summary of a
+//!   block that is not thinned.
 //! - Erasure is reported as done only when no object and no log holds a matched span.
 //!
 //! Out of scope: deleting blocks past their retention (`shard::retention`), timers and the log's files (`server`).

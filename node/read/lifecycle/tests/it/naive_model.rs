@@ -116,6 +116,7 @@ proptest! {
         tokio::runtime::Runtime::new().unwrap().block_on(async {
             let mut node = Node::new("");
             node.jump_to(START);
+            node.host.thinned_spans = Some(parking_lot::Mutex::default());
             let rules = format!("thin_after: 3h, keep: {}, keep_percent: {percent}, erase: {}", list(&keep), list(&erase));
             node.configure(&rules);
             node.host.settings.retention.large_drop_wait = wait.parse().unwrap();
@@ -137,8 +138,12 @@ proptest! {
             assert_eq!(node.pending(), None);
             assert!(expected.keys().all(|trace| !node.host.fixture.hidden.contains(trace)));
             // An erased span stays counted if its block was thinned first.
-            let unerased = sent.values().filter(|trace| !matches(&erase, trace)).map(Trace::len).sum::<usize>();
-            assert!((unerased..=sent.values().map(Trace::len).sum()).contains(&node.counted().await));
+            let thinned = node.host.thinned_spans.take().unwrap().into_inner();
+            let counted = sent.iter().map(|(number, trace)| match matches(&erase, trace) {
+                true => thinned.iter().filter(|trace| **trace == id(*number)).count(),
+                false => trace.len(),
+            });
+            assert_eq!(node.counted().await, counted.sum::<usize>(), "{sent:?}");
         });
     }
 }

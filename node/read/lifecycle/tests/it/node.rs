@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use lifecycle::{Eraser, Erasures, Host, RuleJobs, Scanner, Thinner};
 use model::{BlockId, Clock, ManualClock, TenantId, TraceId};
 use opentelemetry_proto::tonic::trace::v1::Span;
+use parking_lot::Mutex;
 use query::budget::Budget;
 use query::metrics::{Intervals, SeriesSet};
 use query::source::{Chunk, TimeRange};
@@ -52,6 +53,8 @@ pub(crate) struct TestHost {
     pub(crate) settings: NodeSettings,
     /// A block that is replaced, as by a merge, just before the first snapshot that is taken to scan it.
     pub(crate) replaced_when_asked: Option<BlockId>,
+    /// If present, gets the trace of each span that a block has when it is thinned.
+    pub(crate) thinned_spans: Option<Mutex<Vec<TraceId>>>,
 }
 
 impl TestHost {
@@ -129,6 +132,7 @@ impl Node {
             clock,
             settings: NodeSettings::default(),
             replaced_when_asked: None,
+            thinned_spans: None,
         });
         node.configure(limits);
         node
@@ -205,7 +209,16 @@ impl Node {
         if let Some(erasure) = self.eraser.next_planned(compactor) {
             self.eraser.erase(host, compactor, runner, erasure).await;
         } else if let Some(claim) = self.thinner.next_planned(compactor) {
+            let before = host.catalog().view();
             self.thinner.thin(host, compactor, runner, claim).await;
+            if let Some(thinned) = &host.thinned_spans {
+                let (after, tenant) = (host.catalog().view(), &host.fixture.tenant);
+                let mut replaced = Vec::from_iter(before.blocks_of(tenant).cloned());
+                replaced.retain(|record| after.block(record.id).is_none());
+                let snapshot = Snapshot::of_blocks(Arc::new(before.only(&replaced)), tenant);
+                let spans = Box::pin(self.traces_of_spans(snapshot)).await;
+                thinned.lock().extend(spans);
+            }
         } else {
             return false;
         }
@@ -266,7 +279,15 @@ impl Node {
 
     /// Spans by trace, as they are stored.
     pub(crate) async fn stored(&self) -> BTreeMap<TraceId, usize> {
-        let snapshot = Arc::new(self.host.everything(&self.host.fixture.tenant));
+        let (snapshot, mut spans) = (self.host.everything(&self.host.fixture.tenant), BTreeMap::new());
+        for trace in self.traces_of_spans(snapshot).await {
+            *spans.entry(trace).or_default() += 1;
+        }
+        spans
+    }
+
+    async fn traces_of_spans(&self, snapshot: Snapshot) -> Vec<TraceId> {
+        let snapshot = Arc::new(snapshot);
         let list = |chunk: &dyn Chunk, all: &mut Vec<TraceId>, _: &Budget| {
             let traces = chunk.traces()?;
             all.extend(traces.ordinals.iter().map(|ordinal| traces.ids[*ordinal as usize]));
@@ -280,14 +301,7 @@ impl Node {
             list,
         )
         .await;
-        let mut spans = BTreeMap::new();
-        scanned
-            .unwrap()
-            .parts
-            .into_iter()
-            .flatten()
-            .for_each(|trace| *spans.entry(trace).or_default() += 1);
-        spans
+        scanned.unwrap().parts.concat()
     }
 
     pub(crate) async fn summarised(&self, query: &str) -> SeriesSet {
