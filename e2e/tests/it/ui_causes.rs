@@ -106,8 +106,11 @@ async fn home_shows_errors_and_affected_customers_after_a_minute() {
 
     visit(&node, &browser, "service=catalog").await;
     text_of(&browser, ".neighbours", "mysql database").await;
-    let outside = text_of(&browser, ".neighbours tr", "outside").await;
-    assert!(outside.starts_with("rates.example outside 200 10 % "), "{outside}");
+    // 988 µs is the middle of the histogram's bucket for 1 ms.
+    assert_eq!(
+        text_of(&browser, ".neighbours tr", "outside").await,
+        "rates.example outside 200 10 % 988 µs"
+    );
     press(&browser, ".error-groups a", "For whom?").await;
     // The customer is an attribute of the root, not of the span that failed.
     press(&browser, ".panel button", "customer").await;
@@ -240,8 +243,7 @@ async fn home_and_map_name_the_cause_of_a_delay() {
         value(&browser, "document.querySelectorAll('.affected').length").await,
         1
     );
-    let to_pay = text_of(&browser, ".calls tr", "pay").await;
-    assert!(to_pay.ends_with(" s") || to_pay.ends_with(" 1000 ms"), "{to_pay}");
+    assert!(text_of(&browser, ".calls tr", "pay").await.ends_with(" s"));
     text_of(&browser, ".calls tr", "cart outside").await;
 
     // A drag over a curve fixes the window.
