@@ -129,3 +129,21 @@ fn freeze_a_trace_index_of_this_version() {
     std::fs::write(&path, written).unwrap();
     std::fs::write(path.with_extension("tindex.txt"), out).unwrap();
 }
+
+/// `orders.words` is golden too. Its one row group has these values, and the integers from 100,000 to 100,299.
+#[test]
+fn a_word_index_of_version_1_finds_its_words() {
+    let bytes = Bytes::from(std::fs::read(testdata().join("v1/orders.words")).unwrap());
+    let length = bytes.len() as u64;
+    let reader: Arc<dyn block::RangeReader> = Arc::new(MemoryReader::new(bytes));
+    let index = wait(block::word_index::WordIndex::open_unlisted(&reader, "old", length)).unwrap();
+    let count = |text: &str| {
+        let mut found = 0;
+        model::words::of_text(text.as_bytes(), |word| {
+            found += wait(index.find(&reader, word)).unwrap().len()
+        });
+        found
+    };
+    assert_eq!(count("/o/ORD-4711?x 123E4567-E89B-42D3-A456-426614174000 10.1.2.3"), 5);
+    assert!((100_000..100_600).all(|number| count(&number.to_string()) == usize::from(number < 100_300)));
+}
