@@ -155,6 +155,14 @@ impl Matcher {
         matches!(self, Matcher::Regex(regex) if regex.needle.iter().any(is_foreign))
     }
 
+    /// Whether the [needle](Self::needle) rules out all numbers and booleans.
+    pub(crate) fn wants_text(&self) -> bool {
+        self.needle().is_some_and(|needle| {
+            !needle.iter().all(|byte| b"0123456789+-.eE".contains(byte))
+                && memchr::memmem::find(b"true false NaN -inf minInt", needle).is_none()
+        })
+    }
+
     pub(crate) fn accepts_str(&self, text: &str) -> bool {
         match self {
             Matcher::Compare(op, Static::Str(literal)) => op.accepts(text.as_bytes().cmp(literal.as_bytes())),

@@ -108,6 +108,8 @@ pub struct ValueTest<'a> {
     pub may_match: &'a dyn Fn(&Arc<str>) -> bool,
     /// False only if the value does not match.
     pub may_accept: &'a dyn Fn(model::ValueRef<'_>) -> bool,
+    /// If not empty, only strings with this substring and nested values can match.
+    pub needle: &'a [u8],
 }
 
 impl std::fmt::Debug for ValueTest<'_> {

@@ -97,7 +97,11 @@ fn of_matcher(matcher: &Matcher, words_max: usize) -> WordFilter {
             WordFilter::and(pieces.map(|piece| WordFilter::containing(&whole_tokens(piece), words_max)))
         };
         let of_pattern = |pattern| WordFilter::or(outlines(&pattern).iter().map(of_outline));
-        return regex.parsed().map_or(WordFilter::Always, of_pattern);
+        // A pattern sees the smallest integer as `minInt`.
+        return regex
+            .parsed()
+            .filter(|_| !matcher.accepts_int(i64::MIN))
+            .map_or(WordFilter::Always, of_pattern);
     }
     let of_value = |value: Static| {
         let text = match value {
@@ -203,7 +207,7 @@ mod tests {
             1 => prop_oneof![any::<i64>(), -99_999..99_999i64].prop_map(Value::Int),
             2 => prop_oneof![any::<f64>(), any::<i32>().prop_map(|n| f64::from(n) / 2.0), select(doubles)].prop_map(Value::Double),
             1 => any::<Vec<u8>>().prop_map(Value::Bytes),
-            1 => select(vec![Value::Empty, Value::Bool(true)]),
+            1 => select(vec![Value::Empty, Value::Bool(true), Value::Int(i64::MIN)]),
         ];
         let key = text().boxed();
         scalar.prop_recursive(2, 4, 2, move |inner| {
@@ -239,6 +243,7 @@ mod tests {
                 for (op, literal) in equalities.chain(patterns.map(|pattern| (CompareOp::Match, Static::str(&pattern)))) {
                     let matcher = Matcher::new(op, &literal).unwrap();
                     let passes = of_matcher(&matcher, usize::MAX).holds(&|word| words.contains(&word));
+                    prop_assert!(matches!(item, Static::Str(_)) || !(matcher.wants_text() && matcher.accepts_static(item)));
                     prop_assert!(passes || !matcher.accepts_static(item), "{:?} {}", op, literal);
                 }
             }

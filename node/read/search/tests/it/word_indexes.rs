@@ -387,3 +387,36 @@ async fn an_id_among_ten_billion_spans_takes_under_200_reads() {
         assert!((3 * indexes.len() as u64..=200).contains(&reads.load(Ordering::Relaxed)));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn values_of_every_type_are_found_in_the_tail_and_in_columns() {
+    use opentelemetry_proto::tonic::common::v1::KeyValue;
+    use prost::Message as _;
+    let values = [
+        ("cafe12", Value::Bytes(vec![0xca, 0xfe, 0x12])),
+        (
+            "nbeta",
+            Value::KvList(vec![("a".into(), Value::String("a\nbeta".into()))]),
+        ),
+        ("alpha", Value::String("an alpha".into())),
+        ("47110", Value::Int(47_110)),
+        ("12345", Value::Double(0.12345)),
+        ("false", Value::Bool(false)),
+    ];
+    for spans in [10, 250] {
+        let mut spans = Vec::from_iter((0..spans).map(|trace| span(trace, 0, 0, 0, 1)));
+        for (at, (_, value)) in values.iter().enumerate() {
+            let pair = model::value::key_value(format!("k{at}").as_bytes(), value);
+            spans[at].attributes.push(KeyValue::decode(&pair[..]).unwrap());
+        }
+        let mut fixture = Fixture::new();
+        fixture.send(&spans);
+        fixture.flush().await;
+        fixture.index_words().await;
+        for (text, _) in &values {
+            for query in [query::any_value_search(text), query::whole_word_search(text)] {
+                assert_eq!(fixture.find(&query).await.len(), 1, "{query} among {}", spans.len());
+            }
+        }
+    }
+}

@@ -18,7 +18,7 @@ impl RowGroup {
     /// extra values go into additional columns. Needs [`Field::Tail`].
     pub fn tail_columns(&self, key: &[u8]) -> Result<Vec<Column>> {
         let mut builders: Vec<(ValueType, Builder)> = Vec::new();
-        let mut visit = |row, fields: &[u8]| {
+        self.each_row_with(key, |row, fields| {
             for pair in model::otlp::attributes(fields, ATTRIBUTES) {
                 let (other, value) = pair?;
                 if other == key {
@@ -26,31 +26,32 @@ impl RowGroup {
                 }
             }
             Ok(())
-        };
-        let rows = 0..self.len() as u32;
-        if self.is_streamed(Field::Tail) {
-            self.each_row(Field::Tail, &rows, visit)?;
-        } else {
-            // Most rows lack the key, and one substring search over all of them skips those.
-            let (Sparse { rows, text }, finder) = (self.sparse(Field::Tail, &rows)?, memchr::memmem::Finder::new(key));
-            let mut from = 0;
-            while let Some(found) = finder.find(&text.bytes[from..]).filter(|_| from < text.bytes.len()) {
-                let at = text.offsets.partition_point(|offset| *offset as usize <= from + found) - 1;
-                let visited = rows.get(at).and_then(|row| visit(*row, text.view().get(at)).ok());
-                visited.ok_or_else(|| self.corrupt_field(Field::Tail, "raw fields"))?;
-                from = text.offsets[at + 1] as usize;
-            }
-        }
+        })?;
         Ok(builders.into_iter().map(|(_, b)| b.finish()).collect())
     }
 
-    /// The keys in the tail with a value that `accepts` takes. Needs [`Field::Tail`].
-    pub fn tail_keys_with(&self, accepts: &dyn Fn(ValueRef<'_>) -> bool) -> Result<HashSet<Vec<u8>>> {
+    /// The keys in the tail with a value that `accepts` takes, if its bytes contain `needle`. Needs [`Field::Tail`].
+    pub fn tail_keys_with(&self, needle: &[u8], accepts: &dyn Fn(ValueRef<'_>) -> bool) -> Result<HashSet<Vec<u8>>> {
         let mut keys = HashSet::new();
-        self.each_row(Field::Tail, &(0..self.len() as u32), |_, fields| {
-            add_keys(fields, ATTRIBUTES, accepts, &mut keys)
-        })?;
+        self.each_row_with(needle, |_, fields| add_keys(fields, ATTRIBUTES, accepts, &mut keys))?;
         Ok(keys)
+    }
+
+    /// Visits at least the rows whose tail contains `needle`. One substring search over all rows skips the others.
+    fn each_row_with(&self, needle: &[u8], mut visit: impl FnMut(u32, &[u8]) -> Result<(), Malformed>) -> Result<()> {
+        let rows = 0..self.len() as u32;
+        if needle.is_empty() || self.is_streamed(Field::Tail) {
+            return self.each_row(Field::Tail, &rows, visit);
+        }
+        let Sparse { rows, text } = self.sparse(Field::Tail, &rows)?;
+        let (finder, mut from) = (memchr::memmem::Finder::new(needle), 0);
+        while let Some(found) = finder.find(&text.bytes[from..]) {
+            let at = text.offsets.partition_point(|offset| *offset as usize <= from + found) - 1;
+            let visited = rows.get(at).and_then(|row| visit(*row, text.view().get(at)).ok());
+            visited.ok_or_else(|| self.corrupt_field(Field::Tail, "raw fields"))?;
+            from = text.offsets[at + 1] as usize;
+        }
+        Ok(())
     }
 
     /// All attributes in the tail by key, each as [`RowGroup::tail_columns`] returns it. Makes a single pass, for

@@ -121,8 +121,17 @@ impl RowGroupChunk {
         let kept = match scope {
             Scope::Resource => index.resource_keys_with(test.may_accept).map_err(read_error)?,
             Scope::Span if keys.iter().any(|key| is_in_tail(key) && (test.may_match)(key)) => {
-                let mut kept = self.fetch_fields(&[Field::Tail], |rows| rows.tail_keys_with(test.may_accept))?;
+                let needle = if index.catalogue_is_whole() { test.needle } else { &[] };
+                let mut kept =
+                    self.fetch_fields(&[Field::Tail], |rows| rows.tail_keys_with(needle, test.may_accept))?;
                 kept.extend(index.attribute_columns().map(|column| column.key.to_vec()));
+                // Queries see a nested value as a text that is not stored.
+                let nested = keys.iter().map(|key| AttributeKey::new(key.as_bytes(), ValueType::Raw));
+                kept.extend(
+                    nested
+                        .filter(|key| !needle.is_empty() && index.tail_may_hold(self.group, key))
+                        .map(|key| key.key.into_vec()),
+                );
                 kept
             }
             _ => return Ok(keys),
