@@ -35,6 +35,9 @@ import { stepOf } from './metrics.js';
 export const loadCounts = (by, { params, seconds }, { steps, ...rest } = {}) =>
   fetchJson('/api/counts', { by, ...rest, ...params, step: steps && `${stepOf(seconds, steps)}s` });
 
+/** A screen's scans would compete with its counts for the node, so they wait for them up to this time. */
+export const PATIENCE_MS = 1500;
+
 /** The steps of a chart. Fewer keep a short window from being mostly noise. @param {Window} range */
 export const stepsIn = ({ seconds }) => (seconds < 3600 ? 40 : seconds < 86400 ? 72 : 180);
 

@@ -11,7 +11,8 @@ import { go, href, read, windowOf } from '../core/url_state.js';
 import { changesLine, loadChanges } from '../components/changes.js';
 import { queryInput } from '../components/query_input.js';
 import { colourOf } from '../components/colour.js';
-import { loadCounts } from '../core/counts.js';
+import { pause } from '../core/api_client.js';
+import { loadCounts, PATIENCE_MS } from '../core/counts.js';
 import { el, replace, set, svg } from '../core/dom.js';
 import { count, counted, duration, percent } from '../core/format.js';
 import { layout } from './layout.js';
@@ -52,7 +53,8 @@ export function open(root, state, context) {
   const notes = el('div.soft');
   context.title('Map');
   const window = windowOf(state, WINDOW);
-  const changes = loadChanges(window, state.map ? filter : undefined);
+  const firstCalls = Promise.withResolvers();
+  const changes = Promise.race([firstCalls.promise, pause(PATIENCE_MS)]).then(() => loadChanges(window, state.map ? filter : undefined));
   const whole = { map: state.map ?? '' };
   const names = el('datalist', { id: 'services' });
   /** @type {HTMLInputElement} */
@@ -96,6 +98,7 @@ export function open(root, state, context) {
     });
     const calling = loadCalls(only, range, (found) => {
       calls = found;
+      firstCalls.resolve(found);
       if (services.size > 0) draw();
     });
     const lacks = await Promise.all([counting, calling]);

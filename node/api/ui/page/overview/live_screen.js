@@ -13,7 +13,7 @@ import { attempt, partialNotice } from '../components/error_view.js';
 import { panel, withProgress } from '../components/panel.js';
 import { pagedTable, refresh } from '../components/tables.js';
 import { fetchJson, pause, rethrowAbort } from '../core/api_client.js';
-import { loadServices } from '../core/counts.js';
+import { loadServices, PATIENCE_MS } from '../core/counts.js';
 import { el, replace } from '../core/dom.js';
 import { clock } from '../core/format.js';
 import { loadSettings, settings } from '../core/settings.js';
@@ -29,8 +29,6 @@ const REFRESH_MS = 10_000;
 const REFRESHES_PER_WINDOW = 1440;
 /** Poll interval while the window is empty. */
 const WAIT_MS = 2000;
-/** Scans start after this time even without the counts and the newest traces. */
-const PATIENCE_MS = 1500;
 /** Changes are looked for at most this often, and costly panels are refreshed this often. */
 const [CHANGES_MS, COSTLY_MS] = [30_000, 120_000];
 
@@ -140,6 +138,14 @@ export function liveScreen(root, state, context, spans) {
     /** A panel rests as long as it has loaded, so that an open page does not keep the node busy. @param {Panel[]} some */
     const loadDue = (some) => Promise.all(some.filter(({ restedAtMs }) => restedAtMs <= Date.now()).map((one) => one.load()));
 
+    let countedAt = -Infinity;
+    /** Counts cover the whole window, so those of weeks are refreshed less often than the panels of its newest day. */
+    function loadCounted() {
+      if (Date.now() - countedAt < (window().seconds * 1000) / REFRESHES_PER_WINDOW) return loadDue([]);
+      countedAt = Date.now();
+      return loadDue(counted);
+    }
+
     /** @param {Promise<unknown>} counting */
     function startScans(counting) {
       const areDue = Date.now() - costlyAt >= COSTLY_MS;
@@ -149,10 +155,10 @@ export function liveScreen(root, state, context, spans) {
 
     attempt(problems, async () => {
       // After a sign-in or an outage every panel is due.
-      costlyAt = changesAskedAt = -Infinity;
+      countedAt = costlyAt = changesAskedAt = -Infinity;
       for (const one of panels) one.restedAtMs = 0;
       for (;;) {
-        const counting = content.hidden ? undefined : loadDue(counted);
+        const counting = content.hidden ? undefined : loadCounted();
         const searching = withProgress(newest, () => searchTraces(spans, recent()));
         // Without spans, nothing waits for the counts.
         const both = searching.then(async ({ entries }) => entries.length === 0 || (await counting));
@@ -170,13 +176,13 @@ export function liveScreen(root, state, context, spans) {
           (isEmpty ? root : unfinishedPlace).append(unfinished.element);
         }
         if (isEmpty) {
-          costlyAt = -Infinity;
+          countedAt = costlyAt = -Infinity;
           for (const one of counted) one.restedAtMs = 0;
           await drawNothing();
         } else {
           replace(nothing);
           refresh(newestList, listItems(found.entries));
-          if (!isLate) startScans(counting ?? loadDue(counted));
+          if (!isLate) startScans(counting ?? loadCounted());
         }
         ({ lack } = found);
         drawLacks();
