@@ -42,6 +42,8 @@ const EXACT_MAX: (u64, usize) = (500_000, 32);
 /// Trace-id filters that one query reads to find hidden traces. The next query goes on where it has stopped.
 const FILTERS_MAX: usize = 64;
 const CONCURRENT_BLOCKS: usize = 128;
+/// A thread's larger sum moves into the total, so that a query's memory does not grow with the number of cores.
+const PART_BYTES_MAX: usize = 4 << 20;
 
 /// Whether the blocks are few enough for [`Plan::exact`], and have all their spans.
 pub fn may_be_exact(stored: &[Arc<Snapshot>], plan: &Plan) -> bool {
@@ -58,6 +60,7 @@ pub(crate) struct Sums {
     erased: ErasedServices,
     /// A thread takes one out while it adds to it.
     parts: Mutex<Vec<[Sum; 4]>>,
+    total: Mutex<[Sum; 4]>,
     is_shown: Mutex<HashMap<Service, bool>>,
 }
 
@@ -68,6 +71,7 @@ impl Sums {
             view: context.view.clone().filter(|view| !view.has_all_spans()),
             erased: ErasedServices::new(&snapshot.hidden_by),
             parts: Mutex::default(),
+            total: Mutex::default(),
             is_shown: Mutex::default(),
         })
     }
@@ -75,11 +79,13 @@ impl Sums {
     fn with(&self, breakdown: Breakdown, budget: &Budget, add: impl FnOnce(&mut Sum)) -> query::Result<()> {
         let mut part = self.parts.lock().pop().unwrap_or_default();
         let sum = &mut part[breakdown as usize];
-        let before = sum.heap_bytes();
-        add(sum);
-        let after = sum.heap_bytes();
-        budget.release(before.saturating_sub(after));
-        budget.hold(after.saturating_sub(before))?;
+        charged(sum, budget, add)?;
+        if sum.heap_bytes() > PART_BYTES_MAX {
+            let (bytes, table) = (sum.heap_bytes(), std::mem::take(sum).finish());
+            let total = &mut self.total.lock()[breakdown as usize];
+            charged(total, budget, |total| total.add(&table))?;
+            budget.release(bytes);
+        }
         self.parts.lock().push(part);
         budget.check()
     }
@@ -142,7 +148,8 @@ impl Sums {
     /// Only the result stays charged to the budget.
     pub(crate) fn finish(&self, budget: &Budget) -> query::Result<Counts> {
         let mut counts = Counts::default();
-        for part in std::mem::take(&mut *self.parts.lock()) {
+        let total = std::mem::take(&mut *self.total.lock());
+        for part in std::mem::take(&mut *self.parts.lock()).into_iter().chain([total]) {
             budget.release(part.iter().map(Sum::heap_bytes).sum());
             counts
                 .tables
@@ -153,6 +160,13 @@ impl Sums {
         budget.hold(counts.tables.iter().map(Table::heap_bytes).sum())?;
         Ok(counts)
     }
+}
+
+fn charged(sum: &mut Sum, budget: &Budget, add: impl FnOnce(&mut Sum)) -> query::Result<()> {
+    let before = sum.heap_bytes();
+    add(sum);
+    budget.release(before.saturating_sub(sum.heap_bytes()));
+    budget.hold(sum.heap_bytes().saturating_sub(before))
 }
 
 /// The reason why a block's tables do not give the counts of a scan.
@@ -402,5 +416,37 @@ impl Reading<'_> {
             ..ScanStats::default()
         });
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use counts::{Key, Tally};
+
+    use super::*;
+
+    #[test]
+    fn eight_threads_do_not_hold_eight_large_sums() {
+        let table_of = |spans| {
+            let tally = Tally::of_many(spans, 5, false, model::weight::ONE);
+            Table::from_iter((0..180_000).map(|step| (Key::default(), step, tally.clone())))
+        };
+        let (plan, table, budget) = (Plan::everything(), table_of(1), Budget::default());
+        let sums = Sums {
+            query: CountsPlan { plan, filter: None },
+            view: None,
+            erased: ErasedServices::new(&[]),
+            parts: Mutex::new((0..8).map(|_| Default::default()).collect()),
+            total: Mutex::default(),
+            is_shown: Mutex::default(),
+        };
+        for _ in 0..8 {
+            sums.with(Breakdown::Pods, &budget, |sum| sum.add(&table)).unwrap();
+            sums.parts.lock().rotate_left(1);
+            assert!(budget.held() < 5 * table.heap_bytes() as u64);
+        }
+        let found = &sums.finish(&budget).unwrap()[Breakdown::Pods];
+        assert!(*found == table_of(8));
+        assert_eq!(budget.held(), found.heap_bytes() as u64);
     }
 }
