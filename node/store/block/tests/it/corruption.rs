@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::support::*;
-use block::summary::{Detail, Grain, StoredSummary};
+use block::summary::{Detail, Grain, StoredCounts, StoredSummary};
 use block::trace_index::{TraceIndex, TraceIndexWriter};
 use block::{Block, BlockSummary, Columns, Kind, MemoryReader, SectionLocation};
 use bytes::Bytes;
@@ -83,12 +83,21 @@ fn a_summary_with_any_changed_byte_or_another_tenant_is_rejected() {
             stored.unwrap().decode(&tenant(owner)).map(drop)
         })
     };
+    let read_counts = |bytes: Vec<u8>, owner: &str| {
+        let reader: Arc<dyn block::RangeReader> = Arc::new(MemoryReader::new(Bytes::from(bytes)));
+        let (end, plan) = (section.index.start, counts::Plan::everything());
+        let stored = wait(StoredCounts::read(&reader, &"a".into(), end, &tenant(owner), &plan))?;
+        stored.unwrap().decode().map(drop)
+    };
+    read_counts(bytes.clone(), "acme").unwrap();
+    assert_eq!(read_counts(bytes.clone(), "other").unwrap_err().kind(), Kind::Corrupt);
     read(bytes.clone(), "acme").unwrap();
     assert_eq!(read(bytes.clone(), "other").unwrap_err().kind(), Kind::Corrupt);
     for at in section.bloom.end..section.index.start {
         let mut broken = bytes.clone();
         broken[at as usize] ^= 1 << (at % 8);
-        assert_eq!(read(broken, "acme").unwrap_err().kind(), Kind::Corrupt, "byte {at}");
+        let both = read_counts(broken.clone(), "acme").and(read(broken, "acme"));
+        assert_eq!(both.unwrap_err().kind(), Kind::Corrupt, "byte {at}");
     }
 }
 

@@ -85,7 +85,7 @@ async fn read_all(reader: Arc<dyn RangeReader>, block: &BlockSummary) -> Result<
     Ok(results)
 }
 
-const REQUESTS: usize = 8;
+const REQUESTS: usize = 9;
 
 #[test]
 fn a_bit_that_flips_on_the_wire_costs_one_request() {
