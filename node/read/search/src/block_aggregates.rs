@@ -88,7 +88,9 @@ impl BlockAggregates {
                 plan.cache_key()?
             )
         );
-        context.caches.is_repeated(&query).then(|| {
+        // Recording is much slower than a scan, and a zoom changes the step and repeats nothing.
+        let step = (plan.intervals().count() > 1).then(|| plan.intervals().step_nanos());
+        context.caches.is_repeated(&format!("{step:?} {query}")).then(|| {
             Arc::new(Self {
                 context: context.clone(),
                 intervals: plan.intervals(),

@@ -56,11 +56,14 @@ async fn a_moving_window_scans_only_the_block_at_its_edge() {
             (-40, 10),
             (30, 10),
             (40, 10),
+            // Another step is a new query, whose first run records nothing.
+            (-90, 20),
+            (-90, 20),
             (-90, 20),
         ] {
             cached.push(cached_blocks(&fixture, query, steps(from, step)).await);
         }
-        assert_eq!(cached, [0, 0, 4, 4, 3, 3, 0], "{query}");
+        assert_eq!(cached, [0, 0, 4, 4, 3, 3, 0, 0, 4], "{query}");
     }
 }
 
