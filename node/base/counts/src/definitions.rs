@@ -38,7 +38,7 @@ pub const SERVICE_KEYS: [&str; 6] = [
     "k8s.cluster.name",
 ];
 
-/// Those beside the service's name.
+/// The keys of [`SERVICE_KEYS`] without `service.name`.
 pub const DEPLOYMENT_KEYS: &[&str] = SERVICE_KEYS.as_slice().split_at(1).1;
 
 /// The resource attributes that [`crate::Counter::resource`] takes, in its order.

@@ -1,4 +1,4 @@
-//! The messages of a live scan (query pushdown): the leader of a hash range evaluates a query on its live spans, and
+//! The response of a live scan (query pushdown): the leader of a hash range evaluates a query on its live spans, and
 //! sends a mergeable result instead of the spans.
 //!
 //! ```text

@@ -1,4 +1,4 @@
-//! The messages of a distributed query, in which each node scans the row groups of the blocks that it caches.
+//! The response and the peers of a distributed query, in which each node scans the row groups of the blocks that it caches.
 //!
 //! ```text
 //! coordinating node                                    home node of some blocks

@@ -271,7 +271,7 @@ impl<'a> ScanPlanner<'a> {
             })
         });
         futures::future::join_all(fetching).await;
-        // They count as jobs, so that the progress does not depend on values that a view hides.
+        // Pruned row groups count as jobs, so that the progress does not depend on values that a view hides.
         let pruned = (std::mem::take(&mut self.pruned) + before - jobs.len()) as u32;
         for count in [&mut stats.jobs, &mut stats.jobs_done, &mut stats.row_groups_skipped] {
             *count += pruned;
