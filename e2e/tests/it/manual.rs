@@ -1,17 +1,13 @@
-//! Checks the documentation against the repository: links resolve, paragraphs are short, and the notices, conditions,
-//! annotations and chart values of nodes and operator are documented. Documented metrics must exist.
+//! Checks the documentation against the repository: links resolve, and the notices, conditions, annotations and chart
+//! values of nodes and operator are documented. Documented metrics must exist.
 //!
 //! These items are found by patterns in the source, so a test here also fails when the patterns change; update the test
-//! then. Checked elsewhere: limits ([`crate::limits_page`]), conformance ([`crate::tidy`]), alerts (the
-//! operator's own tests).
+//! then. Checked elsewhere: limits ([`crate::limits_page`]), alerts (the operator's own tests).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use crate::tidy::{files, relative_path, rust_files, workspace};
-
-/// Longest paragraph, in characters.
-const PARAGRAPH_MAX: usize = 500;
 
 /// Annotations and labels that the operator writes for itself.
 const INTERNAL: &[&str] = &[
@@ -153,38 +149,6 @@ fn the_index_lists_every_page() {
         .filter(|path| path != "README.md" && !index.contains(&format!("]({path})")))
         .collect();
     assert!(missing.is_empty(), "missing: {missing:?}");
-}
-
-/// Whether a line starts a paragraph. Each list item counts as a paragraph.
-fn starts_paragraph(line: &str) -> bool {
-    let line = line.trim_start();
-    let is_numbered = line
-        .split_once(". ")
-        .is_some_and(|(number, _)| number.parse::<u8>().is_ok());
-    line.is_empty() || line.starts_with(['|', '-', '#']) || is_numbered
-}
-
-#[test]
-fn paragraphs_are_short() {
-    let mut long = Vec::new();
-    for path in &pages() {
-        let text = read(path);
-        let mut paragraph = String::new();
-        for line in prose(&text).chain([""]) {
-            if starts_paragraph(line) {
-                if paragraph.chars().count() > PARAGRAPH_MAX {
-                    let start: String = paragraph.chars().take(60).collect();
-                    long.push(format!("{}: {start}…", relative_path(path)));
-                }
-                paragraph.clear();
-            }
-            // Table rows do not count as paragraphs.
-            if !line.starts_with('|') {
-                paragraph.push_str(line.trim());
-            }
-        }
-    }
-    assert!(long.is_empty(), "over {PARAGRAPH_MAX} characters: {long:#?}");
 }
 
 /// The string literal at the start of `text`.

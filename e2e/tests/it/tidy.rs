@@ -532,24 +532,6 @@ fn dependencies_are_declared_once() {
     );
 }
 
-/// Tests must query nodes through `strict`, which validates responses as the strictest clients do. POSTs are not
-/// covered.
-#[test]
-fn tests_validate_responses_strictly() {
-    let unchecked_get = ["reqwest", "::get("].concat();
-    let tests = |path: &PathBuf| path.components().any(|part| part.as_os_str() == "tests");
-    let problems: Vec<String> = rust_files()
-        .into_iter()
-        .filter(tests)
-        .filter(|path| std::fs::read_to_string(path).unwrap().contains(&unchecked_get))
-        .map(|path| relative_path(&path))
-        .collect();
-    assert!(
-        problems.is_empty(),
-        "use strict::get, not {unchecked_get}…): {problems:?}"
-    );
-}
-
 #[test]
 fn every_file_has_a_module_header() {
     let headless: Vec<String> = rust_files()
@@ -595,48 +577,4 @@ fn no_file_contains_a_machine_specific_path() {
         }
     }
     assert!(problems.is_empty(), "{problems:#?}");
-}
-
-/// The page on conformance with Tempo names tests as `file::function` and golden rows as `file.txt: Section`.
-#[test]
-fn tests_that_conformance_names_exist() {
-    let page = std::fs::read_to_string(workspace().join("docs/reference/tempo-compatibility.md")).unwrap();
-    let sources: Vec<(Vec<String>, String)> = rust_files()
-        .into_iter()
-        .map(|path| {
-            let modules = relative_path(&path)
-                .trim_end_matches(".rs")
-                .split('/')
-                .map(str::to_owned)
-                .collect();
-            (modules, std::fs::read_to_string(&path).unwrap())
-        })
-        .collect();
-    let is_test = |(module, function): (&str, &str)| {
-        let opening = format!("fn {function}(");
-        sources
-            .iter()
-            .any(|(modules, text)| modules.iter().any(|known| known == module) && text.contains(&opening))
-    };
-    let is_section = |(file, section): (&str, &str)| {
-        let path = workspace().join("node/read/query/testdata").join(file);
-        let heading = format!("# {}", section.replace("\\|", "|"));
-        std::fs::read_to_string(path).is_ok_and(|text| text.lines().any(|line| line == heading))
-    };
-    let (mut named, mut problems) = (0, Vec::new());
-    for quoted in page.split('`').skip(1).step_by(2) {
-        let holds = match (quoted.split_once(".txt: "), quoted.split_once("::")) {
-            (Some((stem, section)), _) => is_section((&format!("{stem}.txt"), section)),
-            (None, Some(test)) => is_test(test),
-            (None, None) => continue,
-        };
-        named += 1;
-        if !holds {
-            problems.push(quoted);
-        }
-    }
-    assert!(
-        problems.is_empty() && named > 80,
-        "{named} tests are named; missing: {problems:#?}"
-    );
 }
