@@ -333,16 +333,17 @@ macro_rules! impl_codec {
     };
 }
 
-/// Implements [`Codec`] for an enum of unit and tuple variants: the variant's number, and then its fields.
+/// Implements [`Codec`] for an enum: the variant's number, and then its fields.
 #[macro_export]
 macro_rules! impl_enum_codec {
-    ($($type:ident { $($number:literal: $variant:ident $(($($field:ident),+))?),+ $(,)? })+) => {
+    ($($type:ident { $($number:literal: $variant:ident $(($($field:ident),+))? $({ $($named:ident),+ })?),+ $(,)? })+) => {
         $(impl $crate::codec::Codec for $type {
             fn write(&self, out: &mut Vec<u8>) {
                 match self {
-                    $(Self::$variant $(($($field),+))? => {
+                    $(Self::$variant $(($($field),+))? $({ $($named),+ })? => {
                         out.push($number);
                         $($($crate::codec::Codec::write($field, out);)+)?
+                        $($($crate::codec::Codec::write($named, out);)+)?
                     })+
                 }
             }
@@ -350,7 +351,7 @@ macro_rules! impl_enum_codec {
                 match <u8 as $crate::codec::Codec>::read(from)? {
                     $($number => {
                         $($(let $field = $crate::codec::Codec::read(from)?;)+)?
-                        Ok(Self::$variant $(($($field),+))?)
+                        Ok(Self::$variant $(($($field),+))? $({ $($named: $crate::codec::Codec::read(from)?),+ })?)
                     })+
                     _ => Err($crate::codec::Malformed),
                 }
