@@ -5,85 +5,41 @@
 use std::hash::Hash;
 
 use query::codec::{Codec, Malformed};
-use query::impl_codec;
+use query::{impl_codec, impl_enum_codec};
 
-use crate::facts::{Dictionary, Fact, Measure, Operation, Request, Requests};
+use crate::facts::{Dictionary, Fact, Operation, PeerKind, Request, Requests, Spans};
 use crate::pods::{Activity, Inventory, Pod};
 use crate::scan::{Levels, PodSet, ROOTS_MAX, STRATA, Sample, Sampling, Scan, Side, Stride, Unit};
 
 /// A stratum at this level keeps no trace.
 const LEVEL_MAX: u32 = u64::BITS + 1;
-/// A measure is encoded as its position here.
-const MEASURES: [Measure; Measure::COUNT] = [
-    Measure::Failed,
-    Measure::Error,
-    Measure::Calls,
-    Measure::Retries,
-    Measure::Awaited,
-    Measure::Duration,
-    Measure::Time,
-    Measure::Attribute,
-    Measure::Transit,
-    Measure::Own,
-    Measure::Missing,
-    Measure::Route,
-    Measure::Place,
-    Measure::Weight,
-    Measure::Lag,
-    Measure::Steps,
-    Measure::Tokens,
-    Measure::Queued,
-    Measure::RoundTrip,
-    Measure::Failure,
-    Measure::Address,
-    Measure::Entry,
-    Measure::Sent,
-    Measure::Link,
-    Measure::Statement,
-    Measure::Example,
-];
 
 impl_codec! {
     Pod { service, environment, namespace, workload, template, version, image_tag, name }
     Activity { first, first_incoming, last }
     Inventory { pods }
     Operation { service, name, caller }
-    Fact { measure, service, name, detail }
+    Spans { service, name, peer }
     Side { pods, filter }
     Stride { steps, from_unix_nanos }
     Scan { window, stride, unit, service, details_of }
     Sampling { requests_max, levels }
 }
 
-impl Codec for Measure {
-    fn write(&self, out: &mut Vec<u8>) {
-        (*self as u8).write(out);
-    }
-    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
-        MEASURES.get(usize::from(u8::read(from)?)).copied().ok_or(Malformed)
-    }
-}
-
-impl Codec for PodSet {
-    fn write(&self, out: &mut Vec<u8>) {
-        match self {
-            Self::Listed(ids) => {
-                out.push(0);
-                ids.write(out);
-            }
-            Self::SameService(like, name) => {
-                out.push(1);
-                like.write(out);
-                name.write(out);
-            }
-        }
-    }
-    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
-        match u8::read(from)? {
-            0 => Ok(Self::Listed(Codec::read(from)?)),
-            1 => Ok(Self::SameService(Codec::read(from)?, Codec::read(from)?)),
-            _ => Err(Malformed),
-        }
+impl_enum_codec! {
+    PodSet { 0: Listed(ids), 1: SameService(like, name) }
+    PeerKind { 0: Unknown, 1: Database, 2: Remote }
+    Fact {
+        0: Failed, 1: Error { spans, message }, 2: Calls(spans),
+        3: Retries(spans), 4: Awaited, 5: Duration,
+        6: Time(spans), 7: Attribute { key, value }, 8: TransitIn,
+        9: Transit { callee, call, caller }, 10: Own, 11: Path(path),
+        12: Reaches(name), 13: Place { key, value }, 14: Weight,
+        15: Lag { queue }, 16: Steps, 17: InputTokens,
+        18: OutputTokens, 19: Queued, 20: RoundTrip { spans, kind },
+        21: Failure { spans, address }, 22: Address(address), 23: Entry { queue },
+        24: Sent { queue }, 25: Link { span, queue }, 26: Statement { name, statement },
+        27: Example { statement, name, message },
     }
 }
 
@@ -209,15 +165,5 @@ impl Codec for Sample {
     }
     fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
         Ok(Self::of(Codec::read(from)?, Codec::read(from)?, Codec::read(from)?))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn measures_are_listed_in_the_order_of_their_codes() {
-        assert_eq!(MEASURES.map(|measure| measure as usize), std::array::from_fn(|at| at));
     }
 }

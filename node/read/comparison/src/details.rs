@@ -100,20 +100,19 @@ impl Clue {
             Vec::from_iter(all.rows.iter().filter(is_wanted))
         };
         let (affected, mut details) = (rows(&self.affected), Details::default());
-        match self.fact.measure {
+        match self.fact.measure() {
             Measure::Error => {
-                let example = self.example(all, &affected);
-                details.error = example.map(|fact| fact.detail.clone());
-                details.statement = example
-                    .map(|fact| fact.service.clone())
-                    .filter(|statement| !statement.is_empty());
+                if let Some(Fact::Example { statement, message, .. }) = self.example(all, &affected) {
+                    details.error = Some(message.clone());
+                    details.statement = Some(statement.clone()).filter(|statement| !statement.is_empty());
+                }
             }
             Measure::Time | Measure::Calls => details.statement = self.statement(all, [&rows(&self.usual), &affected]),
             _ => {}
         }
         details
             .statement
-            .take_if(|statement| statement.trim_end_matches(['?', ' ']) == self.fact.name);
+            .take_if(|statement| statement.trim_end_matches(['?', ' ']) == self.fact.name());
         let inputs = Inputs::of(sample);
         let shared = inputs.outstanding([&self.spared, &self.affected], SHARED);
         let (words, found) = match shared.is_empty() {
@@ -125,7 +124,11 @@ impl Clue {
         };
         if let Some((_, shares)) = found.first() {
             let [old, new] = shares.map(|share| number(share * 100.0));
-            let pairs = Vec::from_iter(found.iter().map(|(fact, _)| format!("{}={}", fact.name, fact.detail)));
+            let pairs = Vec::from_iter(
+                found
+                    .iter()
+                    .map(|(fact, _)| format!("{}={}", fact.name(), fact.detail())),
+            );
             details.inputs_text = format!(
                 "{} in {new} % of {} {}",
                 pairs.join(" and "),
@@ -135,7 +138,7 @@ impl Clue {
         }
         details.inputs = found
             .iter()
-            .map(|(fact, _)| (fact.name.clone(), fact.detail.clone()))
+            .map(|(fact, _)| (fact.name().to_owned(), fact.detail().to_owned()))
             .collect();
         details
     }
@@ -144,11 +147,11 @@ impl Clue {
     fn example<'a>(&self, all: &'a Requests, affected: &[&Request]) -> Option<&'a Fact> {
         let examples = affected.iter().flat_map(|row| all.facts_of(row, Measure::Example));
         let mut kinds: BTreeMap<String, Vec<&Fact>> = BTreeMap::new();
-        for (fact, _) in examples.filter(|(fact, _)| fact.name == self.fact.name) {
-            kinds.entry(without_numbers(&fact.detail)).or_default().push(fact);
+        for (fact, _) in examples.filter(|(fact, _)| fact.name() == self.fact.name()) {
+            kinds.entry(without_numbers(fact.detail())).or_default().push(fact);
         }
         // A span of one name may fail in several ways, of which the fact is one.
-        let ending = without_numbers(self.fact.detail.rsplit(": ").next().unwrap_or_default());
+        let ending = without_numbers(self.fact.detail().rsplit(": ").next().unwrap_or_default());
         let best = kinds
             .into_iter()
             .max_by_key(|(kind, facts)| (kind.contains(&ending), facts.len()));
@@ -160,8 +163,8 @@ impl Clue {
         let mut added: BTreeMap<&str, f64> = BTreeMap::new();
         for (rows, sign) in sides.into_iter().zip([-1.0, 1.0]) {
             let times = rows.iter().flat_map(|row| all.facts_of(row, Measure::Statement));
-            for (fact, millis) in times.filter(|(fact, _)| fact.name == self.fact.name) {
-                *added.entry(&fact.detail).or_default() += sign * f64::from(millis) / rows.len() as f64;
+            for (fact, millis) in times.filter(|(fact, _)| fact.name() == self.fact.name()) {
+                *added.entry(fact.detail()).or_default() += sign * f64::from(millis) / rows.len() as f64;
             }
         }
         let total: f64 = added.values().map(|millis| millis.max(0.0)).sum();
@@ -181,7 +184,7 @@ impl<'a> Inputs<'a> {
             inputs
                 .entry(row.trace)
                 .or_default()
-                .extend(facts.filter(|fact| !sample.skipped_keys.contains(&fact.name)));
+                .extend(facts.filter(|fact| !sample.skipped_keys.contains(fact.name())));
         }
         Self(inputs)
     }
@@ -199,11 +202,11 @@ impl<'a> Inputs<'a> {
         }
         // A key that only one side has tells how far a request came, or which release served it. One that has no value on both
         // sides may be a date or the id of a batch.
-        let first = BTreeSet::from_iter(hits.iter().filter(|(_, hits)| hits[0] > 0).map(|(fact, _)| &fact.name));
+        let first = BTreeSet::from_iter(hits.iter().filter(|(_, hits)| hits[0] > 0).map(|(fact, _)| fact.name()));
         let both = BTreeSet::from_iter(
             hits.iter()
                 .filter(|(_, hits)| !hits.contains(&0))
-                .map(|(fact, _)| &fact.name),
+                .map(|(fact, _)| fact.name()),
         );
         let keys = if share_min == FLOODING { both } else { first };
         let outstanding = |(fact, hits): (&&'a Fact, &[usize; 2])| {
@@ -212,14 +215,14 @@ impl<'a> Inputs<'a> {
                 of: sides[side].len(),
             });
             let is_large = new.share() >= share_min && old.share() <= new.share() * CONTRAST;
-            (is_large && keys.contains(&fact.name)).then(|| (fisher(old, new), *fact, [old.share(), new.share()]))
+            (is_large && keys.contains(fact.name())).then(|| (fisher(old, new), *fact, [old.share(), new.share()]))
         };
         let mut found = Vec::from_iter(hits.iter().filter_map(outstanding));
         found.retain(|(p, ..)| p * hits.len() as f64 <= LEVEL);
         found.sort_by(|a, b| a.0.total_cmp(&b.0));
         // One value often has several keys, and only values of about the same requests share a sentence.
         let (share, mut values) = (found.first().map_or(0.0, |(.., shares)| shares[1]), BTreeSet::new());
-        found.retain(|(_, fact, shares)| (shares[1] - share).abs() <= share / 10.0 && values.insert(&fact.detail));
+        found.retain(|(_, fact, shares)| (shares[1] - share).abs() <= share / 10.0 && values.insert(fact.detail()));
         Vec::from_iter(
             found
                 .into_iter()

@@ -181,8 +181,8 @@ impl<'a, 'r> Test<'a, 'r> {
         // A call or an error may only have been renamed, so it is counted together with the facts that it may have
         // replaced.
         let is_replaced = |other: &Column<'_>| {
-            let is_alike = other.fact.detail == column.fact.detail || other.fact.name == column.fact.name;
-            other.fact.measure == measure && other.new == 0 && is_alike
+            let is_alike = other.fact.detail() == column.fact.detail() || other.fact.name() == column.fact.name();
+            other.fact.measure() == measure && other.new == 0 && is_alike
         };
         let values = table.sum(|other| std::ptr::eq(other, column) || (is_new_name && is_replaced(other)));
         Some(Self {

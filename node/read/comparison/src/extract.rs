@@ -6,11 +6,14 @@
 //! whole trace is the request. For "what changed?", [`services`] finds the requests to all services.
 
 mod arrivals;
+mod columns;
 mod errors;
 mod labels;
+mod layout;
 mod measure;
 mod model_calls;
 mod services;
+mod span_facts;
 mod targets;
 
 use std::ops::Range;
@@ -22,7 +25,6 @@ use query::source::{Chunk, ColumnRef, Expected, TimeRange, TraceRows};
 use query::trace_reader::{Groups, NONE, TraceReader, TreeNode};
 use query::{Result, SearchPlan};
 
-pub(crate) use self::measure::Sums;
 use crate::facts::{Operation, Request, Requests, text};
 use crate::pods::Pod;
 use crate::scan::{Levels, NEW, OLD, OUTSIDE, SELECTED, STRATA_PER_ROOT, Scan, Side, UNMATCHED, Unit, sides_of};

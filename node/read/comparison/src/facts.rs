@@ -1,11 +1,16 @@
 //! Requests reduced to facts: sparse rows of numbers, in which a fact that is not listed is 0.
 
+mod fact;
+
 use std::hash::Hash;
 use std::ops::{Index, Range};
 
 use hashbrown::HashMap;
 use model::TraceId;
 use query::value::Static;
+
+pub use self::fact::{Fact, Measure, PeerKind, Spans};
+pub(crate) use self::fact::{NO_ADDRESS, PLACES};
 
 /// Longer names and messages are truncated.
 pub(crate) const TEXT_BYTES_MAX: usize = 256;
@@ -19,152 +24,6 @@ pub struct Operation {
     /// The service of the parent span. Without it, the behaviour of a client that sticks to one pod would be blamed on
     /// the release.
     pub caller: String,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Measure {
-    /// 1 if the request's first span failed.
-    Failed,
-    /// 1 if such a span failed and none of its descendants did.
-    Error,
-    /// The number of client and producer spans.
-    Calls,
-    /// Calls that follow a failed one of the same name and target. Only used for wording.
-    Retries,
-    /// The number of calls on the critical path. Detects concurrent calls that have become sequential, however short
-    /// each is.
-    Awaited,
-    /// Milliseconds of the whole request.
-    Duration,
-    /// Milliseconds on the critical path that no child span covers.
-    Time,
-    /// 1 if a span has this value.
-    Attribute,
-    /// Milliseconds that calls take beyond the spans of their callees: in networks, proxies and queues of connections.
-    /// `service` is the callee, `name` the call and `detail` the caller. All are empty for the call to the request itself.
-    Transit,
-    /// Milliseconds on the critical path that are not spent on calls to other traced pods.
-    Own,
-    /// 1 if a request lacks a call that it usually makes. Derived from `Calls` by [`crate::shapes`].
-    Missing,
-    /// 1 if a request with a generic name is for this path, or reaches this operation. Tells endpoints apart.
-    Route,
-    /// 1 if the request ran in this one of [`PLACES`].
-    Place,
-    /// How many such requests the trace waited for; less than 1 for one beside the critical path.
-    Weight,
-    /// Milliseconds that a message waited for its consumer. `detail` is the queue.
-    Lag,
-    /// The number of calls to language models.
-    Steps,
-    /// Their tokens of the kind `detail`: input or output.
-    Tokens,
-    /// Milliseconds from the start of a call to that of its callee, with the offset between their clocks.
-    Queued,
-    /// Milliseconds of the longest successful call of this `name` to the peer `detail`. `service` is [`DATABASE`], [`REMOTE`]
-    /// or empty.
-    RoundTrip,
-    /// Milliseconds of the longest failed call of this `name` to the address `detail`. `service` is the callee.
-    Failure,
-    /// 1 if the request was sent to the address `detail`.
-    Address,
-    /// 1 if the request enters the traced system. `name` is [`REQUEST`], or [`MESSAGE`] with the queue as `detail`.
-    Entry,
-    /// 1 if the request sends a message to the queue `detail`.
-    Sent,
-    /// Milliseconds from the start of the trace to a consumer that links to the span `name` of the trace `service`.
-    Link,
-    /// Milliseconds in spans of this `name` with the statement `detail`. Only in a scan for details.
-    Statement,
-    /// 1 if a span of this `name` has the error `detail`, with its numbers, in the statement `service`. Only in a scan for
-    /// details.
-    Example,
-}
-
-/// The kinds of peers: a database, and a server with another protocol.
-pub(crate) const DATABASE: &str = "database";
-pub(crate) const REMOTE: &str = "remote";
-/// The address of a failed call that names none, as gRPC's when no connection was made.
-pub(crate) const NO_ADDRESS: &str = "?";
-/// The kinds of entries.
-pub(crate) const REQUEST: &str = "request";
-pub(crate) const MESSAGE: &str = "message";
-
-/// The names of `Place` facts, narrowest first.
-pub(crate) const PLACES: [&str; 4] = ["pod", "node", "zone", "version"];
-
-impl Measure {
-    pub(crate) const COUNT: usize = Self::Example as usize + 1;
-
-    /// Whether values are 0 or 1.
-    pub(crate) fn is_binary(self) -> bool {
-        matches!(
-            self,
-            Self::Failed | Self::Error | Self::Attribute | Self::Missing | Self::Route | Self::Place
-        ) || matches!(self, Self::Address | Self::Entry | Self::Sent | Self::Example)
-    }
-
-    /// Whether several values in one request give the largest, and not their sum.
-    pub(crate) fn is_maximum(self) -> bool {
-        self.is_binary() || matches!(self, Self::Lag | Self::RoundTrip | Self::Failure | Self::Link)
-    }
-
-    /// Whether the measure only explains the differences of others, so that it gets no column in a table.
-    pub(crate) fn is_context(self) -> bool {
-        self >= Self::Queued
-    }
-
-    /// Whether the measure only describes a request, so that its changes are no findings.
-    pub(crate) fn is_descriptive(self) -> bool {
-        matches!(self, Self::Retries | Self::Route | Self::Place | Self::Weight)
-    }
-
-    pub fn is_time(self) -> bool {
-        matches!(
-            self,
-            Self::Duration | Self::Time | Self::Transit | Self::Own | Self::Lag
-        )
-    }
-}
-
-/// A quantity that is measured for each request.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Fact {
-    pub measure: Measure,
-    /// The span's service if the request is a whole trace. Otherwise empty, or the callee that the fact is about.
-    pub service: String,
-    /// A span's name or an attribute's key.
-    pub name: String,
-    /// A call's target, an error's type and message, or an attribute's value in TraceQL.
-    pub detail: String,
-}
-
-impl Fact {
-    pub(crate) fn new(measure: Measure, service: &str, name: &str, detail: &str) -> Self {
-        Self {
-            measure,
-            service: service.to_owned(),
-            name: name.to_owned(),
-            detail: detail.to_owned(),
-        }
-    }
-
-    pub(crate) const fn of_request(measure: Measure) -> Self {
-        Self {
-            measure,
-            service: String::new(),
-            name: String::new(),
-            detail: String::new(),
-        }
-    }
-
-    /// Another measure of the same spans.
-    pub(crate) fn with(&self, measure: Measure) -> Self {
-        Self {
-            measure,
-            ..self.clone()
-        }
-    }
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -203,7 +62,7 @@ impl Requests {
     /// The value of the request's first fact of this measure.
     pub(crate) fn value_of(&self, request: &Request, measure: Measure) -> Option<f32> {
         let mut values = self.values_of(request).iter();
-        let found = values.find(|(fact, _)| self.facts[*fact].measure == measure);
+        let found = values.find(|(fact, _)| self.facts[*fact].measure() == measure);
         found.map(|(_, value)| *value)
     }
 
@@ -213,15 +72,15 @@ impl Requests {
             .values_of(request)
             .iter()
             .map(|(fact, value)| (&self.facts[*fact], *value));
-        facts.filter(move |(fact, _)| fact.measure == measure)
+        facts.filter(move |(fact, _)| fact.measure() == measure)
     }
 
     /// The request's value for one of [`PLACES`].
     pub(crate) fn place_of(&self, request: &Request, key: &str) -> Option<&str> {
         let found = self
             .facts_of(request, Measure::Place)
-            .find(|(fact, _)| fact.name == key);
-        found.map(|(fact, _)| &*fact.detail)
+            .find(|(fact, _)| fact.name() == key);
+        found.map(|(fact, _)| fact.detail())
     }
 
     /// The requests of each trace; the first is its root.
@@ -265,6 +124,42 @@ impl Requests {
     pub(crate) fn heap_bytes(&self) -> usize {
         let names = self.operations.entries.len() + self.facts.entries.len();
         size_of_val(&*self.rows) + size_of_val(&*self.values) + names * TEXT_BYTES_MAX
+    }
+}
+
+/// Accumulates the values of one request at a time, with one entry per fact.
+pub(crate) struct Sums {
+    pub(crate) values: Vec<(u32, f32)>,
+    /// Where the current request begins.
+    pub(crate) from: usize,
+    /// By fact: its last position in `values`, plus one.
+    ends: Vec<usize>,
+}
+
+impl Sums {
+    pub(crate) fn new() -> Self {
+        Self {
+            values: Vec::new(),
+            from: 0,
+            ends: Vec::new(),
+        }
+    }
+
+    pub(crate) fn of(&mut self, fact: u32) -> &mut f32 {
+        if self.ends.len() <= fact as usize {
+            self.ends.resize(fact as usize + 1, 0);
+        }
+        let end = &mut self.ends[fact as usize];
+        if *end <= self.from {
+            self.values.push((fact, 0.0));
+            *end = self.values.len();
+        }
+        &mut self.values[*end - 1].1
+    }
+
+    pub(crate) fn raise(&mut self, fact: u32, value: f32) {
+        let known = self.of(fact);
+        *known = value.max(*known);
     }
 }
 

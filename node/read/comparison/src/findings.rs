@@ -51,12 +51,12 @@ pub(crate) fn findings(differences: Vec<Difference<'_>>, rules: &Rules<'_>, serv
         let parts = of(Measure::Time).chain(of(Measure::Transit));
         let largest = parts.map(Effect::growth).fold(f64::MIN_POSITIVE, f64::max);
         for effect in effects {
-            let same_span = |measure| of(measure).find(|other| *other.fact == effect.fact.with(measure));
+            let same_span = |measure| of(measure).find(|other| other.fact.spans() == effect.fact.spans());
             let is_explained_by = |measure| of(measure).map(Effect::growth).sum::<f64>() >= effect.growth() / 2.0;
             let has_more_calls = of(Measure::Calls).next().is_some();
             let is_part = matches!(effect.measure, Measure::Time | Measure::Transit);
             // In a rollout, the time of a call includes its transit.
-            let has_transit = rules.is_rollout() && !effect.fact.detail.is_empty() && !has_more_calls;
+            let has_transit = rules.is_rollout() && !effect.fact.peer().is_empty() && !has_more_calls;
             let time = match effect.measure {
                 Measure::Duration if is_explained_by(Measure::Time) || is_explained_by(Measure::Transit) => continue,
                 Measure::Failed if is_explained_by(Measure::Error) => continue,
@@ -116,15 +116,15 @@ impl<'a> Effect<'a> {
             // only renamed.
             Measure::Calls if column.old == 0 => {
                 let of_target =
-                    table.sum(|other| other.fact.measure == Measure::Calls && other.fact.detail == fact.detail);
+                    table.sum(|other| other.fact.measure() == Measure::Calls && other.fact.peer() == fact.peer());
                 let [before, after] = medians(&of_target);
                 new > 1.0 && after - before >= new / 2.0
             }
             // Time also moves between spans, when a concurrent call gets faster or a span is no longer recorded.
-            Measure::Transit if fact.service.is_empty() => new - old >= before / 2.0,
+            Measure::Transit if *fact == Fact::TransitIn => new - old >= before / 2.0,
             Measure::Time | Measure::Own | Measure::Transit => after - before >= (new - old) / 4.0,
             // A call without a target that took no time with it may only have lost its instrumentation.
-            Measure::Missing => !fact.detail.is_empty() || after < before * 0.9,
+            Measure::Missing => !fact.peer().is_empty() || after < before * 0.9,
             // The first calls to a model are a feature, or new instrumentation.
             Measure::Steps | Measure::Tokens => column.old > 0,
             Measure::Attribute => false,
@@ -136,8 +136,8 @@ impl<'a> Effect<'a> {
             false => quantile(&values[difference.old_rows.clone()], difference.quantile).into(),
         };
         let is_retry = measure == Measure::Calls && {
-            let retries = fact.with(Measure::Retries);
-            Count::reaching(&of_hits(&table.sum(|other| *other.fact == retries)), 1.0).share() >= 0.5
+            let retries = table.sum(|other| other.measure == Measure::Retries && other.fact.spans() == fact.spans());
+            Count::reaching(&of_hits(&retries), 1.0).share() >= 0.5
         };
         // Picks the median request. Values are not negative, so their bit patterns sort in the same order.
         let example = |mut rows: Vec<usize>| {
@@ -191,20 +191,15 @@ impl<'a> Effect<'a> {
         } = self.difference;
         let (fact, operation) = (self.fact, table.operation);
         let message = format!("{}: {}", short(&operation.name), self.words(time, rules, service));
-        let texts = [&message, &operation.name, &fact.name, &fact.detail];
+        let texts = [&*message, &*operation.name, fact.name(), fact.detail()];
         let is_ignored = rules
             .thresholds
             .ignore
             .iter()
             .any(|part| texts.iter().any(|text| text.contains(part)));
-        let [caller, _] = self.link(service);
-        let is_of_peer = self.measure == Measure::Error && matches!(rules.subject, Subject::Window { .. });
-        let service = first_name([if is_of_peer { "" } else { &fact.service }, &operation.service, service]);
-        let name = if fact.name.is_empty() {
-            &operation.name
-        } else {
-            &fact.name
-        };
+        let [caller, callee] = self.link(service);
+        let service = first_name([fact.service(), callee]);
+        let name = first_name([fact.name(), &operation.name]);
         let spans = format!(
             "resource.service.name = {} && name = {}",
             Static::str(service),
@@ -213,7 +208,7 @@ impl<'a> Effect<'a> {
         let (kind, filter) = match self.measure {
             // Such spans may have no status, and the code may be a number or a text.
             Measure::Error
-                if let Some(Ok(code @ 500..)) = fact.detail.strip_prefix("status ").map(str::parse::<u16>) =>
+                if let Some(Ok(code @ 500..)) = fact.detail().strip_prefix("status ").map(str::parse::<u16>) =>
             {
                 let answers = HTTP_STATUS.map(|key| format!("span.{key} = {code} || span.{key} = \"{code}\""));
                 (Kind::Errors, format!("{spans} && ({})", answers.join(" || ")))
@@ -229,13 +224,13 @@ impl<'a> Effect<'a> {
                 (Kind::Time, link)
             }
             Measure::Attribute | Measure::Route | Measure::Place => {
-                (Kind::Attribute, format!("{} = {}", fact.name, fact.detail))
+                (Kind::Attribute, format!("{} = {}", fact.name(), fact.detail()))
             }
             _ => (Kind::Time, spans),
         };
         let (what, detail) = match self.measure {
             Measure::Transit => (format!("from {caller}"), String::new()),
-            _ => (fact.name.clone(), fact.detail.clone()),
+            _ => (fact.name().to_owned(), fact.detail().to_owned()),
         };
         // A vanished call is stated as the share of the requests that make it.
         let values = [self.old, self.new].map(|value| {
@@ -269,19 +264,19 @@ impl<'a> Effect<'a> {
         }
     }
 
-    /// The caller and the callee of a `Transit` fact. `service` is the service of a rollout.
+    /// The caller and the callee of a `Transit` fact, or else of the request. `service` is the service of a rollout.
     pub(crate) fn link<'s>(&'s self, service: &'s str) -> [&'s str; 2] {
         let (fact, operation) = (self.fact, self.difference.table.operation);
         let own = first_name([&operation.service, service]);
-        match fact.service.is_empty() {
-            true => [&operation.caller, own],
-            false => [first_name([&fact.detail, own]), &fact.service],
+        match fact {
+            Fact::Transit { caller, callee, .. } => [first_name([caller.as_str(), own]), callee.as_str()],
+            _ => [operation.caller.as_str(), own],
         }
     }
 
     /// The span's name, with its target if the name says too little.
     pub(crate) fn span(&self) -> String {
-        let Fact { name, detail, .. } = self.fact;
+        let (name, detail) = (self.fact.name(), self.fact.detail());
         let is_vague = is_generic_name(name) || self.measure == Measure::Missing;
         match is_vague && self.measure != Measure::Error && !detail.is_empty() {
             true => format!("{} to {detail}", short(name)),
@@ -292,11 +287,11 @@ impl<'a> Effect<'a> {
     /// The difference in words, without its operation.
     pub(crate) fn words(&self, time: Option<&Self>, rules: &Rules<'_>, service: &str) -> String {
         let (Self { fact, old, new, .. }, operation) = (self, self.difference.table.operation);
-        let is_local = rules.subject != Subject::Selection || fact.service == operation.service;
-        let is_own = fact.name == operation.name && is_local;
+        let is_local = rules.subject != Subject::Selection || fact.service() == operation.service;
+        let is_own = fact.name() == operation.name && is_local;
         let mut span = self.span();
         if !is_local {
-            span += &format!(" ({})", fact.service);
+            span += &format!(" ({})", fact.service());
         }
         // A selection may have few traces of one root, where "100 %" would mislead.
         let (others, affected) = (self.difference.old, self.difference.new);
@@ -311,10 +306,10 @@ impl<'a> Effect<'a> {
             ),
         };
         let shares = format!("{share} {usual}");
-        let detail = if fact.detail.is_empty() {
+        let detail = if fact.detail().is_empty() {
             String::new()
         } else {
-            format!(": {}", fact.detail)
+            format!(": {}", fact.detail())
         };
         let calls = if *new == 1.0 { "call" } else { "calls" };
         let (old, new) = (number(*old), number(*new));
@@ -324,18 +319,20 @@ impl<'a> Effect<'a> {
             Measure::Missing => format!("no longer calls {span}: it is missing {shares}"),
             Measure::Transit => {
                 let [caller, callee] = self.link(service);
-                let call = if fact.name.is_empty() {
+                let call = if fact.name().is_empty() {
                     String::new()
                 } else {
-                    format!(" for {}", short(&fact.name))
+                    format!(" for {}", short(fact.name()))
                 };
                 format!("{new} ms between {caller} and {callee}{call} instead of {old}")
             }
-            Measure::Attribute | Measure::Route | Measure::Place => format!("{} = {} {shares}", fact.name, fact.detail),
+            Measure::Attribute | Measure::Route | Measure::Place => {
+                format!("{} = {} {shares}", fact.name(), fact.detail())
+            }
             Measure::Calls if self.is_retry => format!("retries {span}, {new} calls instead of {old}"),
             Measure::Calls | Measure::Retries => format!("{new} {calls} of {span} instead of {old}"),
             Measure::Steps => format!("{new} model {calls} instead of {old}"),
-            Measure::Tokens => format!("{new} {} tokens instead of {old}", fact.detail),
+            Measure::Tokens => format!("{new} {} tokens instead of {old}", fact.detail()),
             Measure::Awaited => format!("waits for {new} calls one after the other instead of {old}"),
             Measure::Own => format!("{new} ms outside other services instead of {old}"),
             Measure::Lag => format!("its messages wait {new} ms in the queue instead of {old}"),

@@ -132,7 +132,7 @@ impl Selection {
                 |key: &str| sample.skipped_keys.contains(key) || self.search.text().contains(&format!("{key} "));
             table
                 .columns
-                .retain(|column| column.fact.measure != Measure::Attribute || !is_useless(&column.fact.name));
+                .retain(|column| column.fact.measure() != Measure::Attribute || !is_useless(column.fact.name()));
         }
         tables.sort_by(|a, b| b.share.total_cmp(&a.share));
         let vanished = shapes::examine(&mut tables, OLD_MIN);

@@ -11,7 +11,7 @@ use std::ops::Range;
 use conventions::is_generic_name;
 use hashbrown::HashMap;
 
-use crate::facts::Measure;
+use crate::facts::{Fact, Measure};
 use crate::statistics::{Count, fisher};
 use crate::table::{Column, Table};
 
@@ -71,10 +71,11 @@ impl<'t, 'a> Calls<'t, 'a> {
     fn missing(&self, bit: usize, companions: u64, groups: &Groups, old_min: usize) -> Option<Vec<(u32, f32)>> {
         let fact = self.columns[bit].fact;
         let is_renamed = |other: &Column<'_>| {
-            let has_name = other.fact.name == fact.name && (!is_generic_name(&fact.name) || fact.detail.is_empty());
+            let has_name =
+                other.fact.name() == fact.name() && (!is_generic_name(fact.name()) || fact.peer().is_empty());
             // A call is named after its callee's span, which may not have arrived yet.
-            let lacks_callee = other.fact.name == fact.name && other.fact.detail.is_empty();
-            lacks_callee || (other.old == 0 && (other.fact.detail == fact.detail || has_name))
+            let lacks_callee = other.fact.name() == fact.name() && other.fact.peer().is_empty();
+            lacks_callee || (other.old == 0 && (other.fact.peer() == fact.peer() || has_name))
         };
         let made = 1 << bit | self.mask(is_renamed);
         let of_other_endpoints = self.mask(|column| column.old > 0) & !companions;
@@ -111,7 +112,7 @@ impl<'t, 'a> Calls<'t, 'a> {
         // Only the facts of whole traces name a service.
         let mut is_reached = vec![service.is_empty(); errors.len()];
         let spans = table.columns.iter().filter(|column| column.measure == Measure::Time);
-        for column in spans.filter(|column| !service.is_empty() && column.fact.service == service) {
+        for column in spans.filter(|column| !service.is_empty() && column.fact.service() == service) {
             column.values.iter().for_each(|(at, _)| is_reached[*at as usize] = true);
         }
         let mut groups = Groups::default();
@@ -145,7 +146,7 @@ pub(crate) fn examine<'a>(tables: &mut [Table<'a>], old_min: usize) -> Vec<Table
         for (bit, column) in calls.columns.iter().enumerate() {
             // A call that all new requests make needs no closer look.
             if column.old >= old_min / 2 && column.new < table.new_rows().len() {
-                let service = &column.fact.service;
+                let service = column.fact.service();
                 let groups = groups.entry(service).or_insert_with(|| calls.groups(service));
                 let values = calls.missing(bit, companions[bit], groups, old_min);
                 vanished.extend(values.map(|values| table.part(column.fact, Measure::Missing, &values)));
@@ -163,7 +164,7 @@ pub(crate) fn shapes(table: &Table<'_>) -> Vec<Shape> {
     for (number, column) in (0_u64..).zip(&table.columns) {
         if matches!(column.measure, Measure::Calls | Measure::Time | Measure::Route) {
             let hash = twox_hash::XxHash3_64::oneshot(&number.to_le_bytes());
-            let is_path = column.measure == Measure::Route && column.fact.name.is_empty();
+            let is_path = matches!(column.fact, Fact::Path(_));
             for (at, _) in &column.values {
                 let [fine, coarse] = &mut shapes[*at as usize];
                 *fine ^= hash;

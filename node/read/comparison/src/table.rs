@@ -77,7 +77,7 @@ pub(crate) fn tables(
     operations.sort_by_key(|(operation, periods)| (Reverse(count(periods)), *operation));
     let mut left_out = operations.len().saturating_sub(operations_max);
     let mut by_fact = vec![Vec::new(); all.facts.entries.len()];
-    let has_column = Vec::from_iter(all.facts.entries.iter().map(|fact| !fact.measure.is_context()));
+    let has_column = Vec::from_iter(all.facts.entries.iter().map(|fact| !fact.measure().is_context()));
     let tables = operations.iter().take(operations_max).map(|(operation, periods)| {
         let bounds = std::array::from_fn(|at| count(&periods[..at]));
         let mut table = Table {
@@ -142,7 +142,7 @@ impl<'a> Table<'a> {
             let old = values.partition_point(|(at, _)| (*at as usize) < all_old);
             Column {
                 fact: &all.facts[*fact],
-                measure: all.facts[*fact].measure,
+                measure: all.facts[*fact].measure(),
                 old,
                 new: values.len() - old,
                 values,
@@ -155,9 +155,9 @@ impl<'a> Table<'a> {
             .sort_by_key(|column| (Reverse((column.old * all_new).max(column.new * all_old)), column.fact));
         let (mut counts, mut left_out) = ([0; Measure::COUNT], 0);
         self.columns.retain(|column| {
-            let count = &mut counts[column.fact.measure as usize];
+            let count = &mut counts[column.fact.measure() as usize];
             *count += 1;
-            if column.fact.measure == Measure::Attribute {
+            if column.fact.measure() == Measure::Attribute {
                 return *count <= ATTRIBUTES_MAX;
             }
             left_out += usize::from(*count > FACTS_MAX && !column.measure.is_descriptive());

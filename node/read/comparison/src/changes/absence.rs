@@ -13,7 +13,7 @@ use super::answer::{Cause, Note, NoteKind, Symptom};
 use super::onset::Course;
 use super::traffic::{Fall, Key, Traffic};
 use crate::answer::{Kind, Sides, rounded};
-use crate::facts::{MESSAGE, Measure, Request, Requests};
+use crate::facts::{Fact, Measure, Request, Requests};
 use crate::findings::{number, short};
 use crate::statistics::quantile;
 use crate::{MINUTE, SECOND, between, is_within};
@@ -141,8 +141,8 @@ fn entries(all: &Requests) -> BTreeMap<Key, Entry<'_>> {
         let operation = all.operation_of(row);
         let (entry, count) = operations.entry((&operation.service, &operation.name)).or_default();
         *count += 1;
-        if let Some((fact, _)) = all.facts_of(row, Measure::Entry).next() {
-            entry.queue = (fact.name == MESSAGE).then_some(&fact.detail);
+        if let Some((Fact::Entry { queue }, _)) = all.facts_of(row, Measure::Entry).next() {
+            entry.queue = queue.as_deref();
             entry.rows.push(row);
         }
     }
@@ -293,7 +293,7 @@ impl Absence {
         // Nothing is sent to its queue any more, which is the producer's change.
         let is_sent = |row: &&Request| {
             all.facts_of(row, Measure::Sent)
-                .any(|(fact, _)| Some(&*fact.detail) == queue)
+                .any(|(fact, _)| Some(fact.detail()) == queue)
         };
         let is_taken = |row: &&Request| self.keys.iter().any(|(service, name)| (service, name) == key(row));
         let [old, new] =
@@ -337,7 +337,7 @@ pub(super) fn unexported(all: &Requests, window: TimeRange) -> Vec<Note> {
         .collect::<Vec<_>>()
     {
         for (fact, _) in all.facts_of(row, Measure::RoundTrip) {
-            if let Some((last, answers)) = lasts.get_mut(&*fact.detail) {
+            if let Some((last, answers)) = lasts.get_mut(fact.peer()) {
                 // When all spans stop, those of one service may stop an export earlier.
                 *answers += usize::from(row.start_unix_nanos > *last + LATE / 2);
             }

@@ -197,7 +197,7 @@ pub(super) fn suspects<'a>(
 fn is_rejection(requests: &Requests, effect: &Effect<'_>) -> bool {
     let status = effect
         .fact
-        .detail
+        .detail()
         .strip_prefix("status ")
         .and_then(|rest| rest.split(':').next());
     let failed = fallout::hits(effect).filter(|row| requests.value_of(row, Measure::Failed).is_some());
@@ -259,7 +259,7 @@ fn add_evidence<'a>(observed: &'a Observed, effects: &'a [Effect<'a>], totals: &
     let in_spans: f64 = spans.iter().map(|(_, impact)| impact).sum();
     // A query that is repeated brings other calls with it, such as for its connection.
     let time_in = |calls: &Effect<'_>| {
-        let time = of(Measure::Time).find(|time| *time.fact == calls.fact.with(Measure::Time));
+        let time = of(Measure::Time).find(|time| time.fact.spans() == calls.fact.spans());
         time.map_or(0.0, Effect::growth)
     };
     let more_calls = more_calls.max_by(|a, b| time_in(a.0).total_cmp(&time_in(b.0)).then(a.1.total_cmp(&b.1)));
@@ -273,7 +273,7 @@ fn add_evidence<'a>(observed: &'a Observed, effects: &'a [Effect<'a>], totals: &
         (_, Some((effect, impact))) if impact > 2.0 * in_spans => add(effect, impact, ""),
         _ => {
             for (effect, impact) in spans {
-                add(effect, impact, &effect.fact.detail);
+                add(effect, impact, effect.fact.peer());
             }
         }
     }
@@ -283,7 +283,7 @@ fn add_evidence<'a>(observed: &'a Observed, effects: &'a [Effect<'a>], totals: &
     let of_traces =
         |effect: &Effect<'_>| effect.affected() * effect.difference.new.of as f64 / totals.traces.new as f64;
     for effect in of(Measure::Error) {
-        add(effect, of_traces(effect), &effect.fact.service);
+        add(effect, of_traces(effect), effect.fact.peer());
     }
     if let Some(effect) = untimed_steps {
         add(effect, 2.0 * TOKENS_WEIGHT * of_traces(effect), "");
@@ -317,7 +317,7 @@ pub(super) fn longest_lag(requests: &Requests, effect: &Effect<'_>) -> f64 {
 
 /// Whether a query or a call to the outside has vanished. Caches and releases save those all the time.
 pub(super) fn is_saving(observed: &Observed, effect: &Effect<'_>) -> bool {
-    let (peers, peer) = (&observed.peers, &effect.fact.detail);
+    let (peers, peer) = (&observed.peers, effect.fact.peer());
     effect.measure == Measure::Missing && (peers.is_database(peer) || peers.is_outside(peer))
 }
 

@@ -44,24 +44,16 @@ pub(super) fn hits<'a>(effect: &'a Effect<'a>) -> impl Iterator<Item = &'a Reque
 /// The callee for which a failed call has stopped waiting.
 pub(super) fn timed_out<'a>(effect: &'a Effect<'a>) -> Option<&'a str> {
     let fact = effect.fact;
-    (effect.measure == Measure::Error && !fact.service.is_empty() && has_given_up(&fact.detail))
-        .then_some(&fact.service)
+    (effect.measure == Measure::Error && !fact.peer().is_empty() && has_given_up(fact.detail())).then_some(fact.peer())
 }
 
 /// The milliseconds of a timeout that has been lowered, and those that the calls usually take.
 pub(super) fn lowered_timeout(observed: &Observed, effect: &Effect<'_>) -> Option<[f64; 2]> {
     let (all, peer, table) = (&observed.requests, timed_out(effect)?, effect.difference.table);
     let longest = |row: &Request, measure| {
-        let calls = all
+        let of_peer = all
             .facts_of(row, measure)
-            .filter(|(fact, _)| fact.name == effect.fact.name);
-        let of_peer = calls.filter(|(fact, _)| {
-            peer == if measure == Measure::Failure {
-                &fact.service
-            } else {
-                &fact.detail
-            }
-        });
+            .filter(|(fact, _)| fact.name() == effect.fact.name() && fact.peer() == peer);
         of_peer.map(|(_, millis)| millis).reduce(f32::max)
     };
     let failed = Vec::from_iter(hits(effect).filter_map(|row| longest(row, Measure::Failure)));
@@ -80,21 +72,21 @@ pub(super) fn lowered_timeout(observed: &Observed, effect: &Effect<'_>) -> Optio
 
 /// The pods that used to answer at the addresses at which calls fail, and have sent nothing since the onset.
 pub(super) fn silent_pods<'a>(observed: &'a Observed, effect: &Effect<'_>, since: u64) -> Vec<&'a str> {
-    let (all, callee) = (&observed.requests, &effect.fact.service);
+    let (all, callee) = (&observed.requests, effect.fact.peer());
     let failures = hits(effect).flat_map(|row| all.facts_of(row, Measure::Failure));
     let addresses = BTreeSet::from_iter(
         failures
-            .filter(|(fact, _)| fact.service == *callee)
-            .map(|(fact, _)| &fact.detail),
+            .filter(|(fact, _)| fact.peer() == callee)
+            .map(|(fact, _)| fact.detail()),
     );
     // By pod: whether it has answered there, and its last trace.
     let mut pods: HashMap<&str, (bool, u64)> = HashMap::new();
-    for row in all.rows.iter().filter(|row| all.operation_of(row).service == *callee) {
+    for row in all.rows.iter().filter(|row| all.operation_of(row).service == callee) {
         if let Some(pod) = all.place_of(row, "pod") {
             let (has_answered, last) = pods.entry(pod).or_default();
             *has_answered |= all
                 .facts_of(row, Measure::Address)
-                .any(|(fact, _)| addresses.contains(&fact.detail) || addresses.contains(&String::new()));
+                .any(|(fact, _)| addresses.contains(fact.detail()) || addresses.contains(""));
             *last = row.start_unix_nanos.max(*last);
         }
     }
@@ -165,7 +157,7 @@ pub(super) fn fold<'a>(observed: &'a Observed, times: &[Table<'_>], mut all: Vec
     }
     for &at in order.iter().rev() {
         let is_failed_call =
-            |one: &Evidence<'_>| one.effect.measure == Measure::Error && !one.effect.fact.service.is_empty();
+            |one: &Evidence<'_>| one.effect.measure == Measure::Error && !one.effect.fact.peer().is_empty();
         let explains = |other: &&usize| {
             let (one, error) = (&all[at], &all[**other]);
             // Of two errors, one follows only from a lowered timeout or from a failed call of its own service.

@@ -117,8 +117,8 @@ impl<'a> Timeline<'a> {
             };
             total.add(*is_hit);
             let facts = all.values_of(request).iter().map(|(fact, _)| &all.facts[*fact]);
-            for fact in facts.filter(|fact| fact.measure == Measure::Place) {
-                counts.entry((&fact.name, &fact.detail)).or_default().add(*is_hit);
+            for fact in facts.filter(|fact| fact.measure() == Measure::Place) {
+                counts.entry((fact.name(), fact.detail())).or_default().add(*is_hit);
             }
         }
         let (mut found, mut best_p) = (Confinement::default(), f64::INFINITY);

@@ -7,11 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conventions::{is_generic_name, peer_name};
 use hashbrown::HashMap;
-use model::{SpanId, TraceId};
 use query::links::SpanRef;
 
-use crate::extract::Sums;
-use crate::facts::{DATABASE, Fact, Measure, NO_ADDRESS, REMOTE, Request, Requests};
+use crate::facts::{Fact, Measure, NO_ADDRESS, PeerKind, Request, Requests, Sums};
 
 /// The links of each stratum whose other ends are looked up.
 const LINKS_MAX: usize = 400;
@@ -35,13 +33,16 @@ impl Peers {
 }
 
 fn linked_span(fact: &Fact) -> Option<SpanRef> {
-    TraceId::parse_hex(&fact.service).zip(SpanId::parse_hex(&fact.name))
+    match fact {
+        Fact::Link { span, .. } => Some(*span),
+        _ => None,
+    }
 }
 
 /// An even sample of the spans that consumers link to. Those with the smallest ids are in few row groups.
 pub(super) fn linked_spans(all: &Requests) -> Vec<SpanRef> {
     let mut strata: BTreeMap<u8, BTreeSet<SpanRef>> = BTreeMap::new();
-    if all.facts.entries.iter().any(|fact| fact.measure == Measure::Link) {
+    if all.facts.entries.iter().any(|fact| fact.measure() == Measure::Link) {
         for row in &all.rows {
             let links = all
                 .facts_of(row, Measure::Link)
@@ -66,7 +67,7 @@ struct AddressBook<'a> {
 
 impl<'a> AddressBook<'a> {
     fn of(all: &'a Requests) -> Self {
-        let is_address = Vec::from_iter(all.facts.entries.iter().map(|fact| fact.measure == Measure::Address));
+        let is_address = Vec::from_iter(all.facts.entries.iter().map(|fact| fact.measure() == Measure::Address));
         let mut seen = hashbrown::HashSet::new();
         for row in &all.rows {
             let addresses = all.values_of(row).iter().filter(|(fact, _)| is_address[*fact as usize]);
@@ -76,7 +77,7 @@ impl<'a> AddressBook<'a> {
         for (fact, operation) in seen {
             let operation = &all.operations[operation];
             callees
-                .entry(&*all.facts[fact].detail)
+                .entry(all.facts[fact].detail())
                 .or_default()
                 .insert((&*operation.caller, &*operation.service));
         }
@@ -86,10 +87,10 @@ impl<'a> AddressBook<'a> {
             .facts
             .entries
             .iter()
-            .filter(|fact| fact.measure == Measure::RoundTrip)
+            .filter(|fact| fact.measure() == Measure::RoundTrip)
         {
-            if services.contains(&*fact.detail) && !is_generic_name(&fact.name) {
-                methods.entry(&*fact.name).or_default().insert(&*fact.detail);
+            if services.contains(fact.peer()) && !is_generic_name(fact.name()) {
+                methods.entry(fact.name()).or_default().insert(fact.peer());
             }
         }
         Self {
@@ -148,38 +149,46 @@ pub(super) fn resolve(all: &Requests, ends: &BTreeMap<SpanRef, u64>) -> (Request
         operations: all.operations.clone(),
         ..Requests::default()
     };
-    let own = requests.facts.intern(&Fact::of_request(Measure::Own));
+    let own = requests.facts.intern(&Fact::Own);
     let mut resolve = |caller: &str, fact: &Fact| {
         let mut resolved = fact.clone();
-        let is_traced = book.callees.contains_key(&*fact.detail);
-        match fact.measure {
-            Measure::Time if is_traced => return Resolved::CalleeTime,
-            Measure::Link => {
-                let lag = requests.facts.intern(&Fact::new(Measure::Lag, "", "", &fact.detail));
-                let end = linked_span(fact).and_then(|span| ends.get(&span));
-                return end.map_or(Resolved::Dropped, |end| Resolved::Wait(lag, *end));
+        let is_traced = book.callees.contains_key(fact.peer());
+        match &mut resolved {
+            Fact::Time(_) if is_traced => return Resolved::CalleeTime,
+            Fact::Link { span, queue } => {
+                let lag = requests.facts.intern(&Fact::Lag { queue: queue.clone() });
+                return ends
+                    .get(&*span)
+                    .map_or(Resolved::Dropped, |end| Resolved::Wait(lag, *end));
             }
-            Measure::Error if fact.service == NO_ADDRESS => {
-                book.peer_of_method(&fact.name).clone_into(&mut resolved.service)
+            Fact::Error { spans, .. } if spans.peer == NO_ADDRESS => {
+                book.peer_of_method(fact.name()).clone_into(&mut spans.peer)
             }
-            Measure::Failure if fact.service.is_empty() => {
-                book.peer_of_method(&fact.name).clone_into(&mut resolved.service)
+            Fact::Failure { spans, .. } if spans.peer.is_empty() => {
+                book.peer_of_method(fact.name()).clone_into(&mut spans.peer)
             }
-            Measure::Error | Measure::Failure => book.peer(caller, &fact.service).clone_into(&mut resolved.service),
-            Measure::Time | Measure::Calls | Measure::Retries | Measure::RoundTrip => {
-                let peer = book.peer(caller, &fact.detail);
+            Fact::Error { spans, .. } | Fact::Failure { spans, .. } => {
+                book.peer(caller, fact.peer()).clone_into(&mut spans.peer)
+            }
+            Fact::Time(spans) | Fact::Calls(spans) | Fact::Retries(spans) | Fact::RoundTrip { spans, .. } => {
+                let peer = book.peer(caller, fact.peer());
                 let is_service = book.services.contains(peer);
                 // Behind a proxy for several services, the callee of an unanswered call is unknown.
-                resolved.detail = if is_traced && !is_service { "" } else { peer }.to_owned();
-                match &*fact.service {
-                    DATABASE => drop(peers.databases.insert(peer.to_owned())),
-                    REMOTE if !is_traced && !is_service => drop(peers.outside.insert(peer.to_owned())),
+                spans.peer = if is_traced && !is_service { "" } else { peer }.to_owned();
+                match fact {
+                    Fact::RoundTrip {
+                        kind: PeerKind::Database,
+                        ..
+                    } => drop(peers.databases.insert(peer.to_owned())),
+                    Fact::RoundTrip {
+                        kind: PeerKind::Remote, ..
+                    } if !is_traced && !is_service => drop(peers.outside.insert(peer.to_owned())),
                     _ => {}
                 }
             }
             _ => {}
         }
-        Resolved::Fact(requests.facts.intern(&resolved), fact.measure)
+        Resolved::Fact(requests.facts.intern(&resolved), fact.measure())
     };
     let (mut known, mut sums, mut rows) = (HashMap::new(), Sums::new(), Vec::with_capacity(all.rows.len()));
     for row in &all.rows {

@@ -58,7 +58,7 @@ pub(super) fn causes(
                 && effect.difference.table.operation.name == cause.operation
         };
         if let Some(model) = other_models(effects).find(is_own) {
-            cause.message += &format!("; the model is now {}", model.fact.detail);
+            cause.message += &format!("; the model is now {}", model.fact.detail());
         }
     }
     causes
@@ -183,10 +183,10 @@ fn cause(observed: &Observed, suspect: &Suspect<'_>, windows: Windows, rules: &R
         let has_tried = || {
             requests
                 .facts_of(row, Measure::Failure)
-                .any(|(fact, _)| fact.service == service)
+                .any(|(fact, _)| fact.peer() == service)
                 || requests
                     .facts_of(row, Measure::RoundTrip)
-                    .any(|(fact, _)| fact.detail == service)
+                    .any(|(fact, _)| fact.peer() == service)
         };
         operation.service == service || operation == effect.difference.table.operation || has_tried()
     };
@@ -236,10 +236,10 @@ fn cause(observed: &Observed, suspect: &Suspect<'_>, windows: Windows, rules: &R
         effects: others.take(EFFECTS_MAX).map(|effect| symptom(effect, rules)).collect(),
         release,
         clue: Some(Clue::of(effect).with_load([windows.old, during].map(load))),
-        error: Some(&effect.fact.detail)
+        error: Some(effect.fact.detail())
             .filter(|_| effect.measure == Measure::Error)
-            .cloned()
-            .unwrap_or_default(),
+            .unwrap_or_default()
+            .to_owned(),
         impact: suspect.impact,
         course,
         ..Cause::default()
@@ -271,7 +271,7 @@ fn examples(requests: &Requests, effect: &Effect<'_>, typical: Sides<String>) ->
         let mut routes = requests.facts_of(roots[&row.trace], Measure::Route);
         (
             roots[&row.trace].operation,
-            routes.find(|(fact, _)| fact.name.is_empty()).map(|(fact, _)| fact),
+            routes.find(|(fact, _)| fact.name().is_empty()).map(|(fact, _)| fact),
         )
     };
     let (table, wanted) = (effect.difference.table, endpoint(affected));
@@ -290,15 +290,15 @@ fn examples(requests: &Requests, effect: &Effect<'_>, typical: Sides<String>) ->
 fn message(requests: &Requests, lead: &Evidence<'_>, service: &str) -> (String, Option<[f64; 2]>) {
     let (effect, own) = (lead.effect, lead.service);
     let (fact, operation) = (effect.fact, short(&effect.difference.table.operation.name));
-    let (span, [old, new]) = (short(&fact.name), [effect.old, effect.new].map(number));
+    let (span, [old, new]) = (short(fact.name()), [effect.old, effect.new].map(number));
     let percents = [effect.old, effect.new].map(|share| number(share * 100.0));
     let shares = format!("{} % of requests instead of {} %", percents[1], percents[0]);
-    let reason = match fact.detail.is_empty() {
+    let reason = match fact.detail().is_empty() {
         true => String::new(),
-        false => format!(": {}", fact.detail),
+        false => format!(": {}", fact.detail()),
     };
     if let Some([timeout, usual]) = lead.timeout.map(|millis| millis.map(number)) {
-        let calls = format!("calls to {}, which usually take {usual} ms", fact.service);
+        let calls = format!("calls to {}, which usually take {usual} ms", fact.peer());
         return (
             format!("{own} has a new timeout of {timeout} ms for {calls}; they fail in {shares}{reason}"),
             None,
@@ -309,7 +309,7 @@ fn message(requests: &Requests, lead: &Evidence<'_>, service: &str) -> (String, 
             let millis = [effect.old, longest_lag(requests, effect)];
             let ([old, new], queue) = (
                 millis.map(|millis| number(millis / 1e3)),
-                format!("the queue {}", fact.detail),
+                format!("the queue {}", fact.detail()),
             );
             let message = format!(
                 "messages wait up to {new} s instead of {old} in {} before {service} begins {operation}",
@@ -342,7 +342,7 @@ fn message(requests: &Requests, lead: &Evidence<'_>, service: &str) -> (String, 
         Measure::Steps => format!("{service} calls a model {new} times instead of {old} for {operation}"),
         Measure::Tokens => format!(
             "{service} uses {new} {} tokens instead of {old} for {operation}",
-            fact.detail
+            fact.detail()
         ),
         Measure::Calls => {
             let [before, after] = effect.durations.map(number);

@@ -1,13 +1,14 @@
 //! How each request arrives: by a call to an address, from outside, or as a message that has waited.
 
+use model::{SpanId, TraceId};
 use query::Result;
 use query::source::ColumnRef;
 use query::trace_reader::Groups;
 
 use super::Extraction;
-use super::measure::{CONSUMER, PRODUCER, SERVER, is_call, millis};
+use super::columns::{CONSUMER, PRODUCER, SERVER, is_call, millis};
 use super::targets::Target;
-use crate::facts::{Fact, MESSAGE, Measure, REQUEST, text};
+use crate::facts::{Fact, text};
 
 impl Extraction<'_> {
     /// The row of the span that called a request and waits for it.
@@ -40,8 +41,8 @@ impl Extraction<'_> {
             .reader
             .group(&[ColumnRef::LinkTraceId, ColumnRef::LinkSpanId], &linking)?;
 
-        let queued = facts.intern(&Fact::of_request(Measure::Queued));
-        let entry = facts.intern(&Fact::new(Measure::Entry, "", REQUEST, ""));
+        let queued = facts.intern(&Fact::Queued);
+        let entry = facts.intern(&Fact::Entry { queue: None });
         let (mut found, mut addresses) = (Vec::new(), vec![None; targets.len()]);
         let target_of = |row: u32| targets.get(groups.of_row[row as usize] as usize);
         for (request, &row) in firsts.iter().enumerate() {
@@ -51,28 +52,31 @@ impl Extraction<'_> {
                 found.push((request, queued, lead as f32 / 1e6));
                 if let Some(Target { address, .. }) = target_of(call).filter(|target| !target.address.is_empty()) {
                     let known = &mut addresses[groups.of_row[call as usize] as usize];
-                    let fact = known.get_or_insert_with(|| facts.intern(&Fact::new(Measure::Address, "", "", address)));
+                    let fact = known.get_or_insert_with(|| facts.intern(&Fact::Address(address.clone())));
                     found.push((request, *fact, 1.0));
                 }
             } else if kind == CONSUMER || sender.is_some() {
                 let mut queues = [Some(row), sender]
                     .into_iter()
                     .filter_map(|row| Some(&*target_of(row?)?.queue));
-                let queue = queues.find(|queue| !queue.is_empty()).unwrap_or_default();
-                let mut add = |measure, trace: &str, name: &str, value| {
-                    found.push((request, facts.intern(&Fact::new(measure, trace, name, queue)), value));
-                };
-                add(Measure::Entry, "", MESSAGE, 1.0);
+                let queue = queues.find(|queue| !queue.is_empty()).unwrap_or_default().to_owned();
+                let mut add = |fact: Fact, value: f32| found.push((request, facts.intern(&fact), value));
+                add(
+                    Fact::Entry {
+                        queue: Some(queue.clone()),
+                    },
+                    1.0,
+                );
                 if let Some(sender) = sender.map(|sender| sender as usize) {
                     let sent = self.starts[sender].saturating_add(durations[sender]);
-                    add(Measure::Lag, "", "", millis(start.saturating_sub(sent)));
-                } else if let Some(link) = links
+                    add(Fact::Lag { queue }, millis(start.saturating_sub(sent)));
+                } else if let Some(span) = links
                     .values
                     .get(links.of_row[row as usize] as usize)
-                    .filter(|link| !text(&link[0]).is_empty())
+                    .and_then(|link| TraceId::parse_hex(&text(&link[0])).zip(SpanId::parse_hex(&text(&link[1]))))
                 {
                     let offset = start.saturating_sub(self.found.requests.rows[request].start_unix_nanos);
-                    add(Measure::Link, &text(&link[0]), &text(&link[1]), millis(offset));
+                    add(Fact::Link { span, queue }, millis(offset));
                 }
             } else if kind == SERVER && self.parents[request].is_none() {
                 found.push((request, entry, 1.0));

@@ -13,10 +13,10 @@ use query::source::ColumnRef;
 use query::trace_reader::{Groups, TreeNode};
 use query::value::Static;
 
-use super::measure::{STATUS_ERROR, columns, is_call, of_span, statement};
+use super::columns::{STATUS_ERROR, columns, is_call, of_span, statement};
 use super::targets::Target;
 use super::{Extraction, Grain};
-use crate::facts::{Fact, Measure, NO_ADDRESS, first_text, text};
+use crate::facts::{Fact, NO_ADDRESS, Spans, first_text, text};
 use crate::templates::without_numbers;
 
 /// The errors of some failed spans.
@@ -156,14 +156,13 @@ impl Extraction<'_> {
                     let of_part = of_this(part).and_then(|part| errors.of(part));
                     let error = of_part.filter(|_| error.template.is_empty()).unwrap_or(error);
                     let group = &groups.values[groups.of_row[row as usize] as usize];
-                    let service = match (grain, of_this(callee)) {
-                        (Grain::Trace, _) => text(&group[0]),
+                    let peer = match (grain, of_this(callee)) {
                         (Grain::Service, _) if !is_call(self.kinds[row as usize]) => String::new(),
                         (Grain::Service, Some(callee)) => self.pod(callee).1.service.clone(),
                         (Grain::Service, None) => Some(Target::of(group).address)
                             .filter(|address| !address.is_empty())
                             .unwrap_or(NO_ADDRESS.to_owned()),
-                        (Grain::Rollout, _) => String::new(),
+                        (Grain::Rollout | Grain::Trace, _) => String::new(),
                     };
                     let name = text(&group[1]);
                     // In some dialects the spans of all tools have one name.
@@ -173,14 +172,29 @@ impl Extraction<'_> {
                         }
                         _ => error.to_owned(),
                     };
-                    facts.push((
-                        request,
-                        Fact::new(Measure::Error, &service, &name, &with_tool(&error.template)),
-                    ));
+                    let service = if grain == Grain::Trace {
+                        text(&group[0])
+                    } else {
+                        String::new()
+                    };
+                    let (spans, message) = (
+                        Spans {
+                            service,
+                            name: name.clone(),
+                            peer,
+                        },
+                        with_tool(&error.template),
+                    );
+                    facts.push((request, Fact::Error { spans, message }));
                     if !error.example.is_empty() {
+                        let (statement, message) = (error.statement.clone(), with_tool(&error.example));
                         facts.push((
                             request,
-                            Fact::new(Measure::Example, &error.statement, &name, &with_tool(&error.example)),
+                            Fact::Example {
+                                statement,
+                                name,
+                                message,
+                            },
                         ));
                     }
                 }
@@ -189,7 +203,7 @@ impl Extraction<'_> {
                 }
             }
             if has_failed(spans[0].row) {
-                facts.push((request, Fact::of_request(Measure::Failed)));
+                facts.push((request, Fact::Failed));
             }
         }
         for (request, fact) in facts {

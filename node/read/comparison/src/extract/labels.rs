@@ -12,8 +12,8 @@ use query::trace_reader::Groups;
 use query::value::Static;
 
 use super::Extraction;
-use super::measure::of_span;
-use crate::facts::{Fact, Measure, PLACES, TEXT_BYTES_MAX, text};
+use super::columns::of_span;
+use crate::facts::{Fact, PLACES, TEXT_BYTES_MAX, text};
 use crate::templates::without_numbers;
 
 /// The maximum number of span attributes, and of resource attributes, that a selection reads in one chunk.
@@ -42,10 +42,13 @@ const VARIANTS: [&str; 3] = [
 const ROUTE_SEGMENTS: usize = 3;
 
 impl Extraction<'_> {
-    /// Adds a `Route` fact to the requests whose name is generic. `names` groups the rows by service and name first.
-    pub(super) fn add_routes(&mut self, names: &Groups, by_request: &mut [Vec<u32>]) -> Result<()> {
-        let is_generic = |values: &Vec<Static>| is_generic_name(&text(&values[1]));
-        let is_generic: Vec<bool> = names.values.iter().map(is_generic).collect();
+    /// Adds a `Path` fact to the requests whose name is generic. `is_generic` has an entry for each group of `names`.
+    pub(super) fn add_routes(
+        &mut self,
+        names: &Groups,
+        is_generic: &[bool],
+        by_request: &mut [Vec<u32>],
+    ) -> Result<()> {
         let firsts = self.extents.iter().map(|extent| self.spans[extent.start].row);
         let mut rows: Vec<u32> = firsts.clone().collect();
         rows.retain(|row| is_generic[names.of_row[*row as usize] as usize]);
@@ -54,7 +57,7 @@ impl Extraction<'_> {
         let route = |values: &Vec<Static>| {
             let path = values.iter().map(text).find(|path| !is_generic_name(path))?;
             let segments = path.split('?').next()?.split_inclusive('/').take(1 + ROUTE_SEGMENTS);
-            let fact = Fact::new(Measure::Route, "", "", &without_numbers(&segments.collect::<String>()));
+            let fact = Fact::Path(without_numbers(&segments.collect::<String>()));
             Some(self.found.requests.facts.intern(&fact))
         };
         let routes: Vec<Option<u32>> = groups.values.iter().map(route).collect();
@@ -74,13 +77,13 @@ impl Extraction<'_> {
             let (resource, machine) = (self.resources[row] as usize, machines.of_row[row] as usize);
             let places: &mut Vec<u32> = known.entry((resource, machine)).or_insert_with(|| {
                 let (pod, machine) = (&self.pods[resource].1, &machines.values[machine]);
-                let values = [&pod.name, &text(&machine[0]), &text(&machine[1]), pod.label()];
+                let values: [&str; 4] = [&pod.name, &text(&machine[0]), &text(&machine[1]), pod.label()];
                 let places = PLACES.into_iter().zip(values).filter(|(_, value)| !value.is_empty());
-                let intern = |(key, value)| {
-                    self.found
-                        .requests
-                        .facts
-                        .intern(&Fact::new(Measure::Place, "", key, value))
+                let intern = |(key, value): (&str, &str)| {
+                    self.found.requests.facts.intern(&Fact::Place {
+                        key: key.to_owned(),
+                        value: value.to_owned(),
+                    })
                 };
                 places.map(intern).collect()
             });
@@ -135,12 +138,7 @@ impl Extraction<'_> {
                     let detail = value.to_string();
                     let is_plain = matches!(value, Static::Str(_) | Static::Int(_) | Static::Bool(_))
                         && detail.len() <= TEXT_BYTES_MAX;
-                    let fact = Fact {
-                        measure: Measure::Attribute,
-                        service: String::new(),
-                        name: name.clone(),
-                        detail,
-                    };
+                    let fact = Fact::attribute(&name, &detail);
                     is_plain.then(|| self.found.requests.facts.intern(&fact))
                 };
                 let facts: Vec<Option<u32>> = values.iter().map(fact).collect();
@@ -181,7 +179,7 @@ impl Extraction<'_> {
                 let variants = outcomes.iter().filter_map(|by_row| by_row.get(&row));
                 let variants = { variants }.find(|variants| variants.len() == flags.len());
                 for (flag, variant) in flags.iter().zip(variants.into_iter().flatten()) {
-                    let fact = Fact::new(Measure::Attribute, "", &format!("feature_flag.{flag}"), variant);
+                    let fact = Fact::attribute(&format!("feature_flag.{flag}"), variant);
                     by_request[request_of_row[row as usize] as usize].push(self.found.requests.facts.intern(&fact));
                 }
             }
@@ -222,9 +220,7 @@ impl Extraction<'_> {
                     ),
                     false => vec![(&***key, &*value)],
                 };
-                let facts = pairs
-                    .into_iter()
-                    .map(|(key, value)| Fact::new(Measure::Attribute, "", key, value));
+                let facts = pairs.into_iter().map(|(key, value)| Fact::attribute(key, value));
                 Vec::from_iter(facts.map(|fact| self.found.requests.facts.intern(&fact)))
             };
             let facts: Vec<Vec<u32>> = values.iter().map(facts).collect();

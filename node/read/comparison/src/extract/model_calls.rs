@@ -6,7 +6,7 @@ use query::Result;
 use query::value::Static;
 
 use super::{Extraction, Grain};
-use crate::facts::{Fact, Measure};
+use crate::facts::Fact;
 
 impl Extraction<'_> {
     /// Returns a request, a fact and a part of its value, ascending by request. The models are added to `by_request`, but for
@@ -16,12 +16,8 @@ impl Extraction<'_> {
         if steps.is_empty() {
             return Ok(values);
         }
-        let measures = [
-            (Measure::Steps, "model"),
-            (Measure::Tokens, "input"),
-            (Measure::Tokens, "output"),
-        ];
-        let facts = measures.map(|(measure, kind)| self.found.requests.facts.intern(&Fact::new(measure, "", "", kind)));
+        let facts =
+            [Fact::Steps, Fact::InputTokens, Fact::OutputTokens].map(|fact| self.found.requests.facts.intern(&fact));
         for (request, extent) in self.extents.iter().enumerate() {
             let spans = &self.spans[extent.clone()];
             for span in spans {
@@ -33,12 +29,7 @@ impl Extraction<'_> {
                 values.extend(counts.filter_map(|(fact, count)| Some((request, fact, count? as f32))));
                 if grain != Grain::Trace {
                     by_request[request].push(*models.entry(&call.model).or_insert_with(|| {
-                        let fact = Fact::new(
-                            Measure::Attribute,
-                            "",
-                            "llm:model",
-                            &Static::str(&call.model).to_string(),
-                        );
+                        let fact = Fact::attribute("llm:model", &Static::str(&call.model).to_string());
                         self.found.requests.facts.intern(&fact)
                     }));
                 }

@@ -7,9 +7,9 @@ use hashbrown::HashMap;
 use query::source::ColumnRef;
 use query::{Result, SearchPlan};
 
-use super::measure::{CONSUMER, Sums};
+use super::columns::CONSUMER;
 use super::{Extraction, Members, name_at};
-use crate::facts::{Measure, Operation, Request};
+use crate::facts::{Measure, Operation, Request, Sums};
 use crate::is_within;
 
 /// A request beside the critical path counts as this part of an awaited one.
@@ -97,7 +97,7 @@ impl Extraction<'_> {
                 sums.from = sums.values.len();
                 for (_, request) in repeats {
                     for &(fact, value) in requests.values_of(request) {
-                        match requests.facts[fact].measure {
+                        match requests.facts[fact].measure() {
                             Measure::Weight => *sums.of(fact) += value.max(WEIGHT_MIN),
                             _ if request.pod != first.pod => {}
                             measure if measure.is_maximum() => sums.raise(fact, value),

@@ -8,8 +8,8 @@ use query::trace_reader::Groups;
 use query::value::Static;
 
 use super::Extraction;
-use super::measure::{CLIENT, columns, of_span};
-use crate::facts::{DATABASE, REMOTE, first_text, text};
+use super::columns::{CLIENT, columns, of_span};
+use crate::facts::{PeerKind, first_text, text};
 
 /// The attributes that describe a peer. All but the last list name it, in this order.
 const LISTS: [&[&str]; 5] = [&PEER, &QUEUE, &conventions::DATABASE, &RPC_SERVICE, &PORT];
@@ -21,15 +21,13 @@ pub(super) fn target_columns() -> impl Iterator<Item = ColumnRef> {
 }
 
 /// The other end of a call. Unknown parts are empty.
-#[derive(Default)]
 pub(super) struct Target {
     /// Never an IP address.
     pub(super) name: String,
     /// The name with its port, or else an IP address.
     pub(super) address: String,
     pub(super) queue: String,
-    /// [`DATABASE`] or [`REMOTE`].
-    pub(super) kind: &'static str,
+    pub(super) kind: PeerKind,
 }
 
 impl Target {
@@ -50,9 +48,9 @@ impl Target {
             address += &format!(":{port}");
         }
         let kind = match first_text(database).is_empty() {
-            false => DATABASE,
-            true if queue.is_empty() && (!port.is_empty() || address.contains(':')) => REMOTE,
-            true => "",
+            false => PeerKind::Database,
+            true if queue.is_empty() && (!port.is_empty() || address.contains(':')) => PeerKind::Remote,
+            true => PeerKind::Unknown,
         };
         Self {
             name,

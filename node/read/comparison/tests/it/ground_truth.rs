@@ -117,7 +117,7 @@ impl Pool {
                 for at in self.draw(&rollout, scenario.service(), &visit) {
                     let (request, begin) = (&self.requests.rows[at], round.values.len());
                     for &(fact, value) in self.requests.values_of(request) {
-                        let is_time = self.requests.facts[fact].measure.is_time();
+                        let is_time = self.requests.facts[fact].measure().is_time();
                         round
                             .values
                             .push((fact, if is_time { value * visit.slowness as f32 } else { value }));

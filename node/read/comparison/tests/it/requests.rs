@@ -23,8 +23,8 @@ fn facts(lines: &str) -> Vec<String> {
         let words = values.iter().map(|(fact, value)| {
             format!(
                 " {:?}({})={value}",
-                fact.measure,
-                [&*fact.name, &fact.detail].join(" ").trim()
+                fact.measure(),
+                [fact.name(), fact.detail()].join(" ").trim()
             )
         });
         let operation = &all.operations[request.operation];
