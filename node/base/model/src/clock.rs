@@ -1,4 +1,4 @@
-//! The injectable clock. `server` provides the system clock; simulations provide their own.
+//! The injectable clock. `process` provides the system clock; simulations provide their own.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -7,7 +7,7 @@
 //! - Raw OTLP bytes are the lossless form of a row. A `Resource`, an `InstrumentationScope`, events and links are kept as
 //!   the bytes they arrived in; [`otlp::write_span`] returns an OTLP span equal, field by field, to the one appended.
 //! - A [`TenantId`] is validated on construction, so it may be used in keys and paths after [`TenantId::path_segment`].
-//! - Nothing here reads a clock; `server` injects a [`Clock`].
+//! - Nothing here reads a clock; `context` injects a [`Clock`].
 //!
 //! Out of scope: HTTP and gRPC messages (`wire`), the log (`wal`), files (`block`), TraceQL (`query`).
 

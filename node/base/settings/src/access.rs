@@ -1,7 +1,7 @@
 //! Access control settings: grants, each with the credential that it requires.
 //!
 //! Owns [`AccessSettings`]; JWT issuers are in [`issuer`]. Settings hold digests of tokens, never tokens. Like limits,
-//! this section is reloaded while the node runs. Grants are enforced by the server (`access`).
+//! this section is reloaded while the node runs. Grants are enforced by the crate `access`.
 
 mod issuer;
 pub(crate) mod slips;

@@ -7,7 +7,7 @@
 //! Invariants: the default budgets, [`PROCESS_BYTES`] and [`UNCOUNTED_PERCENT`] together fit into any limit from
 //! [`MEMORY_LEAST`] on, and each budget is enough for one useful job.
 //!
-//! Out of scope: detecting the limit, which the server does, because nothing here reads the machine.
+//! Out of scope: detecting the limit, which `process` does, because nothing here reads the machine.
 
 use crate::NodeSettings;
 use crate::lifecycle::CompactionSettings;

@@ -2,7 +2,7 @@
 //!
 //! Owns [`StorageSettings`]. Always holds: a secret is never in the settings, only the name of the file that has it,
 //! so the settings can be printed, kept in a ConfigMap and logged. Exactly one of the four sections may be present,
-//! the one that `type` names. Not here: the clients (the server builds them) and the probe of the bucket.
+//! the one that `type` names. Not here: the clients (`object_store_client`) and the probe of the bucket.
 
 use std::path::PathBuf;
 

@@ -91,7 +91,7 @@ pub struct Acknowledged {
     pub bytes: AtomicU64,
 }
 
-/// The metrics of the server.
+/// The metrics of a node.
 #[derive(Debug)]
 pub struct Metrics {
     registry: Mutex<Registry>,

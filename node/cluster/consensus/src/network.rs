@@ -1,6 +1,6 @@
 //! The transport interface between members of a group: opaque bytes in both directions.
 //!
-//! `server` implements [`PeerNetwork`] over TCP, tests in memory and a single node not at all
+//! `peer` implements [`PeerNetwork`] over TCP, tests in memory and a single node not at all
 //! ([`NoPeers`]). It carries [`PeerMessage`]s and knows nothing of Raft. [`client`] adapts it to openraft.
 //!
 //! Requirements on an implementation:
@@ -9,7 +9,7 @@
 //!   requests end.
 //! - Keep [`TrafficClass::Control`] off the connection that carries entries, so that a large append cannot delay a heartbeat.
 //!
-//! Out of scope: authentication and address lookup (`server` looks addresses up in the ring).
+//! Out of scope: authentication and address lookup (`peer`, with the ring's addresses).
 
 mod client;
 

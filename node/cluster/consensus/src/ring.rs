@@ -14,7 +14,7 @@
 //! - Every lease holder has a fencing token that was never issued before.
 //! - Equal states encode to equal bytes; installing a snapshot restores the state exactly.
 //!
-//! Out of scope: choosing the commands (`server`), the catalog's rules ([`catalog`]).
+//! Out of scope: choosing the commands (`datastore`), the catalog's rules ([`catalog`]).
 
 mod clock;
 mod command;

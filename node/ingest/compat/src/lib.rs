@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! spans:    request body ─► Converter ─► OTLP bytes ─► ingest, as if OTLP had been sent
-//! queries:  request ─► plan::Plan (TraceQL and an encoder) ─► the server runs it ─► response in the caller's format
+//! queries:  request ─► plan::Plan (TraceQL and an encoder) ─► `ports` runs it ─► response in the caller's format
 //! ```
 //!
 //! Invariants:
@@ -12,7 +12,7 @@
 //!   size it was given. Nothing is allocated because of a length that the input claims.
 //!
 //! Out of scope: invalid ids, invalid UTF-8, missing start times and tenants' limits (`wire::ingest` handles them for all
-//! protocols); sockets, credentials and status codes (`server`).
+//! protocols); sockets, credentials and status codes (`ports`).
 
 mod dependencies;
 #[doc(hidden)]

@@ -1,7 +1,7 @@
 //! A request to Zipkin's or Jaeger's query API, and the [`Plan`] that serves it.
 //!
 //! A plan names the TraceQL queries to run and carries the function that encodes their results, so each route is defined in one
-//! place and the server has one executor for all of them. Tenants, limits and deadlines are handled by the executor.
+//! place and `ports` has one executor for all of them. Tenants, limits and deadlines are handled by the executor.
 
 use std::collections::BTreeMap;
 use std::fmt;

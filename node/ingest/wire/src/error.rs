@@ -1,6 +1,6 @@
 //! Errors in incoming bytes, classified by the action that the sender should take.
 //!
-//! `server` derives HTTP status, gRPC code and metric label from [`Kind`], in one place.
+//! `api_error` derives HTTP status, gRPC code and metric label from [`Kind`], in one place.
 
 use model::proto::Malformed;
 

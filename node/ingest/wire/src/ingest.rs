@@ -10,7 +10,7 @@
 //! length and are not zero. Of a key that was sent twice it has the last value ([`repeated_keys`]).
 //! Downstream crates rely on this and do not check again.
 //!
-//! Out of scope: decompression ([`crate::inflate`]), JSON ([`crate::json`]), rates and quotas (`server`).
+//! Out of scope: decompression ([`crate::inflate`]), JSON ([`crate::json`]), rates and quotas (`datastore`).
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

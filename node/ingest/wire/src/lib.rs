@@ -11,7 +11,7 @@
 //! - A request is read completely before any of it is accepted: a malformed request is refused entirely.
 //! - Arbitrary bytes never panic, and never allocate more than a small multiple of their size plus a constant.
 //!
-//! Out of scope: sockets, calls, routes and responses to exporters (`server`), the span model (`model`), the log itself
+//! Out of scope: sockets, calls, routes and responses to exporters (`ports`), the span model (`model`), the log itself
 //! (`wal`).
 
 pub mod assemble;

@@ -4,7 +4,7 @@
 //! sent requests: to split a request that was too large, to downgrade a 2.0 request to 1.0, and in tests. Field numbers
 //! are those of the specifications; exemplars and native histograms of 1.0 are Prometheus's own.
 //!
-//! Out of scope: HTTP, and scheduling (`server`).
+//! Out of scope: HTTP, and scheduling (the crate `remote_write`).
 
 mod writer;
 

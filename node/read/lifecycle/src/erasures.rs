@@ -1,6 +1,6 @@
 //! One node's erasure state: the traces that it hides, and the progress of their physical deletion.
 //!
-//! The scanner writes the findings, the eraser the state of the bucket, and the server the state of the log. Queries
+//! The scanner writes the findings, the eraser the state of the bucket, and `datastore` the state of the log. Queries
 //! and `/status` read them.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -19,7 +19,7 @@
 //!   block that is not thinned.
 //! - Erasure is reported as done only when no object and no log holds a matched span.
 //!
-//! Out of scope: deleting blocks past their retention (`shard::retention`), timers and the log's files (`server`).
+//! Out of scope: deleting blocks past their retention (`shard::retention`), timers and the log's files (`datastore`).
 
 mod eraser;
 mod erasures;

@@ -1,6 +1,6 @@
 //! Search results as plain data: traces with their spansets, their order, and how they merge.
 //!
-//! The API (`server`) turns these into Tempo's JSON and protobuf. All results are self-contained and owned, so that
+//! The API (`ports`) turns these into Tempo's JSON and protobuf. All results are self-contained and owned, so that
 //! they can be sent between nodes.
 //!
 //! Invariants: spansets of a trace are ordered by their group values; spans of a spanset are ordered by start, then

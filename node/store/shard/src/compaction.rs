@@ -20,7 +20,7 @@
 //! - A merge holds a bounded part of its inputs in memory, whatever their size.
 //! - A failed merge is retried with backoff, and one damaged block does not keep its neighbours from being merged.
 //!
-//! Out of scope: how blocks are merged ([`block::merge()`]), when and on which node compaction runs (`server`).
+//! Out of scope: how blocks are merged ([`block::merge()`]), when and on which node compaction runs (`datastore`).
 
 mod backoff;
 mod compactor;

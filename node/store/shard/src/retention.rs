@@ -15,7 +15,7 @@
 //!   [`Command::ForgetObject`] repeats the deletion, which does no harm.
 //!
 //! Out of scope: objects that never entered the catalog ([`crate::garbage_collector`]), each tenant's retention period
-//! (`server` passes it in).
+//! (`datastore` passes it in).
 
 pub mod budget;
 pub mod deletion;

@@ -1,5 +1,5 @@
 //! Cluster time, also called the ring's time: wall time as its leader stamps it on every command, forced to never go
-//! backwards. The leader keeps any single wrong clock from affecting it (`server`).
+//! backwards. The leader keeps any single wrong clock from affecting it (`datastore`).
 
 use catalog::RingTime;
 

@@ -17,7 +17,7 @@ pub enum Oversize {
     Reject,
 }
 
-/// The limits of one tenant at one moment. Plain data: `server` fills it from settings and clock.
+/// The limits of one tenant at one moment. Plain data: `datastore` fills it from settings and clock.
 ///
 /// All maxima are inclusive.
 #[derive(Debug, Clone, PartialEq, Eq)]
