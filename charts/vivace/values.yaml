@@ -68,6 +68,8 @@ serviceAccount:
 leaderElection: true
 logLevel: info,kube_runtime=warn,kube_client=warn
 logFormat: json
+# OTLP/HTTP receiver for traces of the operator's reconciliations, such as http://collector.monitoring:4318.
+selfTracingEndpoint: ""
 
 resources:
   requests: {cpu: 50m, memory: 64Mi}

@@ -40,7 +40,7 @@ struct ResponseTimeout<S>(S);
 
 impl<S> Service<Request<Body>> for ResponseTimeout<S>
 where
-    S: Service<Request<Body>, Error: Into<BoxError>, Future: Send + 'static>,
+    S: Service<Request<Body>, Response: 'static, Error: Into<BoxError>, Future: Send + 'static>,
 {
     type Response = S::Response;
     type Error = BoxError;
@@ -52,15 +52,19 @@ where
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let is_watch = request.uri().query().is_some_and(|query| query.contains("watch=true"));
+        let method = request.method().clone();
         let response = self.0.call(request).map(|response| response.map_err(Into::into));
         if is_watch {
             return response.boxed();
         }
-        let within = tokio::time::timeout(RESPONSE_TIMEOUT, response);
+        let within = tokio::time::timeout(RESPONSE_TIMEOUT, response.boxed());
         let late = || BoxError::from(format!("the API server did not answer within {RESPONSE_TIMEOUT:?}"));
-        within
-            .map(move |response| response.unwrap_or_else(|_| Err(late())))
-            .boxed()
+        // The client's buffer makes the call on its own task, and the reconciliation polls this future.
+        Box::pin(async move {
+            // The path is left out, because it may name a tenant.
+            let span = self_tracing::Span::client("kubernetes").with_name("http.request.method", method);
+            span.record(within.await.unwrap_or_else(|_| Err(late())))
+        })
     }
 }
 

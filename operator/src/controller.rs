@@ -28,6 +28,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 use kube::api::{Api, Patch};
 use kube::runtime::controller::Action;
+use self_tracing::Span;
 use serde_json::json;
 
 use crate::api::patch_params;
@@ -107,8 +108,11 @@ const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 /// there.
 pub async fn reconcile(resource: Arc<TracingCluster>, context: Arc<Context>) -> Result<Action, ReconcileError> {
     let run = Box::pin(reconcile_resource(resource.clone(), context.clone()));
-    let ended = tokio::time::timeout(RUN_TIMEOUT, run).await;
-    let error = match ended.unwrap_or(Err(ReconcileError::TimedOut)) {
+    let span = Span::root("reconcile")
+        .with_name("k8s.namespace.name", resource.namespace().unwrap_or_default())
+        .with_name("vivace.cluster", resource.name_any());
+    let ended = tokio::time::timeout(RUN_TIMEOUT, span.run(run)).await;
+    let error = match span.record(ended.unwrap_or(Err(ReconcileError::TimedOut))) {
         Err(error) => error,
         done => return done,
     };
@@ -168,7 +172,7 @@ async fn reconcile_cluster(
     if !slips.is_empty() {
         return Err(ReconcileError::Invalid(slips.into_iter().map(Problem::from).collect()));
     }
-    let mut observed = match Box::pin(observe(context, resource, Timestamp::now())).await {
+    let mut observed = match step("observe", observe(context, resource, Timestamp::now())).await {
         Err(ObserveError::Taken(secret)) if is_new => return Err(name_conflict(&[secret])),
         observed => observed?,
     };
@@ -205,7 +209,7 @@ async fn reconcile_held(
         let Some(resource) = last_valid::resource(written, takes_changes) else {
             break;
         };
-        let mut observed = Box::pin(observe(context, &resource, Timestamp::now())).await?;
+        let mut observed = step("observe", observe(context, &resource, Timestamp::now())).await?;
         // A cluster that runs on its prefix is not displaced by another one's spec.
         observed
             .lookups
@@ -232,19 +236,28 @@ async fn converge(
     cluster: &Cluster,
     observed: &mut Observed,
 ) -> Result<Action, ReconcileError> {
-    Box::pin(observe::complete(context, resource, cluster, observed)).await?;
+    step(
+        "observe references",
+        observe::complete(context, resource, cluster, observed),
+    )
+    .await?;
     let plan = plan(cluster, observed, &mut Token::random).map_err(ReconcileError::Invalid)?;
-    let applied = apply(context, &plan).await?;
+    let applied = step("apply", apply(context, &plan)).await?;
     let status = status::after_apply(resource, &plan, &applied);
-    if !write_status(context, api, resource, status).await? {
+    if !step("status", write_status(context, api, resource, status)).await? {
         return Ok(Action::requeue(REQUEUE_CONFLICT));
     }
     let tenants = write_tenant_statuses(context, &plan, &applied).await;
     if let Some(action) = &plan.decision.action {
-        perform(context, api, &plan, action).await?;
+        step("action", perform(context, api, &plan, action)).await?;
     }
     tenants.map_err(ReconcileError::Tenant)?;
     Ok(Action::requeue(requeue_after(&plan, &applied)))
+}
+
+/// Runs a step in a span of its own. Its future is large, and therefore boxed.
+fn step<F: Future>(name: &'static str, work: F) -> impl Future<Output = F::Output> {
+    Span::child(name).run(Box::pin(work))
 }
 
 /// Performs the action and records its outcome in the operation's lock.

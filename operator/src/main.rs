@@ -74,6 +74,9 @@ struct Args {
     /// text or json
     #[arg(long, env = "VIVACE_LOG_FORMAT", default_value = "text", value_parser = ["text", "json"])]
     log_format: String,
+    /// OTLP/HTTP receiver for traces of the operator's reconciliations
+    #[arg(long, env = "VIVACE_SELF_TRACING_ENDPOINT", value_name = "URL")]
+    self_tracing_endpoint: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -93,6 +96,9 @@ async fn is_openshift(client: &kube::Client) -> Result<bool, kube::Error> {
 async fn main() -> anyhow::Result<()> {
     let args = Args::parse();
     log(&args);
+    let endpoint = args.self_tracing_endpoint.as_deref();
+    let installed = endpoint.map(|endpoint| self_tracing::install(endpoint, "vivace-operator", &args.identity));
+    let _self_tracing = installed.transpose().context("--self-tracing-endpoint")?;
     let config = Config::infer()
         .await
         .context("cannot configure the Kubernetes client")?;

@@ -45,6 +45,10 @@ spec:
               value: {{ .Values.logLevel | quote }}
             - name: VIVACE_LOG_FORMAT
               value: {{ .Values.logFormat }}
+            {{- with .Values.selfTracingEndpoint }}
+            - name: VIVACE_SELF_TRACING_ENDPOINT
+              value: {{ . | quote }}
+            {{- end }}
             {{- with .Values.watchNamespaces }}
             - name: WATCH_NAMESPACES
               value: {{ join "," . | quote }}

@@ -29,6 +29,8 @@ pub struct ControlPlane {
     /// The API server's CA file, for other kubeconfigs.
     pub ca: PathBuf,
     pub release: Release,
+    /// Further flags of the operators that start from now on.
+    pub operator_flags: Vec<String>,
     processes: Vec<Process>,
 }
 
@@ -213,6 +215,7 @@ impl ControlPlane {
             kube,
             ca,
             release,
+            operator_flags: Vec::new(),
             processes,
         })
     }
@@ -272,6 +275,7 @@ impl ControlPlane {
             .env("POD_NAMESPACE", namespace)
             .env("POD_NAME", name)
             .args(["--listen", "127.0.0.1:0", "--node-image", "vivace"]);
+        command.args(&self.operator_flags);
         if !watched.is_empty() {
             command.env("WATCH_NAMESPACES", watched);
         }

@@ -175,6 +175,34 @@ async fn five_replicas_survive_the_loss_of_two_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_trace_of_a_search_continues_at_the_peers() {
+    let receiving = fixture("cluster::traces", json!({}));
+    let receiver = receiving.start().await;
+    let mut cluster = Cluster::new("cluster::traced");
+    cluster.sections = vec![("self_tracing", json!({"endpoint": receiver.otlp_http_url()}))];
+    cluster.grow().await;
+    cluster.grow().await;
+    cluster.settled(2, 2).await;
+    let (leader, _) = cluster.leader().await.unwrap();
+    let spans = crate::self_tracing::traced_search(cluster.node(1 - leader), &receiver, &["search", "answer"]).await;
+    let resource_of = |name: &str| {
+        spans
+            .iter()
+            .find(|full| full.span.name == name)
+            .unwrap()
+            .resource
+            .clone()
+    };
+    let instance_of = |name: &str| {
+        resource_of(name)
+            .attributes
+            .into_iter()
+            .find(|pair| pair.key == "service.instance.id")
+    };
+    assert_ne!(instance_of("search"), instance_of("answer"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_waiting_to_join_stops_on_shutdown() {
     let settings = json!({
         "listen": {"peer": "127.0.0.1:0"},

@@ -14,6 +14,7 @@
 //! | `full_disk` | a node on a full disk | the binary, root |
 //! | `memory_limit` | a node in a cgroup of 512 MiB | the binary, root |
 //! | `mid_query` | spans that arrive between the steps of a query | the binary |
+//! | `self_tracing` | a node's traces of its own work | the binary |
 //! | `store_outage`, `store_refusals` | an unreachable or refusing object store | the binary; tools for some |
 //! | `tempo_clients` | the requests of Tempo's clients and Grafana | the binary |
 //! | `ui`, `ui_trace`, `ui_causes`, `ui_async`, `ui_sign_in`, `tutorial` | the web UI in a real browser | the binary, Chromium and its driver |
@@ -59,6 +60,7 @@ mod real_node;
 mod rebuild;
 mod s3;
 mod scenarios;
+mod self_tracing;
 mod smoke;
 mod store_outage;
 mod store_refusals;

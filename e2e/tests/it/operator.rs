@@ -318,6 +318,26 @@ async fn specs_are_validated_and_every_example_gets_its_pods() {
     harness.close().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kubernetes' control plane"]
+async fn a_reconciliation_is_traced_with_its_steps_and_requests() {
+    let receiving = crate::fixture::fixture("operator::traces", json!({}));
+    let receiver = receiving.start().await;
+    let mut harness = Harness::start("operator::traced").await;
+    harness.control.operator_flags = vec![format!("--self-tracing-endpoint={}", receiver.otlp_http_url())];
+    harness.control.install().await.unwrap();
+    harness.start_operator().await;
+    harness.kube.apply(&secret()).await.unwrap();
+    harness.kube.apply(&minimal("main", &harness.s3)).await.unwrap();
+    let query =
+        r#"{ name = "reconcile" && span.vivace.cluster = "main" } > { name = "apply" } > { name = "kubernetes" }"#;
+    crate::fixture::eventually(query, 240, async || {
+        crate::self_tracing::count(&receiver, query).await > 0
+    })
+    .await;
+    harness.close().await;
+}
+
 /// Starts a control plane with the operator and a single node, "main", that has taken its first spans.
 async fn single_node(test: &str) -> (Harness, Ledger) {
     let mut harness = Harness::start(test).await;

@@ -347,3 +347,6 @@ log:
   format: text # or json
   repeats_per_minute: 20 # lines of one kind
   # queries_slower_than: 0s # the query log: a JSON line on stdout for each query that takes this long; absent: none
+
+self_tracing:
+  # endpoint: http://collector:4318 # OTLP/HTTP, for traces of the node's queries, flushes and jobs; absent: none

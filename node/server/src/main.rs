@@ -145,6 +145,9 @@ async fn standalone(
             return Ok(());
         }
     };
+    let endpoint = context.settings.self_tracing.endpoint.as_deref();
+    let installed = endpoint.map(|endpoint| self_tracing::install(endpoint, "vivace", &node.id().to_string()));
+    let _self_tracing = installed.transpose().context("self_tracing")?;
     if let Some(address) = node.admin_address() {
         writeln!(out, "listening admin {address}")?;
     }

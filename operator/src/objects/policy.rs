@@ -184,6 +184,13 @@ fn egress(cluster: &Cluster, given: &ObjectInputs, own: NetworkPolicyPeer) -> Ve
     let mut ports: BTreeSet<i32> = [443].into();
     ports.extend(endpoint(cluster).map(|endpoint| endpoint.port));
     ports.extend(given.receivers.iter().map(|(port, _)| port));
+    ports.extend(
+        cluster
+            .settings
+            .self_tracing
+            .host_and_port()
+            .map(|(_, port)| i32::from(port)),
+    );
     let mut unseen = BTreeSet::new();
     for pods in std::iter::once(&given.store).chain(given.receivers.iter().map(|(_, pods)| pods)) {
         match pods {

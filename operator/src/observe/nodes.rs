@@ -34,10 +34,11 @@ impl Nodes {
     }
 
     async fn status(&self, node: &NodeAddress) -> Result<NodeStatus, AdminError> {
-        match self {
+        let span = self_tracing::Span::client("node status").with_name("k8s.pod.name", &node.pod);
+        span.record(match self {
             Self::Http(admin) => admin.status(node).await,
             Self::Standalone(admin) => admin.status(node).await,
-        }
+        })
     }
 
     pub async fn send_command(&self, node: &NodeAddress, command: &Command) -> Result<(), AdminError> {

@@ -12,7 +12,7 @@
 //!
 //! **Always holds:** settings hold no secret and no live component, so they may be printed and compared; an unknown key,
 //! a duplicate key or a quantity without a unit is refused; printing and parsing round-trip; an empty file is the
-//! defaults. **Not here:** the environment and the command line (the server reads both once, in `main`).
+//! defaults. **Not here:** the environment and the command line (`commands` reads both once).
 
 pub mod access;
 pub mod cluster;
@@ -52,7 +52,9 @@ pub use redaction::RedactRule;
 pub use span_metrics::SpanMetricsSettings;
 
 use listen::{ListenSettings, TenancySettings};
-use node::{IdentitySettings, LogSettings, MemorySettings, ReplicationSettings, ShardSettings, WalSettings};
+use node::{
+    IdentitySettings, LogSettings, MemorySettings, ReplicationSettings, SelfTracingSettings, ShardSettings, WalSettings,
+};
 use problem::Problems;
 use query::QuerySettings;
 use receivers::ReceiverSettings;
@@ -101,6 +103,9 @@ section! {
         memory: MemorySettings = MemorySettings::default(),
         /// Log lines.
         log: LogSettings = LogSettings::default(),
+        /// Traces of the node's own work.
+        #[serde(skip_serializing_if = "SelfTracingSettings::is_default")]
+        self_tracing: SelfTracingSettings = SelfTracingSettings::default(),
     }
 }
 
@@ -128,6 +133,7 @@ impl NodeSettings {
             query,
             memory,
             log,
+            self_tracing,
         } = self;
         problems.at("node", |problems| node.check(problems));
         problems.at("listen", |problems| listen.check(problems));
@@ -155,6 +161,7 @@ impl NodeSettings {
         problems.at("query", |problems| query.check(problems));
         problems.at("memory", |problems| memory.check(problems));
         problems.at("log", |problems| log.check(problems));
+        problems.at("self_tracing", |problems| self_tracing.check(problems));
         problems.into_result()
     }
 

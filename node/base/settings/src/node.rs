@@ -1,7 +1,7 @@
 //! Settings of the node's identity, memory, sharding, replication, write-ahead log and logging.
 //!
-//! Owns [`IdentitySettings`], [`MemorySettings`], [`ShardSettings`], [`ReplicationSettings`], [`WalSettings`] and
-//! [`LogSettings`].
+//! Owns [`IdentitySettings`], [`MemorySettings`], [`ShardSettings`], [`ReplicationSettings`], [`WalSettings`],
+//! [`LogSettings`] and [`SelfTracingSettings`].
 
 use std::path::PathBuf;
 
@@ -10,6 +10,7 @@ use serde::Serialize;
 use crate::problem::Problems;
 use crate::quantity::{ByteSize, Period};
 use crate::section::{named, section};
+use crate::span_metrics::remote_write::host_and_port;
 
 section! {
     /// The cluster's name and the data directory.
@@ -122,6 +123,15 @@ section! {
     }
 }
 
+section! {
+    /// The node's traces of its own queries, flushes and jobs.
+    pub struct SelfTracingSettings {
+        /// The OTLP/HTTP receiver of these traces, such as `http://collector:4318`. Absent: the node makes none.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        endpoint: Option<String> = None,
+    }
+}
+
 impl IdentitySettings {
     pub(crate) fn check(&self, problems: &mut Problems) {
         let allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
@@ -205,7 +215,7 @@ impl WalSettings {
 
 impl LogSettings {
     pub(crate) fn check(&self, problems: &mut Problems) {
-        // The server validates directives, because their syntax is that of `tracing-subscriber`.
+        // `telemetry` validates directives, because their syntax is that of `tracing-subscriber`.
         let is_level = |name| self.level.eq_ignore_ascii_case(name);
         if self.level.trim().is_empty() {
             problems.add("level", "is missing: use error, warn, info, debug or trace");
@@ -216,5 +226,25 @@ impl LogSettings {
             );
         }
         problems.at_least_one("repeats_per_minute", self.repeats_per_minute);
+    }
+}
+
+impl SelfTracingSettings {
+    pub(crate) fn is_default(&self) -> bool {
+        self.endpoint.is_none()
+    }
+
+    /// `None` without a valid endpoint.
+    pub fn host_and_port(&self) -> Option<(&str, u16)> {
+        host_and_port(self.endpoint.as_ref()?)
+    }
+
+    pub(crate) fn check(&self, problems: &mut Problems) {
+        if self.endpoint.is_some() && self.host_and_port().is_none() {
+            problems.add(
+                "endpoint",
+                "must be a URL such as http://collector:4318; credentials go into OTEL_EXPORTER_OTLP_HEADERS",
+            );
+        }
     }
 }

@@ -13,7 +13,7 @@ use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Vis
 use crate::NodeSettings;
 use crate::problem::Problem;
 
-/// Most sections of an invalid file that are checked; eighteen are defined.
+/// Most sections of an invalid file that are checked; nineteen are defined.
 const SECTIONS_MAX: usize = 32;
 /// Larger texts report their first problem only: a running node reads its file every few seconds, and parsing
 /// thousands of tenants thirty times would delay it.

@@ -117,6 +117,9 @@ pub struct StandaloneArgs {
     /// error, warn, info, debug, trace, or directives such as info,shard=debug [default: info]
     #[arg(long, env = "VIVACE_LOG_LEVEL", value_name = "LEVEL")]
     pub log_level: Option<String>,
+    /// OTLP/HTTP receiver for traces of the node's own queries, flushes and jobs
+    #[arg(long, env = "VIVACE_SELF_TRACING_ENDPOINT", value_name = "URL")]
+    pub self_tracing_endpoint: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -166,6 +169,9 @@ impl StandaloneArgs {
         }
         if let Some(level) = &self.log_level {
             settings.log.level.clone_from(level);
+        }
+        if self.self_tracing_endpoint.is_some() {
+            settings.self_tracing.endpoint.clone_from(&self.self_tracing_endpoint);
         }
         check(&settings)?;
         // A pipe cannot be read twice.

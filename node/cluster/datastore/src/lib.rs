@@ -247,6 +247,10 @@ impl Node {
         !matches!(membership::identity::cluster(&settings.node.data_dir), Ok(0))
     }
 
+    pub fn id(&self) -> model::NodeId {
+        self.membership.ring.node()
+    }
+
     /// `None` without `listen.admin`.
     pub fn admin_address(&self) -> Option<SocketAddr> {
         self.admin_address

@@ -24,6 +24,7 @@ use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
+use self_tracing::Span;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -51,7 +52,7 @@ const STREAMS_MAX: u32 = 4_096;
 /// for a thousand groups with two cancelled heartbeats a second for ten seconds, times three. Their memory is bounded
 /// by the flow-control window and by [`HEADERS_BYTES_MAX`].
 const PENDING_RESETS_MAX: usize = 65_536;
-/// Header limit per call. Peers send only a path and gRPC's required headers.
+/// Header limit per call. Peers send only a path, `traceparent` and gRPC's required headers.
 const HEADERS_BYTES_MAX: u32 = 4 << 10;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// How long a connection outlives a stop, for the calls in flight, and its last frame: closing it with unread requests
@@ -257,7 +258,10 @@ impl PeerListener {
             (ASK, ConnectionKind::Data) => {
                 let handler = self.handler;
                 let ask = tower::service_fn(move |request: Request<Bytes>| {
-                    let answer = handler.answer(Arc::clone(&caller), request.into_inner());
+                    let parent = request.metadata().get(self_tracing::TRACEPARENT);
+                    let span =
+                        parent.map_or_else(Span::default, |parent| Span::server("answer", Some(parent.as_bytes())));
+                    let answer = span.run(handler.answer(Arc::clone(&caller), request.into_inner()));
                     async move { Ok::<_, Status>(tonic::Response::new(answer.await?)) }
                 });
                 let mut grpc = Grpc::new(Raw)

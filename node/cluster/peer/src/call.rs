@@ -14,6 +14,7 @@ use bytes::Bytes;
 use catalog::GroupKey;
 use consensus::PeerError;
 use model::{LogIndex, NodeId, TenantId};
+use self_tracing::Span;
 use tokio::time::Instant;
 use usage::Received;
 use wire::ingest::TraceExcess;
@@ -22,6 +23,8 @@ use crate::PeerTransport;
 use crate::request::{PeerRequest as Request, PeerResponse as Response, TailEntry};
 
 pub trait Call {
+    /// The name of the call's span.
+    const NAME: &'static str;
     type Response;
 
     fn request(self) -> Request;
@@ -61,7 +64,10 @@ impl PeerTransport {
     ///
     /// Cancel: the peer may still execute the call.
     pub async fn ask<C: Call>(&self, to: NodeId, call: C, timeout: Duration) -> Result<C::Response, CallError> {
-        self.decode::<C>(self.round_trip(to, call.request().encode(), timeout).await?)
+        self.decode::<C>(
+            self.traced_round_trip(C::NAME, to, call.request().encode(), timeout)
+                .await?,
+        )
     }
 
     /// Asks all nodes at once, and returns the responses of those that answered, in the order of `nodes`.
@@ -70,7 +76,7 @@ impl PeerTransport {
         let asking = Vec::from_iter(
             nodes
                 .iter()
-                .map(|node| self.round_trip(*node, request.clone(), timeout)),
+                .map(|node| self.traced_round_trip(C::NAME, *node, request.clone(), timeout)),
         );
         let responses = futures::future::join_all(asking).await;
         let decode = |(node, bytes): (&NodeId, Result<_, _>)| Some((*node, self.decode::<C>(bytes.ok()?).ok()?));
@@ -89,6 +95,17 @@ impl PeerTransport {
             self.round_trip_compressed(to, call.request().encode(), due, timeout)
                 .await?,
         )
+    }
+
+    async fn traced_round_trip(
+        &self,
+        name: &'static str,
+        to: NodeId,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, PeerError> {
+        let span = Span::client(name).with_name("vivace.peer", to);
+        span.record(span.run(self.round_trip(to, request, timeout)).await)
     }
 
     /// Also learns the address of a leader that the response names.
@@ -121,6 +138,7 @@ macro_rules! calls {
         pub struct $name { $(pub $field: $type),* }
 
         impl Call for $name {
+            const NAME: &'static str = concat!("ask ", stringify!($name));
             type Response = $response;
 
             fn request(self) -> Request {
@@ -145,9 +163,8 @@ calls! {
     Propose { command: Bytes } -> LogIndex = Request::Propose(command), Response::At(index) => index;
     RingIndex {} -> LogIndex = Request::RingIndex, Response::At(index) => index;
 
-    Store { group: GroupKey, frame: Bytes, is_small: bool } -> TraceExcess = Request::StoreLimited { group, frame, is_small },
+    Store { group: GroupKey, frame: Bytes, is_small: bool } -> TraceExcess = Request::Store { group, frame, is_small },
         Response::Done => TraceExcess::default(), Response::Stored(left_out) => left_out;
-    StoreWhole { group: GroupKey, frame: Bytes } -> () = Request::Store { group, frame }, Response::Done => ();
 
     FindTrace { query: TraceQuery } -> TraceAnswer = Request::Trace(query), Response::Trace(answer) => answer;
     ReadTail { group: GroupKey, after: LogIndex, upto: Option<LogIndex> } -> TailPage = Request::Tail { group, after, upto },

@@ -221,8 +221,10 @@ impl CircuitBreakerReader {
             });
         };
         self.ranges.fetch_add(ranges.len() as u64, Ordering::Relaxed);
-        let outcome = read.await;
-        let bytes = outcome.iter().flatten().map(|part| part.len() as u64).sum();
+        let span = self_tracing::Span::client("read").with("vivace.reads", ranges.len());
+        let outcome = span.record(read.await);
+        let bytes: u64 = outcome.iter().flatten().map(|part| part.len() as u64).sum();
+        span.set("vivace.bytes", bytes);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         self.record_outcome(permit, &outcome);
         outcome

@@ -97,6 +97,10 @@ impl Store {
         format!("{}{}/{id}.index", catalog::WORD_INDEX_PREFIX, tenant.path_segment())
     }
 
+    pub fn rollup_key(tenant: &TenantId, id: BlockId) -> String {
+        format!("{}{}/{id}.index", catalog::ROLLUP_PREFIX, tenant.path_segment())
+    }
+
     /// The object id in a key of ours; `None` for foreign objects.
     pub fn object_of_key(key: &str) -> Option<ObjectId> {
         let name = key.rsplit('/').next()?;
@@ -110,6 +114,11 @@ impl Store {
     ///
     /// Cancel: uploaded parts stay until the garbage collector aborts the upload.
     pub async fn upload_file(&self, key: &str, file: &FilePath, bytes: u64) -> Result<Tag> {
+        let span = self_tracing::Span::client("upload").with("vivace.bytes", bytes);
+        span.record(self.send_file(key, file, bytes).await)
+    }
+
+    async fn send_file(&self, key: &str, file: &FilePath, bytes: u64) -> Result<Tag> {
         let io = |source| Error::Spool {
             path: file.to_owned(),
             source,

@@ -71,10 +71,11 @@ impl Api {
         let (sink, mut pieces) = tokio::sync::mpsc::channel(1);
         let api = Arc::clone(self);
         let writing = async move {
-            let entry = api.begin_entry(&caller, asked);
+            let span = caller.span(asked.kind);
+            let entry = api.begin_entry(&caller, asked, &span);
             let _permit = api.queue.acquire(&export.tenant, concurrent, queued).await?;
-            let mut outcome = api.querier.export(export, sink).await;
-            entry.into_iter().for_each(|entry| entry.finish(&mut outcome));
+            let mut outcome = span.record(span.run(api.querier.export(export, sink)).await);
+            entry.finish(&mut outcome);
             outcome.inspect_err(|error| tracing::warn!("an export has failed: {}", error.message))
         };
         // A task of its own, so that it notices a client that does not read. It ends with its next piece once the body is gone.

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use http::HeaderMap;
+use http::{HeaderMap, HeaderValue};
 use model::TraceId;
 use prost::Message as _;
 use query::SearchPlan;
 use query::field::{Field, Name, scope_from_word};
 use query::metrics::MetricsPlan;
-use query::reason::Reason;
+use query::reason::Code;
+use self_tracing::Span;
 use settings::Limits;
 use wire::tempopb::Trace;
 
@@ -65,6 +66,7 @@ pub(super) struct Caller {
     pub(super) consistency: Consistency,
     pub(super) audience: Audience,
     pub(super) requester: Requester,
+    traceparent: Option<HeaderValue>,
 }
 
 /// Which of the settings' timeouts applies to a query.
@@ -76,6 +78,11 @@ pub(super) enum Timeout {
 }
 
 impl Caller {
+    /// The span of a query, in the caller's trace.
+    pub(super) fn span(&self, kind: &'static str) -> Span {
+        Span::server(kind, self.traceparent.as_ref().map(HeaderValue::as_bytes))
+    }
+
     /// Whether the caller has a view that leaves out spans, and not only attributes.
     fn lacks_spans(&self) -> bool {
         self.view.as_ref().is_some_and(|view| !view.has_all_spans())
@@ -135,6 +142,7 @@ impl Api {
             consistency: consistency::of(headers)?,
             audience: Audience::of(headers),
             requester: Requester::of(headers),
+            traceparent: headers.get(self_tracing::TRACEPARENT).cloned(),
         })
     }
 
@@ -159,10 +167,10 @@ impl Api {
         let bytes_max = caller.limits.trace_bytes_max.bytes();
         let mut answer = self.run_trace(&caller, trace_id, params).await?;
         if !answer.is_cut && !answer.is_picked {
-            answer
-                .stats
-                .missing
-                .extend(trace_size::limit_warning(trace_id, &answer.trace, &caller.limits).map(Reason::limit));
+            answer.stats.missing.extend(
+                trace_size::limit_warning(trace_id, &answer.trace, &caller.limits)
+                    .map(|text| Code::Refused.because(text)),
+            );
         }
         if Audience::of(headers) == Audience::Dashboard {
             let (trace, now) = (std::mem::take(&mut answer.trace), self.clock.unix_nanos());
@@ -453,20 +461,21 @@ impl Api {
         }
         let served = async {
             let (concurrent, queued) = (caller.limits.queries_concurrent_max, caller.limits.queries_queued_max);
-            let _permit = self.queue.acquire(tenant, concurrent, queued).await?;
+            let _permit = Span::child("queue")
+                .run(self.queue.acquire(tenant, concurrent, queued))
+                .await?;
             work.await
         };
-        let (stats, entry) = (asked.stats, self.begin_entry(caller, asked));
-        let mut result = tokio::time::timeout(time, served)
+        let span = caller.span(asked.kind);
+        let (stats, entry) = (asked.stats, self.begin_entry(caller, asked, &span));
+        let mut result = tokio::time::timeout(time, span.run(served))
             .await
             .unwrap_or_else(|_| Err(ApiError::new(Kind::TimedOut, format!("query exceeds {name}: {time:?}"))));
-        if let Some(entry) = entry {
-            entry.finish(&mut result);
-        }
+        entry.finish(&mut result);
         if let (Ok(answer), Some(stats), Some(_)) = (&mut result, stats, &caller.view) {
             stats(answer).hide_cost();
         }
-        result
+        span.record(result)
     }
 
     pub(super) fn rules<'a>(&'a self, caller: &'a Caller) -> Rules<'a> {

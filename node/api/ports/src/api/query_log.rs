@@ -2,7 +2,7 @@
 //!
 //! Every protocol reaches the querier through [`Api::run_queued`], which writes the line when the query ends or its
 //! client leaves. The requester travels there in a header that [`Api::note_requester`] always overwrites, as the
-//! tenant does.
+//! tenant does. The query's own span gets the outcome and the cost, and the line names its trace.
 //!
 //! Invariants: a line holds no credential and no result; unlike the node's log, it is never rate-limited. It is lost
 //! only if stdout is not read ([`telemetry::output`]).
@@ -14,6 +14,7 @@ use http::{HeaderMap, HeaderValue};
 use jiff::Timestamp;
 use model::TenantId;
 use query::source::TimeRange;
+use self_tracing::Span;
 use serde::{Deserialize, Serialize};
 use settings::Role;
 
@@ -44,7 +45,7 @@ impl Requester {
 /// The description of a query whose answer is a `T`.
 #[derive(Debug)]
 pub(super) struct Asked<T> {
-    kind: &'static str,
+    pub(super) kind: &'static str,
     text: Option<String>,
     window: Option<TimeRange>,
     pub(super) stats: Option<fn(&mut T) -> &mut ScanStats>,
@@ -83,13 +84,17 @@ struct Line<'a> {
     bytes_read: Option<u64>,
     outcome: &'static str,
     error: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trace_id: Option<String>,
 }
 
 /// A running query. Its line is written on drop, so that a cancelled query has one too.
 pub(super) struct Entry<'a, T> {
     caller: &'a Caller,
     asked: Asked<T>,
-    slower_than: Duration,
+    span: &'a Span,
+    /// `None` if queries are not logged.
+    slower_than: Option<Duration>,
     began: (u64, Instant),
     bytes_read: Option<u64>,
     outcome: &'static str,
@@ -101,6 +106,14 @@ impl<T> Entry<'_, T> {
         let stats = result.as_mut().ok().zip(self.asked.stats);
         let stats = stats.map(|(answer, stats)| &*stats(answer));
         let is_partial = stats.is_some_and(|stats| !stats.missing.is_empty());
+        if let Some(stats) = stats {
+            self.span.set("vivace.blocks", stats.blocks);
+            self.span.set("vivace.row_groups", stats.row_groups);
+            self.span.set("vivace.row_groups_skipped", stats.row_groups_skipped);
+            self.span.set("vivace.reads", stats.reads);
+            self.span.set("vivace.bytes", stats.bytes);
+            self.span.set("vivace.spans", stats.inspected.spans);
+        }
         self.bytes_read = stats.map(|stats| stats.bytes);
         self.error = result.as_ref().err().map(|error| error.message.to_string());
         self.outcome = match result.as_ref().map_err(|error| error.kind) {
@@ -121,7 +134,8 @@ fn rfc3339(unix_nanos: u64) -> Option<String> {
 impl<T> Drop for Entry<'_, T> {
     fn drop(&mut self) {
         let took = self.began.1.elapsed();
-        if took < self.slower_than {
+        self.span.set_label("vivace.outcome", self.outcome);
+        if self.slower_than.is_none_or(|threshold| took < threshold) {
             return;
         }
         let line = Line {
@@ -137,6 +151,7 @@ impl<T> Drop for Entry<'_, T> {
             bytes_read: self.bytes_read,
             outcome: self.outcome,
             error: self.error.as_deref(),
+            trace_id: self.span.trace_id(),
         };
         match serde_json::to_string(&line) {
             Ok(line) => telemetry::output::STDOUT.push((line + "\n").into_bytes()),
@@ -165,17 +180,16 @@ impl Api {
         }
     }
 
-    /// `None` if queries are not logged.
-    pub(super) fn begin_entry<'a, T>(&self, caller: &'a Caller, asked: Asked<T>) -> Option<Entry<'a, T>> {
-        let slower_than = self.settings.log.queries_slower_than?.duration();
-        Some(Entry {
+    pub(super) fn begin_entry<'a, T>(&self, caller: &'a Caller, asked: Asked<T>, span: &'a Span) -> Entry<'a, T> {
+        Entry {
             caller,
             asked,
-            slower_than,
+            span,
+            slower_than: self.settings.log.queries_slower_than.map(|period| period.duration()),
             began: (self.clock.unix_nanos(), Instant::now()),
             bytes_read: None,
             outcome: "cancelled",
             error: None,
-        })
+        }
     }
 }

@@ -133,12 +133,7 @@ impl RemoteWriteSettings {
 
     /// Host and port of the URL; `None` if the URL is not accepted.
     pub fn host_and_port(&self) -> Option<(&str, u16)> {
-        let authority = authority(&self.url).filter(|authority| is_host(authority))?;
-        let usual = if self.url.starts_with("https://") { 443 } else { 80 };
-        match authority.rsplit_once(':') {
-            Some((host, port)) if !port.ends_with(']') => Some((host, port.parse().ok()?)),
-            _ => Some((authority, usual)),
-        }
+        host_and_port(&self.url)
     }
 
     fn check(&self, problems: &mut Problems) {
@@ -223,6 +218,16 @@ impl RemoteWriteSettings {
                 problems.add(&format!("headers.{name}"), "must be plain text of one line");
             }
         }
+    }
+}
+
+/// `None` unless the URL is one of HTTP without credentials.
+pub(crate) fn host_and_port(url: &str) -> Option<(&str, u16)> {
+    let authority = authority(url).filter(|authority| is_host(authority))?;
+    let usual = if url.starts_with("https://") { 443 } else { 80 };
+    match authority.rsplit_once(':') {
+        Some((host, port)) if !port.ends_with(']') => Some((host, port.parse().ok()?)),
+        _ => Some((authority, usual)),
     }
 }
 

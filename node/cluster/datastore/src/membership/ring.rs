@@ -249,7 +249,8 @@ impl CatalogClient for RingClient {
 
     fn change(&self, command: Command) -> BoxFuture<'_, shard::Result<Change>> {
         Box::pin(async move {
-            match self.command(Body::Catalog(command)).await {
+            let span = self_tracing::Span::child("commit");
+            match span.record(span.run(self.command(Body::Catalog(command))).await) {
                 Ok(Ok(RingChange::Catalog(change))) => Ok(change),
                 Ok(Ok(other)) => Err(shard::Error::Ring(format!("the ring answered {other:?}"))),
                 Ok(Err(RingCommandError::Catalog(refusal))) => Err(refusal.into()),

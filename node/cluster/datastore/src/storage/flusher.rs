@@ -12,6 +12,7 @@ use consensus::{Group, Payload};
 use model::LogIndex;
 use model::backoff::Backoff;
 use seeded_bugs::SeededBug;
+use self_tracing::Span;
 use settings::FlushSettings;
 use shard::command::ShardCommand;
 use shard::flush::Flusher;
@@ -123,21 +124,24 @@ impl FlushContext {
         let shard = &self.flusher.shard;
         if shard.is_live() && self.group.is_leader() {
             let is_sealed = self.seal().await?;
+            let mut build_time = None;
             if is_sealed || self.is_due() {
                 let permit = self.builds.acquire().await?;
+                let (began, is_next) = (self.context.clock.monotonic(), shard.head().spooled_blocks() == 0);
                 let cut = self.flusher.cut().await;
+                build_time = is_next.then(|| self.context.clock.monotonic().saturating_sub(began));
                 drop(permit);
                 // Spooled blocks can be uploaded even if no new one can be built.
                 if let Err(error) = cut {
-                    self.upload(purged).await?;
+                    self.upload(purged, None).await?;
                     return Err(error.into());
                 }
             }
             if !self.waits_for_former(is_sealed) {
-                self.upload(purged).await?;
+                self.upload(purged, build_time).await?;
                 if is_sealed {
                     self.finish().await?;
-                    self.upload(purged).await?;
+                    self.upload(purged, None).await?;
                 }
             }
         }
@@ -174,17 +178,33 @@ impl FlushContext {
 
     /// Uploads the spooled blocks and records the flush point in the log, so that every member purges up to it. The
     /// point is advanced by these uploads, by ranges without spans, or by uploads before a failure or a restart.
-    async fn upload(&self, purged: &mut LogIndex) -> anyhow::Result<()> {
+    /// `build_time` is that of the oldest block, if it was built just now.
+    async fn upload(&self, purged: &mut LogIndex, mut build_time: Option<Duration>) -> anyhow::Result<()> {
         loop {
             if seeded_bugs::is(SeededBug::PurgeBeforeCatalog) {
                 self.record_flush(purged).await?;
             }
-            let uploaded = self.flusher.flush_oldest().await?;
+            let span = self.span_of_oldest(build_time.take());
+            let uploaded = span.record(span.run(self.flusher.flush_oldest()).await)?;
             self.record_flush(purged).await?;
             if uploaded.is_none() {
                 return Ok(());
             }
         }
+    }
+
+    /// A block of self-tracing's own spans gets no span, which would cause the next flush.
+    fn span_of_oldest(&self, build_time: Option<Duration>) -> Span {
+        let block = self.flusher.shard.head().oldest_spooled();
+        let sections = || block.iter().flat_map(|block| &block.summary().sections);
+        let mut traces = sections().filter_map(|section| section.traces);
+        if traces.all(|(min, max)| self_tracing::is_own(&min.0, &max.0)) {
+            return Span::default();
+        }
+        let span = build_time.map_or_else(|| Span::root("flush"), |took| Span::root_after("flush", "build", took));
+        let spans: u64 = sections().map(|section| section.totals.spans).sum();
+        span.with("vivace.spans", spans)
+            .with_name("vivace.shard", self.flusher.shard.group())
     }
 
     async fn record_flush(&self, purged: &mut LogIndex) -> anyhow::Result<()> {

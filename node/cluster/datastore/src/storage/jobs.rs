@@ -9,12 +9,14 @@ use std::time::Duration;
 use consensus::ring::NodeState;
 use futures::future::BoxFuture;
 use model::NodeId;
+use self_tracing::Span;
 use shard::catalog_client::CatalogClient as _;
 use shard::compaction::{Compactor, Merger, Outcome};
 use shard::jobs::{
     JobOutput, JobRunner, JobSpec, LEASE, LeaseRequest, LeaseResponse, LeasedRunner, Scheduler, Slot, Worker, Workers,
 };
 use shard::retention::deletion;
+use shard::rollups::RollupPlanner;
 use shard::trace_index::{self, Indexer};
 use shard::word_index::WordIndexer;
 use tokio::task::JoinSet;
@@ -53,6 +55,35 @@ pub(super) struct LocalJobs {
 
 impl JobRunner for LocalJobs {
     fn run(&self, job: JobSpec) -> BoxFuture<'_, shard::Result<JobOutput>> {
+        let span = self.span_of(&job);
+        Box::pin(async move { span.record(span.run(self.work(job)).await) })
+    }
+}
+
+impl LocalJobs {
+    /// Jobs that write an object are traced, unless their blocks have only the spans of self-tracing.
+    fn span_of(&self, job: &JobSpec) -> Span {
+        let (name, inputs) = match job {
+            JobSpec::Merge { inputs } | JobSpec::Settle { inputs } => ("merge", &inputs[..]),
+            JobSpec::Index { blocks, .. } => ("index traces", &blocks[..]),
+            JobSpec::IndexWords { blocks, .. } => ("index words", &blocks[..]),
+            JobSpec::Thin { block, .. } => ("thin", std::slice::from_ref(block)),
+            JobSpec::Erase { block, .. } => ("erase", std::slice::from_ref(block)),
+            JobSpec::RollUp { blocks, .. } => ("roll up", &blocks[..]),
+            JobSpec::Probe { .. } | JobSpec::Delete { .. } => return Span::default(),
+        };
+        let catalog = self.indexer.catalog.view();
+        let blocks = || inputs.iter().filter_map(|id| catalog.block(*id));
+        if blocks().all(|block| block.spans == 0 || self_tracing::is_own(&block.min_trace.0, &block.max_trace.0)) {
+            return Span::default();
+        }
+        let bytes: u64 = blocks().map(|block| block.bytes).sum();
+        Span::root(name)
+            .with("vivace.blocks", inputs.len())
+            .with("vivace.bytes", bytes)
+    }
+
+    fn work(&self, job: JobSpec) -> BoxFuture<'_, shard::Result<JobOutput>> {
         let merger = self.compactor.merger();
         match job {
             JobSpec::Merge { .. } | JobSpec::Settle { .. } => merger.run(job),
@@ -62,6 +93,12 @@ impl JobRunner for LocalJobs {
             JobSpec::IndexWords { tenant, old, blocks } => {
                 Box::pin(async move { self.indexer.build_words(&tenant, old, &blocks).await })
             }
+            JobSpec::RollUp {
+                tenant,
+                old,
+                blocks,
+                hours,
+            } => Box::pin(async move { self.indexer.build_rollup(tenant, old, &blocks, hours).await }),
             JobSpec::Delete { objects } => {
                 let Indexer { store, catalog, .. } = &self.indexer;
                 Box::pin(async move { deletion::work(store, &catalog.view(), &objects).await })
@@ -271,6 +308,30 @@ impl Planner for WordIndexer {
                 tracing::warn_span!("index", %tenant).in_scope(|| indexing_failed(&words.indexer, &error));
             }
             // A plan lists the whole backlog. Planning again at once would index flushes that are about to be merged.
+            false
+        }))
+    }
+}
+
+impl Planner for RollupPlanner {
+    async fn plan(&self, is_leader: bool) {
+        if !is_leader {
+            self.on_leadership_lost();
+        } else if let Err(error) = RollupPlanner::plan(self, self.indexer.catalog.now().unix_nanos).await {
+            indexing_failed(&self.indexer, &error);
+        }
+    }
+
+    fn has_planned(&self) -> bool {
+        RollupPlanner::has_planned(self)
+    }
+
+    fn start_next(&self, runner: LeasedRunner) -> Option<Running> {
+        let (indexer, claim) = (self.indexer.clone(), self.next_planned()?);
+        Some(Box::pin(async move {
+            if let Err(error) = claim.run(&runner).await {
+                tracing::warn_span!("rollup", tenant = %claim.tenant()).in_scope(|| indexing_failed(&indexer, &error));
+            }
             false
         }))
     }

@@ -292,7 +292,8 @@ impl Merger {
         };
         // Dropping this future drops `cancel_guard`, which cancels the thread.
         let (cancel_guard, mut cancelled) = watch::channel(());
-        let (runtime, writing) = (tokio::runtime::Handle::current(), Box::pin(writing));
+        let runtime = tokio::runtime::Handle::current();
+        let writing = self_tracing::Span::child("write").run(Box::pin(writing));
         let thread = tokio::task::spawn_blocking(move || {
             runtime.block_on(async {
                 tokio::select! {
