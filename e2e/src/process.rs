@@ -389,6 +389,13 @@ pub fn former_bin() -> anyhow::Result<PathBuf> {
     named_binary(FORMER_BIN)?.with_context(|| format!("set {FORMER_BIN} to a `vivace` binary of the last release"))
 }
 
+/// The `vivace` binaries of the releases before the last, which `VIVACE_EARLIER_BINS` lists as `PATH` does.
+pub fn earlier_bins() -> anyhow::Result<Vec<PathBuf>> {
+    let listed = std::env::var_os("VIVACE_EARLIER_BINS")
+        .context("set VIVACE_EARLIER_BINS to the binaries of earlier releases")?;
+    Ok(std::env::split_paths(&listed).collect())
+}
+
 /// The file that `variable` names, else the workspace's newest build of the program.
 pub(crate) fn find_binary(variable: &str, program: &str) -> anyhow::Result<PathBuf> {
     let builds = ["release", "debug"].map(|profile| target_dir().join(profile).join(program));

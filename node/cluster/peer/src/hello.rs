@@ -9,7 +9,7 @@
 //!
 //! Invariants: nothing beyond the hello is read from a caller that belongs to another cluster, that addresses another
 //! node id (as after a restart with an empty disk at the same address), or that is too old for the cluster's feature
-//! level. At most [`HELLO_BYTES_MAX`] bytes are read.
+//! level or for this program. At most [`HELLO_BYTES_MAX`] bytes are read.
 //!
 //! Out of scope: certificates ([`super::tls`]); membership, because the caller may have a newer view of the ring than
 //! this node.
@@ -17,6 +17,7 @@
 use std::io;
 use std::sync::Arc;
 
+use admin_protocol::feature_level::OLDEST_PEER;
 use bytes::{Buf as _, BufMut as _};
 use model::NodeId;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -32,7 +33,7 @@ pub(super) const HELLO_BYTES_MAX: usize = HEAD_BYTES + ADDRESS_BYTES_MAX;
 /// A connection's purpose. Control traffic has its own connection, so that no large message delays a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConnectionKind {
-    /// Votes, heartbeats, transfers.
+    /// Votes, heartbeats and transfers over gRPC, from callers of version 0.2.
     Control,
     /// Everything else.
     Data,
@@ -79,10 +80,16 @@ pub enum HelloRefusal {
     #[error("the address belongs to node {node} now")]
     OtherNode { node: NodeId },
     /// The caller's version does not support the cluster's feature level.
-    #[error("the cluster has switched on feature level {level}, which this program does not know")]
+    #[error("the cluster has switched on feature level {level}, which the caller's program does not know: upgrade it")]
     TooOld { level: u32 },
+    /// The caller's program is below [`OLDEST_PEER`].
+    #[error(
+        "the caller runs version 0.1: upgrade all nodes to 0.2 first, or stop them all and start them on this version \
+         (docs/operate/upgrades.md)"
+    )]
+    Unsupported,
     /// The peer uses another protocol, or an unsupported version of this one.
-    #[error("the other side does not speak the peer protocol")]
+    #[error("the other side does not speak the peer protocol; if it runs version 0.1, upgrade it to 0.2 first")]
     NotUnderstood,
     /// The callee has not joined any cluster yet.
     #[error("the node has not joined a cluster yet")]
@@ -94,7 +101,7 @@ impl HelloRefusal {
         match self {
             Self::OtherCluster { .. } => 1,
             Self::OtherNode { .. } => 2,
-            Self::TooOld { .. } => 3,
+            Self::TooOld { .. } | Self::Unsupported => 3,
             Self::NotUnderstood => 4,
             Self::NotJoined => 5,
         }
@@ -183,6 +190,9 @@ pub(super) fn check_caller(hello: &Hello, us: HelloResponder) -> Result<(), Hell
         (theirs, ours) if theirs != ours => return Err(HelloRefusal::OtherCluster { cluster: ours }),
         _ => {}
     }
+    if hello.feature_level < OLDEST_PEER {
+        return Err(HelloRefusal::Unsupported);
+    }
     if hello.feature_level < us.feature_level {
         return Err(HelloRefusal::TooOld {
             level: us.feature_level,
@@ -208,7 +218,11 @@ pub(super) async fn answer(
     out.put_u8(verdict.map_or(0, HelloRefusal::code));
     out.put_u128_le(us.cluster);
     out.put_u64_le(us.node.0);
-    out.put_u32_le(us.feature_level);
+    // A refused caller logs this as the level that it lacks.
+    out.put_u32_le(match verdict {
+        Some(HelloRefusal::Unsupported) => us.feature_level.max(OLDEST_PEER),
+        _ => us.feature_level,
+    });
     stream.write_all(&out).await?;
     stream.flush().await?;
     match verdict {
@@ -321,6 +335,15 @@ mod tests {
             let (called, accepted) = handshake(&caller, us).await;
             assert_eq!((called, accepted), (Err(expected.clone()), Err(expected)));
         }
+    }
+
+    #[tokio::test]
+    async fn a_cluster_that_was_never_finalized_takes_version_0_2_and_refuses_0_1() {
+        let us = HelloResponder { feature_level: 0, ..US };
+        assert_eq!(handshake(&hello(7, 2, 2), us).await.0, Ok(us));
+        let (called, accepted) = handshake(&hello(7, 2, 1), us).await;
+        assert_eq!(called, Err(format!("refused: {}", HelloRefusal::TooOld { level: 2 })));
+        assert_eq!(accepted, Err(format!("refused: {}", HelloRefusal::Unsupported)));
     }
 
     #[tokio::test]

@@ -11,8 +11,8 @@
 //!   appends   entries, a connection for each group                                               │
 //!   data      Call: snapshots; Ask: all other requests ([`request`])                             └► gRPC
 //! ```
-//! Below [`feature_level::SCALE_OUT`] all is gRPC: each control message is a `Call` on the connection `control`, each write an
-//! `Ask`, and a group's entries are a stream `Append`.
+//! The listener also serves Raft over gRPC (`Call` on a connection `control`, and the stream `Append`). A node of version 0.2 sends
+//! that below feature level 2, and after each start until it has read the level from the ring.
 //!
 //! Invariants:
 //! - a message reaches the intended node or fails; a node that restarts with an empty disk is a different node;
@@ -45,7 +45,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use admin_protocol::feature_level;
 use bytes::Bytes;
 use consensus::{Peer, PeerError, PeerMessage, PeerNetwork, TrafficClass};
 use futures::future::BoxFuture;
@@ -147,7 +146,6 @@ impl std::fmt::Debug for Inner {
 
 /// The connections to one node that all groups share, each opened on first use.
 struct Link {
-    control: Channel,
     data: Channel,
     calls: Multiplexer,
     writes: Multiplexer,
@@ -238,20 +236,14 @@ impl PeerTransport {
         }
     }
 
-    fn may_multiplex(&self) -> bool {
-        self.inner.feature_level.load(Ordering::Relaxed) >= feature_level::SCALE_OUT
-    }
-
     fn link(&self, node: NodeId) -> Arc<Link> {
         let mut links = self.inner.links.lock();
         let link = links.entry(node).or_insert_with(|| {
-            let [control, data] = [ConnectionKind::Control, ConnectionKind::Data].map(|kind| self.channel(node, kind));
             Arc::new(Link {
                 calls: Multiplexer::new(self.clone(), node, Mode::Control),
                 writes: Multiplexer::new(self.clone(), node, Mode::Forward),
                 large_writes: Multiplexer::new(self.clone(), node, Mode::Forward),
-                control,
-                data,
+                data: self.channel(node, ConnectionKind::Data),
             })
         });
         Arc::clone(link)
@@ -350,9 +342,11 @@ impl PeerTransport {
         let channel = self.link(to).data.clone();
         let calling = async move {
             let mut client = client(channel, ASK_BYTES_MAX).await?;
-            let response = client
-                .unary(Request::new(request), PathAndQuery::from_static(ASK), Raw)
-                .await?;
+            let mut request = Request::new(request);
+            if let Some(parent) = self_tracing::traceparent().and_then(|parent| parent.parse().ok()) {
+                request.metadata_mut().insert(self_tracing::TRACEPARENT, parent);
+            }
+            let response = client.unary(request, PathAndQuery::from_static(ASK), Raw).await?;
             Ok(response.into_inner())
         };
         with_timeout(calling, timeout).await
@@ -367,9 +361,6 @@ impl PeerTransport {
         due: Instant,
         timeout: Duration,
     ) -> Result<Bytes, PeerError> {
-        if !self.may_multiplex() {
-            return self.round_trip(to, request, timeout).await;
-        }
         let link = self.link(to);
         let is_large = request.len() > multiplex::BATCH_BYTES_MAX;
         let stream = if is_large { &link.large_writes } else { &link.writes };
@@ -438,19 +429,15 @@ impl PeerNetwork for PeerTransport {
             group: to.group,
             message: request,
         };
-        if class == TrafficClass::Control && self.may_multiplex() {
+        if class == TrafficClass::Control {
             let due = Instant::now().max(*self.inner.gather_until.lock());
             let response = link.calls.call(envelope.to_bytes(), due);
             let calling = async move { Ok(Envelope::decode(response.await?, PartLimit::Whole)?.message) };
             return with_timeout(calling, timeout).boxed();
         }
-        let (channel, bytes_max) = match class {
-            TrafficClass::Control => (link.control.clone(), CONTROL_BYTES_MAX),
-            TrafficClass::Entries => (link.data.clone(), APPEND_BYTES_MAX),
-            TrafficClass::Snapshot => (link.data.clone(), SNAPSHOT_BYTES_MAX),
-        };
+        let channel = link.data.clone();
         let calling = async move {
-            let mut client = client(channel, bytes_max).await?;
+            let mut client = client(channel, SNAPSHOT_BYTES_MAX).await?;
             let path = PathAndQuery::from_static(CALL);
             let response = client
                 .unary(Request::new(envelope), path, EnvelopeCodec(PartLimit::Whole))
@@ -473,24 +460,12 @@ impl PeerNetwork for PeerTransport {
             group: to.group,
             message,
         });
-        if self.may_multiplex() {
-            let (this, requests) = (self.clone(), envelopes.map(|envelope| envelope.to_bytes()).boxed());
-            let decode = |response: Result<Bytes, Status>| Ok(Envelope::decode(response?, PartLimit::Entries)?.message);
-            return Box::pin(async move {
-                let responses = this.exchange(to.node, ConnectionKind::Appends, requests, APPEND_BYTES_MAX);
-                let responses = responses.await.map_err(peer_error)?;
-                Ok(responses.map(decode).map_err(peer_error).boxed())
-            });
-        }
-        let channel = self.link(to.node).data.clone();
-        async move {
-            let mut client = client(channel, APPEND_BYTES_MAX).await.map_err(peer_error)?;
-            let path = PathAndQuery::from_static(APPEND);
-            let responses = client.streaming(Request::new(envelopes), path, EnvelopeCodec(PartLimit::Entries));
-            let responses = responses.await.map_err(peer_error)?.into_inner();
-            let responses = responses.map(|response| response.map(|envelope| envelope.message).map_err(peer_error));
-            Ok(responses.boxed())
-        }
-        .boxed()
+        let (this, requests) = (self.clone(), envelopes.map(|envelope| envelope.to_bytes()).boxed());
+        let decode = |response: Result<Bytes, Status>| Ok(Envelope::decode(response?, PartLimit::Entries)?.message);
+        Box::pin(async move {
+            let responses = this.exchange(to.node, ConnectionKind::Appends, requests, APPEND_BYTES_MAX);
+            let responses = responses.await.map_err(peer_error)?;
+            Ok(responses.map(decode).map_err(peer_error).boxed())
+        })
     }
 }

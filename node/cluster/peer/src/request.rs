@@ -67,11 +67,8 @@ pub enum PeerRequest {
     RemoteScan(Bytes),
     /// To the leader of generations: scan their tails (`search::scan_request::ScanRequest`). From feature level 2.
     LiveScan(Bytes),
-    /// To the leader of a generation: store this whole sub-batch. Sent by releases that do not know
-    /// [`Self::StoreLimited`].
-    Store { group: GroupKey, frame: Bytes },
     /// To the leader of a generation: store the spans within the per-trace limits, and report the rest.
-    StoreLimited {
+    Store {
         group: GroupKey,
         frame: Bytes,
         /// The leader may hold the sub-batch for others. Needs [`admin_protocol::feature_level::SMALL_WRITES`].
@@ -84,7 +81,7 @@ pub enum PeerRequest {
 pub enum PeerResponse {
     /// Success: the caller is a member, or the sub-batch is committed.
     Done,
-    /// The sub-batch is committed without these spans and values. Only in response to [`PeerRequest::StoreLimited`].
+    /// The sub-batch is committed without these spans and values. Only in response to [`PeerRequest::Store`].
     Stored(TraceExcess),
     /// A log index: that of a committed command, whose result the caller learns by applying it, or the read index.
     At(LogIndex),
@@ -216,13 +213,9 @@ impl PeerRequest {
                 out.put_u8(20);
                 out.put_slice(request);
             }
-            Self::Store { group, frame } | Self::StoreLimited { group, frame, .. } => {
+            Self::Store { group, frame, is_small } => {
                 out.reserve(frame.len() + 16);
-                out.put_u8(match self {
-                    Self::StoreLimited { is_small: true, .. } => 11,
-                    Self::StoreLimited { .. } => 10,
-                    _ => 3,
-                });
+                out.put_u8(if *is_small { 11 } else { 10 });
                 put_group(&mut out, *group);
                 out.put_slice(frame);
             }
@@ -244,11 +237,8 @@ impl PeerRequest {
                 feature_level: reader.bytes.u32()?,
             },
             2 => Self::Propose(reader.rest()),
-            3 => Self::Store {
-                group: reader.group()?,
-                frame: reader.rest(),
-            },
-            kind @ (10 | 11) => Self::StoreLimited {
+            // 3 was a write without limits, and is not reused.
+            kind @ (10 | 11) => Self::Store {
                 group: reader.group()?,
                 frame: reader.rest(),
                 is_small: kind == 11,
@@ -658,16 +648,9 @@ mod tests {
                     generation: Generation(4),
                 },
                 frame: Bytes::from_static(b"frame"),
-            },
-            PeerRequest::StoreLimited {
-                group: GroupKey {
-                    shard: ShardId(3),
-                    generation: Generation(4),
-                },
-                frame: Bytes::from_static(b"frame"),
                 is_small: false,
             },
-            PeerRequest::StoreLimited {
+            PeerRequest::Store {
                 group: GroupKey {
                     shard: ShardId(3),
                     generation: Generation(4),

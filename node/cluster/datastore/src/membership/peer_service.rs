@@ -20,7 +20,7 @@ use crate::read::live_tails::{LiveTails, LogBound};
 use crate::read::reader::Reader;
 use crate::write::pacing::RequestSize;
 use crate::write::proposal_batcher::WriteError;
-use crate::write::router::{ExcessSupport, Router};
+use crate::write::router::Router;
 use backend::api_error::{ApiError, Kind};
 use peer::PeerTransport;
 use peer::accept::RequestHandler;
@@ -165,22 +165,13 @@ impl PeerServiceParts {
                 let response = shards.reader.serve_scan(&request).await;
                 response.map_or_else(PeerResponse::Refused, PeerResponse::ScanResult)
             }
-            (PeerRequest::Store { group, frame }, Some(ShardServices { router, .. })) => self.stored(
-                router
-                    .store_forwarded(group, frame, RequestSize::Full, ExcessSupport::Unreported)
-                    .await,
-            ),
-            (PeerRequest::StoreLimited { group, frame, is_small }, Some(ShardServices { router, .. })) => {
+            (PeerRequest::Store { group, frame, is_small }, Some(ShardServices { router, .. })) => {
                 let size = if is_small {
                     RequestSize::Small
                 } else {
                     RequestSize::Full
                 };
-                self.stored(
-                    router
-                        .store_forwarded(group, frame, size, ExcessSupport::Reported)
-                        .await,
-                )
+                self.stored(router.store_forwarded(group, frame, size).await)
             }
         }
     }
@@ -299,7 +290,16 @@ mod tests {
         };
         let store = async |group, sub_batch: &SubBatch| {
             let frame = sub_batch.frame().clone();
-            parts.reply(&caller, PeerRequest::Store { group, frame }).await
+            parts
+                .reply(
+                    &caller,
+                    PeerRequest::Store {
+                        group,
+                        frame,
+                        is_small: false,
+                    },
+                )
+                .await
         };
         let map = || Arc::clone(&node.membership.ring.ring_view().state.map);
         let former = map().shards[&ShardId(0)].key();

@@ -16,7 +16,6 @@ use std::time::Duration;
 use admin_protocol::feature_level;
 use bytes::Bytes;
 use catalog::GroupKey;
-use consensus::PeerError;
 use consensus::ring::{HashRange, ShardRecord};
 use model::backoff::Backoff;
 use model::{NodeId, ShardId, TenantId};
@@ -36,7 +35,7 @@ use crate::membership::ring::RingClient;
 use crate::storage::shards::{Replica, Shards};
 use backend::api_error::{ApiError, Kind};
 use peer::PeerTransport;
-use peer::call::{CallError, Store, StoreWhole};
+use peer::call::{CallError, Store};
 
 /// Long enough for an election, shorter than the ten seconds after which exporters give up.
 const STORE_TIMEOUT: Duration = Duration::from_secs(9);
@@ -46,15 +45,6 @@ const PAUSE_FIRST: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(300);
 /// Capacity of the leader cache; a shard has one or two generations at a time.
 const LEADERS_MAX: usize = 16_384;
-
-/// Whether the forwarding node can report dropped spans to its client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ExcessSupport {
-    /// The sender learns that some spans were dropped.
-    Reported,
-    /// The sender learns only whether all spans were stored.
-    Unreported,
-}
 
 pub(crate) struct Router {
     ring: Arc<RingClient>,
@@ -255,13 +245,7 @@ impl Router {
         let level = self.ring.ring_view().state.feature_level;
         let is_small = size == RequestSize::Small && level >= feature_level::SMALL_WRITES;
         let store = Store { group, frame, is_small };
-        let mut response = peers.forward(node, store, due, REQUEST_TIMEOUT).await;
-        if matches!(response, Err(CallError::Transport(PeerError::Refused(_)))) && level == 0 {
-            // The peer runs an older release that lacks this request and applies no trace limits to forwarded writes.
-            let (group, frame) = (key, sub_batch.frame().clone());
-            let stored = peers.ask(node, StoreWhole { group, frame }, REQUEST_TIMEOUT).await;
-            response = stored.map(|()| TraceExcess::default());
-        }
+        let response = peers.forward(node, store, due, REQUEST_TIMEOUT).await;
         response.map_err(|error| match error {
             CallError::NotLeader(leader) => WriteError::NotLeader(leader),
             CallError::Sealed => WriteError::Sealed,
@@ -270,14 +254,12 @@ impl Router {
         })
     }
 
-    /// Stores a forwarded sub-batch. `support` says whether the forwarding node reports dropped spans to its client; an
-    /// older release does not, so nothing is dropped for it.
+    /// Stores a forwarded sub-batch.
     pub(crate) async fn store_forwarded(
         &self,
         key: GroupKey,
         frame: Bytes,
         size: RequestSize,
-        support: ExcessSupport,
     ) -> Result<TraceExcess, WriteError> {
         let refused = |refusal| Err(WriteError::Refused(refusal));
         if self.shards.heap_bytes() >= self.heads_max {
@@ -306,20 +288,7 @@ impl Router {
         match self.shards.get(key) {
             Some(replica) => match replica.group.leader() {
                 Some(leader) if leader != self.ring.node() => Err(WriteError::NotLeader(Some(leader))),
-                _ => match support {
-                    ExcessSupport::Reported => self.store_limited(&replica, sub_batch, size).await,
-                    ExcessSupport::Unreported => {
-                        let checked = self
-                            .limiter
-                            .check_live_traces(&replica.shard, &sub_batch.header().tenant);
-                        checked.map_err(WriteError::Refused)?;
-                        replica
-                            .batcher
-                            .submit(sub_batch, size)
-                            .await
-                            .map(|()| TraceExcess::default())
-                    }
-                },
+                _ => self.store_limited(&replica, sub_batch, size).await,
             },
             None if self.ring.ring_view().state.map.has_replaced(key) => Err(WriteError::Sealed),
             None => Err(WriteError::NotLeader(None)),
