@@ -1,21 +1,28 @@
-//! The encoding of commands and of the whole catalog: a format byte, then protobuf fields without a schema file.
+//! The encoding of commands and of the whole catalog: a format byte, then protobuf fields.
 //!
 //! Fields are only added, with new numbers, and a reader skips unknown ones, so a newer leader can replicate to an
 //! older follower. A change of meaning gets a new command, which the ring's feature level keeps from being proposed
 //! before every node knows it. Equal values have equal bytes: fields are written in order and maps are sorted.
+//!
+//! Records are prost messages ([`schema`]). Lists of records are walked one at a time, so a large catalog is never held twice, and
+//! damaged bytes allocate no list of unchecked records.
 
 use std::sync::Arc;
 
-use model::proto::{Entry, write_bytes, write_fixed64, write_varint_field};
-use model::versioned::{DecodeError, each_field, fields_of, get_text, get_u32, get_u128, write_message};
+use model::proto::{write_bytes, write_varint_field};
+use model::versioned::{DecodeError, each_field, fields_of, write_message};
 use model::{BlockId, Generation, LogIndex, ShardId, TenantId, TimeCoverage, TraceId};
+use prost::Message as _;
 
+use super::protobuf::{get_each, narrow, parse, put, required};
 use super::{
-    BlockExtent, BlockRecord, ByteRange, CatalogView, Command, DeleteReason, GroupKey, LogRange, ObjectId,
-    ObjectRecord, PendingObject, Settlement, SplitTraces, TraceIndexRecord,
+    BlockExtent, BlockRecord, ByteRange, CatalogView, Cause, Command, DeleteReason, GroupKey, LogRange, ObjectId,
+    ObjectRecord, PendingObject, Settlement, SplitTraces, Tombstones, TraceIndexRecord,
 };
 
-mod tombstones;
+// A field on each line, as in a .proto file.
+#[rustfmt::skip]
+mod schema;
 
 const FORMAT: u8 = 1;
 
@@ -24,6 +31,9 @@ type Result<T> = std::result::Result<T, DecodeError>;
 impl Command {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![FORMAT];
+        let named = |objects: &[ObjectId]| schema::Ids {
+            ids: of_ids(objects.iter().map(|object| object.0)),
+        };
         match self {
             Self::AddBlock {
                 group,
@@ -33,56 +43,49 @@ impl Command {
                 records,
             } => write_message(&mut out, 1, |out| {
                 let (group, from, to) = (*group, *from, *to);
-                put_range(out, &LogRange { group, from, to });
-                if let Some(object) = object {
-                    write_message(out, 5, |out| put_object(out, object));
-                }
-                for record in records {
-                    write_message(out, 6, |out| put_block(out, record));
-                }
+                out.extend(of_range(LogRange { group, from, to }).encode_to_vec());
+                object.iter().for_each(|object| put(out, 5, &of_object(object)));
+                records.iter().for_each(|record| put(out, 6, &of_block(record)));
             }),
             Self::Replace { old, objects, records } => write_message(&mut out, 2, |out| {
-                put_ids(out, 1, old.iter().copied());
-                for object in objects {
-                    write_message(out, 2, |out| put_object(out, object));
-                }
-                for record in records {
-                    write_message(out, 3, |out| put_block(out, record));
-                }
+                write_bytes(out, 1, &of_ids(old.iter().copied()));
+                objects.iter().for_each(|object| put(out, 2, &of_object(object)));
+                records.iter().for_each(|record| put(out, 3, &of_block(record)));
             }),
-            Self::Delete { ids, reason } => write_message(&mut out, 3, |out| {
-                put_ids(out, 1, ids.iter().copied());
-                write_varint_field(out, 2, reason_number(*reason));
-            }),
+            Self::Delete { ids, reason } => {
+                let ids = of_ids(ids.iter().copied());
+                let reason = match reason {
+                    DeleteReason::Retention => 1,
+                    DeleteReason::TenantRemoved => 2,
+                    DeleteReason::Operator => 3,
+                };
+                put(&mut out, 3, &schema::Delete { ids, reason });
+            }
             Self::Adopt {
                 revision,
                 object,
                 record,
-            } => write_message(&mut out, 15, |out| {
-                write_varint_field(out, 1, *revision);
-                write_message(out, 2, |out| put_object(out, object));
-                write_message(out, 3, |out| put_block(out, record));
-            }),
-            Self::ForgetObject { object } => write_message(&mut out, 4, |out| put_id(out, 1, object.0)),
-            Self::Announce { object } => write_message(&mut out, 6, |out| put_id(out, 1, object.0)),
-            Self::Withdraw { objects } => write_message(&mut out, 7, |out| {
-                put_ids(out, 1, objects.iter().map(|object| object.0));
-            }),
-            Self::ForgetObjects { objects } => write_message(&mut out, 40, |out| {
-                put_ids(out, 1, objects.iter().map(|object| object.0));
-            }),
+            } => {
+                let adopt = schema::Adopt {
+                    revision: *revision,
+                    object: of_object(object),
+                    block: of_block(record),
+                };
+                put(&mut out, 15, &adopt);
+            }
+            Self::ForgetObject { object } => put(&mut out, 4, &named(&[*object])),
+            Self::Announce { object } => put(&mut out, 6, &named(&[*object])),
+            Self::Withdraw { objects } => put(&mut out, 7, &named(objects)),
+            Self::ForgetObjects { objects } => put(&mut out, 40, &named(objects)),
             Self::PutTombstones(list) => {
                 // A reader takes the last command that it knows.
-                write_message(&mut out, 7, |_| {});
-                write_message(&mut out, 41, |out| tombstones::put(out, list));
+                write_bytes(&mut out, 7, &[]);
+                put(&mut out, 41, &of_tombstones(list));
             }
-            Self::PutTraceIndex { tenant, old, new } => write_message(&mut out, 5, |out| {
-                write_bytes(out, 1, tenant.as_str().as_bytes());
-                put_ids(out, 2, old.iter().map(|object| object.0));
-                if let Some(new) = new {
-                    write_message(out, 3, |out| put_index(out, new));
-                }
-            }),
+            Self::PutTraceIndex { tenant, old, new } => {
+                let (tenant, old, new) = (tenant.as_str().to_owned(), named(old).ids, new.as_ref().map(of_index));
+                put(&mut out, 5, &schema::PutIndex { tenant, old, new });
+            }
         }
         out
     }
@@ -90,186 +93,104 @@ impl Command {
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         let mut command = None;
         each_field(fields_of(FORMAT, bytes)?, |entry| {
-            command = match entry.number {
-                1 => Some(get_add_block(entry.bytes()?)?),
-                2 => Some(get_replace(entry.bytes()?)?),
-                3 => Some(get_delete(entry.bytes()?)?),
-                4 => Some(Command::ForgetObject {
-                    object: get_object_id(entry.bytes()?)?,
-                }),
-                5 => Some(get_put_index(entry.bytes()?)?),
-                6 => Some(Command::Announce {
-                    object: get_object_id(entry.bytes()?)?,
-                }),
-                7 => Some(Command::Withdraw {
-                    objects: get_object_ids(entry.bytes()?)?,
-                }),
-                15 => Some(get_adopt(entry.bytes()?)?),
-                40 => Some(Command::ForgetObjects {
-                    objects: get_object_ids(entry.bytes()?)?,
-                }),
-                41 => Some(Command::PutTombstones(tombstones::get(entry.bytes()?)?)),
+            let object = || -> Result<_> { get_id(&parse::<schema::Ids>(entry.bytes()?)?.ids).map(ObjectId) };
+            let objects = || -> Result<_> { get_object_ids(&parse::<schema::Ids>(entry.bytes()?)?.ids) };
+            command = Some(match entry.number {
+                1 => get_add_block(entry.bytes()?)?,
+                2 => get_replace(entry.bytes()?)?,
+                3 => get_delete(parse(entry.bytes()?)?)?,
+                4 => Self::ForgetObject { object: object()? },
+                5 => {
+                    let schema::PutIndex { tenant, old, new } = parse(entry.bytes()?)?;
+                    Self::PutTraceIndex {
+                        tenant: TenantId::new(&tenant)?,
+                        old: get_object_ids(&old)?,
+                        new: new.map(get_index).transpose()?,
+                    }
+                }
+                6 => Self::Announce { object: object()? },
+                7 => Self::Withdraw { objects: objects()? },
+                15 => {
+                    let adopt: schema::Adopt = parse(entry.bytes()?)?;
+                    Self::Adopt {
+                        revision: adopt.revision,
+                        object: get_object(adopt.object)?,
+                        record: Box::new(get_block(adopt.block)?),
+                    }
+                }
+                40 => Self::ForgetObjects { objects: objects()? },
+                41 => Self::PutTombstones(get_tombstones(parse(entry.bytes()?)?)?),
                 _ => return Ok(()),
-            };
+            });
             Ok(())
         })?;
         // An unknown command is also an error: a member that cannot apply it must not continue as if it had.
-        command.ok_or(DecodeError::Missing("command"))
-    }
-}
-
-fn reason_number(reason: DeleteReason) -> u64 {
-    match reason {
-        DeleteReason::Retention => 1,
-        DeleteReason::TenantRemoved => 2,
-        DeleteReason::Operator => 3,
+        required(command, "command")
     }
 }
 
 fn get_add_block(bytes: &[u8]) -> Result<Command> {
-    let LogRange { group, from, to } = get_range(bytes)?;
-    let (mut object, mut records) = (None, Vec::new());
-    each_field(bytes, |entry| {
-        match entry.number {
-            5 => object = Some(get_object(entry.bytes()?)?),
-            6 => records.push(get_block(entry.bytes()?)?),
-            _ => {}
-        }
-        Ok(())
-    })?;
+    let LogRange { group, from, to } = get_range(parse(bytes)?)?;
     Ok(Command::AddBlock {
         group,
         from,
         to,
-        object,
-        records,
+        object: get_each(bytes, 5, get_object)?.pop(),
+        records: get_each(bytes, 6, get_block)?,
     })
 }
 
 fn get_replace(bytes: &[u8]) -> Result<Command> {
-    let (mut old, mut objects, mut records) = (Vec::new(), Vec::new(), Vec::new());
-    each_field(bytes, |entry| {
-        match entry.number {
-            1 => old = get_ids(entry)?,
-            2 => objects.push(get_object(entry.bytes()?)?),
-            3 => records.push(get_block(entry.bytes()?)?),
-            _ => {}
-        }
-        Ok(())
-    })?;
-    Ok(Command::Replace { old, objects, records })
-}
-
-fn get_adopt(bytes: &[u8]) -> Result<Command> {
-    let (mut revision, mut object, mut record) = (0, None, None);
-    each_field(bytes, |entry| {
-        match entry.number {
-            1 => revision = entry.varint()?,
-            2 => object = Some(get_object(entry.bytes()?)?),
-            3 => record = Some(Box::new(get_block(entry.bytes()?)?)),
-            _ => {}
-        }
-        Ok(())
-    })?;
-    Ok(Command::Adopt {
-        revision,
-        object: object.ok_or(DecodeError::Missing("object"))?,
-        record: record.ok_or(DecodeError::Missing("block"))?,
+    Ok(Command::Replace {
+        old: get_ids(&parse::<schema::Ids>(bytes)?.ids)?,
+        objects: get_each(bytes, 2, get_object)?,
+        records: get_each(bytes, 3, get_block)?,
     })
 }
 
-fn get_delete(bytes: &[u8]) -> Result<Command> {
-    let (mut ids, mut reason) = (Vec::new(), None);
-    each_field(bytes, |entry| {
-        match entry.number {
-            1 => ids = get_ids(entry)?,
-            2 => {
-                reason = Some(match entry.varint()? {
-                    1 => DeleteReason::Retention,
-                    2 => DeleteReason::TenantRemoved,
-                    3 => DeleteReason::Operator,
-                    _ => return Err(DecodeError::OutOfRange("reason")),
-                });
-            }
-            _ => {}
-        }
-        Ok(())
-    })?;
-    Ok(Command::Delete {
-        ids,
-        reason: reason.ok_or(DecodeError::Missing("reason"))?,
-    })
-}
-
-fn get_object_id(bytes: &[u8]) -> Result<ObjectId> {
-    let mut object = None;
-    each_field(bytes, |entry| {
-        if entry.number == 1 {
-            object = Some(ObjectId(get_id(entry)?));
-        }
-        Ok(())
-    })?;
-    object.ok_or(DecodeError::Missing("object"))
-}
-
-fn get_object_ids(bytes: &[u8]) -> Result<Vec<ObjectId>> {
-    let mut objects = Vec::new();
-    each_field(bytes, |entry| {
-        if entry.number == 1 {
-            objects = get_ids(entry)?.into_iter().map(ObjectId).collect();
-        }
-        Ok(())
-    })?;
-    Ok(objects)
-}
-
-fn get_put_index(bytes: &[u8]) -> Result<Command> {
-    let (mut tenant, mut old, mut new) = (None, Vec::new(), None);
-    each_field(bytes, |entry| {
-        match entry.number {
-            1 => tenant = Some(TenantId::new(&get_text(entry)?)?),
-            2 => old = get_ids(entry)?.into_iter().map(ObjectId).collect(),
-            3 => new = Some(get_index(entry.bytes()?)?),
-            _ => {}
-        }
-        Ok(())
-    })?;
-    Ok(Command::PutTraceIndex {
-        tenant: tenant.ok_or(DecodeError::Missing("tenant"))?,
-        old,
-        new,
-    })
+fn get_delete(delete: schema::Delete) -> Result<Command> {
+    let ids = get_ids(&delete.ids)?;
+    let reason = match delete.reason {
+        1 => DeleteReason::Retention,
+        2 => DeleteReason::TenantRemoved,
+        3 => DeleteReason::Operator,
+        _ => return Err(DecodeError::OutOfRange("reason")),
+    };
+    Ok(Command::Delete { ids, reason })
 }
 
 pub(super) fn encode_view(view: &CatalogView) -> Vec<u8> {
     let mut out = vec![FORMAT];
     write_varint_field(&mut out, 1, view.revision);
     for (group, watermark) in &view.watermarks {
-        write_message(&mut out, 2, |out| {
-            put_group(out, *group);
-            write_varint_field(out, 3, watermark.0);
-        });
+        let watermark = schema::Watermark {
+            shard: Some(group.shard.0.into()),
+            generation: Some(group.generation.0),
+            index: watermark.0,
+        };
+        put(&mut out, 2, &watermark);
     }
     for live in view.objects.values() {
-        write_message(&mut out, 3, |out| put_object(out, &live.record));
+        put(&mut out, 3, &of_object(&live.record));
     }
     for record in view.blocks() {
-        write_message(&mut out, 4, |out| put_block(out, record));
+        put(&mut out, 4, &of_block(record));
     }
     for pending in view.pending.values() {
-        write_message(&mut out, 5, |out| {
-            write_message(out, 1, |out| put_object(out, &pending.object));
-            write_fixed64(out, 2, pending.not_before_unix_nanos);
-        });
+        let pending = schema::Pending {
+            object: of_object(&pending.object),
+            not_before_unix_nanos: pending.not_before_unix_nanos,
+        };
+        put(&mut out, 5, &pending);
     }
     for index in view.tenants.values().flat_map(|blocks| blocks.indexes.values()) {
-        write_message(&mut out, 6, |out| put_index(out, index));
+        put(&mut out, 6, &of_index(index));
     }
     if !view.announced.is_empty() {
-        put_ids(&mut out, 7, view.announced().map(|object| object.0));
+        write_bytes(&mut out, 7, &of_ids(view.announced().map(|object| object.0)));
     }
     for list in view.tombstones.iter() {
-        write_message(&mut out, 8, |out| tombstones::put(out, list));
+        put(&mut out, 8, &of_tombstones(list));
     }
     out
 }
@@ -281,12 +202,17 @@ pub(super) fn decode_view(bytes: &[u8]) -> Result<CatalogView> {
         match entry.number {
             1 => view.revision = entry.varint()?,
             2 => {
-                let (group, watermark) = get_watermark(entry.bytes()?)?;
-                view.watermarks.insert_mut(group, watermark);
+                let schema::Watermark {
+                    shard,
+                    generation,
+                    index,
+                } = parse(entry.bytes()?)?;
+                view.watermarks
+                    .insert_mut(get_group(shard, generation)?, LogIndex(index));
             }
-            3 => view.add_object(Arc::new(get_object(entry.bytes()?)?)),
+            3 => view.add_object(Arc::new(get_object(parse(entry.bytes()?)?)?)),
             4 => {
-                let record = get_block(entry.bytes()?)?;
+                let record = get_block(parse(entry.bytes()?)?)?;
                 if !view.objects.contains_key(&record.object) {
                     return Err(DecodeError::Inconsistent("a block without object"));
                 }
@@ -296,11 +222,21 @@ pub(super) fn decode_view(bytes: &[u8]) -> Result<CatalogView> {
                 view.add(Arc::new(record));
             }
             5 => {
-                let pending = get_pending(entry.bytes()?)?;
-                view.pending.insert_mut(pending.object.id, pending);
+                let schema::Pending {
+                    object,
+                    not_before_unix_nanos,
+                } = parse(entry.bytes()?)?;
+                let object = Arc::new(get_object(object)?);
+                view.pending.insert_mut(
+                    object.id,
+                    PendingObject {
+                        object,
+                        not_before_unix_nanos,
+                    },
+                );
             }
             6 => {
-                let index = get_index(entry.bytes()?)?;
+                let index = get_index(parse(entry.bytes()?)?)?;
                 if !view.tenants.contains_key(&index.tenant) {
                     return Err(DecodeError::Inconsistent("a trace index without blocks"));
                 }
@@ -310,11 +246,11 @@ pub(super) fn decode_view(bytes: &[u8]) -> Result<CatalogView> {
                 view.add_index(index);
             }
             7 => {
-                for id in get_ids(entry)? {
+                for id in get_ids(entry.bytes()?)? {
                     view.announced.insert_mut(ObjectId(id));
                 }
             }
-            8 => lists.push(Arc::new(tombstones::get(entry.bytes()?)?)),
+            8 => lists.push(Arc::new(get_tombstones(parse(entry.bytes()?)?)?)),
             _ => {}
         }
         Ok(())
@@ -329,198 +265,85 @@ pub(super) fn decode_view(bytes: &[u8]) -> Result<CatalogView> {
     Ok(view)
 }
 
-fn get_watermark(bytes: &[u8]) -> Result<(GroupKey, LogIndex)> {
-    let mut watermark = LogIndex(0);
-    each_field(bytes, |entry| {
-        if entry.number == 3 {
-            watermark = LogIndex(entry.varint()?);
-        }
-        Ok(())
-    })?;
-    Ok((get_group(bytes)?, watermark))
-}
-
-fn get_pending(bytes: &[u8]) -> Result<PendingObject> {
-    let (mut object, mut not_before_unix_nanos) = (None, 0);
-    each_field(bytes, |entry| {
-        match entry.number {
-            1 => object = Some(Arc::new(get_object(entry.bytes()?)?)),
-            2 => not_before_unix_nanos = entry.fixed64()?,
-            _ => {}
-        }
-        Ok(())
-    })?;
-    Ok(PendingObject {
-        object: object.ok_or(DecodeError::Missing("object"))?,
-        not_before_unix_nanos,
-    })
-}
-
-// Nested messages. Fields are numbered from 1 in the order of the struct.
-
-fn put_group(out: &mut Vec<u8>, group: GroupKey) {
-    write_varint_field(out, 1, u64::from(group.shard.0));
-    write_varint_field(out, 2, group.generation.0);
-}
-
-fn get_group(bytes: &[u8]) -> Result<GroupKey> {
-    let (mut shard, mut generation) = (None, None);
-    each_field(bytes, |entry| {
-        match entry.number {
-            1 => shard = Some(ShardId(get_u32(entry, "shard")?)),
-            2 => generation = Some(Generation(entry.varint()?)),
-            _ => {}
-        }
-        Ok(())
-    })?;
+fn get_group(shard: Option<u64>, generation: Option<u64>) -> Result<GroupKey> {
     Ok(GroupKey {
-        shard: shard.ok_or(DecodeError::Missing("shard"))?,
-        generation: generation.ok_or(DecodeError::Missing("generation"))?,
+        shard: ShardId(narrow(required(shard, "shard")?, "shard")?),
+        generation: Generation(required(generation, "generation")?),
     })
 }
 
-fn put_range(out: &mut Vec<u8>, range: &LogRange) {
-    put_group(out, range.group);
-    write_varint_field(out, 3, range.from.0);
-    write_varint_field(out, 4, range.to.0);
+fn of_range(LogRange { group, from, to }: LogRange) -> schema::Range {
+    schema::Range {
+        shard: Some(group.shard.0.into()),
+        generation: Some(group.generation.0),
+        from: from.0,
+        to: to.0,
+    }
 }
 
-fn get_range(bytes: &[u8]) -> Result<LogRange> {
-    let (mut from, mut to) = (LogIndex(0), LogIndex(0));
-    each_field(bytes, |entry| {
-        match entry.number {
-            3 => from = LogIndex(entry.varint()?),
-            4 => to = LogIndex(entry.varint()?),
-            _ => {}
-        }
-        Ok(())
-    })?;
+fn get_range(range: schema::Range) -> Result<LogRange> {
     Ok(LogRange {
-        group: get_group(bytes)?,
-        from,
-        to,
+        group: get_group(range.shard, range.generation)?,
+        from: LogIndex(range.from),
+        to: LogIndex(range.to),
     })
 }
 
-fn put_bytes_range(out: &mut Vec<u8>, number: u32, range: ByteRange) {
-    write_message(out, number, |out| {
-        write_varint_field(out, 1, range.offset);
-        write_varint_field(out, 2, range.length);
-    });
+fn of_bytes(ByteRange { offset, length }: ByteRange) -> schema::Bytes {
+    schema::Bytes { offset, length }
 }
 
-fn get_bytes_range(entry: &Entry<'_>) -> Result<ByteRange> {
-    let mut range = ByteRange::default();
-    each_field(entry.bytes()?, |entry| {
-        match entry.number {
-            1 => range.offset = entry.varint()?,
-            2 => range.length = entry.varint()?,
-            _ => {}
-        }
-        Ok(())
-    })?;
+fn get_bytes(schema::Bytes { offset, length }: schema::Bytes) -> Result<ByteRange> {
+    let range = ByteRange { offset, length };
     range.end().ok_or(DecodeError::OutOfRange("byte range"))?;
     Ok(range)
 }
 
-fn put_object(out: &mut Vec<u8>, object: &ObjectRecord) {
-    put_id(out, 1, object.id.0);
-    write_bytes(out, 2, object.path.as_bytes());
-    write_varint_field(out, 3, object.bytes);
-    put_bytes_range(out, 4, object.footer);
-    write_fixed64(out, 5, object.checksum);
-    if let Some(etag) = &object.etag {
-        write_bytes(out, 6, etag.as_bytes());
+fn of_object(object: &ObjectRecord) -> schema::Object {
+    schema::Object {
+        id: of_ids([object.id.0]),
+        path: Some(String::from(&*object.path)),
+        bytes: object.bytes,
+        footer: of_bytes(object.footer),
+        checksum: object.checksum,
+        etag: object.etag.as_deref().map(String::from),
     }
 }
 
-fn get_object(bytes: &[u8]) -> Result<ObjectRecord> {
-    let (mut id, mut path, mut etag) = (None, None, None);
-    let (mut length, mut footer, mut checksum) = (0, ByteRange::default(), 0);
-    each_field(bytes, |entry| {
-        match entry.number {
-            1 => id = Some(ObjectId(get_id(entry)?)),
-            2 => path = Some(get_text(entry)?),
-            3 => length = entry.varint()?,
-            4 => footer = get_bytes_range(entry)?,
-            5 => checksum = entry.fixed64()?,
-            6 => etag = Some(get_text(entry)?),
-            _ => {}
-        }
-        Ok(())
-    })?;
+fn get_object(object: schema::Object) -> Result<ObjectRecord> {
     Ok(ObjectRecord {
-        id: id.ok_or(DecodeError::Missing("object id"))?,
-        path: path.ok_or(DecodeError::Missing("path"))?,
-        bytes: length,
-        footer,
-        checksum,
-        etag,
+        id: ObjectId(get_id(&object.id)?),
+        path: required(object.path, "path")?.into(),
+        bytes: object.bytes,
+        footer: get_bytes(object.footer)?,
+        checksum: object.checksum,
+        etag: object.etag.map(Arc::from),
     })
 }
 
-fn put_index(out: &mut Vec<u8>, index: &TraceIndexRecord) {
-    write_bytes(out, 1, index.tenant.as_str().as_bytes());
-    write_message(out, 2, |out| put_object(out, &index.object));
-    write_varint_field(out, 3, u64::from(index.blocks));
-    write_varint_field(out, 4, index.entries);
-    if let Some((first, last)) = index.hashes {
-        write_fixed64(out, 5, first);
-        write_fixed64(out, 6, last);
+fn of_index(index: &TraceIndexRecord) -> schema::Index {
+    let (first_hash, last_hash) = index.hashes.unzip();
+    schema::Index {
+        tenant: index.tenant.as_str().to_owned(),
+        object: of_object(&index.object),
+        blocks: index.blocks.into(),
+        entries: index.entries,
+        first_hash,
+        last_hash,
     }
 }
 
-fn get_index(bytes: &[u8]) -> Result<TraceIndexRecord> {
-    let (mut tenant, mut object, mut blocks, mut entries) = (None, None, 0, 0);
-    let mut hashes = (None, None);
-    each_field(bytes, |entry| {
-        match entry.number {
-            1 => tenant = Some(TenantId::new(&get_text(entry)?)?),
-            2 => object = Some(get_object(entry.bytes()?)?),
-            3 => blocks = get_u32(entry, "blocks")?,
-            4 => entries = entry.varint()?,
-            5 => hashes.0 = Some(entry.fixed64()?),
-            6 => hashes.1 = Some(entry.fixed64()?),
-            _ => {}
-        }
-        Ok(())
-    })?;
+fn get_index(index: schema::Index) -> Result<TraceIndexRecord> {
     Ok(TraceIndexRecord {
-        tenant: tenant.ok_or(DecodeError::Missing("tenant"))?,
-        object: object.ok_or(DecodeError::Missing("object"))?,
-        blocks,
-        entries,
-        hashes: hashes.0.zip(hashes.1),
+        tenant: TenantId::new(&index.tenant)?,
+        object: get_object(index.object)?,
+        blocks: narrow(index.blocks, "blocks")?,
+        entries: index.entries,
+        hashes: index.first_hash.zip(index.last_hash),
     })
 }
 
-fn put_block(out: &mut Vec<u8>, block: &BlockRecord) {
-    put_id(out, 1, block.id);
-    write_bytes(out, 2, block.tenant.as_str().as_bytes());
-    put_id(out, 3, block.object.0);
-    write_varint_field(out, 4, u64::from(block.row_groups.start));
-    write_varint_field(out, 5, u64::from(block.row_groups.end));
-    put_bytes_range(out, 6, block.bloom);
-    put_bytes_range(out, 7, block.index);
-    write_varint_field(out, 8, block.bytes);
-    write_varint_field(out, 9, block.spans);
-    write_varint_field(out, 10, block.traces);
-    write_fixed64(out, 11, block.min_unix_nanos);
-    write_fixed64(out, 12, block.max_unix_nanos);
-    write_bytes(out, 13, &block.min_trace.0);
-    write_bytes(out, 14, &block.max_trace.0);
-    write_varint_field(out, 15, u64::from(block.level));
-    match &block.split_traces {
-        SplitTraces::Listed(traces) => {
-            let ids: Vec<u8> = traces.iter().flat_map(|trace| trace.0).collect();
-            write_bytes(out, 16, &ids);
-        }
-        SplitTraces::All => write_varint_field(out, 17, 1),
-    }
-    if let Some(source) = &block.source {
-        write_message(out, 18, |out| put_range(out, source));
-    }
-    write_fixed64(out, 19, block.created_unix_nanos);
+fn of_block(block: &BlockRecord) -> schema::Block {
     let BlockExtent {
         times,
         shared_times,
@@ -529,145 +352,162 @@ fn put_block(out: &mut Vec<u8>, block: &BlockRecord) {
         arrived_unix_nanos,
         settlement,
     } = &block.extent;
-    if !times.is_empty() {
-        put_times(out, 20, times);
+    let (first_hash, last_hash) = hashes.unzip();
+    let (split_traces, all_split) = match &block.split_traces {
+        SplitTraces::Listed(traces) => (Some(of_traces(traces)), None),
+        SplitTraces::All => (None, Some(1)),
+    };
+    let (settled, seam_holders) = match settlement {
+        Settlement::Pending => (None, None),
+        Settlement::Settled => (Some(1), None),
+        Settlement::Seam { holders } => (None, Some(of_ids(holders.iter().copied()))),
+    };
+    schema::Block {
+        id: of_ids([block.id]),
+        tenant: block.tenant.as_str().to_owned(),
+        object: of_ids([block.object.0]),
+        row_groups_start: block.row_groups.start.into(),
+        row_groups_end: block.row_groups.end.into(),
+        bloom: of_bytes(block.bloom),
+        index: of_bytes(block.index),
+        bytes: block.bytes,
+        spans: block.spans,
+        traces: block.traces,
+        min_unix_nanos: block.min_unix_nanos,
+        max_unix_nanos: block.max_unix_nanos,
+        min_trace: block.min_trace.0.into(),
+        max_trace: block.max_trace.0.into(),
+        level: block.level.into(),
+        split_traces,
+        all_split,
+        source: block.source.map(of_range),
+        created_unix_nanos: block.created_unix_nanos,
+        times: (!times.is_empty()).then(|| of_times(times)),
+        shared_times: shared_times.as_ref().map(of_times),
+        first_hash,
+        last_hash,
+        thinned: is_thinned.then_some(1),
+        arrived_unix_nanos: *arrived_unix_nanos,
+        settled,
+        seam_holders,
     }
-    if let Some(times) = shared_times {
-        put_times(out, 21, times);
-    }
-    if let Some((first, last)) = hashes {
-        write_fixed64(out, 22, *first);
-        write_fixed64(out, 23, *last);
-    }
-    if *is_thinned {
-        write_varint_field(out, 24, 1);
-    }
-    if let Some(arrived) = arrived_unix_nanos {
-        write_fixed64(out, 25, *arrived);
-    }
-    match settlement {
-        Settlement::Pending => {}
-        Settlement::Settled => write_varint_field(out, 26, 1),
-        Settlement::Seam { holders } => {
-            let ids: Vec<u8> = holders.iter().flat_map(|id| id.0.to_be_bytes()).collect();
-            write_bytes(out, 27, &ids);
+}
+
+fn get_block(block: schema::Block) -> Result<BlockRecord> {
+    let extent = BlockExtent {
+        times: get_times(&block.times.unwrap_or_default())?,
+        shared_times: block.shared_times.as_deref().map(get_times).transpose()?,
+        hashes: block.first_hash.zip(block.last_hash),
+        is_thinned: block.thinned.is_some_and(|thinned| thinned != 0),
+        arrived_unix_nanos: block.arrived_unix_nanos,
+        settlement: match (block.seam_holders, block.settled) {
+            (Some(holders), _) => Settlement::Seam {
+                holders: get_ids(&holders)?,
+            },
+            (None, Some(_)) => Settlement::Settled,
+            (None, None) => Settlement::Pending,
+        },
+    };
+    let listed = SplitTraces::Listed(get_traces(&block.split_traces.unwrap_or_default())?);
+    Ok(BlockRecord {
+        id: get_id(&block.id)?,
+        tenant: TenantId::new(&block.tenant)?,
+        object: ObjectId(get_id(&block.object)?),
+        row_groups: narrow(block.row_groups_start, "row group")?..narrow(block.row_groups_end, "row group")?,
+        bloom: get_bytes(block.bloom)?,
+        index: get_bytes(block.index)?,
+        bytes: block.bytes,
+        spans: block.spans,
+        traces: block.traces,
+        min_unix_nanos: block.min_unix_nanos,
+        max_unix_nanos: block.max_unix_nanos,
+        min_trace: TraceId(get_id(&block.min_trace)?.0.to_be_bytes()),
+        max_trace: TraceId(get_id(&block.max_trace)?.0.to_be_bytes()),
+        level: narrow(block.level, "level")?,
+        split_traces: block.all_split.map_or(listed, |_| SplitTraces::All),
+        extent,
+        source: block.source.map(get_range).transpose()?,
+        created_unix_nanos: block.created_unix_nanos,
+    })
+}
+
+fn of_tombstones(list: &Tombstones) -> schema::Tombstones {
+    let mut record = schema::Tombstones {
+        tenant: list.tenant.as_str().to_owned(),
+        traces: Some(of_traces(&list.traces)),
+        ..Default::default()
+    };
+    match list.cause {
+        Cause::Erased { rule } => record.rule = Some(rule),
+        Cause::Thinned {
+            block,
+            min_unix_nanos,
+            max_unix_nanos,
+        } => {
+            record.block = Some(of_ids([block]));
+            (record.min_unix_nanos, record.max_unix_nanos) = (Some(min_unix_nanos), Some(max_unix_nanos));
         }
     }
+    record
 }
 
-fn put_times(out: &mut Vec<u8>, number: u32, times: &TimeCoverage) {
+fn get_tombstones(list: schema::Tombstones) -> Result<Tombstones> {
+    let cause = match list.rule {
+        Some(rule) => Cause::Erased { rule },
+        None => Cause::Thinned {
+            block: get_id(&required(list.block, "block")?)?,
+            min_unix_nanos: required(list.min_unix_nanos, "time")?,
+            max_unix_nanos: required(list.max_unix_nanos, "time")?,
+        },
+    };
+    Ok(Tombstones {
+        tenant: TenantId::new(&list.tenant)?,
+        cause,
+        traces: get_traces(&required(list.traces, "trace ids")?)?.to_vec(),
+    })
+}
+
+fn of_times(times: &TimeCoverage) -> Vec<u8> {
     let ends = times.intervals().iter().flat_map(|(start, end)| [start, end]);
-    let bytes: Vec<u8> = ends.flat_map(|time| time.to_le_bytes()).collect();
-    write_bytes(out, number, &bytes);
+    ends.flat_map(|time| time.to_le_bytes()).collect()
 }
 
-fn get_times(entry: &Entry<'_>) -> Result<TimeCoverage> {
+fn get_times(bytes: &[u8]) -> Result<TimeCoverage> {
     let interval = |bytes: &[u8; 16]| {
         let bits = u128::from_le_bytes(*bytes);
         (bits as u64, (bits >> 64) as u64)
     };
-    Ok(get_packed(entry, "times")?.iter().map(interval).collect())
+    Ok(get_packed(bytes, "times")?.iter().map(interval).collect())
 }
 
-fn get_block(bytes: &[u8]) -> Result<BlockRecord> {
-    let (mut id, mut tenant, mut object, mut source) = (None, None, None, None);
-    let mut row_groups = 0..0;
-    let (mut bloom, mut index) = (ByteRange::default(), ByteRange::default());
-    let (mut length, mut spans, mut traces, mut level) = (0, 0, 0, 0);
-    let (mut min_unix_nanos, mut max_unix_nanos, mut created_unix_nanos) = (0, 0, 0);
-    let (mut min_trace, mut max_trace) = (TraceId::default(), TraceId::default());
-    let mut split_traces = SplitTraces::default();
-    let mut extent = BlockExtent::default();
-    let mut hashes = (None, None);
-    each_field(bytes, |entry| {
-        match entry.number {
-            1 => id = Some(get_id(entry)?),
-            2 => tenant = Some(TenantId::new(&get_text(entry)?)?),
-            3 => object = Some(ObjectId(get_id(entry)?)),
-            4 => row_groups.start = get_u32(entry, "row group")?,
-            5 => row_groups.end = get_u32(entry, "row group")?,
-            6 => bloom = get_bytes_range(entry)?,
-            7 => index = get_bytes_range(entry)?,
-            8 => length = entry.varint()?,
-            9 => spans = entry.varint()?,
-            10 => traces = entry.varint()?,
-            11 => min_unix_nanos = entry.fixed64()?,
-            12 => max_unix_nanos = entry.fixed64()?,
-            13 => min_trace = get_trace(entry)?,
-            14 => max_trace = get_trace(entry)?,
-            15 => level = u8::try_from(entry.varint()?).map_err(|_| DecodeError::OutOfRange("level"))?,
-            16 => split_traces = SplitTraces::Listed(get_traces(entry)?),
-            17 => split_traces = SplitTraces::All,
-            18 => source = Some(get_range(entry.bytes()?)?),
-            19 => created_unix_nanos = entry.fixed64()?,
-            20 => extent.times = get_times(entry)?,
-            21 => extent.shared_times = Some(get_times(entry)?),
-            22 => hashes.0 = Some(entry.fixed64()?),
-            23 => hashes.1 = Some(entry.fixed64()?),
-            24 => extent.is_thinned = entry.varint()? != 0,
-            25 => extent.arrived_unix_nanos = Some(entry.fixed64()?),
-            26 => extent.settlement = Settlement::Settled,
-            27 => {
-                let ids = entry.bytes()?.as_chunks().0.iter();
-                let holders = ids.map(|id| BlockId(u128::from_be_bytes(*id))).collect();
-                extent.settlement = Settlement::Seam { holders };
-            }
-            _ => {}
-        }
-        Ok(())
-    })?;
-    extent.hashes = hashes.0.zip(hashes.1);
-    Ok(BlockRecord {
-        id: id.ok_or(DecodeError::Missing("block id"))?,
-        tenant: tenant.ok_or(DecodeError::Missing("tenant"))?,
-        object: object.ok_or(DecodeError::Missing("object"))?,
-        row_groups,
-        bloom,
-        index,
-        bytes: length,
-        spans,
-        traces,
-        min_unix_nanos,
-        max_unix_nanos,
-        min_trace,
-        max_trace,
-        level,
-        split_traces,
-        extent,
-        source,
-        created_unix_nanos,
-    })
+fn of_traces(traces: &[TraceId]) -> Vec<u8> {
+    traces.iter().flat_map(|trace| trace.0).collect()
 }
 
-fn get_trace(entry: &Entry<'_>) -> Result<TraceId> {
-    Ok(TraceId(get_u128(entry, "trace id")?.to_be_bytes()))
+fn get_traces(bytes: &[u8]) -> Result<Arc<[TraceId]>> {
+    Ok(get_packed(bytes, "trace ids")?.iter().copied().map(TraceId).collect())
 }
 
-fn get_traces(entry: &Entry<'_>) -> Result<Arc<[TraceId]>> {
-    Ok(get_packed(entry, "trace ids")?.iter().copied().map(TraceId).collect())
+fn of_ids(ids: impl IntoIterator<Item = BlockId>) -> Vec<u8> {
+    ids.into_iter().flat_map(|id| id.0.to_be_bytes()).collect()
 }
 
-fn put_id(out: &mut Vec<u8>, number: u32, id: BlockId) {
-    write_bytes(out, number, &id.0.to_be_bytes());
+fn get_id(bytes: &[u8]) -> Result<BlockId> {
+    let id = bytes.try_into().map_err(|_| DecodeError::OutOfRange("id"))?;
+    Ok(BlockId(u128::from_be_bytes(id)))
 }
 
-fn get_id(entry: &Entry<'_>) -> Result<BlockId> {
-    get_u128(entry, "id").map(BlockId)
+fn get_ids(bytes: &[u8]) -> Result<Vec<BlockId>> {
+    bytes.chunks(16).map(get_id).collect()
 }
 
-fn put_ids(out: &mut Vec<u8>, number: u32, ids: impl Iterator<Item = BlockId>) {
-    let bytes: Vec<u8> = ids.flat_map(|id| id.0.to_be_bytes()).collect();
-    write_bytes(out, number, &bytes);
-}
-
-fn get_ids(entry: &Entry<'_>) -> Result<Vec<BlockId>> {
-    let ids = get_packed(entry, "ids")?.iter();
-    Ok(ids.map(|id| BlockId(u128::from_be_bytes(*id))).collect())
+fn get_object_ids(bytes: &[u8]) -> Result<Vec<ObjectId>> {
+    Ok(get_ids(bytes)?.into_iter().map(ObjectId).collect())
 }
 
 /// Decodes a packed list of 16-byte values; `field` is named in the error.
-fn get_packed<'a>(entry: &Entry<'a>, field: &'static str) -> Result<&'a [[u8; 16]]> {
-    match entry.bytes()?.as_chunks() {
+fn get_packed<'a>(bytes: &'a [u8], field: &'static str) -> Result<&'a [[u8; 16]]> {
+    match bytes.as_chunks() {
         (values, []) => Ok(values),
         _ => Err(DecodeError::OutOfRange(field)),
     }

@@ -1,4 +1,4 @@
-//! The encoding of ring commands and of the ring's state: a format byte, then protobuf fields without a schema file.
+//! The encoding of ring commands and of the ring's state: a format byte, then protobuf fields, whose records are in [`schema`].
 //!
 //! The rules are those of the catalog's encoding: fields are only added, unknown ones are ignored, equal values have
 //! equal bytes. An unknown *command* is an error, because a member that skipped it would diverge from the others; the
@@ -7,14 +7,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bytes::Bytes;
+use catalog::protobuf::{get_each, narrow, parse, put, required};
 use catalog::{self, Catalog, GroupKey};
 use model::proto::{Entry, write_bytes, write_fixed64, write_varint_field};
-use model::versioned::{DecodeError, each_field, fields_of, find_field, get_text, get_u32, get_u128, write_message};
+use model::versioned::{DecodeError, each_field, fields_of, find_field, get_u32, get_u128, write_message};
 use model::{Generation, LogIndex, NodeId, ShardId, TenantId};
 
 use super::command::{Body, RingCommand};
 use super::{HashRange, Lease, NodeRecord, NodeState, RingState, Sealed, ShardMap, ShardRecord, TenantRecord};
+
+// A field on each line, as in a .proto file.
+#[rustfmt::skip]
+mod schema;
 
 const FORMAT: u8 = 1;
 
@@ -72,40 +76,26 @@ fn put_body(out: &mut Vec<u8>, body: &Body) {
         Body::Tick => write_bytes(out, TICK, &[]),
         Body::Bootstrap { cluster, nodes, shards } => write_message(out, BOOTSTRAP, |out| {
             write_bytes(out, 1, &cluster.to_be_bytes());
-            put_each(out, 2, nodes, put_node);
-            put_each(out, 3, shards, put_shard);
+            nodes.iter().for_each(|node| put(out, 2, &of_node(node)));
+            shards.iter().for_each(|shard| put(out, 3, &of_shard(shard)));
         }),
-        Body::PutNode(node) => write_message(out, PUT_NODE, |out| put_node(out, node)),
+        Body::PutNode(node) => put(out, PUT_NODE, &of_node(node)),
         Body::RemoveNode(node) => write_message(out, REMOVE_NODE, |out| write_fixed64(out, 1, node.0)),
         Body::SetShardMap { epoch, shards } => write_message(out, SET_SHARD_MAP, |out| {
             write_varint_field(out, 1, *epoch);
-            put_each(out, 2, shards, put_shard);
+            shards.iter().for_each(|shard| put(out, 2, &of_shard(shard)));
         }),
-        Body::Seal { key, last } => write_message(out, SEAL, |out| {
-            put_key(out, *key);
-            write_varint_field(out, 3, last.0);
-        }),
-        Body::Retire(key) => write_message(out, RETIRE, |out| put_key(out, *key)),
-        Body::Abandon(key) => write_message(out, ABANDON, |out| put_key(out, *key)),
-        Body::PutTenant { tenant, settings } => write_message(out, PUT_TENANT, |out| {
-            write_bytes(out, 1, tenant.as_str().as_bytes());
-            write_bytes(out, 2, settings);
-        }),
-        Body::RemoveTenant(tenant) => write_message(out, REMOVE_TENANT, |out| {
-            write_bytes(out, 1, tenant.as_str().as_bytes())
-        }),
+        Body::Seal { key, last } => put(out, SEAL, &of_key(*key, Some(last.0))),
+        Body::Retire(key) => put(out, RETIRE, &of_key(*key, None)),
+        Body::Abandon(key) => put(out, ABANDON, &of_key(*key, None)),
+        Body::PutTenant { tenant, settings } => put(out, PUT_TENANT, &of_tenant(tenant, Some(&settings[..]), None)),
+        Body::RemoveTenant(tenant) => put(out, REMOVE_TENANT, &of_tenant(tenant, None, None)),
         Body::AcquireLease {
             lease,
             holder,
             duration_nanos,
-        } => {
-            write_message(out, ACQUIRE_LEASE, |out| {
-                put_lease_fields(out, lease, *holder, *duration_nanos)
-            });
-        }
-        Body::ReleaseLease { lease, holder, fence } => {
-            write_message(out, RELEASE_LEASE, |out| put_lease_fields(out, lease, *holder, *fence));
-        }
+        } => put(out, ACQUIRE_LEASE, &of_lease(lease, *holder, *duration_nanos, None)),
+        Body::ReleaseLease { lease, holder, fence } => put(out, RELEASE_LEASE, &of_lease(lease, *holder, *fence, None)),
         Body::RaiseFeatureLevel(level) => {
             write_message(out, RAISE_FEATURE_LEVEL, |out| {
                 write_varint_field(out, 1, u64::from(*level))
@@ -119,53 +109,42 @@ fn put_body(out: &mut Vec<u8>, body: &Body) {
 
 fn get_body(entry: &Entry<'_>) -> Result<Body> {
     let bytes = entry.bytes()?;
+    let first = |field| required(find_field(bytes, 1)?, field);
     Ok(match entry.number {
         TICK => Body::Tick,
-        BOOTSTRAP => {
-            let (mut cluster, mut nodes, mut shards) = (None, Vec::new(), Vec::new());
-            each_field(bytes, |entry| {
-                match entry.number {
-                    1 => cluster = Some(get_u128(entry, "cluster")?),
-                    2 => nodes.push(get_node(entry.bytes()?)?),
-                    3 => shards.push(get_shard(entry.bytes()?)?),
-                    _ => {}
-                }
-                Ok(())
-            })?;
-            Body::Bootstrap {
-                cluster: cluster.ok_or(DecodeError::Missing("cluster"))?,
-                nodes,
-                shards,
+        BOOTSTRAP => Body::Bootstrap {
+            cluster: get_u128(&first("cluster")?, "cluster")?,
+            nodes: get_each(bytes, 2, get_node)?,
+            shards: get_each(bytes, 3, get_shard)?,
+        },
+        PUT_NODE => Body::PutNode(get_node(parse(bytes)?)?),
+        REMOVE_NODE => Body::RemoveNode(NodeId(first("node")?.fixed64()?)),
+        SET_SHARD_MAP => Body::SetShardMap {
+            epoch: first("epoch")?.varint()?,
+            shards: get_each(bytes, 2, get_shard)?,
+        },
+        SEAL | RETIRE | ABANDON => {
+            let record: schema::Key = parse(bytes)?;
+            let key = get_key(record.shard, record.generation)?;
+            match entry.number {
+                RETIRE => Body::Retire(key),
+                ABANDON => Body::Abandon(key),
+                _ => Body::Seal {
+                    key,
+                    last: LogIndex(required(record.last, "last")?),
+                },
             }
         }
-        PUT_NODE => Body::PutNode(get_node(bytes)?),
-        REMOVE_NODE => Body::RemoveNode(NodeId(fixed(bytes, 1, "node")?)),
-        SET_SHARD_MAP => {
-            let mut shards = Vec::new();
-            each_field(bytes, |entry| {
-                if entry.number == 2 {
-                    shards.push(get_shard(entry.bytes()?)?);
-                }
-                Ok(())
-            })?;
-            Body::SetShardMap {
-                epoch: varint(bytes, 1, "epoch")?,
-                shards,
+        PUT_TENANT => {
+            let tenant: schema::Tenant = parse(bytes)?;
+            Body::PutTenant {
+                tenant: get_tenant(&tenant)?,
+                settings: required(tenant.settings, "settings")?.into(),
             }
         }
-        SEAL => Body::Seal {
-            key: get_key(bytes)?,
-            last: LogIndex(varint(bytes, 3, "last")?),
-        },
-        RETIRE => Body::Retire(get_key(bytes)?),
-        ABANDON => Body::Abandon(get_key(bytes)?),
-        PUT_TENANT => Body::PutTenant {
-            settings: get_settings(bytes)?,
-            tenant: get_tenant(bytes)?,
-        },
-        REMOVE_TENANT => Body::RemoveTenant(get_tenant(bytes)?),
+        REMOVE_TENANT => Body::RemoveTenant(get_tenant(&parse(bytes)?)?),
         ACQUIRE_LEASE => {
-            let (lease, holder, duration_nanos) = get_lease_fields(bytes)?;
+            let (lease, holder, duration_nanos) = get_lease(&parse(bytes)?)?;
             Body::AcquireLease {
                 lease,
                 holder,
@@ -173,12 +152,12 @@ fn get_body(entry: &Entry<'_>) -> Result<Body> {
             }
         }
         RELEASE_LEASE => {
-            let (lease, holder, fence) = get_lease_fields(bytes)?;
+            let (lease, holder, fence) = get_lease(&parse(bytes)?)?;
             Body::ReleaseLease { lease, holder, fence }
         }
-        RAISE_FEATURE_LEVEL => Body::RaiseFeatureLevel(varint32(bytes, 1, "level")?),
+        RAISE_FEATURE_LEVEL => Body::RaiseFeatureLevel(get_u32(&first("level")?, "level")?),
         RESET_CLOCK => Body::ResetClock {
-            unix_nanos: fixed(bytes, 1, "time")?,
+            unix_nanos: first("time")?.fixed64()?,
         },
         CATALOG => Body::Catalog(catalog::Command::decode(bytes)?),
         RESTORE => Body::Restore(Catalog::decode(bytes)?),
@@ -195,22 +174,17 @@ impl RingState {
             write_fixed64(&mut out, 3, jump);
         }
         write_varint_field(&mut out, 4, u64::from(self.feature_level));
-        put_each(&mut out, 5, self.nodes.values(), put_node);
+        self.nodes.values().for_each(|node| put(&mut out, 5, &of_node(node)));
         write_message(&mut out, 6, |out| put_map(out, &self.map));
         write_varint_field(&mut out, 7, self.tenants_version);
         for (tenant, record) in self.tenants.iter() {
-            write_message(&mut out, 8, |out| {
-                write_bytes(out, 1, tenant.as_str().as_bytes());
-                write_bytes(out, 2, &record.settings);
-                write_varint_field(out, 3, record.version);
-            });
+            let tenant = of_tenant(tenant, Some(&record.settings[..]), Some(record.version));
+            put(&mut out, 8, &tenant);
         }
         write_varint_field(&mut out, 9, self.leases.last_fence);
         for (name, lease) in &self.leases.by_name {
-            write_message(&mut out, 10, |out| {
-                put_lease_fields(out, name, lease.holder, lease.fence);
-                write_fixed64(out, 4, lease.expires_unix_nanos);
-            });
+            let lease = of_lease(name, lease.holder, lease.fence, Some(lease.expires_unix_nanos));
+            put(&mut out, 10, &lease);
         }
         write_bytes(&mut out, 11, &self.catalog.encode());
         out
@@ -226,25 +200,25 @@ impl RingState {
                 3 => state.clock.jumped_to_unix_nanos = Some(entry.fixed64()?),
                 4 => state.feature_level = get_u32(entry, "feature level")?,
                 5 => {
-                    let node = get_node(entry.bytes()?)?;
+                    let node = get_node(parse(entry.bytes()?)?)?;
                     nodes.insert(node.id, node);
                 }
                 6 => state.map = Arc::new(get_map(entry.bytes()?)?),
                 7 => state.tenants_version = entry.varint()?,
                 8 => {
-                    let bytes = entry.bytes()?;
-                    let settings = get_settings(bytes)?;
-                    let version = varint(bytes, 3, "version")?;
-                    tenants.insert(get_tenant(bytes)?, TenantRecord { settings, version });
+                    let tenant: schema::Tenant = parse(entry.bytes()?)?;
+                    let (name, version) = (get_tenant(&tenant)?, required(tenant.version, "version")?);
+                    let settings = required(tenant.settings, "settings")?.into();
+                    tenants.insert(name, TenantRecord { settings, version });
                 }
                 9 => state.leases.last_fence = entry.varint()?,
                 10 => {
-                    let bytes = entry.bytes()?;
-                    let (name, holder, fence) = get_lease_fields(bytes)?;
+                    let lease: schema::Lease = parse(entry.bytes()?)?;
+                    let (name, holder, fence) = get_lease(&lease)?;
                     let lease = Lease {
                         holder,
                         fence,
-                        expires_unix_nanos: fixed(bytes, 4, "expiry")?,
+                        expires_unix_nanos: required(lease.expires_unix_nanos, "expiry")?,
                     };
                     state.leases.by_name.insert(name, lease);
                 }
@@ -260,19 +234,20 @@ impl RingState {
 
 fn put_map(out: &mut Vec<u8>, map: &ShardMap) {
     write_varint_field(out, 1, map.epoch);
-    put_each(out, 2, map.shards.values(), put_shard);
+    map.shards.values().for_each(|shard| put(out, 2, &of_shard(shard)));
     for (key, sealed) in &map.sealed {
-        write_message(out, 3, |out| {
-            put_key(out, *key);
-            put_range(out, 3, sealed.range);
-            put_nodes(out, 5, &sealed.members);
-            if let Some(last) = sealed.last {
-                write_varint_field(out, 6, last.0);
-            }
-        });
+        let sealed = schema::Sealed {
+            shard: Some(key.shard.0.into()),
+            generation: Some(key.generation.0),
+            first_hash: Some(sealed.range.first),
+            last_hash: Some(sealed.range.last),
+            members: Some(of_members(&sealed.members)),
+            last: sealed.last.map(|last| last.0),
+        };
+        put(out, 3, &sealed);
     }
     for (&shard, &generation) in &map.newest {
-        write_message(out, 4, |out| put_key(out, GroupKey { shard, generation }));
+        put(out, 4, &of_key(GroupKey { shard, generation }, None));
     }
 }
 
@@ -282,24 +257,21 @@ fn get_map(bytes: &[u8]) -> Result<ShardMap> {
         match entry.number {
             1 => map.epoch = entry.varint()?,
             2 => {
-                let shard = get_shard(entry.bytes()?)?;
+                let shard = get_shard(parse(entry.bytes()?)?)?;
                 map.shards.insert(shard.id, shard);
             }
             3 => {
-                let bytes = entry.bytes()?;
-                let last = find_field(bytes, 6)?
-                    .map(|entry| entry.varint())
-                    .transpose()?
-                    .map(LogIndex);
+                let record: schema::Sealed = parse(entry.bytes()?)?;
                 let sealed = Sealed {
-                    range: get_range(bytes, 3)?,
-                    members: get_nodes(bytes, 5)?,
-                    last,
+                    range: get_range(record.first_hash, record.last_hash)?,
+                    members: get_members(record.members.as_deref())?,
+                    last: record.last.map(LogIndex),
                 };
-                map.sealed.insert(get_key(bytes)?, sealed);
+                map.sealed.insert(get_key(record.shard, record.generation)?, sealed);
             }
             4 => {
-                let key = get_key(entry.bytes()?)?;
+                let record: schema::Key = parse(entry.bytes()?)?;
+                let key = get_key(record.shard, record.generation)?;
                 map.newest.insert(key.shard, key.generation);
             }
             _ => {}
@@ -309,143 +281,121 @@ fn get_map(bytes: &[u8]) -> Result<ShardMap> {
     Ok(map)
 }
 
-fn put_shard(out: &mut Vec<u8>, shard: &ShardRecord) {
-    put_key(out, shard.key());
-    put_range(out, 3, shard.range);
-    put_nodes(out, 5, &shard.members);
-    write_fixed64(out, 6, shard.preferred.0);
-    write_varint_field(out, 7, u64::from(shard.inherits));
+fn of_shard(shard: &ShardRecord) -> schema::Shard {
+    schema::Shard {
+        shard: Some(shard.id.0.into()),
+        generation: Some(shard.generation.0),
+        first_hash: Some(shard.range.first),
+        last_hash: Some(shard.range.last),
+        members: Some(of_members(&shard.members)),
+        preferred: Some(shard.preferred.0),
+        inherits: Some(shard.inherits.into()),
+    }
 }
 
-fn get_shard(bytes: &[u8]) -> Result<ShardRecord> {
-    let key = get_key(bytes)?;
-    let inherits = match varint(bytes, 7, "inherits")? {
-        0 => false,
-        1 => true,
-        _ => return Err(DecodeError::OutOfRange("inherits")),
-    };
+fn get_shard(shard: schema::Shard) -> Result<ShardRecord> {
+    let key = get_key(shard.shard, shard.generation)?;
     Ok(ShardRecord {
         id: key.shard,
-        range: get_range(bytes, 3)?,
+        range: get_range(shard.first_hash, shard.last_hash)?,
         generation: key.generation,
-        members: get_nodes(bytes, 5)?,
-        preferred: NodeId(fixed(bytes, 6, "preferred")?),
-        inherits,
+        members: get_members(shard.members.as_deref())?,
+        preferred: NodeId(required(shard.preferred, "preferred")?),
+        inherits: match required(shard.inherits, "inherits")? {
+            0 => false,
+            1 => true,
+            _ => return Err(DecodeError::OutOfRange("inherits")),
+        },
     })
 }
 
-fn put_node(out: &mut Vec<u8>, node: &NodeRecord) {
-    write_fixed64(out, 1, node.id.0);
-    write_bytes(out, 2, node.pod.as_bytes());
-    write_bytes(out, 3, node.zone.as_bytes());
-    write_bytes(out, 4, node.address.as_bytes());
-    let state = match node.state {
-        NodeState::Active => 1,
-        NodeState::Draining => 2,
-        NodeState::Lost => 3,
-    };
-    write_varint_field(out, 5, state);
-    write_varint_field(out, 6, u64::from(node.feature_level));
-    write_fixed64(out, 7, node.joined_unix_nanos);
+fn of_node(node: &NodeRecord) -> schema::Node {
+    schema::Node {
+        id: Some(node.id.0),
+        pod: Some(node.pod.to_string()),
+        zone: Some(node.zone.to_string()),
+        address: Some(node.address.to_string()),
+        state: Some(match node.state {
+            NodeState::Active => 1,
+            NodeState::Draining => 2,
+            NodeState::Lost => 3,
+        }),
+        feature_level: Some(node.feature_level.into()),
+        joined_unix_nanos: Some(node.joined_unix_nanos),
+    }
 }
 
-fn get_node(bytes: &[u8]) -> Result<NodeRecord> {
-    let text = |number, field| get_text(&required(bytes, number, field)?);
-    let state = match varint(bytes, 5, "node state")? {
-        1 => NodeState::Active,
-        2 => NodeState::Draining,
-        3 => NodeState::Lost,
-        _ => return Err(DecodeError::OutOfRange("node state")),
-    };
+fn get_node(node: schema::Node) -> Result<NodeRecord> {
     Ok(NodeRecord {
-        id: NodeId(fixed(bytes, 1, "node")?),
-        pod: text(2, "pod")?,
-        zone: text(3, "zone")?,
-        address: text(4, "address")?,
-        state,
-        feature_level: varint32(bytes, 6, "feature level")?,
-        joined_unix_nanos: fixed(bytes, 7, "joined")?,
+        id: NodeId(required(node.id, "node")?),
+        pod: required(node.pod, "pod")?.into(),
+        zone: required(node.zone, "zone")?.into(),
+        address: required(node.address, "address")?.into(),
+        state: match required(node.state, "node state")? {
+            1 => NodeState::Active,
+            2 => NodeState::Draining,
+            3 => NodeState::Lost,
+            _ => return Err(DecodeError::OutOfRange("node state")),
+        },
+        feature_level: narrow(required(node.feature_level, "feature level")?, "feature level")?,
+        joined_unix_nanos: required(node.joined_unix_nanos, "joined")?,
     })
 }
 
-fn put_key(out: &mut Vec<u8>, key: GroupKey) {
-    write_varint_field(out, 1, u64::from(key.shard.0));
-    write_varint_field(out, 2, key.generation.0);
+fn of_key(key: GroupKey, last: Option<u64>) -> schema::Key {
+    schema::Key {
+        shard: Some(key.shard.0.into()),
+        generation: Some(key.generation.0),
+        last,
+    }
 }
 
-fn get_key(bytes: &[u8]) -> Result<GroupKey> {
+fn get_key(shard: Option<u64>, generation: Option<u64>) -> Result<GroupKey> {
     Ok(GroupKey {
-        shard: ShardId(varint32(bytes, 1, "shard")?),
-        generation: Generation(varint(bytes, 2, "generation")?),
+        shard: ShardId(narrow(required(shard, "shard")?, "shard")?),
+        generation: Generation(required(generation, "generation")?),
     })
 }
 
-fn put_range(out: &mut Vec<u8>, number: u32, range: HashRange) {
-    write_fixed64(out, number, range.first);
-    write_fixed64(out, number + 1, range.last);
+fn get_range(first: Option<u64>, last: Option<u64>) -> Result<HashRange> {
+    let (first, last) = required(first.zip(last), "range")?;
+    Ok(HashRange { first, last })
 }
 
-fn get_range(bytes: &[u8], number: u32) -> Result<HashRange> {
-    Ok(HashRange {
-        first: fixed(bytes, number, "range")?,
-        last: fixed(bytes, number + 1, "range")?,
-    })
+fn of_members(nodes: &BTreeSet<NodeId>) -> Vec<u8> {
+    nodes.iter().flat_map(|node| node.0.to_le_bytes()).collect()
 }
 
-fn put_nodes(out: &mut Vec<u8>, number: u32, nodes: &BTreeSet<NodeId>) {
-    let bytes: Vec<u8> = nodes.iter().flat_map(|node| node.0.to_le_bytes()).collect();
-    write_bytes(out, number, &bytes);
-}
-
-fn get_nodes(bytes: &[u8], number: u32) -> Result<BTreeSet<NodeId>> {
-    let bytes = required(bytes, number, "members")?.bytes()?;
-    let (ids, rest) = bytes.as_chunks::<8>();
-    if !rest.is_empty() {
-        return Err(DecodeError::OutOfRange("members"));
-    }
-    Ok(ids.iter().map(|id| NodeId(u64::from_le_bytes(*id))).collect())
-}
-
-/// Encodes the fields common to leases and their commands: a name, a node and a number.
-fn put_lease_fields(out: &mut Vec<u8>, lease: &str, holder: NodeId, number: u64) {
-    write_bytes(out, 1, lease.as_bytes());
-    write_fixed64(out, 2, holder.0);
-    write_varint_field(out, 3, number);
-}
-
-fn get_lease_fields(bytes: &[u8]) -> Result<(Arc<str>, NodeId, u64)> {
-    let lease = get_text(&required(bytes, 1, "lease")?)?;
-    Ok((lease, NodeId(fixed(bytes, 2, "holder")?), varint(bytes, 3, "fence")?))
-}
-
-fn get_tenant(bytes: &[u8]) -> Result<TenantId> {
-    let name = get_text(&required(bytes, 1, "tenant")?)?;
-    Ok(TenantId::new(&name)?)
-}
-
-fn get_settings(bytes: &[u8]) -> Result<Bytes> {
-    Ok(Bytes::copy_from_slice(required(bytes, 2, "settings")?.bytes()?))
-}
-
-/// Appends a repeated message field.
-fn put_each<T>(out: &mut Vec<u8>, number: u32, items: impl IntoIterator<Item = T>, put: impl Fn(&mut Vec<u8>, T)) {
-    for item in items {
-        write_message(out, number, |out| put(out, item));
+fn get_members(bytes: Option<&[u8]>) -> Result<BTreeSet<NodeId>> {
+    match required(bytes, "members")?.as_chunks::<8>() {
+        (ids, []) => Ok(ids.iter().map(|id| NodeId(u64::from_le_bytes(*id))).collect()),
+        _ => Err(DecodeError::OutOfRange("members")),
     }
 }
 
-fn required<'a>(bytes: &'a [u8], number: u32, field: &'static str) -> Result<Entry<'a>> {
-    find_field(bytes, number)?.ok_or(DecodeError::Missing(field))
+fn of_lease(name: &str, holder: NodeId, number: u64, expires_unix_nanos: Option<u64>) -> schema::Lease {
+    schema::Lease {
+        name: Some(name.to_owned()),
+        holder: Some(holder.0),
+        number: Some(number),
+        expires_unix_nanos,
+    }
 }
 
-fn varint32(bytes: &[u8], number: u32, field: &'static str) -> Result<u32> {
-    get_u32(&required(bytes, number, field)?, field)
+fn get_lease(lease: &schema::Lease) -> Result<(Arc<str>, NodeId, u64)> {
+    let name = required(lease.name.as_deref(), "lease")?;
+    let holder = NodeId(required(lease.holder, "holder")?);
+    Ok((name.into(), holder, required(lease.number, "fence")?))
 }
 
-fn varint(bytes: &[u8], number: u32, field: &'static str) -> Result<u64> {
-    Ok(required(bytes, number, field)?.varint()?)
+fn of_tenant(name: &TenantId, settings: Option<&[u8]>, version: Option<u64>) -> schema::Tenant {
+    schema::Tenant {
+        name: Some(name.as_str().to_owned()),
+        settings: settings.map(Vec::from),
+        version,
+    }
 }
 
-fn fixed(bytes: &[u8], number: u32, field: &'static str) -> Result<u64> {
-    Ok(required(bytes, number, field)?.fixed64()?)
+fn get_tenant(tenant: &schema::Tenant) -> Result<TenantId> {
+    Ok(TenantId::new(required(tenant.name.as_deref(), "tenant")?)?)
 }
