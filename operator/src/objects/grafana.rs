@@ -6,6 +6,7 @@
 //!
 //! The keys of jsonData are those of Grafana's page on provisioning the Tempo data source.
 
+mod naming;
 pub(crate) mod operator;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,9 +36,6 @@ pub const IMMUTABLE: &str = "tracing.vivace.dev/immutable";
 pub(crate) const TOKEN: &str = "vivaceToken";
 /// The end of a token's key in our Secret.
 const TOKEN_KEY_SUFFIX: &str = "-authorization";
-
-/// Longest name of a data source in Grafana.
-const NAME_MAX: usize = 190;
 
 /// One data source.
 #[derive(Debug, Clone, PartialEq)]
@@ -217,11 +215,8 @@ pub fn datasources(cluster: &Cluster, given: &ObjectInputs) -> Vec<Datasource> {
     }
     for verdict in cluster.tenants.active() {
         let shown = verdict.display_name.as_deref().unwrap_or(&verdict.tenant_id);
-        let name = verdict
-            .grafana
-            .name
-            .clone()
-            .unwrap_or_else(|| format!("{name}: {shown}"));
+        let is_local = verdict.namespace == cluster.namespace;
+        let name = naming::of_tenant(&name, verdict.grafana.name.as_deref(), shown, is_local);
         let correlations = with_defaults_of(&verdict.grafana.correlations, correlations);
         let tenant = is_multitenant.then_some(verdict.tenant_id.as_str());
         let token = |grant| (verdict.namespace.as_str(), names::tenant_token(&verdict.name, grant));
@@ -278,7 +273,8 @@ pub fn datasources(cluster: &Cluster, given: &ObjectInputs) -> Vec<Datasource> {
     let is_enforced = cluster.spec.auth.access_mode() != AccessMode::Open;
     let has_credential = |source: &Datasource| source.token.is_some() || source.json_data["oauthPassThru"] == true;
     sources.retain(|source| source.grant.is_none() || (is_enforced && has_credential(source)));
-    with_distinct_names(sources)
+    naming::make_distinct(&mut sources);
+    sources
 }
 
 /// A grant with a view that Grafana can use.
@@ -296,32 +292,6 @@ impl<'a> GrantView<'a> {
             forwards_identity: jwt.is_some(),
         })
     }
-}
-
-/// Grafana identifies an organisation's data sources by name, and tenants choose theirs. Colliding names all get their
-/// tenant id appended, so that no tenant takes another's data source or name.
-fn with_distinct_names(mut sources: Vec<Datasource>) -> Vec<Datasource> {
-    let cut = |name: &str, most: usize| name.chars().take(most).collect::<String>();
-    for source in &mut sources {
-        source.name = cut(&source.name, NAME_MAX);
-    }
-    // The second pass appends the uid, in case a tenant chose a name that equals another's name with its suffix.
-    let suffixes: [fn(&Datasource) -> &str; 2] = [
-        |source| source.tenant.as_deref().unwrap_or_default(),
-        |source| &source.uid,
-    ];
-    for suffix in suffixes {
-        let mut uses: BTreeMap<String, usize> = BTreeMap::new();
-        for source in &sources {
-            *uses.entry(source.name.clone()).or_default() += 1;
-        }
-        let is_shared = |source: &&mut Datasource| uses.get(&source.name).is_some_and(|uses| *uses > 1);
-        for source in sources.iter_mut().filter(is_shared) {
-            let suffix = format!(" ({})", suffix(source));
-            source.name = cut(&source.name, NAME_MAX - suffix.len()) + &suffix;
-        }
-    }
-    sources
 }
 
 /// The form of the series in Grafana's trace-to-metrics queries.

@@ -1,0 +1,110 @@
+//! The names of data sources. Pure.
+//!
+//! Grafana's provisioning and grafana-operator overwrite a data source that has the same name, and tenants choose theirs.
+//!
+//! **Always holds:** a cluster's names differ, also for a database that ignores case; no tenant changes the name of the cluster's own
+//! data source; the name of a tenant of another namespace begins with the cluster's, since the operator cannot know what else is in
+//! Grafana.
+
+use std::collections::BTreeMap;
+
+use super::Datasource;
+
+/// Longest name of a data source in Grafana.
+const NAME_MAX: usize = 190;
+
+/// `cluster` is the name of the cluster's data source. A tenant in the cluster's namespace `is_local`.
+pub(super) fn of_tenant(cluster: &str, chosen: Option<&str>, display_name: &str, is_local: bool) -> String {
+    let prefix = format!("{cluster}: ");
+    match chosen {
+        // The default names of all clusters have a slash.
+        Some(name) if name.starts_with(&prefix) || (is_local && !name.contains('/')) => name.to_owned(),
+        _ => prefix + chosen.unwrap_or(display_name),
+    }
+}
+
+/// Appends the tenant id to colliding names, and then the uid to those that still collide.
+pub(super) fn make_distinct(sources: &mut [Datasource]) {
+    for source in &mut *sources {
+        source.name = cut(&source.name, NAME_MAX);
+    }
+    suffix_collisions(sources, |source| source.tenant.clone());
+    // A suffix may give a name that a further tenant has chosen. Each name gets its uid once, so this ends.
+    while suffix_collisions(sources, |source| {
+        let is_the_clusters = source.tenant.is_none() && source.grant.is_none();
+        let has_uid = source.name.ends_with(&format!(" ({})", source.uid));
+        (!is_the_clusters && !has_uid).then(|| source.uid.clone())
+    }) {}
+}
+
+/// Returns whether a name has changed.
+fn suffix_collisions(sources: &mut [Datasource], suffix: fn(&Datasource) -> Option<String>) -> bool {
+    let key = |source: &Datasource| source.name.trim().to_lowercase();
+    let mut uses: BTreeMap<String, usize> = BTreeMap::new();
+    for source in &*sources {
+        *uses.entry(key(source)).or_default() += 1;
+    }
+    let mut has_changed = false;
+    for source in sources {
+        if let Some(suffix) = suffix(source).filter(|_| uses[&key(source)] > 1) {
+            let suffix = format!(" ({suffix})");
+            source.name = cut(&source.name, NAME_MAX.saturating_sub(suffix.len())) + &suffix;
+            has_changed = true;
+        }
+    }
+    has_changed
+}
+
+fn cut(name: &str, chars_max: usize) -> String {
+    name.chars().take(chars_max).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The first name is the cluster's, and the others are those of the tenants t1, t2, … with the uids u1, u2, ….
+    fn distinct(names: &[&str]) -> Vec<String> {
+        let source = |(at, name): (usize, &&str)| Datasource {
+            tenant: (at > 0).then(|| format!("t{at}")),
+            grant: None,
+            uid: format!("u{at}"),
+            name: (*name).to_owned(),
+            url: String::new(),
+            is_default: false,
+            editable: false,
+            json_data: serde_json::Map::new(),
+            token: None,
+            ca: None,
+        };
+        let mut sources: Vec<_> = names.iter().enumerate().map(source).collect();
+        make_distinct(&mut sources);
+        sources.into_iter().map(|source| source.name).collect()
+    }
+
+    #[test]
+    fn a_tenant_cannot_take_a_name_outside_its_cluster() {
+        for (chosen, is_local, expected) in [
+            ("Prometheus", false, "ops/main: Prometheus"),
+            ("ops/other: Bank", true, "ops/main: ops/other: Bank"),
+            ("ops/main: Shop", false, "ops/main: Shop"),
+            ("Shop", true, "Shop"),
+        ] {
+            assert_eq!(of_tenant("ops/main", Some(chosen), "shop", is_local), expected);
+        }
+    }
+
+    #[test]
+    fn the_cluster_keeps_its_name_in_any_letter_case() {
+        assert_eq!(distinct(&["Tempo", "Tempo"]), ["Tempo", "Tempo (t1)"]);
+        assert_eq!(distinct(&["Tempo", "TEMPO "]), ["Tempo", "TEMPO  (t1)"]);
+    }
+
+    #[test]
+    fn names_that_anticipate_each_suffix_stay_distinct() {
+        assert_eq!(
+            distinct(&["c", "A", "A", "A (t1)", "A (t1) (u1)"]),
+            ["c", "A (t1) (u1)", "A (t2)", "A (t1) (u3)", "A (t1) (u1) (u4)"]
+        );
+    }
+}
