@@ -49,52 +49,92 @@ function linkBetween(from, to) {
     .filter(({ id }) => id === to.id)
     .map(({ span: linking, spanId }) => {
       const linked = byId.get(spanId);
-      return { linking, linked, wait: linked && linked.duration >= 0 ? Math.max(0, offset + linking.start - linked.end) : NaN };
+      const wait = linked && linked.duration >= 0 ? Math.max(0, offset + linking.start - linked.end) : NaN;
+      return { linking, linked, wait, base: from.trace.base };
     });
   return links.sort((a, b) => (b.wait || 0) - (a.wait || 0))[0];
 }
 
 /**
+ * @typedef {object} Direction
+ * @property {(frontier: Hop[], store: Store) => string[] | Promise<string[]>} ids The traces one hop further.
+ * @property {(near: Hop, far: Pick<Hop, 'id' | 'trace'>) => ReturnType<typeof linkBetween>} link
+ * @property {'linked' | 'linking'} end The further trace's end of a link.
+ * @property {(traces: number) => string} more Names the traces beyond a bound.
+ */
+
+/** @type {Record<'causes' | 'effects', Direction>} */
+const DIRECTIONS = {
+  causes: {
+    ids: (frontier) => frontier.flatMap(({ trace }) => linksOf(trace).map(({ id }) => id)),
+    link: linkBetween,
+    end: 'linked',
+    more: (traces) => counted(traces, 'more trace'),
+  },
+  effects: {
+    ids: (frontier, store) => store.linking(frontier),
+    link: (near, far) => linkBetween(far, near),
+    end: 'linking',
+    more: () => 'More traces',
+  },
+};
+
+/** @param {Pick<Hop, 'trace'>[]} traces */
+const spansOf = (traces) => traces.reduce((sum, { trace }) => sum + trace.spans.length, 0);
+
+/** Loads traces in batches, until they have `spansMax` spans. @param {string[]} ids @param {Store} store @param {number} spansMax */
+async function loadWithin(ids, store, spansMax) {
+  /** @type {Pick<Hop, 'id' | 'trace'>[]} */
+  const loaded = [];
+  while (loaded.length < ids.length && spansOf(loaded) < spansMax) {
+    const batch = ids.slice(loaded.length, loaded.length + BATCH);
+    loaded.push(...(await Promise.all(batch.map(async (id) => ({ id, trace: await store.load(id) })))));
+  }
+  return loaded;
+}
+
+/**
+ * Puts a trace behind the first trace of the frontier with which it has a link, and returns its hop, or none.
+ * @param {Pick<Hop, 'id' | 'trace'>} far @param {Hop[]} frontier @param {Direction} direction @param {Trace} first
+ * @returns {Hop[]}
+ */
+function attach(far, frontier, direction, first) {
+  for (const near of frontier) {
+    const link = direction.link(near, far);
+    if (!link) continue;
+    const waitEnd = nanosSince(first.base)(link.base) + link.linking.start;
+    const hop = { ...far, span: link[direction.end], wait: link.wait, waitEnd, next: [] };
+    near.next.push(hop);
+    return [hop];
+  }
+  return [];
+}
+
+/**
  * The tree of a trace's causes or effects.
  * @param {Trace} first
- * @param {'causes' | 'effects'} direction
+ * @param {keyof typeof DIRECTIONS} name
  * @param {Store} store
  * @returns {Promise<Hop>}
  */
-export async function follow(first, direction, store) {
-  const isCauses = direction === 'causes';
+export async function follow(first, name, store) {
+  const direction = DIRECTIONS[name];
   /** @type {Hop} */
   const root = { id: idOf(first.spans[0].sent.traceId), trace: first, wait: NaN, next: [] };
   const seen = new Set([root.id]);
-  let spans = 0;
+  let spansLeft = SPANS_MAX;
   for (let [hops, frontier] = [0, [root]]; frontier.length > 0; hops += 1) {
-    const found = isCauses ? frontier.flatMap(({ trace }) => linksOf(trace).map(({ id }) => id)) : await store.linking(frontier);
-    const ids = [...new Set(found)].filter((id) => !seen.has(id));
-    const most = hops < HOPS_MAX ? Math.min(ids.length, HOP_TRACES_MAX) : 0;
-    /** @type {Hop[]} */
-    const reached = [];
-    let at = 0;
-    for (; at < most && spans < SPANS_MAX; at = Math.min(most, at + BATCH)) {
-      const batch = ids.slice(at, Math.min(most, at + BATCH));
-      for (const { id, trace } of await Promise.all(batch.map(async (id) => ({ id, trace: await store.load(id) })))) {
-        seen.add(id);
-        spans += trace.spans.length;
-        for (const near of frontier) {
-          const link = isCauses ? linkBetween(near, { id, trace }) : linkBetween({ trace }, near);
-          if (!link) continue;
-          const waitEnd = nanosSince(first.base)((isCauses ? near.trace : trace).base) + link.linking.start;
-          const hop = { id, trace, span: isCauses ? link.linked : link.linking, wait: link.wait, waitEnd, next: [] };
-          near.next.push(hop);
-          reached.push(hop);
-          break;
-        }
-      }
+    const ids = [...new Set(await direction.ids(frontier, store))].filter((id) => !seen.has(id));
+    const wanted = ids.slice(0, hops < HOPS_MAX ? HOP_TRACES_MAX : 0);
+    const loaded = await loadWithin(wanted, store, spansLeft);
+    loaded.forEach(({ id }) => seen.add(id));
+    spansLeft -= spansOf(loaded);
+    if (loaded.length < ids.length) {
+      const size = loaded.length < wanted.length ? `${count(SPANS_MAX)} spans` : `${HOP_TRACES_MAX} traces a hop`;
+      const bound = hops === HOPS_MAX ? `${HOPS_MAX} hops` : size;
+      frontier[0].note = `${direction.more(ids.length - loaded.length)} not followed: the bound is ${bound}`;
     }
-    if (at < ids.length) {
-      const bound = hops === HOPS_MAX ? `${HOPS_MAX} hops` : at < most ? `${count(SPANS_MAX)} spans` : `${HOP_TRACES_MAX} traces a hop`;
-      frontier[0].note = `${isCauses ? counted(ids.length - at, 'more trace') : 'More traces'} not followed: the bound is ${bound}`;
-    }
-    frontier = reached.filter(({ trace }) => trace.spans.length > 0);
+    frontier = loaded.flatMap((far) => attach(far, frontier, direction, first)).filter(({ trace }) => trace.spans.length > 0);
   }
   return root;
 }

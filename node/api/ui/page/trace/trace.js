@@ -1,14 +1,10 @@
-/**
- * The screen of one trace: fetches it, assembles its views, and keeps selection, folds and
- * zoom in the URL.
- */
+/** The screen of one trace: fetches it, and puts its heading, tools and keys around a viewer. */
 
-/** @import { Changes } from '../core/url_state.js' */
 /** @import { Context } from '../start.js' */
 /** @import { Trace } from './spans.js' */
 /** @import { Row } from './tree.js' */
 /** @import { View } from './view_state.js' */
-import { chat, droppedNotice, runFacts } from '../agents/chat.js';
+import { droppedNotice, runFacts } from '../agents/chat.js';
 import { countedCalls } from '../agents/duplicates.js';
 import { usageOf } from '../agents/model_calls.js';
 import { go, href, read } from '../core/url_state.js';
@@ -17,44 +13,24 @@ import { loadSettings, settings } from '../core/settings.js';
 import { serviceLabel } from '../components/colour.js';
 import { copyButton } from '../components/clipboard.js';
 import { dialog } from '../components/dialog.js';
-import { details } from './details.js';
 import { button, el, replace, set } from '../core/dom.js';
-import { events } from './events.js';
-import { findText, firstFailure, nextOf } from './find.js';
-import { flame } from './flame.js';
-import { count, counted, duration, idOf, moment, msOf, zoneName } from '../core/format.js';
-import { linked, neighboursText } from './linked.js';
-import { minimap } from './minimap.js';
+import { firstFailure } from './find.js';
+import { counted, duration, idOf, moment, msOf, zoneName } from '../core/format.js';
+import { neighboursText } from './linked.js';
 import { criticalPath } from './critical_path.js';
 import { attempt } from '../components/error_view.js';
 import { toTrace } from './spans.js';
-import { statistics } from './statistics.js';
-import { timeline } from './timeline.js';
 import { hasNeverEnded, runningText } from '../core/running.js';
-import { idAsValue, marksSpans, onlyFilter, withFilter } from '../core/traceql.js';
+import { idAsValue, marksSpans } from '../core/traceql.js';
 import { rootOf, SPAN, toRows } from './tree.js';
 import { matchesOf, operation, unusualRows, usualOf, usualTrace } from './baseline.js';
-import { isClosed, rowId, rowsOf } from './view_state.js';
+import { Viewer } from './viewer.js';
 
 /** Attempts to fetch a trace that may still be arriving. */
 const TRIES_MAX = 15;
 const TRY_AGAIN_MS = 2000;
 /** Shorter ids are more likely a value than a trace id without its leading zeros. */
 const ID_DIGITS_MIN = 14;
-/** More folds would not fit into a URL. */
-const FOLDS_MAX = 100;
-/** Debounce of URL updates, because browsers rate-limit history changes. */
-const WRITE_AFTER_MS = 200;
-/** The views by their name in the URL. */
-/** @type {[string, string, typeof timeline | typeof chat | typeof flame | typeof events | typeof linked][]} */
-const VIEWS = [
-  ['', 'Timeline', timeline],
-  ['chat', 'Chat', chat],
-  ['flame', 'Flame', flame],
-  ['events', 'Events', events],
-  ['statistics', 'Statistics', statistics],
-  ['linked', 'Linked', linked],
-];
 
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
@@ -70,6 +46,7 @@ export function open(root, state, context) {
         const trace = toTrace(answer.trace ?? {});
         if (trace.spans.length > 0) {
           shown = shownTrace(root, context, trace, answer.lack);
+          if ('uuid' in state) offerMentions(state.trace ?? '', root);
           return;
         }
         const isLast = tries === TRIES_MAX;
@@ -115,6 +92,18 @@ async function openAsSpanId(span) {
   return isFound;
 }
 
+/** Links to the other traces that have this trace's id as a value. @param {string} id @param {HTMLElement} root */
+function offerMentions(id, root) {
+  const [q, place] = [idAsValue(id), el('div.mentions')];
+  root.firstElementChild?.after(place);
+  attempt(place, async () => {
+    /** @type {{ traces?: { traceID: string }[] }} */
+    const { traces = [] } = await fetchJson('/api/search', { q, limit: 2, spss: 1, since: `${settings.search_range_max_seconds}s` });
+    if (traces.every(({ traceID }) => traceID.padStart(32, '0') === id)) place.remove();
+    else replace(place, el('a', { href: href({ q, since: null }) }, 'Other traces have this id as a value'));
+  });
+}
+
 /**
  * Digits that name no trace may be an order number. Returns whether their search was opened; for a long id that is no UUID it is
  * only offered, because the trace may still arrive.
@@ -139,284 +128,148 @@ async function openAsValue(id, offer) {
  * @param {HTMLElement} [origin] For a trace that is not stored: its source, shown instead of the actions that need the store.
  */
 export function shownTrace(root, { announce, keys, title }, trace, lack, origin) {
+  const view = toView(trace);
+  const [viewer, top, problems] = [new Viewer(view), view.selected, el('div')];
+  const compare = button('Compare with a usual one', () => attempt(problems, () => openUsual(view, top, problems)), { disabled: true });
+  const copies = copyButton(() => {
+    viewer.write();
+    return location.href;
+  }, 'Copy link');
+  const neighbours = button('', () => viewer.change({ view: 'linked' }), { class: 'link', hidden: true });
+  const path = pathButton(viewer);
+
+  title(`${top.span.service} ${top.span.name}`.slice(0, 100));
+  replace(
+    root,
+    el('div.trace-head', facts(view), neighbours, view.calls.size > 0 && runFacts(view, !origin)),
+    lack && el('p.partial', { role: 'status' }, `This trace is not whole: ${lack}`),
+    droppedNotice([...view.calls.keys()]),
+    viewer.map.element,
+    el(
+      'div.tools',
+      viewer.find,
+      viewer.found,
+      path,
+      view.failed.length > 0 && button('Next error', () => viewer.step(view.failed, 1)),
+      el('span.choice', { role: 'group', 'aria-label': 'View' }, viewer.buttons),
+      origin ?? [compare, button('Keep', () => showKeepRule(idOf(top.span.sent.traceId))), copies],
+    ),
+    problems,
+    viewer.body,
+  );
+  keys(keysOf(viewer, path, copies));
+  viewer.update();
+  viewer.show(viewer.drawn.span ? view.selected : (firstFailure(view.failed) ?? top));
+  viewer.focus();
+  announce(`${counted(spansOf(view).length, 'span')}, ${counted(view.failed.length, 'error')}`);
+
+  if (rootOf(view.rows) && !origin) attempt(problems, () => addUsual(viewer, top, compare));
+  if (!origin) attempt(problems, () => addNeighbours(trace, neighbours));
+  const { q } = read();
+  if (q && marksSpans(q)) attempt(problems, () => addMatches(viewer, top, q));
+  return viewer;
+}
+
+/** @param {Pick<View, 'rows'>} view */
+const spansOf = ({ rows }) => rows.filter(({ kind }) => kind === SPAN);
+
+/** The whole trace, with its root span selected, or else the first received span. @param {Trace} trace @returns {View} */
+function toView(trace) {
   const rows = toRows(trace.spans);
-  const length = Math.max(1, trace.end);
-  const spans = rows.filter(({ kind }) => kind === SPAN);
-  const begin = rootOf(rows);
-  // Without a root span, the first received span is used.
-  const top = begin ?? spans[0];
-  const calls = [...countedCalls(rows).keys()];
-  const views = VIEWS.filter(([name]) => name !== 'chat' || calls.length > 0);
-  /** @type {View} */
-  const view = {
+  const spans = spansOf({ rows });
+  return {
     trace,
     rows,
     path: criticalPath(rows),
     showsPath: true,
     usual: new Map(),
     unusual: new Map(),
-    calls: new Map(calls.map((row) => [row, usageOf(row.span, settings.prices)])),
+    calls: new Map([...countedCalls(rows).keys()].map((row) => [row, usageOf(row.span, settings.prices)])),
     failed: spans.filter(({ span }) => span.isFailed),
     found: [],
     matched: [],
     toggled: new Set(),
-    selected: top,
+    selected: rootOf(rows) ?? spans[0],
     from: 0,
-    to: length,
+    to: Math.max(1, trace.end),
   };
+}
 
-  /** @type {ReturnType<(typeof VIEWS)[number][2]> | undefined} */
-  let current;
-  /** The state that was last drawn. @type {Record<string, any>} */
-  let drawn = { view: 'none' };
-  /** Changes not yet written to the URL. @type {Changes} */
-  let pending = {};
-  /** @type {ReturnType<typeof setTimeout> | undefined} */
-  let timer;
-
-  /** @type {HTMLInputElement} */
-  const find = el('input', {
-    type: 'search',
-    placeholder: 'Find',
-    'aria-label': 'Find in names, ids, keys and values',
-    oninput: () => change({ find: find.value || null }),
-    onkeydown(event) {
-      if (event.key === 'Enter') step(view.found, event.shiftKey ? -1 : 1);
-      else if (event.key === 'Escape') focusView();
-      else return;
-      event.preventDefault();
-    },
-  });
-  const found = el('output.soft');
-  const problems = el('div');
-  const { reason } = view.path;
-  const pathButton = button(reason ? `No critical path: ${reason}` : 'Critical path', togglePath, {
-    disabled: !!reason,
-    'aria-pressed': !reason,
-  });
-  const compareButton = button('Compare with a usual one', compare, { disabled: true });
-  const copies = copyButton(() => {
-    write();
-    return location.href;
-  }, 'Copy link');
-  const viewButtons = views.map(([name, text]) => button(text, () => change({ view: name || null })));
-  const map = minimap(view, zoom);
-  const place = el('div.view');
-  const pane = details(view, { select, filter, close: endReading });
-  const body = el('div.trace-body', place, pane.element);
-
-  /** Draws changes now and writes them to the URL after a delay. @param {Changes} changes */
-  function change(changes) {
-    pending = { ...pending, ...changes };
-    clearTimeout(timer);
-    timer = setTimeout(write, WRITE_AFTER_MS);
-    update();
-  }
-
-  function write() {
-    clearTimeout(timer);
-    const changes = { ...read(), ...pending };
-    pending = {};
-    go(changes, { push: false });
-  }
-
-  function update() {
-    const before = drawn;
-    drawn = { ...read(), ...pending };
-    const { closed, from, to, find: text, view: name, span } = drawn;
-    /** @param {(keyof Changes)[]} fields */
-    const differs = (...fields) => fields.some((field) => (before[field] ?? '') !== (drawn[field] ?? ''));
-    if (differs('closed')) view.toggled = new Set(rowsOf(rows, closed, { ofFolds: true }));
-    if (differs('from', 'to')) {
-      [view.from, view.to] = [Number(from ?? 0), Number(to ?? length)];
-      if (!(view.to > view.from && view.from >= 0)) [view.from, view.to] = [0, length];
-    }
-    map.drawZoom();
-    if (differs('find')) {
-      if (find.value !== (text ?? '')) find.value = text ?? '';
-      view.found = findText(rows, text ?? '');
-    }
-    if (differs('view')) {
-      const chosen = views.find((each) => each[0] === name) ?? views[0];
-      current?.close();
-      current = chosen[2](view, { select, fold, zoom, enter: startReading });
-      replace(place, current.element);
-      current.draw();
-      current.select();
-      viewButtons.forEach((each, at) => set(each, { 'aria-pressed': views[at] === chosen }));
-    } else if (differs('closed', 'from', 'to', 'find')) current?.draw();
-    if (differs('span') && span && span !== rowId(view.selected)) rowsOf(rows, span).forEach(show);
-    showFound();
-  }
-
-  /** Shows a row, unfolding its ancestors. @param {Row} row */
-  function show(row) {
-    view.selected = row;
-    const closed = [];
-    for (let above = row.parent; above; above = above.parent) if (isClosed(view, above)) closed.push(above);
-    closed.forEach(toggle);
-    if (closed.length > 0) current?.draw();
-    current?.select();
-    pane.show();
-    showFound();
-  }
-
-  /** @param {Row} row */
-  function select(row) {
-    show(row);
-    body.classList.add('reading');
-    change({ span: rowId(row) });
-  }
-
-  /** @param {Row} row */
-  const toggle = (row) => view.toggled.delete(row) || view.toggled.add(row);
-
-  /** @param {Row} row */
-  function fold(row) {
-    toggle(row);
-    change({ closed: [...view.toggled].slice(-FOLDS_MAX).map(rowId).join(',') || null });
-  }
-
-  /** @param {number} from @param {number} to */
-  function zoom(from, to) {
-    const isAll = from <= 0 && to >= length;
-    change({ from: isAll ? null : Math.floor(Math.max(0, from)), to: isAll ? null : Math.ceil(Math.max(to, from + 1)) });
-  }
-
-  function zoomToSelected() {
-    const { start, end } = view.selected.span;
-    const took = end - start || length / 1000;
-    zoom(start - took / 20, Math.min(length, start + took * 1.05));
-  }
-
-  /** @param {Row[]} among @param {1 | -1} direction */
-  function step(among, direction) {
-    const next = nextOf(among, view.selected, direction);
-    if (next) select(next);
-  }
-  /** @param {1 | -1} direction */
-  const stepMatch = (direction) => step(view.found.length > 0 ? view.found : view.matched, direction);
-
-  function togglePath() {
-    view.showsPath = !view.showsPath;
-    set(pathButton, { 'aria-pressed': view.showsPath });
-    current?.draw();
-  }
-
-  function showFound() {
-    const [at, { length }] = [view.found.indexOf(view.selected) + 1, view.found];
-    const text = !drawn.find ? '' : length === 0 ? 'Nothing found' : at > 0 ? `${count(at)} of ${count(length)}` : `${count(length)} found`;
-    // Screen readers announce every write, so unchanged text is not written.
-    if (found.textContent !== text) found.textContent = text;
-  }
-
-  /** In a narrow window, the details overlay the view while they are open. */
-  function startReading() {
-    body.classList.add('reading');
-    /** @type {HTMLElement} */ (pane.element.querySelector('.attribute') ?? pane.element).focus();
-  }
-  function endReading() {
-    body.classList.remove('reading');
-    focusView();
-  }
-  const focusView = () => /** @type {HTMLElement | null} */ (place.firstElementChild)?.focus();
-
-  /** @param {string} condition */
-  function filter(condition) {
-    const query = drawn.q ?? '';
-    go({ q: withFilter(onlyFilter(query) ? query : '', condition) });
-  }
-
-  function compare() {
-    attempt(problems, async () => {
-      const usual = await usualTrace(trace, top.span, view.usual.get(operation(top.span))?.p50 ?? 0);
-      if (usual) go({ trace: read().trace ?? '', with: usual });
-      else replace(problems, 'There was no usual trace in the hour before.');
-    });
-  }
-
-  /** Baseline durations load after the trace is drawn. */
-  async function addUsual() {
-    view.usual = await usualOf(trace, top.span);
-    view.unusual = unusualRows(rows, view.usual);
-    const isKnown = view.usual.has(operation(top.span));
-    set(compareButton, { disabled: !isKnown, title: isKnown ? null : 'There was no other trace of this kind in the hour before' });
-    current?.draw();
-    // Redrawing the details would drop the keyboard focus.
-    if (!pane.element.contains(document.activeElement)) pane.show();
-  }
-
-  /** @param {string} query */
-  async function addMatches(query) {
-    const ids = await matchesOf(trace, query);
-    // If all spans match, marking them adds nothing.
-    if (ids.size < spans.length) view.matched = spans.filter(({ span }) => ids.has(span.sent.spanId));
-    if (!drawn.span && view.failed.length === 0 && view.selected === top && view.matched[0]) show(view.matched[0]);
-    else current?.draw();
-  }
-
-  const neighbours = button('', () => change({ view: 'linked' }), { class: 'link', hidden: true });
-  async function addNeighbours() {
-    const text = await neighboursText(trace);
-    replace(neighbours, text).hidden = !text;
-  }
-
-  const errors = view.failed.length;
+/** The heading. @param {View} view As {@link toView} returns it. */
+function facts({ trace, rows, selected, failed, to }) {
+  const spans = spansOf({ rows });
   const soFar = spans.reduce((most, { span }) => Math.max(most, span.soFar ?? -1), -1);
-  title(`${top.span.service} ${top.span.name}`.slice(0, 100));
-  replace(
-    root,
-    el(
-      'div.trace-head',
-      el('h1', serviceLabel(top.span.service, top.span.name)),
-      soFar < 0 ? el('b', duration(length)) : el(`b.${hasNeverEnded(soFar) ? 'warning' : 'running'}`, runningText(soFar)),
-      el('span', counted(spans.length, 'span')),
-      el('span', counted(new Set(spans.map(({ span }) => span.service)).size, 'service')),
-      errors > 0 && el('span.error', `! ${counted(errors, 'error')}`),
-      el('span.soft', `${moment(msOf(trace.base))} ${zoneName()}`),
-      neighbours,
-      calls.length > 0 && runFacts(view, !origin),
-    ),
-    lack && el('p.partial', { role: 'status' }, `This trace is not whole: ${lack}`),
-    droppedNotice(calls),
-    map.element,
-    el(
-      'div.tools',
-      find,
-      found,
-      pathButton,
-      errors > 0 && button('Next error', () => step(view.failed, 1)),
-      el('span.choice', { role: 'group', 'aria-label': 'View' }, viewButtons),
-      origin ?? [compareButton, button('Keep', () => showKeepRule(idOf(top.span.sent.traceId))), copies],
-    ),
-    problems,
-    body,
-  );
-  keys({
-    f: ['Find in this trace', () => find.focus()],
-    n: ['Next match', () => stepMatch(1)],
-    N: ['Previous match', () => stepMatch(-1)],
-    e: ['Next error', () => step(view.failed, 1)],
-    E: ['Previous error', () => step(view.failed, -1)],
-    c: ['Critical path', () => !reason && togglePath()],
-    z: ['Fit the time to the selected span', zoomToSelected],
-    0: ['Show all of the time', () => zoom(0, length)],
-    y: ['Copy the link', () => copies.click()],
-  });
-  update();
-  show(drawn.span ? view.selected : (firstFailure(view.failed) ?? top));
-  focusView();
-  announce(`${counted(spans.length, 'span')}, ${counted(errors, 'error')}`);
-  if (begin && !origin) attempt(problems, addUsual);
-  if (!origin) attempt(problems, addNeighbours);
-  const { q } = read();
-  if (q && marksSpans(q)) attempt(problems, () => addMatches(q));
-  return {
-    update,
-    close() {
-      clearTimeout(timer);
-      current?.close();
-      map.close();
-    },
+  return [
+    el('h1', serviceLabel(selected.span.service, selected.span.name)),
+    soFar < 0 ? el('b', duration(to)) : el(`b.${hasNeverEnded(soFar) ? 'warning' : 'running'}`, runningText(soFar)),
+    el('span', counted(spans.length, 'span')),
+    el('span', counted(new Set(spans.map(({ span }) => span.service)).size, 'service')),
+    failed.length > 0 && el('span.error', `! ${counted(failed.length, 'error')}`),
+    el('span.soft', `${moment(msOf(trace.base))} ${zoneName()}`),
+  ];
+}
+
+/** @param {Viewer} viewer */
+function pathButton(viewer) {
+  const { view } = viewer;
+  const { reason } = view.path;
+  const toggle = () => {
+    view.showsPath = !view.showsPath;
+    set(element, { 'aria-pressed': view.showsPath });
+    viewer.current?.draw();
   };
+  const element = button(reason ? `No critical path: ${reason}` : 'Critical path', toggle, { disabled: !!reason, 'aria-pressed': !reason });
+  return element;
+}
+
+/** @param {Viewer} viewer @param {HTMLElement} path @param {HTMLElement} copies @returns {Parameters<Context['keys']>[0]} */
+function keysOf(viewer, path, copies) {
+  const { view } = viewer;
+  const matches = () => (view.found.length > 0 ? view.found : view.matched);
+  return {
+    f: ['Find in this trace', () => viewer.find.focus()],
+    n: ['Next match', () => viewer.step(matches(), 1)],
+    N: ['Previous match', () => viewer.step(matches(), -1)],
+    e: ['Next error', () => viewer.step(view.failed, 1)],
+    E: ['Previous error', () => viewer.step(view.failed, -1)],
+    c: ['Critical path', () => path.click()],
+    z: ['Fit the time to the selected span', () => viewer.zoomToSelected()],
+    0: ['Show all of the time', () => viewer.zoom(0, viewer.length)],
+    y: ['Copy the link', () => copies.click()],
+  };
+}
+
+/** @param {View} view @param {Row} top @param {HTMLElement} problems */
+async function openUsual(view, top, problems) {
+  const usual = await usualTrace(view.trace, top.span, view.usual.get(operation(top.span))?.p50 ?? 0);
+  if (usual) go({ trace: read().trace ?? '', with: usual });
+  else replace(problems, 'There was no usual trace in the hour before.');
+}
+
+/** Baseline durations load after the trace is drawn. @param {Viewer} viewer @param {Row} top @param {HTMLElement} compare */
+async function addUsual(viewer, top, compare) {
+  const { view, pane } = viewer;
+  view.usual = await usualOf(view.trace, top.span);
+  view.unusual = unusualRows(view.rows, view.usual);
+  const isKnown = view.usual.has(operation(top.span));
+  set(compare, { disabled: !isKnown, title: isKnown ? null : 'There was no other trace of this kind in the hour before' });
+  viewer.current?.draw();
+  // Redrawing the details would drop the keyboard focus.
+  if (!pane.element.contains(document.activeElement)) pane.show();
+}
+
+/** @param {Viewer} viewer @param {Row} top @param {string} query */
+async function addMatches(viewer, top, query) {
+  const { view } = viewer;
+  const [ids, spans] = [await matchesOf(view.trace, query), spansOf(view)];
+  // If all spans match, marking them adds nothing.
+  if (ids.size < spans.length) view.matched = spans.filter(({ span }) => ids.has(span.sent.spanId));
+  if (!viewer.drawn.span && view.failed.length === 0 && view.selected === top && view.matched[0]) viewer.show(view.matched[0]);
+  else viewer.current?.draw();
+}
+
+/** @param {Trace} trace @param {HTMLElement} link */
+async function addNeighbours(trace, link) {
+  const text = await neighboursText(trace);
+  replace(link, text).hidden = !text;
 }
