@@ -75,6 +75,8 @@ pub enum Tool {
     Prometheus,
     /// Checks the dependencies against `deny.toml`.
     CargoDeny,
+    /// Lists the public items of a crate. Its version must read the rustdoc JSON of our toolchain.
+    CargoPublicApi,
 }
 
 /// A unit of installation, which several tools may share.
@@ -96,6 +98,8 @@ enum Source {
     Python(&'static [&'static str]),
     /// The npm package of the same name.
     Npm,
+    /// The crate of the same name, compiled without optimisation into `bin`.
+    Cargo,
     /// This Go module's main package, compiled into `bin`.
     Go { module: &'static str, folder: &'static str },
     /// Compiled by the Collector's own builder.
@@ -123,8 +127,8 @@ impl Tool {
         Self::OidcProvider,
     ];
 
-    /// The further tools of `.ci/run full`. The last four are compiled, for minutes each.
-    pub const FULL: [Self; 7] = [
+    /// The further tools of `.ci/run full`. The last five are compiled, for minutes each.
+    pub const FULL: [Self; 8] = [
         Self::CargoDeny,
         Self::Moto,
         Self::Azurite,
@@ -132,6 +136,7 @@ impl Tool {
         Self::Telemetrygen,
         Self::Collector,
         Self::Prometheus,
+        Self::CargoPublicApi,
     ];
 
     /// The display name.
@@ -160,6 +165,7 @@ impl Tool {
             Self::PackagedPrometheus => "packaged-prometheus",
             Self::Prometheus => "prometheus",
             Self::CargoDeny => "cargo-deny",
+            Self::CargoPublicApi => "cargo-public-api",
         }
     }
 
@@ -187,6 +193,7 @@ impl Tool {
             Self::CoreDns => ("1.8.4", Source::Conda("coredns")),
             Self::Minio => ("2025.01.20.14.49.07", Source::Conda("minio-server")),
             Self::CargoDeny => ("0.19.0", Source::Conda("cargo-deny")),
+            Self::CargoPublicApi => ("0.52.0", Source::Cargo),
             Self::Azurite => ("3.37.0", Source::Npm),
             Self::OidcProvider => ("9.16.1", Source::Npm),
             Self::Moto => ("5.2.5", Source::Python(&["moto[s3,server]==5.2.5"])),
@@ -249,7 +256,7 @@ impl Tool {
             (_, Source::Conda(_)) => Path::new("env/bin").join(name),
             (_, Source::Python(_)) => "venv/bin/python".into(),
             (_, Source::Npm) => "node_modules/azurite/dist/src/blob/main.js".into(),
-            (_, Source::Go { .. }) => Path::new("bin").join(name),
+            (_, Source::Cargo | Source::Go { .. }) => Path::new("bin").join(name),
             (_, Source::CollectorBuilder) => Path::new("build").join(name),
         }
     }
@@ -278,6 +285,14 @@ impl Package {
                 ];
                 let package = format!("{}@{}", self.name, self.version);
                 run(dir, "npm", &[&options[..], &[package.as_str()]].concat())
+            }
+            Source::Cargo => {
+                let package = format!("{}@{}", self.name, self.version);
+                run(
+                    dir,
+                    "cargo",
+                    &["install", "--locked", "--debug", "--root", ".", &package],
+                )
             }
             Source::Go { module, folder } => go::install(dir, module, self.version, folder),
             Source::CollectorBuilder => go::install_collector(dir),
