@@ -23,6 +23,7 @@ mod fallout;
 mod grouping;
 mod habit;
 mod history;
+mod incident;
 mod inquiry;
 mod onset;
 mod peers;
@@ -38,8 +39,8 @@ use query::{SearchPlan, SearchRequest};
 
 pub use self::answer::{Cause, Changes, Note, NoteKind, Symptom};
 use self::causes::Totals;
-pub use self::inquiry::Store;
-pub use self::watch::{Incident, Watch};
+pub use self::incident::Incident;
+pub use self::watch::Watch;
 use crate::answer::{Kind, Outcome, Sides, Verdict, rounded};
 use crate::differences::{Rules, Subject, Thresholds, differences};
 use crate::facts::{Request, Requests};
@@ -55,8 +56,6 @@ const BASELINE: u64 = 30 * MINUTE;
 const SEARCHED: u64 = 60 * MINUTE;
 /// Ages at which the searched time is cut into strata, so that the sample is densest in the last minutes.
 const AGES: [u64; 4] = [0, 5 * MINUTE, 20 * MINUTE, SEARCHED + BASELINE];
-/// The searched time is divided into this many steps with equal numbers of sampled traces.
-const STEPS: usize = 12;
 /// A baseline of this many traces is enough for any of those windows.
 const BASELINE_TRACES: usize = 300;
 /// The significance level.
@@ -126,10 +125,10 @@ impl Question {
     }
 
     /// The causes among the requests that have come.
-    fn explain(&self, observed: &Observed, thresholds: &Thresholds) -> Changes {
+    fn explain(&self, observed: &Observed, thresholds: &Thresholds, steps: usize) -> Changes {
         match self.windows() {
             Some(windows) => compare(observed, windows, thresholds, LEVEL, false),
-            None => search(observed, self.end_unix_nanos, thresholds),
+            None => search(observed, self.end_unix_nanos, thresholds, steps),
         }
     }
 }
@@ -169,8 +168,8 @@ fn after(start: u64, end: u64) -> Windows {
 }
 
 /// Tries overlapping windows, dates the cause that matters most, and compares its time with the time before it. A change
-/// that lasts until the end matters more than one that is over.
-fn search(observed: &Observed, end: u64, thresholds: &Thresholds) -> Changes {
+/// that lasts until the end matters more than one that is over. The hour is cut into `steps` with equal numbers of traces.
+fn search(observed: &Observed, end: u64, thresholds: &Thresholds, steps: usize) -> Changes {
     let searched = between(end.saturating_sub(SEARCHED), end);
     let mut starts: Vec<u64> = observed
         .requests
@@ -180,11 +179,11 @@ fn search(observed: &Observed, end: u64, thresholds: &Thresholds) -> Changes {
     starts.retain(|start| is_within(searched, *start));
     starts.sort_unstable();
     let at = |part: usize, parts: usize| starts.get(starts.len() * part / parts).copied().unwrap_or(end);
-    let mut tried: Vec<Windows> = (0..STEPS)
-        .map(|step| after(at(step, STEPS), at(step + 2, STEPS)))
+    let mut tried: Vec<Windows> = (0..steps)
+        .map(|step| after(at(step, steps), at(step + 2, steps)))
         .collect();
     // A change that has just begun, and a weak one that lasts.
-    tried.extend([4 * STEPS, 3].map(|parts| after(at(parts - 1, parts), end)));
+    tried.extend([4 * steps, 3].map(|parts| after(at(parts - 1, parts), end)));
     let level = LEVEL / tried.len() as f64;
     let answers = tried
         .into_iter()
@@ -193,10 +192,7 @@ fn search(observed: &Observed, end: u64, thresholds: &Thresholds) -> Changes {
     // Several windows see one change, and the earliest has the cleanest baseline.
     let mut notes: Vec<Note> = Vec::new();
     for note in quiet.iter().flat_map(|answer| &answer.notes) {
-        if !notes
-            .iter()
-            .any(|known| (known.kind, &known.service) == (note.kind, &note.service))
-        {
+        if !notes.iter().any(|known| note.is_like(known)) {
             notes.push(note.clone());
         }
     }

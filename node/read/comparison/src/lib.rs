@@ -33,6 +33,7 @@ pub mod scan;
 pub mod selection;
 mod shapes;
 mod statistics;
+pub mod store;
 mod table;
 mod templates;
 

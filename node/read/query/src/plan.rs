@@ -528,6 +528,11 @@ impl SearchPlan {
         &self.text
     }
 
+    /// Every field that the search evaluates.
+    pub fn fields(&self) -> Vec<Field> {
+        self.plan.fields()
+    }
+
     /// The parameters of the search.
     pub fn request(&self) -> &SearchRequest {
         &self.request

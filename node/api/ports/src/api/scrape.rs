@@ -5,6 +5,7 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ::http::HeaderMap;
 use query::metrics::Series;
@@ -19,6 +20,10 @@ use super::status::open_metrics;
 use crate::api::span_metrics::page;
 use backend::api_error::ApiError;
 use backend::querier::Incident;
+
+const SCRAPE_TIMEOUT: &str = "x-prometheus-scrape-timeout-seconds";
+/// All scrapers share the incidents, so a hasty one must not leave them unexplained.
+const SCRAPE_TIMEOUT_MIN: Duration = Duration::from_secs(6);
 
 impl Api {
     pub(super) async fn scrape(&self, headers: &HeaderMap, query: Option<&str>) -> Result<EncodedAnswer, ApiError> {
@@ -40,23 +45,42 @@ impl Api {
             return Err(refuse("incidents are read for one tenant at a time"));
         }
         let (asked, query) = self.changes_query(&caller, &Params::parse(None)?)?;
-        let incidents = self.run_queued(&caller, Timeout::Metrics, asked, self.querier.incidents(query));
+        let timeout = self
+            .settings
+            .query
+            .metrics_timeout
+            .duration()
+            .min(caller.limits.query_time_max.duration());
+        let running = self.querier.incidents(query, patience(headers, timeout));
+        let incidents = self.run_queued(&caller, Timeout::Metrics, asked, running);
         let mut gauges = Vec::from_iter(incidents.await?.into_iter().flat_map(incident_gauges));
         gauges.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(open_metrics(page::write(&gauges, "")))
     }
 }
 
+/// The time for reading traces: two thirds of the scrape's timeout, or of the query's if that is shorter.
+fn patience(headers: &HeaderMap, query_timeout: Duration) -> Duration {
+    let seconds = headers
+        .get(SCRAPE_TIMEOUT)
+        .and_then(|value| value.to_str().ok()?.parse().ok());
+    let timeout = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    timeout.map_or(query_timeout, |timeout| {
+        timeout.max(SCRAPE_TIMEOUT_MIN).min(query_timeout)
+    }) / 3
+        * 2
+}
+
 /// The label is not `namespace`, which Prometheus sets to that of the scraped pod.
 fn incident_gauges(incident: Incident) -> [span_metrics::Series; 3] {
     let (rate, share) = incident.harm();
     let labels = [
-        ("service", incident.service),
-        ("environment", incident.environment),
-        ("service_namespace", incident.namespace),
-        ("kind", incident.kind.word().to_owned()),
-        ("since", incident.since.to_string()),
-        ("message", incident.message),
+        ("service", incident.cause.service),
+        ("environment", incident.cause.environment),
+        ("service_namespace", incident.cause.namespace),
+        ("kind", incident.cause.kind.word().to_owned()),
+        ("since", incident.cause.since.to_string()),
+        ("message", incident.cause.message),
     ];
     let labels = labels.into_iter().filter(|(_, value)| !value.is_empty());
     let labels = Labels::new(labels.map(|(name, value)| (name.into(), value.into())).collect());
@@ -105,4 +129,22 @@ fn label_name(field: &str) -> Arc<str> {
     field
         .replace(|letter: char| !letter.is_ascii_alphanumeric(), "_")
         .into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn traces_are_read_for_a_part_of_the_shorter_timeout() {
+        for (header, seconds) in [("9.0", 6), ("0", 4), ("300", 40), ("-1", 40), ("NaN", 40), ("soon", 40)] {
+            let mut headers = HeaderMap::new();
+            headers.insert(SCRAPE_TIMEOUT, header.parse().unwrap());
+            assert_eq!(
+                patience(&headers, Duration::from_secs(60)).as_secs(),
+                seconds,
+                "{header}"
+            );
+        }
+    }
 }

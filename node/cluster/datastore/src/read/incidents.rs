@@ -25,7 +25,7 @@ const REUSED_NANOS: u64 = 20_000_000_000;
 const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The latest incidents of a tenant, with their time in unix nanoseconds. The lock is held while they are computed.
-type Latest = Arc<tokio::sync::Mutex<Option<(u64, Vec<Incident>)>>>;
+type Latest = Arc<tokio::sync::Mutex<(u64, Vec<Incident>)>>;
 
 pub(super) struct Incidents {
     store: Store,
@@ -38,20 +38,14 @@ fn key(tenant: &TenantId) -> String {
 
 impl Incidents {
     pub(super) fn new(store: Store) -> Self {
-        Self {
-            store,
-            latest: Mutex::default(),
-        }
+        let latest = Mutex::default();
+        Self { store, latest }
     }
 
-    fn latest(&self, tenant: &TenantId, is_fresh: impl Fn(&(u64, Vec<Incident>)) -> bool) -> Latest {
+    fn latest(&self, tenant: &TenantId, now: u64) -> Latest {
         let mut all = self.latest.lock();
-        all.retain(|_, latest| {
-            Arc::strong_count(latest) > 1
-                || latest
-                    .try_lock()
-                    .is_ok_and(|known| known.as_ref().is_some_and(&is_fresh))
-        });
+        let is_fresh = |latest: &Latest| latest.try_lock().is_ok_and(|one| one.0.abs_diff(now) < REUSED_NANOS);
+        all.retain(|_, latest| Arc::strong_count(latest) > 1 || is_fresh(latest));
         Arc::clone(all.entry(tenant.clone()).or_default())
     }
 
@@ -86,26 +80,29 @@ impl Incidents {
 }
 
 impl Reader {
-    /// Errors: spans or the bucket could not be read. The incidents then stay as they are.
-    pub(super) async fn open_incidents(&self, query: ChangesQuery) -> Result<Vec<Incident>, ApiError> {
+    /// Errors: the counts or the bucket could not be read. The incidents then stay as they are.
+    pub(super) async fn open_incidents(
+        &self,
+        query: ChangesQuery,
+        patience: Duration,
+    ) -> Result<Vec<Incident>, ApiError> {
         let (Some(tenant), true) = (query.tenants.first(), self.ring.group().is_leader()) else {
             return Ok(Vec::new());
         };
-        let now = query.compared.end_unix_nanos;
-        let is_fresh = |(at, _): &(u64, Vec<Incident>)| at.abs_diff(now) < REUSED_NANOS;
-        let latest = self.incidents.latest(tenant, is_fresh);
-        let mut latest = latest.lock().await;
-        if let Some((_, incidents)) = latest.as_ref().filter(|known| is_fresh(known)) {
-            return Ok(incidents.clone());
+        let (now, deadline) = (query.compared.end_unix_nanos, tokio::time::Instant::now() + patience);
+        let mut latest = self.incidents.latest(tenant, now).lock_owned().await;
+        if latest.0.abs_diff(now) < REUSED_NANOS {
+            return Ok(latest.1.clone());
         }
         let unavailable = |error: shard::Error| ApiError::new(Kind::Unavailable, error.to_string());
         let key = key(tenant);
         let before = self.incidents.load(&key).await.map_err(unavailable)?;
-        let run = |snapshot| self.run_watch(snapshot, &query, before.clone());
+        let run = |snapshot| self.run_watch(snapshot, &query, before.clone(), deadline);
         let watch = self.on_one_snapshot(query.consistency, Steps::Several, run).await?;
         if watch != before {
             self.incidents.save(&key, &watch).await.map_err(unavailable)?;
         }
-        Ok(latest.insert((now, watch.open_incidents())).1.clone())
+        *latest = (now, watch.open_incidents());
+        Ok(latest.1.clone())
     }
 }

@@ -21,7 +21,7 @@ use crate::{MINUTE, SECOND, between, is_within};
 /// The spans of this last time may still be on their way.
 const LATE: u64 = 30 * SECOND;
 /// Up to this share of the usual requests counts as none.
-const NONE: f64 = 0.01;
+pub(super) const NONE: f64 = 0.01;
 /// This many requests show that something goes on.
 const WITNESSES: usize = 10;
 /// Falls that begin within this time are one incident.

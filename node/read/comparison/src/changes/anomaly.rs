@@ -66,6 +66,8 @@ pub(super) struct Anomaly {
     pub(super) hit_rate: f64,
     pub(super) request_rate: f64,
     pub(super) span_rate: f64,
+    /// The mean duration of the present hits.
+    pub(super) hit_millis: f64,
 }
 
 impl Anomaly {
@@ -153,7 +155,9 @@ impl Anomaly {
             return;
         }
         (self.request_rate, self.span_rate) = (requests / seconds, spans / seconds);
-        self.hit_rate = (Cell::sum(&line[present]).share() - self.usual).max(0.0) * self.request_rate;
+        let present = Cell::sum(&line[present]);
+        self.hit_millis = present.hit_millis();
+        self.hit_rate = (present.share() - self.usual).max(0.0) * self.request_rate;
         let (episodes, is_over) = self.episodes(&line[onset..], true);
         let harmed = &line[onset..onset + episodes.last().map_or(0, |episode| episode.end)];
         self.seen = history.time_of(onset + harmed.len());

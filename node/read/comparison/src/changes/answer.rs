@@ -98,6 +98,8 @@ pub struct Cause {
     #[serde(skip)]
     pub(super) witnesses: BTreeSet<String>,
     #[serde(skip)]
+    pub(super) database: Option<String>,
+    #[serde(skip)]
     pub(super) hits: Hits,
     /// The anomalies that it explains.
     #[serde(skip)]
@@ -111,7 +113,7 @@ pub struct Cause {
     /// Whether only counts show it, so that its service may be a victim.
     #[serde(skip)]
     pub(super) is_symptom: bool,
-    /// Whether it matters although no request fails or waits: more tokens, or a step that is skipped without a release.
+    /// Whether it matters although no request fails or waits: more tokens or model calls.
     #[serde(skip)]
     pub(super) is_uncounted: bool,
 }
@@ -137,6 +139,12 @@ pub struct Note {
     pub service: String,
     pub message: String,
     pub since: u64,
+}
+
+impl Note {
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        self.kind == other.kind && self.service == other.service
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

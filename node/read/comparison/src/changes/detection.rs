@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use counts::{Series, Table, Tally};
 
+use super::absence::NONE;
 use super::anomaly::{Anomaly, Harm};
 use super::causes::felt_millis;
 use super::history::{Cell, History, Scope};
@@ -37,6 +38,8 @@ const APART: usize = 8;
 const SPANS_MIN: f64 = 10.0;
 /// An operation that has paused for this many minutes in all is a job.
 const PAUSES_MAX: usize = 15;
+/// A fall is abrupt if the minutes before it still had this share of the usual requests.
+const ABRUPT: f64 = 0.75;
 /// The spans of this many seconds may still be on their way.
 const LATE: u64 = 30;
 pub(super) const ANOMALIES_MAX: usize = 200;
@@ -46,7 +49,7 @@ struct Detector<'a> {
     evidence_min: f64,
 }
 
-/// The anomalies that last or have just ended, the most certain first.
+/// The anomalies of the last hour: those that last, and then the serious ones that are over; the most certain first.
 pub(super) fn detect(history: &History) -> Vec<Anomaly> {
     let all = Vec::from_iter(history.operations.series());
     let detector = Detector {
@@ -64,8 +67,12 @@ pub(super) fn detect(history: &History) -> Vec<Anomaly> {
     found.truncate(ANOMALIES_MAX);
     found.retain_mut(|anomaly| {
         anomaly.follow(history);
-        anomaly.lasts(history.end) && !(anomaly.harm == Harm::Absence && has_moved(history, anomaly))
+        match anomaly.harm {
+            Harm::Absence => !anomaly.is_over && !has_moved(history, anomaly),
+            _ => anomaly.is_serious || anomaly.lasts(history.end),
+        }
     });
+    found.sort_by_key(|anomaly| !anomaly.lasts(history.end));
     found
 }
 
@@ -135,8 +142,9 @@ impl Detector<'_> {
                 let (old, minutes) = (Cell::sum(&line[from..onset]), history.active(from..onset));
                 let odds = |cell: &Cell| cell.expected_share() / (1.0 - cell.expected_share());
                 // When a sampler silently drops healthy traces, or cheap requests end, the share of hits rises but not their rate.
-                let is_more = new.share() * new.requests / history.seconds(onset..end)
-                    >= 1.5 * old.share() * old.requests / (60.0 * minutes as f64);
+                let usual = old.share() * old.requests / (60.0 * minutes as f64) * history.seconds(onset..end);
+                let usual = usual * new.spans / new.requests;
+                let is_more = new.hits >= usual + (usual / 2.0).max(4.0 * usual.sqrt());
                 let is_large =
                     odds(&new) >= ODDS_MIN * odds(&old) && (is_more || (harm == Harm::Failure && new.share() > 0.9));
                 if is_large && minutes >= BASELINE_MIN && old.spans >= SPANS_MIN {
@@ -204,12 +212,18 @@ impl Detector<'_> {
         let pauses = Vec::from_iter(before.chunks_exact(length).map(is_pause));
         let is_job = *pauses.first()? || pauses.iter().filter(|is_pause| **is_pause).count() * length >= PAUSES_MAX;
 
+        // Evenings come gradually, and leave some requests.
+        let last = onset.saturating_sub(BASELINE_MIN)..onset - 1;
+        let steady = ABRUPT * per_minute * last.len() as f64 / weight;
+        let is_abrupt =
+            Cell::sum(&line[last]).requests / weight >= steady - steady.sqrt() || fall.rates[1] <= NONE * fall.rates[0];
+
         // The requests of the two minutes around the onset tell its second.
         let left = fall.rates[1].min(STEADY * fall.rates[0]);
         let seconds = (Cell::sum(&line[onset - 1..=onset]).requests - 120.0 * left) / (fall.rates[0] - left);
         let since =
             history.time_of(onset - 1) + seconds.clamp(0.0, if line[onset].spans > 0.0 { 120.0 } else { 60.0 }) as u64;
-        (evidence >= self.evidence_min && before.len() >= BASELINE_MIN && !is_job).then(|| Anomaly {
+        (evidence >= self.evidence_min && before.len() >= BASELINE_MIN && is_abrupt && !is_job).then(|| Anomaly {
             usual: fall.rates[0],
             evidence,
             ..Anomaly::new(scope, Harm::Absence, since)

@@ -3,33 +3,38 @@
 //! A round takes the anomalies of one environment that began together. Those that it leaves unexplained get a round of their own,
 //! so a large incident hides no small one. The counts tell how many chunks a round has to read.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
 use counts::definitions::CONSUMER;
 use query::SearchPlan;
+use query::source::TimeRange;
 
 use super::absence::{absences, has_entries};
 use super::anomaly::{Anomaly, Harm};
 use super::answer::{Cause, Note, NoteKind};
 use super::habit::EarlierDays;
 use super::history::{Cell, History, Scope};
-use super::inquiry::{Store, add_details, count, observe};
+use super::inquiry::{SCANNED_SPANS, add_details, count, observe};
 use super::releases::is_warm_up;
 use super::{LEVEL, Observed, Windows, compare, scan, search_for, seconds_between};
 use crate::answer::{Kind, Sides, rounded};
 use crate::differences::Thresholds;
-use crate::facts::{Measure, Request};
+use crate::facts::{Measure, Request, Requests};
 use crate::findings::{number, short};
 use crate::scan::Scan;
+use crate::store::Store;
 use crate::{SECOND, between, is_within};
 
 /// Anomalies that begin within this many seconds may have one cause.
 pub(super) const TOGETHER: u64 = 180;
-/// A scrape that runs out of time opens no incident, so its rounds are few, and read at most this many times a survey's spans.
-const ROUNDS_MAX: usize = 2;
-const DEEPER_MAX: usize = 8;
+const ROUNDS_MAX: usize = 3;
+/// A round reads at least about this many spans of each side, and at most these of its window and of its baseline.
+const SPANS_MIN: u64 = SCANNED_SPANS / 2;
+const SPANS_MAX: [u64; 2] = [4 * SCANNED_SPANS, 2 * SCANNED_SPANS];
+/// New pods may fail this share of an operation's requests while they start.
+const STARTING_FAILURES: f64 = 0.1;
 /// The services of one round. Up to as many operations are selected by name.
 const SCOPES_MAX: usize = 24;
 /// A round reads enough chunks for this many hits.
@@ -50,6 +55,8 @@ pub(super) struct Diagnosis {
     pub(super) notes: Vec<Note>,
     /// Serious anomalies that are habits, or harmless, or have no cause in their traces.
     pub(super) dismissed: Vec<Anomaly>,
+    /// If not even the first round could read its traces: the worst anomaly of each environment, with the others.
+    pub(super) unexplained: Vec<Cause>,
 }
 
 /// The inputs of all rounds.
@@ -69,11 +76,12 @@ impl<S: Store> Diagnoser<'_, S> {
         rest.sort_by_key(|one| {
             (
                 !one.is_serious,
+                !one.lasts(self.history.end),
                 one.harm == Harm::Absence,
                 std::cmp::Reverse(one.evidence.to_bits()),
             )
         });
-        for _ in 0..ROUNDS_MAX {
+        for round in 0..ROUNDS_MAX {
             let Some(lead) = rest.first().filter(|lead| lead.is_serious).cloned() else {
                 break;
             };
@@ -96,6 +104,13 @@ impl<S: Store> Diagnoser<'_, S> {
             let (mut causes, notes) = match outcome {
                 // The baseline of an old alert may have been thinned since.
                 Err(_) if lead.baseline.start < self.history.start => Default::default(),
+                // Counts cannot tell whether an anomaly concerns the traces of a search.
+                Err(_) if self.search.is_none() => {
+                    if round == 0 {
+                        found.unexplained = self.without_traces(&rest);
+                    }
+                    break;
+                }
                 other => other?,
             };
             let is_explained = |one: &Anomaly| causes.iter().any(|cause| cause.anomalies.contains(one));
@@ -116,13 +131,46 @@ impl<S: Store> Diagnoser<'_, S> {
         Ok(found)
     }
 
+    /// Only traces tell where requests enter, so an absence counts only if nothing arrives at all.
+    fn without_traces(&self, anomalies: &[Anomaly]) -> Vec<Cause> {
+        let mut causes: Vec<Cause> = Vec::new();
+        for one in anomalies
+            .iter()
+            .filter(|one| one.is_serious && (one.harm != Harm::Absence || one.is_total_silence(self.history)))
+        {
+            match causes
+                .iter_mut()
+                .find(|cause| cause.environment == one.scope.environment)
+            {
+                Some(cause) => cause.anomalies.push(one.clone()),
+                None => {
+                    let mut cause = Cause {
+                        anomalies: vec![one.clone()],
+                        ..one.symptom()
+                    };
+                    cause.message += "; the cause is unknown, as its traces could not be read in time";
+                    self.locate(&mut cause);
+                    causes.push(cause);
+                }
+            }
+        }
+        causes
+    }
+
     async fn without_habits(&self, all: Vec<Anomaly>, found: &mut Diagnosis) -> Result<Vec<Anomaly>, S::Error> {
         let is_new = |one: &Anomaly| one.is_serious && one.diagnosed == 0;
         let Some(since) = all.iter().filter(|one| is_new(one)).map(|one| one.since).min() else {
             return Ok(all);
         };
         let has_lags = all.iter().any(|one| is_new(one) && one.harm == Harm::Lag);
-        let days = EarlierDays::read(self.store, since..self.history.end, has_lags).await;
+        // A lull is told from a gap in the store by the other services.
+        let needs_all = all.iter().any(|one| is_new(one) && one.harm == Harm::Absence);
+        let services = Vec::from_iter(BTreeSet::from_iter(
+            all.iter()
+                .filter(|one| is_new(one) && !needs_all)
+                .map(|one| one.scope.service.clone()),
+        ));
+        let days = EarlierDays::read(self.store, since..self.history.end, &services, has_lags).await;
         let today = Arc::clone(self.history);
         let dividing = move || {
             all.into_iter()
@@ -150,8 +198,9 @@ impl<S: Store> Diagnoser<'_, S> {
         let of_stratum = |(stratum, seconds): (u8, Range<u64>)| {
             let enough = (seconds.end.saturating_sub(seconds.start) / lead.seconds_for_hits()) as usize;
             let mut scan = scan(Some(Arc::clone(&search)), stratum, seconds_between(seconds));
-            let step = self.store.step(scan.window).max(1);
-            scan.stride.steps = [enough.clamp(step.div_ceil(DEEPER_MAX), step); 2];
+            let [least, most] =
+                [SPANS_MAX[usize::from(stratum)], SPANS_MIN].map(|spans| self.store.step(scan.window, spans));
+            scan.stride.steps = [enough.min(most).max(least); 2];
             scan
         };
         Ok((0..).zip([window, lead.baseline.clone()]).map(of_stratum).collect())
@@ -174,7 +223,11 @@ impl<S: Store> Diagnoser<'_, S> {
         } else {
             recent
         };
-        let scans = self.scans(lead, from..self.history.end, &conditions(group))?;
+        let scans = self.scans(
+            lead,
+            from..self.history.end.min(lead.seen + TOGETHER),
+            &conditions(group),
+        )?;
         let observed = observe(store, store.sample(&scans).await?, &scans).await?;
         let windows = Sides {
             old: scans[1].window,
@@ -200,12 +253,8 @@ impl<S: Store> Diagnoser<'_, S> {
             }
             // Failures are certain without a cause. Slowness may be another mix of requests.
             if causes.is_empty() && group[0].harm == Harm::Failure && !is_narrowed {
-                let anomalies = group.iter().filter(|one| one.harm == Harm::Failure).cloned().collect();
                 return (
-                    vec![Cause {
-                        anomalies,
-                        ..group[0].symptom()
-                    }],
+                    vec![by_commonest_error(&observed.requests, windows.new, &group)],
                     Vec::new(),
                 );
             }
@@ -223,9 +272,13 @@ impl<S: Store> Diagnoser<'_, S> {
                     .map(|until| until / SECOND)
                     .filter(|until| until + 90 >= last);
                 cause.until = end.or((!cause.anomalies.iter().any(|one| one.lasts(now))).then_some(last));
+                let is_mild = cause
+                    .anomalies
+                    .iter()
+                    .all(|one| one.harm != Harm::Failure || one.unusual < STARTING_FAILURES);
                 if end.unwrap_or(now) < cause.since + BRIEF && last <= first + TOGETHER {
                     notes.push(cause.into_note(", briefly"));
-                } else if has_onset && cause.kind == Kind::Time && is_warm_up(&observed.requests, &cause.hits) {
+                } else if has_onset && is_mild && is_warm_up(&observed.requests, &cause.hits) {
                     notes.push(cause.into_note(", while new pods warm up"));
                 } else {
                     kept.push(cause);
@@ -234,7 +287,9 @@ impl<S: Store> Diagnoser<'_, S> {
             (kept, notes)
         });
         let (causes, notes) = comparing.await?;
-        Ok((add_details(store, causes, &scans).await?, notes))
+        // A cause without its statement is better than none.
+        let detailed = add_details(store, causes.clone(), &scans).await;
+        Ok((detailed.unwrap_or(causes), notes))
     }
 
     async fn explain_absences(&self, group: &[Anomaly]) -> Result<(Vec<Cause>, Vec<Note>), S::Error> {
@@ -324,7 +379,23 @@ impl<S: Store> Diagnoser<'_, S> {
             })
         });
         (cause.environment, cause.namespace) = (environment.clone(), namespace.unwrap_or_default().to_owned());
+        // A sampler that prefers errors inflates their share in the traces.
+        let is_own = |one: &&Anomaly| {
+            one.harm == Harm::Failure && one.scope.service == cause.service && one.request_rate > 1.1 * one.span_rate
+        };
+        let weighted = cause
+            .anomalies
+            .iter()
+            .filter(is_own)
+            .map(|one| one.unusual)
+            .reduce(f64::max);
+        if let Some(share) = weighted.filter(|share| cause.kind == Kind::Errors && 1.5 * share < cause.new) {
+            cause.message += &format!("; before sampling {} % fail", number(share * 100.0));
+        }
         if !cause.environment.is_empty() && self.history.has_other_environments(&cause.environment) {
+            cause.message = cause
+                .message
+                .replace("no other spans arrive", "no other spans of its environment arrive");
             cause.message += &format!("; in {}", cause.environment);
         }
     }
@@ -391,6 +462,50 @@ fn causes_of(observed: &Observed, windows: Windows, group: &[Anomaly]) -> Vec<Ca
         .map(at_factor)
         .find(|causes| !causes.is_empty())
         .unwrap_or_default()
+}
+
+/// The cause of failures that have no baseline to differ from, such as those of a new operation.
+fn by_commonest_error(all: &Requests, window: TimeRange, group: &[Anomaly]) -> Cause {
+    let is_hit = |row: &Request| {
+        group[0].scope.has_sampled(all.operation_of(row)) && all.value_of(row, Measure::Failed).is_some()
+    };
+    let failed = all
+        .traces()
+        .filter(|trace| is_within(window, trace[0].start_unix_nanos) && trace.iter().any(is_hit));
+    let mut errors: BTreeMap<_, Vec<&Request>> = BTreeMap::new();
+    for row in failed.flatten() {
+        for (fact, _) in all.facts_of(row, Measure::Error) {
+            errors
+                .entry((&all.operation_of(row).service, fact))
+                .or_default()
+                .push(row);
+        }
+    }
+    let (mut cause, mut reached) = (group[0].symptom(), BTreeSet::from([&group[0].scope.service]));
+    if let Some(((service, error), rows)) = errors.into_iter().max_by_key(|(_, rows)| rows.len()) {
+        let origin = format!(
+            "; the commonest error is in {} of {service}: {}",
+            short(error.name()),
+            error.detail()
+        );
+        cause.message += origin.trim_end_matches([':', ' ']);
+        cause.traces.new = rows[0].trace.to_string();
+        cause.path.extend((*service != cause.service).then(|| service.clone()));
+        cause.service.clone_from(service);
+        let traces = BTreeSet::from_iter(rows.iter().map(|row| row.trace));
+        reached.extend(
+            all.rows
+                .iter()
+                .filter(|row| traces.contains(&row.trace))
+                .map(|row| &all.operation_of(row).service),
+        );
+    }
+    // Failures elsewhere get a round of their own.
+    let explained = group
+        .iter()
+        .filter(|one| one.harm == Harm::Failure && reached.contains(&one.scope.service));
+    cause.anomalies = explained.cloned().collect();
+    cause
 }
 
 /// The requests that a cause affects, and those above them.
@@ -462,6 +577,7 @@ impl Anomaly {
             old: rounded(self.usual),
             new: rounded(self.unusual),
             since: self.since,
+            until: self.is_over.then_some(self.seen),
             path: vec![service.clone()],
             confidence: 0.9999,
             filter: self.scope.condition(),

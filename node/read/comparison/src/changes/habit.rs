@@ -9,8 +9,8 @@ use counts::Key;
 
 use super::anomaly::{Anomaly, Harm};
 use super::history::{Cell, History, KNOWN_MINUTES};
-use super::inquiry::Store;
 use super::traffic::STEADY;
+use crate::store::Store;
 
 const HOUR: u64 = 3_600;
 const DAY: u64 = 24 * HOUR;
@@ -18,8 +18,12 @@ const AGES: [u64; 3] = [DAY, 2 * DAY, 7 * DAY];
 /// A precedent may have come this much sooner or later on its day, and in its hour.
 const SHIFT: u64 = 15 * 60;
 const HOURLY_SHIFT: u64 = 120;
-/// One precedent excuses failures only for this long: yesterday's outage was one, too.
-const FAILING_MAX: u64 = 200;
+/// A nightly job that only slows requests may wait for another job, or follow summer time.
+const JOB_SHIFT: u64 = HOUR;
+/// One precedent excuses an outage only for this long: yesterday's was one, too.
+const OUTAGE_MAX: u64 = 200;
+/// Failures are an outage, and so is this share of the requests with these milliseconds beyond their limit.
+const STALLED: (f64, f64) = (0.8, 1_000.0);
 /// A shorter lull on a single day was an outage.
 const LULL_MINUTES: usize = 25;
 
@@ -27,14 +31,14 @@ const LULL_MINUTES: usize = 25;
 pub(super) struct EarlierDays(Vec<Option<History>>);
 
 impl EarlierDays {
-    /// A day that cannot be read excuses nothing.
-    pub(super) async fn read<S: Store>(store: &S, today: Range<u64>, has_lags: bool) -> Self {
+    /// Reads at least these services, or all if none is named. A day that cannot be read excuses nothing.
+    pub(super) async fn read<S: Store>(store: &S, today: Range<u64>, services: &[String], has_lags: bool) -> Self {
         let mut days = Vec::new();
         for age in AGES {
             let ahead = if has_lags { 2 * SHIFT } else { HOUR + 2 * SHIFT };
             let [start, end] =
                 [today.start.saturating_sub(2 * HOUR), today.end + ahead].map(|time| time.saturating_sub(age));
-            let day = History::read(store, start..end).await.ok();
+            let day = History::read(store, start..end, services).await.ok();
             let mut day = day.filter(|day| day.active(0..day.minutes()) * resolution(day) >= KNOWN_MINUTES);
             if let Some(day) = day.as_mut().filter(|_| has_lags) {
                 day.add_lags(store).await.ok();
@@ -74,16 +78,14 @@ impl EarlierDays {
             .filter(|then| then.end + SHIFT <= since)
             .map(weight)
             .sum();
+        let is_stalled = |limit: f64| now.share() >= STALLED.0 && now.hit_millis() >= limit + STALLED.1;
+        let is_outage = anomaly.harm != Harm::Lag && anomaly.limit.is_none_or(is_stalled);
+        let shift = if is_outage { SHIFT } else { JOB_SHIFT };
         for (day, age) in self.0.iter().zip(AGES) {
-            let is_timely = |then: Range<u64>| then.start + age <= since + SHIFT && since <= then.end + age + SHIFT;
+            let is_timely = |then: Range<u64>| then.start + age <= since + shift && since <= then.end + age + shift;
             count += 2 * usize::from(day.iter().flat_map(precedents).any(is_timely));
         }
-        count
-            >= if anomaly.harm == Harm::Failure && seen > since + FAILING_MAX {
-                4
-            } else {
-                2
-            }
+        count >= if is_outage && seen > since + OUTAGE_MAX { 4 } else { 2 }
     }
 
     /// Whether it is usual that these operations, which had `rate` requests a second, have hardly any at this time.

@@ -7,15 +7,16 @@ use std::ops::Range;
 use std::sync::LazyLock;
 
 use counts::definitions::CONSUMER;
-use counts::{Breakdown, Key, Plan, Series, Service, Table, Tally, bucket_nanos};
+use counts::{Breakdown, Key, Plan, Series, Service, Sum, Table, Tally, bucket_nanos};
 use model::weight::ONE;
 use query::value::Static;
 use serde::{Deserialize, Serialize};
 
-use super::inquiry::{Store, observe, strided};
+use super::inquiry::{SCANNED_SPANS, observe};
 use super::{Question, search_for};
 use crate::SECOND;
 use crate::facts::{Measure, Operation};
+use crate::store::Store;
 
 /// Two earlier runs of an hourly job fit into this time.
 const RECENT: u64 = 135 * 60;
@@ -23,6 +24,9 @@ const RECENT: u64 = 135 * 60;
 pub(super) const KNOWN_MINUTES: usize = 15;
 /// Each environment needs a sample of its own, so lags are read for those with the most messages.
 const LAG_ENVIRONMENTS_MAX: usize = 3;
+
+/// Up to this many services are read one by one, each from its part of the summaries.
+const SERVICES_MAX: usize = 4;
 
 /// By bucket of a histogram, up to durations of years.
 static BUCKET_MILLIS: LazyLock<[f64; 1_024]> =
@@ -109,27 +113,47 @@ pub(super) struct History {
 
 impl History {
     pub(super) async fn recent<S: Store>(store: &S, end: u64) -> Result<Self, S::Error> {
-        Self::read(store, end.saturating_sub(RECENT)..end).await
+        Self::read(store, end.saturating_sub(RECENT)..end, &[]).await
     }
 
-    pub(super) async fn read<S: Store>(store: &S, Range { start, end }: Range<u64>) -> Result<Self, S::Error> {
+    /// Reads at least these services, or all if none is named.
+    pub(super) async fn read<S: Store>(
+        store: &S,
+        Range { start, end }: Range<u64>,
+        services: &[String],
+    ) -> Result<Self, S::Error> {
         let minutes = (end.div_ceil(60) - start / 60).max(1) as usize;
-        let operations = store.counts(plan(start / 60, 1, minutes)).await?;
+        let services = match services.len() {
+            1..=SERVICES_MAX => Vec::from_iter(services.iter().cloned().map(Some)),
+            _ => vec![None],
+        };
+        let mut tables = Vec::new();
+        for service in services {
+            tables.push(
+                store
+                    .counts(Plan {
+                        service,
+                        ..plan(start / 60, 1, minutes)
+                    })
+                    .await?,
+            );
+        }
         let building = store.compute(move || {
             // Each scope becomes one series, whatever its cluster.
-            let operations = operations.regroup(
-                |Key {
-                     service, kind, name, ..
-                 }| {
-                    let service = Service::new(service.environment(), service.namespace(), service.name());
-                    Some(Key {
-                        service,
-                        kind: *kind,
-                        name: name.clone(),
-                        ..Key::default()
-                    })
-                },
-            );
+            let scope = |Key {
+                             service, kind, name, ..
+                         }: &Key| {
+                let service = Service::new(service.environment(), service.namespace(), service.name());
+                Some(Key {
+                    service,
+                    kind: *kind,
+                    name: name.clone(),
+                    ..Key::default()
+                })
+            };
+            let mut sum = Sum::default();
+            tables.into_iter().for_each(|table| sum.add_mapped(&table, scope, Some));
+            let operations = sum.finish();
             let mut is_active = vec![false; minutes];
             for series in operations.series() {
                 let (first, last) = series.seen();
@@ -166,7 +190,7 @@ impl History {
                 end_unix_nanos: self.end * SECOND,
                 ago: None,
             };
-            let scans = strided(store, question.scans());
+            let scans = question.strided(store, SCANNED_SPANS / 2);
             let all = &observe(store, store.sample(&scans).await?, &scans).await?.requests;
             cells.extend(all.rows.iter().filter_map(|row| {
                 let (operation, nanos) = (all.operation_of(row), (all.value_of(row, Measure::Lag)? * 1e6) as i64);

@@ -2,60 +2,69 @@
 //!
 //! | step | reads | when |
 //! |---|---|---|
-//! | survey | a uniform sample of the requests of the window and its baseline | always |
+//! | history | the counts of the last two hours | without a start, or if the survey leaves traces out or finds nothing |
+//! | survey | a uniform sample of the window and its baseline; a small one where a large store is judged by counts | always |
 //! | waits | the spans that consumers link to | if there are such consumers |
-//! | counts | the requests to each operation over time | without a start, or if the sample has gaps in time |
+//! | counts | the requests to each operation over time | if a sample that decides has gaps in time |
 //! | earlier days | the same counts | if requests have fallen, or there is an anomaly |
-//! | diagnosis | the traces of the operations that suffer | without a start, if there is an anomaly |
+//! | diagnosis | the traces of the operations that suffer | for an anomaly that no incident explains |
 //! | details | statements, errors and attributes of a few traces | if there is a cause |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use counts::definitions::{ENVIRONMENT, NAMESPACE};
+use query::field::Field;
 use query::links::{DISTANCE_NANOS, ends_of};
-use query::metrics::{MetricsPartial, MetricsPlan};
 use query::source::TimeRange;
 
 use super::absence::{Absence, absences, unexported};
 use super::answer::{Cause, Changes, Note, NoteKind};
 use super::causes::CAUSES_MAX;
-use super::diagnosis::Diagnoser;
+use super::detection::detect;
+use super::diagnosis::{Diagnoser, TOGETHER};
 use super::habit::EarlierDays;
 use super::history::History;
 use super::releases::Releases;
 use super::traffic::{STEP, Traffic};
+use super::watch::Purpose;
 use super::{Observed, Question, REQUESTS_MAX, Watch, grouping, peers};
 use crate::answer::{Outcome, Verdict, rounded};
 use crate::details::{CLUES_MAX, Clue};
 use crate::differences::Thresholds;
 use crate::scan::{Sample, Scan};
+use crate::store::Store;
 use crate::{MINUTE, SECOND, between};
 
 /// A scan with a stride is repeated with a shorter one if it finds fewer requests.
 const SAMPLED_MIN: usize = REQUESTS_MAX * 2 / 5;
-const NOTES_MAX: usize = 20;
+pub(super) const NOTES_MAX: usize = 20;
+/// The spans of blocks that a scan reads at first: a dozen row groups.
+pub(super) const SCANNED_SPANS: u64 = 768 << 10;
+/// Counts can judge once this many minutes have requests.
+const COUNTED_MINUTES: usize = 8;
 
-/// One snapshot of a tenant's spans.
-pub trait Store: Sync {
-    type Error: From<query::Error> + Send;
-
-    /// The step of a stride that bounds the cost of a scan of this window.
-    fn step(&self, window: TimeRange) -> usize;
-    /// Errors: also if a chunk could not be read.
-    fn sample(&self, scans: &[Scan]) -> impl Future<Output = Result<Sample, Self::Error>> + Send;
-    /// Runs a plan of [`query::links`].
-    fn collect(&self, plan: Arc<MetricsPlan>) -> impl Future<Output = Result<MetricsPartial, Self::Error>> + Send;
-    /// The counts of operations. Errors: also if some are missing.
-    fn counts(&self, plan: counts::Plan) -> impl Future<Output = Result<counts::Table, Self::Error>> + Send;
-    /// Runs statistics where they may block.
-    fn compute<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> impl Future<Output = Result<T, Self::Error>> + Send;
+/// The effort of a survey.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Depth {
+    /// Of each scan.
+    spans: u64,
+    /// Of the search for the onset.
+    steps: usize,
 }
 
+const THOROUGH: Depth = Depth {
+    spans: SCANNED_SPANS,
+    steps: 12,
+};
+/// Enough for what counts lack: releases, tokens and the like.
+const BRIEF: Depth = Depth {
+    spans: SCANNED_SPANS / 12,
+    steps: 2,
+};
+
 impl Question {
-    /// The open incidents of `watch` keep their baselines, however long ago they began.
+    /// The open incidents of `watch` are named without reading their traces again, however long ago they began.
     ///
     /// Errors: those of the store.
     pub async fn answer<S: Store>(
@@ -64,29 +73,103 @@ impl Question {
         thresholds: &Thresholds,
         watch: &Watch,
     ) -> Result<Changes, S::Error> {
-        let mut changes = self.survey(store, thresholds).await?;
-        if self.windows().is_none() {
-            let is_plain = self.search.is_none() && *thresholds == Thresholds::default();
-            Box::pin(self.judge_by_counts(store, &mut changes, watch, is_plain)).await?;
+        let end = self.end_unix_nanos / SECOND;
+        if self.windows().is_some() {
+            let mut changes = self.survey(store, thresholds, THOROUGH).await?;
+            if (changes.sampled || changes.causes.is_empty()) && self.ago.is_none() && self.is_plain(thresholds) {
+                let history = History::recent(store, end).await?;
+                Box::pin(self.add_unsampled(store, history, &mut changes)).await?;
+            }
+            return Ok(changes.finish());
+        }
+        let (history, is_plain) = (History::recent(store, end).await?, self.is_plain(thresholds));
+        let is_brief = is_plain
+            && history.active(0..history.minutes()) >= COUNTED_MINUTES
+            && store.step(self.window(), SCANNED_SPANS / 2) > 1;
+        let mut changes = self
+            .survey(store, thresholds, if is_brief { BRIEF } else { THOROUGH })
+            .await?;
+        // The survey's causes stay where counts cannot judge: for a kind of change that they lack, and after too short a history.
+        let is_judged = |cause: &mut Cause| {
+            is_plain
+                && !cause.is_uncounted
+                && (is_brief || (cause.until.is_none() && history.knows_time_before(cause.since)))
+        };
+        let judged = Vec::from_iter(changes.causes.extract_if(.., is_judged));
+        let (watch, purpose) = (
+            watch.at(end),
+            if is_brief {
+                Purpose::AnswerWithPast
+            } else {
+                Purpose::Answer
+            },
+        );
+        let has_cause = changes
+            .causes
+            .iter()
+            .any(|cause| cause.until.is_none() && !cause.is_uncounted);
+        if has_cause && judged.is_empty() && watch.open_incidents().is_empty() {
+            return Ok(changes.finish());
+        }
+        let has_lag = judged.iter().any(|cause| cause.has_lag);
+        let (causes, notes) = Box::pin(self.by_counts(store, history, has_lag, watch, purpose)).await?;
+        if let Some(first) = causes.iter().min_by_key(|cause| cause.until.is_some()) {
+            (changes.start, changes.end) = (first.since, first.until.unwrap_or(end));
+        }
+        // A sample has no weights, so only counts tell whether requests have fallen at all.
+        let harmless = judged
+            .into_iter()
+            .filter(|one| !one.is_absence && !one.is_among(&causes));
+        changes.add_notes(notes.into_iter().chain(harmless.map(|cause| cause.into_note(""))));
+        changes.add_counted(causes);
+        if changes.result.verdict == Verdict::Changed || (is_brief && changes.result.verdict == Verdict::Inconclusive) {
+            let message = "nothing changed that does unusual or lasting harm".to_owned();
+            changes.result = Outcome {
+                verdict: Verdict::Same,
+                message,
+            };
         }
         Ok(changes.finish())
     }
 
+    /// Whether counts see all that is asked for. They know services, but no other attributes, and have thresholds of their own.
+    fn is_plain(&self, thresholds: &Thresholds) -> bool {
+        let keys = ["service.name"].into_iter().chain(ENVIRONMENT).chain(NAMESPACE);
+        let counted = Vec::from_iter(keys.map(|key| Field::attribute(Some(model::Scope::Resource), key)));
+        let mut fields = self.search.iter().flat_map(|search| search.fields());
+        *thresholds == Thresholds::default() && fields.all(|field| counted.contains(&field))
+    }
+
+    /// The scans, with strides at which each reads about this many spans.
+    pub(super) fn strided(&self, store: &impl Store, spans: u64) -> Vec<Scan> {
+        let mut scans = self.scans();
+        // A stride leaves out split traces, such as those of long waits. They must not seem to begin with the latest stratum.
+        let skips = self.windows().is_none() && scans.iter().any(|scan| store.step(scan.window, spans) > 1);
+        for scan in &mut scans {
+            scan.stride.steps = [store.step(scan.window, spans).max(1 + usize::from(skips)); 2];
+        }
+        scans
+    }
+
     /// The differences in a uniform sample.
-    async fn survey<S: Store>(&self, store: &S, thresholds: &Thresholds) -> Result<Changes, S::Error> {
-        let mut scans = strided(store, self.scans());
-        let sample = sample(store, &mut scans).await?;
+    async fn survey<S: Store>(&self, store: &S, thresholds: &Thresholds, depth: Depth) -> Result<Changes, S::Error> {
+        let mut scans = self.strided(store, depth.spans);
+        let sample = if depth == BRIEF {
+            store.sample(&scans).await?
+        } else {
+            sample(store, &mut scans).await?
+        };
         let (has_gaps, is_partial) = (sample.skips_chunks, sample.is_partial());
         let observed = observe(store, sample, &scans).await?;
         let ranges = Vec::from_iter(scans.iter().rev().map(|scan| scan.window));
         // Counts cannot be narrowed to the traces of a search.
         let mut traffic = match (has_gaps, &self.search) {
-            (true, None) => count(store, &ranges, None).await?,
+            (true, None) if depth == THOROUGH => count(store, &ranges, None).await?,
             _ => Traffic::over(&ranges, STEP),
         };
         let (question, thresholds) = (self.clone(), thresholds.clone());
         let analysing = store.compute(move || {
-            let (mut changes, window) = (question.explain(&observed, &thresholds), question.window());
+            let (mut changes, window) = (question.explain(&observed, &thresholds, depth.steps), question.window());
             changes.sampled = is_partial;
             changes.notes.extend(observed.releases.notes(window));
             changes.notes.extend(unexported(&observed.requests, window));
@@ -97,10 +180,12 @@ impl Question {
             (changes, absences)
         });
         let (mut changes, absences) = analysing.await?;
-        changes.causes = add_details(store, changes.causes, &scans).await?;
+        if depth == THOROUGH || changes.causes.iter().any(|cause| cause.is_uncounted) {
+            changes.causes = add_details(store, changes.causes, &scans).await?;
+        }
         grouping::merge(&mut changes.causes);
         for absence in absences.into_iter().take(CLUES_MAX) {
-            let days = EarlierDays::read(store, absence.first_hour(), false).await;
+            let days = EarlierDays::read(store, absence.first_hour(), &[], false).await;
             match days.has_lulls(&|key| absence.has(key), absence.first_hour(), absence.cause.old) {
                 true => changes.notes.push(absence.cause.into_note(", as at earlier times")),
                 false => changes.add_absence(absence, self.windows().is_none()),
@@ -109,106 +194,53 @@ impl Question {
         Ok(changes)
     }
 
-    /// Replaces the survey's lasting causes by those of the anomalies. The survey's stay where counts cannot judge: for a kind
-    /// of change that they lack, after too short a history, and unless the question `is_plain`.
-    async fn judge_by_counts<S: Store>(
+    /// The causes and notes that the next scrape would have, or those among the traces of the search.
+    async fn by_counts<S: Store>(
         &self,
         store: &S,
-        changes: &mut Changes,
-        watch: &Watch,
-        is_plain: bool,
-    ) -> Result<(), S::Error> {
-        let mut history = History::recent(store, self.end_unix_nanos / SECOND).await?;
-        let is_judged = |cause: &mut Cause| {
-            is_plain && cause.until.is_none() && !cause.is_uncounted && history.knows_time_before(cause.since)
-        };
-        let mut judged = Vec::from_iter(changes.causes.extract_if(.., is_judged));
-        let has_cause = changes
-            .causes
-            .iter()
-            .any(|cause| cause.until.is_none() && !cause.is_uncounted);
-        if has_cause && judged.is_empty() && watch.open_at(history.end).next().is_none() {
-            return Ok(());
-        }
-        if judged.iter().any(|cause| cause.has_lag) || watch.open_at(history.end).any(|open| open.has_lag()) {
+        mut history: History,
+        has_lag: bool,
+        watch: Watch,
+        purpose: Purpose,
+    ) -> Result<(Vec<Cause>, Vec<Note>), S::Error> {
+        if has_lag {
             history.add_lags(store).await?;
         }
         let (history, search) = (&Arc::new(history), self.search.as_deref());
-        let (shared, known) = (Arc::clone(history), watch.clone());
-        let anomalies = store.compute(move || known.all_anomalies(&shared)).await?;
-        // A sample has no weights, so only counts tell whether requests have fallen at all.
-        judged.retain(|cause| !cause.is_absence || anomalies.iter().any(|one| one.scope.service == cause.service));
-        let mut found = Diagnoser { store, history, search }.diagnose(anomalies).await?;
         if search.is_none() {
-            for incident in watch.open_at(history.end) {
-                if !found.causes.iter().any(|cause| incident.is_named_by(cause)) {
-                    found.causes.push(incident.as_cause());
-                }
-            }
-            found.notes.retain(|note| {
-                !changes
-                    .notes
-                    .iter()
-                    .any(|known| (known.kind, &known.service) == (note.kind, &note.service))
-            });
-            changes.notes.append(&mut found.notes);
+            return Ok(watch.step(store, history, purpose).await?.findings(history.end));
         }
-        // Of a service's causes, the latest describes its present state.
-        let all = found.causes.clone();
-        found.causes.retain(|one| {
-            !all.iter().any(|other| {
-                (&other.service, &other.environment, &other.namespace)
-                    == (&one.service, &one.environment, &one.namespace)
-                    && (other.until.is_none(), other.since) > (one.until.is_none(), one.since)
-            })
-        });
-        let is_new = |one: &Cause| {
-            !all.iter()
-                .any(|other| other.service == one.service || !other.witnesses.is_disjoint(&one.witnesses))
-        };
-        changes.causes.retain(is_new);
-        for cause in judged.into_iter().filter(is_new) {
-            let note = cause.into_note("");
-            if !changes
-                .notes
+        let shared = Arc::clone(history);
+        let anomalies = store.compute(move || watch.all_anomalies(&shared, purpose)).await?;
+        let found = Diagnoser { store, history, search }.diagnose(anomalies).await?;
+        Ok((found.causes, Vec::new()))
+    }
+
+    /// Adds the causes of anomalies that begin in the window, and are too small for the survey.
+    async fn add_unsampled<S: Store>(
+        &self,
+        store: &S,
+        history: History,
+        changes: &mut Changes,
+    ) -> Result<(), S::Error> {
+        let (history, search, start) = (&Arc::new(history), self.search.as_deref(), changes.start);
+        let shared = Arc::clone(history);
+        let mut anomalies = store.compute(move || detect(&shared)).await?;
+        anomalies.retain(|one| {
+            let is_explained = changes
+                .causes
                 .iter()
-                .any(|known| (known.kind, &known.service) == (note.kind, &note.service))
-            {
-                changes.notes.push(note);
-            }
-        }
-        if let Some(first) = found.causes.first() {
-            (changes.start, changes.end) = (first.since, first.until.unwrap_or(history.end));
-        }
-        // Each round has a sample of its own, so only counts compare its causes with those of another.
-        for cause in &mut found.causes {
-            cause.impact =
-                cause.anomalies.iter().map(|one| one.hit_rate).fold(0.0, f64::max) * cause.impact.clamp(0.01, 1.0);
-        }
-        found.causes.sort_by(|a, b| b.impact.total_cmp(&a.impact));
-        if !found.causes.is_empty() {
-            changes.causes.iter_mut().for_each(|cause| cause.impact = 0.0);
-        }
-        changes.causes.splice(..0, found.causes);
-        changes.causes.sort_by_key(|cause| cause.until.is_some());
+                .any(|cause| cause.path.contains(&one.scope.service));
+            !is_explained && one.since + TOGETHER >= start && one.seen > start && history.knows_time_before(one.since)
+        });
+        let mut found = Diagnoser { store, history, search }.diagnose(anomalies).await?;
+        found.causes.append(&mut found.unexplained);
+        found.causes.retain(|cause| !cause.is_among(&changes.causes));
+        found.causes.iter_mut().for_each(|cause| cause.impact = 0.0);
+        changes.causes.append(&mut found.causes);
         changes.causes.truncate(CAUSES_MAX);
-        if changes.causes.is_empty() && changes.result.verdict == Verdict::Changed {
-            let message = "nothing changed that does unusual or lasting harm".to_owned();
-            changes.result = Outcome {
-                verdict: Verdict::Same,
-                message,
-            };
-        }
         Ok(())
     }
-}
-
-/// The scans with strides that bound their cost.
-pub(super) fn strided(store: &impl Store, mut scans: Vec<Scan>) -> Vec<Scan> {
-    for scan in &mut scans {
-        scan.stride.steps = [store.step(scan.window); 2];
-    }
-    scans
 }
 
 /// Resolves the peers and links of the sample of `scans`, of which the latest is first.
@@ -285,6 +317,35 @@ pub(super) async fn count<S: Store>(
 }
 
 impl Changes {
+    fn add_notes(&mut self, notes: impl Iterator<Item = Note>) {
+        for note in notes {
+            if !self.notes.iter().any(|known| known.is_like(&note)) {
+                self.notes.push(note);
+            }
+        }
+    }
+
+    /// Puts the causes of anomalies before those of the survey.
+    fn add_counted(&mut self, mut causes: Vec<Cause>) {
+        // Of a service's causes, the latest describes its present state.
+        causes.sort_by_key(|cause| (cause.until.is_some(), std::cmp::Reverse(cause.since)));
+        let mut seen = BTreeSet::new();
+        causes.retain(|cause| seen.insert([&cause.service, &cause.environment, &cause.namespace].map(String::clone)));
+        // Each round has a sample of its own, so only counts compare its causes with those of another.
+        for cause in &mut causes {
+            cause.impact =
+                cause.anomalies.iter().map(|one| one.hit_rate).fold(0.0, f64::max) * cause.impact.clamp(0.01, 1.0);
+        }
+        causes.sort_by(|a, b| b.impact.total_cmp(&a.impact));
+        self.causes.retain(|cause| !cause.is_among(&causes));
+        if !causes.is_empty() {
+            self.causes.iter_mut().for_each(|cause| cause.impact = 0.0);
+        }
+        self.causes.splice(..0, causes);
+        self.causes.sort_by_key(|cause| cause.until.is_some());
+        self.causes.truncate(CAUSES_MAX);
+    }
+
     /// Requests also fall where a lasting cause keeps users or consumers waiting. `may_move` the window to the fall.
     fn add_absence(&mut self, Absence { cause, .. }: Absence, may_move: bool) {
         let explains = |known: &&mut Cause| known.course.until.is_none() && known.path.contains(&cause.service);
@@ -339,6 +400,13 @@ impl Changes {
 }
 
 impl Cause {
+    fn is_among(&self, others: &[Self]) -> bool {
+        let is_same = |other: &Self| other.service == self.service || !other.witnesses.is_disjoint(&self.witnesses);
+        others
+            .iter()
+            .any(|other| is_same(other) && (other.until.is_none() || self.until.is_some()))
+    }
+
     fn add_details(&mut self, sample: &Sample) {
         let details = self.clue.take().map(|clue| clue.details(sample)).unwrap_or_default();
         if let Some(example) = details.error.filter(|_| !self.error.is_empty()) {

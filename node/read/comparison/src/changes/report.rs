@@ -215,10 +215,8 @@ fn cause(observed: &Observed, suspect: &Suspect<'_>, windows: Windows, rules: &R
             .collect(),
         has_lag: explained.iter().any(|effect| effect.measure == Measure::Lag),
         has_errors: explained.iter().any(|effect| effect.measure == Measure::Error),
-        is_uncounted: match effect.measure {
-            Measure::Missing => release.is_none() && effect.difference.new.share() >= 0.99,
-            measure => matches!(measure, Measure::Steps | Measure::Tokens),
-        },
+        is_uncounted: matches!(effect.measure, Measure::Steps | Measure::Tokens),
+        database: database.map(str::to_owned),
         service: service.to_owned(),
         kind: finding.kind,
         message,

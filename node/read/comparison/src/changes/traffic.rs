@@ -12,6 +12,7 @@ use crate::{MINUTE, SECOND, between};
 pub(super) const STEP: u64 = 5 * SECOND;
 /// A longer time has fewer, longer steps.
 const STEPS_MAX: u64 = 1_200;
+const BY_MINUTE_MAX: u64 = 6 * 60 * MINUTE;
 /// Requests have fallen far if at most this share of them is left.
 const LEFT: f64 = 0.2;
 /// Requests were steady if no part of the baseline had less than this share of the mean.
@@ -51,6 +52,12 @@ impl Traffic {
             .map(|range| range.end_unix_nanos - range.start_unix_nanos)
             .sum();
         let step = nanos.div_ceil(STEPS_MAX).max(1).next_multiple_of(step_min);
+        // Summaries have sums of whole hours, which are far fewer to read.
+        let step = if step_min == MINUTE && nanos > BY_MINUTE_MAX {
+            step.next_multiple_of(60 * MINUTE)
+        } else {
+            step
+        };
         let mut joined: Vec<TimeRange> = Vec::new();
         for range in ranges {
             match joined

@@ -96,6 +96,13 @@ impl Extraction<'_> {
     fn compared_keys(&self, scope: Scope) -> Result<Vec<Arc<str>>> {
         let mut keys = self.chunk.attribute_key_list(scope)?.to_vec();
         keys.retain(|key| !model::llm_messages::is_key(key.as_bytes()));
+        if scope == Scope::Span && keys.len() > INPUT_KEYS_MAX {
+            // The most frequent first, because the last ones may be left out.
+            let rank = |key| Ok((std::cmp::Reverse(self.chunk.key_frequency(&key)?), key));
+            let mut ranked = keys.into_iter().map(rank).collect::<Result<Vec<_>>>()?;
+            ranked.sort_unstable();
+            keys = ranked.into_iter().map(|(_, key)| key).collect();
+        }
         Ok(keys)
     }
 

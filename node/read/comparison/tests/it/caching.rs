@@ -23,6 +23,18 @@ struct CachingChunk<'a> {
 }
 
 impl Chunk for CachingChunk<'_> {
+    fn is_subset(&self) -> bool {
+        false
+    }
+
+    fn may_add_to_spans(&self) -> bool {
+        false
+    }
+
+    fn has_folded_parts(&self) -> bool {
+        false
+    }
+
     fn row_count(&self) -> usize {
         self.table.row_count()
     }

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use comparison::changes::{Cause, NoteKind, Store, Watch};
+use comparison::changes::{Cause, NoteKind, Watch};
 use comparison::rollout::Thresholds;
 use comparison::scan::{Sample, Scan};
+use comparison::store::Store;
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use query::metrics::{MetricsPartial, MetricsPlan};
@@ -260,7 +261,7 @@ struct Counting<'a>(Tables<'a>, Mutex<Vec<usize>>);
 impl Store for Counting<'_> {
     type Error = query::Error;
 
-    fn step(&self, _: TimeRange) -> usize {
+    fn step(&self, _: TimeRange, _: u64) -> usize {
         1
     }
 

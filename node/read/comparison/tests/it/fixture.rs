@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use comparison::changes::{Changes, Question, REQUESTS_MAX, Store, Watch};
+use comparison::changes::{Changes, Question, REQUESTS_MAX, Watch};
 use comparison::pods::Pod;
 use comparison::rollout::Thresholds;
 use comparison::scan::{Collector, Sample, Scan};
+use comparison::store::Store;
 use counts::definitions::{ENVIRONMENT, HTTP_STATUS, NAMESPACE, is_failure, is_incoming};
 use counts::{Key, Service, Tally};
 use futures::FutureExt as _;
@@ -56,8 +57,8 @@ pub(crate) struct Tables<'a> {
 impl Store for Tables<'_> {
     type Error = query::Error;
 
-    fn step(&self, _: TimeRange) -> usize {
-        1
+    fn step(&self, _: TimeRange, _: u64) -> usize {
+        1 + usize::from(self.is_large)
     }
 
     async fn sample(&self, scans: &[Scan]) -> query::Result<Sample> {
@@ -153,6 +154,7 @@ impl Store for Tables<'_> {
                 )
             }));
         }
+        cells.retain(|(key, ..)| plan.service.as_ref().is_none_or(|name| name == key.service.name()));
         Ok(cells.into_iter().collect())
     }
 

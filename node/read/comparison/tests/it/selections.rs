@@ -93,11 +93,11 @@ fn an_arbitrary_selection_is_not_different() {
 }
 
 #[test]
-fn messages_of_agents_do_not_crowd_out_other_attributes() {
+fn messages_of_agents_and_rare_keys_do_not_crowd_out_other_attributes() {
     let messages = Vec::from_iter((0..300).map(|n| format!("llm.input_messages.{n}.message.role=user"))).join(" ");
     let runs = each_second(0..200, |second| {
         let outcome = if second % 4 == 0 { "tier=free !" } else { "tier=paid" };
-        format!("1 0 support/1/a server chat 0 10 {messages} {outcome}")
+        format!("1 0 support/1/a server chat 0 10 {messages} a{second}=x b{second}=x {outcome}")
     });
     let window = TimeRange {
         start_unix_nanos: NOW,

@@ -1,11 +1,16 @@
 //! Tests of the incidents behind alerts, polled as by Prometheus. `ROUNDS=12` makes the healthy traffic last a day.
 
 use std::ops::Range;
+use std::sync::Arc;
 
-use comparison::changes::{Incident, Watch};
+use comparison::changes::{Changes, Incident, NoteKind, Watch};
 use comparison::rollout::Thresholds;
+use comparison::scan::{Sample, Scan};
+use comparison::store::Store;
 use futures::FutureExt as _;
 use model::SpanTable;
+use query::metrics::{MetricsPartial, MetricsPlan};
+use query::source::TimeRange;
 use traffic::incidents::named;
 use traffic::rollout::{BASELINE_NANOS, Rollout};
 
@@ -30,13 +35,14 @@ fn polled<'a>(seconds: Range<u64>, spans: impl Fn(u64) -> Vec<&'a SpanTable>) ->
             is_large: false,
         };
         watch = watch
-            .advance(&store, NOW + at * SECOND)
+            .advance(&store, &store, NOW + at * SECOND)
             .now_or_never()
             .unwrap()
             .unwrap();
+        watch = serde_json::from_value(serde_json::to_value(&watch).unwrap()).unwrap();
         for open in watch.open_incidents() {
             let is_same = |(known, polls): &&mut Alert| {
-                (&known.message, known.since, polls.end + 60) == (&open.message, open.since, at)
+                (&known.cause.message, known.cause.since, polls.end + 60) == (&open.cause.message, open.cause.since, at)
             };
             match alerts.iter_mut().find(is_same) {
                 Some((known, polls)) => (*known, polls.end) = (open, at),
@@ -54,7 +60,7 @@ fn alerts(end: u64, lines: impl Fn(u64) -> String) -> Vec<Alert> {
 }
 
 fn messages(alerts: &[Alert]) -> Vec<&str> {
-    alerts.iter().map(|(incident, _)| &*incident.message).collect()
+    alerts.iter().map(|(incident, _)| &*incident.cause.message).collect()
 }
 
 fn buy(millis: u64, error: &str) -> String {
@@ -84,7 +90,7 @@ fn an_incident_of_three_hours_is_open_once_stays_in_answers_and_ends() {
     };
     let watch = polled(ONSET..ONSET + 180, |_| vec![&spans]).1;
     let watch = watch
-        .advance(&store, NOW + 12_000 * SECOND)
+        .advance(&store, &store, NOW + 12_000 * SECOND)
         .now_or_never()
         .unwrap()
         .unwrap();
@@ -97,6 +103,12 @@ fn an_incident_of_three_hours_is_open_once_stays_in_answers_and_ends() {
         ("web takes 900 ms instead of 10 for Buy", NOW / SECOND + ONSET)
     );
     assert!(!cause.traces.new.is_empty());
+    assert!(
+        cause.effects[0]
+            .message
+            .starts_with("now 100 % of these requests to web take"),
+        "{cause:?}"
+    );
 }
 
 #[test]
@@ -112,7 +124,7 @@ fn a_silence_is_open_until_requests_return() {
         panic!("{all:?}")
     };
     assert!(
-        incident.message.starts_with("web gets no requests any more"),
+        incident.cause.message.starts_with("web gets no requests any more"),
         "{incident:?}"
     );
     assert_eq!(*polls, ONSET + 240..12_180);
@@ -120,7 +132,10 @@ fn a_silence_is_open_until_requests_return() {
 
 #[test]
 fn changes_without_lasting_harm_open_nothing() {
-    let changes: [(&str, Lines); 7] = [
+    let changes: [(&str, Lines); 8] = [
+        ("pods that fail while they start", |age| {
+            failing_if(age % 100 < 5).replace("web", &format!("web/1/pod-{}", age / 100))
+        }),
         ("half a minute of failures", |age| failing_if((45..75).contains(&age))),
         ("a minute of slowness", |age| slow_if(age < 60)),
         ("a new name", |_| slow_if(false).replace("web", "edge")),
@@ -265,7 +280,7 @@ fn a_slow_network_is_blamed_on_the_machine_of_the_callees() {
 fn an_earlier_episode_neither_hides_nor_dates_an_outage() {
     let all = alerts(2_100, |at| failing_if((600..900).contains(&at) || at >= ONSET));
     assert_eq!(
-        Vec::from_iter(all.iter().map(|(incident, _)| incident.since)),
+        Vec::from_iter(all.iter().map(|(incident, _)| incident.cause.since)),
         [NOW / SECOND + ONSET]
     );
 }
@@ -281,7 +296,7 @@ fn environments_are_judged_apart_and_an_incident_has_its_harm() {
     );
     let (incident, (rate, share)) = (&all[0].0, all[0].0.harm());
     assert_eq!(
-        format!("{} {rate:.2} {share:.2}", incident.environment),
+        format!("{} {rate:.2} {share:.2}", incident.cause.environment),
         "staging 0.25 0.50"
     );
 }
@@ -322,4 +337,191 @@ fn healthy_traffic_with_a_daily_curve_restarts_and_releases_opens_nothing() {
         spans[newest.saturating_sub(5)..=newest].iter().collect()
     });
     assert!(open.is_empty(), "{open:?}");
+}
+
+fn answer(spans: &SpanTable, is_large: bool, watch: &Watch, start: Option<u64>, end: u64) -> Changes {
+    let store = Tables {
+        tables: &[spans],
+        is_large,
+    };
+    let answer = question(start, end)
+        .answer(&store, &Thresholds::default(), watch)
+        .now_or_never();
+    answer.unwrap().unwrap()
+}
+
+#[test]
+fn an_incident_of_version_0_2_keeps_its_labels_and_ends_with_its_fault() {
+    let file = r#"{"baselineEnd":1800001785,"closedAt":null,"incidents":[
+        {"service":"web","kind":"time","message":"as 0.2 said it","since":1800001801,"isOpen":true,"misses":0},
+        {"service":"pending","kind":"errors","message":"never open","since":1800002000,"isOpen":false,"misses":0}]}"#;
+    let mut watch: Watch = serde_json::from_str(file).unwrap();
+    let spans = each_second(0..3_400, |at| slow_if((ONSET..3_000).contains(&at)));
+    let store = Tables {
+        tables: &[&spans],
+        is_large: false,
+    };
+    for (at, open) in [(2_100, 1), (2_520, 1), (3_000, 1), (3_360, 0)] {
+        watch = watch
+            .advance(&store, &store, NOW + at * SECOND)
+            .now_or_never()
+            .unwrap()
+            .unwrap();
+        let labels = Vec::from_iter(
+            watch
+                .open_incidents()
+                .into_iter()
+                .map(|open| (open.cause.message, open.cause.since)),
+        );
+        assert_eq!(labels, vec![("as 0.2 said it".to_owned(), 1_800_001_801); open], "{at}");
+    }
+}
+
+/// A store whose samples fail unless the flag is set.
+struct Unreliable<'a>(Tables<'a>, bool);
+
+impl Store for Unreliable<'_> {
+    type Error = query::Error;
+
+    fn step(&self, _: TimeRange, _: u64) -> usize {
+        1
+    }
+
+    async fn sample(&self, scans: &[Scan]) -> query::Result<Sample> {
+        if self.1 {
+            self.0.sample(scans).await
+        } else {
+            Err(query::Error::Cancelled)
+        }
+    }
+
+    async fn collect(&self, plan: Arc<MetricsPlan>) -> query::Result<MetricsPartial> {
+        self.0.collect(plan).await
+    }
+
+    async fn counts(&self, plan: counts::Plan) -> query::Result<counts::Table> {
+        self.0.counts(plan).await
+    }
+
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> query::Result<T> {
+        Ok(work())
+    }
+}
+
+#[test]
+fn an_incident_opens_while_traces_cannot_be_read_and_gives_way_to_its_cause() {
+    let (spans, mut watch) = (each_second(0..2_400, |at| failing_if(at >= ONSET)), Watch::default());
+    let polls = [(1_920, false), (2_040, false), (2_160, true), (2_400, false)];
+    let [first, second, third, fourth] = polls.map(|(at, has_traces)| {
+        let store = Unreliable(
+            Tables {
+                tables: &[&spans],
+                is_large: false,
+            },
+            has_traces,
+        );
+        watch = watch
+            .clone()
+            .advance(&store, &store, NOW + at * SECOND)
+            .now_or_never()
+            .unwrap()
+            .unwrap();
+        Vec::from_iter(watch.open_incidents().into_iter().map(|open| open.cause.message))
+    });
+    assert!(
+        first.len() == 1 && first[0].starts_with("web fails") && first[0].contains("the cause is unknown"),
+        "{first:?}"
+    );
+    assert_eq!(third, ["web fails in 100 % of requests instead of 0 % for Buy: broken"]);
+    assert_eq!((second, fourth), (first, third));
+}
+
+#[test]
+fn spans_that_come_ever_later_are_called_late() {
+    let parts = Vec::from_iter((0..80).map(|at| each_second(at * 30..(at + 1) * 30, |_| slow_if(false))));
+    let (all, watch) = polled(ONSET..2_701, |at| parts[..(ONSET + at) as usize / 60].iter().collect());
+    let found = answer(&each_second(0..2_250, |_| slow_if(false)), false, &watch, None, 2_700);
+    assert!(all.is_empty() && found.causes.is_empty(), "{all:?} {found:?}");
+    assert_eq!(found.notes[0].kind, NoteKind::Spans);
+}
+
+#[test]
+fn requests_that_ebb_away_open_nothing() {
+    let all = alerts(4_500, |at| {
+        let percent = 100 - (at.saturating_sub(ONSET) / 18).min(92);
+        if at * 61 % 100 < percent {
+            slow_if(false)
+        } else {
+            String::new()
+        }
+    });
+    assert_eq!(all, []);
+}
+
+#[test]
+fn one_earlier_day_excuses_a_job_that_comes_later_but_no_stall() {
+    for (onset, millis, expected) in [(600, 900, 0), (ONSET, 5_000, 1)] {
+        let day = |start: u64, onset: u64| {
+            each_second(start..start + 2_400, |at| {
+                buy(
+                    if (onset..onset + 270).contains(&(at - start)) {
+                        millis
+                    } else {
+                        10
+                    },
+                    "",
+                )
+            })
+        };
+        let days = [day(0, onset), day(DAY, ONSET)];
+        let (all, _) = polled(DAY + ONSET..DAY + 2_400, |_| days.iter().collect());
+        assert_eq!(all.len(), expected, "{all:?}");
+    }
+}
+
+#[test]
+fn callers_that_notice_a_slow_database_one_after_another_share_an_alert() {
+    let all = alerts(3_000, |at| {
+        let (app, end) = (at % 2, if at >= ONSET + 600 * (at % 2) { 505 } else { 5 });
+        format!(
+            "1 0 app-{app} server Get 0 {end}\n2 1 app-{app} client SELECT 1 {end} server.address=db db.system=mysql"
+        )
+    });
+    assert_eq!(all.len(), 1, "{all:?}");
+}
+
+#[test]
+fn a_new_operation_that_fails_is_named_with_its_error() {
+    let all = alerts(2_100, |at| {
+        if at < ONSET || at % 2 == 0 {
+            failing_if(false)
+        } else {
+            failing_if(true).replace("Buy", "Order")
+        }
+    });
+    assert!(
+        all.len() == 1 && messages(&all)[0].ends_with("in Order of web: broken"),
+        "{all:?}"
+    );
+}
+
+#[test]
+fn a_large_store_finds_a_past_incident_from_its_counts() {
+    let spans = each_second(0..3_600, |at| failing_if((ONSET..2_100).contains(&at)));
+    let cause = answer(&spans, true, &Watch::default(), None, 3_600).causes.remove(0);
+    assert_eq!(
+        (cause.since, cause.until),
+        (NOW / SECOND + ONSET, Some(NOW / SECOND + 2_099))
+    );
+}
+
+#[test]
+fn the_link_of_an_alert_finds_a_cause_that_is_too_small_for_the_survey() {
+    let spans = each_second(0..2_400, |at| slow_if(at >= ONSET && at % 30 == 0));
+    let causes = [false, true].map(|is_large| {
+        answer(&spans, is_large, &Watch::default(), Some(ONSET), 2_400)
+            .causes
+            .len()
+    });
+    assert_eq!(causes, [1, 1]);
 }
