@@ -16,6 +16,7 @@
 mod absence;
 mod anomaly;
 mod answer;
+mod attribution;
 mod causes;
 mod detection;
 mod diagnosis;
@@ -137,7 +138,11 @@ fn scan(search: Option<Arc<SearchPlan>>, stratum: u8, window: TimeRange) -> Scan
     Scan {
         window,
         stride: Stride::NONE,
-        unit: Unit::Services { search, stratum },
+        unit: Unit::Services {
+            search,
+            stratum,
+            joins: true,
+        },
         service: None,
         details_of: None,
     }

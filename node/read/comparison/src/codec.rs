@@ -60,10 +60,11 @@ impl Codec for Unit {
                 selected.write(out);
                 roots.write(out);
             }
-            Self::Services { search, stratum } => {
+            Self::Services { search, stratum, joins } => {
                 out.push(2);
                 search.write(out);
                 stratum.write(out);
+                joins.write(out);
             }
         }
     }
@@ -82,6 +83,7 @@ impl Codec for Unit {
                 stratum: Some(u8::read(from)?)
                     .filter(|stratum| usize::from(*stratum) < STRATA)
                     .ok_or(Malformed)?,
+                joins: Codec::read(from)?,
             }),
             _ => Err(Malformed),
         }

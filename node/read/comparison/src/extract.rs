@@ -130,7 +130,7 @@ pub(crate) fn extract(
                 extraction.measure(Grain::Trace)?;
             }
         }
-        Unit::Services { search, stratum } => {
+        Unit::Services { search, stratum, .. } => {
             extraction.find_services(search.as_deref(), *stratum)?;
             extraction.measure(Grain::Service)?;
             extraction.merge_repeats();

@@ -99,6 +99,8 @@ pub(crate) enum Unit {
     Services {
         search: Option<Arc<SearchPlan>>,
         stratum: u8,
+        /// Whether split traces are joined if there is no stride, which reads most chunks twice.
+        joins: bool,
     },
 }
 
@@ -156,6 +158,12 @@ impl Scan {
             unit: Unit::Requests(Box::new([Some(old), None])),
             service,
             details_of: None,
+        }
+    }
+
+    pub(crate) fn skip_split_traces(&mut self) {
+        if let Unit::Services { joins, .. } = &mut self.unit {
+            *joins = false;
         }
     }
 
@@ -326,13 +334,9 @@ impl Collector {
         let sample = &mut *self.sample.lock();
         sample.skipped_keys.extend(extracted.skipped_keys.iter().cloned());
         self.add(sample, &extracted.requests, budget)?;
-        Ok(
-            if scan.stride.steps[scan.stride.part_of(chunk.start_range().end_unix_nanos)] > 1 {
-                Vec::new()
-            } else {
-                extracted.split.clone()
-            },
-        )
+        let step = scan.stride.steps[scan.stride.part_of(chunk.start_range().end_unix_nanos)];
+        let joins = step <= 1 && !matches!(scan.unit, Unit::Services { joins: false, .. });
+        Ok(if joins { extracted.split.clone() } else { Vec::new() })
     }
 
     fn add(&self, sample: &mut Sample, requests: &Requests, budget: &Budget) -> query::Result<()> {

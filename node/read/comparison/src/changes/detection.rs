@@ -233,8 +233,22 @@ impl Detector<'_> {
 
 /// Quantiles, each with the milliseconds that it must not reach.
 fn limits(harm: Harm, usual: &[Tally]) -> Vec<(f64, f64)> {
-    let mut all = Tally::default();
-    usual.iter().for_each(|tally| all.add(tally));
+    // One slot for each bucket is several times quicker than merging the minutes.
+    let (mut all, mut weights) = (Tally::default(), Vec::new());
+    for tally in usual {
+        (all.spans, all.weight) = (
+            all.spans.saturating_add(tally.spans),
+            all.weight.saturating_add(tally.weight),
+        );
+        for &(bucket, weight) in &tally.histogram {
+            let bucket = usize::from(bucket);
+            if weights.len() <= bucket {
+                weights.resize(bucket + 1, 0);
+            }
+            weights[bucket] = weight.saturating_add(weights[bucket]);
+        }
+    }
+    all.histogram = (0..).zip(weights).filter(|(_, weight)| *weight > 0).collect();
     let limit = |(quantile, added): (f64, f64)| {
         // Too few requests say nothing about a tail.
         let millis = all

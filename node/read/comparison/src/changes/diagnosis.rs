@@ -3,50 +3,39 @@
 //! A round takes the anomalies of one environment that began together. Those that it leaves unexplained get a round of their own,
 //! so a large incident hides no small one. The counts tell how many chunks a round has to read.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
 use counts::definitions::CONSUMER;
 use query::SearchPlan;
-use query::source::TimeRange;
 
 use super::absence::{absences, has_entries};
 use super::anomaly::{Anomaly, Harm};
 use super::answer::{Cause, Note, NoteKind};
+use super::attribution::{Round, SAMPLED_HITS_MIN};
 use super::habit::EarlierDays;
 use super::history::{Cell, History, Scope};
 use super::inquiry::{SCANNED_SPANS, add_details, count, observe};
-use super::releases::is_warm_up;
-use super::{LEVEL, Observed, Windows, compare, scan, search_for, seconds_between};
+use super::{scan, search_for, seconds_between};
+use crate::SECOND;
 use crate::answer::{Kind, Sides, rounded};
-use crate::differences::Thresholds;
-use crate::facts::{Measure, Request, Requests};
 use crate::findings::{number, short};
-use crate::scan::Scan;
+use crate::scan::{Scan, Stride};
 use crate::store::Store;
-use crate::{SECOND, between, is_within};
 
 /// Anomalies that begin within this many seconds may have one cause.
 pub(super) const TOGETHER: u64 = 180;
 const ROUNDS_MAX: usize = 3;
 /// A round reads at least about this many spans of each side, and at most these of its window and of its baseline.
 const SPANS_MIN: u64 = SCANNED_SPANS / 2;
-const SPANS_MAX: [u64; 2] = [4 * SCANNED_SPANS, 2 * SCANNED_SPANS];
-/// New pods may fail this share of an operation's requests while they start.
-const STARTING_FAILURES: f64 = 0.1;
+const SPANS_MAX: [u64; 2] = [3 * SCANNED_SPANS, 2 * SCANNED_SPANS];
 /// The services of one round. Up to as many operations are selected by name.
 const SCOPES_MAX: usize = 24;
 /// A round reads enough chunks for this many hits.
 const HITS: f64 = 150.0;
 /// Of a longer anomaly only this many seconds are read, if they have the hits.
 const WINDOW: u64 = 600;
-/// A cause explains an anomaly if it lies at or below this share of its hits.
-const EXPLAINS: f64 = 0.25;
-/// Counts cannot tell a fault of fewer seconds that straddles two minutes from a longer, milder one.
-const BRIEF: u64 = 70;
-/// The factors on times that are tried in turn. The counts have shown that something is slower, if not twice as slow.
-const TIMES: [f32; 2] = [2.0, 1.25];
 
 #[derive(Default)]
 pub(super) struct Diagnosis {
@@ -223,70 +212,44 @@ impl<S: Store> Diagnoser<'_, S> {
         } else {
             recent
         };
-        let scans = self.scans(
+        let mut scans = self.scans(
             lead,
             from..self.history.end.min(lead.seen + TOGETHER),
             &conditions(group),
         )?;
-        let observed = observe(store, store.sample(&scans).await?, &scans).await?;
         let windows = Sides {
             old: scans[1].window,
             new: seconds_between(recent.max(lead.since)..lead.seen),
         };
-        let (group, now, is_narrowed) = (group.to_vec(), self.history.end, self.search.is_some());
-        let comparing = store.compute(move || {
-            let mut causes = causes_of(&observed, windows, &group);
-            // Shares are exact only from the first affected trace on.
-            if let Some(first) = causes
-                .iter()
-                .map(|cause| cause.course.since)
-                .min()
-                .filter(|_| has_onset)
-            {
-                let exact = Sides {
-                    new: between(first, windows.new.end_unix_nanos),
-                    ..windows
-                };
-                causes = Some(causes_of(&observed, exact, &group))
-                    .filter(|exact| !exact.is_empty())
-                    .unwrap_or(causes);
-            }
-            // Failures are certain without a cause. Slowness may be another mix of requests.
-            if causes.is_empty() && group[0].harm == Harm::Failure && !is_narrowed {
-                return (
-                    vec![by_commonest_error(&observed.requests, windows.new, &group)],
-                    Vec::new(),
-                );
-            }
-            let (mut kept, mut notes) = (Vec::new(), Vec::new());
-            for mut cause in causes {
-                let first = cause.anomalies.iter().map(|one| one.since).min().unwrap_or(cause.since);
-                let last = cause.anomalies.iter().map(|one| one.seen).max().unwrap_or(now);
-                // Traces date one episode to the second, and counts know all episodes.
-                if !has_onset || cause.since > first + TOGETHER {
-                    cause.since = first;
-                }
-                let end = cause
-                    .course
-                    .until
-                    .map(|until| until / SECOND)
-                    .filter(|until| until + 90 >= last);
-                cause.until = end.or((!cause.anomalies.iter().any(|one| one.lasts(now))).then_some(last));
-                let is_mild = cause
-                    .anomalies
-                    .iter()
-                    .all(|one| one.harm != Harm::Failure || one.unusual < STARTING_FAILURES);
-                if end.unwrap_or(now) < cause.since + BRIEF && last <= first + TOGETHER {
-                    notes.push(cause.into_note(", briefly"));
-                } else if has_onset && is_mild && is_warm_up(&observed.requests, &cause.hits) {
-                    notes.push(cause.into_note(", while new pods warm up"));
-                } else {
-                    kept.push(cause);
-                }
-            }
-            (kept, notes)
-        });
-        let (causes, notes) = comparing.await?;
+        let is_sparse = store.step(scans[0].window, SPANS_MIN) > 1;
+        let (mut whole, is_narrowed) = (scans.clone(), self.search.is_some());
+        scans.iter_mut().filter(|_| is_sparse).for_each(Scan::skip_split_traces);
+        let mut observed = observe(store, store.sample(&scans).await?, &scans).await?;
+        // Traces that take longer than a block is filled are all split, so the last of them are joined after all.
+        let is_cut =
+            is_sparse && !is_narrowed && lead.sampled_hits(&observed.requests, windows.new).len() < SAMPLED_HITS_MIN;
+        if is_cut {
+            let seconds = lead.seconds_for_hits().clamp(TOGETHER / 2, WINDOW / 2) + (lead.hit_millis / 1e3) as u64;
+            whole[0].window.start_unix_nanos = from.max(lead.seen.saturating_sub(seconds)) * SECOND;
+            whole[0].stride = Stride::NONE;
+            scans[0] = whole.remove(0);
+            observed = observe(store, store.sample(&scans).await?, &scans).await?;
+        }
+        let round = Round {
+            observed,
+            windows,
+            group: group.to_vec(),
+            has_onset: has_onset && !is_cut,
+            is_narrowed,
+            is_sparse,
+        };
+        let now = self.history.end;
+        let (causes, notes) = store.compute(move || round.judge(now)).await?;
+        // Details cost most. A multiple of a stride reads a part of its chunks.
+        for scan in scans.iter_mut().filter(|_| !is_cut) {
+            let step = scan.stride.steps[0];
+            scan.stride = Stride::every((store.step(scan.window, SPANS_MIN) / step).max(1) * step);
+        }
         // A cause without its statement is better than none.
         let detailed = add_details(store, causes.clone(), &scans).await;
         Ok((detailed.unwrap_or(causes), notes))
@@ -407,122 +370,6 @@ fn conditions(group: &[Anomaly]) -> BTreeSet<String> {
         false => one.scope.condition(),
     };
     group.iter().map(condition).collect()
-}
-
-/// The causes that explain one of the anomalies, each with those that it explains.
-fn causes_of(observed: &Observed, windows: Windows, group: &[Anomaly]) -> Vec<Cause> {
-    let all = &observed.requests;
-    let hits = Vec::from_iter(group.iter().map(|anomaly| {
-        let is_in_scope = Vec::from_iter(
-            all.operations
-                .entries
-                .iter()
-                .map(|operation| anomaly.scope.has_sampled(operation)),
-        );
-        let measure = match anomaly.harm {
-            Harm::Slowness => Measure::Duration,
-            Harm::Lag => Measure::Lag,
-            Harm::Failure | Harm::Absence => Measure::Failed,
-        };
-        let is_hit = |row: &&Request| {
-            is_in_scope[row.operation as usize]
-                && is_within(windows.new, row.start_unix_nanos)
-                && all
-                    .value_of(row, measure)
-                    .is_some_and(|value| f64::from(value) >= anomaly.limit.unwrap_or(1.0))
-        };
-        Vec::from_iter(all.rows.iter().filter(is_hit))
-    }));
-    let at_factor = |times| {
-        let thresholds = Thresholds {
-            errors: Thresholds::default().errors / 2.0,
-            times,
-            ignore: Vec::new(),
-        };
-        let mut causes = compare(observed, windows, &thresholds, LEVEL, true).causes;
-        causes.retain_mut(|cause| {
-            let reached = with_callers(observed, cause);
-            for (anomaly, hits) in group.iter().zip(&hits) {
-                let explained = hits
-                    .iter()
-                    .filter(|row| reached.contains(&(row.trace, row.operation)))
-                    .count();
-                if explained as f64 > EXPLAINS * hits.len() as f64
-                    && (anomaly.harm != Harm::Failure || cause.has_errors)
-                {
-                    cause.anomalies.push(anomaly.clone());
-                }
-            }
-            cause.impact > 0.0 && !cause.anomalies.is_empty()
-        });
-        causes
-    };
-    TIMES
-        .into_iter()
-        .map(at_factor)
-        .find(|causes| !causes.is_empty())
-        .unwrap_or_default()
-}
-
-/// The cause of failures that have no baseline to differ from, such as those of a new operation.
-fn by_commonest_error(all: &Requests, window: TimeRange, group: &[Anomaly]) -> Cause {
-    let is_hit = |row: &Request| {
-        group[0].scope.has_sampled(all.operation_of(row)) && all.value_of(row, Measure::Failed).is_some()
-    };
-    let failed = all
-        .traces()
-        .filter(|trace| is_within(window, trace[0].start_unix_nanos) && trace.iter().any(is_hit));
-    let mut errors: BTreeMap<_, Vec<&Request>> = BTreeMap::new();
-    for row in failed.flatten() {
-        for (fact, _) in all.facts_of(row, Measure::Error) {
-            errors
-                .entry((&all.operation_of(row).service, fact))
-                .or_default()
-                .push(row);
-        }
-    }
-    let (mut cause, mut reached) = (group[0].symptom(), BTreeSet::from([&group[0].scope.service]));
-    if let Some(((service, error), rows)) = errors.into_iter().max_by_key(|(_, rows)| rows.len()) {
-        let origin = format!(
-            "; the commonest error is in {} of {service}: {}",
-            short(error.name()),
-            error.detail()
-        );
-        cause.message += origin.trim_end_matches([':', ' ']);
-        cause.traces.new = rows[0].trace.to_string();
-        cause.path.extend((*service != cause.service).then(|| service.clone()));
-        cause.service.clone_from(service);
-        let traces = BTreeSet::from_iter(rows.iter().map(|row| row.trace));
-        reached.extend(
-            all.rows
-                .iter()
-                .filter(|row| traces.contains(&row.trace))
-                .map(|row| &all.operation_of(row).service),
-        );
-    }
-    // Failures elsewhere get a round of their own.
-    let explained = group
-        .iter()
-        .filter(|one| one.harm == Harm::Failure && reached.contains(&one.scope.service));
-    cause.anomalies = explained.cloned().collect();
-    cause
-}
-
-/// The requests that a cause affects, and those above them.
-fn with_callers(observed: &Observed, cause: &Cause) -> super::answer::Hits {
-    let (all, mut reached) = (&observed.requests, cause.hits.clone());
-    for trace in all.traces() {
-        let mut callers = Vec::new();
-        // Callers precede their callees.
-        for row in trace.iter().rev() {
-            let (operation, id) = (all.operation_of(row), (row.trace, row.operation));
-            if cause.hits.contains(&id) || callers.contains(&&operation.service) {
-                reached.insert(id);
-                callers.push(&operation.caller);
-            }
-        }
-    }
-    reached
 }
 
 impl Anomaly {

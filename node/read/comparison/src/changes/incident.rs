@@ -129,7 +129,15 @@ impl Incident {
         let has_same_database = self.database.is_some() && self.database == new.database;
         let is_effect = match new.is_absence {
             true => self.is_absence || self.cause.path.contains(&new.cause.service),
-            false => is_symptom && self.cause.kind == Kind::Errors && self.cause.path.contains(&new.cause.service),
+            // A small service on a bad machine has its error, but too few requests to show the machine.
+            false => {
+                self.cause.kind == Kind::Errors
+                    && (is_symptom
+                        || (!factors.is_empty()
+                            && new_factors.is_empty()
+                            && !self.error.is_empty()
+                            && self.error == new.error))
+            }
         };
         let own = Vec::from_iter(
             new.anomalies

@@ -146,7 +146,10 @@ impl Question {
         // A stride leaves out split traces, such as those of long waits. They must not seem to begin with the latest stratum.
         let skips = self.windows().is_none() && scans.iter().any(|scan| store.step(scan.window, spans) > 1);
         for scan in &mut scans {
-            scan.stride.steps = [store.step(scan.window, spans).max(1 + usize::from(skips)); 2];
+            scan.stride.steps = [store.step(scan.window, spans); 2];
+            if skips {
+                scan.skip_split_traces();
+            }
         }
         scans
     }
