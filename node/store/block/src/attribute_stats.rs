@@ -4,9 +4,7 @@
 //! and the index records that. Keys beyond the limit are listed separately ([`OtherKeys`]), so that readers need not
 //! scan the spans for them.
 
-use std::collections::BTreeSet;
-
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use model::ValueType;
 
 use crate::format::{
@@ -36,7 +34,7 @@ impl Entry {
 /// A bounded set of distinct strings.
 #[derive(Debug, Default)]
 pub(crate) struct DistinctTexts {
-    values: BTreeSet<Box<[u8]>>,
+    values: HashSet<Box<[u8]>>,
     bytes: usize,
 }
 
@@ -56,8 +54,11 @@ impl DistinctTexts {
         true
     }
 
+    /// The strings, ascending.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &[u8]> {
-        self.values.iter().map(|v| &**v)
+        let mut sorted = Vec::from_iter(self.values.iter().map(|v| &**v));
+        sorted.sort_unstable();
+        sorted.into_iter()
     }
 }
 
@@ -193,7 +194,7 @@ impl AttributeStats {
                 summary.distinct_bytes = listed.bytes as u64;
                 if listed.bytes <= bytes_left {
                     bytes_left -= listed.bytes;
-                    summary.listed = Some(listed.values.into_iter().collect());
+                    summary.listed = Some(listed.iter().map(Box::from).collect());
                 }
             }
             summary

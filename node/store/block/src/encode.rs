@@ -10,9 +10,11 @@ use std::io;
 
 use bytes::Bytes;
 
+use crate::clustered::cluster;
 use crate::format::{should_use_dictionary, should_use_number_dictionary};
 use crate::order::NONE;
 use crate::page::{ChunkEncoder, ChunkMeta, Compress, Data, Extent};
+use crate::rows::SparseView;
 use crate::schema::Form;
 
 /// Dictionaries up to this many bytes are not worth a decompression call.
@@ -168,6 +170,19 @@ impl Chunker {
             self.ends.push(self.bytes.len() as u32);
         }
         self.finish(extent, Encoded::Bytes, Compress::Everything)
+    }
+
+    /// Encodes a tail without LLM messages: [clustered](crate::clustered) if that pays, else PLAIN.
+    pub(crate) fn tail(&mut self, rows: u32, tail: SparseView<'_>) -> io::Result<EncodedChunk> {
+        let (extent, ends, bytes) = (
+            Extent::optional(rows, tail.rows),
+            &tail.text.offsets[1..],
+            tail.text.bytes,
+        );
+        match cluster(tail, &mut self.encoder.zstd)? {
+            Some(clustered) => self.given(extent, Data::Clustered(&clustered), Compress::Dictionary),
+            None => self.given(extent, Data::Bytes { ends, bytes }, Compress::Everything),
+        }
     }
 
     /// Builds ids and a dictionary for strings by hashing; `None` if too many values are distinct.

@@ -64,6 +64,9 @@ pub const TRACE_ROWS_MAX: u32 = 262_144;
 /// work per trace.
 pub const PAGE_ROWS: u32 = 8_192;
 
+/// A column without a larger page is decoded at once, which is faster. The tail of ordinary spans has a tenth of it.
+pub(crate) const WHOLE_PAGE_BYTES_MAX: u32 = 4 << 20;
+
 /// Maximum attribute columns of a block, chosen to minimize bytes per span (55.9 at 32; 52.9 at 64; 54.0 at 127).
 pub const ATTRIBUTE_COLUMNS_MAX: usize = 64;
 

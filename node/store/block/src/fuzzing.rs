@@ -62,6 +62,7 @@ pub fn block_parts(data: &[u8]) {
 pub fn block_summary(data: &[u8]) {
     crate::summary::fuzz(data);
     crate::summary::fuzz_counts(data);
+    crate::summary::rollup::Directory::decode(data);
 }
 
 /// Opens a bloom section.
@@ -109,6 +110,9 @@ pub fn word_index(data: &[u8]) {
 /// Decodes a column chunk, with its page checksums recomputed. The input is `[form][rows low][rows high][length of the
 /// page list][page list][chunk bytes]`.
 pub fn column_chunk(data: &[u8]) {
+    for frame in crate::clustered::read_frames(data).unwrap_or_default() {
+        let _ = frame.decompress(&mut Default::default());
+    }
     let [form, low, high, list, rest @ ..] = data else {
         return;
     };
@@ -145,6 +149,7 @@ pub fn column_chunk(data: &[u8]) {
             optional,
             rows,
         };
+        let _ = chunk.clustered_rows(&(rows / 3..rows), None, &mut Default::default());
         if let Ok(decoded) = chunk.decode(0, rows.div_ceil(PAGE_ROWS) as usize) {
             let _ = decoded.values.clone().into_numbers();
             let column = decoded.trim(rows / 3, rows / 2).into_column(form);

@@ -18,6 +18,7 @@ mod arrow_schema;
 mod attribute_stats;
 mod batch;
 pub mod bloom;
+mod clustered;
 mod decode;
 mod encode;
 mod error;

@@ -16,6 +16,7 @@ use model::proto::write_varint;
 use model::table::DeduplicatedBytes;
 use zstd::zstd_safe::CParameter;
 
+use crate::clustered::Clustered;
 use crate::format::{
     LONG_RANGE_MATCH_BYTES_MIN, LONG_RANGE_WINDOW_LOG, LONG_RANGE_ZSTD_LEVEL, PAGE_ROWS, ZSTD_LEVEL, page_stored_min,
 };
@@ -118,6 +119,8 @@ pub(crate) enum Data<'a> {
         distinct: u32,
         dictionary: &'a [u8],
     },
+    /// Ids, and a dictionary page that is compressed already.
+    Clustered(&'a Clustered),
     /// Byte strings by their end offsets in `bytes`; written with lengths.
     Bytes { ends: &'a [u32], bytes: &'a [u8] },
     /// Byte strings among which are LLM messages; always compressed.
@@ -164,7 +167,7 @@ pub(crate) enum Compress {
 
 /// Encodes chunks, reusing its scratch buffers.
 pub(crate) struct ChunkEncoder {
-    zstd: zstd::bulk::Compressor<'static>,
+    pub zstd: zstd::bulk::Compressor<'static>,
     values: Vec<u8>,
     packed: Vec<u8>,
     page: Vec<u8>,
@@ -202,6 +205,10 @@ impl ChunkEncoder {
                 distinct, dictionary, ..
             } => {
                 let page = self.dictionary_page(*distinct, dictionary, compress != Compress::Nothing, out)?;
+                (Encoding::Dict, Some(page))
+            }
+            Data::Clustered(tail) => {
+                let page = put_dictionary(&tail.page, tail.plain_bytes, tail.distinct, true, out);
                 (Encoding::Dict, Some(page))
             }
             Data::Bytes { .. } | Data::Fields(_) | Data::Fixed { .. } | Data::Bits(_) => (Encoding::Plain, None),
@@ -313,21 +320,32 @@ impl ChunkEncoder {
         } else {
             dictionary
         };
-        let mut page = PageMeta {
-            header: 0,
-            stored: stored.len() as u32,
-            levels: 0,
-            plain: dictionary.len() as u32,
-            values: distinct,
-            zstd: compress,
-            crc: crc32(stored),
-        };
-        let before = out.len();
-        dictionary_header(&page, out);
-        page.header = (out.len() - before) as u32;
-        out.extend_from_slice(stored);
-        Ok(page)
+        Ok(put_dictionary(stored, dictionary.len(), distinct, compress, out))
     }
+}
+
+/// Appends a dictionary page with its header.
+fn put_dictionary(stored: &[u8], plain_bytes: usize, distinct: u32, zstd: bool, out: &mut Vec<u8>) -> PageMeta {
+    let mut page = PageMeta {
+        header: 0,
+        stored: stored.len() as u32,
+        levels: 0,
+        plain: plain_bytes as u32,
+        values: distinct,
+        zstd,
+        crc: crc32(stored),
+    };
+    let before = out.len();
+    dictionary_header(&page, out);
+    page.header = (out.len() - before) as u32;
+    out.extend_from_slice(stored);
+    page
+}
+
+fn put_ids(ids: &[u32], distinct: u32, out: &mut Vec<u8>) {
+    let width = rle::bit_width(distinct.saturating_sub(1));
+    out.push(width);
+    rle::encode(ids, width, out);
 }
 
 /// Pads zstd data to at least `bytes_min` with a skippable frame (RFC 8878, 3.1.2). Readers take data that is compressed
@@ -343,11 +361,8 @@ pub(crate) fn pad(packed: &mut Vec<u8>, bytes_min: usize) {
 /// Appends the encoded values `from..to` of `data`.
 fn gather(data: &Data<'_>, from: usize, to: usize, out: &mut Vec<u8>) {
     match data {
-        Data::Dict { ids, distinct, .. } => {
-            let width = rle::bit_width(distinct.saturating_sub(1));
-            out.push(width);
-            rle::encode(&ids[from..to], width, out);
-        }
+        Data::Dict { ids, distinct, .. } => put_ids(&ids[from..to], *distinct, out),
+        Data::Clustered(tail) => put_ids(&tail.ids[from..to], tail.distinct, out),
         Data::Bytes { ends, bytes } => {
             let mut start = if from == 0 { 0 } else { ends[from - 1] as usize };
             out.reserve(ends[from..to].last().map_or(0, |e| *e as usize - start) + 4 * (to - from));

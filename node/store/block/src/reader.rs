@@ -4,7 +4,7 @@
 //! the requested columns, one range each, and returns a [`RowGroup`], which decodes columns on demand without further
 //! I/O. A trace costs one request, for its whole row group ([`Block::trace`]).
 //!
-//! All returned data was CRC-checked when it was decoded. This module caches nothing.
+//! All returned data was CRC-checked when it was decoded. Nothing is cached beyond the life of a [`RowGroup`].
 
 mod assemble;
 mod attribute;
@@ -16,12 +16,13 @@ mod streamed;
 mod tail;
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use model::column::{Column, Dict, OwnedValues, Seconds};
 use model::{TenantId, TraceId, Value};
 
+use crate::clustered::OpenFrames;
 use crate::decode::{Chunk, CorruptPage, Decoded, Dictionary, Plain};
 use crate::error::{Error, Result};
 use crate::filter::Filters;
@@ -169,6 +170,7 @@ impl Block {
             index: self.index.clone(),
             group,
             parts,
+            tail_frames: Arc::default(),
         })
     }
 
@@ -225,6 +227,8 @@ pub struct RowGroup {
     group: usize,
     /// Offset in the row group and bytes, ascending.
     parts: Vec<(u64, Bytes)>,
+    /// Kept between the slices that a merge reads.
+    tail_frames: Arc<Mutex<OpenFrames>>,
 }
 
 impl RowGroup {
@@ -240,6 +244,7 @@ impl RowGroup {
             index,
             group,
             parts: vec![(0, bytes)],
+            tail_frames: Arc::default(),
         })
     }
 

@@ -6,9 +6,10 @@ use model::{ValueRef, ValueType, llm_messages};
 use super::Batch;
 use crate::encode::EncodedColumn;
 use crate::error::Result;
+use crate::format::CATALOGUE_KEYS_MAX;
 use crate::order::NONE;
 use crate::page::{Compress, Data, Extent, RawFields};
-use crate::rows::{AttributeView, TextView, value_at};
+use crate::rows::{AttributeView, SparseView, TextView, value_at};
 use crate::schema::Schema;
 
 /// An attribute column of one source that is stored in the tail.
@@ -18,6 +19,22 @@ struct TailColumn<'a> {
     number: Option<u32>,
     /// Blocks of earlier releases have columns of LLM messages.
     has_messages: bool,
+}
+
+/// A stable counting sort by the first number. A comparison sort takes as long as compressing the tail.
+fn by_position(entries: Vec<(u32, u32, u32)>) -> Vec<(u32, u32, u32)> {
+    let mut next = vec![0u32; entries.iter().map(|entry| entry.0 as usize + 1).max().unwrap_or(0)];
+    entries.iter().for_each(|entry| next[entry.0 as usize] += 1);
+    let mut before = 0u32;
+    next.iter_mut()
+        .for_each(|count| before += std::mem::replace(count, before));
+    let mut sorted = vec![(0, 0, 0); entries.len()];
+    for entry in entries {
+        let at = &mut next[entry.0 as usize];
+        sorted[*at as usize] = entry;
+        *at += 1;
+    }
+    sorted
 }
 
 impl<'a> Batch<'a> {
@@ -48,7 +65,7 @@ impl<'a> Batch<'a> {
             }
         }
         entries.retain(|e| e.0 != NONE);
-        entries.sort_unstable();
+        let entries = by_position(entries);
 
         let mut column = EncodedColumn::new();
         let mut rest = entries.as_slice();
@@ -59,7 +76,7 @@ impl<'a> Batch<'a> {
             // Parallel to the rows of `text`, up to the last one with messages.
             let mut messages = Vec::new();
             self.rows.clear();
-            let (mut keys, mut has_messages) = (Vec::new(), false);
+            let (mut keys, mut has_messages) = (vec![false; CATALOGUE_KEYS_MAX], false);
             for (at, &(position, c, index)) in here.iter().enumerate() {
                 match columns.get(c as usize) {
                     Some(tail) => {
@@ -87,23 +104,23 @@ impl<'a> Batch<'a> {
                     self.rows.push(position - group.start);
                 }
             }
-            keys.sort_unstable();
-            keys.dedup();
-            self.group_stats[g].tail_keys = keys;
-            let rows: Vec<RawFields<'_>>;
-            let data = if has_messages {
-                messages.resize(self.rows.len(), None);
-                let pairs = text.view().iter().zip(messages);
-                rows = pairs
-                    .map(|(ordinary, messages)| RawFields { ordinary, messages })
-                    .collect();
-                Data::Fields(&rows)
+            self.group_stats[g].tail_keys = (0..)
+                .zip(keys)
+                .filter_map(|(number, occurs)| occurs.then_some(number))
+                .collect();
+            let (rows, text) = (&self.rows[..], text.view());
+            column.push(if has_messages {
+                messages.resize(rows.len(), None);
+                let pairs = text.iter().zip(messages);
+                let fields = Vec::from_iter(pairs.map(|(ordinary, messages)| RawFields { ordinary, messages }));
+                self.chunker.given(
+                    Extent::optional(group.rows(), rows),
+                    Data::Fields(&fields),
+                    Compress::Everything,
+                )?
             } else {
-                let (ends, bytes) = (&text.offsets[1..], &text.bytes);
-                Data::Bytes { ends, bytes }
-            };
-            let extent = Extent::optional(group.rows(), &self.rows);
-            column.push(self.chunker.given(extent, data, Compress::Everything)?);
+                self.chunker.tail(group.rows(), SparseView { rows, text })?
+            });
         }
         Ok(column)
     }
@@ -162,7 +179,7 @@ impl<'a> Batch<'a> {
             .collect()
     }
 
-    fn tail_value(&mut self, tail: &TailColumn<'a>, index: usize, g: usize, keys: &mut Vec<u32>, out: &mut Vec<u8>) {
+    fn tail_value(&mut self, tail: &TailColumn<'a>, index: usize, g: usize, keys: &mut [bool], out: &mut Vec<u8>) {
         let Some(value) = value_at(&tail.view.column.values, index) else {
             return;
         };
@@ -173,7 +190,7 @@ impl<'a> Batch<'a> {
 
     /// Records the keys and strings of raw fields from a source's tail: repeated keys, and keys beyond the table's
     /// column limit.
-    fn tail_fields(&mut self, fields: &[u8], are_messages: bool, g: usize, keys: &mut Vec<u32>) -> Result<()> {
+    fn tail_fields(&mut self, fields: &[u8], are_messages: bool, g: usize, keys: &mut [bool]) -> Result<()> {
         let mut walk = model::proto::Fields::new(fields);
         while let Some(entry) = walk.next_field()? {
             let pair = model::otlp::read_key_value(entry.bytes()?)?;
@@ -196,10 +213,9 @@ impl<'a> Batch<'a> {
         Ok(())
     }
 
-    fn record_tail_key(&mut self, number: Option<u32>, g: usize, keys: &mut Vec<u32>) {
+    fn record_tail_key(&mut self, number: Option<u32>, g: usize, keys: &mut [bool]) {
         match number {
-            Some(number) if keys.last() != Some(&number) => keys.push(number),
-            Some(_) => {}
+            Some(number) => keys[number as usize] = true,
             None => self.group_stats[g].tail_is_open = true,
         }
     }

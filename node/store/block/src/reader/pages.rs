@@ -77,6 +77,7 @@ impl Block {
             index: self.index.clone(),
             group,
             parts: parts.collect(),
+            tail_frames: Default::default(),
         };
         Ok((fetched, pages.iter().map(|page| page.len() as u64).sum()))
     }

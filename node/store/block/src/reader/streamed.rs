@@ -11,14 +11,11 @@ use model::table::DeduplicatedBytes;
 use super::RowGroup;
 use crate::decode::{Chunk, CorruptPage};
 use crate::error::Result;
-use crate::format::{PAGE_ROWS, page_stored_min};
+use crate::format::{PAGE_ROWS, WHOLE_PAGE_BYTES_MAX, page_stored_min};
 use crate::page::PageMeta;
 use crate::rle;
 use crate::rows::Sparse;
 use crate::schema::Field;
-
-/// A column without a larger page is decoded at once, which is faster. The tail of ordinary spans has a tenth of it.
-const WHOLE_PAGE_BYTES_MAX: u32 = 4 << 20;
 
 impl RowGroup {
     /// Whether a column of raw fields is so large that it should be read by [`RowGroup::each_row`].

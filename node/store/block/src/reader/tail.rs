@@ -1,16 +1,20 @@
 //! Reads attributes without a column of their own from the tail column.
 
+use std::sync::PoisonError;
+
 use hashbrown::hash_map::EntryRef;
 use hashbrown::{HashMap, HashSet};
+use memchr::memmem::Finder;
 use model::column::Column;
 use model::otlp::span_field::ATTRIBUTES;
 use model::proto::Malformed;
 use model::{ValueRef, ValueType};
 
 use super::RowGroup;
-use crate::decode::Plain;
+use crate::clustered::{OpenFrames, PREFIX_BYTES};
+use crate::decode::{CorruptPage, Plain};
 use crate::error::Result;
-use crate::rows::{Builder, Sparse};
+use crate::rows::{Builder, Sparse, Text};
 use crate::schema::Field;
 
 impl RowGroup {
@@ -31,27 +35,56 @@ impl RowGroup {
     }
 
     /// The keys in the tail with a value that `accepts` takes, if its bytes contain `needle`. Needs [`Field::Tail`].
-    pub fn tail_keys_with(&self, needle: &[u8], accepts: &dyn Fn(ValueRef<'_>) -> bool) -> Result<HashSet<Vec<u8>>> {
+    pub(super) fn tail_keys_with(
+        &self,
+        needle: &[u8],
+        accepts: &dyn Fn(ValueRef<'_>) -> bool,
+    ) -> Result<HashSet<Vec<u8>>> {
         let mut keys = HashSet::new();
-        self.each_row_with(needle, |_, fields| add_keys(fields, ATTRIBUTES, accepts, &mut keys))?;
+        self.each_tail_with(needle, |fields| add_keys(fields, ATTRIBUTES, accepts, &mut keys))?;
         Ok(keys)
     }
 
-    /// Visits at least the rows whose tail contains `needle`. One substring search over all rows skips the others.
+    fn is_clustered(&self) -> bool {
+        let chunk = self.index.chunk(self.group, Field::Tail.ordinal());
+        chunk.is_some_and(|(_, meta)| meta.dictionary.is_some())
+    }
+
+    /// Visits at least the distinct tails of rows that contain `needle`, in any order.
+    pub(crate) fn each_tail_with(
+        &self,
+        needle: &[u8],
+        mut visit: impl FnMut(&[u8]) -> Result<(), Malformed>,
+    ) -> Result<()> {
+        if !self.is_clustered() {
+            return self.each_row_with(needle, |_, fields| visit(fields));
+        }
+        let (finder, mut entries) = (Finder::new(needle), Text::default());
+        self.chunk(Field::Tail.ordinal(), |chunk| {
+            chunk.frames()?.iter().try_for_each(|frame| {
+                frame.decompress(&mut entries)?;
+                let visited =
+                    containing(&entries, &finder).try_for_each(|at| visit(&entries.view().get(at)[PREFIX_BYTES..]));
+                visited.map_err(|_| CorruptPage::new(0, "raw fields"))
+            })
+        })
+    }
+
+    /// Visits at least the rows whose tail contains `needle`, which must be a key if the tail is clustered.
     fn each_row_with(&self, needle: &[u8], mut visit: impl FnMut(u32, &[u8]) -> Result<(), Malformed>) -> Result<()> {
         let rows = 0..self.len() as u32;
-        if needle.is_empty() || self.is_streamed(Field::Tail) {
+        if self.is_streamed(Field::Tail) {
             return self.each_row(Field::Tail, &rows, visit);
         }
-        let Sparse { rows, text } = self.sparse(Field::Tail, &rows)?;
-        let (finder, mut from) = (memchr::memmem::Finder::new(needle), 0);
-        while let Some(found) = finder.find(&text.bytes[from..]) {
-            let at = text.offsets.partition_point(|offset| *offset as usize <= from + found) - 1;
-            let visited = rows.get(at).and_then(|row| visit(*row, text.view().get(at)).ok());
-            visited.ok_or_else(|| self.corrupt_field(Field::Tail, "raw fields"))?;
-            from = text.offsets[at + 1] as usize;
-        }
-        Ok(())
+        let Sparse { rows, text } = match self.is_clustered() {
+            true => self.chunk(Field::Tail.ordinal(), |chunk| {
+                chunk.clustered_rows(&rows, Some(needle), &mut OpenFrames::new())
+            })?,
+            false => self.sparse(Field::Tail, &rows)?,
+        };
+        let visited =
+            containing(&text, &Finder::new(needle)).try_for_each(|at| visit(*rows.get(at)?, text.view().get(at)).ok());
+        visited.ok_or_else(|| self.corrupt_field(Field::Tail, "raw fields"))
     }
 
     /// All attributes in the tail by key, each as [`RowGroup::tail_columns`] returns it. Makes a single pass, for
@@ -83,6 +116,10 @@ impl RowGroup {
 
     /// Decodes an optional column of byte strings.
     pub(super) fn sparse(&self, field: Field, rows: &std::ops::Range<u32>) -> Result<Sparse> {
+        if field == Field::Tail && self.is_clustered() {
+            let mut open = self.tail_frames.lock().unwrap_or_else(PoisonError::into_inner);
+            return self.chunk(field.ordinal(), |chunk| chunk.clustered_rows(rows, None, &mut open));
+        }
         let decoded = self.decode_rows(field.ordinal(), rows)?;
         let listed = decoded.rows.unwrap_or_else(|| (0..rows.len() as u32).collect());
         let text = match decoded.values {
@@ -92,7 +129,7 @@ impl RowGroup {
                 dictionary: crate::decode::Dictionary::Text(dictionary),
             } => {
                 let view = dictionary.view();
-                let mut text = crate::rows::Text::default();
+                let mut text = Text::default();
                 ids.iter().for_each(|id| text.push(view.get(*id as usize)));
                 text
             }
@@ -100,6 +137,20 @@ impl RowGroup {
         };
         Ok(Sparse { rows: listed, text })
     }
+}
+
+/// The positions of at least the texts that contain a needle, by one substring search over all of them.
+pub(super) fn containing(texts: &Text, finder: &Finder<'_>) -> impl Iterator<Item = usize> {
+    let mut next = 0;
+    std::iter::from_fn(move || {
+        let (start, ends) = texts.offsets.get(next..)?.split_first()?;
+        let found = *start as usize + finder.find(&texts.bytes[*start as usize..])?;
+        if *ends.first()? as usize <= found {
+            next += ends.partition_point(|end| *end as usize <= found);
+        }
+        next += 1;
+        (next < texts.offsets.len()).then_some(next - 1)
+    })
 }
 
 fn push(builders: &mut Vec<(ValueType, Builder)>, row: u32, value: ValueRef<'_>) {

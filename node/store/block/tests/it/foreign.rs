@@ -48,6 +48,14 @@ fn pyarrow_and_duckdb_read_the_written_values() {
                 .attributes
                 .push(attribute("cached", Value::BoolValue(i % 4 == 0)));
         }
+        // So many keys make the tail a clustered dictionary.
+        let team = twox_hash::XxHash3_64::oneshot(&i.to_le_bytes()) % 500;
+        for name in ["ref", "state"] {
+            owned
+                .span
+                .attributes
+                .push(attribute(&format!("team{team}.{name}"), Value::IntValue(i as i64 % 7)));
+        }
         owned.resource = [0, 2, 2, 2, 3][i % 5];
         if i % 97 == 0 {
             owned.span.parent_span_id = vec![0xee; 8];

@@ -1,0 +1,117 @@
+//! Tests of the clustered tail against its input, and against the decoder of ordinary dictionaries that version 0.2 uses.
+
+use model::ValueRef;
+use proptest::prelude::*;
+
+use super::*;
+use crate::decode::{Dictionary, Plain};
+use crate::encode::{Chunker, EncodedChunk};
+use crate::schema::Form;
+
+const ROWS: u32 = 6 * PAGE_ROWS + 100;
+
+/// Each of the services has three keys of its own. The second page is empty, the third is full, and some rows repeat.
+fn tail(seed: u64, services: u64) -> Sparse {
+    let mut tail = Sparse::default();
+    for row in (0..ROWS).filter(|row| row / PAGE_ROWS != 1 && (row / PAGE_ROWS == 2 || row % 2 == 0)) {
+        let drawn = twox_hash::XxHash3_64::oneshot_with_seed(seed, &(row - u32::from(row % 64 == 1)).to_le_bytes());
+        let mut fields = Vec::new();
+        for (name, value) in [("ref", drawn >> 24), ("state", drawn >> 62), ("variant", drawn % 7)] {
+            let key = format!("app.service{}.{name}", drawn % services);
+            model::table::write_attribute(
+                &mut fields,
+                key.as_bytes(),
+                ValueRef::String(format!("{value:x}").as_bytes()),
+            );
+        }
+        tail.rows.push(row);
+        tail.text.push(&fields);
+    }
+    tail
+}
+
+fn encode(tail: &Sparse) -> EncodedChunk {
+    Chunker::new().unwrap().tail(ROWS, tail.view()).unwrap()
+}
+
+fn chunk(encoded: &EncodedChunk) -> Chunk<'_> {
+    Chunk {
+        meta: &encoded.meta,
+        bytes: &encoded.bytes,
+        form: Form::Bytes,
+        optional: true,
+        rows: ROWS,
+    }
+}
+
+fn pairs(tail: &Sparse, first_row: u32) -> impl Iterator<Item = (u32, &[u8])> {
+    tail.rows
+        .iter()
+        .map(move |row| first_row + row)
+        .zip(tail.text.view().iter())
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(3))]
+
+    #[test]
+    fn slices_and_keys_return_their_rows(seed: u64, services in 200..600u64, step in 1_000..20_000u32) {
+        let tail = tail(seed, services);
+        let (encoded, mut open) = (encode(&tail), OpenFrames::new());
+        let chunk = chunk(&encoded);
+        for start in (0..ROWS).step_by(step as usize) {
+            let rows = start..ROWS.min(start + step);
+            let read = chunk.clustered_rows(&rows, None, &mut open).unwrap();
+            prop_assert!(pairs(&read, start).eq(pairs(&tail, 0).filter(|(row, _)| rows.contains(row))));
+            prop_assert!(open.values().map(|frame| frame.bytes.len()).sum::<usize>() <= 3 << 19);
+        }
+        prop_assert!(open.is_empty());
+        for key in ["app.service7.ref", "app.service199.variant", "absent"] {
+            let read = chunk.clustered_rows(&(0..ROWS), Some(key.as_bytes()), &mut open).unwrap();
+            let finder = memchr::memmem::Finder::new(key);
+            let has_key = |(_, fields): &(u32, &[u8])| finder.find(fields).is_some();
+            prop_assert!(pairs(&read, 0).filter(has_key).eq(pairs(&tail, 0).filter(has_key)));
+            prop_assert!(read.rows.len() < tail.rows.len() / 5, "{} rows", read.rows.len());
+        }
+    }
+}
+
+#[test]
+fn other_readers_see_an_ordinary_dictionary() {
+    let tail = tail(1, 400);
+    let encoded = encode(&tail);
+    let decoded = chunk(&encoded).decode(0, encoded.meta.pages.len()).unwrap();
+    let Plain::Ids {
+        ids,
+        dictionary: Dictionary::Text(entries),
+    } = decoded.values
+    else {
+        panic!("the tail is not clustered");
+    };
+    assert!(
+        ids.iter()
+            .map(|id| entries.view().get(*id as usize))
+            .eq(tail.text.view().iter())
+    );
+    assert_eq!(decoded.rows, Some(tail.rows));
+}
+
+#[test]
+fn a_tail_that_would_grow_stays_plain() {
+    assert!(encode(&tail(1, 1)).meta.dictionary.is_none());
+}
+
+#[test]
+fn a_changed_directory_causes_no_panic() {
+    let encoded = encode(&tail(1, 400));
+    let meta = encoded.meta.dictionary.unwrap();
+    let mut page = encoded.bytes[meta.header as usize..meta.len() as usize].to_vec();
+    let mut refused = 0;
+    for at in page.len() - 400..page.len() {
+        page[at] ^= 0x81;
+        let last = read_frames(&page).and_then(|mut frames| frames.pop());
+        refused += usize::from(last.is_none_or(|frame| frame.decompress(&mut Text::default()).is_err()));
+        page[at] ^= 0x81;
+    }
+    assert!(refused >= 4, "{refused}");
+}
