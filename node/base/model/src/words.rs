@@ -6,6 +6,8 @@
 //! A *token* is a run of ASCII letters and digits. A *word* is a token of four or more bytes, or the shortest chain of shorter
 //! tokens that has six, joined by one of `-._:/`. Words ignore letter case.
 //!
+//! A short text in which no word has a digit, such as `user-42`, `a-7` or `東京`, is also a word as a whole, for equalities.
+//!
 //! Invariant: a text has all the words of each piece that begins and ends between tokens. The exception is the middle of a UUID,
 //! whose three tokens would more than double its cost: they are all the word [`UUID_MIDDLE`].
 //!
@@ -34,12 +36,17 @@ pub const SOUGHT_MAX: usize = 64;
 pub struct Word(pub u64);
 
 impl Word {
-    #[inline]
+    /// [`Word::of`] for a word whose [`CLASSES`] are known.
+    #[inline(always)]
+    fn of_classified(word: &[u8], classes: u8) -> Self {
+        match classes & UPPER == 0 && word.len() <= HASHED_BYTES_MAX {
+            true => Self(XxHash3_64::oneshot(word)),
+            false => Self::of(word),
+        }
+    }
+
     fn of(word: &[u8]) -> Self {
         let word = &word[..word.len().min(HASHED_BYTES_MAX)];
-        if !word.iter().any(u8::is_ascii_uppercase) {
-            return Self(XxHash3_64::oneshot(word));
-        }
         let lower = &mut [0; HASHED_BYTES_MAX][..word.len()];
         lower.copy_from_slice(word);
         lower.make_ascii_lowercase();
@@ -47,16 +54,26 @@ impl Word {
     }
 }
 
-/// A table, because the branches of `is_ascii_alphanumeric` are unpredictable in hexadecimal ids.
-static IS_OF_TOKEN: [bool; 256] = {
-    let (mut table, mut byte) = ([false; 256], 0);
+const LOWER: u8 = 1;
+const UPPER: u8 = 2;
+const DIGIT: u8 = 4;
+
+/// The class of each byte; 0 between tokens. A table, because branches are unpredictable in hexadecimal ids.
+static CLASSES: [u8; 256] = {
+    let (mut table, mut byte) = ([0; 256], 0);
     while byte < 256 {
-        table[byte] = (byte as u8).is_ascii_alphanumeric();
+        table[byte] = match byte as u8 {
+            b'a'..=b'z' => LOWER,
+            b'A'..=b'Z' => UPPER,
+            b'0'..=b'9' => DIGIT,
+            _ => 0,
+        };
         byte += 1;
     }
     table
 };
 
+#[inline]
 fn is_joiner(byte: u8) -> bool {
     matches!(byte, b'-' | b'.' | b'_' | b':' | b'/')
 }
@@ -66,9 +83,11 @@ pub fn separates(byte: u8) -> bool {
     !byte.is_ascii_alphanumeric() && !is_joiner(byte)
 }
 
+/// Adds the classes of the token's bytes to `classes`.
 #[inline]
-fn token_end(text: &[u8], mut at: usize) -> usize {
-    while at < text.len() && IS_OF_TOKEN[usize::from(text[at])] {
+fn token_end(text: &[u8], mut at: usize, classes: &mut u8) -> usize {
+    while let Some(class @ 1..) = text.get(at).map(|byte| CLASSES[usize::from(*byte)]) {
+        *classes |= class;
         at += 1;
     }
     at
@@ -82,30 +101,31 @@ fn fits((byte, shape): (&u8, &u8)) -> bool {
     }
 }
 
-/// Visits each word with its offset.
+/// Visits each word with its offset and its [`CLASSES`].
 #[inline]
-fn split<'t>(text: &'t [u8], mut visit: impl FnMut(usize, &'t [u8])) {
+fn split<'t>(text: &'t [u8], mut visit: impl FnMut(usize, &'t [u8], u8)) {
     let mut start = 0;
     while start < text.len() {
-        let mut end = token_end(text, start);
+        let mut classes = 0;
+        let mut end = token_end(text, start, &mut classes);
         if end - start >= TOKEN_BYTES_MIN {
-            visit(start, &text[start..end]);
+            visit(start, &text[start..end], classes);
             let rest = text.get(end..end + UUID_REST.len()).filter(|_| end - start == 8);
             if rest.is_some_and(|rest| rest.iter().zip(UUID_REST).all(fits))
                 && text[start..end].iter().all(u8::is_ascii_hexdigit)
             {
-                visit(end, UUID_MIDDLE);
+                visit(end, UUID_MIDDLE, 0);
                 end += "-xxxx-xxxx-xxxx".len();
             }
         } else if end > start {
             let mut last = end;
             while text.get(last).is_some_and(|byte| is_joiner(*byte)) {
-                let next = token_end(text, last + 1);
+                let next = token_end(text, last + 1, &mut classes);
                 if !(1..TOKEN_BYTES_MIN).contains(&(next - last - 1)) {
                     break;
                 }
                 if next - start >= CHAIN_BYTES_MIN {
-                    visit(start, &text[start..next]);
+                    visit(start, &text[start..next], classes);
                     break;
                 }
                 last = next;
@@ -118,7 +138,20 @@ fn split<'t>(text: &'t [u8], mut visit: impl FnMut(usize, &'t [u8])) {
 /// Visits the words of a text.
 #[inline]
 pub fn of_text(text: &[u8], mut visit: impl FnMut(Word)) {
-    split(text, |_, word| visit(Word::of(word)));
+    split(text, |_, word, classes| visit(Word::of_classified(word, classes)));
+}
+
+/// Visits the words of a value's whole text: those of [`of_text`], and the text itself unless they probably identify it.
+#[inline]
+pub fn of_whole_text(text: &[u8], mut visit: impl FnMut(Word)) {
+    let mut is_word = (1..HASHED_BYTES_MAX).contains(&text.len());
+    split(text, |_, word, classes| {
+        is_word &= word.len() < text.len() && classes & DIGIT == 0;
+        visit(Word::of_classified(word, classes));
+    });
+    if is_word {
+        visit(Word::of(text));
+    }
 }
 
 /// The one spelling under which a number is indexed, whatever its type.
@@ -223,7 +256,7 @@ impl WordFilter {
     /// look rarest.
     pub fn containing(piece: &[u8], words_max: usize) -> Self {
         let (mut sure, mut doubtful) = (Vec::new(), None);
-        split(piece, |at, word| {
+        split(piece, |at, word, _| {
             let before = piece[..at].iter().rev().take_while(|byte| **byte != BOUNDARY);
             if word.len() == 4 && word.iter().all(u8::is_ascii_hexdigit) && before.zip(b"-xxxx").all(fits) {
                 doubtful = Some(word);
@@ -240,6 +273,17 @@ impl WordFilter {
             }
             None if sure.is_empty() => Self::Always,
             None => Self::Value(sure),
+        }
+    }
+
+    /// The condition for a value with exactly this text.
+    pub fn equal_to(text: &[u8], words_max: usize) -> Self {
+        let (whole, mut is_word) = (Word::of(text), false);
+        of_whole_text(text, |word| is_word |= word == whole);
+        // The JSON of a map or an array is indexed by its members.
+        match is_word && !matches!(text, [b'{' | b'[', ..]) {
+            true => Self::Value(vec![whole]),
+            false => Self::containing(&[b" ", text].concat(), words_max),
         }
     }
 
@@ -302,8 +346,20 @@ mod tests {
             ("注文4711番", "4711"),
         ] {
             let mut words = Vec::new();
-            split(text.as_bytes(), |_, word| words.push(String::from_utf8_lossy(word)));
+            split(text.as_bytes(), |_, word, _| words.push(String::from_utf8_lossy(word)));
             assert_eq!(words.join(" "), wanted);
+        }
+        for (text, words) in [
+            ("", 0),
+            ("a-7", 1),
+            ("東京", 1),
+            ("user", 1),
+            ("user-42", 2),
+            ("ORD-4711", 1),
+        ] {
+            let mut count = 0;
+            of_whole_text(text.as_bytes(), |_| count += 1);
+            assert_eq!(count, words, "{text}");
         }
         assert_eq!(Word::of(b"ORD-123"), Word(XxHash3_64::oneshot(b"ord-123")));
     }

@@ -12,6 +12,7 @@ use crate::matcher::Matcher;
 use crate::metrics::{Leg, MetricsPlan};
 use crate::plan::{Plan, SearchPlan, SpansetStep, Step};
 use crate::predicate::Predicate;
+use crate::tags::TagFilter;
 use crate::value::Static;
 use crate::view::{FOREIGN_NAME, SERVICE_KEY};
 
@@ -35,6 +36,16 @@ impl MetricsPlan {
             return None;
         }
         sought_by_any(&Vec::from_iter(self.legs.iter().map(|leg| &leg.spans)))
+    }
+}
+
+impl TagFilter {
+    /// The words by which a scan for tags can be pruned, if any.
+    pub fn sought(&self) -> Option<Sought> {
+        let (trace, piece) = (of_predicate(&self.predicate, VALUE_WORDS_MAX), WordFilter::Always);
+        (1..=SOUGHT_MAX)
+            .contains(&trace.words().len())
+            .then_some(Sought { trace, piece })
     }
 }
 
@@ -105,7 +116,7 @@ fn of_matcher(matcher: &Matcher, words_max: usize) -> WordFilter {
     }
     let of_value = |value: Static| {
         let text = match value {
-            Static::Str(text) => text.to_string(),
+            Static::Str(text) => return WordFilter::equal_to(text.as_bytes(), words_max),
             Static::Int(number) | Static::Duration(number) => number.to_string(),
             Static::Float(number) => spelling(number),
             _ => return WordFilter::Always,
@@ -168,7 +179,7 @@ fn outlines(pattern: &Hir) -> Vec<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use model::Value;
-    use model::words::{of_text, texts_of};
+    use model::words::{of_whole_text, texts_of};
     use proptest::prelude::*;
     use proptest::sample::{Index, select};
 
@@ -185,6 +196,7 @@ mod tests {
             (r#"{ .* =~ `.*\b(?i:123e4567-e89b-12d3-a456-426614174000)\b.*` }"#, 2),
             (r#"{ .url =~ ".*/471147/.*" || .id =~ "abcde|fghij" }"#, 3),
             (r#"{ .* =~ ".*471147.*" }"#, 0),
+            (r#"{ .user = "user-42" || .city = "東京" || .seat = "a7" }"#, 3),
             ("{ .id != 471147 }", 0),
             ("{ .id = 471147 || .code = 500 }", 0),
             ("{ .id = 471147 } !>> { }", 0),
@@ -224,7 +236,7 @@ mod tests {
         #[test]
         fn an_accepted_value_has_the_words_of_its_matcher(value in any_value(), cuts: [Index; 2], is_cased: bool) {
             let mut words = Vec::new();
-            texts_of(&value, &mut |text| of_text(text, |word| words.push(word)));
+            texts_of(&value, &mut |text| of_whole_text(text, |word| words.push(word)));
             for item in plain_value(&value).items() {
                 let text = item.display();
                 let letters = Vec::from_iter(text.chars());

@@ -33,7 +33,8 @@ use crate::trace_index::{TAIL_BYTES, open_directory};
 pub const SLOTS_MAX: u64 = 1 << SLOT_BITS;
 const SLOT_BITS: u32 = 20;
 const HASH_BITS: u32 = 36;
-const VERSION: u16 = 1;
+/// Version 1 lacks the words of [whole texts](model::words::of_whole_text).
+const VERSION: u16 = 2;
 const SKIPPABLE_FRAME: u32 = 0x184d_2a50;
 
 /// A hash followed by a slot.
@@ -71,6 +72,7 @@ impl Page {
 
 #[derive(Debug)]
 pub(crate) struct Directory {
+    version: u16,
     blocks: Arc<[CoveredBlock]>,
     /// The first slot of each block, and then the number of slots.
     first_slots: Vec<u64>,
@@ -121,12 +123,21 @@ impl WordIndex {
         &self.directory.blocks
     }
 
+    /// The blocks of which the index has every word that a query may seek: none in an earlier version.
+    pub fn complete_blocks(&self) -> Arc<[CoveredBlock]> {
+        match self.directory.version {
+            VERSION => Arc::clone(self.blocks()),
+            _ => Arc::default(),
+        }
+    }
+
     /// Approximate heap bytes.
     pub fn memory_bytes(&self) -> usize {
         let Directory {
             blocks,
             first_slots,
             pages,
+            ..
         } = &self.directory;
         size_of_val(&**blocks) + size_of_val(&**first_slots) + size_of_val(&**pages)
     }
@@ -139,6 +150,7 @@ impl WordIndex {
                 blocks,
                 first_slots,
                 pages,
+                ..
             },
         ) = (hash_of(word), &self.directory);
         let end = pages.partition_point(|page| page.first_hash <= hash);
@@ -179,12 +191,13 @@ impl WordIndex {
     }
 }
 
-/// An index of another version counts as damaged, and is replaced.
+/// An index of a later version counts as damaged, and is replaced.
 pub(crate) fn read_directory(bytes: &[u8]) -> Option<Directory> {
     let mut c = ByteReader::new(bytes);
     let (magic, length) = (c.u32()?, c.u32()?);
     let mut c = ByteReader::new(c.take(length as usize)?);
-    if magic != SKIPPABLE_FRAME || c.u16()? != VERSION {
+    let version = c.u16()?;
+    if magic != SKIPPABLE_FRAME || !(1..=VERSION).contains(&version) {
         return None;
     }
     let (mut blocks, mut first_slots, mut pages) = (Vec::new(), vec![0], Vec::<Page>::new());
@@ -211,6 +224,7 @@ pub(crate) fn read_directory(bytes: &[u8]) -> Option<Directory> {
     pages.shrink_to_fit();
     let blocks = blocks.into();
     Some(Directory {
+        version,
         blocks,
         first_slots,
         pages,

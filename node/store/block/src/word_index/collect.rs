@@ -1,10 +1,10 @@
 //! Collects the words of a block's values. A dictionary's strings are tokenized once, and so is the history that the messages
 //! of an agent repeat.
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use model::column::{DictView, Values};
 use model::proto::{Fields, Malformed};
-use model::words::{of_text, separates, texts_of, texts_of_string};
+use model::words::{Word, of_text, of_whole_text, separates, texts_of, texts_of_string};
 use model::{Value, ValueRef, otlp};
 
 use super::{Posting, SLOT_BITS, hash_of};
@@ -44,8 +44,15 @@ impl<'a> Collector<'a> {
 
     pub(super) fn owners(&mut self, owners: &Owners) -> Result<(), Malformed> {
         for (blobs, number) in [(&owners.resources, 1), (&owners.scopes, 3)] {
+            // Pods share most of their attributes.
+            let mut seen = HashSet::new();
             for blob in blobs.view().iter() {
-                self.attributes(model::table::read_owner(blob)?.0.unwrap_or_default(), number)?;
+                for pair in otlp::attributes(model::table::read_owner(blob)?.0.unwrap_or_default(), number) {
+                    let value = pair?.1;
+                    if seen.len() >= RECENT || seen.insert(value) {
+                        self.value_ref(ValueRef::from_any_value(value)?);
+                    }
+                }
             }
         }
         Ok(())
@@ -67,9 +74,7 @@ impl<'a> Collector<'a> {
             }
         }
         let rows = 0..group.len() as u32;
-        group.each_row(Field::Tail, &rows, |_, fields| {
-            self.attributes(fields, otlp::span_field::ATTRIBUTES)
-        })?;
+        group.each_tail_with(&[], |fields| self.attributes(fields, otlp::span_field::ATTRIBUTES))?;
         for (field, number) in [(Field::Events, 3), (Field::Links, 4)] {
             group.each_row(field, &rows, |_, fields| {
                 let mut messages = Fields::new(fields);
@@ -129,6 +134,8 @@ impl<'a> Collector<'a> {
         match value {
             ValueRef::String(text) => texts_of_string(text, &mut |text| self.text(text)),
             ValueRef::Bool(flag) => self.value(&Value::Bool(flag)),
+            // Queries do not look up numbers that are too short for a word.
+            ValueRef::Int(-999..=999) => {}
             ValueRef::Int(number) => self.value(&Value::Int(number)),
             ValueRef::Double(number) => self.value(&Value::Double(number)),
             // Queries see a malformed value as nil.
@@ -141,12 +148,18 @@ impl<'a> Collector<'a> {
     }
 
     fn text(&mut self, text: &[u8]) {
-        of_text(self.unseen_end(text), |word| {
+        let unseen = self.unseen_end(text);
+        let add = |word: Word| {
             let posting = hash_of(word) << SLOT_BITS | self.slot;
-            if std::mem::replace(&mut self.recent[word.0 as usize % RECENT], posting) != posting {
-                self.out.push(posting);
-            }
-        });
+            let is_repeated = std::mem::replace(&mut self.recent[word.0 as usize % RECENT], posting) == posting;
+            // A branch here would be unpredictable, and would wait for the table.
+            self.out.push(posting);
+            self.out.truncate(self.out.len() - usize::from(is_repeated));
+        };
+        match unseen.len() == text.len() {
+            true => of_whole_text(text, add),
+            false => of_text(unseen, add),
+        }
     }
 
     /// The end of a text whose beginning has been tokenized before; else all of it.
@@ -184,7 +197,7 @@ mod tests {
                 history.truncate(history.len().saturating_sub(dropped));
                 history += &added;
                 collector.text(history.as_bytes());
-                of_text(history.as_bytes(), |word| _ = wanted.insert(hash_of(word) << SLOT_BITS));
+                of_whole_text(history.as_bytes(), |word| _ = wanted.insert(hash_of(word) << SLOT_BITS));
             }
             proptest::prop_assert_eq!(BTreeSet::from_iter(found), wanted);
         }

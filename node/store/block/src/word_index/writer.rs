@@ -120,7 +120,7 @@ impl<S: Read + Write + Seek> WordIndexWriter<S> {
         collected.map_err(|_| corrupt("index resources"))
     }
 
-    /// Adds a row group of the current block, fetched whole.
+    /// Adds a row group of the current block, with its columns from [`crate::Field::Name`] on.
     pub fn add_row_group(&mut self, group: &RowGroup) -> Result<()> {
         let slot = self.slots - (group.index().fences().len() - group.number()) as u64;
         Collector::new(slot, &mut self.unsorted).row_group(group)?;
@@ -133,7 +133,7 @@ impl<S: Read + Write + Seek> WordIndexWriter<S> {
     /// Adds the blocks of an existing index that `is_kept` accepts. Their postings are read later.
     pub fn add_index(&mut self, index: Arc<WordIndex>, mut is_kept: impl FnMut(&CoveredBlock) -> bool) -> Result<()> {
         let mut slots = Vec::new();
-        for block in index.blocks().iter() {
+        for block in index.complete_blocks().iter() {
             match is_kept(block) {
                 true => slots.extend(self.list(*block)?.map(|slot| Some(slot as u32))),
                 false => slots.extend((0..=block.row_groups).map(|_| None)),

@@ -144,6 +144,7 @@ fn a_word_index_of_version_1_finds_its_words() {
         });
         found
     };
+    assert_eq!((index.blocks().len(), index.complete_blocks().len()), (1, 0));
     assert_eq!(count("/o/ORD-4711?x 123E4567-E89B-42D3-A456-426614174000 10.1.2.3"), 5);
     assert!((100_000..100_600).all(|number| count(&number.to_string()) == usize::from(number < 100_300)));
 }

@@ -51,7 +51,10 @@ impl Version {
             let index = WordIndex::open_unlisted(&reader, path.as_ref(), bytes).await?;
             let mut holders = BTreeSet::new();
             for secret in secrets {
-                let filter = WordFilter::containing(&[b" ", *secret].concat(), WORDS_MAX);
+                let filter = match WordFilter::containing(&[b" ", *secret].concat(), WORDS_MAX) {
+                    WordFilter::Always => WordFilter::equal_to(secret, WORDS_MAX),
+                    words => words,
+                };
                 let mut found = BTreeMap::<_, Vec<_>>::new();
                 for word in filter.words() {
                     for (block, groups) in index.find(&reader, word).await? {

@@ -193,7 +193,8 @@ async fn masks_in(
     wanted: &HashSet<BlockId>,
 ) -> Result<Masks> {
     let index = blocks.open_word_index(tenant, object).await?;
-    let covered = index.blocks().iter().filter(|block| wanted.contains(&block.id));
+    let complete = index.complete_blocks();
+    let covered = complete.iter().filter(|block| wanted.contains(&block.id));
     let mut masks = Masks::from_iter(covered.map(|block| (block.id, Vec::new())));
     if masks.is_empty() {
         return Ok(masks);
