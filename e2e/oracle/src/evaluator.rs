@@ -9,7 +9,7 @@ use std::ops::Range;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::ResourceSpans;
 
-use crate::workload::{Piece, SPANS_MAX, SpanRef, TRACES_PER_SECOND, Version, number};
+use crate::workload::{Piece, SPANS_MAX, SpanRef, TRACES_PER_SECOND, Version, number, order_of};
 use crate::{Oracle, TENANTS};
 
 /// The spansets that questions ask for. `W` stands for a filter on the traces' numbers.
@@ -98,7 +98,16 @@ impl Oracle {
         let first = (trace / TRACES_PER_SECOND).saturating_sub(self.below(6));
         let traces = first * TRACES_PER_SECOND..(trace / TRACES_PER_SECOND + 1 + self.below(3)) * TRACES_PER_SECOND;
         let (mut spanset, text) = SPANSETS[self.below(SPANSETS.len() + 2) % SPANSETS.len()];
-        let within = format!("span.n >= {} && span.n < {}", traces.start, traces.end);
+        let within = match [None, Some("span.order"), None, Some(".*")][trace % 4] {
+            None => format!("span.n >= {} && span.n < {}", traces.start, traces.end),
+            Some(field) => {
+                let orders = traces.clone().step_by(TRACES_PER_SECOND).map(order_of);
+                format!(
+                    "({})",
+                    Vec::from_iter(orders.map(|order| format!("{field} = {order}"))).join(" || ")
+                )
+            }
+        };
         let text = text.replace('W', &within);
         let form = match self.below(10) {
             0 => Form::Trace(self.traces[trace].id),

@@ -72,6 +72,11 @@ pub(crate) fn number((trace, span): SpanRef) -> u64 {
     (trace * SPANS_MAX + span + 1) as u64
 }
 
+/// The attribute `order`, which the traces of one second share. It is long enough for the word index.
+pub(crate) fn order_of(trace: usize) -> u64 {
+    (4_711_000_000 + trace / TRACES_PER_SECOND) as u64
+}
+
 impl Oracle {
     /// Begins a trace, and schedules its pieces.
     pub fn add_trace(&mut self, now_millis: u64) {
@@ -171,6 +176,7 @@ impl Oracle {
             ("n", span.0 as u64),
             ("k", k as u64),
             ("u", number(span)),
+            ("order", order_of(span.0)),
             (version.key(), 1),
         ];
         common.into_iter().chain(is_witness.then_some(("witness", 1))).collect()

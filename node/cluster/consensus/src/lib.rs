@@ -1,6 +1,6 @@
 //! Raft for one node: many groups on one log, each replicating a small state machine of its own.
 //!
-//! Called by `server`. No openraft type leaves this crate; disk and network use our own encoding.
+//! Called by `datastore`. No openraft type leaves this crate; disk and network use our own encoding.
 //!
 //! ```text
 //! propose ─► Group ─► openraft ─► LogStore ─► wal (one segmented log for all groups)
@@ -71,7 +71,7 @@
 //! - Nothing is accepted without a share of a byte budget: 32 MiB in flight per group, 256 MiB per node.
 //! - [`ConsensusError::kind`] gives the caller's next step. A retry may apply a request twice.
 //!
-//! Out of scope: TCP and TLS (`server` implements [`PeerNetwork`]), spans, clocks and randomness (openraft takes both
+//! Out of scope: TCP and TLS (`peer` implements [`PeerNetwork`]), spans, clocks and randomness (openraft takes both
 //! from its runtime).
 
 mod codec;
@@ -103,3 +103,6 @@ pub use payload::{Applied, GroupId, Payload};
 pub use raft::Timing;
 pub use salvage::{Salvaged, groups_in, salvage};
 pub use state_machine::{Machine, MachineError, MachineSnapshot, SnapshotPoint};
+
+/// The name of the log event by which a group reports that a committed entry is missing. The simulation fails on it.
+pub const LOST_ENTRY_EVENT: &str = "lost_entry";

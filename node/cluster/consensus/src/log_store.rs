@@ -199,7 +199,7 @@ impl LogStore {
         let starts_at_next = entries.first().is_some_and(|entry| entry.log_id.index == next);
         if !starts_at_next && next < self.shared.committed.load(Ordering::Acquire) {
             let group = self.shared.group;
-            tracing::error!(%group, index = next + 1, "a committed entry is missing in the log; the group stops");
+            tracing::error!(name: crate::LOST_ENTRY_EVENT, %group, index = next + 1, "a committed entry is missing in the log; the group stops");
             return Some(Err(missing(next)));
         }
         (!entries.is_empty()).then_some(Ok(entries))

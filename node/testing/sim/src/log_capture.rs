@@ -9,9 +9,6 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
 use crate::world::World;
 
-/// The start of the log line by which a group reports that an unapplied entry is missing.
-const MISSING: &str = "a committed entry is missing in the log";
-
 struct Log(Arc<World>);
 
 struct Text(String);
@@ -39,7 +36,7 @@ impl<S: Subscriber> Layer<S> for Log {
             true => self.0.note_as(meta.target(), &text.0, &level),
             false => self.0.note(meta.target(), &text.0),
         }
-        if text.0.contains(MISSING) {
+        if meta.name() == consensus::LOST_ENTRY_EVENT {
             self.0.record_violation(format!("I10 {}", text.0));
         }
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use backend::api_error::ApiError;
 use backend::ingest::IngestOutcome;
-use backend::querier::{MetricsAnswer, MetricsQuery, Querier, TraceAnswer, TraceQuery};
+use backend::querier::{CountsAnswer, CountsQuery, MetricsAnswer, MetricsQuery, Querier, TraceAnswer, TraceQuery};
 use bytes::Bytes;
 use context::NodeContext;
 use context::span_counters::SpanCounters;
@@ -55,6 +55,10 @@ pub(crate) enum Request {
     Metrics {
         query: MetricsQuery,
         done: oneshot::Sender<Result<MetricsAnswer, ApiError>>,
+    },
+    Counts {
+        query: CountsQuery,
+        done: oneshot::Sender<Result<CountsAnswer, ApiError>>,
     },
     Question {
         question: oracle::Question,
@@ -468,6 +472,12 @@ async fn run_node(
                 let querier = Arc::clone(&backend.querier);
                 tokio::spawn(async move {
                     let _ = done.send(querier.metrics(query, None).await);
+                });
+            }
+            Request::Counts { query, done } => {
+                let querier = Arc::clone(&backend.querier);
+                tokio::spawn(async move {
+                    let _ = done.send(querier.counts(query).await);
                 });
             }
             Request::Question { question, done } => {

@@ -4,6 +4,7 @@
 mod lost_lease;
 mod oracle;
 mod orphans;
+mod request_counts;
 mod retention_rules;
 mod settling;
 
@@ -444,7 +445,8 @@ impl Run {
         }
         self.until("queries are answered", SETTLE_MILLIS, |run| {
             run.clients.has_no_queries()
-        })
+        })?;
+        self.check_request_counts(self.clients.deduplicates_retries)
     }
 
     /// The catalog names only existing objects, and knows of every object in the bucket (I8).

@@ -86,6 +86,8 @@ pub(crate) struct Scenario {
     pub(crate) oracle_with_faults: Option<bool>,
     /// Whether a merge loses its lease at the end.
     pub(crate) loses_a_lease: bool,
+    /// Whether the oracle's blocks get word indexes, and are merged afterwards.
+    pub(crate) indexes_words: bool,
     /// Whether merges write seams after the scenario.
     pub(crate) settles: bool,
     /// Whether nodes are only shut down gracefully or slowed, never killed or partitioned.
@@ -121,6 +123,7 @@ impl Scenario {
             // Rarely: it takes as long as several other runs.
             has_rules: seed % 40 == 2,
             oracle_with_faults: seed.is_multiple_of(4).then_some(seed % 12 == 8),
+            indexes_words: matches!(seed % 40, 20 | 28 | 36),
             settles: seed % 20 == 6,
             loses_a_lease: machines >= 3 && seed % 10 == 1,
             is_graceful: Rng::of(seed, "orderly").per_mille(100),

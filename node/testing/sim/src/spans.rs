@@ -19,7 +19,7 @@ use crate::entropy::mix;
 /// Batches that share a trace.
 const GROUP: u64 = 5;
 /// When the first span begins.
-const START_UNIX_NANOS: u64 = 1_767_225_590_000_000_000;
+pub(crate) const START_UNIX_NANOS: u64 = 1_767_225_590_000_000_000;
 
 /// All spans of a run.
 #[derive(Debug, Clone, Copy)]
@@ -51,6 +51,10 @@ impl Spans {
             "odd"
         };
         TenantId::new(name).expect("these names are allowed")
+    }
+
+    pub(crate) fn service_of(batch: u64) -> String {
+        format!("service {}", batch % 3)
     }
 
     /// The two traces of a batch.
@@ -135,7 +139,7 @@ impl Spans {
         let service = KeyValue {
             key: "service.name".to_owned(),
             value: Some(AnyValue {
-                value: Some(Value::StringValue(format!("service {}", batch % 3))),
+                value: Some(Value::StringValue(Self::service_of(batch))),
             }),
             ..KeyValue::default()
         };

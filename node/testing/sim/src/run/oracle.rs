@@ -10,7 +10,7 @@ use tokio::sync::oneshot::{self, Receiver};
 
 use super::{RECOVER_MILLIS, Run};
 use crate::entropy::Rng;
-use crate::machine::Request;
+use crate::machine::{Machine, Request};
 use crate::questions::Reply;
 use crate::scenario::Event;
 
@@ -49,6 +49,10 @@ impl Run {
     /// With `faults`, the scenario's events are repeated, except those that lose a disk or move a clock.
     pub(super) fn run_oracle(&mut self, seed: u64, faults: bool) -> anyhow::Result<()> {
         self.world.note("scenario", "the oracle begins");
+        if self.scenario.indexes_words {
+            // Merges would leave too few of these small blocks for an index.
+            self.restart_merging(false)?;
+        }
         let (begun, delays) = (
             self.world.now_millis(),
             self.machines[0].environment.scan_delays.clone(),
@@ -90,6 +94,29 @@ impl Run {
         for _ in 0..LAST_QUESTIONS {
             self.ask(&mut client);
             self.finish_requests(&mut client)?;
+        }
+        if self.scenario.indexes_words {
+            self.merge_indexed_blocks(&mut client, faults)?;
+        }
+        Ok(())
+    }
+
+    /// Asks while merges replace the blocks that word indexes list.
+    fn merge_indexed_blocks(&mut self, client: &mut Client, had_faults: bool) -> anyhow::Result<()> {
+        let tenant = TenantId::new(oracle::TENANTS[1])?;
+        // Faults may have prevented most flushes.
+        self.until("the oracle's blocks have a word index", RECOVER_MILLIS, |run| {
+            let mut rings = run
+                .machines
+                .iter()
+                .filter_map(Machine::observer)
+                .map(|observer| observer.ring());
+            had_faults || rings.any(|ring| ring.state.catalog.view().word_indexes_of(&tenant).count() > 0)
+        })?;
+        self.restart_merging(true)?;
+        for _ in 0..LAST_QUESTIONS {
+            self.ask(client);
+            self.finish_requests(client)?;
         }
         Ok(())
     }

@@ -38,6 +38,7 @@ impl Run {
             },
         )?;
         self.check_objects()?;
+        self.check_request_counts(true)?;
         self.query_all(false)
     }
 
