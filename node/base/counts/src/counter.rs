@@ -17,7 +17,7 @@ use crate::definitions::{
 use crate::key::{Key, Peer, Service, Text};
 use crate::table::{Cells, Table};
 use crate::tally::{Accumulator, bucket_of};
-use crate::{Breakdown, Counts};
+use crate::{Breakdown, Counts, Grouping};
 
 pub const NO_PARENT: u32 = u32::MAX;
 /// A longer text counts as empty.
@@ -152,7 +152,7 @@ struct Resource {
     release: u32,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 struct Sample {
     weight: u64,
     time: u32,
@@ -193,7 +193,7 @@ impl<T: Clone + Eq + std::hash::Hash + Default> Numbered<T> {
     }
 }
 
-/// Takes 16 bytes for each span and table that it counts in, until it is finished.
+/// Takes 20 bytes for each span and table that it counts in, until it is finished.
 #[derive(Debug)]
 pub struct Counter {
     texts: Numbered<Text>,
@@ -204,7 +204,7 @@ pub struct Counter {
     is_lossy: bool,
 }
 
-type Samples = HashMap<Key<u32, u32>, Vec<Sample>>;
+type Samples = Grouping<Key<u32, u32>, Sample>;
 
 impl Counter {
     pub fn new(breakdowns: &[Breakdown]) -> Self {
@@ -212,7 +212,7 @@ impl Counter {
             texts: Numbered::new(),
             services: Numbered::new(),
             resources: Vec::new(),
-            samples: Breakdown::ALL.map(|breakdown| breakdowns.contains(&breakdown).then(Samples::new)),
+            samples: Breakdown::ALL.map(|breakdown| breakdowns.contains(&breakdown).then(Samples::default)),
             is_lossy: false,
         }
     }
@@ -281,6 +281,10 @@ impl Counter {
             _ => (&[][..], Vec::new()),
         };
         for at in 0..column.values.len() {
+            // Most numbers are the statuses of successes, and their spans lie far apart in memory.
+            if matches!(column.values, Values::Int(numbers) if !is_failure(0, Some(numbers[at]))) {
+                continue;
+            }
             let row = match column.rows {
                 Rows::All => at,
                 Rows::Sparse(rows) => rows[at] as usize,
@@ -454,7 +458,7 @@ impl Counter {
     #[inline]
     fn add(&mut self, breakdown: Breakdown, key: Key<u32, u32>, sample: Sample) {
         if let Some(samples) = &mut self.samples[breakdown as usize] {
-            samples.entry(key).or_default().push(sample);
+            samples.push(key, sample);
         }
     }
 
@@ -467,7 +471,8 @@ impl Counter {
             .map(|values| Service(Arc::new(values.map(|value| value.map(text)))));
         let (services, mut sum) = (Vec::from_iter(services), Accumulator::new());
         let tables = self.samples.map(|samples| {
-            let named = samples.into_iter().flatten().map(|(key, samples)| {
+            let (groups, mut samples) = samples.unwrap_or_default().finish();
+            let named = groups.into_iter().map(|(key, range)| {
                 let key = Key {
                     service: services[key.service as usize].clone(),
                     name: text(key.name),
@@ -479,11 +484,12 @@ impl Counter {
                     has_links: key.has_links,
                     has_failed_callee: key.has_failed_callee,
                 };
-                (key, samples)
+                (key, range)
             });
             let (mut named, mut keys, mut cells) = (Vec::from_iter(named), Vec::new(), Cells::default());
             named.sort_unstable_by(|a, b| a.0.cmp(&b.0));
-            for (key, mut samples) in named {
+            for (key, range) in named {
+                let samples = &mut samples[range];
                 samples.sort_unstable_by_key(|sample| sample.time);
                 for run in samples.chunk_by(|a, b| a.time == b.time) {
                     run.iter()

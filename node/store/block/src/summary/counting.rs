@@ -1,7 +1,9 @@
 //! Counts the rows that a section gets, batch by batch, into its summaries.
 
+use std::ops::Range;
 use std::sync::Arc;
 
+use counts::Grouping;
 use counts::definitions::DEPLOYMENT_KEYS;
 use hashbrown::{HashMap, HashSet};
 use model::ValueRef;
@@ -22,7 +24,7 @@ use crate::error::Result;
 use crate::order::{Layout, NONE, bases};
 use crate::rows::RowsView;
 
-/// Rows are gathered up to this number, at about 40 bytes each, before they become cells.
+/// Rows are gathered up to this number, at about 60 bytes each, before they become cells.
 const GATHERED_ROWS_MAX: usize = 1 << 19;
 const SERVICE_KEY: &[u8] = b"service.name";
 /// The index of a weight that is not listed.
@@ -67,8 +69,10 @@ impl RowCounter {
         self.requests.add(sources, &ids, layout)
     }
 
-    pub(crate) fn finish(self) -> SpanSummaries {
-        let (fine, hours) = (self.spans.summary(Grain::FiveMinutes), self.spans.summary(Grain::Hour));
+    pub(crate) fn finish(mut self) -> SpanSummaries {
+        let (groups, spans) = std::mem::take(&mut self.spans.spans).finish();
+        let [fine, hours] = [Grain::FiveMinutes, Grain::Hour].map(|grain| self.spans.summary(&groups, &spans, grain));
+        drop(spans);
         let mut sum = self.counted.unwrap_or_default();
         sum.add(SpanSummaries {
             fine,
@@ -91,7 +95,7 @@ struct SpanCounter {
     names: Interner,
     weights: Vec<u64>,
     /// The interval and the duration of each span.
-    spans: HashMap<Key, Vec<(u32, i64)>>,
+    spans: Grouping<Key, (u32, i64)>,
 }
 
 impl SpanCounter {
@@ -128,11 +132,8 @@ impl SpanCounter {
                     flags[row] | if is_root { IS_ROOT } else { 0 },
                 );
                 let rest = u32::from_le_bytes([weights[row], rows.kind[row], status, flags]);
-                let spans = self
-                    .spans
-                    .entry((u64::from(service(row)) << 32 | u64::from(rest), name))
-                    .or_default();
-                spans.push((interval_of(rows.start[row]), rows.duration[row]));
+                let key = (u64::from(service(row)) << 32 | u64::from(rest), name);
+                self.spans.push(key, (interval_of(rows.start[row]), rows.duration[row]));
             }
         }
         Ok(())
@@ -161,11 +162,11 @@ impl SpanCounter {
     }
 
     /// Only hours have names. The groups are in no order.
-    fn summary(&self, grain: Grain) -> Summary {
-        let keyed = self
-            .spans
+    fn summary(&self, groups: &[(Key, Range<usize>)], all: &[(u32, i64)], grain: Grain) -> Summary {
+        let named = |name: u32| if grain == Grain::Hour { name } else { NONE };
+        let keyed = groups
             .iter()
-            .map(|((rest, name), spans)| ((*rest, if grain == Grain::Hour { *name } else { NONE }), spans));
+            .map(|((rest, name), range)| ((*rest, named(*name)), &all[range.clone()]));
         let (mut keyed, mut spans) = (Vec::from_iter(keyed), Vec::new());
         keyed.sort_unstable_by_key(|(key, _)| *key);
         let (mut summary, mut histogram) = (

@@ -83,12 +83,17 @@ impl RequestCounter {
                 self.counter.column(spans, positions, *attribute, one.column);
             }
         }
+        let mut has_initial = [false; 256];
+        for attribute in wanted {
+            has_initial[usize::from(attribute.key.as_bytes()[0])] = true;
+        }
         for (row, tail) in rows.tail.rows.iter().zip(rows.tail.text.iter()) {
             let Some(span) = spans.get_mut(position(*row)) else {
                 continue;
             };
             for (key, value) in attributes(tail, span_field::ATTRIBUTES).map_while(Result::ok) {
-                if let Some(attribute) = wanted.iter().find(|attribute| attribute.key.as_bytes() == key)
+                if key.first().is_some_and(|initial| has_initial[usize::from(*initial)])
+                    && let Some(attribute) = wanted.iter().find(|attribute| attribute.key.as_bytes() == key)
                     && let Ok(value) = ValueRef::from_any_value(value)
                 {
                     self.counter.value(span, *attribute, value);
