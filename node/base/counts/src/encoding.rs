@@ -22,9 +22,13 @@ use crate::key::{Key, Peer, Service, Text};
 use crate::table::{Cell, Table};
 
 impl Table {
-    /// Appends the series whose keys `is_wanted` accepts.
-    pub fn encode(&self, is_wanted: impl Fn(&Key) -> bool, out: &mut Vec<u8>) {
-        let wanted = Vec::from_iter(self.series().filter(|series| is_wanted(series.key)));
+    /// Appends the series whose positions `is_wanted` accepts.
+    pub fn encode(&self, is_wanted: impl Fn(usize) -> bool, out: &mut Vec<u8>) {
+        let wanted = Vec::from_iter(
+            self.series()
+                .enumerate()
+                .filter_map(|(at, series)| is_wanted(at).then_some(series)),
+        );
         let earliest = wanted.iter().map(|series| series.seen().0).min().unwrap_or(0);
         let (mut numbers, mut services) = (HashMap::new(), Vec::new());
         let owners = wanted.iter().map(|series| &series.key.service);

@@ -12,6 +12,7 @@ mod counter;
 pub mod definitions;
 mod edges;
 mod encoding;
+mod grouping;
 mod key;
 mod plan;
 mod table;
@@ -21,6 +22,7 @@ use std::ops::{Index, IndexMut};
 
 pub use counter::{Attribute, Attributes, Counter, NO_PARENT, Span};
 pub use edges::Callees;
+pub use grouping::Grouping;
 pub use key::{Key, Peer, Service, Text};
 pub use plan::{ExactSteps, Plan, Visibility};
 pub use table::{Series, Sum, Table};
@@ -28,6 +30,32 @@ pub use tally::{Tally, bucket_nanos};
 
 pub const MINUTE_NANOS: u64 = 60 * 1_000_000_000;
 pub const HOUR_MINUTES: u32 = 60;
+pub const DAY_MINUTES: u32 = 24 * HOUR_MINUTES;
+
+/// The period whose blocks a rollup adds up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rolled {
+    Hour,
+    Day,
+}
+
+impl Rolled {
+    pub const fn hours(self) -> u32 {
+        match self {
+            Self::Hour => 1,
+            Self::Day => 24,
+        }
+    }
+
+    /// The length of the shortest cells in its table.
+    pub const fn cell_minutes(self, breakdown: Breakdown) -> u32 {
+        match (self, breakdown) {
+            (Self::Hour, Breakdown::Services) => 10,
+            (Self::Hour, _) => HOUR_MINUTES,
+            (Self::Day, _) => 3 * HOUR_MINUTES,
+        }
+    }
+}
 
 /// One of the tables. The first three count the same requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

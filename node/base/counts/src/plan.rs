@@ -63,17 +63,18 @@ impl Plan {
     }
 
     /// The plan with the steps nearest to `asked` that consist of whole cells of at least `minutes_min`. It has `asked` itself as
-    /// [`Plan::exact`] if they differ. A long range gets the coarser cells that blocks store.
+    /// [`Plan::exact`] if they differ. A long range gets the coarser cells that blocks and rollups store.
     #[must_use]
     pub fn covering(self, asked: ExactSteps, minutes_min: u32) -> Self {
         let start = (asked.start_unix_nanos / MINUTE_NANOS) as u32;
         let [end, step] = [asked.end_unix_nanos, asked.step_nanos].map(|nanos| nanos.div_ceil(MINUTE_NANOS) as u32);
-        let fitting = [HOUR_MINUTES, 10]
+        let is_one_step = asked.step_nanos >= asked.end_unix_nanos - asked.start_unix_nanos;
+        let fitting = [6 * HOUR_MINUTES, 3 * HOUR_MINUTES, HOUR_MINUTES, 10]
             .into_iter()
+            .filter(|cell| *cell <= HOUR_MINUTES || is_one_step || step.is_multiple_of(*cell))
             .find(|cell| *cell <= step && end - start >= 24 * cell);
         let cell = fitting.unwrap_or(1).max(minutes_min);
         let start_minute = start - start % cell;
-        let is_one_step = asked.step_nanos >= asked.end_unix_nanos - asked.start_unix_nanos;
         let step_minutes = if is_one_step { end - start_minute } else { step }.next_multiple_of(cell);
         let plan = Self {
             start_minute,
@@ -117,6 +118,19 @@ impl Plan {
         self.start_minute.is_multiple_of(minutes) && self.step_minutes.is_multiple_of(minutes)
     }
 
+    /// Whether cells of this length lie in one step each, at least those with spans of these unix minutes.
+    pub fn fits(&self, minutes: u32, times: RangeInclusive<u32>) -> bool {
+        let [first, last] = [*times.start(), *times.end()].map(|time| time - time % minutes);
+        let step = self.step_of(first);
+        self.is_at_whole(minutes) || (step.is_some() && step == self.step_of(last.saturating_add(minutes - 1)))
+    }
+
+    #[inline]
+    fn step_of(&self, minute: u32) -> Option<u32> {
+        let step = minute.checked_sub(self.start_minute)?.checked_div(self.step_minutes)?;
+        (step < self.steps).then_some(step)
+    }
+
     /// The service to which a table is narrowed.
     pub fn service_in(&self, breakdown: Breakdown) -> Option<&str> {
         self.service.as_deref().filter(|_| breakdown != Breakdown::Calls)
@@ -124,14 +138,11 @@ impl Plan {
 
     /// Adds the plan's part of a table by minute to the sum of its steps.
     pub fn add_minutes(&self, sum: &mut Sum, breakdown: Breakdown, table: &Table, visibility: Visibility<'_>) {
-        let step_of = |minute: u32| {
-            let step = minute.checked_sub(self.start_minute)?.checked_div(self.step_minutes)?;
-            (step < self.steps).then_some(step)
-        };
         let resolution = sum.resolution;
-        self.add(sum, breakdown, table, visibility, step_of);
-        // Cells that lie in one step each lose nothing.
-        if self.is_at_whole(table.resolution_minutes()) {
+        self.add(sum, breakdown, table, visibility, |minute| self.step_of(minute));
+        let times = || table.cells.list.iter().map(|cell| cell.time);
+        let seen = times().min().zip(times().max());
+        if seen.is_none_or(|(first, last)| self.fits(table.resolution_minutes(), first..=last)) {
             sum.resolution = resolution;
         }
     }
@@ -149,11 +160,12 @@ impl Plan {
         visibility: Visibility<'_>,
         step_of: impl Fn(u32) -> Option<u32> + Copy,
     ) {
+        // The keys of a table share their services, and an address is cheaper to hash than six texts.
         let mut known = HashMap::new();
         let mut shown = |service: &Service| {
             let named = || Service::new(service.environment(), service.namespace(), service.name());
             known
-                .entry(service.clone())
+                .entry(std::sync::Arc::as_ptr(&service.0))
                 .or_insert_with(|| (visibility.shows)(service).then(named))
                 .clone()
         };
@@ -211,6 +223,8 @@ mod tests {
             ([420, 1_200, 60], 5, (5, 5, 3, true)),
             ([660, 87_060, 900], 1, (10, 20, 73, true)),
             ([3_700, 90_100, 86_400], 1, (60, 1_500, 1, true)),
+            ([30_000, 1_239_600, 21_600], 1, (360, 360, 57, true)),
+            ([30_000, 1_239_600, 14_400], 1, (480, 240, 85, true)),
         ] {
             let [start_unix_nanos, end_unix_nanos, step_nanos] = seconds.map(|seconds: u64| seconds * 1_000_000_000);
             let plan = Plan::everything().covering(

@@ -95,11 +95,22 @@ impl<'a> Series<'a> {
     }
 
     pub fn total(&self) -> Tally {
+        self.total_with(|_, _| {})
+    }
+
+    /// [`Series::total`], which in the same pass gives `each` the time and the weight of every cell.
+    pub fn total_with(&self, mut each: impl FnMut(u32, u64)) -> Tally {
         if let [only] = self.cells {
-            return Tally::unpack(&self.packed[only.packed.clone()]);
+            let tally = Tally::unpack(&self.packed[only.packed.clone()]);
+            each(only.time, tally.weight);
+            return tally;
         }
         let mut sum = Accumulator::new();
-        self.packed().for_each(|(_, packed)| sum.add_packed(packed));
+        for (time, packed) in self.packed() {
+            let before = sum.weight();
+            sum.add_packed(packed);
+            each(time, sum.weight() - before);
+        }
         sum.drain(Tally::clone)
     }
 
@@ -134,10 +145,16 @@ impl Table {
     }
 
     pub fn series(&self) -> impl Iterator<Item = Series<'_>> {
-        self.cells.list.chunk_by(|a, b| a.key == b.key).map(|cells| Series {
-            key: &self.keys[cells[0].key as usize],
-            cells,
-            packed: &self.cells.packed,
+        let (mut rest, packed) = (self.cells.list.as_slice(), self.cells.packed.as_slice());
+        std::iter::from_fn(move || {
+            // Galloping, so that a series that the caller skips costs the logarithm of its cells.
+            let (number, mut bound) = (rest.first()?.key, 1);
+            while rest.get(bound).is_some_and(|cell| cell.key == number) {
+                bound *= 2;
+            }
+            let length = rest[..bound.min(rest.len())].partition_point(|cell| cell.key == number);
+            let (key, cells) = (&self.keys[number as usize], rest.split_off(..length)?);
+            Some(Series { key, cells, packed })
         })
     }
 

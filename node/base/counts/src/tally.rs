@@ -193,6 +193,10 @@ impl Accumulator {
         add_to_bucket(&mut self.weights, &mut self.used, bucket, weight);
     }
 
+    pub(crate) fn weight(&self) -> u64 {
+        self.tally.weight
+    }
+
     pub(crate) fn add_packed(&mut self, packed: &[u8]) {
         self.tally.add_packed(packed, |bucket, weight| {
             add_to_bucket(&mut self.weights, &mut self.used, bucket, weight)

@@ -44,6 +44,7 @@ impl JobRunner for RuleJobs<'_> {
             | JobSpec::Settle { .. }
             | JobSpec::Index { .. }
             | JobSpec::IndexWords { .. }
+            | JobSpec::RollUp { .. }
             | JobSpec::Delete { .. } => Box::pin(async { Err(JobFailure::unexpected()) }),
         }
     }

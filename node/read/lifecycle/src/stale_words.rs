@@ -1,15 +1,15 @@
-//! Removes the words of erased spans from word indexes.
+//! Removes the words of erased spans from word indexes, and their names from rollups.
 //!
 //! The catalog does not say why a block has left it. So once no block holds an erased trace, every index with a block that had
 //! gone by then is *tainted*: it is rewritten, and the erasure waits for its deletion. That includes indexes that jobs were still
-//! writing, and those that have been replaced since.
+//! writing, and those that have been replaced since. A tainted rollup is dropped.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use catalog::{CatalogView, ObjectId};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use model::TenantId;
+use model::{BlockId, TenantId};
 use shard::jobs::JobRunner;
 use shard::store::Store;
 
@@ -48,18 +48,38 @@ impl StaleWords {
         // A job names its index before it reads the catalog. The margin is for clocks.
         let named_millis_max = (self.since_unix_nanos + HOUR_NANOS / 4) / 1_000_000;
         let replaced = view.pending().map(|pending| &*pending.object);
-        let objects = view.word_indexes_of(tenant).map(|index| &index.object).chain(replaced);
+        let objects = view.indexes_of(tenant).map(|index| &index.object).chain(replaced);
         let objects = Vec::from_iter(objects.filter(|object| {
             object.id.0.unix_millis() <= named_millis_max
                 && !self.verdicts.contains_key(&object.id)
-                && *object.path == Store::word_index_key(tenant, object.id.0)
+                && [Store::word_index_key, Store::rollup_key]
+                    .iter()
+                    .any(|key| *object.path == key(tenant, object.id.0))
         }));
         for object in objects {
-            let is_tainted = match host.background_context().blocks.open_word_index(tenant, object).await {
+            let blocks = host.background_context().blocks;
+            let had_gone =
+                |id: BlockId, created: u64| created <= self.since_unix_nanos && self.clean.block(id).is_none();
+            let verdict = if object.path.starts_with(catalog::ROLLUP_PREFIX) {
+                let read = blocks.rollup_directory(tenant, object).await;
+                read.map(|rollup| {
+                    rollup
+                        .blocks
+                        .iter()
+                        .any(|block| had_gone(block.id, block.created_unix_nanos))
+                })
+            } else {
+                let read = blocks.open_word_index(tenant, object).await;
+                read.map(|index| {
+                    index
+                        .blocks()
+                        .iter()
+                        .any(|block| had_gone(block.id, block.created_unix_nanos))
+                })
+            };
+            let is_tainted = match verdict {
                 Err(error) if error.damaged_object().is_some() => true,
-                opened => opened?.blocks().iter().any(|block| {
-                    block.created_unix_nanos <= self.since_unix_nanos && self.clean.block(block.id).is_none()
-                }),
+                verdict => verdict?,
             };
             self.verdicts.insert(object.id, is_tainted);
         }
@@ -69,7 +89,15 @@ impl StaleWords {
                 .iter()
                 .filter_map(|(id, is_tainted)| is_tainted.then_some(*id)),
         );
-        let listed = tainted.iter().filter(|id| !view.is_pending(**id));
+        let rollups = Vec::from_iter(
+            view.rollups_of(tenant)
+                .map(|rollup| rollup.object.id)
+                .filter(|id| tainted.contains(id)),
+        );
+        shard::rollups::discard(host.catalog(), tenant, rollups.clone()).await?;
+        let listed = tainted
+            .iter()
+            .filter(|id| !view.is_pending(**id) && !rollups.contains(id));
         let rewrites = Vec::from_iter(listed.map(|id| shard::word_index::rewrite(host.catalog(), runner, tenant, *id)));
         stream::iter(rewrites)
             .buffer_unordered(REWRITES_IN_FLIGHT)

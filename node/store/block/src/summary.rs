@@ -1,4 +1,4 @@
-//! A block's summary (rollup): its spans counted by [`Group`] and time, with histograms and sums of their durations.
+//! A block's summary: its spans counted by [`Group`] and time, with histograms and sums of their durations.
 //!
 //! A block has two: one by five minutes, and one by the hour that also has span names. Names multiply the cells about as
 //! much as hours divide them.
@@ -13,6 +13,7 @@
 mod counting;
 pub mod model_usage;
 mod request_counting;
+pub mod rollup;
 mod stored;
 mod stored_counts;
 pub mod totals;
@@ -37,11 +38,11 @@ use crate::rows::RowsView;
 use crate::section::service_name;
 
 /// Maximum services that one summary lists by name; those with the most spans are chosen.
-pub const SERVICES_MAX: usize = 1_000;
+pub const SERVICES_MAX: usize = 5_000;
 /// Maximum pairs of service and span name that one summary lists, chosen in the same way.
 pub const OPERATIONS_MAX: usize = 50_000;
 /// Maximum pairs of service and [`Group::deployment`], chosen in the same way.
-const DEPLOYMENTS_MAX: usize = 10_000;
+const DEPLOYMENTS_MAX: usize = 25_000;
 /// Longer span names are not listed.
 const NAME_BYTES_MAX: usize = 256;
 /// Maximum sampling weights that one summary tells apart, chosen like services.

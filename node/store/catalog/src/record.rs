@@ -184,7 +184,7 @@ pub struct TraceIndexRecord {
     pub object: ObjectRecord,
     /// The number of blocks that the index was built from.
     pub blocks: u32,
-    /// The number of (trace, row group) pairs in the index.
+    /// The number of (trace, row group) pairs in the index. A rollup has its period here.
     pub entries: u64,
     /// A range that includes the [`TenantId::placement_hash`] of all its traces. Needs feature level 2.
     pub hashes: Option<(u64, u64)>,
@@ -192,11 +192,18 @@ pub struct TraceIndexRecord {
 
 /// The start of a word index's key. Nodes of version 0.2 keep a key, but drop a field that they do not know.
 pub const WORD_INDEX_PREFIX: &str = "traces/words=";
+/// The start of a rollup's key.
+pub const ROLLUP_PREFIX: &str = "traces/rollups=";
 
 impl TraceIndexRecord {
     /// Whether the object is a word index, which has no trace ids.
     pub fn has_words(&self) -> bool {
         self.object.path.starts_with(WORD_INDEX_PREFIX)
+    }
+
+    /// Whether the object is a rollup of summaries, which has no trace ids either.
+    pub fn is_rollup(&self) -> bool {
+        self.object.path.starts_with(ROLLUP_PREFIX)
     }
 
     /// Whether the index may list a trace with this placement hash.

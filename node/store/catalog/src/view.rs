@@ -136,7 +136,8 @@ impl CatalogView {
         &'a self,
         tenant: &TenantId,
     ) -> impl Iterator<Item = &'a Arc<TraceIndexRecord>> + use<'a> {
-        self.indexes_of(tenant).filter(|index| !index.has_words())
+        self.indexes_of(tenant)
+            .filter(|index| !index.has_words() && !index.is_rollup())
     }
 
     /// The word indexes of a tenant, oldest id first.
@@ -147,7 +148,12 @@ impl CatalogView {
         self.indexes_of(tenant).filter(|index| index.has_words())
     }
 
-    /// The indexes of both kinds.
+    /// The rollups of a tenant, oldest id first.
+    pub fn rollups_of<'a>(&'a self, tenant: &TenantId) -> impl Iterator<Item = &'a Arc<TraceIndexRecord>> + use<'a> {
+        self.indexes_of(tenant).filter(|index| index.is_rollup())
+    }
+
+    /// The indexes of all kinds.
     pub fn indexes_of<'a>(&'a self, tenant: &TenantId) -> impl Iterator<Item = &'a Arc<TraceIndexRecord>> + use<'a> {
         let blocks = self.tenants.get(tenant);
         blocks.into_iter().flat_map(|blocks| blocks.indexes.values())

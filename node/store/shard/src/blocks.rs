@@ -10,7 +10,6 @@ use std::path::Path as FilePath;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use block::summary::{Detail, Grain, StoredCounts, StoredSummary};
 use block::trace_index::{Place, TraceIndex};
 use block::word_index::WordIndex;
 use block::{Block, BlockIndex, RangeReader, SectionLocation, SectionSummary, TraceFilter};
@@ -22,6 +21,7 @@ use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
 use crate::error::{Error, Result};
+use crate::rollups::RollupCache;
 use crate::spool::{SpoolReader, SpooledBlock};
 use crate::store::Store;
 
@@ -150,6 +150,7 @@ pub struct Blocks {
     word_indexes: Cache<ObjectId, Arc<WordIndex>, IndexByBytes>,
     /// If this node leads the ring, it replaces these indexes.
     pub(crate) damaged_word_indexes: Mutex<HashSet<ObjectId>>,
+    pub(crate) rollups: RollupCache,
     /// Trace-id filters of blocks that are not open.
     trace_filters: Cache<BlockId, Arc<TraceFilter>, FilterByBytes>,
     damaged_filters: AtomicU64,
@@ -173,6 +174,8 @@ impl Blocks {
             // About 1 MB per billion spans.
             word_indexes: unsharded((cache_bytes / 8).max(1 << 20), IndexByBytes),
             damaged_word_indexes: Mutex::default(),
+            // 64 bytes per block.
+            rollups: RollupCache::new((cache_bytes / 32).max(1 << 20)),
             // 4 bytes per trace. Flushes are compared with up to two hours of their shard: 144 MB at 50,000 spans a second.
             trace_filters: unsharded((cache_bytes / 8 * 3).max(1 << 20), FilterByBytes),
             damaged_filters: AtomicU64::new(0),
@@ -240,29 +243,6 @@ impl Blocks {
         let mut parts = self.reader.read(&path, std::slice::from_ref(&range)).await?;
         let bytes = parts.pop().unwrap_or_default();
         Ok((path, bytes))
-    }
-
-    /// Fetches a block's summary without opening the block. `None` if the block has no summary.
-    pub async fn summary(
-        &self,
-        view: &CatalogView,
-        record: &BlockRecord,
-        grain: Grain,
-        detail: Detail,
-    ) -> Result<Option<StoredSummary>> {
-        let path: Arc<str> = self.path_of(view, record)?.as_ref().into();
-        Ok(StoredSummary::read(&self.reader, &path, record.index.offset, grain, detail).await?)
-    }
-
-    /// Fetches the counts of requests and calls that `plan` needs, without opening the block. `None`: it has none.
-    pub async fn counts(
-        &self,
-        view: &CatalogView,
-        record: &BlockRecord,
-        plan: &counts::Plan,
-    ) -> Result<Option<StoredCounts>> {
-        let path: Arc<str> = self.path_of(view, record)?.as_ref().into();
-        Ok(StoredCounts::read(&self.reader, &path, record.index.offset, &record.tenant, plan).await?)
     }
 
     pub(crate) fn path_of(&self, view: &CatalogView, record: &BlockRecord) -> Result<object_store::path::Path> {
@@ -378,6 +358,7 @@ impl Blocks {
         let is_listed = |id: &ObjectId| view.knows_object(*id) && !view.is_pending(*id);
         self.indexes.retain(|id, _| is_listed(id));
         self.word_indexes.retain(|id, _| is_listed(id));
+        self.rollups.retain(is_listed);
         self.damaged_word_indexes.lock().retain(is_listed);
     }
 
@@ -393,7 +374,7 @@ impl Blocks {
 
 /// A cache with one shard. By default it has four for each core, and never admits a filter that is larger than one of
 /// them, so that every flush would read the filters of full blocks again.
-fn unsharded<K: Eq + std::hash::Hash, V: Clone, W: Weighter<K, V> + Clone>(bytes: u64, weighter: W) -> Cache<K, V, W> {
+pub(crate) fn unsharded<K: Eq + std::hash::Hash, V: Clone, W: Weighter<K, V> + Clone>(bytes: u64, weighter: W) -> Cache<K, V, W> {
     let mut options = quick_cache::OptionsBuilder::new();
     let options = options.shards(1).estimated_items_capacity(4096).weight_capacity(bytes);
     let options = options.build().expect("both capacities are set");

@@ -13,7 +13,7 @@
 //!   after [`LEASE`] without the other.
 //! - A node runs at most `compaction.jobs_max` jobs, whichever leaders granted them.
 //!
-//! Out of scope: choosing the jobs ([`crate::compaction`], [`crate::trace_index`], `lifecycle`), the network (`server`).
+//! Out of scope: choosing the jobs ([`crate::compaction`], [`crate::trace_index`], `lifecycle`), the network (`datastore`).
 
 mod encoding;
 mod scheduler;
@@ -57,6 +57,13 @@ pub enum JobSpec {
         tenant: TenantId,
         old: Vec<ObjectId>,
         blocks: Vec<BlockId>,
+    },
+    /// Add up the summaries of `blocks`, of one period of `hours`, in place of the rollups `old`. Nodes of version 0.2 refuse it.
+    RollUp {
+        tenant: TenantId,
+        old: Vec<ObjectId>,
+        blocks: Vec<BlockId>,
+        hours: u32,
     },
     /// Rewrite a block with the traces that a query of `keep` matches, and a sample of the others.
     Thin {

@@ -31,6 +31,7 @@ pub mod range_cache;
 pub mod rebuild;
 pub mod restore;
 pub mod retention;
+pub mod rollups;
 mod scratch;
 pub mod shard_state;
 pub mod span_counter;

@@ -165,6 +165,8 @@ pub(super) fn start(
     background.spawn(|stop| replacing.clone().run(Arc::clone(&jobs.compactor), stop));
     let words = shard::word_index::WordIndexer::new(jobs.indexer.clone());
     background.spawn(|stop| indexing.clone().run(words, stop));
+    let rollups = shard::rollups::RollupPlanner::new(jobs.indexer.clone());
+    background.spawn(|stop| indexing.clone().run(rollups, stop));
     background.spawn(|stop| indexing.run(jobs.indexer.clone(), stop));
     background.spawn(|stop| replacing.run(RewritePlanner(jobs), stop));
     let evict_every = settings.retention.interval.duration();

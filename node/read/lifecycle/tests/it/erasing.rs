@@ -337,3 +337,18 @@ async fn erasure_removes_words_from_indexes_also_from_one_that_is_committed_late
         1
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn erasure_drops_the_rollups_with_erased_names() {
+    let mut node = node_with_leak().await;
+    let fixture = &node.host.fixture;
+    fixture.roll_up(24).await;
+    let (_, holding) = objects_holding(&fixture.flusher.store, &[SECRET.as_bytes()])
+        .await
+        .unwrap();
+    assert!(holding.iter().any(|key| key.starts_with(catalog::ROLLUP_PREFIX)));
+    node.flush(&harmless(30..40)).await;
+    node.configure(ERASE);
+    node.run_until(HOUR).await;
+    run_until_erased(&mut node).await;
+}

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! parts       before the summary's own; each is a table (`counts::Table::encode`), compressed with zstd
-//! directory   tenant, is lossy:u8; per part: breakdown:u8, minutes:u8, partitions:u8, stored, plain, crc:u32
+//! directory   tenant, is lossy:u8; per part: breakdown:u8, minutes, partitions:u8, stored, plain, crc:u32
 //!             length:u32 crc:u32 "VCN1"
 //! ```
 //! The directory is a skippable zstd frame that ends the summary's last part. Earlier versions pass over it, and one read of the
@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use counts::{Breakdown, Counts, HOUR_MINUTES, Key, Plan, Table};
+use counts::{Breakdown, Counts, DAY_MINUTES, HOUR_MINUTES, Plan, Table};
 use model::proto::{write_sized, write_varint};
 use model::{ByteReader, TenantId};
 
@@ -24,7 +24,7 @@ use crate::page::crc32;
 use crate::range::{RangeReader, read_checked};
 
 const MAGIC: [u8; 4] = *b"VCN1";
-const SKIPPABLE_FRAME: u32 = 0x184d_2a50;
+pub(super) const SKIPPABLE_FRAME: u32 = 0x184d_2a50;
 /// Enough for the summary's tail and a directory of all parts.
 const FIRST_READ_BYTES: u64 = 2 << 10;
 /// A table with fewer cells is one part.
@@ -48,33 +48,43 @@ pub(super) fn encode(counts: Counts, tenant: &TenantId) -> Result<(Vec<u8>, Vec<
     directory.push(counts.is_lossy.into());
     for (breakdown, table) in Breakdown::ALL.into_iter().zip(counts.tables) {
         let is_large = table.cell_count() >= DIVIDED_CELLS_MIN;
+        let is_of_day = table.resolution_minutes() > HOUR_MINUTES;
         let (coarser, partitions): (&[u32], u8) = match breakdown {
             _ if table.cell_count() == 0 => continue,
             _ if !is_large => (&[], 1),
+            Breakdown::Services if is_of_day => (&[6 * HOUR_MINUTES, DAY_MINUTES], PARTITIONS),
+            Breakdown::Calls if is_of_day => (&[DAY_MINUTES], 1),
             Breakdown::Services => (&[10, HOUR_MINUTES], 1),
             Breakdown::Operations | Breakdown::Pods => (&[HOUR_MINUTES], PARTITIONS),
             Breakdown::Calls => (&[HOUR_MINUTES], 1),
         };
-        let mut grains = vec![(1, table)];
+        let mut grains = vec![(1_u32, table)];
         for minutes in coarser {
             let finer = &grains[grains.len() - 1].1;
-            let cells_max = finer.cell_count() / COARSER_DIVISOR;
-            let coarse = (finer.keys().len() <= cells_max).then(|| finer.coarsened(*minutes));
+            // The rollup of a day is tiny beside its blocks, so a smaller gain is worth its bytes.
+            let cells_max = finer.cell_count() * if is_of_day { 2 } else { 1 } / COARSER_DIVISOR;
+            let coarse = (finer.keys().len() <= cells_max && finer.resolution_minutes() < *minutes)
+                .then(|| finer.coarsened(*minutes));
             grains.extend(
                 coarse
                     .filter(|coarse| coarse.cell_count() <= cells_max)
-                    .map(|coarse| (*minutes as u8, coarse)),
+                    .map(|coarse| (*minutes, coarse)),
             );
         }
         for (minutes, table) in grains {
+            let of_keys = Vec::from_iter(
+                table
+                    .keys()
+                    .iter()
+                    .map(|key| partition_of(key.service.name(), partitions)),
+            );
             for partition in 0..usize::from(partitions) {
                 plain.clear();
-                table.encode(
-                    |key: &Key| partition_of(key.service.name(), partitions) == partition,
-                    &mut plain,
-                );
+                table.encode(|number| of_keys[number] == partition, &mut plain);
                 let stored = compressor.compress(&plain)?;
-                directory.extend([breakdown as u8, minutes, partitions]);
+                directory.push(breakdown as u8);
+                write_varint(&mut directory, u64::from(minutes));
+                directory.push(partitions);
                 write_varint(&mut directory, stored.len() as u64);
                 write_varint(&mut directory, plain.len() as u64);
                 directory.extend(crc32(&stored).to_le_bytes());
@@ -94,7 +104,7 @@ pub(super) fn encode(counts: Counts, tenant: &TenantId) -> Result<(Vec<u8>, Vec<
 #[derive(Debug)]
 struct Part {
     breakdown: u8,
-    minutes: u8,
+    minutes: u32,
     partitions: u8,
     range: Range<u64>,
     plain: u32,
@@ -105,7 +115,8 @@ struct Part {
 fn read_directory(bytes: &[u8], mut end: u64) -> Option<(&[u8], bool, Vec<Part>)> {
     let (mut from, mut parts) = (ByteReader::new(bytes), Vec::new());
     let (tenant, is_lossy) = (from.bytes()?, from.u8()? != 0);
-    while let Some([breakdown, minutes, partitions]) = from.array() {
+    while let Some(breakdown) = from.u8() {
+        let (minutes, partitions) = (from.varint32()?, from.u8()?);
         let [stored, plain] = [(); 2].map(|()| from.varint32().filter(|bytes| *bytes <= PART_BYTES_MAX));
         parts.push(Part {
             breakdown,
@@ -126,7 +137,7 @@ fn read_directory(bytes: &[u8], mut end: u64) -> Option<(&[u8], bool, Vec<Part>)
 /// The neighbouring parts that a plan needs of one table: those of the coarsest grain that fits its steps.
 fn choose<'a>(parts: &'a [Part], breakdown: Breakdown, plan: &Plan) -> &'a [Part] {
     let mut grains = parts.chunk_by(|a, b| (a.breakdown, a.minutes) == (b.breakdown, b.minutes));
-    let fits = |grain: &&[Part]| grain[0].breakdown == breakdown as u8 && plan.is_at_whole(grain[0].minutes.into());
+    let fits = |grain: &&[Part]| grain[0].breakdown == breakdown as u8 && plan.is_at_whole(grain[0].minutes);
     let grain = grains.rfind(fits).unwrap_or_default();
     let own = plan
         .service_in(breakdown)

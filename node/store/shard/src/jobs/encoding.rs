@@ -73,6 +73,12 @@ impl LeaseRequest {
                 old: message.ids(5)?.into_iter().map(ObjectId).collect(),
                 blocks: message.ids(6)?,
             },
+            10 => JobSpec::RollUp {
+                tenant: TenantId::new(&text(message.bytes(4)?)?)?,
+                old: message.ids(5)?.into_iter().map(ObjectId).collect(),
+                blocks: message.ids(6)?,
+                hours: u32::try_from(message.varint(7)?).map_err(|_| DecodeError::OutOfRange("hours"))?,
+            },
             _ => return Err(DecodeError::OutOfRange("kind")),
         };
         let revision = message.varint(3)?;
@@ -92,6 +98,18 @@ fn put_job(out: &mut Vec<u8>, job: &JobSpec) -> u64 {
             put_ids(out, 5, old.iter().map(|object| &object.0));
             put_ids(out, 6, blocks);
             if matches!(job, JobSpec::Index { .. }) { 3 } else { 9 }
+        }
+        JobSpec::RollUp {
+            tenant,
+            old,
+            blocks,
+            hours,
+        } => {
+            write_bytes(out, 4, tenant.as_str().as_bytes());
+            put_ids(out, 5, old.iter().map(|object| &object.0));
+            put_ids(out, 6, blocks);
+            write_varint_field(out, 7, u64::from(*hours));
+            10
         }
         JobSpec::Thin {
             block,

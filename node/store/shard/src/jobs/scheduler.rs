@@ -108,7 +108,11 @@ impl Scheduler {
         let inputs = match job {
             JobSpec::Merge { inputs } | JobSpec::Settle { inputs } => &inputs[..],
             JobSpec::Thin { block, .. } | JobSpec::Erase { block, .. } => std::slice::from_ref(block),
-            JobSpec::Index { .. } | JobSpec::IndexWords { .. } | JobSpec::Probe { .. } | JobSpec::Delete { .. } => &[],
+            JobSpec::Index { .. }
+            | JobSpec::IndexWords { .. }
+            | JobSpec::RollUp { .. }
+            | JobSpec::Probe { .. }
+            | JobSpec::Delete { .. } => &[],
         };
         let view = self.catalog.view();
         inputs.iter().filter_map(|id| Some(view.block(*id)?.bytes)).sum()

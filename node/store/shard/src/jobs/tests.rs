@@ -216,3 +216,16 @@ fn trace_ids_out_of_order_are_refused() {
     let (lease, revision) = (1, 1);
     assert!(LeaseRequest::decode(&LeaseRequest::Grant { lease, revision, job }.encode()).is_err());
 }
+
+#[test]
+fn the_job_of_a_rollup_round_trips() {
+    let job = JobSpec::RollUp {
+        tenant: TenantId::single(),
+        old: vec![ObjectId(BlockId(1))],
+        blocks: vec![BlockId(2), BlockId(3)],
+        hours: 24,
+    };
+    let (lease, revision) = (1, 1);
+    let grant = LeaseRequest::Grant { lease, revision, job };
+    assert_eq!(LeaseRequest::decode(&grant.encode()).unwrap(), grant);
+}
