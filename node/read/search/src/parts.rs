@@ -39,16 +39,11 @@ pub(crate) async fn may_be_apart(snapshot: &Snapshot, window: Option<TimeRange>,
         .collect();
     let is_related = |record: &&Arc<BlockRecord>| match window {
         None => snapshot.overlaps_ranges(record) && record.is_joined_with(&live),
-        Some(TimeRange {
-            start_unix_nanos: start,
-            end_unix_nanos: end,
-        }) => {
-            let (from, to) = (
-                start.saturating_sub(JOINED_WITHIN_NANOS),
-                end.saturating_add(JOINED_WITHIN_NANOS),
-            );
+        Some(window) => {
+            let (start, end) = (window.start_unix_nanos, window.end_unix_nanos);
+            let near = window.widened(JOINED_WITHIN_NANOS);
             record.overlaps(start, end)
-                || (record.overlaps(from, to)
+                || (record.overlaps(near.start_unix_nanos, near.end_unix_nanos)
                     && ((live.overlaps(start, end) && record.is_joined_with(&live))
                         || inside.iter().any(|other| other.may_share_traces(record))))
         }
@@ -75,11 +70,23 @@ pub(crate) fn with_parts<'a>(
             None => unknown.push(record),
         }
     }
-    let opening = futures::stream::iter(unknown).map(move |record| async move {
-        let opened = context.blocks.open(&snapshot.view, &record).await;
-        let has_parts = opened.ok()?.index().may_add_to_spans();
-        known.insert(record.id, has_parts);
-        has_parts.then_some(record.id)
+    let unknown = futures::stream::once(async move {
+        for block in context.blocks.listed_in_rollups(&snapshot.view, &unknown).await {
+            known.insert(block.id, block.has_parts);
+        }
+        futures::stream::iter(unknown)
     });
+    let opening = unknown
+        .flatten()
+        .boxed()
+        .map(move |record: Arc<BlockRecord>| async move {
+            if let Some(has_parts) = known.get(&record.id) {
+                return has_parts.then_some(record.id);
+            }
+            let opened = context.blocks.open(&snapshot.view, &record).await;
+            let has_parts = opened.ok()?.index().may_add_to_spans();
+            known.insert(record.id, has_parts);
+            has_parts.then_some(record.id)
+        });
     futures::stream::iter(found).chain(opening.buffered(CONCURRENT_OPENS).filter_map(std::future::ready))
 }

@@ -1,4 +1,4 @@
-//! Counts of requests and calls ([`counts`]): adds up the tables in the blocks' summaries, and scans the other spans.
+//! Counts of requests and calls ([`counts`]): adds up the tables of rollups and blocks, and scans the other spans.
 //!
 //! | a block that | is scanned while the query's allowance lasts, newest first; then it is |
 //! |---|---|
@@ -16,14 +16,14 @@ use block::TraceHash;
 use block::summary::{Detail, Grain, StoredCounts, StoredSummary};
 use catalog::BlockRecord;
 use comparison::scan::Stride;
-use counts::{Breakdown, Counts, Plan, Service, Sum, Table, Visibility};
+use counts::{Breakdown, Counts, Plan, Service};
 use futures::{StreamExt as _, TryStreamExt as _};
-use hashbrown::HashMap;
 use parking_lot::Mutex;
 use query::budget::Budget;
 use query::counting::{CountsPlan, window};
 use query::reason::{Code, Reason};
-use query::view::View;
+use shard::rollups::{Need, Source};
+use summaries::{CountSums, ServiceFilter};
 
 use crate::chunk::{TableChunk, corrupt};
 use crate::context::QueryContext;
@@ -33,7 +33,7 @@ use crate::scan_plan::SplitTraceHandling;
 use crate::snapshot::{Snapshot, rfc3339};
 use crate::stats::ScanStats;
 use crate::summary::ErasedServices;
-use crate::whole_traces::{self, Remote, Visitor};
+use crate::whole_traces::{Visitor, WholeTraces};
 
 /// The spans of blocks that a query scans in place of their tables; a view that can use no table has five times as many.
 const SCANNED_SPANS_MAX: u64 = 10_000_000;
@@ -42,8 +42,7 @@ const EXACT_MAX: (u64, usize) = (500_000, 32);
 /// Trace-id filters that one query reads to find hidden traces. The next query goes on where it has stopped.
 const FILTERS_MAX: usize = 64;
 const CONCURRENT_BLOCKS: usize = 128;
-/// A thread's larger sum moves into the total, so that a query's memory does not grow with the number of cores.
-const PART_BYTES_MAX: usize = 4 << 20;
+const CONCURRENT_ROLLUPS: usize = 48;
 
 /// Whether the blocks are few enough for [`Plan::exact`], and have all their spans.
 pub fn may_be_exact(stored: &[Arc<Snapshot>], plan: &Plan) -> bool {
@@ -53,120 +52,33 @@ pub fn may_be_exact(stored: &[Arc<Snapshot>], plan: &Plan) -> bool {
         && !records.iter().any(|record| record.extent.is_thinned)
 }
 
-/// The sums of one query.
-pub(crate) struct Sums {
-    query: CountsPlan,
-    view: Option<Arc<View>>,
-    erased: ErasedServices,
-    /// A thread takes one out while it adds to it.
-    parts: Mutex<Vec<[Sum; 4]>>,
-    total: Mutex<[Sum; 4]>,
-    is_shown: Mutex<HashMap<Service, bool>>,
+/// See [`summaries::quick_scan`].
+pub fn quick_scan(stored: &[Arc<Snapshot>], plan: &Plan) -> Option<std::ops::Range<u64>> {
+    let records = stored.iter().flat_map(|snapshot| snapshot.blocks_in(window(plan)));
+    summaries::quick_scan(records.map(Arc::as_ref), plan.unix_nanos())
 }
 
-impl Sums {
-    pub(crate) fn new(query: &CountsPlan, snapshot: &Snapshot, context: &QueryContext) -> Arc<Self> {
-        Arc::new(Self {
-            query: query.clone(),
-            view: context.view.clone().filter(|view| !view.has_all_spans()),
-            erased: ErasedServices::new(&snapshot.hidden_by),
-            parts: Mutex::default(),
-            total: Mutex::default(),
-            is_shown: Mutex::default(),
-        })
-    }
-
-    fn with(&self, breakdown: Breakdown, budget: &Budget, add: impl FnOnce(&mut Sum)) -> query::Result<()> {
-        let mut part = self.parts.lock().pop().unwrap_or_default();
-        let sum = &mut part[breakdown as usize];
-        charged(sum, budget, add)?;
-        if sum.heap_bytes() > PART_BYTES_MAX {
-            let (bytes, table) = (sum.heap_bytes(), std::mem::take(sum).finish());
-            let total = &mut self.total.lock()[breakdown as usize];
-            charged(total, budget, |total| total.add(&table))?;
-            budget.release(bytes);
-        }
-        self.parts.lock().push(part);
-        budget.check()
-    }
-
-    pub(crate) fn visitor(self: &Arc<Self>) -> Visitor {
-        let sums = Arc::clone(self);
-        Box::new(move |chunk, is_split, budget| {
-            let (counts, split) = query::counting::count(chunk, &sums.query, is_split, budget)?;
-            let visibility = Visibility {
-                shows: &|_| true,
-                lacks_spans: sums.view.is_some(),
-            };
-            for one in Breakdown::ALL {
-                sums.with(one, budget, |sum| {
-                    sums.query.plan.add_steps(sum, one, &counts[one], visibility)
-                })?;
-            }
-            Ok(split)
-        })
-    }
-
-    fn add_stored(&self, breakdown: Breakdown, table: &Table, budget: &Budget) -> query::Result<()> {
-        let shows_all = self.view.is_none() && self.erased.is_empty();
-        if !shows_all {
-            self.judge_services(table)?;
-        }
-        let shows = |service: &Service| shows_all || self.is_shown.lock().get(service) == Some(&true);
-        let visibility = Visibility {
-            shows: &shows,
-            lacks_spans: self.view.is_some(),
-        };
-        self.with(breakdown, budget, |sum| {
-            self.query.plan.add_minutes(sum, breakdown, table, visibility)
-        })
-    }
-
-    /// Evaluates the view for each new service with the engine that scans, on a span with that resource.
-    fn judge_services(&self, table: &Table) -> query::Result<()> {
-        let mut is_shown = self.is_shown.lock();
-        for service in table.keys().iter().flat_map(counts::Key::services) {
-            if is_shown.contains_key(service) {
-                continue;
-            }
-            let spans = service
-                .as_span()
-                .map_err(|error| corrupt("counts of a summary", error))?;
-            let grants = self
-                .view
-                .as_ref()
-                .map(|view| view.grants_by_row(&TableChunk::new(&spans), &Budget::default()));
-            let is_own = grants.transpose()?.is_none_or(|grants| grants[0] != 0);
-            is_shown.insert(
-                service.clone(),
-                is_own && !self.erased.contains(service.name().as_bytes()),
-            );
-        }
-        Ok(())
-    }
-
-    /// Only the result stays charged to the budget.
-    pub(crate) fn finish(&self, budget: &Budget) -> query::Result<Counts> {
-        let mut counts = Counts::default();
-        let total = std::mem::take(&mut *self.total.lock());
-        for part in std::mem::take(&mut *self.parts.lock()).into_iter().chain([total]) {
-            budget.release(part.iter().map(Sum::heap_bytes).sum());
-            counts
-                .tables
-                .iter_mut()
-                .zip(part)
-                .for_each(|(table, sum)| table.add(sum.finish()));
-        }
-        budget.hold(counts.tables.iter().map(Table::heap_bytes).sum())?;
-        Ok(counts)
-    }
-}
-
-fn charged(sum: &mut Sum, budget: &Budget, add: impl FnOnce(&mut Sum)) -> query::Result<()> {
-    let before = sum.heap_bytes();
-    add(sum);
-    budget.release(before.saturating_sub(sum.heap_bytes()));
-    budget.hold(sum.heap_bytes().saturating_sub(before))
+/// The sums of one query, and the visitor that adds chunks to them.
+pub(crate) fn sums(query: &CountsPlan, snapshot: &Snapshot, context: &QueryContext) -> (Arc<CountSums>, Visitor) {
+    let view = context.view.clone().filter(|view| !view.has_all_spans());
+    let (erased, has_view) = (ErasedServices::new(&snapshot.hidden_by), view.is_some());
+    let is_filtered = has_view || !erased.is_empty();
+    // The engine that scans evaluates the view, on a span with the service's resource.
+    let filter: ServiceFilter = Box::new(move |service: &Service| {
+        let spans = service.as_span().map_err(|error| corrupt("counts", error))?;
+        let grants = view
+            .as_ref()
+            .map(|view| view.grants_by_row(&TableChunk::new(&spans), &Budget::default()));
+        Ok(grants.transpose()?.is_none_or(|grants| grants[0] != 0) && !erased.contains(service.name().as_bytes()))
+    });
+    let filter = is_filtered.then_some(filter);
+    let sums = Arc::new(CountSums::new(query.plan.clone(), filter, has_view));
+    let (into, query) = (Arc::clone(&sums), query.clone());
+    let visitor: Visitor = Box::new(move |chunk, is_split, budget| {
+        let (counts, split) = query::counting::count(chunk, &query, is_split, budget)?;
+        into.add_scanned(&counts, budget).map(|()| split)
+    });
+    (sums, visitor)
 }
 
 /// The reason why a block's tables do not give the counts of a scan.
@@ -176,6 +88,8 @@ enum Unfit {
     Absent,
     View,
 }
+
+type UnfitBlock = (Arc<BlockRecord>, Unfit);
 
 enum Stored {
     Tables { counts: StoredCounts, shows_names: bool },
@@ -190,10 +104,11 @@ pub async fn answer(
     query: &CountsPlan,
     context: &QueryContext,
 ) -> Result<(Counts, ScanStats)> {
-    let (sums, plan) = (Sums::new(query, snapshot, context), &query.plan);
+    let ((sums, visitor), plan) = (sums(query, snapshot, context), &query.plan);
     let reading = Reading {
         snapshot,
         context,
+        plan,
         sums: &sums,
         stats: Mutex::default(),
     };
@@ -208,31 +123,10 @@ pub async fn answer(
         }
     };
     let (remote_plan, into) = (RemotePlan::Counts(query.clone()), Arc::clone(&sums));
-    let remote = Remote {
-        plan: Box::new(move || remote_plan.clone()),
-        merge: Arc::new(move |found: &[u8], budget: &Budget| {
-            let Ok(found) = query::codec::decode::<Counts>(found) else {
-                return Ok(false);
-            };
-            Breakdown::ALL
-                .into_iter()
-                .try_for_each(|one| into.with(one, budget, |sum| sum.add(&found[one])))?;
-            Ok(true)
-        }),
-    };
+    let merge = move |found: Counts, budget: &Budget| into.merge(&found, budget);
+    let scan = WholeTraces::new(window(plan), visitor).with_remote(move || remote_plan.clone(), merge);
     let (mut stats, join) = (reading.stats.into_inner(), SplitTraceHandling::Join);
-    stats.add(
-        whole_traces::scan_with(
-            &scanned,
-            window(plan),
-            join,
-            Stride::NONE,
-            context,
-            sums.visitor(),
-            Some(remote),
-        )
-        .await?,
-    );
+    stats.add(scan.run(&scanned, join, Stride::NONE, context).await?);
     Ok((
         context
             .compute(&snapshot.tenant, move |budget| sums.finish(budget))
@@ -244,69 +138,58 @@ pub async fn answer(
 struct Reading<'a> {
     snapshot: &'a Snapshot,
     context: &'a QueryContext,
-    sums: &'a Arc<Sums>,
+    plan: &'a Plan,
+    sums: &'a Arc<CountSums>,
     stats: Mutex<ScanStats>,
 }
 
 impl Reading<'_> {
     /// Adds the tables of the blocks, and returns the blocks that are to be scanned instead.
     async fn add_blocks(&self) -> Result<Vec<Arc<BlockRecord>>> {
-        let mut records = Vec::from_iter(self.snapshot.blocks_in(window(&self.sums.query.plan)).cloned());
+        let mut records = Vec::from_iter(self.snapshot.blocks_in(window(self.plan)).cloned());
         records.sort_by_key(|record| Reverse(record.max_unix_nanos));
-        let (mut unfit, mut allowance) = (vec![Some(Unfit::View); records.len()], 5 * SCANNED_SPANS_MAX);
-        if self
-            .context
-            .view
-            .as_ref()
-            .is_none_or(|view| view.can_judge_counts(&self.sums.query.plan.breakdowns))
-        {
-            let with_hidden = records.iter().zip(self.may_hold_hidden(&records).await);
-            let adding = Vec::from_iter(with_hidden.map(|(record, may_hold)| async move {
-                if may_hold {
-                    Ok(Some(Unfit::Hidden))
-                } else {
-                    Box::pin(self.add_tables(record, true)).await
-                }
-            }));
-            unfit = futures::stream::iter(adding)
-                .buffered(CONCURRENT_BLOCKS)
-                .try_collect()
-                .await?;
-            allowance = SCANNED_SPANS_MAX;
+        let (mut unfit, mut allowance, view) = (Vec::new(), SCANNED_SPANS_MAX, self.context.view.as_ref());
+        if view.is_none_or(|view| view.can_judge_counts(&self.plan.breakdowns)) {
+            let mut may_hold = self.may_hold_hidden(&records).await.into_iter();
+            let hidden = Vec::from_iter(records.extract_if(.., |_| may_hold.next() == Some(true)));
+            unfit = Box::pin(self.add_tables(&records, true)).await?;
+            unfit.extend(hidden.into_iter().map(|record| (record, Unfit::Hidden)));
+            unfit.sort_by_key(|(record, _)| Reverse(record.max_unix_nanos));
+        } else {
+            unfit.extend(records.into_iter().map(|record| (record, Unfit::View)));
+            allowance *= 5;
         }
-        let (mut scanned, mut adding, mut latest) = (Vec::new(), Vec::new(), BTreeMap::new());
-        for (record, unfit) in records.iter().zip(unfit) {
-            match unfit {
-                None => {}
-                Some(_) if allowance > 0 && !record.extent.is_thinned => {
-                    allowance = allowance.saturating_sub(record.spans);
-                    scanned.push(Arc::clone(record));
-                }
-                Some(unfit) => {
-                    latest.entry(unfit).or_insert(record.max_unix_nanos);
-                    adding.push(self.add_unfit(record, unfit));
-                }
+        let (mut scanned, mut left) = (Vec::new(), BTreeMap::<Unfit, Vec<_>>::new());
+        for (record, unfit) in unfit {
+            if allowance > 0 && !record.extent.is_thinned {
+                allowance = allowance.saturating_sub(record.spans);
+                scanned.push(record);
+            } else {
+                left.entry(unfit).or_default().push(record);
             }
         }
-        futures::stream::iter(adding)
-            .buffer_unordered(CONCURRENT_BLOCKS)
-            .try_collect::<()>()
-            .await?;
-        self.stats
-            .lock()
-            .missing
-            .extend(latest.into_iter().map(|(unfit, until)| {
-                let reason = match unfit {
-                    Unfit::Hidden => "traces that are being erased are counted, and some names are not shown",
-                    Unfit::Absent => {
-                        "some blocks have an older summary, which counts requests only by service and status"
+        while let Some((unfit, records)) = left.pop_first() {
+            let reason = match unfit {
+                Unfit::Hidden => {
+                    for (record, unfit) in Box::pin(self.add_tables(&records, false)).await? {
+                        left.entry(unfit).or_default().push(record);
                     }
-                    Unfit::View => {
-                        "spans are not counted: the view selects or hides an attribute that summaries cannot tell apart"
-                    }
-                };
-                Code::Summarised.because(format!("before {} {reason}", rfc3339(until)))
-            }));
+                    "traces that are being erased are counted, and some names are not shown"
+                }
+                Unfit::Absent => {
+                    let adding = Vec::from_iter(records.iter().map(|record| Box::pin(self.add_former(record))));
+                    let adding = futures::stream::iter(adding).buffer_unordered(CONCURRENT_BLOCKS);
+                    adding.try_collect::<()>().await?;
+                    "some blocks have an older summary, which counts requests only by service and status"
+                }
+                Unfit::View => {
+                    "spans are not counted: the view selects or hides an attribute that summaries cannot tell apart"
+                }
+            };
+            let until = rfc3339(records.iter().map(|record| record.max_unix_nanos).fold(0, u64::max));
+            let reason = Code::Summarised.because(format!("before {until} {reason}"));
+            self.stats.lock().missing.push(reason);
+        }
         Ok(scanned)
     }
 
@@ -336,37 +219,48 @@ impl Reading<'_> {
             .collect()
     }
 
-    async fn add_tables(&self, record: &BlockRecord, shows_names: bool) -> Result<Option<Unfit>> {
-        match self
-            .context
-            .blocks
-            .counts(&self.snapshot.view, record, &self.sums.query.plan)
-            .await
-        {
+    /// Adds the tables of these blocks, from rollups as far as possible. Returns the blocks whose tables do not serve.
+    async fn add_tables(&self, records: &[Arc<BlockRecord>], shows_names: bool) -> Result<Vec<UnfitBlock>> {
+        let (plan, has_view, view) = (self.plan, self.sums.lacks_spans, &self.snapshot.view);
+        let need = Need::Counts { plan, has_view };
+        let (mut sources, mut unfit) = (self.context.blocks.cover(view, records, need).await, Vec::new());
+        while let Some(is_rollup) = sources.first().map(Source::is_rollup) {
+            let adding = Vec::from_iter(sources.iter().map(|one| Box::pin(self.add_source(one, shows_names))));
+            let at_once = if is_rollup {
+                CONCURRENT_ROLLUPS
+            } else {
+                CONCURRENT_BLOCKS
+            };
+            let outcomes: Vec<_> = futures::stream::iter(adding).buffered(at_once).try_collect().await?;
+            for (source, outcome) in std::mem::take(&mut sources).into_iter().zip(outcomes) {
+                match outcome {
+                    Some(_) if source.is_rollup() => sources.extend(source.records.iter().map(Source::block)),
+                    _ => unfit.extend(source.records.into_iter().zip(outcome)),
+                }
+            }
+        }
+        Ok(unfit)
+    }
+
+    async fn add_source(&self, source: &Source, shows_names: bool) -> Result<Option<Unfit>> {
+        let record = &source.records[0];
+        match self.context.blocks.counts(&self.snapshot.view, source, self.plan).await {
             Ok(None) => return Ok(Some(Unfit::Absent)),
-            Ok(Some(counts)) if counts.is_lossy && self.sums.view.is_some() => return Ok(Some(Unfit::View)),
-            Ok(Some(counts)) => self.add(record, Stored::Tables { counts, shows_names }).await?,
-            Err(error) if error.kind() == shard::Kind::Corrupt => return Ok(Some(Unfit::Absent)),
+            Ok(Some(counts)) if counts.is_lossy && self.sums.lacks_spans => return Ok(Some(Unfit::View)),
+            Ok(Some(counts)) => self.add(source, Stored::Tables { counts, shows_names }).await?,
+            Err(error) if source.is_rollup() || error.kind() == shard::Kind::Corrupt => return Ok(Some(Unfit::Absent)),
             Err(error) => self.stats.lock().note_unavailable([unreadable(record, &error)]),
         }
         Ok(None)
     }
 
-    /// Adds as much as is known of a block that is not scanned.
-    async fn add_unfit(&self, record: &BlockRecord, unfit: Unfit) -> Result<()> {
-        let unfit = if unfit == Unfit::Hidden {
-            Box::pin(self.add_tables(record, false)).await?
-        } else {
-            Some(unfit)
-        };
-        let plan = &self.sums.query.plan;
-        if unfit == Some(Unfit::Absent) && self.sums.view.is_none() && plan.breakdowns.contains(&Breakdown::Services) {
-            let reading =
-                self.context
-                    .blocks
-                    .summary(&self.snapshot.view, record, Grain::FiveMinutes, Detail::Durations);
-            match Box::pin(reading).await {
-                Ok(Some(summary)) => self.add(record, Stored::Former(summary)).await?,
+    /// Adds as much as is known of a block without tables.
+    async fn add_former(&self, record: &Arc<BlockRecord>) -> Result<()> {
+        let (blocks, view, source) = (&self.context.blocks, &self.snapshot.view, &Source::block(record));
+        if !self.sums.lacks_spans && self.plan.breakdowns.contains(&Breakdown::Services) {
+            let reading = blocks.summary(view, source, Grain::FiveMinutes, Detail::Durations);
+            match reading.await {
+                Ok(Some(summary)) => self.add(source, Stored::Former(summary)).await?,
                 Ok(None) => {}
                 Err(error) => self.stats.lock().note_unavailable([unreadable(record, &error)]),
             }
@@ -374,7 +268,8 @@ impl Reading<'_> {
         Ok(())
     }
 
-    async fn add(&self, record: &BlockRecord, stored: Stored) -> Result<()> {
+    async fn add(&self, source: &Source, stored: Stored) -> Result<()> {
+        let (record, blocks) = (&source.records[0], source.records.len() as u32);
         let (bytes, reads) = match &stored {
             Stored::Tables { counts, .. } => (counts.stored_bytes(), counts.reads),
             Stored::Former(summary) => (summary.stored_bytes(), summary.reads),
@@ -409,44 +304,12 @@ impl Reading<'_> {
         self.stats.lock().add(ScanStats {
             bytes: bytes as u64,
             reads,
-            blocks: 1,
-            block_bytes: record.bytes,
-            blocks_summarised: 1,
+            blocks,
+            block_bytes: source.records.iter().map(|record| record.bytes).sum(),
+            blocks_summarised: blocks,
             missing,
             ..ScanStats::default()
         });
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use counts::{Key, Tally};
-
-    use super::*;
-
-    #[test]
-    fn eight_threads_do_not_hold_eight_large_sums() {
-        let table_of = |spans| {
-            let tally = Tally::of_many(spans, 5, false, model::weight::ONE);
-            Table::from_iter((0..180_000).map(|step| (Key::default(), step, tally.clone())))
-        };
-        let (plan, table, budget) = (Plan::everything(), table_of(1), Budget::default());
-        let sums = Sums {
-            query: CountsPlan { plan, filter: None },
-            view: None,
-            erased: ErasedServices::new(&[]),
-            parts: Mutex::new((0..8).map(|_| Default::default()).collect()),
-            total: Mutex::default(),
-            is_shown: Mutex::default(),
-        };
-        for _ in 0..8 {
-            sums.with(Breakdown::Pods, &budget, |sum| sum.add(&table)).unwrap();
-            sums.parts.lock().rotate_left(1);
-            assert!(budget.held() < 5 * table.heap_bytes() as u64);
-        }
-        let found = &sums.finish(&budget).unwrap()[Breakdown::Pods];
-        assert!(*found == table_of(8));
-        assert_eq!(budget.held(), found.heap_bytes() as u64);
     }
 }

@@ -1,7 +1,7 @@
 //! Metrics over long ranges: the summaries of blocks are added up, and only live spans are scanned.
 //!
 //! ```text
-//! blocks in the window ─► by the day of their latest span ─► sum of the day, cached ─┬► MetricsPartial
+//! blocks in the window ─► by day, from rollups and blocks ─► sum of the day, cached ─┬► MetricsPartial
 //! live and spooled spans ─► scan ────────────────────────────────────────────────────┘
 //! ```
 //! A cached sum lists its blocks. Newer blocks are added to it, and it is recomputed if one of its blocks was removed,
@@ -11,15 +11,13 @@
 //! together ([`scans_model_calls`]); every block that is not counted is
 //! reported.
 
-mod day_sum;
 mod erased_services;
-mod model_usage;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use block::summary::model_usage::Caveats;
-use block::summary::{Detail, OPERATIONS_MAX, SERVICES_MAX};
+use block::summary::{Detail, Grain, OPERATIONS_MAX, SERVICES_MAX};
 use catalog::{BlockRecord, SplitTraces};
 use futures::{StreamExt as _, TryStreamExt as _};
 use model::BlockId;
@@ -27,10 +25,12 @@ use query::metrics::partial::LegPartial;
 use query::metrics::summary::SummaryPipeline;
 use query::metrics::{Intervals, MetricsPartial, MetricsPlan};
 use query::reason::Code;
+use shard::rollups::{Need, Source};
+pub use summaries::DaySums;
+use summaries::{Binning, DayKey, DaySum, Decoder, Flaws};
 
-pub use self::day_sum::DaySums;
-use self::day_sum::{Binning, DayKey, DaySum};
 pub use self::erased_services::ErasedServices;
+use crate::chunk::TableChunk;
 use crate::context::QueryContext;
 use crate::error::{Result, unreadable};
 use crate::metrics_query::{MetricsAnswer, measure_live};
@@ -48,6 +48,8 @@ const WIDENED_CELLS_MIN: u64 = 240;
 /// Days summed concurrently, and summaries fetched concurrently per day: 64 reads in flight.
 const CONCURRENT_DAYS: usize = 4;
 const CONCURRENT_SUMMARIES: usize = 16;
+/// The histograms of a rollup take the memory of several blocks'.
+const CONCURRENT_HISTOGRAM_ROLLUPS: usize = 4;
 
 /// The plan with the intervals that [`answer`] would use; `None` if the snapshots' blocks are to be scanned.
 ///
@@ -130,17 +132,23 @@ pub async fn answer(
                 erased: &erased,
                 pipeline,
                 intervals: plan.intervals(),
-                refused: Caveats {
-                    // Of thinned blocks, the former counts are the best that is left.
-                    has_former_counts: pipeline.usage.is_some() && thinned_until(snapshots, &plan).is_none(),
-                    crosses_services: context.view.as_ref().is_some_and(|view| !view.has_all_spans()),
+                decoder: Decoder {
+                    tenant: snapshot.tenant.clone(),
+                    usage: pipeline.usage.clone(),
+                    hides_names: pipeline.needs_names && !snapshot.hidden.is_empty(),
+                    refused: Caveats {
+                        // Of thinned blocks, the former counts are the best that is left.
+                        has_former_counts: pipeline.usage.is_some() && thinned_until(snapshots, &plan).is_none(),
+                        crosses_services: context.view.as_ref().is_some_and(|view| !view.has_all_spans()),
+                    },
                 },
                 context,
                 cache,
             };
             let sum = summing.run().await?;
-            let is_incomplete = (sum.lacks_names && !plan.is_long_range())
-                || (sum.lacks_details && (!plan.is_long_range() || plan.may_estimate() || pipeline.needs_deployments));
+            let is_incomplete = (sum.flaws.lacks_names && !plan.is_long_range())
+                || (sum.flaws.lacks_details
+                    && (!plan.is_long_range() || plan.may_estimate() || pipeline.needs_deployments));
             // A scan for model calls skips the blocks without any, so it is affordable over long ranges too.
             let lacks_usage =
                 pipeline.usage.is_some() && sum.scan_is_better && thinned_until(snapshots, &plan).is_none();
@@ -193,8 +201,7 @@ struct Summing<'a> {
     erased: &'a ErasedServices,
     pipeline: &'a Arc<SummaryPipeline>,
     intervals: Intervals,
-    /// Model calls with one of these caveats count as absent from their summary.
-    refused: Caveats,
+    decoder: Decoder,
     context: &'a QueryContext,
     cache: &'a DaySums,
 }
@@ -207,10 +214,7 @@ struct PipelineSum {
     uncounted: u32,
     /// Whether a scan would find data that the summaries lack.
     scan_is_better: bool,
-    /// Whether spans are not counted because of [`DaySum::lacking`].
-    lacks_details: bool,
-    /// Whether spans are counted without the name that the query asks for.
-    lacks_names: bool,
+    flaws: Flaws,
 }
 
 /// The sum of a day, with the cost and the failures of reading its new blocks' summaries.
@@ -222,12 +226,19 @@ struct Day {
     failures: Vec<(Arc<BlockRecord>, shard::Error)>,
 }
 
+impl Day {
+    fn unsummed(&self) -> Vec<Arc<BlockRecord>> {
+        let is_new = |record: &&Arc<BlockRecord>| !self.sum.blocks.contains_key(&record.id);
+        self.records.iter().filter(is_new).cloned().collect()
+    }
+}
+
 impl Summing<'_> {
     async fn run(&self) -> Result<PipelineSum> {
         let mut by_day: BTreeMap<(u64, Binning), Vec<Arc<BlockRecord>>> = BTreeMap::new();
         for record in self.snapshot.blocks_in(self.intervals.window()) {
             let key = (
-                record.max_unix_nanos / (24 * HOUR_NANOS),
+                record.ages_from_unix_nanos() / (24 * HOUR_NANOS),
                 Binning::of(&self.intervals, record),
             );
             by_day.entry(key).or_default().push(Arc::clone(record));
@@ -244,7 +255,7 @@ impl Summing<'_> {
         let (sums, intervals): (Vec<_>, _) = (days.into_iter().map(|day| day.sum).collect(), self.intervals);
         let pipeline = Arc::clone(self.pipeline);
         let series = self.context.compute(&self.snapshot.tenant, move |budget| {
-            let legs = vec![day_sum::series(&sums, &pipeline, &intervals, budget)?];
+            let legs = vec![summaries::series(&sums, &pipeline, &intervals, budget)?];
             budget.release(sums.iter().map(|sum| sum.heap_bytes()).sum());
             let mut partial = MetricsPartial { legs };
             budget.hold(partial.held_bytes())?;
@@ -258,8 +269,6 @@ impl Summing<'_> {
     /// Reports every block and service that the sums lack.
     fn report(&self, days: &[Day]) -> PipelineSum {
         let mut total = PipelineSum::default();
-        let (mut blocks, mut absent, mut overflowing) = (0, Vec::new(), 0);
-        let (mut lacking, mut unnamed) = (Vec::new(), 0);
         for day in days {
             total.stats.add(day.stats.clone());
             for (record, error) in &day.failures {
@@ -267,60 +276,51 @@ impl Summing<'_> {
                 total.scan_is_better |= error.kind() == shard::Kind::Corrupt;
                 total.uncounted += 1;
             }
-            blocks += day.records.len();
-            for record in &day.records {
-                if day.sum.without_summary.contains(&record.id) {
-                    absent.push(record.max_unix_nanos);
-                }
-                lacking.extend(day.sum.lacking.contains(&record.id).then_some(record.max_unix_nanos));
-                unnamed += usize::from(day.sum.unnamed.contains(&record.id));
-                overflowing += usize::from(self.pipeline.needs_services && day.sum.overflowing.contains(&record.id));
+        }
+        let blocks: usize = days.iter().map(|day| day.records.len()).sum();
+        // Each note is completed by the number of blocks with its flaw, and the end of the latest.
+        let mut note = |has: fn(&Flaws) -> bool, text: &dyn Fn(String, jiff::Timestamp) -> String| {
+            let mut ends = Vec::new();
+            for Day { records, sum, .. } in days {
+                let flawed = records.iter().filter(|one| sum.blocks.get(&one.id).is_some_and(has));
+                ends.extend(flawed.map(|record| record.max_unix_nanos));
             }
-        }
-        let mut note = |text: String| total.stats.missing.push(Code::Summarised.because(text));
-        if let Some(latest) = absent.iter().max() {
-            let (count, latest) = (absent.len(), rfc3339(*latest));
-            let reason = format!("{count} of {blocks} blocks have no summary, the latest ends at {latest}");
-            note(reason);
-        }
-        if overflowing > 0 {
-            note(format!(
-                "{overflowing} of {blocks} blocks have more than {SERVICES_MAX} services: those with the fewest spans are \
-                 counted together, without a name"
-            ));
-        }
-        if let Some(latest) = lacking.iter().max() {
-            let (count, latest) = (lacking.len(), rfc3339(*latest));
-            note(format!(
-                "{count} of {blocks} blocks have spans whose summary lacks a field of this query, the latest ends at {latest}"
-            ));
-        }
-        if unnamed > 0 {
-            note(match self.hides_names() {
-                true => "while traces are being erased, the spans of blocks are counted without their names".to_owned(),
-                false => format!(
-                    "{unnamed} of {blocks} blocks count some spans together, without a name: they list {OPERATIONS_MAX} \
-                     operations at most, and none whose spans were all removed"
-                ),
-            });
-        }
-        (total.lacks_details, total.lacks_names) = (!lacking.is_empty(), unnamed > 0);
-        total.uncounted += absent.len() as u32;
-        total.scan_is_better |= !absent.is_empty() || overflowing > 0;
+            if let Some(latest) = ends.iter().max() {
+                let text = text(format!("{} of {blocks} blocks", ends.len()), rfc3339(*latest));
+                total.stats.missing.push(Code::Summarised.because(text));
+            }
+            ends.len() as u32
+        };
+        let absent = note(|flaws| flaws.is_absent, &|some, latest| {
+            format!("{some} have no summary, the latest ends at {latest}")
+        });
+        let overflowing = note(|flaws| flaws.lacks_services, &|some, _| {
+            format!(
+                "{some} have more than {SERVICES_MAX} services: those with the fewest spans are counted together, without a name"
+            )
+        });
+        let lacking = note(|flaws| flaws.lacks_details, &|some, latest| {
+            format!("{some} have spans whose summary lacks a field of this query, the latest ends at {latest}")
+        });
+        let unnamed = note(|flaws| flaws.lacks_names, &|some, _| match self.decoder.hides_names {
+            true => "while traces are being erased, the spans of blocks are counted without their names".to_owned(),
+            false => format!(
+                "{some} count some spans together, without a name: they list {OPERATIONS_MAX} operations at most, and none \
+                 whose spans were all removed"
+            ),
+        });
+        (total.flaws.lacks_details, total.flaws.lacks_names) = (lacking > 0, unnamed > 0);
+        total.uncounted += absent;
+        total.scan_is_better |= absent + overflowing > 0;
         total
-    }
-
-    /// A name in a summary may be that of a hidden trace alone, until its block is rewritten.
-    fn hides_names(&self) -> bool {
-        self.pipeline.needs_names && !self.snapshot.hidden.is_empty()
     }
 
     /// The sum of `records`, which ascend by id. Its memory is charged to the budget.
     async fn day(&self, day: u64, binning: Binning, records: Vec<Arc<BlockRecord>>) -> Result<Day> {
-        let pipeline = format!("{} {}", self.pipeline.cache_key, self.refused.has_former_counts);
+        let pipeline = format!("{} {}", self.pipeline.cache_key, self.decoder.refused.has_former_counts);
         let key = DayKey {
             tenant: self.snapshot.tenant.clone(),
-            pipeline: match (self.erased.is_empty(), self.hides_names()) {
+            pipeline: match (self.erased.is_empty(), self.decoder.hides_names) {
                 (true, false) => pipeline,
                 (_, hides_names) => format!("{pipeline} {hides_names} {:?}", self.snapshot.hidden_by),
             },
@@ -333,38 +333,44 @@ impl Summing<'_> {
             Binning::Steps(_) => self.snapshot.view.block(*id).is_some(),
             Binning::All | Binning::Within(..) => records.binary_search_by_key(id, |record| record.id).is_ok(),
         };
-        let cached = self.cache.get(&key).filter(|sum| sum.blocks.iter().all(is_still_valid));
+        let cached = self.cache.get(&key).filter(|sum| sum.blocks.keys().all(is_still_valid));
         let sum = cached.unwrap_or_default();
         self.context.budget.hold(sum.heap_bytes())?;
-        let new: Vec<_> = records
-            .iter()
-            .filter(|record| !sum.blocks.contains(&record.id))
-            .cloned()
-            .collect();
         let mut day = Day {
             sum,
             records,
             ..Day::default()
         };
-        for batch in new.chunks(CONCURRENT_SUMMARIES) {
-            self.add(&mut day, batch, binning).await?;
-            // Cache after each batch, so that the next query resumes the work of one that timed out.
-            self.cache.insert(key.clone(), Arc::clone(&day.sum));
+        if binning.grain(self.pipeline) == Grain::Hour && self.pipeline.usage.is_none() {
+            let (blocks, view) = (&self.context.blocks, &self.snapshot.view);
+            let mut rollups = Box::pin(blocks.cover(view, &day.unsummed(), Need::Spans)).await;
+            rollups.retain(Source::is_rollup);
+            let at_once = match self.pipeline.needs_durations {
+                true => CONCURRENT_HISTOGRAM_ROLLUPS,
+                false => CONCURRENT_SUMMARIES,
+            };
+            for batch in rollups.chunks(at_once) {
+                self.add(&mut day, batch, &key).await?;
+            }
+            // The blocks of an unreadable rollup follow one by one.
+            day.failures.clear();
+        }
+        let blocks = Vec::from_iter(day.unsummed().iter().map(Source::block));
+        for batch in blocks.chunks(CONCURRENT_SUMMARIES) {
+            self.add(&mut day, batch, &key).await?;
         }
         Ok(day)
     }
 
-    async fn add(&self, day: &mut Day, records: &[Arc<BlockRecord>], binning: Binning) -> Result<()> {
+    async fn add(&self, day: &mut Day, sources: &[Source], key: &DayKey) -> Result<()> {
+        let (binning, grain) = (key.binning, key.binning.grain(self.pipeline));
         let (blocks, view, budget) = (&self.context.blocks, &self.snapshot.view, &self.context.budget);
         let detail = if self.pipeline.needs_durations {
             Detail::Durations
         } else {
             Detail::Counts
         };
-        let reads: Vec<_> = records
-            .iter()
-            .map(|record| blocks.summary(view, record, binning.grain(self.pipeline), detail))
-            .collect();
+        let reads = Vec::from_iter(sources.iter().map(|source| blocks.summary(view, source, grain, detail)));
         let fetched = futures::future::join_all(reads).await;
         let mut bytes = 0;
         for stored in fetched.iter().flatten().flatten() {
@@ -374,54 +380,38 @@ impl Summing<'_> {
         day.stats.bytes += bytes as u64;
         budget.spend_bytes(bytes)?;
         budget.hold(bytes)?;
-        let (before, pipeline, records) = (Arc::clone(&day.sum), Arc::clone(self.pipeline), records.to_vec());
-        let (erased, hides_names, coarsest) = (self.erased.clone(), self.hides_names(), binning.grain(&pipeline));
-        let refused = self.refused;
+        let (before, pipeline, sources) = (Arc::clone(&day.sum), Arc::clone(self.pipeline), sources.to_vec());
+        let (erased, decoder) = (self.erased.clone(), self.decoder.clone());
         let added = self.context.compute(&self.snapshot.tenant, move |budget| {
             let (mut summaries, mut failures, mut held) = (Vec::new(), Vec::new(), bytes + before.heap_bytes());
-            for (record, stored) in records.into_iter().zip(fetched) {
+            let is_erased = (!erased.is_empty()).then_some(|name: &[u8]| erased.contains(name));
+            for (Source { records, .. }, stored) in sources.into_iter().zip(fetched) {
                 budget.check()?;
-                let decoded = stored.and_then(|stored| {
-                    if let Some((stored, measure)) = stored.as_ref().zip(pipeline.usage.as_ref()) {
-                        let (_, mut usage, caveats) = stored.decode_with_caveats(&record.tenant)?;
-                        usage.take_if(|_| {
-                            (caveats.has_former_counts && refused.has_former_counts)
-                                || (caveats.crosses_services && refused.crosses_services)
-                        });
-                        usage
-                            .iter_mut()
-                            .for_each(|usage| usage.forget_services(&|name| erased.contains(name)));
-                        return Ok(usage.map(|usage| model_usage::as_summary(usage, measure, &record.tenant)));
-                    }
-                    let usable = stored.filter(|stored| stored.grain().is_some_and(|grain| grain <= coarsest));
-                    Ok(usable.map(|stored| stored.decode(&record.tenant)).transpose()?)
-                });
-                match decoded {
-                    Ok(mut summary) => {
-                        if let Some(summary) = summary.as_mut().filter(|_| !erased.is_empty()) {
-                            summary.forget_services(&|name| erased.contains(name));
-                        }
-                        if let Some(summary) = summary.as_mut().filter(|_| hides_names) {
-                            summary.forget_names();
-                        }
+                match stored.and_then(|found| Ok(found.map_or(Ok(None), |one| decoder.decode(&one, grain, is_erased))?))
+                {
+                    Ok(summary) => {
                         // Charged twice, because sorting the cells lists them a second time.
                         let bytes = summary.as_ref().map_or(0, |summary| {
                             2 * summary.cells.heap_bytes() + summary.totals.heap_bytes()
                         });
                         budget.hold(bytes)?;
                         held += bytes;
-                        summaries.push((record.id, summary));
+                        summaries.push((Vec::from_iter(records.iter().map(|record| record.id)), summary));
                     }
-                    Err(error) => failures.push((record, error)),
+                    Err(error) => failures.push((Arc::clone(&records[0]), error)),
                 }
             }
-            let sum = before.with(&summaries, &pipeline, binning, budget)?;
+            let sum = before.with(&summaries, &pipeline, binning, |groups| {
+                pipeline.series_of(&TableChunk::new(groups), budget)
+            })?;
             budget.release(held);
             budget.hold(sum.heap_bytes())?;
             Ok((sum, failures))
         });
         let (sum, failures) = added.await?;
         day.sum = Arc::new(sum);
+        // Cached after each batch, so that the next query resumes the work of one that timed out.
+        self.cache.insert(key.clone(), Arc::clone(&day.sum));
         day.failures.extend(failures);
         Ok(())
     }

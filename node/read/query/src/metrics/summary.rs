@@ -1,9 +1,9 @@
-//! Metrics from block summaries (rollups) instead of spans: which queries qualify, and how cells become samples.
+//! Metrics from block summaries instead of spans: which queries qualify, and how cells become samples.
 //!
 //! A summary counts spans by service, deployment, kind, status, name and whether they are roots. Its groups are passed to the engine as a chunk with one span
 //! each, so filters and `by` mean exactly what they mean in a scan.
 //!
-//! Out of scope: reading summaries and caching their sums (`search::summary`).
+//! Out of scope: reading summaries (`search::summary`) and adding them up (`summaries`).
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

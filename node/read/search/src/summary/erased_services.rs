@@ -3,8 +3,8 @@
 use block::summary::{Group, Service};
 use query::TraceSelector;
 use query::budget::Budget;
+use summaries::table_of;
 
-use super::day_sum::table_of;
 use crate::chunk::TableChunk;
 
 /// The queries of `erase` that read nothing but the service's name.

@@ -38,6 +38,7 @@ use shard::command::ShardCommand;
 use shard::compaction::{Compactor, CompactorOptions};
 use shard::flush::Flusher;
 use shard::jobs::{JobOutput, JobRunner, JobSpec};
+use shard::rollups::RollupPlanner;
 use shard::shard_state::{Appended, Shard, ShardOptions};
 use shard::store::Store;
 use shard::trace_index::Indexer;
@@ -327,6 +328,39 @@ impl Fixture {
         self.catalog.change(*command).await.unwrap();
     }
 
+    /// Adds a rollup of all blocks, however few they are. It belongs to the period of `hours` that the first lies in.
+    pub(crate) async fn roll_up(&self, hours: u32) {
+        let blocks = Vec::from_iter(self.catalog.view().blocks_of(&self.tenant).map(|record| record.id));
+        let built = Box::pin(
+            self.indexer()
+                .build_rollup(self.tenant.clone(), Vec::new(), &blocks, hours),
+        )
+        .await;
+        if let JobOutput::Change { command, .. } = built.unwrap()
+            && blocks.len() > 1
+        {
+            self.catalog.change(*command).await.unwrap();
+        }
+    }
+
+    /// Runs the jobs for rollups until none is due an hour from now, and returns their number.
+    pub(crate) async fn run_rollup_jobs(&self) -> usize {
+        let (planner, mut jobs) = (RollupPlanner::new(self.indexer()), 0);
+        loop {
+            planner
+                .plan(self.catalog.now().unix_nanos + 3_600 * SECOND)
+                .await
+                .unwrap();
+            if !planner.has_planned() {
+                return jobs;
+            }
+            while let Some(claim) = planner.next_planned() {
+                claim.run(self).await.unwrap();
+                jobs += 1;
+            }
+        }
+    }
+
     /// Runs the jobs for word indexes that are due.
     pub(crate) async fn run_word_jobs(&self) {
         let words = WordIndexer::new(self.indexer());
@@ -395,6 +429,15 @@ impl Fixture {
 
 impl JobRunner for Fixture {
     fn run(&self, job: JobSpec) -> futures::future::BoxFuture<'_, shard::Result<JobOutput>> {
+        if let JobSpec::RollUp {
+            tenant,
+            old,
+            blocks,
+            hours,
+        } = job
+        {
+            return Box::pin(async move { self.indexer().build_rollup(tenant, old, &blocks, hours).await });
+        }
         let JobSpec::IndexWords { tenant, old, blocks } = job else {
             panic!("{job:?}")
         };

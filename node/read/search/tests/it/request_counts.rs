@@ -1,5 +1,7 @@
 //! Tests the counts of requests and calls: summaries and scans equal a naive evaluator, with late, resent, running and erased spans.
 
+mod rollups;
+
 use std::sync::Arc;
 
 use counts::{Breakdown, Counts, Key, MINUTE_NANOS, Peer, Plan, Service, Table, Tally};
@@ -309,6 +311,9 @@ proptest! {
                 fixture.send_body(&Vec::from_iter(sent_in(batch).iter().flat_map(Sent::body)));
                 check(&mut fixture, &sent_in(2 * batch - 1), &exact).await;
                 fixture.flush().await;
+                let of_blocks = count(&fixture, plan.clone()).await.0;
+                fixture.roll_up(1).await;
+                assert_eq!(listed(&count(&fixture, plan.clone()).await.0), listed(&of_blocks));
             }
             while fixture.merge().await {}
             let mut spans = sent_in(7);

@@ -128,6 +128,7 @@ proptest! {
                 if then > 0 {
                     fixture.flush().await;
                 }
+                fixture.roll_up(if then == 1 { 24 } else { 1 }).await;
                 if then > 1 {
                     fixture.merge().await;
                 }
@@ -255,21 +256,21 @@ async fn a_batch_stored_twice_counts_twice_in_summaries_until_its_merge() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn services_beyond_a_thousand_are_counted_together_and_reported() {
+async fn services_beyond_five_thousand_are_counted_together_and_reported() {
     let mut fixture = Fixture::new();
     let of_service = |number: usize| {
         let mut one = ExportTraceServiceRequest::decode(&*request(&[at(number, TEN, 1, 1)])).unwrap();
         let resource = one.resource_spans[0].resource.as_mut().unwrap();
-        resource.attributes = vec![text("service.name", format!("s{}", number % 1_001))];
+        resource.attributes = vec![text("service.name", format!("s{}", number % 5_001))];
         one.encode_to_vec()
     };
-    fixture.send_body(&(0..2_001).flat_map(of_service).collect::<Vec<u8>>());
+    fixture.send_body(&(0..10_001).flat_map(of_service).collect::<Vec<u8>>());
     fixture.flush().await;
     let (set, stats) = long_range_query(&fixture, BY_SERVICE, month(DAY)).await;
     let counts: Vec<f64> = samples(&set).iter().map(|(_, count)| *count).collect();
     assert_eq!((set.series[0].labels[0].1.display().as_str(), counts[0]), ("nil", 1.0));
-    assert_eq!(counts[1..], [2.0; 1_000]);
-    assert!(stats.missing[0].starts_with("1 of 1 blocks have more than 1000 services"));
+    assert_eq!(counts[1..], [2.0; 5_000]);
+    assert!(stats.missing[0].starts_with("1 of 1 blocks have more than 5000 services"));
     assert!(
         long_range_query(&fixture, COUNT, month(DAY)).await.1.missing.is_empty(),
         "a total needs no names"

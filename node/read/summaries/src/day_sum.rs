@@ -1,4 +1,4 @@
-//! The summaries of one day's blocks, added up for one pipeline and step, and the cache of such sums. No I/O.
+//! The summaries of one day's blocks, added up for one pipeline and step, and the cache of such sums.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,15 +23,14 @@ use query::metrics::{Intervals, MetricsPartial};
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
 
-use super::model_usage::{cost_bucket, tokens_bucket};
-use crate::chunk::{TableChunk, corrupt};
+use crate::model_usage::{cost_bucket, tokens_bucket};
 
 /// The most spans, in fixed point, that the weights of one sum may add up to: four trillion. Sums of sums then fit 64 bits.
 const WEIGHTED_MAX: u128 = 1 << 56;
 
 /// Which five-minute intervals are added up into one cell of a sum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Binning {
+pub enum Binning {
     /// This many intervals per cell, counted from the epoch: the sum serves every window with this step.
     Steps(u32),
     /// For blocks that lie wholly inside the window of an instant query.
@@ -41,7 +40,7 @@ pub(super) enum Binning {
 }
 
 impl Binning {
-    pub(super) fn of(intervals: &Intervals, record: &BlockRecord) -> Self {
+    pub fn of(intervals: &Intervals, record: &BlockRecord) -> Self {
         let cells = intervals.cells();
         if !intervals.is_instant() {
             Self::Steps(interval_of(intervals.step_nanos()))
@@ -56,7 +55,7 @@ impl Binning {
     }
 
     /// The coarsest grain whose cells lie in one bin each. The bins of a query by name are whole hours.
-    pub(super) fn grain(self, pipeline: &SummaryPipeline) -> Grain {
+    pub fn grain(self, pipeline: &SummaryPipeline) -> Grain {
         match self {
             _ if pipeline.needs_names => Grain::Hour,
             Self::Steps(length) if length.is_multiple_of(Grain::Hour.intervals()) => Grain::Hour,
@@ -74,17 +73,34 @@ impl Binning {
     }
 }
 
-#[derive(Debug, Default)]
-pub(super) struct DaySum {
-    /// Every block that was added, including those in the next sets.
-    pub(super) blocks: BTreeSet<BlockId>,
-    pub(super) without_summary: BTreeSet<BlockId>,
-    /// Blocks whose summaries do not name all services.
-    pub(super) overflowing: BTreeSet<BlockId>,
-    /// Blocks whose summaries do not name all spans, if the pipeline needs the names.
-    pub(super) unnamed: BTreeSet<BlockId>,
-    /// Blocks with spans that are not counted, because their summaries lack a property that the pipeline needs.
-    pub(super) lacking: BTreeSet<BlockId>,
+/// The ways in which a block's summary falls short of a scan. The blocks of a rollup share them.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Flaws {
+    pub is_absent: bool,
+    /// Some services are not named, although the pipeline needs them.
+    pub lacks_services: bool,
+    /// The same for span names.
+    pub lacks_names: bool,
+    /// Some spans are not counted, because they lack a property that the pipeline needs.
+    pub lacks_details: bool,
+}
+
+impl Flaws {
+    fn of(summary: Option<&Summary>, pipeline: &SummaryPipeline) -> Self {
+        let groups = || summary.into_iter().flat_map(|summary| &summary.groups);
+        Self {
+            is_absent: summary.is_none(),
+            lacks_services: pipeline.needs_services && groups().any(|group| group.service == Service::Overflow),
+            lacks_names: pipeline.needs_names && groups().any(|group| group.details.is_some() && group.name.is_none()),
+            lacks_details: !groups().all(|group| suffices(group, pipeline)),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct DaySum {
+    /// Every block that was added, alone or in a rollup.
+    pub blocks: BTreeMap<BlockId, Flaws>,
     /// The models without a price that the pipeline's filter accepts, each with the bins in which it was called.
     unpriced: BTreeSet<(Arc<[u8]>, u32)>,
     /// Numbers the series, once for each sampling weight. A series' number is the `group` of its cells.
@@ -97,51 +113,24 @@ pub(super) struct DaySum {
 }
 
 impl DaySum {
-    /// Returns this sum plus the summaries of further blocks.
-    pub(super) fn with(
+    /// Returns this sum plus the summaries of further blocks. `series_of_rows` is [`SummaryPipeline::series_of`].
+    pub fn with(
         &self,
-        summaries: &[(BlockId, Option<Summary>)],
+        summaries: &[(Vec<BlockId>, Option<Summary>)],
         pipeline: &SummaryPipeline,
         binning: Binning,
-        budget: &Budget,
+        series_of_rows: impl Fn(&SpanTable) -> query::Result<Vec<Option<GroupKey>>>,
     ) -> query::Result<Self> {
-        let mut sum = Self {
-            blocks: self.blocks.clone(),
-            without_summary: self.without_summary.clone(),
-            overflowing: self.overflowing.clone(),
-            unnamed: self.unnamed.clone(),
-            lacking: self.lacking.clone(),
-            unpriced: self.unpriced.clone(),
-            series: self.series.clone(),
-            cells: CellTable::default(),
-            groups: Arc::clone(&self.groups),
-            series_of_groups: self.series_of_groups.clone(),
-        };
+        let mut sum = self.clone();
         let mut series_of: HashMap<Group, Option<u32>> = HashMap::new();
         let added = summaries.iter().flat_map(|(_, summary)| summary);
         let added: usize = added.map(|summary| summary.cells.iter().len()).sum();
         let mut cells: Vec<Cell<'_>> = Vec::with_capacity(self.cells.iter().len() + added);
         cells.extend(self.cells.iter());
-        for (block, summary) in summaries {
-            sum.blocks.insert(*block);
-            let Some(summary) = summary else {
-                sum.without_summary.insert(*block);
-                continue;
-            };
-            if summary.groups.iter().any(|group| group.service == Service::Overflow) {
-                sum.overflowing.insert(*block);
-            }
-            if !summary.groups.iter().all(|group| suffices(group, pipeline)) {
-                sum.lacking.insert(*block);
-            }
-            if pipeline.needs_names
-                && summary
-                    .groups
-                    .iter()
-                    .any(|group| group.details.is_some() && group.name.is_none())
-            {
-                sum.unnamed.insert(*block);
-            }
+        for (blocks, summary) in summaries {
+            let flaws = Flaws::of(summary.as_ref(), pipeline);
+            sum.blocks.extend(blocks.iter().map(|block| (*block, flaws)));
+            let Some(summary) = summary else { continue };
             if *sum.groups != *summary.groups {
                 let groups = summary.groups.iter();
                 let groups = groups.map(|group| suffices(group, pipeline).then(|| projected(group, pipeline)));
@@ -149,8 +138,7 @@ impl DaySum {
                 let new = groups.iter().flatten().filter(|group| !series_of.contains_key(*group));
                 let new = Vec::from_iter(BTreeSet::from_iter(new));
                 if !new.is_empty() {
-                    let keys =
-                        pipeline.series_of(&TableChunk::new(&table_of(&new, pipeline.usage.as_ref())?), budget)?;
+                    let keys = series_of_rows(&table_of(&new, pipeline.usage.as_ref())?)?;
                     for (group, key) in new.into_iter().zip(keys) {
                         let weight = group.details.and_then(|details| details.weight).unwrap_or(ONE);
                         series_of.insert(group.clone(), key.map(|key| number(&mut sum.series, (weight, key))));
@@ -193,7 +181,7 @@ impl DaySum {
         Ok(sum)
     }
 
-    pub(super) fn heap_bytes(&self) -> usize {
+    pub fn heap_bytes(&self) -> usize {
         self.cells.heap_bytes()
             + 32 * (self.blocks.len() + self.unpriced.len())
             + 192 * self.series.len()
@@ -248,7 +236,7 @@ fn number(series: &mut BTreeMap<(u64, GroupKey), u32>, key: (u64, GroupKey)) -> 
 
 /// Builds a table with one synthetic span per group, on which the query's filter and grouping can run. With `usage`, the
 /// spans are calls to the models that the groups are named by.
-pub(super) fn table_of(groups: &[&Group], usage: Option<&UsageMeasure>) -> query::Result<SpanTable> {
+pub fn table_of(groups: &[&Group], usage: Option<&UsageMeasure>) -> query::Result<SpanTable> {
     let mut table = SpanTable::new();
     let scope = table.intern_scope(None, b"");
     for (id, group) in (1_u64..).zip(groups) {
@@ -285,13 +273,17 @@ pub(super) fn table_of(groups: &[&Group], usage: Option<&UsageMeasure>) -> query
         let resource = table.intern_resource(Some(&resource), b"");
         table
             .append(resource, scope, &span)
-            .map_err(|error| corrupt("groups of a summary", error))?;
+            .map_err(|error| query::Error::Source {
+                what: "groups of a summary".to_owned(),
+                corrupt: true,
+                source: Box::new(error),
+            })?;
     }
     Ok(table)
 }
 
 /// The series of all days, at the samples of `intervals`.
-pub(super) fn series(
+pub fn series(
     days: &[Arc<DaySum>],
     pipeline: &SummaryPipeline,
     intervals: &Intervals,
@@ -384,11 +376,11 @@ fn bucket_of_totals(cell: Cell<'_>, _: &Bytes) -> Bucket {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct DayKey {
-    pub(super) tenant: TenantId,
-    pub(super) pipeline: String,
-    pub(super) day: u64,
-    pub(super) binning: Binning,
+pub struct DayKey {
+    pub tenant: TenantId,
+    pub pipeline: String,
+    pub day: u64,
+    pub binning: Binning,
 }
 
 #[derive(Debug, Clone)]
@@ -414,11 +406,11 @@ impl DaySums {
         self.0.lock().weight()
     }
 
-    pub(super) fn get(&self, key: &DayKey) -> Option<Arc<DaySum>> {
+    pub fn get(&self, key: &DayKey) -> Option<Arc<DaySum>> {
         self.0.lock().get(key).cloned()
     }
 
-    pub(super) fn insert(&self, key: DayKey, sum: Arc<DaySum>) {
+    pub fn insert(&self, key: DayKey, sum: Arc<DaySum>) {
         self.0.lock().insert(key, sum);
     }
 }

@@ -14,7 +14,7 @@ use query::metrics::summary::UsageMeasure;
 const COST_SCALE: f64 = 1e18;
 
 /// Groups are named by their model. `totals` has the sums; `cells` has the calls that are counted, or that lack a price.
-pub(super) fn as_summary(usage: ModelUsage, measure: &UsageMeasure, tenant: &TenantId) -> Summary {
+pub(crate) fn as_summary(usage: ModelUsage, measure: &UsageMeasure, tenant: &TenantId) -> Summary {
     let mut summary = Summary::default();
     for (group, ((service, model, status), cells)) in (0..).zip(usage.0) {
         summary.groups.push(Group {
@@ -74,10 +74,10 @@ fn sum(cell: Cell<'_>) -> u128 {
     totals.sum_nanos
 }
 
-pub(super) fn tokens_bucket(cell: Cell<'_>, _: &Bytes) -> Bucket {
+pub(crate) fn tokens_bucket(cell: Cell<'_>, _: &Bytes) -> Bucket {
     Bucket::with_sums(cell.spans, sum(cell).try_into().unwrap_or(u64::MAX), 0.0)
 }
 
-pub(super) fn cost_bucket(cell: Cell<'_>, _: &Bytes) -> Bucket {
+pub(crate) fn cost_bucket(cell: Cell<'_>, _: &Bytes) -> Bucket {
     Bucket::with_sums(cell.spans, 0, sum(cell) as f64 / COST_SCALE)
 }
