@@ -210,6 +210,8 @@ pub struct CountsAnswer {
     /// The query's, without [`counts::Plan::exact`] if the range has too many spans for that.
     pub plan: counts::Plan,
     pub counts: counts::Counts,
+    /// The newest part of the range that is cheap to scan, in unix nanoseconds; `None` if all of it is.
+    pub quick_scan: Option<std::ops::Range<u64>>,
     pub stats: ScanStats,
     pub held: HeldMemory,
 }
@@ -309,8 +311,8 @@ pub trait Querier: Send + Sync + 'static {
     fn compare(&self, query: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>>;
     fn changes(&self, query: ChangesQuery) -> BoxFuture<'_, Result<ChangesAnswer, ApiError>>;
     /// The open incidents of one tenant at the end of the query's question. Only the ring's leader has any; this default is that
-    /// of the other nodes.
-    fn incidents(&self, _query: ChangesQuery) -> BoxFuture<'_, Result<Vec<Incident>, ApiError>> {
+    /// of the other nodes. Traces are read for `patience` at most; an incident whose cause takes longer opens without it.
+    fn incidents(&self, _query: ChangesQuery, _patience: Duration) -> BoxFuture<'_, Result<Vec<Incident>, ApiError>> {
         Box::pin(async { Ok(Vec::new()) })
     }
     fn trace_by_id(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>>;
@@ -330,6 +332,7 @@ pub trait Querier: Send + Sync + 'static {
         let (counts, stats, held) = Default::default();
         Box::pin(async {
             Ok(CountsAnswer {
+                quick_scan: None,
                 plan: query.plan,
                 counts,
                 stats,

@@ -90,7 +90,11 @@ fn has_dead_host(calls: &Table) -> bool {
 
 fn encode(
     CountsAnswer {
-        plan, counts, stats, ..
+        plan,
+        counts,
+        stats,
+        quick_scan,
+        ..
     }: &CountsAnswer,
     earlier: Option<&CountsAnswer>,
     now: u64,
@@ -122,6 +126,10 @@ fn encode(
         rows: Vec::new(),
         missing: stats.missing.clone(),
     };
+    if let Some(part) = quick_scan {
+        let [start, end] = [part.start, part.end].map(|nanos| nanos.div_ceil(1_000_000_000));
+        writer.head["quickScan"] = json!({ "start": start, "end": end });
+    }
     match breakdown {
         Breakdown::Calls => writer.calls(
             table,
@@ -162,15 +170,6 @@ impl Writer {
                 .map(|key| key.service.name()),
         );
         let is_request = |key: &Key| key.is_incoming() || !serving.contains(key.service.name());
-        let mut namespaces = BTreeMap::new();
-        if breakdown == Breakdown::Services {
-            self.head["all"] = self.curves(&table.regroup(|key| is_request(key).then(Key::default)));
-            self.head["roots"] = self.curves(&table.regroup(|key| key.is_root.then(Key::default)));
-            for series in table.series() {
-                let busiest = namespaces.entry(series.key.service.name()).or_insert((0, ""));
-                *busiest = (series.total().weight, series.key.service.namespace()).max(*busiest);
-            }
-        }
         let rows = table.regroup(|key| {
             is_request(key).then(|| Key {
                 kind: 0,
@@ -178,12 +177,25 @@ impl Writer {
                 ..by_names(key)
             })
         });
+        let mut namespaces = BTreeMap::new();
+        if breakdown == Breakdown::Services {
+            self.head["all"] = self.curves(&rows.regroup(|_| Some(Key::default())));
+            self.head["roots"] = self.curves(&table.regroup(|key| key.is_root.then(Key::default)));
+            // Keys ascend by the service's name, and then by its namespace.
+            for own in Vec::from_iter(table.series()).chunk_by(|a, b| a.key.service.name() == b.key.service.name()) {
+                let has_several = own[0].key.service.namespace() != own[own.len() - 1].key.service.namespace();
+                let busiest = own
+                    .iter()
+                    .max_by_key(|series| has_several.then(|| series.total().weight));
+                namespaces.extend(busiest.map(|series| (series.key.service.name(), series.key.service.namespace())));
+            }
+        }
         self.write_rows(&rows, |key, row| {
             row["isIncoming"] = serving.contains(key.service.name()).into();
             match breakdown {
                 Breakdown::Operations => row["operation"] = json!(*key.name),
                 Breakdown::Pods => (row["pod"], row["release"]) = (json!(*key.name), json!(*key.detail)),
-                _ => row["namespace"] = namespaces.get(key.service.name()).map(|(_, name)| *name).into(),
+                _ => row["namespace"] = namespaces.get(key.service.name()).copied().into(),
             }
         });
     }
@@ -245,30 +257,39 @@ impl Writer {
     /// Writes a row for each series, the busiest first.
     fn write_rows(&mut self, table: &Table, label: impl Fn(&Key, &mut Value)) {
         let (mut all, rows_max) = (Vec::from_iter(table.series()), POINTS_MAX / (self.steps + ROW_POINTS));
-        all.sort_by_cached_key(|series| Reverse(series.total().weight));
         if all.len() > rows_max {
+            all.sort_by_cached_key(|series| Reverse(series.total().weight));
             self.missing.push(Code::Series.because(format!(
                 "the {rows_max} busiest of {} rows are shown: choose a service or a longer step",
                 all.len()
             )));
         }
+        let mut rows = Vec::new();
         for series in all.into_iter().take(rows_max) {
-            let mut row = self.numbers(series);
+            let (weight, mut row) = self.numbers(series);
             row["service"] = series.key.service.name().into();
             label(series.key, &mut row);
-            self.rows.push(row.to_string());
+            rows.push((weight, row.to_string()));
         }
+        rows.sort_by_key(|(weight, _)| Reverse(*weight));
+        self.rows.extend(rows.into_iter().map(|(_, row)| row));
     }
 
-    fn numbers(&self, series: Series<'_>) -> Value {
-        let total = series.total();
+    /// The weight of a series, and its row.
+    fn numbers(&self, series: Series<'_>) -> (u64, Value) {
+        let mut counts = vec![number(0); self.steps];
+        let total = series.total_with(|step, weight| {
+            if let Some(count) = counts.get_mut(step as usize) {
+                *count = number(weight);
+            }
+        });
         let mut row =
             json!({ "spans": total.spans, "count": number(total.weight), "failed": number(total.failed_weight) });
         for (name, quantile) in QUANTILES {
             row[name] = seconds(&total, quantile);
         }
-        row["counts"] = self.by_step(series, &0.into(), |tally| number(tally.weight));
-        row
+        row["counts"] = counts.into();
+        (total.weight, row)
     }
 
     /// The numbers of a table's only series, each also by step.
@@ -276,7 +297,7 @@ impl Writer {
         let Some(series) = table.series().next() else {
             return Value::Null;
         };
-        let mut row = self.numbers(series);
+        let (_, mut row) = self.numbers(series);
         row["failures"] = self.by_step(series, &0.into(), |tally| number(tally.failed_weight));
         for (name, quantile) in &QUANTILES[..3] {
             row[format!("{name}s")] = self.by_step(series, &Value::Null, |tally| seconds(tally, *quantile));

@@ -73,6 +73,7 @@ impl Reader {
             snapshot.counts(&query.tenants, &plan, &context).await?
         };
         Ok(CountsAnswer {
+            quick_scan: request_counts::quick_scan(&self.stored_blocks(&query.tenants), &query.plan),
             plan,
             counts,
             stats,
