@@ -393,16 +393,8 @@ async fn screens_fit_a_phone() {
 async fn panels_that_cannot_cover_thirty_days_state_their_range() {
     let (node, browser, _fixture) = open_shop("ui::long_range", Options::default()).await;
     for (query, drawn, note) in [
-        (
-            "",
-            ".services",
-            "Error groups and traces: only the newest 1 d of these 30 d",
-        ),
-        (
-            "service=checkout",
-            ".neighbours table",
-            "Errors, statements and traces: only the newest 1 d",
-        ),
+        ("", ".failures .scanned", "only the newest 1 d"),
+        ("service=checkout", ".neighbours table", "only the newest 1 d"),
         ("q&panel=breakdown", "table.breakdown", "Traces: only the newest 14 d"),
         ("map=duration>0ms", ".calls", "Calls: only the newest 1 d"),
     ] {

@@ -8,7 +8,7 @@
 import { between, edges, go, href, parse, read, windowOf } from './core/url_state.js';
 import { endRequests, fetchJson } from './core/api_client.js';
 import { acceptedReader, loadSettings, settings } from './core/settings.js';
-import { allowed, searchWindow } from './core/time_range.js';
+import { allowed, newestOf, searchWindow } from './core/time_range.js';
 import { loadThinning } from './core/thinning.js';
 import { finishSignIn, takeTokenFromUrl } from './core/sign_in.js';
 import { claimsOf, sessionToken, shareToken, signOut } from './core/token.js';
@@ -193,8 +193,7 @@ async function showView() {
   const names = view.map(({ grant }) => grant.replace(/.*[/:]/, ''));
   replace(set(byId('view'), { hidden: view.length === 0, onclick }), `View: ${names.join(', ')}`);
   for (const link of document.querySelectorAll('[data-screen=usage], [data-screen=status]')) link.toggleAttribute('hidden', view.length > 0);
-  environments.load();
-  showAgentsLink();
+  showAgentsLink(environments.load());
 }
 
 /** Readers who have model calls. @type {Set<string | undefined>} */
@@ -202,12 +201,14 @@ const withAgents = new Set();
 /** The reader, window and minute of the last search for model calls. */
 let probed = '';
 
-/** Shows the link to the screen of agents once a window has had a model call. A failure is ignored, and the next screen asks again. */
-async function showAgentsLink() {
+/** Shows the link to the screen of agents once a window has had a model call. A failure is ignored, and the next screen asks again. @param {Promise<void>} counting */
+async function showAgentsLink(counting) {
   const show = () => document.querySelector('[data-screen=agents]')?.toggleAttribute('hidden', !withAgents.has(acceptedReader()));
   show();
+  await counting;
   const reader = acceptedReader();
-  const { params } = allowed(allowed(windowOf(read())), 'search');
+  // The search opens every block of its window.
+  const { params } = newestOf(allowed(allowed(windowOf(read())), 'search'), environments.isBusy() === false ? Infinity : 3600);
   const probe = JSON.stringify([reader, params, Math.floor(Date.now() / AGENTS_PROBE_MS)]);
   if (!reader || withAgents.has(reader) || probe === probed) return;
   const answer = await fetchJson('/api/search', { q: MODEL_CALLS, limit: 1, spss: 1, ...params }).catch(() => undefined);

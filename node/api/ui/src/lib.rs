@@ -2,7 +2,7 @@
 //!
 //! Plain ES modules, styles and one document in `page/`, embedded: there is no build step. They are sent without their
 //! comments ([`slim`]). Files are served under `ui/REVISION/`, where the revision is a hash of all of them, so that a browser
-//! may cache each for ever. Not here: routes and HTTP, which are the server's.
+//! may cache each for ever. Not here: routes and HTTP, which are in `ports`.
 //!
 //! Each screen has a folder in `page/`. `core/` has URL state, the API client and formatting; `components/` has the widgets
 //! that several screens use. `start.js` is the entry point.
@@ -119,6 +119,7 @@ files![
     "trace/tree.js",
     "trace/value_reader.js",
     "trace/view_state.js",
+    "trace/viewer.js",
     "usage/curves.js",
     "usage/usage.js",
     "versions/versions.js",

@@ -1,6 +1,6 @@
 /** The header's choice of an environment. It is hidden while the spans name fewer than two. */
 
-import { loadCounts } from '../core/counts.js';
+import { headerCounts } from '../core/counts.js';
 import { el, replace } from '../core/dom.js';
 import { hasEnvironment } from '../core/environment.js';
 import { acceptedReader } from '../core/settings.js';
@@ -13,7 +13,7 @@ const LISTED_MS = 60_000;
 
 /** @param {HTMLSelectElement} select */
 export function environmentPicker(select) {
-  /** @type {{ reader?: string, key?: string, names: string[] }} */
+  /** @type {{ reader?: string, key?: string, names: string[], isBusy?: boolean }} */
   let known = { names: [] };
   select.addEventListener('change', () => go({ ...read(), env: select.value || null }));
 
@@ -32,10 +32,10 @@ export function environmentPicker(select) {
     const [reader, range] = [acceptedReader(), allowed(windowOf(read()))];
     const key = JSON.stringify([reader, range.params, Math.floor(Date.now() / LISTED_MS)]);
     if (!reader || key === known.key || !hasEnvironment(read())) return;
-    const counts = await loadCounts('service', range, { env: '' }).catch(() => undefined);
-    if (counts) known = { reader, key, names: counts.environments.slice(0, NAMES_MAX) };
+    const counts = await headerCounts(range).catch(() => undefined);
+    if (counts) known = { reader, key, names: counts.environments.slice(0, NAMES_MAX), isBusy: !!counts.quickScan };
     draw();
   }
 
-  return { draw, load };
+  return { draw, load, isBusy: () => known.isBusy };
 }

@@ -5,14 +5,17 @@
 import { button, el, replace, table } from '../core/dom.js';
 import { percent } from '../core/format.js';
 import { failedOf, total } from '../core/metrics.js';
-import { FAILURE } from '../core/requests.js';
+import { ERRORS_BAD, FAILURE } from '../core/requests.js';
 import { FAILED, withFilter } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
 import { attempt } from './error_view.js';
 
-/** A share of failures, as a link to them. @param {number} share @param {string} q */
+/** A browser has six connections to a node, which the other panels need too. */
+const DETAILS_AT_ONCE = 3;
+
+/** A share of failures, as a link to them. Only an unhealthy one is red. @param {number} share @param {string} q */
 export const shareLink = (share, q) =>
-  share > 0 ? el('a.error', { href: href({ q }) }, percent(Math.min(1, share))) : share === 0 ? percent(0) : '–';
+  share > 0 ? el(share >= ERRORS_BAD ? 'a.error' : 'a', { href: href({ q }) }, percent(Math.min(1, share))) : share === 0 ? percent(0) : '–';
 
 /** The share of spans with the status error. @param {Series[]} series By status @param {string} filter */
 export const failedShare = (series, filter) => shareLink(total(failedOf(series)) / total(series), withFilter(filter, FAILED));
@@ -53,7 +56,10 @@ export function pagedTable(name, heads, limit, empty) {
     // Rows that are on screen stay until the new ones are complete.
     const isEarly = details.length === 0 || cells.length !== element.querySelectorAll('tbody tr').length;
     if (isEarly) draw();
-    for (const load of details) await load();
+    const loading = Array.from({ length: DETAILS_AT_ONCE }, async () => {
+      while (details.length > 0) await details.shift()?.();
+    });
+    await Promise.all(loading);
     if (!isEarly) draw();
   }
   return { element, show };

@@ -1,8 +1,9 @@
 /** Client of `/api/counts`, with which home, the map and a service's page begin. The node answers from summaries over any range. */
 
 /** @import { Window } from './url_state.js' */
-import { fetchJson } from './api_client.js';
+import { fetchJson, pause, rethrowAbort } from './api_client.js';
 import { stepOf } from './metrics.js';
+import { edges, read } from './url_state.js';
 
 /** @typedef {{ count: number, failed: number }} Share */
 /** @typedef {Share & Record<'p50' | 'p95' | 'p99' | 'p9999', number> & { counts: number[] }} Numbers Percentiles are in seconds. */
@@ -23,6 +24,7 @@ import { stepOf } from './metrics.js';
  * @property {(Share & { service: string })[]} callers By call: the outgoing calls of each service
  * @property {{ service: string, queue: string }[]} linking By call: the consumers that have links
  * @property {string[]} environments
+ * @property {{ start: number, end: number }} [quickScan] The newest part of a range that has too many spans for a scan
  * @property {string} lack
  */
 
@@ -32,14 +34,60 @@ import { stepOf } from './metrics.js';
  * @param {{ steps?: number, service?: string, q?: string, env?: string }} [options] `steps`: the most; one by default
  * @returns {Promise<Counts>}
  */
-export const loadCounts = (by, { params, seconds }, { steps, ...rest } = {}) =>
-  fetchJson('/api/counts', { by, ...rest, ...params, step: steps && `${stepOf(seconds, steps)}s` });
+export function loadCounts(by, { params, seconds }, { steps, ...rest } = {}) {
+  const step = steps && `${Math.max(stepOf(seconds, steps), cellOf(seconds))}s`;
+  const loading = fetchJson('/api/counts', { by, ...rest, ...params, step });
+  if (by === 'service') latest = { loading, isOfAll: rest.service === undefined && !rest.q && !read().env, address: location.href };
+  return loading;
+}
+
+/** @type {{ loading: Promise<Counts>, isOfAll: boolean, address: string } | undefined} */
+let latest;
+/** The time that a screen takes to ask for its counts. */
+const OPENING_MS = 200;
+
+/** The counts of all services and environments, for the header. They are the screen's own, or else wait for those. @param {Window} range */
+export async function headerCounts(range) {
+  await pause(OPENING_MS);
+  const own = latest?.address === location.href ? latest : undefined;
+  const counts = await own?.loading.catch(rethrowAbort);
+  return (own?.isOfAll && counts) || loadCounts('service', range, { env: '' });
+}
+
+/** Steps of whole hours and three hours let the node read its rollups of hours and days. @param {number} seconds */
+const cellOf = (seconds) => (seconds >= 3 * 86400 ? 10800 : seconds > 86400 ? 3600 : 0);
+
+/**
+ * The part of a window that a panel scans: its newest spans, or the same object if all are few enough.
+ * @param {Window} window
+ * @param {Counts | undefined} counts
+ * @param {number[]} [points] By step. If they have fallen below a quarter of their peak, the part lies where they last had that.
+ * @returns {Window}
+ */
+export function quickPart(window, counts, points = []) {
+  if (!counts?.quickScan) return window;
+  const { start, end } = counts.quickScan;
+  const least = Math.max(...points) / 4;
+  const last = endsOf(counts, points)[points.findLastIndex((point) => point >= least)] / 1000;
+  const now = edges(window)[1] / 1000;
+  // The counts of a long window are refreshed rarely, and the part must not grow with their age.
+  const newest = between(start + Math.max(0, now - counts.end), now);
+  const part = last < start && counts.step <= end - start ? between(last - (end - start), last) : newest;
+  return part.seconds > 0 && Number(part.params.start) * 1000 > edges(window)[0] ? part : window;
+}
+
+/** @param {number} from @param {number} to @returns {Window} */
+const between = (from, to) => ({
+  params: { start: Math.floor(from), end: Math.ceil(to) },
+  seconds: Math.ceil(to) - Math.floor(from),
+  isLive: false,
+});
 
 /** A screen's scans would compete with its counts for the node, so they wait for them up to this time. */
 export const PATIENCE_MS = 1500;
 
 /** The steps of a chart. Fewer keep a short window from being mostly noise. @param {Window} range */
-export const stepsIn = ({ seconds }) => (seconds < 3600 ? 40 : seconds < 86400 ? 72 : 180);
+export const stepsIn = ({ seconds }) => (seconds < 3600 ? 40 : seconds < 15 * 86400 ? 72 : 180);
 
 /** The ends of the steps, in Unix milliseconds. @param {Counts} counts @param {unknown[]} points */
 export const endsOf = ({ start, end, step }, points) => points.map((_, at) => Math.min(end, start + (at + 1) * step) * 1000);
@@ -69,12 +117,6 @@ export async function loadServices(window, service, mayFit) {
   const load = async (range) => ({ range, counts: await loadCounts('service', range, { service, steps: stepsIn(range) }) });
   /** @param {Counts} counts */
   const firstIn = ({ start, step, all }) => start + step * Math.max(0, all?.counts.findIndex(Boolean) ?? 0);
-  /** @param {number} from @param {number} to @returns {Window} */
-  const between = (from, to) => ({
-    params: { start: Math.floor(from), end: Math.ceil(to) },
-    seconds: Math.ceil(to) - Math.floor(from),
-    isLive: false,
-  });
   const whole = await load(window);
   const { start, end, lack } = whole.counts;
   if (!mayFit || lack || firstIn(whole.counts) - start < FILLED_SECONDS) return whole;

@@ -20,8 +20,10 @@ const SUMMARY_STEP = 300;
  * @param {'search' | 'metrics'} [kind]
  * @returns {Window}
  */
-export function allowed(window, kind = 'metrics') {
-  const seconds = settings[`${kind}_range_max_seconds`];
+export const allowed = (window, kind = 'metrics') => newestOf(window, settings[`${kind}_range_max_seconds`]);
+
+/** @param {Window} window @param {number} seconds @returns {Window} */
+export function newestOf(window, seconds) {
   if (window.seconds <= seconds) return window;
   const end = Number(window.params.end);
   return { ...window, seconds, params: window.isLive ? { since: `${seconds}s` } : { start: end - seconds, end } };

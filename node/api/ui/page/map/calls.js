@@ -12,9 +12,9 @@ import { panel } from '../components/panel.js';
 import { pagedTable } from '../components/tables.js';
 import { ApiError } from '../core/api_client.js';
 import { DATABASE, ofSpan, PEER, QUEUE, RPC_SERVICE, URL } from '../core/conventions.js';
-import { loadCounts } from '../core/counts.js';
+import { loadCounts, quickPart } from '../core/counts.js';
 import { el } from '../core/dom.js';
-import { count, duration, percent } from '../core/format.js';
+import { count, duration, inSeconds, percent } from '../core/format.js';
 import { failedOf, firstLabel, queryMetrics, SERVICE, total, valuesBy } from '../core/metrics.js';
 import { CALL_FAILURE, ERRORS_BAD, FAILURE, unhealthyFirst } from '../core/requests.js';
 import { allowed } from '../core/time_range.js';
@@ -74,9 +74,10 @@ export async function loadCalls(only, window, show) {
   show(counted, answer, linking.length === 0);
   if (linking.length === 0) return lacks;
 
+  const part = quickPart(allowed(window), answer);
   /** @param {string} q */
   async function seriesOf(q) {
-    const { series, lack } = await queryMetrics(q, allowed(window).params);
+    const { series, lack } = await queryMetrics(q, part.params);
     lacks.push(lack);
     return series;
   }
@@ -119,9 +120,11 @@ export async function loadCalls(only, window, show) {
     linking.some(({ queue }) => queue) ? seriesOf(waiting).catch(withoutLinks) : [],
     linking.some(({ queue }) => !queue) ? callsByLinks().catch(withoutLinks) : [],
   ]);
+  const isPart = part.seconds < window.seconds;
+  if (isPart && linked.length > 0) lacks.push(`calls that only links show are those of the newest ${inSeconds(part.seconds)}`);
   const waits = valuesBy(waited, ({ labels }) => `${firstLabel(labels, QUEUES)[1]}\tqueue\n${labels[SERVICE]}`);
   const withWaits = counted.map((call) => ({ ...call, wait: (waits.get(`${call.from}\n${call.to}`) ?? NaN) * 1e9 }));
-  show(merged([...withWaits, ...linked]), answer, true);
+  show(merged([...withWaits, ...linked].map((call) => ({ ...call, isRecentWait: isPart }))), answer, true);
   return lacks;
 }
 
@@ -167,7 +170,7 @@ export const callColumns = (calls) => ({
   Calls: 'number',
   Errors: 'number',
   p95: 'number',
-  ...(calls.some(hasWait) && { 'Waited, p95': 'number' }),
+  ...(calls.some(hasWait) && { [calls[0].isRecentWait ? 'Waited lately, p95' : 'Waited, p95']: 'number' }),
 });
 
 /** @param {Call} call */

@@ -3,7 +3,7 @@
  * the right. Pure.
  */
 
-/** @typedef {{ from: string, to: string, q: string, failed: string, calls: number, errors: number, p95: number, wait?: number }} Call `q` and `failed` find its spans; `errors` is a share; `p95` and the p95 of a consumer's `wait` are in nanoseconds. */
+/** @typedef {{ from: string, to: string, q: string, failed: string, calls: number, errors: number, p95: number, wait?: number, isRecentWait?: boolean }} Call `q` and `failed` find its spans; `errors` is a share; `p95` and the p95 of a consumer's `wait` are in nanoseconds. */
 /** @typedef {{ column: number, row: number }} Place The middle of a service or line; rows are as high as a service. */
 
 /** Height of a line that passes between services. */

@@ -253,9 +253,8 @@ function drawing(calls, services, causes, room, link) {
         ...lighting(name),
         style: { width: `${wide}px`, left: `${x}px`, top: `${y - BOX / 2}px`, '--service': type ? '' : colourOf(name) },
       },
-      isCause && el('span.error', { title: 'A cause of the change' }, '! '),
       failed / requests >= ERRORS_BAD && el('small.error', { title: 'Failed requests' }, `${percent(failed / requests)} `),
-      label || '(no name)',
+      el('span', isCause && el('span.error', { title: 'A cause of the change' }, '! '), label || '(no name)'),
       type && el('small', type, waits.length > 0 && ` · wait ${duration(Math.max(...waits))}`),
     );
   });

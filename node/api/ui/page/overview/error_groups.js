@@ -107,11 +107,12 @@ async function firstSeen(q, start, seconds) {
  * Counts the errors. Each row is a function, because its examples cost a search: only rows on screen are called.
  * @param {string} spans A filter
  * @param {Window} window
+ * @param {boolean} isQuick The window is a part of a busy one. Its first failure tells little, and gets no query.
  */
-export async function errorRows(spans, window) {
+export async function errorRows(spans, window, isQuick) {
   const { params, seconds } = window;
   const failed = withFilter(spans, FAILURE);
-  const step = stepOf(seconds, 60);
+  const step = stepOf(seconds, isQuick ? 24 : 60);
   const { series, ends, lacks } = await countErrors(failed, params, step);
   /** @type {import('../components/tables.js').Row[]} */
   const rows = groupErrors(series).map(({ service, name, text, points, total, q }) => (later) => {
@@ -127,7 +128,7 @@ export async function errorRows(spans, window) {
         links.append(el('a', { href: href({ trace, span }), title: 'Example trace' }, el('code', shortId(trace).slice(0, 6))));
       const starts = found.map(({ startTimeUnixNano }) => msOf(startTimeUnixNano));
       replace(lastCell, clock(Math.max(...starts, last)));
-      if (!isOld)
+      if (!isOld && (!isQuick || total <= found.length))
         replace(firstCell, clock(total <= found.length ? Math.min(...starts) : await firstSeen(`${failed} !<< ${q}`, first / 1000, step)));
     });
     return [

@@ -2,23 +2,24 @@
  * The frame of home and of a service's page: the empty state, the refresh of a window that ends now, and the panels that both have.
  *
  * Each round loads the counts and searches the newest traces, which also tells whether the reader is signed in and the window has
- * spans. The panels that scan start after the counts, so that they do not compete for the node. Nothing waits for them.
+ * spans. The panels that scan start after the counts, so that they do not compete for the node. Nothing waits for them. Among
+ * millions of spans they scan a part of the window, and say so.
  */
 
 /** @import { Panel } from '../components/panel.js' */
-/** @import { State } from '../core/url_state.js' */
+/** @import { State, Window } from '../core/url_state.js' */
 import { changesView, loadChanges, unknown } from '../components/changes.js';
 import { commands, nearest, nothingIn } from '../components/empty_state.js';
 import { attempt, partialNotice } from '../components/error_view.js';
 import { panel, withProgress } from '../components/panel.js';
 import { pagedTable, refresh } from '../components/tables.js';
 import { fetchJson, pause, rethrowAbort } from '../core/api_client.js';
-import { loadServices, PATIENCE_MS } from '../core/counts.js';
-import { el, replace } from '../core/dom.js';
-import { clock } from '../core/format.js';
+import { loadServices, PATIENCE_MS, quickPart } from '../core/counts.js';
+import { button, el, replace } from '../core/dom.js';
+import { clock, inSeconds } from '../core/format.js';
 import { loadSettings, settings } from '../core/settings.js';
 import { thinningNote } from '../core/thinning.js';
-import { allowed, rangeNote } from '../core/time_range.js';
+import { allowed } from '../core/time_range.js';
 import { edges, href, windowOf } from '../core/url_state.js';
 import { ERROR_COLUMNS, errorRows } from './error_groups.js';
 import { unfinishedSpans } from './running_now.js';
@@ -57,7 +58,7 @@ export function liveScreen(root, state, context, spans) {
     refresh(
       note,
       found.range === whole
-        ? thinningNote(whole) + rangeNote(isAll ? 'Error groups and traces' : 'Errors, statements and traces', whole) || null
+        ? thinningNote(whole) || null
         : [`Since ${clock(edges(found.range)[0])}, the first request of this hour. `, toWhole],
     );
     return found;
@@ -66,6 +67,37 @@ export function liveScreen(root, state, context, spans) {
   /** If the counts fail, their own panel says so. */
   const latest = async () => (await loaded?.catch(rethrowAbort)) || undefined;
   const range = async () => (!state.since && !state.start && (await latest())?.range) || window();
+
+  /**
+   * A panel that scans spans. Its heading names the part of the window that it shows, and offers more.
+   * @param {string} name
+   * @param {string} title
+   * @param {HTMLElement} body
+   * @param {(part: Window, isQuick: boolean) => Promise<string[]>} scan
+   */
+  function scanning(name, title, body, scan) {
+    const said = el('span.soft.scanned');
+    let isWhole = false;
+    const self = panel(name, [el('div.heading', el('h2', title), said), body], async () => {
+      const [whole, counts] = [await range(), (await latest())?.counts];
+      const most = allowed(allowed(whole), 'search');
+      const part = isWhole ? most : quickPart(most, counts, name === 'failures' ? counts?.all?.failures : []);
+      const lacks = await scan(part, part !== most);
+      const [from, to] = edges(part);
+      const scanMore = () => {
+        isWhole = true;
+        self.load();
+      };
+      refresh(
+        said,
+        part !== whole &&
+          (to < edges(whole)[1] - 60_000 ? `only ${clock(from)} to ${clock(to)} ` : `only the newest ${inSeconds(part.seconds)} `),
+        part !== most && button(`Scan ${inSeconds(most.seconds)}`, scanMore, { class: 'more' }),
+      );
+      return lacks;
+    });
+    return self;
+  }
 
   let changesAskedAt = -Infinity;
   const causes = el('div', el('p.soft', 'Looking for changes…'));
@@ -84,8 +116,8 @@ export function liveScreen(root, state, context, spans) {
   });
 
   const groups = pagedTable('error-groups', ERROR_COLUMNS, 5, 'No span has failed.');
-  const errors = panel('failures', [el('h2', isAll ? 'Errors, where they began' : 'Errors'), groups.element], async () => {
-    const { rows, lacks } = await errorRows(spans, allowed(allowed(await range()), 'search'));
+  const errors = scanning('failures', isAll ? 'Errors, where they began' : 'Errors', groups.element, async (part, isQuick) => {
+    const { rows, lacks } = await errorRows(spans, part, isQuick);
     await groups.show(rows);
     return lacks;
   });
@@ -126,12 +158,12 @@ export function liveScreen(root, state, context, spans) {
   /**
    * @param {import('../core/dom.js').Child} layout
    * @param {Panel[]} counted The panels that show counts; the first asks for `counts`
-   * @param {Panel[]} scanning
+   * @param {Panel[]} scanned
    * @param {Panel[]} [costly] Those that scan much and rarely change
    */
-  function start(layout, counted, scanning, costly = []) {
+  function start(layout, counted, scanned, costly = []) {
     replace(root, problems, partial, nothing, note, replace(content, layout));
-    const main = [errors, changes, ...scanning];
+    const main = [errors, changes, ...scanned];
     let costlyAt = -Infinity;
     [...counted, ...main, ...costly, unfinished].forEach(follow);
 
@@ -195,5 +227,5 @@ export function liveScreen(root, state, context, spans) {
     });
   }
 
-  return { start, counts, latest, range, recent, newest, changes: changes.element, errors: errors.element, unfinished: unfinishedPlace };
+  return { start, counts, latest, range, scanning, newest, changes: changes.element, errors: errors.element, unfinished: unfinishedPlace };
 }

@@ -1,7 +1,7 @@
 /**
  * Home: what changed, error groups, rate, errors and percentiles over time, a table by service, and the newest and slowest traces.
  *
- * The charts and the table cover any window. The other parts cover its newest `metrics_range_max`.
+ * The charts and the table cover any window. The other parts scan spans, and may cover a part of it.
  */
 
 import { serviceLabel } from '../components/colour.js';
@@ -44,8 +44,8 @@ export function open(root, state, context) {
     return [lack];
   });
   const list = el('ol.traces.slowest');
-  const slowest = panel('', [el('h2', 'Slowest requests'), list], async () => {
-    const { entries, lack } = await searchTraces('{ }', screen.recent(), true);
+  const slowest = screen.scanning('', 'Longest traces', list, async (part) => {
+    const { entries, lack } = await searchTraces('{ }', part, true);
     refresh(list, listItems(entries));
     return [lack];
   });

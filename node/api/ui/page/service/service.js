@@ -18,6 +18,8 @@ import { statementsPanel } from './statements.js';
 
 /** Steps of the curve of an endpoint. A day then has hours, which are cheaper to read. */
 const STEPS = 30;
+/** Among more requests, enough lie above the 95th percentile to fill the list of the slowest. */
+const BUSY_REQUESTS = 2000;
 
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
@@ -28,11 +30,13 @@ export function open(root, state, context) {
   context.title(service);
 
   const list = el('ol.traces.slowest');
-  const slowest = panel('', [el('h2', 'Slowest requests'), list], async () => {
-    const row = (await screen.latest())?.counts.rows[0];
+  const slowest = screen.scanning('', 'Slowest requests', list, async (part) => {
+    const counts = (await screen.latest())?.counts;
+    const row = counts?.rows[0];
+    const isBusy = counts?.quickScan && row && (row.count * part.seconds) / (counts.end - counts.start) > BUSY_REQUESTS;
     // They are sought above the highest percentiles, if there are too many.
-    const thresholds = row ? [0, row.p99, row.p9999].map((seconds) => 0.97 * seconds) : [0];
-    const { entries, lack } = await slowestSpans(requestsOf(spans, row?.isIncoming), screen.recent(), thresholds);
+    const thresholds = row ? [isBusy ? row.p95 : 0, row.p99, row.p9999].map((seconds) => 0.97 * seconds) : [0];
+    const { entries, lack } = await slowestSpans(requestsOf(spans, row?.isIncoming), part, thresholds);
     refresh(list, listItems(entries));
     return [lack];
   });
@@ -57,7 +61,7 @@ export function open(root, state, context) {
 
   const pods = podsPanel(service, screen.range, charts.mark);
   const neighbours = neighboursPanel(service, screen.range, (callers) => charts.showCalls(together(callers), withKinds(spans, OUTGOING)));
-  const statements = statementsPanel(spans, screen.recent);
+  const statements = statementsPanel(spans, screen.scanning);
   const head = el(
     'div.trace-head',
     el('h1', serviceLabel(service)),

@@ -3,7 +3,6 @@
 /** @import { Series } from '../core/metrics.js' */
 /** @import { Window } from '../core/url_state.js' */
 import { attempt } from '../components/error_view.js';
-import { panel } from '../components/panel.js';
 import { pagedTable, shareLink } from '../components/tables.js';
 import { fetchJson } from '../core/api_client.js';
 import { ofSpan, STATEMENT } from '../core/conventions.js';
@@ -59,21 +58,21 @@ async function wholeText(q, { params }) {
   return texts.find(Boolean) ?? 'No trace with this statement is in the window any more.';
 }
 
-/** @param {string} spans A filter @param {() => Window} windowOf */
-export function statementsPanel(spans, windowOf) {
+/** @param {string} spans A filter @param {ReturnType<typeof import('../overview/live_screen.js').liveScreen>['scanning']} scanning */
+export function statementsPanel(spans, scanning) {
   const heads = { Statement: '', 'Total time': 'number', Share: 'number', Calls: 'number', Mean: 'number', Errors: 'number' };
   const { element, show } = pagedTable('statements', heads, 5, 'None in this window.');
   const filter = withFilter(spans, `(${FIELDS.map((field) => `${field} != nil`).join(' || ')})`);
   /** The whole texts that the reader has asked for, which outlast a refresh. @type {Map<string, string>} */
   const whole = new Map();
-  return panel('', [el('h2', 'Statements, by total time'), element], async () => {
+  return scanning('', 'Statements, by total time', element, async (part) => {
     const stages = [`sum_over_time(duration) by (${FIELDS}) | topk(${STATEMENTS_MAX})`, `count_over_time() by (${FIELDS}, status)`];
-    const [times, counts] = await Promise.all(stages.map((stage) => measure(`${filter} | ${stage}`, windowOf())));
+    const [times, counts] = await Promise.all(stages.map((stage) => measure(`${filter} | ${stage}`, part)));
     await show(
       groupStatements(times.series, counts.series).map(({ text, isCut, condition, seconds, calls, errors }) => () => {
         const q = withFilter(spans, condition);
         const code = el('code.value', whole.get(q) ?? text);
-        const readAll = () => attempt(code, async () => replace(code, whole.set(q, await wholeText(q, windowOf())).get(q)));
+        const readAll = () => attempt(code, async () => replace(code, whole.set(q, await wholeText(q, part)).get(q)));
         if (isCut && !whole.has(q)) code.append('… ', button('Read all', readAll, { class: 'more' }));
         return [
           code,
