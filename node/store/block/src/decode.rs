@@ -168,7 +168,7 @@ impl Chunk<'_> {
         let dictionary = self.dictionary()?;
         let mut sink = Plain::new(self.form, dictionary, wanted.len());
         let mut found = Vec::with_capacity(wanted.len());
-        let (mut present, mut indexes, mut ids) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut present, mut indexes) = (Vec::new(), Vec::new());
         let mut by_page = wanted.chunk_by(|a, b| a / PAGE_ROWS == b / PAGE_ROWS);
         let pages = by_page.clone().map(|rows| (rows[0] / PAGE_ROWS) as usize);
         self.each_page(pages, |page| {
@@ -191,7 +191,7 @@ impl Chunk<'_> {
                     }
                 }
             }
-            sink.push_selected(self, &page, &indexes, &mut ids)
+            sink.push_selected(self, &page, &indexes)
         })?;
         Ok(Decoded {
             rows: Some(found),
@@ -366,24 +366,15 @@ impl Plain {
         }
     }
 
-    /// Appends only the values at the ascending `indexes` of a page. `scratch` is for encodings that must unpack all
-    /// values.
-    fn push_selected(
-        &mut self,
-        chunk: &Chunk<'_>,
-        page: &DataPage<'_>,
-        indexes: &[usize],
-        scratch: &mut Vec<u32>,
-    ) -> Option<()> {
+    /// Appends only the values at the ascending `indexes` of a page.
+    fn push_selected(&mut self, chunk: &Chunk<'_>, page: &DataPage<'_>, indexes: &[usize]) -> Option<()> {
         let bytes = page.values;
         match self {
             Self::Ids { ids, .. } => {
                 let Some((width, packed)) = bytes.split_first() else {
                     return indexes.is_empty().then_some(());
                 };
-                scratch.resize(page.count, 0);
-                rle::decode(packed, *width, scratch)?;
-                pick(scratch, indexes, ids)
+                rle::select(packed, *width, page.count, indexes, ids)
             }
             Self::Text(text) => {
                 let view = read_text(bytes, page.count)?;
@@ -410,8 +401,9 @@ impl Plain {
         if let Self::Ids { ids, dictionary } = &self {
             let bad = CorruptPage::new(0, "data page");
             let len = u32::try_from(dictionary.len()).map_err(|_| bad)?;
-            // A loop without early exit, so that it is vectorized.
-            if ids.iter().fold(false, |bad, id| bad | (*id >= len)) {
+            // An id outside the dictionary sets the sign bit. Unlike a comparison, this is vectorized.
+            let last = len.wrapping_sub(1);
+            if ids.iter().fold(0, |signs, id| signs | id | last.wrapping_sub(*id)) >> 31 == 1 {
                 return Err(bad);
             }
         }

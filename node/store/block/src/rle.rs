@@ -77,12 +77,19 @@ fn literals(ids: &[u32], width: u8, out: &mut Vec<u8>) {
 
 /// One run of a hybrid.
 enum Piece<'a> {
-    Run { value: u32, count: usize },
-    Literal { packed: &'a [u8], count: usize },
+    Run {
+        value: u32,
+        count: usize,
+    },
+    /// `packed` goes on to the end of the page, so that wide loads need no copy.
+    Literal {
+        packed: &'a [u8],
+        count: usize,
+    },
 }
 
 /// Reads the next run, bounded by the `left` values that are still expected.
-#[inline]
+#[inline(always)]
 fn next_piece<'a>(bytes: &mut ByteReader<'a>, width: u8, left: usize) -> Option<Piece<'a>> {
     let header = bytes.varint()?;
     let n = usize::try_from(header >> 1).ok()?;
@@ -94,78 +101,161 @@ fn next_piece<'a>(bytes: &mut ByteReader<'a>, width: u8, left: usize) -> Option<
             return None;
         }
         let raw = bytes.take(usize::from(width).div_ceil(8))?;
-        let mut le = [0u8; 4];
-        le[..raw.len()].copy_from_slice(raw);
-        let value = u32::from_le_bytes(le);
+        let value = raw.iter().rfold(0, |value, byte| value << 8 | u32::from(*byte));
         return (u64::from(value) >> width == 0).then_some(Piece::Run { value, count: n });
     }
     let count = n.checked_mul(8)?;
     if count > left.next_multiple_of(8) {
         return None;
     }
-    let packed = bytes.take(n * usize::from(width))?;
+    let packed = bytes.rest();
+    bytes.take(n * usize::from(width))?;
     Some(Piece::Literal {
         packed,
         count: count.min(left),
     })
 }
 
-/// Decodes ids into `out`, whose length must equal the number of encoded ids.
-pub(crate) fn decode(bytes: &[u8], width: u8, out: &mut [u32]) -> Option<()> {
-    if width > 32 {
-        return None;
-    }
-    let mut bytes = ByteReader::new(bytes);
-    let mut left = out;
-    while !left.is_empty() {
-        let (piece, count) = match next_piece(&mut bytes, width, left.len())? {
-            piece @ (Piece::Run { count, .. } | Piece::Literal { count, .. }) => (piece, count),
-        };
-        let (now, later) = left.split_at_mut(count);
-        match piece {
-            Piece::Run { value, .. } => now.fill(value),
-            Piece::Literal { packed, .. } => unpack(packed, width, now),
-        }
-        left = later;
+/// Passes the runs of `count` ids to `visit`, each with the position of its first id.
+#[inline(always)]
+fn each_piece(bytes: &[u8], width: u8, count: usize, mut visit: impl FnMut(usize, Piece<'_>)) -> Option<()> {
+    let (mut bytes, mut at) = ((width <= 32).then(|| ByteReader::new(bytes))?, 0);
+    while at < count {
+        let piece = next_piece(&mut bytes, width, count - at)?;
+        let (Piece::Run { count, .. } | Piece::Literal { count, .. }) = piece;
+        visit(at, piece);
+        at += count;
     }
     bytes.is_empty().then_some(())
 }
 
-/// Appends `base + i` for every one-bit `i` of `count` definition levels (bit width 1), and returns their number.
-pub(crate) fn decode_rows(bytes: &[u8], count: usize, base: u32, rows: &mut Vec<u32>) -> Option<usize> {
-    let mut bytes = ByteReader::new(bytes);
-    let before = rows.len();
-    let mut at = 0usize;
-    while at < count {
-        match next_piece(&mut bytes, 1, count - at)? {
-            Piece::Run { value, count } => {
-                if value == 1 {
-                    rows.extend(base + at as u32..base + (at + count) as u32);
+/// Calls a function that has the bit width as a constant.
+macro_rules! with_width {
+    ($width:expr, $function:ident $arguments:tt) => {
+        with_width!($width, $function $arguments,
+            0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31 32)
+    };
+    ($width:expr, $function:ident $arguments:tt, $($w:literal)*) => {
+        match $width {
+            $($w => $function::<$w> $arguments,)*
+            _ => None,
+        }
+    };
+}
+
+/// Decodes ids into `out`, whose length must equal the number of encoded ids.
+pub(crate) fn decode(bytes: &[u8], width: u8, out: &mut [u32]) -> Option<()> {
+    with_width!(width, decode_width(bytes, out))
+}
+
+fn decode_width<const W: usize>(bytes: &[u8], out: &mut [u32]) -> Option<()> {
+    each_piece(bytes, W as u8, out.len(), |at, piece| match piece {
+        Piece::Run { value, count } => out[at..at + count].fill(value),
+        Piece::Literal { packed, count } => unpack::<W>(packed, &mut out[at..at + count]),
+    })
+}
+
+/// Appends the ids at the ascending `positions` among `count` ids, and unpacks no others.
+pub(crate) fn select(bytes: &[u8], width: u8, count: usize, mut positions: &[usize], out: &mut Vec<u32>) -> Option<()> {
+    each_piece(bytes, width, count, |at, piece| {
+        let (Piece::Run { count, .. } | Piece::Literal { count, .. }) = piece;
+        while let [position, later @ ..] = positions
+            && (at..at + count).contains(position)
+        {
+            out.push(match piece {
+                Piece::Run { value, .. } => value,
+                Piece::Literal { packed, .. } => {
+                    let bit = (position - at) * usize::from(width);
+                    (word_at(packed, bit / 8) >> (bit % 8) & ((1 << width) - 1)) as u32
                 }
-                at += count;
-            }
-            Piece::Literal { packed, count } => {
-                let mut row = base + at as u32;
-                let mut left = count;
-                for chunk in packed.chunks(8) {
-                    let mut le = [0u8; 8];
-                    le[..chunk.len()].copy_from_slice(chunk);
-                    let mut word = u64::from_le_bytes(le);
-                    if left < 64 {
-                        word &= (1u64 << left) - 1;
-                    }
-                    while word != 0 {
-                        rows.push(row + word.trailing_zeros());
-                        word &= word - 1;
-                    }
-                    row += 64;
-                    left = left.saturating_sub(64);
-                }
-                at += count;
+            });
+            positions = later;
+        }
+    })?;
+    positions.is_empty().then_some(())
+}
+
+/// Sets bit `i` of `bits` if `is_wanted` has a 1 for the `i`-th of `count` ids. `None` if it has no entry for an id.
+pub(crate) fn mark(bytes: &[u8], width: u8, count: usize, is_wanted: &[u8], bits: &mut [u64]) -> Option<()> {
+    let bits = bits.get_mut(..count.div_ceil(64))?;
+    with_width!(width, mark_width(bytes, count, is_wanted, bits))
+}
+
+fn mark_width<const W: usize>(bytes: &[u8], count: usize, is_wanted: &[u8], bits: &mut [u64]) -> Option<()> {
+    // A missing entry leaves a bit above those of its eight ids.
+    let of = |id: u32| is_wanted.get(id as usize).map_or(1 << 8, |bit| u32::from(*bit));
+    let of_all = |ids: &[u32]| ids.iter().rfold(0, |marks, id| marks << 1 | of(*id));
+    let mut seen = 0;
+    let mut set = |at: usize, word: u64| {
+        let wide = u128::from(word) << (at % 64);
+        bits[at / 64] |= wide as u64;
+        if let Some(next) = bits.get_mut(at / 64 + 1) {
+            *next |= (wide >> 64) as u64;
+        }
+    };
+    each_piece(bytes, W as u8, count, |at, piece| match piece {
+        Piece::Run { value, count } => {
+            seen |= of(value);
+            for done in (0..count * (of(value) & 1) as usize).step_by(64) {
+                set(at + done, u64::MAX >> 64_usize.saturating_sub(count - done));
             }
         }
+        Piece::Literal { mut packed, count } => {
+            for done in (0..count).step_by(64) {
+                let (length, mut word) = ((count - done).min(64), 0);
+                for group in 0..length / 8 {
+                    let marks = of_all(&unpack_first::<W>(packed));
+                    packed = packed.get(W..).unwrap_or_default();
+                    seen |= marks;
+                    word |= u64::from(marks as u8) << (8 * group);
+                }
+                if length % 8 > 0 {
+                    let marks = of_all(&unpack_first::<W>(packed)[..length % 8]);
+                    seen |= marks;
+                    word |= u64::from(marks as u8) << (length / 8 * 8);
+                }
+                set(at + done, word);
+            }
+        }
+    })?;
+    (seen < 1 << 8).then_some(())
+}
+
+/// Eight bytes from `at` on, with zeros beyond the end.
+#[inline(always)]
+fn word_at(bytes: &[u8], at: usize) -> u64 {
+    let bytes = bytes.get(at..).unwrap_or_default();
+    match bytes.first_chunk() {
+        Some(eight) => u64::from_le_bytes(*eight),
+        None => bytes.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte)),
     }
-    bytes.is_empty().then(|| rows.len() - before)
+}
+
+/// Appends `base + i` for every one-bit `i` of `count` definition levels (bit width 1), and returns their number.
+pub(crate) fn decode_rows(bytes: &[u8], count: usize, base: u32, rows: &mut Vec<u32>) -> Option<usize> {
+    let before = rows.len();
+    each_piece(bytes, 1, count, |at, piece| match piece {
+        Piece::Run { value: 0, .. } => {}
+        Piece::Run { count, .. } => rows.extend(base + at as u32..base + (at + count) as u32),
+        Piece::Literal { packed, count } => {
+            for done in (0..count).step_by(64) {
+                let word = word_at(packed, done / 8) & u64::MAX >> 64_usize.saturating_sub(count - done);
+                let first = base + (at + done) as u32;
+                rows.extend(ones(word).map(|bit| first.wrapping_add(bit)));
+            }
+        }
+    })?;
+    Some(rows.len() - before)
+}
+
+/// The positions of a word's one-bits, ascending.
+#[inline(always)]
+pub(crate) fn ones(mut word: u64) -> impl Iterator<Item = u32> {
+    (0..word.count_ones()).map(move |_| {
+        let bit = word.trailing_zeros();
+        word &= word.wrapping_sub(1);
+        bit
+    })
 }
 
 /// Appends definition levels (0 or 1) for `count` rows of which `present` (ascending, relative to the page) hold a
@@ -208,24 +298,11 @@ pub(crate) fn encode_rows(present: &[u32], count: usize, out: &mut Vec<u8>) {
     }
 }
 
-fn unpack(packed: &[u8], width: u8, out: &mut [u32]) {
-    macro_rules! dispatch {
-        ($($w:literal)*) => {
-            match width {
-                0 => out.fill(0),
-                $($w => unpack_width::<$w>(packed, out),)*
-                _ => {}
-            }
-        };
-    }
-    dispatch!(1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31 32);
-}
-
 /// Eight values of `W` bits from the `W` bytes at the front of `group`; `group` holds 40 bytes so that wide loads stay
 /// inside.
 #[inline(always)]
 fn unpack_group<const W: usize>(group: &[u8; 40]) -> [u32; 8] {
-    let mask = (u64::MAX >> (64 - W)) as u32;
+    let mask = ((1_u64 << W) - 1) as u32;
     let mut out = [0u32; 8];
     if W <= 8 {
         let word = u64::from_le_bytes([
@@ -266,7 +343,8 @@ fn unpack_first<const W: usize>(packed: &[u8]) -> [u32; 8] {
     }
 }
 
-fn unpack_width<const W: usize>(mut packed: &[u8], out: &mut [u32]) {
+#[inline(always)]
+fn unpack<const W: usize>(mut packed: &[u8], out: &mut [u32]) {
     let (whole, last) = out.as_chunks_mut::<8>();
     for eight in whole {
         *eight = unpack_first::<W>(packed);
@@ -287,6 +365,24 @@ mod tests {
         let mut back = vec![7; ids.len()];
         decode(&bytes, width, &mut back).unwrap();
         assert_eq!(back, ids, "width {width}");
+        let (positions, mut selected) = ((0..ids.len()).filter(|at| at % 7 < 2).collect::<Vec<_>>(), Vec::new());
+        select(&bytes, width, ids.len(), &positions, &mut selected).unwrap();
+        assert!(
+            selected.iter().eq(positions.iter().map(|at| &ids[*at])),
+            "width {width}"
+        );
+        assert!(select(&bytes, width, ids.len(), &[ids.len()], &mut selected).is_none());
+        if let Some(last) = ids.iter().max().filter(|_| width <= 16) {
+            let is_wanted: Vec<u8> = (0..=*last).map(|id| u8::from(id % 3 == 0)).collect();
+            let mut bits = vec![0; ids.len().div_ceil(64)];
+            mark(&bytes, width, ids.len(), &is_wanted, &mut bits).unwrap();
+            let marked = (0..bits.len() * 64).filter(|at| bits[at / 64] >> (at % 64) & 1 == 1);
+            assert!(
+                marked.eq((0..ids.len()).filter(|at| ids[*at].is_multiple_of(3))),
+                "width {width}"
+            );
+            assert!(mark(&bytes, width, ids.len(), &is_wanted[1..], &mut bits).is_none());
+        }
         if !bytes.is_empty() {
             assert!(decode(&bytes[..bytes.len() - 1], width, &mut back).is_none());
         }
