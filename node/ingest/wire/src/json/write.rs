@@ -4,6 +4,7 @@
 //! integers as strings, enumerations by name, bytes in base64, present but empty messages as `{}`, fields in the order of
 //! declaration. Fields missing from the table are left out, because tempo-cli refuses responses with unknown fields.
 
+use std::io::Write as _;
 use std::ptr;
 
 use model::proto::{Entry, Fields, Malformed};
@@ -200,7 +201,8 @@ impl Writer<'_> {
     }
 
     fn plain(&mut self, value: impl std::fmt::Display) {
-        self.out.extend_from_slice(value.to_string().as_bytes());
+        // Writing to a vector cannot fail.
+        let _ = write!(self.out, "{value}");
     }
 
     fn quoted(&mut self, value: impl std::fmt::Display) {
@@ -225,11 +227,13 @@ impl Writer<'_> {
         } else if value.is_infinite() {
             self.out
                 .extend_from_slice(if value > 0.0 { b"\"Infinity\"" } else { b"\"-Infinity\"" });
-        } else if value.abs() < 1e15 && value.fract() == 0.0 {
+        } else if value == 0.0 {
             self.plain(value);
+        } else if value.abs() < 1e15 && value.fract() == 0.0 {
+            self.plain(value as i64);
         } else {
             // Debug writes an exponent where Display would write hundreds of zeros.
-            self.out.extend_from_slice(format!("{value:?}").as_bytes());
+            self.plain(format_args!("{value:?}"));
         }
     }
 }
