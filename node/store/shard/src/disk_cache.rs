@@ -33,8 +33,10 @@ use crate::range_cache::{self, CACHED_RANGE_MAX, CachingReader, Objects, RangeSt
 
 /// Free space reserved for the log and other users of the disk.
 pub const FREE_MIN: u64 = 1 << 30;
-/// Concurrent cache writes; further reads are not cached.
-const WRITES_MAX: usize = 8;
+/// Concurrent cache writes.
+const WRITES_MAX: usize = 4;
+/// Bytes that may wait for their write, since a scan's reads end in bursts. Further reads are not cached.
+const QUEUE_BYTES_MAX: u32 = 32 << 20;
 /// Files occupy whole disk pages.
 const PAGE_BYTES: u64 = 4 << 10;
 const CHECKSUM_BYTES: u64 = 8;
@@ -92,6 +94,7 @@ pub struct RangesOnDisk {
     index: Arc<CachedFiles>,
     free: FreeBytes,
     writes: Arc<Semaphore>,
+    queue: Arc<Semaphore>,
     page_cache: PageCache,
 }
 
@@ -153,6 +156,7 @@ impl DiskCache {
             index: Arc::new(index),
             free,
             writes: Arc::new(Semaphore::new(WRITES_MAX)),
+            queue: Arc::new(Semaphore::new(QUEUE_BYTES_MAX as usize)),
             page_cache: PageCache::default(),
         };
         Ok(Self::with_store(inner, ranges))
@@ -185,7 +189,7 @@ impl DiskCache {
     /// Waits until all pending cache writes are finished and indexed.
     #[cfg(test)]
     pub(crate) async fn written(&self) {
-        drop(self.ranges.writes.acquire_many(WRITES_MAX as u32).await);
+        drop(self.ranges.queue.acquire_many(QUEUE_BYTES_MAX).await);
     }
 }
 
@@ -233,26 +237,38 @@ impl RangeStore for RangesOnDisk {
 
     /// Writes the ranges worth caching in the background.
     fn keep(&self, object: &Arc<str>, ranges: &[Range<u64>], read: &mut [Bytes]) {
-        let Ok(permit) = Arc::clone(&self.writes).try_acquire_owned() else {
-            return;
-        };
-        let files: Vec<(u128, Bytes)> = ranges
+        let worth_caching = ranges
             .iter()
             .zip(&*read)
-            .filter(|(_, bytes)| bytes.len() as u64 <= CACHED_RANGE_MAX)
-            .map(|(range, bytes)| (key_of(object, range), bytes.clone()))
+            .filter(|(_, bytes)| bytes.len() as u64 <= CACHED_RANGE_MAX);
+        let files: Vec<_> = worth_caching
+            .filter_map(|(range, bytes)| {
+                let place = Arc::clone(&self.queue).try_acquire_many_owned((bytes.len() as u64 + PAGE_BYTES) as u32);
+                // A copy, because a slice keeps its whole response in memory.
+                Some((
+                    place.ok()?,
+                    key_of(object, range),
+                    [bytes, &checksum(bytes)[..]].concat(),
+                ))
+            })
             .collect();
+        if files.is_empty() {
+            return;
+        }
         let (dir, index, free) = (Arc::clone(&self.dir), Arc::clone(&self.index), Arc::clone(&self.free));
-        // Not awaited: a lost write only costs a cache miss.
-        drop(tokio::task::spawn_blocking(move || {
-            for (key, bytes) in files {
-                if free().is_ok_and(|free| free >= FREE_MIN + bytes.len() as u64)
-                    && write_file(&dir, key, &bytes).is_ok()
-                {
-                    index.insert(key, Length(bytes.len() as u64));
+        let write = move || {
+            for (_place, key, content) in files {
+                let length = content.len() as u64 - CHECKSUM_BYTES;
+                if free().is_ok_and(|free| free >= FREE_MIN + length) && write_file(&dir, key, &content).is_ok() {
+                    index.insert(key, Length(length));
                 }
             }
-            drop(permit);
+        };
+        let turn = Arc::clone(&self.writes).acquire_owned();
+        // Not awaited: a lost write only costs a cache miss.
+        drop(tokio::spawn(async move {
+            let _turn = turn.await;
+            tokio::task::spawn_blocking(write).await
         }));
     }
 
@@ -274,12 +290,11 @@ fn verify_checksum(mut bytes: Vec<u8>) -> Option<Bytes> {
 }
 
 /// Writes under a temporary name and renames, so that no partial file has a final name.
-fn write_file(dir: &Path, key: u128, bytes: &[u8]) -> std::io::Result<()> {
+fn write_file(dir: &Path, key: u128, content: &[u8]) -> std::io::Result<()> {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let number = NUMBER.fetch_add(1, Ordering::Relaxed);
     let unfinished = dir.join(format!("{key:032x}.{number}"));
-    let content = [bytes, &checksum(bytes)].concat();
-    let written = permissions::write(&unfinished, &content).and_then(|_| fs::rename(&unfinished, file_of(dir, key)));
+    let written = permissions::write(&unfinished, content).and_then(|_| fs::rename(&unfinished, file_of(dir, key)));
     if written.is_err() {
         let _ = fs::remove_file(&unfinished);
     }

@@ -211,3 +211,18 @@ async fn nothing_is_cached_on_a_full_disk() {
         assert_eq!(fixture.files().len(), kept, "{free}");
     }
 }
+
+#[tokio::test]
+async fn a_burst_of_reads_is_cached_up_to_the_bytes_of_the_queue() {
+    for (length, cached) in [(100, 40), (1 << 20, 31)] {
+        let fixture = Fixture::new();
+        let cache = fixture.open(1 << 30);
+        // No write begins before this thread waits.
+        for start in 0..40 {
+            let (range, bytes) = (start..start + length, vec![0; length as usize].into());
+            cache.ranges.keep(&"a".into(), &[range], &mut [bytes]);
+        }
+        cache.written().await;
+        assert_eq!(fixture.files().len(), cached);
+    }
+}
