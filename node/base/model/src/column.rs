@@ -3,6 +3,9 @@
 //! A predicate is evaluated once per dictionary value and then on ids, so the view exposes dictionaries as they are
 //! stored, never as one string per row.
 
+pub mod gather;
+pub mod nested;
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -258,6 +261,64 @@ impl ColumnCow<'_> {
             Self::Borrowed(view) => *view,
             Self::Owned(column) => column.view(),
         }
+    }
+}
+
+/// One row's value, if it is an integer, a boolean, a text or a span id.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Cell<'a> {
+    Absent,
+    Int(i64),
+    Bytes(&'a [u8]),
+    Other,
+}
+
+impl<'a> Cell<'a> {
+    /// The value of `row` in the physical columns of one field.
+    #[inline]
+    pub fn at(columns: &'a [ColumnCow<'_>], row: u32) -> Self {
+        let found = columns.iter().map(ColumnCow::view).find_map(|view| {
+            let at = match view.rows {
+                Rows::All => row as usize,
+                Rows::Sparse(rows) => rows.binary_search(&row).ok()?,
+            };
+            Some(match view.values {
+                Values::Int(values) => Self::Int(*values.get(at)?),
+                Values::Bool(values) => Self::Int((*values.get(at)?).into()),
+                Values::Fixed8(ids) => Self::Bytes(ids.get(at)?),
+                Values::Bytes { offsets, bytes } | Values::Raw { offsets, bytes } => {
+                    Self::Bytes(slice_at(offsets, bytes, at))
+                }
+                Values::Dict { ids, dict } => {
+                    let id = Some(*ids.get(at)? as usize).filter(|id| *id < dict.len())?;
+                    match dict {
+                        DictView::Bytes { offsets, bytes } => Self::Bytes(slice_at(offsets, bytes, id)),
+                        DictView::Values(values) => match values[id].as_ref()? {
+                            Value::Int(number) => Self::Int(*number),
+                            Value::String(text) => Self::Bytes(text.as_bytes()),
+                            _ => Self::Other,
+                        },
+                    }
+                }
+                Values::Double(_) | Values::Fixed16(_) => Self::Other,
+            })
+        });
+        found.unwrap_or(Self::Absent)
+    }
+
+    #[inline]
+    pub fn int(self) -> i64 {
+        if let Self::Int(number) = self { number } else { 0 }
+    }
+
+    #[inline]
+    pub fn bytes(self) -> &'a [u8] {
+        if let Self::Bytes(bytes) = self { bytes } else { &[] }
+    }
+
+    #[inline]
+    pub fn id(self) -> [u8; 8] {
+        self.bytes().try_into().unwrap_or_default()
     }
 }
 

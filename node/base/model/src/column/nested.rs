@@ -4,14 +4,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::column::{Column, ColumnRef, Dict, OwnedValues};
-use model::otlp::edit::{Edit, edit_fields};
-use model::proto::{Field, Fields, Malformed, write_bytes};
-use model::table::RawRows;
-use model::{Scope, Value, ValueRef, otlp};
+use hashbrown::HashMap;
 
-/// Field numbers inside `Event` and `Link`.
+use crate::column::{Column, ColumnRef, Dict, OwnedValues};
+use crate::otlp::edit::{Edit, edit_fields};
+use crate::proto::{Field, Fields, Malformed, write_bytes};
+use crate::table::RawRows;
+use crate::{Scope, Value, ValueRef, otlp};
+
+/// Field numbers inside `Resource`, `Event` and `Link`.
 mod field {
+    pub(super) const RESOURCE_ATTRIBUTES: u32 = 1;
     pub(super) const EVENT_TIME: u32 = 1;
     pub(super) const EVENT_NAME: u32 = 2;
     pub(super) const EVENT_ATTRIBUTES: u32 = 3;
@@ -22,34 +25,34 @@ mod field {
 
 /// The message type of the raw fields, which determines the field number of their attributes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Nested {
+pub enum Nested {
     Events,
     Links,
 }
 
 /// A column of events, links or the tail: the owned form of [`RawRows`].
-#[derive(Default)]
-pub(super) struct Messages {
-    pub(super) rows: Vec<u32>,
-    pub(super) offsets: Vec<u32>,
-    pub(super) bytes: Vec<u8>,
+#[derive(Debug, Default)]
+pub struct Messages {
+    pub rows: Vec<u32>,
+    pub offsets: Vec<u32>,
+    pub bytes: Vec<u8>,
 }
 
 impl Messages {
-    pub(super) fn with_capacity(bytes: usize) -> Self {
+    pub fn with_capacity(bytes: usize) -> Self {
         Self {
             bytes: Vec::with_capacity(bytes),
             ..Self::default()
         }
     }
 
-    pub(super) fn raw(&self) -> RawRows<'_> {
+    pub fn raw(&self) -> RawRows<'_> {
         let Self { rows, offsets, bytes } = self;
         RawRows { rows, offsets, bytes }
     }
 
     /// Adds a row's raw events without the attributes that `column` does not need. Returns the bytes added.
-    pub(super) fn push_events_for(&mut self, column: &ColumnRef, row: u32, events: &[u8]) -> Result<usize, Malformed> {
+    pub fn push_events_for(&mut self, column: &ColumnRef, row: u32, events: &[u8]) -> Result<usize, Malformed> {
         let is_needed = |key: &[u8]| match column {
             ColumnRef::Attribute(_, wanted) => wanted.as_bytes() == key,
             ColumnRef::EventsWith(keys) => keys.iter().any(|wanted| wanted.as_bytes() == key),
@@ -75,7 +78,7 @@ impl Messages {
     }
 
     /// [`columns`], without a copy of the raw column itself.
-    pub(super) fn into_columns(self, column: &ColumnRef, start: impl Fn(u32) -> u64) -> Result<Vec<Column>, Malformed> {
+    pub fn into_columns(self, column: &ColumnRef, start: impl Fn(u32) -> u64) -> Result<Vec<Column>, Malformed> {
         if self.rows.is_empty() || !matches!(column, ColumnRef::Events | ColumnRef::Links) {
             return columns(self.raw(), column, start);
         }
@@ -87,7 +90,7 @@ impl Messages {
 /// Every message in every row.
 fn messages(RawRows { rows, offsets, bytes }: RawRows<'_>) -> impl Iterator<Item = Result<(u32, &[u8]), Malformed>> {
     rows.iter().enumerate().flat_map(move |(position, row)| {
-        let mut fields = Fields::new(model::column::slice_at(offsets, bytes, position));
+        let mut fields = Fields::new(crate::column::slice_at(offsets, bytes, position));
         std::iter::from_fn(move || {
             let entry = fields.next_field().transpose()?;
             Some(entry.and_then(|entry| Ok((*row, entry.bytes()?))))
@@ -97,7 +100,7 @@ fn messages(RawRows { rows, offsets, bytes }: RawRows<'_>) -> impl Iterator<Item
 
 /// The values of one key, split by type.
 #[derive(Debug, Default)]
-pub(super) struct Typed {
+pub struct Typed {
     text: (Vec<u32>, Vec<u32>, Vec<u8>),
     int: (Vec<u32>, Vec<i64>),
     double: (Vec<u32>, Vec<f64>),
@@ -107,13 +110,13 @@ pub(super) struct Typed {
 
 impl Typed {
     /// With room for this many bytes of text.
-    pub(super) fn with_capacity(bytes: usize) -> Self {
+    pub fn with_capacity(bytes: usize) -> Self {
         let mut typed = Self::default();
         typed.text.2.reserve_exact(bytes);
         typed
     }
 
-    pub(super) fn push(&mut self, row: u32, value: ValueRef<'_>) {
+    pub fn push(&mut self, row: u32, value: ValueRef<'_>) {
         match value {
             ValueRef::String(text) => push_bytes(&mut self.text, row, text),
             ValueRef::Raw(message) => push_bytes(&mut self.raw, row, message),
@@ -132,7 +135,7 @@ impl Typed {
         }
     }
 
-    pub(super) fn into_columns(self) -> Vec<Column> {
+    pub fn into_columns(self) -> Vec<Column> {
         let (rows, offsets, bytes) = self.text;
         let text = sparse(rows, OwnedValues::Bytes { offsets, bytes });
         let (rows, offsets, bytes) = self.raw;
@@ -165,7 +168,7 @@ fn push_bytes((rows, offsets, bytes): &mut (Vec<u32>, Vec<u32>, Vec<u8>), row: u
 }
 
 /// The raw column from which `column` is decoded, if that is the events or the links.
-pub(super) fn messages_of(column: &ColumnRef) -> Option<ColumnRef> {
+pub fn messages_of(column: &ColumnRef) -> Option<ColumnRef> {
     use ColumnRef::{Attribute, EventName, EventTimeSinceStart, Events, EventsWith, LinkSpanId, LinkTraceId, Links};
     match column {
         Events | EventsWith(_) | EventName | EventTimeSinceStart | Attribute(Scope::Event, _) => Some(Events),
@@ -175,11 +178,7 @@ pub(super) fn messages_of(column: &ColumnRef) -> Option<ColumnRef> {
 }
 
 /// Decodes a column of events or links from their messages; `start` gives the start of a row's span.
-pub(super) fn columns(
-    raw: RawRows<'_>,
-    column: &ColumnRef,
-    start: impl Fn(u32) -> u64,
-) -> Result<Vec<Column>, Malformed> {
+pub fn columns(raw: RawRows<'_>, column: &ColumnRef, start: impl Fn(u32) -> u64) -> Result<Vec<Column>, Malformed> {
     Ok(match column {
         ColumnRef::Events | ColumnRef::Links if !raw.rows.is_empty() => {
             let (offsets, bytes) = (raw.offsets.to_vec(), raw.bytes.to_vec());
@@ -188,7 +187,7 @@ pub(super) fn columns(
         ColumnRef::EventsWith(_) => {
             let mut kept = Messages::default();
             for (at, row) in raw.rows.iter().enumerate() {
-                kept.push_events_for(column, *row, model::column::slice_at(raw.offsets, raw.bytes, at))?;
+                kept.push_events_for(column, *row, crate::column::slice_at(raw.offsets, raw.bytes, at))?;
             }
             let Messages { rows, offsets, bytes } = kept;
             Vec::from_iter((!rows.is_empty()).then(|| sparse(rows, OwnedValues::Raw { offsets, bytes })))
@@ -225,7 +224,7 @@ fn nested_attribute(raw: RawRows<'_>, nested: Nested, key: &[u8]) -> Result<Vec<
 }
 
 /// The attribute `key` from the tail, one column per physical type.
-pub(super) fn tail_attribute(raw: RawRows<'_>, key: &[u8]) -> Result<Vec<Column>, Malformed> {
+pub fn tail_attribute(raw: RawRows<'_>, key: &[u8]) -> Result<Vec<Column>, Malformed> {
     let mut typed = Typed::default();
     for message in messages(raw) {
         let (row, message) = message?;
@@ -237,8 +236,22 @@ pub(super) fn tail_attribute(raw: RawRows<'_>, key: &[u8]) -> Result<Vec<Column>
     Ok(typed.into_columns())
 }
 
+/// [`tail_attribute`] for all keys, in one pass.
+pub fn tail_attributes(raw: RawRows<'_>) -> Result<HashMap<&[u8], Typed>, Malformed> {
+    let mut by_key = HashMap::<_, Typed>::new();
+    for message in messages(raw) {
+        let (row, message) = message?;
+        let pair = otlp::read_key_value(message)?;
+        by_key
+            .entry(pair.key)
+            .or_default()
+            .push(row, ValueRef::from_any_value(pair.value)?);
+    }
+    Ok(by_key)
+}
+
 /// Keys of all attributes of events or links, each once.
-pub(super) fn nested_keys(raw: RawRows<'_>, nested: Nested) -> Result<Vec<Arc<str>>, Malformed> {
+pub fn nested_keys(raw: RawRows<'_>, nested: Nested) -> Result<Vec<Arc<str>>, Malformed> {
     let number = attributes_field(nested);
     let mut keys = Keys::default();
     for message in messages(raw) {
@@ -251,7 +264,7 @@ pub(super) fn nested_keys(raw: RawRows<'_>, nested: Nested) -> Result<Vec<Arc<st
 }
 
 /// Keys of all attributes in the tail, each once.
-pub(super) fn tail_keys(raw: RawRows<'_>) -> Result<Vec<Arc<str>>, Malformed> {
+pub fn tail_keys(raw: RawRows<'_>) -> Result<Vec<Arc<str>>, Malformed> {
     let mut keys = Keys::default();
     for message in messages(raw) {
         keys.add(otlp::read_key_value(message?.1)?.key);
@@ -269,10 +282,10 @@ fn attributes_field(nested: Nested) -> u32 {
 /// Distinct keys, ascending, bounded only by the size of their chunk. The caller applies its own limit and reports
 /// truncation; a list truncated here would be mistaken for a complete one.
 #[derive(Debug, Default)]
-pub(super) struct Keys(pub(super) BTreeSet<Arc<str>>);
+pub struct Keys(pub BTreeSet<Arc<str>>);
 
 impl Keys {
-    pub(super) fn add(&mut self, key: &[u8]) {
+    pub fn add(&mut self, key: &[u8]) {
         if let Ok(key) = std::str::from_utf8(key)
             && !self.0.contains(key)
         {
@@ -280,7 +293,7 @@ impl Keys {
         }
     }
 
-    pub(super) fn finish(self) -> Vec<Arc<str>> {
+    pub fn finish(self) -> Vec<Arc<str>> {
         self.0.into_iter().collect()
     }
 }
@@ -346,7 +359,7 @@ fn bytes_field(message: &[u8], number: u32) -> Result<&[u8], Malformed> {
 
 /// Selects one field of the messages in a resource or scope table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ResourceField<'a> {
+pub enum ResourceField<'a> {
     /// An attribute of the `Resource` (field 1) or `InstrumentationScope` (field 3).
     Attribute {
         /// The field number of the message's attributes.
@@ -358,12 +371,12 @@ pub(super) enum ResourceField<'a> {
 }
 
 /// One value per resource or scope, in the order of ids.
-pub(super) fn resource_values<'a>(
+pub fn resource_values<'a>(
     blobs: impl Iterator<Item = &'a [u8]>,
     wanted: ResourceField<'_>,
 ) -> Result<Vec<Option<Value>>, Malformed> {
     blobs
-        .map(|blob| resource_value(model::table::read_owner(blob)?.0.unwrap_or_default(), wanted))
+        .map(|blob| resource_value(crate::table::read_owner(blob)?.0.unwrap_or_default(), wanted))
         .collect()
 }
 
@@ -385,14 +398,37 @@ fn resource_value(message: &[u8], wanted: ResourceField<'_>) -> Result<Option<Va
     }
 }
 
+/// [`resource_values`] for many attributes of resources, in one pass. `None` for a key that no resource has.
+pub fn resource_attributes<'a>(
+    blobs: impl ExactSizeIterator<Item = &'a [u8]>,
+    keys: &[Arc<str>],
+) -> Result<Vec<Option<Arc<Dict>>>, Malformed> {
+    let mut by_key: HashMap<&[u8], Vec<Option<Value>>> = keys.iter().map(|key| (key.as_bytes(), Vec::new())).collect();
+    let count = blobs.len();
+    for (id, blob) in blobs.enumerate() {
+        for pair in otlp::attributes(
+            crate::table::read_owner(blob)?.0.unwrap_or_default(),
+            field::RESOURCE_ATTRIBUTES,
+        ) {
+            let (key, value) = pair?;
+            if let Some(values) = by_key.get_mut(key) {
+                values.resize(count, None);
+                values[id].get_or_insert(Value::from_any_value(value)?);
+            }
+        }
+    }
+    let found = by_key.into_iter().filter(|(_, values)| !values.is_empty());
+    let found: HashMap<_, _> = found
+        .map(|(key, values)| (key, Arc::new(Dict::Values(values))))
+        .collect();
+    Ok(keys.iter().map(|key| found.get(key.as_bytes()).cloned()).collect())
+}
+
 /// The distinct attribute keys of all resources or scopes; `number` is the field number of the attributes.
-pub(super) fn resource_keys<'a>(
-    blobs: impl Iterator<Item = &'a [u8]>,
-    number: u32,
-) -> Result<Vec<Arc<str>>, Malformed> {
+pub fn resource_keys<'a>(blobs: impl Iterator<Item = &'a [u8]>, number: u32) -> Result<Vec<Arc<str>>, Malformed> {
     let mut keys = Keys::default();
     for blob in blobs {
-        for pair in otlp::attributes(model::table::read_owner(blob)?.0.unwrap_or_default(), number) {
+        for pair in otlp::attributes(crate::table::read_owner(blob)?.0.unwrap_or_default(), number) {
             keys.add(pair?.0);
         }
     }
@@ -400,7 +436,7 @@ pub(super) fn resource_keys<'a>(
 }
 
 /// A column that gives each row the value of its resource or scope; no column if none has a value.
-pub(super) fn resource_column(ids: &[u32], values: Vec<Option<Value>>) -> Vec<Column> {
+pub fn resource_column(ids: &[u32], values: Vec<Option<Value>>) -> Vec<Column> {
     if values.iter().all(Option::is_none) {
         return Vec::new();
     }

@@ -3,20 +3,20 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use crate::Value;
+use crate::column::{Column, ColumnView, Dict, DictView, NULL_ID, OwnedValues, Rows, Values, slice_at};
 use hashbrown::HashMap;
-use model::Value;
-use model::column::{Column, ColumnView, Dict, DictView, NULL_ID, OwnedValues, Rows, Values, slice_at};
 
 /// Consecutive rows of a source chunk, and the output row at which they start.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct RowRun {
-    pub(super) rows: Range<u32>,
-    pub(super) at: u32,
+pub struct RowRun {
+    pub rows: Range<u32>,
+    pub at: u32,
 }
 
 /// Builds one output column per physical type; more if a source chunk has several columns of one type.
 #[derive(Debug, Default)]
-pub(super) struct ColumnGather {
+pub struct ColumnGather {
     columns: Vec<ColumnBuilder>,
 }
 
@@ -44,7 +44,7 @@ enum ValuesBuilder {
 
 impl ColumnGather {
     /// Appends the column's values at `runs`, which must follow all rows added from other chunks.
-    pub(super) fn add(&mut self, column: &ColumnView<'_>, runs: &[RowRun]) {
+    pub fn add(&mut self, column: &ColumnView<'_>, runs: &[RowRun]) {
         let (rows, at) = select_rows(column, runs);
         let Some(first) = rows.first() else { return };
         let can_append =
@@ -62,7 +62,7 @@ impl ColumnGather {
     }
 
     /// `rows` is the row count of the output chunk.
-    pub(super) fn finish(self, rows: usize) -> impl Iterator<Item = Column> {
+    pub fn finish(self, rows: usize) -> impl Iterator<Item = Column> {
         self.columns.into_iter().map(move |column| {
             let is_dense = column.rows.len() == rows && (0u32..).zip(&column.rows).all(|(at, row)| at == *row);
             Column {
@@ -74,7 +74,7 @@ impl ColumnGather {
 }
 
 /// The values of a chunk's `columns` at the ascending `rows`. Row numbers are preserved.
-pub(super) fn only_rows(columns: &[Column], rows: &[u32], row_count: usize) -> Arc<[Arc<Column>]> {
+pub fn only_rows(columns: &[Column], rows: &[u32], row_count: usize) -> Arc<[Arc<Column>]> {
     let runs = runs_of(rows.iter().map(|row| (*row, *row)));
     let mut gather = ColumnGather::default();
     columns.iter().for_each(|column| gather.add(&column.view(), &runs));
@@ -83,7 +83,7 @@ pub(super) fn only_rows(columns: &[Column], rows: &[u32], row_count: usize) -> A
 
 /// Keeps of each row only the value in the last column that has one. Blocks of version 0.2 have the first value of a key that
 /// was sent twice in its own column, and the later ones in the tail.
-pub(super) fn last_values(columns: Vec<Column>, row_count: usize) -> Vec<Column> {
+pub fn last_values(columns: Vec<Column>, row_count: usize) -> Vec<Column> {
     if columns.len() < 2 {
         return columns;
     }
@@ -109,7 +109,7 @@ pub(super) fn last_values(columns: Vec<Column>, row_count: usize) -> Vec<Column>
 }
 
 /// Joins ascending pairs of an output row and its source row into runs.
-pub(super) fn runs_of(rows: impl Iterator<Item = (u32, u32)>) -> Vec<RowRun> {
+pub fn runs_of(rows: impl Iterator<Item = (u32, u32)>) -> Vec<RowRun> {
     let mut runs: Vec<RowRun> = Vec::new();
     for (at, row) in rows {
         match runs.last_mut() {
