@@ -11,7 +11,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use model::TraceId;
@@ -143,6 +143,60 @@ impl SharedMemory {
             });
         }
         Ok(())
+    }
+}
+
+/// Memory that is charged to a budget until this guard is dropped.
+#[derive(Debug)]
+#[must_use = "dropping a reservation releases it"]
+pub struct Reservation {
+    budget: Budget,
+    bytes: AtomicUsize,
+}
+
+impl Reservation {
+    /// A reservation of no bytes.
+    pub fn new(budget: &Budget) -> Self {
+        Self {
+            budget: budget.clone(),
+            bytes: AtomicUsize::new(0),
+        }
+    }
+
+    pub fn budget(&self) -> &Budget {
+        &self.budget
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Errors: as [`Budget::hold`]; the reservation then stays as it was.
+    pub fn grow(&self, bytes: usize) -> Result<()> {
+        self.budget.hold(bytes)?;
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Releases some of the reserved bytes.
+    pub fn shrink(&self, bytes: usize) {
+        self.bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.budget.release(bytes);
+    }
+
+    /// Errors: as [`Reservation::grow`].
+    pub fn resize(&mut self, bytes: usize) -> Result<()> {
+        if bytes > self.bytes() {
+            return self.grow(bytes - self.bytes());
+        }
+        self.shrink(self.bytes() - bytes);
+        Ok(())
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.budget.release(*self.bytes.get_mut());
     }
 }
 
@@ -305,6 +359,12 @@ impl Budget {
         }
         self.spent.held_most.fetch_max(now, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// [`Budget::hold`] until the result is dropped.
+    pub fn reserve(&self, bytes: usize) -> Result<Reservation> {
+        let reservation = Reservation::new(self);
+        reservation.grow(bytes).map(|()| reservation)
     }
 
     /// Releases bytes charged by [`Budget::hold`].
@@ -501,5 +561,22 @@ mod tests {
         budget.cancel();
         assert!(pausing.check().is_err());
         assert_eq!(calls.load(Ordering::Relaxed), 1);
+    }
+
+    #[test]
+    fn a_reservation_releases_exactly_what_it_was_granted() {
+        let budget = Budget::new(Limits {
+            memory_max: 100,
+            ..Limits::default()
+        });
+        let mut reservation = budget.reserve(60).unwrap();
+        assert!(reservation.grow(41).is_err() && reservation.resize(101).is_err() && budget.reserve(41).is_err());
+        assert_eq!(budget.held(), 60);
+        for bytes in [100, 10] {
+            reservation.resize(bytes).unwrap();
+            assert_eq!(budget.held(), bytes as u64);
+        }
+        drop(reservation);
+        assert_eq!(budget.held(), 0);
     }
 }

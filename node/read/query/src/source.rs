@@ -38,6 +38,14 @@ impl TimeRange {
         self.start_unix_nanos <= other.end_unix_nanos && other.start_unix_nanos <= self.end_unix_nanos
     }
 
+    /// The range with `nanos` more at both ends.
+    pub fn widened(&self, nanos: u64) -> TimeRange {
+        TimeRange {
+            start_unix_nanos: self.start_unix_nanos.saturating_sub(nanos),
+            end_unix_nanos: self.end_unix_nanos.saturating_add(nanos),
+        }
+    }
+
     /// Whether all of `other` lies inside.
     pub fn covers(&self, other: &TimeRange) -> bool {
         self.start_unix_nanos <= other.start_unix_nanos && other.end_unix_nanos <= self.end_unix_nanos
@@ -108,8 +116,10 @@ pub struct ValueTest<'a> {
     pub may_match: &'a dyn Fn(&Arc<str>) -> bool,
     /// False only if the value does not match.
     pub may_accept: &'a dyn Fn(model::ValueRef<'_>) -> bool,
-    /// If not empty, only strings with this substring and nested values can match.
+    /// A substring of every string that matches.
     pub needle: &'a [u8],
+    /// Whether only strings and nested values can match.
+    pub wants_text: bool,
 }
 
 impl std::fmt::Debug for ValueTest<'_> {
@@ -118,7 +128,7 @@ impl std::fmt::Debug for ValueTest<'_> {
     }
 }
 
-/// One head table or one row group.
+/// One head table or one row group. Every default is right for any chunk; an override only saves work.
 ///
 /// Errors of all methods: [`crate::Error::Source`] when bytes are unavailable or corrupt.
 pub trait Chunk: Send + Sync {
@@ -136,7 +146,7 @@ pub trait Chunk: Send + Sync {
     /// Whether the chunk hides some rows, so that its dictionaries and key lists may hold entries that no visible row
     /// has.
     fn is_subset(&self) -> bool {
-        false
+        true
     }
 
     /// A prefetch hint: announces the next reads, so that remote storage can fetch them in one round. Storage may ignore it,
@@ -246,13 +256,13 @@ pub trait Chunk: Send + Sync {
 
     /// False only if no row adds to a span in another chunk ([`model::parts`]). Must be cheap.
     fn may_add_to_spans(&self) -> bool {
-        false
+        true
     }
 
     /// False only if no span has values from parts that were folded into it. Its copy in another chunk may have those of
     /// other parts. Must be cheap.
     fn has_folded_parts(&self) -> bool {
-        false
+        true
     }
 
     /// The column's distinct values, possibly with a few extra, if they are known without reading it. `None` if the
@@ -299,7 +309,13 @@ pub trait Chunk: Send + Sync {
     /// attributes.
     fn attribute_keys(&self, scope: Scope) -> Result<Vec<Arc<str>>>;
 
-    /// The same keys, ascending. Storage that caches the list returns the same `Arc` for all chunks with the same keys.
+    /// A number that is larger for a span attribute that more spans have. Storage may answer from the statistics of a whole block.
+    fn key_frequency(&self, key: &Arc<str>) -> Result<u64> {
+        let columns = self.columns_once(&ColumnRef::Attribute(Scope::Span, Arc::clone(key)))?;
+        Ok(columns.iter().map(|column| column.view().values.len() as u64).sum())
+    }
+
+    /// [`Chunk::attribute_keys`], ascending. Storage that caches the list returns the same `Arc` for all chunks with the same keys.
     fn attribute_key_list(&self, scope: Scope) -> Result<Arc<[Arc<str>]>> {
         let mut keys = self.attribute_keys(scope)?;
         keys.sort_unstable();

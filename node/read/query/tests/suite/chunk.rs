@@ -276,6 +276,18 @@ fn column(values: Vec<(u32, Value)>, salt: usize) -> Column {
 }
 
 impl Chunk for MemoryChunk {
+    fn is_subset(&self) -> bool {
+        false
+    }
+
+    fn may_add_to_spans(&self) -> bool {
+        false
+    }
+
+    fn has_folded_parts(&self) -> bool {
+        false
+    }
+
     fn row_count(&self) -> usize {
         self.spans.len()
     }

@@ -141,6 +141,18 @@ impl Block {
 }
 
 impl Chunk for Block {
+    fn is_subset(&self) -> bool {
+        false
+    }
+
+    fn may_add_to_spans(&self) -> bool {
+        false
+    }
+
+    fn has_folded_parts(&self) -> bool {
+        false
+    }
+
     fn row_count(&self) -> usize {
         ROWS
     }

@@ -54,6 +54,18 @@ struct CachingChunk {
 }
 
 impl Chunk for CachingChunk {
+    fn is_subset(&self) -> bool {
+        false
+    }
+
+    fn may_add_to_spans(&self) -> bool {
+        false
+    }
+
+    fn has_folded_parts(&self) -> bool {
+        false
+    }
+
     fn row_count(&self) -> usize {
         self.chunk.row_count()
     }
