@@ -396,7 +396,7 @@ impl_codec! {
     MetricsRequest { intervals, exemplars }
     Limits { spans_max, bytes_max, memory_max, join_steps_max, samples_max, series_max }
     Field { of_parent, name }
-    AttributeCounts { values, totals, too_many }
+    AttributeCounts { values, packed, totals, too_many }
     Comparison { attributes }
 }
 

@@ -1,17 +1,21 @@
 //! `compare()`: how often each value of each attribute occurs among selected spans and among the rest.
 //!
-//! An attribute holds at most [`limits::COMPARE_VALUES_MAX`] values. Beyond that, each chunk and each merge keeps the most
+//! An attribute holds at most [`crate::limits::COMPARE_VALUES_MAX`] values. Beyond that, each chunk and each merge keeps the most
 //! frequent values of each side, so a count may lack the chunks in which its value was rare. Totals are always exact.
 
-use std::cmp::Reverse;
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, HashMap};
+mod value_counts;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::hash::Hash;
 use std::ops::Range;
 
-use model::Scope;
-use model::column::{ColumnView, Rows, Values, slice_at};
+use hashbrown::HashMap;
+use model::column::{ColumnView, DictView, Rows, Values, slice_at};
+use model::{Scope, Value};
 
+pub use self::value_counts::ValueCounts;
+use self::value_counts::{Entry, Occurrences, add_pair, most_frequent};
 use super::Intervals;
 use super::groups::encode_field;
 use super::partial::GroupKey;
@@ -22,7 +26,6 @@ use crate::engine::context::Context;
 use crate::engine::physical::{LogicalType, dict_value, value_at};
 use crate::error::Result;
 use crate::field::{Field, Intrinsic};
-use crate::limits;
 use crate::rowset::RowSet;
 use crate::source::{ColumnRef, Expected, Resources};
 use crate::value::Static;
@@ -40,11 +43,13 @@ pub type Counts = BTreeMap<u32, u64>;
 /// Counts of one attribute.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AttributeCounts {
-    /// By value (a key with one element), then by [`Side`].
+    /// By value (a key with one element), then by [`Side`]. Filled by [`Comparison::unpack`], and kept by merges.
     pub values: BTreeMap<GroupKey, [Counts; 2]>,
+    /// The same in a fraction of the memory, while `values` is empty. A node uses only this form.
+    pub packed: ValueCounts,
     /// Over all values, by [`Side`].
     pub totals: [Counts; 2],
-    /// Whether rare values were dropped, because there are more than [`limits::COMPARE_VALUES_MAX`].
+    /// Whether rare values were dropped, because there are more than [`crate::limits::COMPARE_VALUES_MAX`].
     pub too_many: bool,
 }
 
@@ -54,70 +59,52 @@ pub struct Comparison {
     pub attributes: BTreeMap<Field, AttributeCounts>,
 }
 
-/// Which values to keep, given each one's count by side; `None` if all fit. Of equally frequent values the first stay.
-fn most_frequent(sums: &[[u64; 2]]) -> Option<Vec<bool>> {
-    const OF_SIDE: usize = limits::COMPARE_VALUES_MAX / 2;
-    sums.iter()
-        .filter(|sums| **sums != [0; 2])
-        .nth(limits::COMPARE_VALUES_MAX)?;
-    let mut is_kept = vec![false; sums.len()];
-    for side in 0..2 {
-        let present = sums.iter().enumerate().filter(|(_, sums)| sums[side] > 0);
-        let mut ranked = Vec::from_iter(present.map(|(at, sums)| (Reverse(sums[side]), at)));
-        if ranked.len() > OF_SIDE {
-            ranked.select_nth_unstable(OF_SIDE);
-        }
-        ranked.iter().take(OF_SIDE).for_each(|(_, at)| is_kept[*at] = true);
-    }
-    Some(is_kept)
-}
-
 impl AttributeCounts {
-    /// Counts a value, or every element of a list.
-    fn add(&mut self, value: &Static, sides: &[Counts; 2]) {
-        for value in value.items() {
-            add_sides(&mut self.totals, sides);
-            let known = self.values.entry(GroupKey(vec![value.clone().shown()]));
-            known
-                .and_modify(|known| add_sides(known, sides))
-                .or_insert_with(|| sides.clone());
+    /// The values, whichever form has them.
+    pub(super) fn value_counts(&self) -> Cow<'_, ValueCounts> {
+        let entry =
+            |(key, sides): (&GroupKey, &[Counts; 2])| Some((key.0.first()?.clone(), Occurrences::of_sides(sides)));
+        match self.values.is_empty() {
+            true => Cow::Borrowed(&self.packed),
+            false => Cow::Owned(ValueCounts::new(self.values.iter().filter_map(entry).collect())),
+        }
+    }
+
+    /// Returns whether the values were unpacked.
+    fn pack(&mut self) -> bool {
+        if let Cow::Owned(packed) = self.value_counts() {
+            self.packed = packed;
+        }
+        !std::mem::take(&mut self.values).is_empty()
+    }
+
+    fn unpack(&mut self) {
+        let entries = std::mem::take(&mut self.packed).into_entries().into_iter();
+        self.values
+            .extend(entries.map(|(value, occurrences)| (GroupKey(vec![value]), sides_of(&occurrences))));
+    }
+
+    fn merge(&mut self, mut other: Self) {
+        let is_unpacked = self.pack() | other.pack();
+        for (mine, theirs) in self.totals.iter_mut().zip(other.totals) {
+            for (index, count) in theirs {
+                *mine.entry(index).or_default() += count;
+            }
+        }
+        self.packed.merge(other.packed);
+        self.too_many |= self.packed.drop_rare() || other.too_many;
+        if is_unpacked {
+            self.unpack();
         }
     }
 
     fn held_bytes(&self) -> usize {
-        104 + self
-            .values
-            .values()
-            .chain([&self.totals])
-            .map(sides_bytes)
-            .sum::<usize>()
-    }
-
-    /// Returns the bytes of the dropped values.
-    fn drop_rare_values(&mut self) -> usize {
-        if self.values.len() <= limits::COMPARE_VALUES_MAX {
-            return 0;
-        }
-        let sums = self
-            .values
-            .values()
-            .map(|sides| sides.each_ref().map(|counts| counts.values().sum()));
-        let Some(is_kept) = most_frequent(&Vec::from_iter(sums)) else {
-            return 0;
-        };
-        let mut is_kept = is_kept.into_iter();
-        self.too_many = true;
-        let rare = self.values.extract_if(.., |_, _| is_kept.next() != Some(true));
-        rare.map(|(_, sides)| sides_bytes(&sides)).sum()
+        200 + 24 * (self.totals[0].len() + self.totals[1].len()) + self.value_counts().held_bytes()
     }
 }
 
-pub(super) fn add_sides(mine: &mut [Counts; 2], theirs: &[Counts; 2]) {
-    for (mine, theirs) in mine.iter_mut().zip(theirs) {
-        for (index, count) in theirs {
-            *mine.entry(*index).or_default() += count;
-        }
-    }
+fn sides_of(occurrences: &Occurrences) -> [Counts; 2] {
+    [Side::Baseline, Side::Selection].map(|side| occurrences.of_side(side))
 }
 
 impl Comparison {
@@ -129,13 +116,27 @@ impl Comparison {
 
     /// Removes the counts of a side.
     pub fn clear(&mut self, side: Side) {
-        let clear = |sides: &mut [Counts; 2]| {
-            sides[side as usize].clear();
-            !sides.iter().all(Counts::is_empty)
-        };
+        self.edit(|(index, mut counts)| {
+            counts[side as usize] = 0;
+            (index, counts)
+        });
+    }
+
+    /// Fills [`AttributeCounts::values`].
+    pub fn unpack(&mut self) {
+        self.attributes.values_mut().for_each(AttributeCounts::unpack);
+    }
+
+    /// Replaces each interval and its counts by [`Side`]. `edit` must keep the order of intervals.
+    pub(crate) fn edit(&mut self, edit: impl Fn((u32, [u64; 2])) -> (u32, [u64; 2])) {
         self.attributes.retain(|_, counts| {
-            counts.values.retain(|_, sides| clear(sides));
-            clear(&mut counts.totals)
+            let is_unpacked = counts.pack();
+            counts.packed.edit(&edit);
+            if is_unpacked {
+                counts.unpack();
+            }
+            counts.totals = sides_of(&Occurrences::of_sides(&counts.totals).edited(&edit));
+            !counts.totals.iter().all(Counts::is_empty)
         });
     }
 
@@ -143,25 +144,14 @@ impl Comparison {
     pub(crate) fn merge(&mut self, other: Comparison) -> isize {
         let (mut added, mut removed) = (0, 0);
         for (field, theirs) in other.attributes {
-            let mine = match self.attributes.entry(field) {
-                Entry::Occupied(mine) => mine.into_mut(),
-                Entry::Vacant(place) => {
-                    added += place.insert(theirs).held_bytes();
-                    continue;
-                }
-            };
-            removed += sides_bytes(&mine.totals);
-            add_sides(&mut mine.totals, &theirs.totals);
-            added += sides_bytes(&mine.totals);
-            mine.too_many |= theirs.too_many;
-            for (value, theirs) in theirs.values {
-                let known = mine.values.entry(value).and_modify(|mine| {
-                    removed += sides_bytes(mine);
-                    add_sides(mine, &theirs);
-                });
-                added += sides_bytes(known.or_insert(theirs));
+            if let Some(mine) = self.attributes.get_mut(&field) {
+                removed += mine.held_bytes();
+                mine.merge(theirs);
+                added += mine.held_bytes();
+            } else {
+                added += theirs.held_bytes();
+                self.attributes.insert(field, theirs);
             }
-            removed += mine.drop_rare_values();
         }
         added.cast_signed() - removed.cast_signed()
     }
@@ -169,10 +159,6 @@ impl Comparison {
     pub(crate) fn held_bytes(&self) -> usize {
         self.attributes.values().map(AttributeCounts::held_bytes).sum()
     }
-}
-
-fn sides_bytes(counts: &[Counts; 2]) -> usize {
-    96 + (counts[0].len() + counts[1].len()) * 24
 }
 
 /// Intrinsics that are compared like attributes.
@@ -187,8 +173,8 @@ const COMPARED: [Intrinsic; 6] = [
 
 /// Attributes that are fetched together; their stored bytes are held meanwhile.
 const PREFETCHED_MAX: usize = 64;
-/// The most entries of a table by value, interval and side: 2 MiB.
-const TABLE_MAX: usize = 1 << 18;
+/// A table by value and interval is quicker than sorting the rows while it has at most so many entries for each.
+const TABLE_ENTRIES_PER_ROW: usize = 4;
 
 /// Where the rows of a chunk are counted.
 struct Cells {
@@ -196,6 +182,14 @@ struct Cells {
     by_row: Vec<(u32, Side, u64)>,
     /// The intervals of the counted rows.
     intervals: Range<u32>,
+}
+
+/// The values of one attribute in a chunk, from all its columns.
+#[derive(Default)]
+struct Counted {
+    entries: Vec<Entry>,
+    /// The spans of the values that were dropped before they were decoded.
+    dropped: Occurrences,
 }
 
 /// Counts the attribute values of `rows`; the rows in `selected` are the selection, and the rest the baseline.
@@ -235,10 +229,9 @@ pub(crate) fn compare_rows(
         intervals: first..end,
     };
     let mut comparison = Comparison::default();
-    let mut add = |field: Field, mut counts: AttributeCounts| {
-        counts.drop_rare_values();
-        if !counts.totals.iter().all(Counts::is_empty) {
-            comparison.attributes.insert(field, counts);
+    let mut add = |field: Field, counted: Counted| {
+        if !counted.entries.is_empty() {
+            comparison.attributes.insert(field, cells.finish(counted));
         }
     };
     for scope in [Scope::Span, Scope::Resource] {
@@ -249,8 +242,12 @@ pub(crate) fn compare_rows(
             if scope == Scope::Resource
                 && let Some(resources) = ctx.chunk.resources(keys)?
             {
-                for (key, counts) in keys.iter().zip(cells.count_resources(&resources)) {
+                let (by_resource, ids) = cells.by_resource(&resources);
+                for (key, dict) in keys.iter().zip(&resources.values) {
                     ctx.budget.check()?;
+                    let Some(dict) = dict else { continue };
+                    let mut counts = Counted::default();
+                    by_resource.count_dict(Rows::All, &ids, dict.view(), &mut counts);
                     add(Field::attribute(Some(scope), key), counts);
                 }
                 continue;
@@ -264,7 +261,7 @@ pub(crate) fn compare_rows(
             };
             ctx.chunk.expect(&expected)?;
             for (key, column) in keys.iter().zip(&expected.columns) {
-                let mut counts = AttributeCounts::default();
+                let mut counts = Counted::default();
                 // Not retained, or every column of the chunk would be in memory at once.
                 for column in ctx.chunk.columns_once_at(column, &listed)? {
                     ctx.budget.check()?;
@@ -275,7 +272,7 @@ pub(crate) fn compare_rows(
         }
     }
     for which in COMPARED {
-        let (field, mut counts) = (Field::intrinsic(which), AttributeCounts::default());
+        let (field, mut counts) = (Field::intrinsic(which), Counted::default());
         let encoded = encode_field(ctx, &Choices::default(), &field, rows)?;
         let value_of = |code: usize| match &encoded.values[code] {
             Static::Str(text) if text.is_empty() && which != Intrinsic::Name => Static::Nil,
@@ -301,14 +298,9 @@ impl Cells {
         counted
     }
 
-    fn count_column(&self, view: ColumnView<'_>, counts: &mut AttributeCounts) {
+    fn count_column(&self, view: ColumnView<'_>, counts: &mut Counted) {
         match view.values {
-            Values::Dict { ids, dict } => {
-                let coded = self.counted(view.rows, ids, dict.len());
-                let value_of = |id| dict_value(&dict, id, LogicalType::Plain);
-                let is_text = matches!(dict, model::column::DictView::Bytes { .. });
-                self.count(coded, dict.len(), !is_text, value_of, counts);
-            }
+            Values::Dict { ids, dict } => self.count_dict(view.rows, ids, dict, counts),
             Values::Int(values) => self.count_by(view, |at| values[at], counts),
             Values::Double(values) => self.count_by(view, |at| values[at].to_bits(), counts),
             Values::Bool(values) => self.count_by(view, |at| values[at], counts),
@@ -319,8 +311,34 @@ impl Cells {
         }
     }
 
+    fn count_dict(&self, rows: Rows<'_>, ids: &[u32], dict: DictView<'_>, counts: &mut Counted) {
+        let (mut coded, mut may_be_lists) = (self.counted(rows, ids, dict.len()), false);
+        if let DictView::Values(values) = dict {
+            // Thousands of pods have the same namespace, which is counted under the first of their ids.
+            let (mut codes, mut texts, mut ints) = (vec![u32::MAX; values.len()], HashMap::new(), HashMap::new());
+            coded.retain_mut(|(_, id)| {
+                let code = &mut codes[*id as usize];
+                if *code == u32::MAX {
+                    *code = match &values[*id as usize] {
+                        None => return false,
+                        Some(Value::String(text)) => *texts.entry(text.as_str()).or_insert(*id),
+                        Some(Value::Int(number)) => *ints.entry(*number).or_insert(*id),
+                        Some(_) => {
+                            may_be_lists = true;
+                            *id
+                        }
+                    };
+                }
+                *id = *code;
+                true
+            });
+        }
+        let value_of = |id| dict_value(&dict, id, LogicalType::Plain);
+        self.count(coded, dict.len(), may_be_lists, value_of, counts);
+    }
+
     /// Counts a column without a dictionary, whose values are equal where their `key`s are.
-    fn count_by<K: Hash + Eq>(&self, view: ColumnView<'_>, key: impl Fn(usize) -> K, counts: &mut AttributeCounts) {
+    fn count_by<K: Hash + Eq>(&self, view: ColumnView<'_>, key: impl Fn(usize) -> K, counts: &mut Counted) {
         let (mut codes, mut first_positions) = (HashMap::new(), Vec::new());
         let len = view.values.len();
         let mut coded = self.counted(view.rows, &Vec::from_iter(0..len as u32), len);
@@ -343,7 +361,7 @@ impl Cells {
         codes: usize,
         may_be_lists: bool,
         value_of: impl Fn(usize) -> Static,
-        counts: &mut AttributeCounts,
+        counts: &mut Counted,
     ) {
         let mut sums = vec![[0; 2]; codes];
         for (row, code) in &coded {
@@ -351,24 +369,54 @@ impl Cells {
             sums[*code as usize][side as usize] += weight;
         }
         let is_kept = most_frequent(&sums).filter(|_| !may_be_lists);
-        counts.too_many |= is_kept.is_some();
         let is_listed = |code: &usize| sums[*code] != [0; 2] && is_kept.as_ref().is_none_or(|is_kept| is_kept[*code]);
         let listed = Vec::from_iter((0..codes).filter(is_listed));
         // The last position stands for all codes that are dropped.
         let mut positions = vec![listed.len(); codes];
         listed.iter().enumerate().for_each(|(at, code)| positions[*code] = at);
-        coded
-            .iter_mut()
-            .for_each(|(_, code)| *code = positions[*code as usize] as u32);
-        let mut by_position = self.by_code(&coded, listed.len() + 1);
-        add_sides(&mut counts.totals, &by_position.pop().unwrap_or_default());
-        for (code, sides) in listed.into_iter().zip(by_position) {
-            counts.add(&value_of(code), &sides);
+        let mut by_position = if self.intervals.len() == 1 {
+            let mut totals = vec![[0; 2]; listed.len() + 1];
+            positions
+                .iter()
+                .zip(sums)
+                .for_each(|(at, sums)| add_pair(&mut totals[*at], sums));
+            self.by_table_row(&totals)
+        } else {
+            coded
+                .iter_mut()
+                .for_each(|(_, code)| *code = positions[*code as usize] as u32);
+            self.by_code(&coded, listed.len() + 1)
+        };
+        counts.dropped.add(&by_position.pop().unwrap_or_default());
+        counts.entries.reserve(listed.len());
+        for (code, occurrences) in listed.into_iter().zip(by_position) {
+            match value_of(code).shown() {
+                Static::Nil => {}
+                Static::List(items) => counts
+                    .entries
+                    .extend(items.iter().map(|item| (item.clone(), occurrences.clone()))),
+                value => counts.entries.push((value, occurrences)),
+            }
         }
     }
 
-    /// The counts of each attribute, from one pass over the rows.
-    fn count_resources(&self, resources: &Resources) -> impl Iterator<Item = AttributeCounts> {
+    fn finish(&self, Counted { entries, dropped }: Counted) -> AttributeCounts {
+        let mut totals = vec![[0; 2]; self.intervals.len()];
+        let all = entries.iter().flat_map(|(_, occurrences)| occurrences.intervals());
+        for (index, counts) in all.chain(dropped.intervals()) {
+            add_pair(&mut totals[(index - self.intervals.start) as usize], *counts);
+        }
+        let mut packed = ValueCounts::new(entries);
+        AttributeCounts {
+            too_many: packed.drop_rare() || !dropped.intervals().is_empty(),
+            totals: sides_of(&self.by_table_row(&totals)[0]),
+            values: BTreeMap::new(),
+            packed,
+        }
+    }
+
+    /// These cells with one row for each resource, interval and side, and the resources of those rows.
+    fn by_resource(&self, resources: &Resources) -> (Cells, Vec<u32>) {
         let known = resources
             .values
             .iter()
@@ -377,41 +425,53 @@ impl Cells {
             .min()
             .unwrap_or(0);
         let by_id = self.by_code(&self.counted(Rows::All, &resources.ids, known), known);
-        resources.values.iter().map(move |dict| {
-            let mut counts = AttributeCounts::default();
-            for (id, sides) in by_id.iter().enumerate() {
-                if let Some(dict) = dict.as_ref().filter(|_| !sides.iter().all(Counts::is_empty)) {
-                    counts.add(&dict_value(&dict.view(), id, LogicalType::Plain), sides);
-                }
+        let (mut by_row, mut ids, intervals) = (Vec::new(), Vec::new(), self.intervals.clone());
+        for (id, occurrences) in (0..).zip(&by_id) {
+            for (index, counts) in occurrences.intervals() {
+                let sides = [Side::Baseline, Side::Selection].map(|side| (*index, side, counts[side as usize]));
+                by_row.extend(sides.into_iter().filter(|(.., weight)| *weight > 0));
             }
-            counts
-        })
+            ids.resize(by_row.len(), id);
+        }
+        (Cells { by_row, intervals }, ids)
     }
 
     /// The counts of each code below `codes`.
-    fn by_code(&self, coded: &[(u32, u32)], codes: usize) -> Vec<[Counts; 2]> {
-        let coded = coded.iter().map(|(row, code)| (*row as usize, *code as usize));
-        let (mut by_code, width) = (vec![<[Counts; 2]>::default(); codes], self.intervals.len().max(1));
-        if 2 * codes * width > TABLE_MAX {
+    fn by_code(&self, coded: &[(u32, u32)], codes: usize) -> Vec<Occurrences> {
+        let width = self.intervals.len().max(1);
+        if codes * width <= TABLE_ENTRIES_PER_ROW * coded.len() {
+            let mut table = vec![[0; 2]; codes * width];
             for (row, code) in coded {
-                let (index, side, weight) = self.by_row[row];
-                *by_code[code][side as usize].entry(index).or_default() += weight;
+                let (index, side, weight) = self.by_row[*row as usize];
+                table[*code as usize * width + (index - self.intervals.start) as usize][side as usize] += weight;
             }
-            return by_code;
+            return self.by_table_row(&table);
         }
-        let mut table = vec![0; 2 * codes * width];
-        for (row, code) in coded {
-            let (index, side, weight) = self.by_row[row];
-            table[(2 * code + side as usize) * width + (index - self.intervals.start) as usize] += weight;
-        }
-        for (counts, sums) in by_code.iter_mut().flatten().zip(table.chunks(width)) {
-            counts.extend(
-                self.intervals
-                    .clone()
-                    .zip(sums.iter().copied())
-                    .filter(|(_, sum)| *sum > 0),
-            );
+        let mut sorted = Vec::from_iter(
+            coded
+                .iter()
+                .map(|(row, code)| ((*code, self.by_row[*row as usize].0), *row)),
+        );
+        sorted.sort_unstable_by_key(|(cell, _)| *cell);
+        let mut by_code = vec![Occurrences::default(); codes];
+        for same in sorted.chunk_by(|one, next| one.0 == next.0) {
+            let ((code, index), mut counts) = (same[0].0, [0; 2]);
+            for (_, side, weight) in same.iter().map(|(_, row)| self.by_row[*row as usize]) {
+                counts[side as usize] += weight;
+            }
+            by_code[code as usize].push((index, counts));
         }
         by_code
+    }
+
+    /// The rows of a table that has a column for each interval.
+    fn by_table_row(&self, table: &[[u64; 2]]) -> Vec<Occurrences> {
+        Vec::from_iter(table.chunks(self.intervals.len().max(1)).map(|row| {
+            let mut occurrences = Occurrences::default();
+            for (index, counts) in self.intervals.clone().zip(row) {
+                occurrences.push((index, *counts));
+            }
+            occurrences
+        }))
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::TraceId;
 use model::weight::ONE;
 
-use super::attributes::{Counts, Side, add_sides};
+use super::attributes::{Counts, Side};
 use super::partial::{
     Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, Measured, MetricsPartial, Timeline, merge_spellings, seconds,
 };
@@ -516,7 +516,8 @@ fn compare_lines(
         if counts.too_many {
             push((META_ERROR, TOO_MANY), nil.clone(), &Counts::new())?;
         }
-        let merged = Vec::from_iter(merge_spellings(&counts.values, add_sides));
+        let values = counts.value_counts();
+        let shown = values.top(top);
         for (side, kind, total) in [
             (Side::Baseline, "baseline", "baseline_total"),
             (Side::Selection, "selection", "selection_total"),
@@ -526,13 +527,8 @@ fn compare_lines(
                 continue;
             }
             push((META_TYPE, total), nil.clone(), totals)?;
-            let mut values = Vec::from_iter(merged.iter().map(|(value, sides)| (value, &sides[side as usize])));
-            values.retain(|(_, counts)| !counts.is_empty());
-            // Stable: equally frequent values stay in their own order.
-            values.sort_by_cached_key(|(_, counts)| std::cmp::Reverse(counts.values().sum::<u64>()));
-            for (value, counts) in values.into_iter().take(top) {
-                let value = value.0.first().cloned().unwrap_or(Static::Nil);
-                push((META_TYPE, kind), (label.clone(), value), counts)?;
+            for (value, counts) in &shown[side as usize] {
+                push((META_TYPE, kind), (label.clone(), Static::clone(value)), counts)?;
             }
         }
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::weight::ONE;
 
-use super::attributes::{AttributeCounts, Counts};
+use super::attributes::AttributeCounts;
 use super::partial::Timeline;
 use super::{MetricsPartial, MetricsPlan};
 use crate::ast::Function;
@@ -77,8 +77,9 @@ fn series_of(timeline: &Timeline, function: &Function) -> usize {
 }
 
 fn compared_series(counts: &AttributeCounts, top: usize) -> usize {
+    let values = counts.value_counts();
     let of_side = |side: usize| {
-        let values = counts.values.values().filter(|sides| !sides[side].is_empty());
+        let values = values.sums().filter(|sums| sums[side] > 0);
         usize::from(!counts.totals[side].is_empty()) + values.take(top).count()
     };
     usize::from(counts.too_many) + of_side(0) + of_side(1)
@@ -87,15 +88,11 @@ fn compared_series(counts: &AttributeCounts, top: usize) -> usize {
 /// The largest difference between the selected spans that have a value and those that the baseline's share of it would
 /// predict. Counting spans instead of shares keeps an attribute of three spans from winning by chance.
 fn difference(counts: &AttributeCounts) -> f64 {
-    let spans = |sides: &[Counts; 2]| {
-        sides
-            .each_ref()
-            .map(|side| side.values().sum::<u64>() as f64 / ONE as f64)
-    };
-    let [baseline, selection] = spans(&counts.totals);
+    let spans = |sums: [u64; 2]| sums.map(|sum| sum as f64 / ONE as f64);
+    let [baseline, selection] = spans(counts.totals.each_ref().map(|side| side.values().sum()));
     let excess =
         |[of_baseline, of_selection]: [f64; 2]| (of_selection - selection * of_baseline / baseline.max(1.0)).abs();
-    let largest = counts.values.values().map(spans).map(excess).fold(0.0, f64::max);
+    let largest = counts.value_counts().sums().map(spans).map(excess).fold(0.0, f64::max);
     // Among attributes that do not differ, the frequent ones come first.
     largest - 1.0 / (1.0 + baseline + selection)
 }

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::btree_map::{BTreeMap, Entry};
+use std::hash::{Hash, Hasher};
 
 use model::weight::ONE;
 use model::{SpanId, TraceId};
@@ -16,10 +17,28 @@ use crate::links::Collected;
 use crate::value::Static;
 
 /// The values of a series' `by(...)` fields, in order. Keys are ordered, so that truncation is deterministic.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct GroupKey(pub Vec<Static>);
 
+impl PartialEq for GroupKey {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
 impl Eq for GroupKey {}
+
+impl Hash for GroupKey {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        for item in self.0.iter().flat_map(Static::items) {
+            match item {
+                Static::Str(text) => text.hash(state),
+                Static::Int(number) | Static::Duration(number) => number.hash(state),
+                other => other.display().hash(state),
+            }
+        }
+    }
+}
 
 /// Merges the groups whose keys are equal by [`Static::canonical`]. Each keeps the first of its keys.
 pub(super) fn merge_spellings<T: Clone>(
@@ -444,12 +463,7 @@ impl MetricsPartial {
                         .for_each(|(code, count)| sketch.add_code(code, scaled(count)));
                 }
             }
-            for attribute in leg.comparison.attributes.values_mut() {
-                let sides = attribute.values.values_mut().chain([&mut attribute.totals]).flatten();
-                sides
-                    .flat_map(BTreeMap::values_mut)
-                    .for_each(|count| *count = scaled(*count));
-            }
+            leg.comparison.edit(|(index, counts)| (index, counts.map(scaled)));
         }
     }
 
@@ -459,14 +473,7 @@ impl MetricsPartial {
             for (index, _) in leg.groups.values_mut().flat_map(|timeline| &mut timeline.0) {
                 *index = *index - from + to;
             }
-            for attribute in leg.comparison.attributes.values_mut() {
-                for counts in attribute.values.values_mut().chain([&mut attribute.totals]).flatten() {
-                    *counts = counts
-                        .iter()
-                        .map(|(index, count)| (index - from + to, *count))
-                        .collect();
-                }
-            }
+            leg.comparison.edit(|(index, counts)| (index - from + to, counts));
         }
     }
 

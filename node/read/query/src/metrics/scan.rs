@@ -17,7 +17,7 @@ use super::partial::{LegPartial, MetricsPartial, seconds};
 use super::series_cells::{SeriesCells, only_interval, start_seconds};
 use super::tally::{Batch, Shape, Tally};
 use super::weight::Weights;
-use super::{Accumulator, Leg, MetricsPlan};
+use super::{Leg, MetricsPlan, Target};
 use crate::ast::Function;
 use crate::budget::{BATCH, Budget};
 use crate::engine::context::{Context, Ints};
@@ -76,7 +76,7 @@ pub fn metrics_chunk(
     elsewhere: Option<&Elsewhere<'_>>,
     budget: &Budget,
 ) -> Result<ChunkMetrics> {
-    measure_chunk(plan, chunk, elsewhere, plan.needs_whole_trace(), None, None, budget)
+    measure_chunk(plan, chunk, elsewhere, plan.needs_whole_trace(), None, None, budget).map(unpacked)
 }
 
 /// [`metrics_chunk`] for a scan that joins split traces whatever the plan, because their spans may lie in parts.
@@ -86,7 +86,12 @@ pub fn metrics_chunk_joining(
     elsewhere: Option<&Elsewhere<'_>>,
     budget: &Budget,
 ) -> Result<ChunkMetrics> {
-    metrics_chunk_at(plan, chunk, elsewhere, None, None, budget)
+    metrics_chunk_at(plan, chunk, elsewhere, None, None, budget).map(unpacked)
+}
+
+fn unpacked(mut found: ChunkMetrics) -> ChunkMetrics {
+    found.partial.legs.iter_mut().for_each(|leg| leg.comparison.unpack());
+    found
 }
 
 /// [`metrics_chunk_joining`]; every chunk gives its own exemplars.
@@ -108,7 +113,7 @@ pub fn metrics_chunk_at(
     chunk: &dyn Chunk,
     elsewhere: Option<&Elsewhere<'_>>,
     origin: Option<&Origin>,
-    accumulator: Option<&Accumulator>,
+    accumulator: Option<Target<'_>>,
     budget: &Budget,
 ) -> Result<ChunkMetrics> {
     let needs_whole = plan.needs_whole_trace() || elsewhere.is_some();
@@ -122,7 +127,7 @@ fn measure_chunk(
     elsewhere: Option<&Elsewhere<'_>>,
     needs_whole: bool,
     origin: Option<&Origin>,
-    accumulator: Option<&Accumulator>,
+    accumulator: Option<Target<'_>>,
     budget: &Budget,
 ) -> Result<ChunkMetrics> {
     let mut found = ChunkMetrics {
@@ -372,7 +377,7 @@ fn measure(
     at: usize,
     rows: &RowSet,
     origin: Option<&Origin>,
-    accumulator: Option<&Accumulator>,
+    accumulator: Option<Target<'_>>,
     partial: &mut LegPartial,
 ) -> Result<()> {
     let leg = &plan.legs[at];
@@ -463,8 +468,8 @@ fn measure(
         full
     };
     ctx.budget.check()?;
-    if let Some(accumulator) = accumulator {
-        return accumulator.tally(at, add);
+    if let Some((accumulator, block)) = accumulator {
+        return accumulator.tally(block, at, add);
     }
     let mut tally = None;
     add(&mut tally);
