@@ -6,10 +6,8 @@
 
 pub(crate) mod expansion;
 pub(crate) mod folded;
-mod gather;
 pub(crate) mod hidden;
 pub(crate) mod joined;
-mod nested;
 pub mod row_group;
 pub(crate) mod viewed;
 
@@ -18,10 +16,10 @@ mod tests;
 
 use std::sync::Arc;
 
-use model::column::{Column, ColumnCow, ColumnView, Dict, DictView, OwnedValues, Rows, Values};
+use model::column::{Column, ColumnCow, ColumnView, DictView, OwnedValues, Rows, Values, gather, nested};
 use model::proto::Malformed;
 use model::table::Prefix;
-use model::{Scope, SpanTable, TraceId, Value, ValueType};
+use model::{Scope, SpanTable, TraceId, ValueType};
 use query::budget::Budget;
 use query::source::{Chunk, ColumnRef, Resources, TimeRange, TraceRows};
 use query::value::Static;
@@ -70,11 +68,6 @@ impl<'a> TableChunk<'a> {
         }
     }
 
-    /// The traces that may have copies of a span.
-    pub(crate) fn traces_with_copies(&self) -> impl Iterator<Item = TraceId> {
-        self.table.traces_with_copies()
-    }
-
     fn gathered(&self, column: &ColumnRef) -> Result<Vec<Column>, Malformed> {
         let table = self.table;
         let ints = |values| {
@@ -101,9 +94,16 @@ impl<'a> TableChunk<'a> {
             ColumnRef::Unfinished => folded::unfinished_column(table.unfinished_rows()),
             ColumnRef::InstrumentationName => self.scope_column(ResourceField::Text(SCOPE_NAME))?,
             ColumnRef::InstrumentationVersion => self.scope_column(ResourceField::Text(SCOPE_VERSION))?,
-            ColumnRef::Attribute(Scope::Span, key) => nested::tail_attribute(table.tail(), key.as_bytes())?,
+            ColumnRef::Attribute(Scope::Span, key) => {
+                match self.expansion.map_or(Ok(None), |all| all.tail(table, key))? {
+                    Some(columns) => columns,
+                    None => nested::tail_attribute(table.tail(), key.as_bytes())?,
+                }
+            }
             ColumnRef::Attribute(Scope::Resource, key) => {
-                nested::resource_column(&table.resource(), self.resource_values(key)?)
+                let (number, key) = (RESOURCE_ATTRIBUTES, key.as_bytes());
+                let (blobs, wanted) = (interned(table.resources()), ResourceField::Attribute { number, key });
+                nested::resource_column(&table.resource(), nested::resource_values(blobs, wanted)?)
             }
             ColumnRef::Attribute(Scope::Instrumentation, key) => self.scope_column(ResourceField::Attribute {
                 number: SCOPE_ATTRIBUTES,
@@ -158,15 +158,6 @@ impl<'a> TableChunk<'a> {
         }
     }
 
-    /// The value of a resource attribute, by resource id.
-    fn resource_values(&self, key: &str) -> Result<Vec<Option<Value>>, Malformed> {
-        let wanted = ResourceField::Attribute {
-            number: RESOURCE_ATTRIBUTES,
-            key: key.as_bytes(),
-        };
-        nested::resource_values(interned(self.table.resources()), wanted)
-    }
-
     fn scope_column(&self, wanted: ResourceField<'_>) -> Result<Vec<Column>, Malformed> {
         let values = nested::resource_values(interned(self.table.scopes()), wanted)?;
         Ok(nested::resource_column(self.table.scope(), values))
@@ -174,7 +165,7 @@ impl<'a> TableChunk<'a> {
 }
 
 /// The blobs of a table's resources or scopes.
-fn interned(blobs: DictView<'_>) -> impl Iterator<Item = &[u8]> {
+fn interned(blobs: DictView<'_>) -> impl ExactSizeIterator<Item = &[u8]> {
     (0..blobs.len()).map(move |id| blob(blobs, id))
 }
 
@@ -183,6 +174,10 @@ pub(crate) fn blob(blobs: DictView<'_>, id: usize) -> &[u8] {
         unreachable!("an interner's dictionary holds bytes")
     };
     model::column::slice_at(offsets, bytes, id)
+}
+
+fn owned(columns: impl IntoIterator<Item = impl Into<Arc<Column>>>) -> Vec<ColumnCow<'static>> {
+    Vec::from_iter(columns.into_iter().map(|column| ColumnCow::Owned(column.into())))
 }
 
 /// The error for bytes that passed ingest and are malformed now: the log or a block is damaged.
@@ -194,12 +189,16 @@ pub(crate) fn corrupt(what: &str, error: Malformed) -> query::Error {
     }
 }
 
+fn damaged(error: Malformed) -> query::Error {
+    corrupt("live spans", error)
+}
+
 impl folded::Foldable for TableChunk<'_> {
     fn resource_messages(&self, rows: &[u32]) -> query::Result<Vec<&[u8]>> {
         let (ids, blobs) = (self.table.resource(), Vec::from_iter(interned(self.table.resources())));
         let message = |row: &u32| model::ownership::resource_message(blobs[ids[*row as usize] as usize]);
         let messages: Result<_, _> = rows.iter().map(message).collect();
-        messages.map_err(|error| corrupt("live spans", error))
+        messages.map_err(damaged)
     }
 }
 
@@ -229,22 +228,17 @@ impl Chunk for TableChunk<'_> {
                 Some(expansion) => expansion.columns(self.table, column),
                 None => Expansion::new(&Budget::default()).columns(self.table, column),
             };
-            return Ok(columns?.into_iter().map(ColumnCow::Owned).collect());
+            return columns.map(owned);
         }
         let borrowed = self.borrowed(column).into_iter().map(ColumnCow::Borrowed);
-        let gathered = self.gathered(column).map_err(|error| corrupt("live spans", error))?;
-        Ok(borrowed
-            .chain(gathered.into_iter().map(|column| ColumnCow::Owned(Arc::new(column))))
-            .collect())
+        let gathered = self.gathered(column).map_err(damaged)?;
+        Ok(borrowed.chain(owned(gathered)).collect())
     }
 
     fn resources(&self, keys: &[Arc<str>]) -> query::Result<Option<Resources>> {
-        let dict = |key: &Arc<str>| Ok(Some(Arc::new(Dict::Values(self.resource_values(key)?))));
-        let values: Result<_, Malformed> = keys.iter().map(dict).collect();
-        Ok(Some(Resources {
-            ids: self.table.resource().into_owned(),
-            values: values.map_err(|error| corrupt("live spans", error))?,
-        }))
+        let values = nested::resource_attributes(interned(self.table.resources()), keys);
+        let (ids, values) = (self.table.resource().into_owned(), values.map_err(damaged)?);
+        Ok(Some(Resources { ids, values }))
     }
 
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {
@@ -263,8 +257,21 @@ impl Chunk for TableChunk<'_> {
         traces.iter().any(|trace| self.table.find_trace(trace).is_some())
     }
 
+    fn is_subset(&self) -> bool {
+        false
+    }
+
+    fn has_folded_parts(&self) -> bool {
+        false
+    }
+
     fn may_add_to_spans(&self) -> bool {
         self.table.unfinished_rows().len() > 0
+    }
+
+    fn key_frequency(&self, key: &Arc<str>) -> query::Result<u64> {
+        let columns = self.borrowed(&ColumnRef::Attribute(Scope::Span, Arc::clone(key)));
+        Ok(columns.iter().map(|column| column.values.len() as u64).sum())
     }
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {
@@ -280,6 +287,6 @@ impl Chunk for TableChunk<'_> {
                 .and_then(|keys| expansion::with_keys(*self, scope, keys)),
             Scope::Link => nested::nested_keys(self.table.links(), Nested::Links),
         };
-        keys.map_err(|error| corrupt("live spans", error))
+        keys.map_err(damaged)
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! Rows are expanded one at a time and only the wanted fields are kept. Those are charged to the query as they grow, so
 //! a query that reads no message pays for none, and one that reads too many fails before it has their memory.
+//!
+//! The attributes that have no column in the table (its tail) are decoded here too, once a query has asked for many.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,40 +16,36 @@ use model::proto::Malformed;
 use model::table::{Prefix, RawRows};
 use model::{Scope, ValueRef};
 use parking_lot::Mutex;
-use query::budget::Budget;
+use query::budget::{Budget, Reservation};
 
 use super::nested::{self, Nested, Typed};
-use super::{TableChunk, corrupt};
+use super::{TableChunk, damaged};
 
 /// Offsets into a column have 32 bits, whatever the budget allows.
 const BYTES_MAX: usize = 2 << 30;
-/// After this many numbered keys, one pass expands them all: a wildcard asks for thousands of them.
+/// After this many numbered keys, or keys of the tail, one pass decodes them all: a wildcard or `compare()` asks for thousands.
 const PASSES_MAX: usize = 8;
 
 /// The expanded columns of one table, and their charge.
 #[derive(Debug)]
 pub(crate) struct Expansion<'a> {
-    budget: &'a Budget,
     /// The ascending rows that are expanded; `None` for all.
     only: Option<&'a [u32]>,
-    held: AtomicUsize,
+    held: Reservation,
     numbered_passes: AtomicUsize,
+    tail_passes: AtomicUsize,
+    tail: Mutex<HashMap<Vec<u8>, Vec<Column>>>,
     columns: Mutex<HashMap<ColumnRef, Vec<Arc<Column>>>>,
 }
 
-impl Drop for Expansion<'_> {
-    fn drop(&mut self) {
-        self.budget.release(*self.held.get_mut());
-    }
-}
-
 impl<'a> Expansion<'a> {
-    pub(crate) fn new(budget: &'a Budget) -> Self {
+    pub(crate) fn new(budget: &Budget) -> Self {
         Self {
-            budget,
             only: None,
-            held: AtomicUsize::new(0),
+            held: Reservation::new(budget),
             numbered_passes: AtomicUsize::new(0),
+            tail_passes: AtomicUsize::new(0),
+            tail: Mutex::default(),
             columns: Mutex::default(),
         }
     }
@@ -100,6 +98,19 @@ impl<'a> Expansion<'a> {
         Ok(known.entry(column.clone()).or_default().clone())
     }
 
+    /// A span attribute from the table's tail; `None` while a pass for this key alone is cheaper, or if memory is short.
+    pub(super) fn tail(&self, table: Prefix<'_>, key: &str) -> Result<Option<Vec<Column>>, Malformed> {
+        let (mut tail, raw) = (self.tail.lock(), table.tail());
+        if self.tail_passes.fetch_add(1, Ordering::Relaxed) == PASSES_MAX
+            && (4 * raw.bytes.len() as u64) < self.held.budget().memory_free()
+            && self.held.grow(2 * raw.bytes.len()).is_ok()
+        {
+            let decoded = nested::tail_attributes(raw)?.into_iter();
+            tail.extend(decoded.map(|(key, values)| (key.to_vec(), values.into_columns())));
+        }
+        Ok((!tail.is_empty()).then(|| tail.get(key.as_bytes()).cloned().unwrap_or_default()))
+    }
+
     fn attributes(
         &self,
         table: Prefix<'_>,
@@ -138,9 +149,9 @@ impl<'a> Expansion<'a> {
     }
 
     fn hold(&self, bytes: usize) -> query::Result<()> {
-        self.budget.check()?;
-        self.budget.hold(bytes)?;
-        if self.held.fetch_add(bytes, Ordering::Relaxed) > BYTES_MAX {
+        self.held.budget().check()?;
+        self.held.grow(bytes)?;
+        if self.held.bytes() > BYTES_MAX {
             return Err(query::Error::Exhausted {
                 what: "bytes of memory",
                 limit: BYTES_MAX as u64,
@@ -184,8 +195,4 @@ pub(super) fn with_keys(
         }
     }
     Ok(keys.finish())
-}
-
-fn damaged(error: Malformed) -> query::Error {
-    corrupt("live spans", error)
 }

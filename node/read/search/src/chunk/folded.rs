@@ -4,20 +4,17 @@
 //! that of `block::parts`, which folds whole rows.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use hashbrown::{HashMap, HashSet};
-use model::column::{Column, ColumnCow, DictView, OwnedValues, Rows, Values, slice_at};
+use model::column::{Cell, Column, ColumnCow, OwnedValues, Rows};
 use model::parts::{self, Completion, Group, Member};
-use model::table::RawRows;
-use model::{Scope, TraceId, Value};
-use query::budget::Budget;
+use model::{Scope, TraceId};
+use query::budget::{Budget, Reservation};
 use query::source::{Chunk, ColumnRef, Expected, Resources, TimeRange, TraceRows};
 use query::value::Static;
 
-use super::corrupt;
 use super::gather::{ColumnGather, RowRun, runs_of};
-use super::nested;
+use super::{corrupt, nested, owned};
 
 /// `STATUS_CODE_ERROR`
 pub(super) const ERROR: i64 = 2;
@@ -26,60 +23,6 @@ pub(super) const ERROR: i64 = 2;
 pub(crate) trait Foldable: Chunk {
     /// The `Resource` messages of ascending rows, which name their owners.
     fn resource_messages(&self, rows: &[u32]) -> query::Result<Vec<&[u8]>>;
-}
-
-/// A stored value, as far as folding has to know it.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) enum Cell<'a> {
-    Absent,
-    Int(i64),
-    Bytes(&'a [u8]),
-    Other,
-}
-
-impl<'a> Cell<'a> {
-    /// The value of `row` in the physical columns of one field.
-    pub(crate) fn at(columns: &'a [ColumnCow<'_>], row: u32) -> Self {
-        let found = columns.iter().map(ColumnCow::view).find_map(|view| {
-            let at = match view.rows {
-                Rows::All => row as usize,
-                Rows::Sparse(rows) => rows.binary_search(&row).ok()?,
-            };
-            Some(match view.values {
-                Values::Int(values) => Self::Int(*values.get(at)?),
-                Values::Bool(values) => Self::Int((*values.get(at)?).into()),
-                Values::Fixed8(ids) => Self::Bytes(ids.get(at)?),
-                Values::Bytes { offsets, bytes } | Values::Raw { offsets, bytes } => {
-                    Self::Bytes(slice_at(offsets, bytes, at))
-                }
-                Values::Dict { ids, dict } => {
-                    let id = Some(*ids.get(at)? as usize).filter(|id| *id < dict.len())?;
-                    match dict {
-                        DictView::Bytes { offsets, bytes } => Self::Bytes(slice_at(offsets, bytes, id)),
-                        DictView::Values(values) => match values[id].as_ref()? {
-                            Value::Int(number) => Self::Int(*number),
-                            Value::String(text) => Self::Bytes(text.as_bytes()),
-                            _ => Self::Other,
-                        },
-                    }
-                }
-                Values::Double(_) | Values::Fixed16(_) => Self::Other,
-            })
-        });
-        found.unwrap_or(Self::Absent)
-    }
-
-    pub(crate) fn int(self) -> i64 {
-        if let Self::Int(number) = self { number } else { 0 }
-    }
-
-    pub(super) fn bytes(self) -> &'a [u8] {
-        if let Self::Bytes(bytes) = self { bytes } else { &[] }
-    }
-
-    pub(crate) fn id(self) -> [u8; 8] {
-        self.bytes().try_into().unwrap_or_default()
-    }
 }
 
 /// The column [`ColumnRef::Unfinished`] for those of the ascending `rows` that are parts.
@@ -200,8 +143,7 @@ pub(crate) fn with_folded<T>(
         ids: traces.ids,
         kept,
         groups,
-        budget,
-        held: AtomicUsize::new(0),
+        held: Reservation::new(budget),
     })
 }
 
@@ -213,18 +155,17 @@ struct FoldedChunk<'a> {
     ids: &'a [TraceId],
     /// In rows of `inner`.
     groups: Vec<Group>,
-    budget: &'a Budget,
-    /// Bytes charged to the budget.
-    held: AtomicUsize,
-}
-
-impl Drop for FoldedChunk<'_> {
-    fn drop(&mut self) {
-        self.budget.release(*self.held.get_mut());
-    }
+    held: Reservation,
 }
 
 impl FoldedChunk<'_> {
+    fn fold(&self, column: &ColumnRef) -> query::Result<Vec<Column>> {
+        match nested::messages_of(column) {
+            Some(messages) => self.nested_values(&messages, column),
+            None => self.single_values(column),
+        }
+    }
+
     /// The main rows whose value in `column` comes from a part, with that part.
     fn donors(&self, column: &ColumnRef, stored: &[ColumnCow<'_>]) -> query::Result<Vec<(u32, u32)>> {
         let statuses = match column {
@@ -290,12 +231,9 @@ impl FoldedChunk<'_> {
             _ => Vec::new(),
         };
         let start = |row: u32| Cell::at(&starts, self.kept[row as usize]).int().cast_unsigned();
-        let raw = RawRows {
-            rows: &rows,
-            offsets: &offsets,
-            bytes: &bytes,
-        };
-        nested::columns(raw, column, start).map_err(damaged)
+        nested::Messages { rows, offsets, bytes }
+            .into_columns(column, start)
+            .map_err(damaged)
     }
 }
 
@@ -312,10 +250,6 @@ impl Chunk for FoldedChunk<'_> {
         self.inner.start_range()
     }
 
-    fn is_subset(&self) -> bool {
-        true
-    }
-
     fn expect(&self, expected: &Expected) -> query::Result<()> {
         self.inner.expect(expected)
     }
@@ -329,23 +263,13 @@ impl Chunk for FoldedChunk<'_> {
     }
 
     fn columns(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
-        let columns = self.columns_once(column)?;
-        let bytes = |column: &ColumnCow<'_>| match column {
-            ColumnCow::Owned(column) => column.heap_bytes(),
-            ColumnCow::Borrowed(_) => 0,
-        };
-        let bytes = columns.iter().map(bytes).sum();
-        self.budget.hold(bytes)?;
-        self.held.fetch_add(bytes, Ordering::Relaxed);
-        Ok(columns)
+        let columns = self.fold(column)?;
+        self.held.grow(columns.iter().map(Column::heap_bytes).sum())?;
+        Ok(owned(columns))
     }
 
     fn columns_once(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
-        let columns = match nested::messages_of(column) {
-            Some(messages) => self.nested_values(&messages, column)?,
-            None => self.single_values(column)?,
-        };
-        Ok(columns.into_iter().map(Arc::new).map(ColumnCow::Owned).collect())
+        self.fold(column).map(owned)
     }
 
     fn resources(&self, keys: &[Arc<str>]) -> query::Result<Option<Resources>> {
@@ -367,12 +291,12 @@ impl Chunk for FoldedChunk<'_> {
         self.inner.may_add_to_spans()
     }
 
-    fn has_folded_parts(&self) -> bool {
-        true
-    }
-
     fn keys_with_value(&self, scope: Scope, test: &query::source::ValueTest<'_>) -> query::Result<Arc<[Arc<str>]>> {
         self.inner.keys_with_value(scope, test)
+    }
+
+    fn key_frequency(&self, key: &Arc<str>) -> query::Result<u64> {
+        self.inner.key_frequency(key)
     }
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {

@@ -13,20 +13,19 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use hashbrown::{HashMap, HashSet};
-use model::column::{Column, ColumnCow, Dict, OwnedValues, Rows, Values};
+use model::column::{Cell, Column, ColumnCow, Dict, OwnedValues};
 use model::{Scope, TraceId};
 use parking_lot::Mutex;
-use query::budget::{BATCH, Budget};
+use query::budget::{BATCH, Budget, Reservation};
 use query::source::{Chunk, ColumnRef, Expected, Resources, TimeRange, TraceRows};
 use query::value::Static;
 
-use super::TableChunk;
 use super::folded::Foldable;
-use super::gather::{ColumnGather, RowRun};
+use super::gather::{ColumnGather, RowRun, runs_of};
 use super::row_group::{RowGroupChunk, prefetch_all};
+use super::{TableChunk, owned};
 use crate::error::is_unreadable;
 
 /// The chunk that holds a source's rows.
@@ -64,14 +63,7 @@ impl InputChunk<'_> {
     pub(crate) fn traces_with_copies(&self) -> query::Result<HashSet<TraceId>> {
         match self {
             InputChunk::Group(chunk) => chunk.traces_with_copies(),
-            InputChunk::Table(chunk) => Ok(chunk.traces_with_copies().collect()),
-        }
-    }
-
-    fn columns_once_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<ColumnCow<'_>>> {
-        match self {
-            InputChunk::Group(chunk) => chunk.columns_once_at(column, rows),
-            InputChunk::Table(chunk) => chunk.columns(column),
+            InputChunk::Table(chunk) => Ok(chunk.table.traces_with_copies().collect()),
         }
     }
 }
@@ -90,57 +82,37 @@ pub(crate) struct JoinedChunk<'a> {
     runs: Vec<Vec<RowRun>>,
     ids: Vec<TraceId>,
     ordinals: Vec<u32>,
-    budget: &'a Budget,
-    /// Bytes charged to the budget.
-    held: AtomicUsize,
+    held: Reservation,
     unreadable: Mutex<Option<usize>>,
 }
 
-impl Drop for JoinedChunk<'_> {
-    fn drop(&mut self) {
-        self.budget.release(*self.held.get_mut());
-    }
-}
-
-/// A span's trace and id.
-type SpanIdentity = (u32, [u8; 8]);
-
 impl<'a> JoinedChunk<'a> {
     /// The runs of `sources` index into `ids`.
-    pub(crate) fn new(sources: Vec<Source<'a>>, ids: Vec<TraceId>, budget: &'a Budget) -> Self {
-        let mut joined = Self {
-            sources,
-            runs: Vec::new(),
-            ids,
-            ordinals: Vec::new(),
-            budget,
-            held: AtomicUsize::new(0),
-            unreadable: Mutex::new(None),
-        };
-        joined.number_rows();
-        joined
-    }
-
-    /// The source whose read failed, if any.
-    pub(crate) fn unreadable(&self) -> Option<usize> {
-        *self.unreadable.lock()
-    }
-
-    fn number_rows(&mut self) {
-        self.ordinals.clear();
-        self.runs.clear();
-        for source in &self.sources {
-            let mut runs: Vec<RowRun> = Vec::new();
+    pub(crate) fn new(sources: Vec<Source<'a>>, ids: Vec<TraceId>, budget: &Budget) -> Self {
+        let (mut ordinals, mut runs) = (Vec::new(), vec![Vec::<RowRun>::new(); sources.len()]);
+        for (source, runs) in sources.iter().zip(&mut runs) {
             for Run { trace, rows } in &source.runs {
-                let at = self.ordinals.len() as u32;
-                self.ordinals.resize(self.ordinals.len() + rows.len(), *trace);
+                let at = ordinals.len() as u32;
+                ordinals.resize(ordinals.len() + rows.len(), *trace);
                 match runs.last_mut() {
                     Some(last) if last.rows.end == rows.start => last.rows.end = rows.end,
                     _ => runs.push(RowRun { rows: rows.clone(), at }),
                 }
             }
-            self.runs.push(runs);
         }
+        Self {
+            sources,
+            runs,
+            ids,
+            ordinals,
+            held: Reservation::new(budget),
+            unreadable: Mutex::new(None),
+        }
+    }
+
+    /// The source whose read failed, if any.
+    pub(crate) fn unreadable(&self) -> Option<usize> {
+        *self.unreadable.lock()
     }
 
     /// The traces that may have copies of a span: an id occurs in two sources, or twice in one that is not folded.
@@ -171,16 +143,26 @@ impl<'a> JoinedChunk<'a> {
         if rows.is_empty() {
             return Ok(repeated);
         }
-        let names: Vec<SpanIdentity> = self.span_ids(rows)?;
-        let mut source_by_key: HashMap<SpanIdentity, usize> = HashMap::with_capacity(names.len());
-        let mut source = 0;
-        for (at, (name, row)) in names.iter().zip(rows).enumerate() {
-            if at % BATCH == 0 {
-                self.budget.check()?;
+        let columns = self.gather(&ColumnRef::SpanId, Some(rows), Use::Once)?;
+        let ids = match columns.first().map(|column| &column.values) {
+            Some(OwnedValues::Fixed8(ids)) if ids.len() == rows.len() => ids,
+            _ => {
+                return Err(query::Error::Inconsistent {
+                    what: "a span without an id",
+                });
             }
-            source = self.source_of(*row, source);
-            if *source_by_key.entry(*name).or_insert(source) != source {
-                repeated.insert(self.ids[name.0 as usize]);
+        };
+        let (mut source_by_span, mut source) = (HashMap::with_capacity(ids.len()), 0);
+        for (at, (id, row)) in ids.iter().zip(rows).enumerate() {
+            if at % BATCH == 0 {
+                self.held.budget().check()?;
+            }
+            while self.rows_of(source).end <= *row {
+                source += 1;
+            }
+            let trace = self.ordinals[*row as usize];
+            if *source_by_span.entry((trace, *id)).or_insert(source) != source {
+                repeated.insert(self.ids[trace as usize]);
             }
         }
         Ok(repeated)
@@ -194,12 +176,6 @@ impl<'a> JoinedChunk<'a> {
         outcome
     }
 
-    /// The source of a row, searching from source `from` on.
-    fn source_of(&self, row: u32, from: usize) -> usize {
-        let is_before = |number: &usize| self.rows_of(*number).end <= row;
-        (from..self.sources.len()).take_while(is_before).count() + from
-    }
-
     /// The rows of this chunk that come from a source.
     fn rows_of(&self, number: usize) -> Range<u32> {
         match self.runs.get(number).map(Vec::as_slice) {
@@ -210,49 +186,23 @@ impl<'a> JoinedChunk<'a> {
         }
     }
 
-    fn span_ids(&self, rows: &[u32]) -> query::Result<Vec<SpanIdentity>> {
-        let columns = self.gather(&ColumnRef::SpanId, Some(rows), Use::Once)?;
-        match columns.first().map(|column| &column.values) {
-            Some(OwnedValues::Fixed8(ids)) if ids.len() == rows.len() => {
-                let name = |(row, id): (&u32, &[u8; 8])| (self.ordinals[*row as usize], *id);
-                Ok(rows.iter().zip(ids).map(name).collect())
-            }
-            _ => Err(query::Error::Inconsistent {
-                what: "a span without an id",
-            }),
-        }
-    }
-
     /// The runs of `wanted` rows in a source; `None` selects all rows.
     fn runs(&self, number: usize, wanted: Option<&[u32]>) -> Vec<RowRun> {
         let all = &self.runs[number];
         let Some(wanted) = wanted else { return all.clone() };
-        let here = self.rows_of(number);
-        let from = wanted.partition_point(|row| *row < here.start);
-        let mut some: Vec<RowRun> = Vec::new();
-        let mut runs = all.iter().peekable();
-        for row in wanted[from..].iter().take_while(|row| **row < here.end) {
+        let (first, mut runs) = (self.rows_of(number).start, all.iter().peekable());
+        let wanted = &wanted[wanted.partition_point(|row| *row < first)..];
+        runs_of(wanted.iter().map_while(|row| {
             while runs.next_if(|next| next.at + next.rows.len() as u32 <= *row).is_some() {}
-            let Some(run) = runs.peek() else { break };
-            let source_row = run.rows.start + (row - run.at);
-            match some.last_mut() {
-                Some(last) if last.rows.end == source_row && last.at + last.rows.len() as u32 == *row => {
-                    last.rows.end += 1
-                }
-                _ => some.push(RowRun {
-                    rows: source_row..source_row + 1,
-                    at: *row,
-                }),
-            }
-        }
-        some
+            runs.peek().map(|run| (*row, run.rows.start + (row - run.at)))
+        }))
     }
 
     /// Calls `visit` with each source that has wanted rows, and their positions.
-    fn each_source(
-        &self,
+    fn each_source<'s>(
+        &'s self,
         wanted: Option<&[u32]>,
-        mut visit: impl FnMut(&InputChunk<'_>, &[RowRun], &[u32]) -> query::Result<()>,
+        mut visit: impl FnMut(&'s InputChunk<'a>, &[RowRun], &[u32]) -> query::Result<()>,
     ) -> query::Result<()> {
         for (number, source) in self.sources.iter().enumerate() {
             let runs = self.runs(number, wanted);
@@ -286,7 +236,7 @@ impl<'a> JoinedChunk<'a> {
         let mut gather = ColumnGather::default();
         self.each_source(wanted, |input, runs, rows| {
             let columns = match reuse {
-                Use::Once => input.columns_once_at(column, rows)?,
+                Use::Once => input.chunk().columns_once_at(column, rows)?,
                 Use::Again => input.chunk().columns_at(column, rows)?,
             };
             columns.iter().for_each(|column| gather.add(&column.view(), runs));
@@ -310,37 +260,24 @@ impl<'a> JoinedChunk<'a> {
                 InputChunk::Group(group) => group.parent_distances(source_rows)?,
                 InputChunk::Table(_) => None,
             };
+            let stored_parents = chunk.columns_at(&ColumnRef::ParentSpanId, source_rows)?;
             let Some(distances) = distances else {
-                let stored_parents = chunk.columns_at(&ColumnRef::ParentSpanId, source_rows)?;
-                parents.extend(
-                    source_rows
-                        .iter()
-                        .map(|row| id_at(&stored_parents, *row).unwrap_or_default()),
-                );
+                parents.extend(source_rows.iter().map(|row| Cell::at(&stored_parents, *row).id()));
                 return Ok(());
             };
-            let distances = || {
-                source_rows
-                    .iter()
-                    .zip(&distances)
-                    .map(|(row, distance)| (row, *distance.min(row)))
-            };
+            let distances = || std::iter::zip(source_rows, &distances).map(|(row, up)| (*row, *up.min(row)));
             let mut parent_rows: Vec<u32> = distances().map(|(row, distance)| row - distance).collect();
             parent_rows.sort_unstable();
             parent_rows.dedup();
             // Parents are among the rows of whole traces, whose ids were cached by the search for duplicates.
             let ids = match parent_rows.iter().all(|row| source_rows.binary_search(row).is_ok()) {
-                true => input.columns_once_at(&ColumnRef::SpanId, source_rows)?,
+                true => chunk.columns_once_at(&ColumnRef::SpanId, source_rows)?,
                 false => chunk.columns_at(&ColumnRef::SpanId, &parent_rows)?,
             };
-            let stored_parents = chunk.columns_at(&ColumnRef::ParentSpanId, source_rows)?;
-            let parent = |row: &u32, distance| {
-                id_at(&stored_parents, *row).or_else(|| match distance {
-                    0 => None,
-                    distance => id_at(&ids, row - distance),
-                })
-            };
-            parents.extend(distances().map(|(row, distance)| parent(row, distance).unwrap_or_default()));
+            parents.extend(distances().map(|(row, distance)| match Cell::at(&stored_parents, row) {
+                Cell::Absent if distance > 0 => Cell::at(&ids, row - distance).id(),
+                stored => stored.id(),
+            }));
             Ok(())
         })?;
         let rows = (rows.len() < self.ordinals.len()).then_some(rows);
@@ -354,10 +291,12 @@ impl<'a> JoinedChunk<'a> {
             ColumnRef::Unfinished if !self.may_contain(column, &Static::Bool(true)) => Vec::new(),
             _ => self.gather(column, wanted, Use::Again)?,
         };
-        let bytes = columns.iter().map(Column::heap_bytes).sum();
-        self.budget.hold(bytes)?;
-        self.held.fetch_add(bytes, Ordering::Relaxed);
+        self.held.grow(columns.iter().map(Column::heap_bytes).sum())?;
         Ok(owned(columns))
+    }
+
+    fn any(&self, test: impl Fn(&dyn Chunk) -> bool) -> bool {
+        self.sources.iter().any(|source| test(source.input.chunk()))
     }
 
     /// The union of the time ranges that `of` returns for the sources.
@@ -371,41 +310,13 @@ impl<'a> JoinedChunk<'a> {
     }
 }
 
-fn owned(columns: Vec<Column>) -> Vec<ColumnCow<'static>> {
-    let owned = |column| ColumnCow::Owned(Arc::new(column));
-    columns.into_iter().map(owned).collect()
-}
-
-fn position(rows: Rows<'_>, row: u32) -> Option<usize> {
-    match rows {
-        Rows::All => Some(row as usize),
-        Rows::Sparse(rows) => rows.binary_search(&row).ok(),
-    }
-}
-
-/// The value of `row` in a span id column.
-fn id_at(columns: &[ColumnCow<'_>], row: u32) -> Option<[u8; 8]> {
-    let mut views = columns.iter().map(ColumnCow::view);
-    views.find_map(|column| match column.values {
-        Values::Fixed8(ids) => ids.get(position(column.rows, row)?).copied(),
-        _ => None,
-    })
-}
-
 impl Foldable for JoinedChunk<'_> {
     fn resource_messages(&self, rows: &[u32]) -> query::Result<Vec<&[u8]>> {
-        let (mut messages, mut rows) = (Vec::with_capacity(rows.len()), rows.iter().peekable());
-        for (number, (source, runs)) in self.sources.iter().zip(&self.runs).enumerate() {
-            let mut stored = Vec::new();
-            for run in runs {
-                while let Some(row) = rows.next_if(|row| **row < run.at + run.rows.len() as u32) {
-                    stored.push(run.rows.start + (row - run.at));
-                }
-            }
-            if !stored.is_empty() {
-                messages.extend(self.reading(number, source.input.chunk().resource_messages(&stored))?);
-            }
-        }
+        let mut messages = Vec::with_capacity(rows.len());
+        self.each_source(Some(rows), |input, _, rows| {
+            messages.extend(input.chunk().resource_messages(rows)?);
+            Ok(())
+        })?;
         Ok(messages)
     }
 }
@@ -421,10 +332,6 @@ impl Chunk for JoinedChunk<'_> {
 
     fn start_range(&self) -> TimeRange {
         self.range(|chunk| chunk.start_range())
-    }
-
-    fn is_subset(&self) -> bool {
-        true
     }
 
     fn expect(&self, expected: &Expected) -> query::Result<()> {
@@ -455,9 +362,7 @@ impl Chunk for JoinedChunk<'_> {
         let columns = self.gather(column, None, Use::Once)?;
         // Only check that the column fits the budget: it is dropped before the next is read.
         let bytes = columns.iter().map(Column::heap_bytes).sum();
-        self.budget.hold(bytes)?;
-        self.budget.release(bytes);
-        Ok(owned(columns))
+        self.held.budget().reserve(bytes).map(|_| owned(columns))
     }
 
     fn columns_uncached(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
@@ -499,20 +404,15 @@ impl Chunk for JoinedChunk<'_> {
     }
 
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {
-        self.sources
-            .iter()
-            .any(|source| source.input.chunk().may_contain(column, value))
+        self.any(|chunk| chunk.may_contain(column, value))
     }
 
     fn may_add_to_spans(&self) -> bool {
-        self.sources
-            .iter()
-            .any(|source| source.input.chunk().may_add_to_spans())
+        self.any(|chunk| chunk.may_add_to_spans())
     }
 
     fn has_folded_parts(&self) -> bool {
-        let mut sources = self.sources.iter();
-        sources.any(|source| source.input.chunk().has_folded_parts())
+        self.any(|chunk| chunk.has_folded_parts())
     }
 
     fn keys_with_value(&self, scope: Scope, test: &query::source::ValueTest<'_>) -> query::Result<Arc<[Arc<str>]>> {
@@ -522,6 +422,12 @@ impl Chunk for JoinedChunk<'_> {
             Ok(())
         })?;
         Ok(keys.into_iter().collect())
+    }
+
+    fn key_frequency(&self, key: &Arc<str>) -> query::Result<u64> {
+        let chunks = self.sources.iter().map(|source| source.input.chunk());
+        let largest = chunks.max_by_key(|chunk| chunk.row_count());
+        largest.map_or(Ok(0), |chunk| chunk.key_frequency(key))
     }
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {

@@ -30,7 +30,7 @@ use hashbrown::HashMap;
 use model::column::{Column, ColumnCow, Dict, OwnedValues, Seconds, Sorted, Verdict};
 use model::{Scope, Value};
 use parking_lot::Mutex;
-use query::budget::Budget;
+use query::budget::{Budget, Reservation};
 use query::source::{Chunk, ColumnRef, Distinct, Expected, Note, Preorder, Resources, TimeRange, TraceRows, ValueTest};
 use query::value::Static;
 use shard::blocks::OpenBlock;
@@ -100,16 +100,9 @@ pub struct RowGroupChunk {
     used: Mutex<Vec<usize>>,
     /// The file's columns whose bytes were charged.
     charged: Mutex<BTreeSet<usize>>,
-    /// Bytes charged to the budget.
-    held: AtomicUsize,
+    held: Reservation,
     /// The part of `held` that no retained column uses: see [`streamed`].
     reserved: Mutex<usize>,
-}
-
-impl Drop for RowGroupChunk {
-    fn drop(&mut self) {
-        self.fetch_context.budget.release(*self.held.get_mut());
-    }
 }
 
 impl RowGroupChunk {
@@ -118,6 +111,7 @@ impl RowGroupChunk {
         Self {
             block,
             group,
+            held: Reservation::new(&fetch_context.budget),
             fetch_context,
             traces: OnceLock::new(),
             trees: OnceLock::new(),
@@ -130,7 +124,6 @@ impl RowGroupChunk {
             fetches: AtomicU64::new(0),
             used: Mutex::default(),
             charged: Mutex::default(),
-            held: AtomicUsize::new(0),
             reserved: Mutex::default(),
         }
     }
@@ -249,9 +242,7 @@ impl RowGroupChunk {
     }
 
     fn hold(&self, bytes: usize) -> query::Result<()> {
-        self.fetch_context.budget.hold(bytes)?;
-        self.held.fetch_add(bytes, Ordering::Relaxed);
-        Ok(())
+        self.held.grow(bytes)
     }
 
     fn fetch_fields<T>(&self, fields: &[Field], decode: impl Fn(&RowGroup) -> block::Result<T>) -> query::Result<T> {
@@ -567,6 +558,10 @@ impl Chunk for RowGroupChunk {
         !traces_in_row_group(traces, &self.block, self.group).is_empty()
     }
 
+    fn is_subset(&self) -> bool {
+        false
+    }
+
     fn may_add_to_spans(&self) -> bool {
         self.block.index().may_add_to_spans()
     }
@@ -584,8 +579,7 @@ impl Chunk for RowGroupChunk {
     }
 
     fn resources(&self, keys: &[Arc<str>]) -> query::Result<Option<Resources>> {
-        let values = keys.iter().map(|key| self.owner_values(Scope::Resource, key));
-        let values = values.collect::<query::Result<Vec<_>>>()?;
+        let values = self.resource_values(keys)?;
         let Some(any) = values.iter().flatten().next() else {
             return Ok(None);
         };
@@ -609,6 +603,12 @@ impl Chunk for RowGroupChunk {
 
     fn keys_with_value(&self, scope: Scope, test: &ValueTest<'_>) -> query::Result<NameList> {
         self.narrowed_keys(scope, test)
+    }
+
+    fn key_frequency(&self, key: &Arc<str>) -> query::Result<u64> {
+        let typed = super::VALUE_TYPES.map(|value_type| block::AttributeKey::new(key.as_bytes(), value_type));
+        let entries = typed.iter().filter_map(|key| self.block.index().catalogue_entry(key));
+        Ok(entries.map(|(_, entry)| entry.values).sum())
     }
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {

@@ -237,7 +237,7 @@ fn a_view_hides_the_content_of_llm_events_only() {
         |chunk: &dyn Chunk| {
             assert!(chunk.columns(&attribute(Scope::Span, "input.value"))?.is_empty());
             let content = chunk.columns(&attribute(Scope::Event, "content"))?;
-            Ok([0, 1].map(|row| folded::Cell::at(&content, row).bytes().to_vec()))
+            Ok([0, 1].map(|row| model::column::Cell::at(&content, row).bytes().to_vec()))
         },
     );
     assert_eq!(shown.unwrap(), Some([Vec::new(), b"open".to_vec()]));

@@ -15,20 +15,18 @@ mod values;
 
 use std::any::Any;
 use std::borrow::Cow;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use hashbrown::HashMap;
-use model::column::{Column, ColumnCow, Dict, OwnedValues, Seconds};
+use model::column::{Cell, Column, ColumnCow, Dict, OwnedValues, Seconds};
 use model::{Scope, TraceId};
 use parking_lot::Mutex;
-use query::budget::Budget;
+use query::budget::{Budget, Reservation};
 use query::source::{Chunk, ColumnRef, Distinct, Expected, Note, Preorder, Resources, TimeRange, TraceRows, ValueTest};
 use query::value::Static;
 use query::view::{Grants, View};
 
 use self::selection::Selection;
-use super::folded::Cell;
 use super::gather::{ColumnGather, runs_of};
 use super::row_group::FEW_ROWS;
 
@@ -46,8 +44,7 @@ pub(crate) fn with_view<T>(
         chunk,
         key: view.cache_key(),
         known: Mutex::default(),
-        budget,
-        held: AtomicUsize::new(0),
+        held: Reservation::new(budget),
     };
     let selection = notes.get("rows", Selection::heap_bytes, || Selection::of(view, chunk, budget))?;
     let viewed = ViewedChunk {
@@ -65,14 +62,7 @@ struct Notes<'a> {
     chunk: &'a dyn Chunk,
     key: String,
     known: Mutex<HashMap<String, Note>>,
-    budget: &'a Budget,
-    held: AtomicUsize,
-}
-
-impl Drop for Notes<'_> {
-    fn drop(&mut self) {
-        self.budget.release(*self.held.get_mut());
-    }
+    held: Reservation,
 }
 
 impl Notes<'_> {
@@ -110,21 +100,11 @@ impl Notes<'_> {
         derive: impl FnOnce() -> query::Result<T>,
     ) -> query::Result<Arc<T>> {
         let found = self.once(name, &bytes, derive)?;
-        if self
-            .known
-            .lock()
-            .insert(name.to_owned(), Arc::clone(&found) as _)
-            .is_none()
-        {
-            self.hold(bytes(&found))?;
+        let former = self.known.lock().insert(name.to_owned(), Arc::clone(&found) as _);
+        if former.is_none() {
+            self.held.grow(bytes(&found))?;
         }
         Ok(found)
-    }
-
-    fn hold(&self, bytes: usize) -> query::Result<()> {
-        self.budget.hold(bytes)?;
-        self.held.fetch_add(bytes, Ordering::Relaxed);
-        Ok(())
     }
 }
 
@@ -286,40 +266,11 @@ impl ViewedChunk<'_> {
         Ok(earliest)
     }
 
-    fn derive_resources(&self, keys: &[Arc<str>]) -> query::Result<Option<Resources>> {
-        let Some(stored) = self.inner.resources(keys)? else {
-            return Ok(None);
-        };
-        // The grants of a row follow from its resource.
-        let (mut numbers, mut resources) = (HashMap::new(), Vec::new());
-        let rows = self.selection.rows.iter().zip(&self.selection.grants);
-        let ids = rows.map(|(row, grants)| {
-            let id = stored.ids[*row as usize];
-            *numbers.entry(id).or_insert_with(|| {
-                resources.push((id as usize, *grants));
-                resources.len() as u32 - 1
-            })
-        });
-        let (ids, mut values) = (ids.collect(), Vec::new());
-        for (key, dict) in keys.iter().zip(&stored.values) {
-            let showing = self.showing(&ColumnRef::Attribute(Scope::Resource, Arc::clone(key)));
-            let value = |(id, grants): &(usize, Grants)| match dict.as_deref() {
-                Some(Dict::Values(stored)) if showing.is_none_or(|showing| showing & grants != 0) => {
-                    values::without_hidden(self.view, *grants, key, stored.get(*id).and_then(Option::as_ref))
-                }
-                _ => Ok(None),
-            };
-            let shown: Vec<_> = resources.iter().map(value).collect::<query::Result<_>>()?;
-            values.push(shown.iter().any(Option::is_some).then(|| Arc::new(Dict::Values(shown))));
-        }
-        Ok(Some(Resources { ids, values }))
-    }
-
     /// The keys of which a row has a value. Only the columns tell.
     fn derive_keys(&self, scope: Scope) -> query::Result<Arc<[Arc<str>]>> {
         let (possible, mut keys) = (self.possible_attribute_keys(scope)?, Vec::new());
         for key in possible.iter() {
-            self.notes.budget.check()?;
+            self.notes.held.budget().check()?;
             let columns = self.read(&ColumnRef::Attribute(scope, Arc::clone(key)), Reading::Uncached)?;
             if columns.iter().any(|column| values::has_any(&column.view().values)) {
                 keys.push(Arc::clone(key));
@@ -354,10 +305,6 @@ impl Chunk for ViewedChunk<'_> {
         self.inner.start_range()
     }
 
-    fn is_subset(&self) -> bool {
-        true
-    }
-
     fn expect(&self, expected: &Expected) -> query::Result<()> {
         let mut columns = Vec::new();
         for column in expected.columns.iter().filter(|column| !self.is_hidden(column)) {
@@ -375,15 +322,11 @@ impl Chunk for ViewedChunk<'_> {
     fn traces(&self) -> query::Result<TraceRows<'_>> {
         let bytes = |traces: &Traces| size_of_val(&*traces.ordinals) + size_of_val(&*traces.ids);
         let traces = self.notes.get("traces", bytes, || self.derive_traces())?;
-        let Traces {
-            ordinals,
-            ids,
-            in_preorder,
-        } = &**self.traces.get_or_init(|| traces);
+        let traces = self.traces.get_or_init(|| traces);
         Ok(TraceRows {
-            ordinals,
-            ids,
-            in_preorder: *in_preorder,
+            ordinals: &traces.ordinals,
+            ids: &traces.ids,
+            in_preorder: traces.in_preorder,
         })
     }
 
@@ -450,7 +393,7 @@ impl Chunk for ViewedChunk<'_> {
             return self.columns(column);
         }
         let columns = self.read(column, Reading::At(rows))?;
-        self.notes.hold(columns_bytes(&columns))?;
+        self.notes.held.grow(columns_bytes(&columns))?;
         Ok(owned(&columns))
     }
 
@@ -480,7 +423,32 @@ impl Chunk for ViewedChunk<'_> {
     }
 
     fn resources(&self, keys: &[Arc<str>]) -> query::Result<Option<Resources>> {
-        self.derive_resources(keys)
+        let Some(stored) = self.inner.resources(keys)? else {
+            return Ok(None);
+        };
+        // The grants of a row follow from its resource.
+        let (mut numbers, mut resources) = (HashMap::new(), Vec::new());
+        let rows = self.selection.rows.iter().zip(&self.selection.grants);
+        let ids = rows.map(|(row, grants)| {
+            let id = stored.ids[*row as usize];
+            *numbers.entry(id).or_insert_with(|| {
+                resources.push((id as usize, *grants));
+                resources.len() as u32 - 1
+            })
+        });
+        let (ids, mut values) = (ids.collect(), Vec::new());
+        for (key, dict) in keys.iter().zip(&stored.values) {
+            let showing = self.showing(&ColumnRef::Attribute(Scope::Resource, Arc::clone(key)));
+            let value = |(id, grants): &(usize, Grants)| match dict.as_deref() {
+                Some(Dict::Values(stored)) if showing.is_none_or(|showing| showing & grants != 0) => {
+                    values::without_hidden(self.view, *grants, key, stored.get(*id).and_then(Option::as_ref))
+                }
+                _ => Ok(None),
+            };
+            let shown: Vec<_> = resources.iter().map(value).collect::<query::Result<_>>()?;
+            values.push(shown.iter().any(Option::is_some).then(|| Arc::new(Dict::Values(shown))));
+        }
+        Ok(Some(Resources { ids, values }))
     }
 
     fn recall(&self, name: &str) -> query::Result<Option<Note>> {
@@ -497,11 +465,8 @@ impl Chunk for ViewedChunk<'_> {
     }
 
     fn attribute_key_list(&self, scope: Scope) -> query::Result<Arc<[Arc<str>]>> {
-        let bytes = |keys: &Arc<[Arc<str>]>| size_of_val(&**keys);
-        Ok((*self
-            .notes
-            .get(&format!("keys {scope:?}"), bytes, || self.derive_keys(scope))?)
-        .clone())
+        let (name, bytes) = (format!("keys {scope:?}"), |keys: &Arc<[Arc<str>]>| size_of_val(&**keys));
+        Ok((*self.notes.get(&name, bytes, || self.derive_keys(scope))?).clone())
     }
 
     fn keys_with_value(&self, scope: Scope, test: &ValueTest<'_>) -> query::Result<Arc<[Arc<str>]>> {

@@ -73,6 +73,16 @@ impl RowGroupChunk {
         Ok(values)
     }
 
+    /// [`Self::owner_values`] of several resource attributes. More than the cache holds are decoded in one pass instead.
+    pub(super) fn resource_values(&self, keys: &[Arc<str>]) -> query::Result<Vec<Option<Arc<Dict>>>> {
+        let blobs = self.block.index().owners().resources.view();
+        if keys.len() * blobs.len() <= OWNER_VALUES_MAX {
+            return keys.iter().map(|key| self.owner_values(Scope::Resource, key)).collect();
+        }
+        let values = nested::resource_attributes((0..blobs.len()).map(|id| blobs.get(id)), keys);
+        values.map_err(|error| corrupt("owners of a block", error))
+    }
+
     /// The block's span names, or the strings of a span attribute, decoded once; `None` if the index lists none.
     pub(super) fn listed_texts(&self, column: &ColumnRef) -> Option<Arc<Dict>> {
         let mut known = self.attribute_cache().listed_texts.lock();
@@ -119,20 +129,19 @@ impl RowGroupChunk {
             block::RowGroup::attribute_columns(index, self.group, key.as_bytes()).contains(&Field::Tail.ordinal())
         };
         let kept = match scope {
-            Scope::Resource => index.resource_keys_with(test.may_accept).map_err(read_error)?,
-            Scope::Span if keys.iter().any(|key| is_in_tail(key) && (test.may_match)(key)) => {
-                let needle = if index.catalogue_is_whole() { test.needle } else { &[] };
-                let mut kept =
-                    self.fetch_fields(&[Field::Tail], |rows| rows.tail_keys_with(needle, test.may_accept))?;
-                kept.extend(index.attribute_columns().map(|column| column.key.to_vec()));
-                // Queries see a nested value as a text that is not stored.
-                let nested = keys.iter().map(|key| AttributeKey::new(key.as_bytes(), ValueType::Raw));
-                kept.extend(
-                    nested
-                        .filter(|key| !needle.is_empty() && index.tail_may_hold(self.group, key))
-                        .map(|key| key.key.into_vec()),
-                );
-                kept
+            Scope::Resource => index
+                .resource_keys_with(test.needle, test.may_accept)
+                .map_err(read_error)?,
+            Scope::Span => {
+                let may_match = |key: &[u8]| std::str::from_utf8(key).is_ok_and(|key| (test.may_match)(&key.into()));
+                let mut columns = block::RowGroup::searched_columns(index, self.group, test.needle, may_match);
+                if keys.iter().any(|key| is_in_tail(key) && (test.may_match)(key)) {
+                    columns.push(Field::Tail.ordinal());
+                } else if columns.is_empty() {
+                    return Ok(keys);
+                }
+                let sought = (test.needle, test.wants_text);
+                self.fetch(&columns, |rows| rows.span_keys_with(&columns, sought, test.may_accept))?
             }
             _ => return Ok(keys),
         };

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use block::{Columns, Field, RowGroup};
 use hashbrown::HashSet;
 use model::TraceId;
-use model::column::{Column, ColumnCow, Verdict};
+use model::column::{Cell, Column, ColumnCow, Verdict};
 use model::parts::{self, Completion};
 use query::source::{Chunk as _, ColumnRef, Distinct};
 
 use super::{RowGroupChunk, read_error};
 use crate::caches::decoded_cache::{Decoded, Part};
-use crate::chunk::folded::{Cell, Foldable, unfinished_column};
+use crate::chunk::folded::{Foldable, unfinished_column};
 
 impl Foldable for RowGroupChunk {
     fn resource_messages(&self, rows: &[u32]) -> query::Result<Vec<&[u8]>> {

@@ -1,7 +1,5 @@
 //! Column prefetching: which columns are read ahead, and how long their stored bytes are kept.
 
-use std::sync::atomic::Ordering;
-
 use block::{Columns, Field, RowGroup};
 use futures::StreamExt as _;
 use model::Scope;
@@ -74,8 +72,7 @@ impl RowGroupChunk {
             bytes += if is_own { fetched.bytes() } else { 0 };
             !is_own
         });
-        self.held.fetch_sub(bytes, Ordering::Relaxed);
-        self.fetch_context.budget.release(bytes);
+        self.held.shrink(bytes);
         Ok(())
     }
 

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use block::{Field, RowGroup};
-use model::column::{ColumnCow, ColumnView, Rows, Values};
+use model::column::{Cell, ColumnCow, ColumnView, Rows, Values};
 use query::source::{Chunk as _, ColumnRef, Preorder};
 
 use super::RowGroupChunk;
 use crate::caches::decoded_cache::{Decoded, Part, Traces, Trees};
-use crate::chunk::folded::Cell;
 
 /// Extra fields read to build the trees of a block in an earlier format: see [`RowGroup::may_share_ids`].
 pub(super) const SHARED_ID_HINTS: [Field; 2] = [Field::Kind, Field::ParentSpanId];

@@ -1,11 +1,9 @@
 //! The rows of a chunk that a view shows, and their trees.
 
-use model::column::{Column, OwnedValues};
+use model::column::{Cell, Column, OwnedValues};
 use query::budget::Budget;
 use query::source::{Chunk, ColumnRef, Preorder};
 use query::view::{Grants, View};
-
-use crate::chunk::folded::Cell;
 
 pub(super) struct Selection {
     /// For each row: its row in the stored chunk.

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use model::Value;
-use model::column::{Column, Dict, DictView, NULL_ID, OwnedValues, Values, slice_at};
+use model::column::{Cell, Column, Dict, DictView, NULL_ID, OwnedValues, Values, slice_at};
 use model::otlp::edit::Message;
 use model::table::RawRows;
 use query::source::ColumnRef;
 use query::view::{FOREIGN_NAME, Grants, View};
 
 use crate::chunk::corrupt;
-use crate::chunk::folded::{Cell, ERROR};
+use crate::chunk::folded::ERROR;
 use crate::chunk::nested;
 
 /// `columns` hold the rows that may have `column` at all; `grants` is by row.
