@@ -4,32 +4,19 @@ use std::sync::Arc;
 
 use comparison::pods::Inventory;
 use comparison::scan::{Collector, Sample, Scan, Stride};
-use parking_lot::Mutex;
 use query::SearchPlan;
-use query::budget::Budget;
-use query::codec::decode;
 use query::source::TimeRange;
 
 use crate::context::QueryContext;
 use crate::error::Result;
+use crate::operator::Pool;
 use crate::remote_plan::RemotePlan;
 use crate::scan_plan::SplitTraceHandling;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
-use crate::whole_traces::{self, Remote, Visitor};
+use crate::whole_traces::{Visitor, WholeTraces};
 
-/// Partial inventories. A thread takes one out while it scans a chunk, so there are at most as many as threads.
-#[derive(Default)]
-pub(crate) struct Inventories(Mutex<Vec<Inventory>>);
-
-impl Inventories {
-    fn with(&self, add: impl FnOnce(&mut Inventory) -> query::Result<()>) -> query::Result<()> {
-        let mut part = self.0.lock().pop().unwrap_or_default();
-        let added = add(&mut part);
-        self.0.lock().push(part);
-        added
-    }
-
+impl Pool<Inventory> {
     pub(crate) fn visitor(self: &Arc<Self>, window: TimeRange, filter: Option<&Arc<SearchPlan>>) -> Visitor {
         let (parts, filter) = (Arc::clone(self), filter.cloned());
         Box::new(move |chunk, _, budget| {
@@ -39,7 +26,7 @@ impl Inventories {
     }
 
     pub(crate) fn finish(&self) -> Inventory {
-        let mut parts = std::mem::take(&mut *self.0.lock());
+        let mut parts = self.take();
         let mut whole = parts.pop().unwrap_or_default();
         parts.iter().for_each(|part| whole.merge(part));
         whole
@@ -60,18 +47,15 @@ pub async fn pods(
     filter: Option<&Arc<SearchPlan>>,
     context: &QueryContext,
 ) -> Result<(Inventory, ScanStats)> {
-    let parts = Arc::<Inventories>::default();
+    let parts = Arc::<Pool<Inventory>>::default();
     let (plan, into) = (RemotePlan::Pods(window, filter.cloned()), Arc::clone(&parts));
-    let remote = Remote {
-        plan: Box::new(move || plan.clone()),
-        merge: Arc::new(move |found: &[u8], budget: &Budget| match decode(found) {
-            Ok(found) => into.with(|part| part.merge_within(&found, budget)).map(|()| true),
-            Err(_) => Ok(false),
-        }),
-    };
-    let (visitor, handling) = (parts.visitor(window, filter), SplitTraceHandling::Ignore);
-    let stats =
-        whole_traces::scan_with(snapshot, window, handling, Stride::NONE, context, visitor, Some(remote)).await?;
+    let scan = WholeTraces::new(window, parts.visitor(window, filter)).with_remote(
+        move || plan.clone(),
+        move |found: Inventory, budget| into.with(|part| part.merge_within(&found, budget)),
+    );
+    let stats = scan
+        .run(snapshot, SplitTraceHandling::Ignore, Stride::NONE, context)
+        .await?;
     Ok((parts.finish(), stats))
 }
 
@@ -92,22 +76,11 @@ pub async fn requests(
     context: &QueryContext,
 ) -> Result<ScanStats> {
     let (planned, of, into) = (scan.clone(), Arc::clone(collector), Arc::clone(collector));
-    let remote = Remote {
-        plan: Box::new(move || RemotePlan::Requests(planned.clone(), of.sampling())),
-        merge: Arc::new(move |found: &[u8], budget: &Budget| match decode::<Sample>(found) {
-            Ok(found) => into.merge(&found, budget).map(|()| true),
-            Err(_) => Ok(false),
-        }),
-    };
-    let (visitor, handling) = (request_visitor(scan, collector), SplitTraceHandling::Join);
-    whole_traces::scan_with(
-        snapshot,
-        scan.window,
-        handling,
-        scan.stride,
-        context,
-        visitor,
-        Some(remote),
-    )
-    .await
+    let whole = WholeTraces::new(scan.window, request_visitor(scan, collector)).with_remote(
+        move || RemotePlan::Requests(planned.clone(), of.sampling()),
+        move |found: Sample, budget| into.merge(&found, budget),
+    );
+    whole
+        .run(snapshot, SplitTraceHandling::Join, scan.stride, context)
+        .await
 }

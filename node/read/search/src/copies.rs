@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use catalog::BlockRecord;
 use hashbrown::{HashMap, HashSet};
+use model::column::Cell;
 use model::parts::kinds_agree;
 use model::{BlockId, TimeCoverage, TraceId};
 use parking_lot::Mutex;
@@ -21,7 +22,6 @@ use query::source::{Chunk, ColumnRef, Expected, TimeRange};
 use seeded_bugs::SeededBug;
 
 use crate::caches::shared_traces::{FilteredBlock, Pair, pair};
-use crate::chunk::folded::Cell;
 use crate::context::QueryContext;
 use crate::driver::Driver;
 use crate::error::Result;
@@ -98,7 +98,8 @@ impl<'a> CopyFinder<'a> {
             .filter(may_have_copies)
             .cloned()
             .collect();
-        let near = read_filters(snapshot, &self.context.blocks, near, &mut missing).await;
+        let blocks = &self.context.blocks;
+        let near = read_filters(snapshot, blocks, near, &mut missing).await;
         let (mut shared, mut in_tails) = (SharedByHome::new(), shared_by_parts(snapshot));
         for (block, traces) in shared_with_blocks(snapshot, &near, &self.context.caches.shared_traces) {
             in_tails.extend(&traces);
@@ -107,14 +108,7 @@ impl<'a> CopyFinder<'a> {
         let mut jobs = Vec::new();
         if !in_tails.is_empty() {
             shared.entry(None).or_default().listed = in_tails;
-            tail_jobs(
-                snapshot,
-                &self.context.blocks,
-                (self.window, 0),
-                &mut jobs,
-                &mut missing,
-            )
-            .await;
+            tail_jobs(snapshot, blocks, (self.window, 0), &mut jobs, &mut missing).await;
         }
         report(missing, stats);
         let repeated = self.compare(shared, &near, jobs, stats).await?.into_iter();
@@ -136,7 +130,7 @@ impl<'a> CopyFinder<'a> {
                 .iter()
                 .take_while(|other| other.min_unix_nanos <= one.max_unix_nanos);
             for other in later.filter(|other| one.may_share_traces(other) && overlaps(other, &times)) {
-                match known.duplicates_of(pair(one, other)) {
+                match known.duplicates.get(&pair(one, other)) {
                     Some(traces) => found.extend(traces.iter()),
                     None => unknown.push([*one, *other]),
                 }
@@ -152,7 +146,7 @@ impl<'a> CopyFinder<'a> {
                     traces.clear();
                 }
                 if cost.missing.is_empty() {
-                    known.record_duplicates(key, traces.into());
+                    known.duplicates.insert(key, traces.into());
                 }
             }
             stats.add(cost);
@@ -176,19 +170,14 @@ impl<'a> CopyFinder<'a> {
             .filter_map(|[one, other]| filtered(one).zip(filtered(other)))
         {
             let listed = self.context.caches.shared_traces.of_pair(one, other);
+            if listed.as_ref().is_some_and(|traces| traces.is_empty()) {
+                continue;
+            }
             for (own, peer) in [(one, other), (other, one)] {
+                let shared = shared.entry(Some(own.record.id)).or_default();
                 match &listed {
-                    Some(traces) if traces.is_empty() => {}
-                    Some(traces) => shared
-                        .entry(Some(own.record.id))
-                        .or_default()
-                        .listed
-                        .extend(traces.iter()),
-                    None => shared
-                        .entry(Some(own.record.id))
-                        .or_default()
-                        .unlisted
-                        .push(peer.clone()),
+                    Some(traces) => shared.listed.extend(traces.iter()),
+                    None => shared.unlisted.push(peer.clone()),
                 }
             }
         }
@@ -229,14 +218,8 @@ impl<'a> CopyFinder<'a> {
         }
         let mut homes = Vec::from_iter(shared);
         homes.sort_by_key(|(home, _)| *home);
-        let mut driver = Driver::new(
-            &self.snapshot,
-            context,
-            SpanIds {
-                homes,
-                rows: Mutex::default(),
-            },
-        );
+        let rows = Mutex::default();
+        let mut driver = Driver::new(&self.snapshot, context, SpanIds { homes, rows });
         driver.run(jobs).await?;
         let (ids, cost) = (driver.operator, driver.stats);
         // The query's own scan counts these row groups.
@@ -283,17 +266,10 @@ impl SpanIds {
 }
 
 impl ScanOperator for SpanIds {
-    type Part = ();
     const FOLDS_PARTS: bool = false;
     const IGNORES_VIEW: bool = true;
 
-    fn scan_chunk(
-        &self,
-        site: &Site<'_>,
-        chunk: &dyn Chunk,
-        (): &mut (),
-        budget: &Budget,
-    ) -> query::Result<ChunkOutcome> {
+    fn scan_chunk(&self, site: &Site<'_>, chunk: &dyn Chunk, budget: &Budget) -> query::Result<ChunkOutcome> {
         let Ok(home) = self.homes.binary_search_by_key(&site.job.home(), |(home, _)| *home) else {
             return Ok(ChunkOutcome::default());
         };

@@ -11,15 +11,16 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use model::TraceId;
-use query::budget::Budget;
 use query::source::TimeRange;
+use self_tracing::Span;
 
 use crate::context::QueryContext;
 use crate::error::Result;
 use crate::executor;
 use crate::job::Job;
+use crate::live_scan::MALFORMED;
 use crate::operator::{JoinOrder, ScanOperator};
-use crate::scan_plan::{ScanPlanner, SplitTraceHandling};
+use crate::scan_plan::{ScanPlanner, SplitTraceHandling, report};
 use crate::snapshot::Snapshot;
 use crate::split_set::SplitSet;
 use crate::stage::{Piece, Stage, Stages, Waiting};
@@ -60,22 +61,34 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
         }
     }
 
-    /// Merges the results of the tails that their leaders have scanned.
+    /// Merges the results of the tails that their leaders have scanned, and charges their cost. A result that cannot be decoded
+    /// makes the answer partial.
     pub(crate) async fn merge_live(&mut self) -> Result<()> {
-        let (operator, Snapshot { scanned, tenant, .. }) = (Arc::clone(&self.operator), &**self.snapshot);
-        let merge = move |found: &[u8], budget: &Budget| operator.merge_encoded(found, None, budget);
-        Ok(scanned.merge(tenant, self.context, &mut self.stats, merge).await?)
+        let (operator, scanned) = (Arc::clone(&self.operator), Arc::clone(&self.snapshot.scanned));
+        if scanned.is_empty() {
+            return Ok(());
+        }
+        // The budget that never yields the CPU slot, because merges take locks.
+        let budget = self.context.budget.clone();
+        let merging = self.context.compute(&self.snapshot.tenant, move |_| {
+            let mut cost = ScanStats::default();
+            for result in &scanned.results {
+                result.stats.charge(&budget)?;
+                cost.add(result.stats.clone());
+                if !operator.merge_encoded(&result.found, None, &budget)? {
+                    report(vec![MALFORMED.to_owned()], &mut cost);
+                }
+            }
+            Ok(cost)
+        });
+        self.stats.add(merging.await?);
+        Ok(())
     }
 
     /// Selects the chunks that [`Driver::next`] lists.
     pub(crate) fn plan(&mut self, window: TimeRange, split_handling: SplitTraceHandling) -> &mut ScanPlanner<'a> {
-        self.planner.insert(ScanPlanner::new(
-            self.snapshot,
-            self.context,
-            window,
-            split_handling,
-            &mut self.stats,
-        ))
+        let planner = ScanPlanner::new(self.snapshot, self.context, window, split_handling, &mut self.stats);
+        self.planner.insert(planner)
     }
 
     /// The jobs of the next stage, and at last the joins. The caller [runs](Driver::run) those that it needs before it asks again.
@@ -87,17 +100,12 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
         if !std::mem::replace(&mut self.has_begun, true) && W::JOIN_ORDER == JoinOrder::Newest {
             next = planner.tails_first(&mut self.stats).await;
         }
-        if next.is_none()
-            && !self
-                .stages
-                .current()
-                .later
-                .is_some_and(|later| self.operator.is_done_before(later))
-        {
+        let later = self.stages.current().later;
+        if next.is_none() && !later.is_some_and(|later| self.operator.is_done_before(later)) {
             if !self.operator.may_end_early(self.stages.latest_waiting().is_some()) {
                 planner.check_projected_bytes(&self.context.budget)?;
             }
-            next = planner.next(&mut self.stats).await;
+            next = Span::child("plan").run(planner.next(&mut self.stats)).await;
         }
         if let Some((jobs, stage)) = next {
             self.stages.enter(stage);
@@ -139,13 +147,16 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
     }
 
     pub(crate) async fn run(&mut self, jobs: Vec<Job>) -> Result<()> {
-        executor::run(
+        let is_join = matches!(jobs.first(), Some(Job::Join { .. }));
+        let span = Span::child(if is_join { "join" } else { "scan" }).with("vivace.jobs", jobs.len());
+        let shared = (&self.operator, &self.stages);
+        span.run(executor::run(
             self.snapshot,
             self.context,
-            (&self.operator, &self.stages),
+            shared,
             jobs,
             &mut self.stats,
-        )
+        ))
         .await
     }
 

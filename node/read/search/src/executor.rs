@@ -16,7 +16,6 @@ use std::sync::Arc;
 
 use model::TraceId;
 use parking_lot::Mutex;
-use query::Inspected;
 use query::budget::Budget;
 use query::reason::Reason;
 use query::source::Chunk;
@@ -31,11 +30,10 @@ use crate::chunk::joined::InputChunk;
 use crate::chunk::row_group::{FetchContext, RowGroupChunk, traces_in_row_group};
 use crate::chunk::{TableChunk, hidden, viewed};
 use crate::context::QueryContext;
-use crate::error::{Result, chain, is_unreadable};
-use crate::fair_scheduler::CpuSlot;
+use crate::error::Result;
 use crate::job::Job;
 pub use crate::operator::ProgressObserver;
-use crate::operator::{DeferredReads, ScanOperator, ScanProgress, Site};
+use crate::operator::{ScanOperator, ScanProgress, Site};
 use crate::snapshot::Snapshot;
 use crate::split_traces::{Joiner, open_places};
 use crate::stage::{Piece, Stages};
@@ -85,7 +83,11 @@ pub(crate) async fn run<W: ScanOperator>(
     context.scheduler.before_scan().await;
     stats.jobs = stats.jobs.saturating_add(u32::try_from(jobs.len()).unwrap_or(u32::MAX));
     let count = context.threads.max(1).min(jobs.len());
-    let largest = jobs.iter().filter_map(Job::row_group_bytes).max().unwrap_or(0);
+    let largest = jobs
+        .iter()
+        .filter_map(|job| Some(job.fence()?.length))
+        .max()
+        .unwrap_or(0);
     let (pending, unfinished) = (PendingJobs::new(jobs.len()), jobs.len());
     let shared = Arc::new(Shared {
         operator: Arc::clone(operator),
@@ -134,12 +136,7 @@ pub(crate) async fn run<W: ScanOperator>(
             .map(Reason::limit),
     );
     stats.note_unpriced(&context.budget);
-    stats.missing.sort();
-    stats.missing.dedup();
-    match state.failure.take() {
-        Some(error) => Err(error.into()),
-        None => Ok(()),
-    }
+    state.failure.take().map_or(Ok(()), |error| Err(error.into()))
 }
 
 impl<W: ScanOperator> Shared<W> {
@@ -175,58 +172,26 @@ impl<W: ScanOperator> Shared<W> {
         }
     }
 
-    /// Whether a thread should exit because memory has become short. It has just read a row group of `read_bytes`.
-    fn is_above_limit(&self, read_bytes: Option<u64>) -> bool {
+    /// Whether a thread should exit because memory has become short. It has just `read` a row group.
+    fn is_above_limit(&self, read: Option<&block::Fence>) -> bool {
         let mut threads = self.threads.lock();
-        if let Some(bytes) = read_bytes {
-            threads.limit.count_read(bytes);
+        if let Some(fence) = read {
+            threads.limit.count_read(fence.length);
         }
         threads.active > threads.limit.current(&self.context.budget)
     }
 
     fn work(self: &Arc<Self>) {
-        let start_replacement = {
-            let shared = Arc::clone(self);
-            Box::new(move || shared.start_thread())
+        let (shared, scheduler) = (Arc::clone(self), &self.context.scheduler);
+        let start_replacement = Box::new(move || shared.start_thread());
+        let slot = scheduler.of_with_wait_hook(&self.snapshot.tenant, Some(start_replacement));
+        let fetch_context = FetchContext {
+            runtime: self.runtime.clone(),
+            slot: Arc::clone(&slot),
+            caches: Arc::clone(&self.context.caches),
+            budget: self.context.budget.pausing(Arc::new(move || slot.yield_if_due())),
         };
-        let slot = self
-            .context
-            .scheduler
-            .of_with_wait_hook(&self.snapshot.tenant, Some(start_replacement));
-        let budget = {
-            let slot = Arc::clone(&slot);
-            self.context.budget.pausing(Arc::new(move || slot.yield_if_due()))
-        };
-        let mut part = W::Part::default();
-        while let Some(at) = self.take_job() {
-            let job = &self.jobs[at];
-            let outcome = if self.operator.can_skip(job) {
-                Ok(ScanStats::default())
-            } else {
-                self.run_job(job, &mut part, &budget, &slot)
-            };
-            let has_read = outcome.as_ref().is_ok_and(|cost| cost.row_groups > 0);
-            if !self.end_job(at, outcome) || self.is_above_limit(job.row_group_bytes().filter(|_| has_read)) {
-                break;
-            }
-            if self.operator.wants_progress() {
-                let read = self.read_deferred(&budget, &slot);
-                let reported =
-                    read.and_then(|()| self.operator.report_progress(&mut part, &budget, &|| self.progress()));
-                if let Err(error) = reported {
-                    self.fail(error);
-                    break;
-                }
-            }
-        }
-        if let Err(error) = self.read_deferred(&budget, &slot) {
-            self.fail(error);
-        }
-        slot.take();
-        // No yielding here: the merge holds a lock for which other threads may be waiting.
-        let merged = self.operator.merge_part(part, &self.context.budget);
-        slot.release();
-        if let Err(error) = merged {
+        if let Err(error) = self.run_jobs(&fetch_context) {
             self.fail(error);
         }
         self.threads.lock().active -= 1;
@@ -235,16 +200,30 @@ impl<W: ScanOperator> Shared<W> {
         self.start_thread();
     }
 
-    fn read_deferred(&self, budget: &Budget, slot: &Arc<CpuSlot>) -> query::Result<()> {
-        let mut deferred = DeferredReads {
-            fetch_context: self.fetch_context(budget, slot),
-            cost: ScanStats::default(),
-        };
-        slot.take();
-        let read = self.operator.read_deferred(&mut deferred);
-        slot.release();
-        self.state.lock().stats.count(deferred.cost);
-        read
+    fn run_jobs(self: &Arc<Self>, fetch_context: &FetchContext) -> query::Result<()> {
+        while let Some(at) = self.take_job() {
+            let job = &self.jobs[at];
+            let outcome = self.run_job(job, fetch_context);
+            fetch_context.slot.release();
+            let has_read = outcome.as_ref().is_ok_and(|cost| cost.row_groups > 0);
+            if !self.end_job(at, outcome) || self.is_above_limit(job.fence().filter(|_| has_read)) {
+                break;
+            }
+            if self.operator.wants_progress() {
+                self.run_deferred(fetch_context)?;
+                self.operator.report_progress(self.progress())?;
+            }
+        }
+        self.run_deferred(fetch_context)
+    }
+
+    fn run_deferred(&self, fetch_context: &FetchContext) -> query::Result<()> {
+        let mut cost = ScanStats::default();
+        fetch_context.slot.take();
+        let outcome = self.operator.run_deferred(fetch_context, &mut cost);
+        fetch_context.slot.release();
+        self.state.lock().stats.count(cost);
+        outcome
     }
 
     fn take_job(&self) -> Option<usize> {
@@ -262,31 +241,16 @@ impl<W: ScanOperator> Shared<W> {
         if let (Some(block), Ok(cost)) = (self.jobs[at].home(), &outcome) {
             self.operator.record_cost(block, cost);
         }
-        let continues = self.count_job(at, outcome);
-        self.job_events.notify_waiters();
-        continues
-    }
-
-    fn count_job(&self, at: usize, outcome: query::Result<ScanStats>) -> bool {
         let mut state = self.state.lock();
         state.in_flight.remove(&at);
         state.unfinished -= 1;
-        match outcome {
-            Ok(cost) => {
-                state.stats.jobs_done += 1;
-                state.stats.count(cost);
-                true
-            }
-            Err(error) if is_unreadable(&error) => {
-                state.stats.note_unavailable([chain(&error)]);
-                true
-            }
-            Err(error) => {
-                drop(state);
-                self.fail(error);
-                false
-            }
-        }
+        state.stats.jobs_done += u32::from(outcome.is_ok());
+        let cost = state.stats.if_readable(outcome);
+        let counted = cost.map(|cost| state.stats.count(cost.unwrap_or_default()));
+        drop(state);
+        let continues = counted.map_err(|error| self.fail(error)).is_ok();
+        self.job_events.notify_waiters();
+        continues
     }
 
     fn fail(&self, error: query::Error) {
@@ -298,12 +262,8 @@ impl<W: ScanOperator> Shared<W> {
 
     fn progress(&self) -> ScanProgress {
         let state = self.state.lock();
-        let first = state
-            .in_flight
-            .first()
-            .copied()
-            .into_iter()
-            .chain(state.pending.first());
+        let first = [state.in_flight.first().copied(), state.pending.first()];
+        let first = first.into_iter().flatten();
         let remaining = first.min().map_or(&[][..], |first| &self.jobs[first..]);
         ScanProgress {
             stats: state.stats.clone(),
@@ -316,34 +276,17 @@ impl<W: ScanOperator> Shared<W> {
         }
     }
 
-    fn fetch_context(&self, budget: &Budget, slot: &Arc<CpuSlot>) -> FetchContext {
-        FetchContext {
-            runtime: self.runtime.clone(),
-            slot: Arc::clone(slot),
-            caches: Arc::clone(&self.context.caches),
-            budget: budget.clone(),
-        }
-    }
-
-    /// The only way from a chunk to the operator. `None` if the chunk's metadata has ruled it out.
-    fn scan_chunk(
-        &self,
-        site: &Site<'_>,
-        chunk: &dyn Chunk,
-        part: &mut W::Part,
-        budget: &Budget,
-    ) -> query::Result<Option<Inspected>> {
+    /// The only way from a chunk to the operator. False if the chunk's metadata has ruled it out.
+    fn scan(&self, site: &Site<'_>, chunk: &dyn Chunk, budget: &Budget, cost: &mut ScanStats) -> query::Result<bool> {
         let (operator, mut split) = (&self.operator, Vec::new());
         if self.context.view.is_some() && site.has_split && chunk.may_add_to_spans() && operator.may_gain_from(chunk) {
             // The part may be foreign, and then is no bound for the start of the own spans.
             let traces = split_traces_with_parts(chunk, |trace| site.is_split(trace))?;
             split.extend(traces.into_iter().map(|trace| (trace, Piece::UNKNOWN)));
         }
-        let mut scan = |chunk: &dyn Chunk| {
-            operator
-                .may_match(site, chunk)
-                .then(|| operator.scan_chunk(site, chunk, part, budget))
-                .transpose()
+        let scan = |chunk: &dyn Chunk| match operator.may_match(site, chunk) {
+            true => operator.scan_chunk(site, chunk, budget).map(Some),
+            false => Ok(None),
         };
         let mut outcome = match self.context.view.as_ref().filter(|_| !W::IGNORES_VIEW) {
             None => scan(chunk)?,
@@ -352,7 +295,9 @@ impl<W: ScanOperator> Shared<W> {
         };
         split.extend(outcome.iter_mut().flat_map(|outcome| outcome.split.drain(..)));
         self.join_later(site.job, split)?;
-        Ok(outcome.map(|outcome| outcome.inspected))
+        Ok(outcome
+            .inspect(|outcome| cost.inspected.add(outcome.inspected))
+            .is_some())
     }
 
     fn join_later(&self, job: &Job, split: Vec<(TraceId, Piece)>) -> query::Result<()> {
@@ -362,13 +307,12 @@ impl<W: ScanOperator> Shared<W> {
         self.stages.join_later(split, &self.context.budget)
     }
 
-    fn run_job(
-        self: &Arc<Self>,
-        job: &Job,
-        part: &mut W::Part,
-        budget: &Budget,
-        slot: &Arc<CpuSlot>,
-    ) -> query::Result<ScanStats> {
+    /// The caller releases the CPU slot.
+    fn run_job(self: &Arc<Self>, job: &Job, fetch_context: &FetchContext) -> query::Result<ScanStats> {
+        if self.operator.can_skip(job) {
+            return Ok(ScanStats::default());
+        }
+        let FetchContext { budget, slot, .. } = fetch_context;
         budget.check()?;
         let (site, mut cost) = (&Site::new(job, self.stages.current()), ScanStats::default());
         match job {
@@ -376,50 +320,35 @@ impl<W: ScanOperator> Shared<W> {
                 slot.take();
                 // Uses the budget that never yields the CPU slot, because borrowing the table blocks appends.
                 let budget = &self.context.budget;
-                let visit = |chunk: &dyn Chunk| self.scan_chunk(site, chunk, part, budget);
-                let outcome = chunk.grown_by(SeededBug::ScansLaterSpans).read(|table| {
+                let visit = |chunk: &dyn Chunk| self.scan(site, chunk, budget, &mut cost);
+                chunk.grown_by(SeededBug::ScansLaterSpans).read(|table| {
                     let expansion = Expansion::new(budget);
                     let input = InputChunk::Table(TableChunk::from(table).expanding_into(&expansion));
                     // A view selects a part by the resource of its span.
                     let folds = W::FOLDS_PARTS || (self.context.view.is_some() && !W::IGNORES_VIEW);
                     hidden::without(&self.snapshot.hidden, None, folds, input, budget, visit)
-                });
-                slot.release();
-                if let Some(inspected) = outcome? {
-                    cost.inspected = inspected;
-                }
+                })?;
             }
             Job::RowGroup { block, group, id, .. } => {
-                let fetch_context = self.fetch_context(budget, slot);
                 let chunk = RowGroupChunk::new(Arc::clone(block), *group, fetch_context.clone());
                 slot.take();
                 let erased = traces_in_row_group(&self.snapshot.hidden, block, *group);
                 let only = id.and(self.snapshot.only_in_blocks.as_deref());
                 let only = only.map(|traces| traces_in_row_group(traces, block, *group));
                 let is_wanted = match job.outside() {
-                    _ if only.is_some_and(<[_]>::is_empty) => Ok(false),
-                    None => Ok((erased.is_empty() && only.is_none() && chunk.is_folded())
-                        || self.operator.may_match(site, &chunk)),
-                    Some(_) if !self.operator.may_match(site, &chunk) => Ok(false),
-                    Some(parts) => parts.is_confirmed(&chunk, &fetch_context),
+                    _ if only.is_some_and(<[_]>::is_empty) => false,
+                    None if erased.is_empty() && only.is_none() && chunk.is_folded() => true,
+                    _ if !self.operator.may_match(site, &chunk) => false,
+                    None => true,
+                    Some(parts) => parts.is_confirmed(&chunk, fetch_context)?,
                 };
-                let outcome = is_wanted.and_then(|is_wanted| match is_wanted {
-                    true => hidden::without(
-                        erased,
-                        only,
-                        W::FOLDS_PARTS,
-                        InputChunk::Group(&chunk),
-                        budget,
-                        |chunk| self.scan_chunk(site, chunk, part, budget),
-                    ),
-                    false => Ok(None),
-                });
-                slot.release();
-                chunk.count_reads(&mut cost);
-                match outcome? {
-                    None => cost.row_groups_skipped = 1,
-                    Some(inspected) => (cost.row_groups, cost.inspected) = (1, inspected),
+                let input = InputChunk::Group(&chunk);
+                let visit = |chunk: &dyn Chunk| self.scan(site, chunk, budget, &mut cost);
+                match is_wanted && hidden::without(erased, only, W::FOLDS_PARTS, input, budget, visit)? {
+                    true => cost.row_groups = 1,
+                    false => cost.row_groups_skipped = 1,
                 }
+                chunk.count_reads(&mut cost);
             }
             Job::Trace(trace) if self.snapshot.scanned.claimed.contains(trace) => {
                 cost.note_unavailable(self.snapshot.missing.clone());
@@ -439,17 +368,11 @@ impl<W: ScanOperator> Shared<W> {
                 (cost.bytes, cost.reads, cost.joined) = (whole.inspected_bytes, whole.reads, 1);
                 cost.note_unavailable(whole.missing);
                 budget.spend_bytes(usize::try_from(whole.inspected_bytes).unwrap_or(usize::MAX))?;
-                let held = whole.spans.heap_bytes();
-                budget.hold(held)?;
+                let _held = budget.reserve(whole.spans.heap_bytes())?;
                 slot.take();
                 let expansion = Expansion::new(budget);
                 let chunk = TableChunk::new(&whole.spans).expanding_into(&expansion);
-                let outcome = self.scan_chunk(site, &chunk, part, budget);
-                slot.release();
-                budget.release(held);
-                if let Some(inspected) = outcome? {
-                    cost.inspected = inspected;
-                }
+                self.scan(site, &chunk, budget, &mut cost)?;
             }
             Job::Join { traces, places, .. } => {
                 let Snapshot { scanned, hidden, .. } = &*self.snapshot;
@@ -458,25 +381,18 @@ impl<W: ScanOperator> Shared<W> {
                 if traces.is_empty() {
                     return Ok(cost);
                 }
-                let fetch_context = self.fetch_context(budget, slot);
                 slot.take();
                 let (blocks, missing) =
-                    open_places(&self.snapshot, &self.context.blocks, places, traces, &fetch_context);
+                    open_places(&self.snapshot, &self.context.blocks, places, traces, fetch_context);
                 let threads = self.threads.lock().limit.initial();
                 let joiner = Joiner {
                     snapshot: &self.snapshot,
                     blocks: &blocks,
-                    fetch_context: &fetch_context,
+                    fetch_context,
                     at_once: &|| threads.min(self.state.lock().unfinished),
                     spans_min: self.operator.spans_min(),
                 };
-                let joined = joiner.run(traces, |chunk| {
-                    if let Some(inspected) = self.scan_chunk(site, chunk, part, budget)? {
-                        cost.inspected.add(inspected);
-                    }
-                    Ok(())
-                });
-                slot.release();
+                let joined = joiner.run(traces, |chunk| self.scan(site, chunk, budget, &mut cost).map(drop));
                 cost.count(joined?);
                 cost.note_unavailable(missing);
                 cost.joined = traces.len() as u64;

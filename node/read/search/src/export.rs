@@ -27,6 +27,7 @@ use query::source::{Chunk, TimeRange};
 pub use self::arrivals::arrivals;
 use self::file::{EncodedRowGroup, SpanFile};
 use self::sliced::Slicer;
+use crate::chunk::row_group::FetchContext;
 use crate::context::QueryContext;
 use crate::driver::Driver;
 use crate::error::Result;
@@ -45,6 +46,8 @@ const JOINED_AT_ONCE: usize = 4096;
 struct Export {
     selector: Option<TraceSelector>,
     window: TimeRange,
+    /// Live spans, which are encoded after the scan, because their table takes no spans while it is read.
+    live: Mutex<Vec<FlatSpans>>,
     encoded: Mutex<Vec<EncodedRowGroup>>,
     /// Traces to be written in slices, with the blocks that have their rows.
     deferred: Mutex<Vec<(Vec<TraceId>, Arc<JoinedPlaces>)>>,
@@ -65,6 +68,7 @@ pub async fn write<F: Future<Output = bool>>(
     let export = Export {
         selector,
         window,
+        live: Mutex::default(),
         encoded: Mutex::default(),
         deferred: Mutex::default(),
         long: Mutex::default(),
@@ -100,6 +104,16 @@ pub async fn write<F: Future<Output = bool>>(
 }
 
 impl Export {
+    fn encode(&self, flat: FlatSpans, budget: &Budget) -> query::Result<()> {
+        let held = flat.held_bytes();
+        if !flat.spans.is_empty() {
+            let encoded = EncodedRowGroup::new(flat, budget)?;
+            self.encoded.lock().push(encoded);
+        }
+        budget.release(held);
+        Ok(())
+    }
+
     /// Writes the encoded row groups and the deferred traces. Returns whether the export goes on.
     async fn drain<F: Future<Output = bool>>(
         self: &Arc<Self>,
@@ -160,21 +174,13 @@ fn places_of(job: &Job) -> Arc<JoinedPlaces> {
 }
 
 impl ScanOperator for Export {
-    /// Live spans, which are encoded after the scan, because their table takes no spans while it is read.
-    type Part = Vec<FlatSpans>;
     const JOIN_ORDER: JoinOrder = JoinOrder::Bulk(JOINED_AT_ONCE);
 
     fn may_match(&self, _: &Site<'_>, chunk: &dyn Chunk) -> bool {
         chunk.row_count() > 0 && chunk.start_range().overlaps(&self.window)
     }
 
-    fn scan_chunk(
-        &self,
-        site: &Site<'_>,
-        chunk: &dyn Chunk,
-        part: &mut Self::Part,
-        budget: &Budget,
-    ) -> query::Result<ChunkOutcome> {
+    fn scan_chunk(&self, site: &Site<'_>, chunk: &dyn Chunk, budget: &Budget) -> query::Result<ChunkOutcome> {
         let (job, is_split) = (site.job, |trace: &TraceId| site.is_split(trace));
         let flatten = |extent| {
             let flat = flatten_part(chunk, (self.selector.as_ref(), self.window), extent, &is_split, budget)?;
@@ -193,22 +199,14 @@ impl ScanOperator for Export {
         let mut outcome =
             ChunkOutcome::joining(flat.split.clone(), Piece::starting(chunk.start_range().end_unix_nanos));
         outcome.inspected.spans = flat.spans.len() as u64;
-        part.push(flat);
-        if !matches!(job, Job::Live(_)) {
-            self.merge_part(std::mem::take(part), budget)?;
+        match job {
+            Job::Live(_) => self.live.lock().push(flat),
+            _ => self.encode(flat, budget)?,
         }
         Ok(outcome)
     }
 
-    fn merge_part(&self, part: Self::Part, budget: &Budget) -> query::Result<()> {
-        for flat in part {
-            let held = flat.held_bytes();
-            if !flat.spans.is_empty() {
-                let encoded = EncodedRowGroup::new(flat, budget)?;
-                self.encoded.lock().push(encoded);
-            }
-            budget.release(held);
-        }
-        Ok(())
+    fn run_deferred(&self, FetchContext { budget, .. }: &FetchContext, _: &mut ScanStats) -> query::Result<()> {
+        std::iter::from_fn(|| self.live.lock().pop()).try_for_each(|flat| self.encode(flat, budget))
     }
 }

@@ -140,12 +140,8 @@ impl State {
             }
         }
         while let Some(next) = self.next(at_once) {
-            let Some(entry) = self.tenants.get_mut(&next) else {
-                break;
-            };
-            let Some(waiter) = entry.waiting.pop_front() else {
-                break;
-            };
+            let entry = self.tenants.get_mut(&next).expect("the next tenant is known");
+            let waiter = entry.waiting.pop_front().expect("the next tenant waits");
             entry.computing += 1;
             self.computing += 1;
             self.virtual_time = self.virtual_time.max(entry.cpu_nanos);
@@ -199,10 +195,10 @@ impl FairScheduler {
         // Threads of both priorities count. Otherwise a storm would always keep a thread of normal priority on every CPU.
         let is_busy = Arc::strong_count(&self.spawned) > self.at_once;
         let spawned = Arc::clone(&self.spawned);
-        let work = move || {
+        let work = self_tracing::propagate(move || {
             let _spawned = spawned;
             work()
-        };
+        });
         match &self.threads {
             Some(threads) if is_busy => threads.spawn_blocking(work),
             _ => tokio::task::spawn_blocking(work),
@@ -271,20 +267,15 @@ impl CpuSlot {
         if self.is_held.swap(true, Ordering::Relaxed) {
             return;
         }
-        let waiter = {
-            let mut state = self.scheduler.state.lock();
-            let computing = state.tenant_mut(&self.tenant).computing;
-            if state.can_grant(computing, self.scheduler.at_once) {
-                state.computing += 1;
-                state.tenant_mut(&self.tenant).computing += 1;
-                None
-            } else {
-                let waiter = Waiter::new();
-                state.tenant_mut(&self.tenant).waiting.push_back(Arc::clone(&waiter));
-                Some(waiter)
-            }
-        };
-        if let Some(waiter) = waiter {
+        let mut state = self.scheduler.state.lock();
+        let computing = state.tenant_mut(&self.tenant).computing;
+        if state.can_grant(computing, self.scheduler.at_once) {
+            state.computing += 1;
+            state.tenant_mut(&self.tenant).computing += 1;
+        } else {
+            let waiter = Waiter::new();
+            state.tenant_mut(&self.tenant).waiting.push_back(Arc::clone(&waiter));
+            drop(state);
             waiter.wait();
         }
         self.since.store(self.scheduler.now(), Ordering::Relaxed);
@@ -322,26 +313,17 @@ impl CpuSlot {
         if u128::from(used) < QUANTUM.as_nanos() || !self.is_held.load(Ordering::Relaxed) {
             return;
         }
-        let waiter = {
-            let mut state = self.scheduler.state.lock();
-            let mine = state.tenant_mut(&self.tenant);
-            mine.cpu_nanos = mine.cpu_nanos.saturating_add(used);
-            let should_yield = state
-                .tenants
-                .get(&self.tenant)
-                .is_some_and(|mine| state.should_yield(&self.tenant, mine, self.scheduler.at_once));
-            if !should_yield {
-                drop(state);
-                self.since.store(now, Ordering::Relaxed);
-                return;
-            }
+        let mut state = self.scheduler.state.lock();
+        let mine = state.tenant_mut(&self.tenant);
+        mine.cpu_nanos = mine.cpu_nanos.saturating_add(used);
+        if state.should_yield(&self.tenant, &state.tenants[&self.tenant], self.scheduler.at_once) {
             let waiter = Waiter::new();
             // Ahead of the tenant's other threads, because this one is in the middle of a job.
             state.tenant_mut(&self.tenant).waiting.push_front(Arc::clone(&waiter));
             state.hand_over(&self.tenant, 0, self.scheduler.at_once);
-            waiter
-        };
-        waiter.wait();
+            drop(state);
+            waiter.wait();
+        }
         self.since.store(self.scheduler.now(), Ordering::Relaxed);
     }
 }

@@ -39,20 +39,15 @@ impl Job {
     pub(crate) fn latest_start(&self) -> u64 {
         match self {
             Self::Live(chunk) => chunk.extent().max_end_unix_nanos,
-            Self::RowGroup { block, group, .. } => block
-                .index()
-                .fences()
-                .get(*group)
-                .map_or(u64::MAX, |fence| fence.max_start),
-            Self::Trace(_) => u64::MAX,
+            Self::RowGroup { .. } | Self::Trace(_) => self.fence().map_or(u64::MAX, |fence| fence.max_start),
             Self::Join { latest_start, .. } => *latest_start,
         }
     }
 
-    /// The stored size of a row group; `None` for other jobs.
-    pub(crate) fn row_group_bytes(&self) -> Option<u64> {
+    /// `None` unless the job is a row group.
+    pub(crate) fn fence(&self) -> Option<&block::Fence> {
         match self {
-            Self::RowGroup { block, group, .. } => block.index().fences().get(*group).map(|fence| fence.length),
+            Self::RowGroup { block, group, .. } => block.index().fences().get(*group),
             Self::Live(_) | Self::Trace(_) | Self::Join { .. } => None,
         }
     }
@@ -61,10 +56,7 @@ impl Job {
     pub(crate) fn may_start_in(&self, window: TimeRange) -> bool {
         let earliest = match self {
             Self::Live(chunk) => chunk.extent().min_start_unix_nanos,
-            Self::RowGroup { block, group, .. } => {
-                block.index().fences().get(*group).map_or(0, |fence| fence.min_start)
-            }
-            Self::Trace(_) | Self::Join { .. } => 0,
+            _ => self.fence().map_or(0, |fence| fence.min_start),
         };
         earliest <= window.end_unix_nanos && window.start_unix_nanos <= self.latest_start()
     }

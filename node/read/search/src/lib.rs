@@ -5,7 +5,7 @@
 //! ([`live_scan`]) and at the nodes that cache the blocks ([`remote_scan`]). [`chunk`] adapts `block` to `query`; those
 //! crates do not depend on each other. The modules import each other without cycles, which a test checks.
 //!
-//! Out of scope: how spans are stored (`shard`), query semantics (`query`), which nodes take part in a scan (`server`).
+//! Out of scope: how spans are stored (`shard`), query semantics (`query`), which nodes take part in a scan (`datastore`).
 
 mod block_aggregates;
 pub mod caches;

@@ -26,10 +26,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hashbrown::HashSet;
-use model::{LogIndex, TenantId, TraceId};
-use query::budget::Budget;
+use model::{LogIndex, TraceId};
+use query::budget::{Budget, Reservation};
 
-use crate::context::QueryContext;
 use crate::stats::ScanStats;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -71,15 +70,7 @@ pub struct ScannedTails {
     pub(crate) results: Vec<LiveResult>,
     pub(crate) claimed: Arc<HashSet<TraceId>>,
     pub(crate) claimed_from_unix_nanos: u64,
-    held: Option<(Budget, usize)>,
-}
-
-impl Drop for ScannedTails {
-    fn drop(&mut self) {
-        if let Some((budget, bytes)) = &self.held {
-            budget.release(*bytes);
-        }
-    }
+    _held: Option<Reservation>,
 }
 
 impl ScannedTails {
@@ -89,50 +80,19 @@ impl ScannedTails {
     pub fn new(results: Vec<LiveResult>, budget: &Budget) -> query::Result<Self> {
         // The hash set of the claimed traces takes up to twice their size.
         let bytes = |result: &LiveResult| result.found.len() + 3 * size_of_val(result.claimed.as_slice());
-        let bytes = results.iter().map(bytes).sum();
-        budget.hold(bytes)?;
+        let held = budget.reserve(results.iter().map(bytes).sum())?;
         let claiming = || results.iter().filter(|result| !result.claimed.is_empty());
         let earliest = claiming().map(|result| result.claimed_from_unix_nanos).min();
         Ok(Self {
             claimed: Arc::new(claiming().flat_map(|result| &result.claimed).copied().collect()),
             claimed_from_unix_nanos: earliest.unwrap_or(u64::MAX),
             results,
-            held: Some((budget.clone(), bytes)),
+            _held: Some(held),
         })
     }
 
     pub fn is_empty(&self) -> bool {
         self.results.is_empty()
-    }
-
-    /// Passes each encoded result to `merge`, on a query thread, and adds the leaders' cost to `stats` and the budget.
-    /// `merge` returns false for a result that it cannot decode, which makes the answer partial.
-    pub(crate) async fn merge(
-        self: &Arc<Self>,
-        tenant: &TenantId,
-        context: &QueryContext,
-        stats: &mut ScanStats,
-        mut merge: impl FnMut(&[u8], &Budget) -> query::Result<bool> + Send + 'static,
-    ) -> query::Result<()> {
-        if self.is_empty() {
-            return Ok(());
-        }
-        // The budget that never yields the CPU slot, because `merge` takes locks.
-        let (scanned, budget) = (Arc::clone(self), context.budget.clone());
-        let merging = context.compute(tenant, move |_| {
-            let mut cost = ScanStats::default();
-            for result in &scanned.results {
-                result.stats.charge(&budget)?;
-                cost.add(result.stats.clone());
-                if !merge(&result.found, &budget)? {
-                    cost.jobs += 1;
-                    cost.note_unavailable([MALFORMED.to_owned()]);
-                }
-            }
-            Ok(cost)
-        });
-        stats.add(merging.await?);
-        Ok(())
     }
 }
 

@@ -21,7 +21,7 @@ use crate::error::Result;
 use crate::live_scan::LiveResult;
 use crate::remote_plan::RemotePlan;
 use crate::scan_plan::{SplitTraceHandling, report};
-use crate::select::{Rules, Target};
+use crate::select::Target;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
 use crate::{compare, metrics_query, request_counts, search, select, tags, trace};
@@ -97,10 +97,7 @@ fn joined_window(plan: &RemotePlan, split_handling: &SplitTraceHandling) -> Opti
         RemotePlan::Search(_) | RemotePlan::Metrics(_) => Some(plan.window()),
         RemotePlan::Requests(scan, _) => Some(scan.window),
         RemotePlan::Counts(counts) => counts.plan.exact.map(|_| plan.window()),
-        RemotePlan::Select(selection) => {
-            let window = selection.blocks.unwrap_or(TimeRange::ALWAYS);
-            Rules::from(selection).joins().then_some(window)
-        }
+        RemotePlan::Select(rules, blocks) => rules.joins().then_some(blocks.unwrap_or(TimeRange::ALWAYS)),
         RemotePlan::LiveMetrics(_)
         | RemotePlan::Lookup(..)
         | RemotePlan::Spans(..)
@@ -156,7 +153,7 @@ async fn evaluate(
         }
         RemotePlan::TagNames(lookup, scopes) => {
             let wanted = Arc::new(lookup.compile()?);
-            let scanned = tags::names(snapshot, lookup.window(), &wanted, scopes, context, None).await?;
+            let scanned = tags::names(snapshot, plan.window(), &wanted, scopes, context, None).await?;
             let (parts, stats) = scanned.into_partial();
             let mut names = TagNames::new(lookup.count_max);
             parts.into_iter().for_each(|part| names.merge(part));
@@ -164,7 +161,7 @@ async fn evaluate(
         }
         RemotePlan::TagValues(lookup, field) => {
             let wanted = Arc::new(lookup.compile()?);
-            let scanned = tags::values(snapshot, lookup.window(), &wanted, field, context, None).await?;
+            let scanned = tags::values(snapshot, plan.window(), &wanted, field, context, None).await?;
             let (parts, stats) = scanned.into_partial();
             let mut values = TagValues::new(lookup.count_max);
             let merging = context.compute(&snapshot.tenant, move |_| {
@@ -173,10 +170,10 @@ async fn evaluate(
             });
             (merging.await?, stats)
         }
-        RemotePlan::Select(selection) => {
+        RemotePlan::Select(rules, times) => {
             let blocks: Vec<_> = snapshot.blocks().map(|record| record.id).collect();
-            let target = selection.blocks.map_or(Target::Live, |_| Target::Blocks(&blocks));
-            let mut selected = select::select(snapshot, target, &Arc::new(selection.into()), context).await?;
+            let target = times.map_or(Target::Live, |_| Target::Blocks(&blocks));
+            let mut selected = select::select(snapshot, target, &Arc::new(rules.clone()), context).await?;
             let mut stats = ScanStats::default();
             stats.note_unavailable(std::mem::take(&mut selected.missing));
             (context.encode(tenant, selected).await?, stats)

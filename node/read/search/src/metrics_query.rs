@@ -48,8 +48,8 @@ struct MetricsScan {
     joins: bool,
     sum: Accumulator,
     observer: Option<MetricsObserver>,
-    /// See [`measure_sample`]; empty in any other scan.
-    weights: BTreeMap<BlockId, u64>,
+    /// See [`measure_sample`].
+    is_sample: bool,
     cache: Option<Arc<BlockAggregates>>,
     /// See [`exemplars`]. Not under a view: hidden spans would affect the choice.
     defers_exemplars: bool,
@@ -114,11 +114,15 @@ pub(crate) async fn scan_window(
 ) -> Result<MetricsAnswer> {
     let window = plan.intervals().window();
     let scan = MetricsScan {
-        cache: BlockAggregates::new(snapshot, plan, context),
         joins: !matches!(&split_handling, SplitTraceHandling::JoinOnly(traces) if traces.is_empty()),
         // A report follows a job, and so would confirm a word that the view hides.
         observer: observer.filter(|_| context.view.is_none() || plan.sought().is_none()),
-        ..MetricsScan::new(plan, context)
+        ..MetricsScan::by_block(
+            plan,
+            context,
+            BTreeMap::new(),
+            BlockAggregates::new(snapshot, plan, context),
+        )
     };
     let mut driver = Driver::new(snapshot, context, scan);
     driver.stats = stats;
@@ -157,15 +161,7 @@ pub(crate) async fn measure_sample(
     (context, cache): (&QueryContext, Option<Arc<BlockAggregates>>),
     stats: &mut ScanStats,
 ) -> Result<MetricsPartial> {
-    let mut driver = Driver::new(
-        snapshot,
-        context,
-        MetricsScan {
-            weights,
-            cache,
-            ..MetricsScan::new(plan, context)
-        },
-    );
+    let mut driver = Driver::new(snapshot, context, MetricsScan::by_block(plan, context, weights, cache));
     run_uncached(&mut driver, jobs, snapshot, context).await?;
     let (partial, held) = take_sum(&driver.operator, snapshot, context).await?;
     context.budget.release(held);
@@ -198,16 +194,17 @@ async fn run_uncached(
     };
     let (scan, stages) = (Arc::clone(&driver.operator), Arc::clone(&driver.stages));
     let looking_up = context.compute(&snapshot.tenant, move |budget| {
-        let add = |block, Aggregates { mut partial, joins }| {
-            partial.scale(scan.weights.get(&block).copied().unwrap_or(model::weight::ONE));
+        let add = |block, Aggregates { partial, joins }| {
             stages.join_later(joins.into_iter().map(|trace| (trace, Piece::UNKNOWN)), budget)?;
-            scan.sum.merge(partial, 0)
+            scan.sum.merge(Some(block), partial, 0)
         };
         Ok((cache.look_up(&mut jobs, &stages.current(), budget, add)?, jobs, cache))
     });
     let (cost, jobs, cache) = looking_up.await?;
     driver.stats.count(cost);
     driver.run(jobs).await?;
+    let scan = Arc::clone(&driver.operator);
+    context.compute(&snapshot.tenant, move |_| scan.sum.flush_all()).await?;
     cache.finish(&driver.stats);
     Ok(())
 }
@@ -235,32 +232,38 @@ async fn answer(driver: Driver<'_, MetricsScan>, snapshot: &Snapshot, context: &
 
 impl MetricsScan {
     fn new(plan: &Arc<MetricsPlan>, context: &QueryContext) -> Self {
+        Self::by_block(plan, context, BTreeMap::new(), None)
+    }
+
+    fn by_block(
+        plan: &Arc<MetricsPlan>,
+        context: &QueryContext,
+        weights: BTreeMap<BlockId, u64>,
+        cache: Option<Arc<BlockAggregates>>,
+    ) -> Self {
+        let (is_sample, recorder) = (!weights.is_empty(), cache.clone());
+        let hook = Box::new(move |block, partial: &mut MetricsPartial| {
+            recorder.as_ref().inspect(|cache| cache.record(block, partial, &[]));
+            weights.get(&block).inspect(|weight| partial.scale(**weight));
+        });
         Self {
             plan: Arc::clone(plan),
             joins: false,
-            sum: Accumulator::new(plan, context.scheduler.at_once(), &context.budget),
+            sum: Accumulator::new(plan, context.scheduler.at_once(), &context.budget, hook),
             observer: None,
-            weights: BTreeMap::new(),
-            cache: None,
+            is_sample,
+            cache,
             defers_exemplars: context.view.is_none(),
         }
     }
 }
 
 impl ScanOperator for MetricsScan {
-    type Part = ();
-
     fn may_match(&self, site: &Site<'_>, chunk: &dyn Chunk) -> bool {
         self.plan.may_match(chunk, site.has_split)
     }
 
-    fn scan_chunk(
-        &self,
-        site: &Site<'_>,
-        chunk: &dyn Chunk,
-        (): &mut (),
-        budget: &Budget,
-    ) -> query::Result<ChunkOutcome> {
+    fn scan_chunk(&self, site: &Site<'_>, chunk: &dyn Chunk, budget: &Budget) -> query::Result<ChunkOutcome> {
         let elsewhere = Elsewhere {
             is_split: &|trace| site.is_split(trace),
             // Never called: split traces are joined.
@@ -275,18 +278,11 @@ impl ScanOperator for MetricsScan {
             } if self.defers_exemplars && !chunk.is_subset() => exemplars::origin(*id, block.index().fences(), *group),
             _ => None,
         };
-        let (home, elsewhere) = (site.job.home(), site.has_split.then_some(&elsewhere));
-        let recording = self
-            .cache
-            .as_ref()
-            .zip(home)
-            .filter(|(cache, block)| cache.records(*block));
-        let weight = home.and_then(|block| self.weights.get(&block));
-        let sum = (recording.is_none() && weight.is_none()).then_some(&self.sum);
-        let mut found = metrics_chunk_at(&self.plan, chunk, elsewhere, origin.as_ref(), sum, budget)?;
-        recording.inspect(|(cache, block)| cache.record(*block, &found.partial, &[]));
-        weight.inspect(|weight| found.partial.scale(**weight));
-        self.sum.merge(found.partial, found.held_bytes)?;
+        let is_recorded = |block| self.cache.as_ref().is_some_and(|cache| cache.records(block));
+        let apart = site.job.home().filter(|block| self.is_sample || is_recorded(*block));
+        let (elsewhere, sum) = (site.has_split.then_some(&elsewhere), Some((&self.sum, apart)));
+        let found = metrics_chunk_at(&self.plan, chunk, elsewhere, origin.as_ref(), sum, budget)?;
+        self.sum.merge(apart, found.partial, found.held_bytes)?;
         Ok(ChunkOutcome {
             inspected: found.inspected,
             split: found
@@ -307,15 +303,12 @@ impl ScanOperator for MetricsScan {
 
     fn merge_encoded(&self, found: &[u8], block: Option<BlockId>, _: &Budget) -> query::Result<bool> {
         decode(found).map_or(Ok(false), |WithComparisons(partial)| {
-            if let Some((cache, block)) = self.cache.as_ref().zip(block) {
-                cache.record(block, &partial, &[]);
-            }
-            self.sum.merge(partial, 0).map(|()| true)
+            self.sum.merge(block, partial, 0).map(|()| true)
         })
     }
 
     fn remote_plan(&self) -> Option<(RemotePlan, Option<Place>)> {
-        let may_travel = self.weights.is_empty() && self.plan.listed_spans() <= LISTED_SPANS_MAX;
+        let may_travel = !self.is_sample && self.plan.listed_spans() <= LISTED_SPANS_MAX;
         may_travel.then(|| (RemotePlan::Metrics(Arc::clone(&self.plan)), None))
     }
 
@@ -336,9 +329,8 @@ impl ScanOperator for MetricsScan {
         }
     }
 
-    fn report_progress(&self, (): &mut (), _: &Budget, progress: &dyn Fn() -> ScanProgress) -> query::Result<()> {
+    fn report_progress(&self, ScanProgress { stats, horizon }: ScanProgress) -> query::Result<()> {
         if let Some(observer) = &self.observer {
-            let ScanProgress { stats, horizon } = progress();
             let partial = self.sum.so_far()?;
             let unfinished_to = if self.joins { Some(u64::MAX) } else { horizon };
             observer.show(MetricsAnswer {

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use model::{BlockId, TraceId};
+use parking_lot::Mutex;
 use query::Inspected;
 use query::answer::Place;
 use query::budget::Budget;
 use query::source::Chunk;
-use shard::blocks::OpenBlock;
 
-use crate::chunk::row_group::{FetchContext, RowGroupChunk};
-use crate::error::{chain, is_unreadable};
+use crate::chunk::row_group::FetchContext;
 use crate::job::Job;
 use crate::remote_plan::RemotePlan;
 use crate::stage::{Piece, Stage};
@@ -45,12 +44,9 @@ impl<'a> Site<'a> {
         let has_split = match job {
             Job::Trace(_) | Job::Join { .. } => false,
             Job::Live(_) => !stage.split.is_empty(),
-            Job::RowGroup {
-                block,
-                group,
-                id,
-                outside,
-            } => outside.is_some() || stage.split.may_be_in(block, *id, *group),
+            Job::RowGroup { block, group, id, .. } => {
+                job.outside().is_some() || stage.split.may_be_in(block, *id, *group)
+            }
         };
         Self { job, has_split, stage }
     }
@@ -93,9 +89,6 @@ pub(crate) enum JoinOrder {
 
 /// The logic of one kind of query. Called from several threads at once.
 pub(crate) trait ScanOperator: Send + Sync + 'static {
-    /// One thread's partial result.
-    type Part: Default + Send;
-
     /// Whether the parts and copies of a span have to be one row.
     const FOLDS_PARTS: bool = true;
 
@@ -135,13 +128,7 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
     }
 
     /// Gets only chunks that [may match](Self::may_match).
-    fn scan_chunk(
-        &self,
-        site: &Site<'_>,
-        chunk: &dyn Chunk,
-        part: &mut Self::Part,
-        budget: &Budget,
-    ) -> query::Result<ChunkOutcome>;
+    fn scan_chunk(&self, site: &Site<'_>, chunk: &dyn Chunk, budget: &Budget) -> query::Result<ChunkOutcome>;
 
     /// Whether parts of spans in a chunk may make a span match. Only the join tells whose span a part belongs to, so under a view
     /// this gets the chunk as it is stored, and the split traces with such parts are joined.
@@ -155,12 +142,7 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
     }
 
     /// Called after a thread's last chunk, and before each progress report.
-    fn read_deferred(&self, _deferred: &mut DeferredReads) -> query::Result<()> {
-        Ok(())
-    }
-
-    /// Merges a thread's partial result once the thread has no jobs left.
-    fn merge_part(&self, _part: Self::Part, _budget: &Budget) -> query::Result<()> {
+    fn run_deferred(&self, _fetch_context: &FetchContext, _cost: &mut ScanStats) -> query::Result<()> {
         Ok(())
     }
 
@@ -187,44 +169,29 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
     fn record_cost(&self, _block: BlockId, _cost: &ScanStats) {}
 
     /// Sends the partial result to the query's observer.
-    fn report_progress(
-        &self,
-        _part: &mut Self::Part,
-        _budget: &Budget,
-        _progress: &dyn Fn() -> ScanProgress,
-    ) -> query::Result<()> {
+    fn report_progress(&self, _progress: ScanProgress) -> query::Result<()> {
         Ok(())
     }
 }
 
-/// A thread's context for deferred reads from row groups that it has already scanned.
-pub(crate) struct DeferredReads {
-    pub(crate) fetch_context: FetchContext,
-    pub(crate) cost: ScanStats,
-}
+/// Partial results. A thread takes one out while it adds to it, so there are at most as many as threads.
+#[derive(Default)]
+pub(crate) struct Pool<T>(Mutex<Vec<T>>);
 
-impl DeferredReads {
-    /// Reopens a row group. Its reads are counted when it is passed to [`DeferredReads::done`].
-    pub(crate) fn row_group(&self, block: &Arc<OpenBlock>, group: usize) -> RowGroupChunk {
-        RowGroupChunk::new(Arc::clone(block), group, self.fetch_context.clone())
+impl<T: Default> Pool<T> {
+    pub(crate) fn with(&self, add: impl FnOnce(&mut T) -> query::Result<()>) -> query::Result<()> {
+        let mut part = self.0.lock().pop().unwrap_or_default();
+        let added = add(&mut part);
+        self.push(part);
+        added
     }
 
-    pub(crate) fn budget(&self) -> &Budget {
-        &self.fetch_context.budget
+    pub(crate) fn push(&self, part: T) {
+        self.0.lock().push(part);
     }
 
-    /// Records a row group's read cost. Returns `None` if it was unreadable, which the answer then reports.
-    ///
-    /// Errors: every error of `outcome` other than unreadable data.
-    pub(crate) fn done<T>(&mut self, chunk: &RowGroupChunk, outcome: query::Result<T>) -> query::Result<Option<T>> {
-        chunk.count_reads(&mut self.cost);
-        match outcome {
-            Ok(done) => Ok(Some(done)),
-            Err(error) if is_unreadable(&error) => {
-                self.cost.note_unavailable([chain(&error)]);
-                Ok(None)
-            }
-            Err(error) => Err(error),
-        }
+    /// The parts that no thread is adding to.
+    pub(crate) fn take(&self) -> Vec<T> {
+        std::mem::take(&mut *self.0.lock())
     }
 }

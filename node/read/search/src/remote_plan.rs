@@ -29,7 +29,8 @@ pub enum RemotePlan {
     Spans(TraceId, u64),
     TagNames(TagLookup, Vec<Scope>),
     TagValues(TagLookup, Field),
-    Select(RemoteSelection),
+    /// With the times of the target blocks; `None` if the target is the live spans.
+    Select(Rules, Option<TimeRange>),
     /// The pod inventory of a window, from the spans that match the filter.
     Pods(TimeRange, Option<Arc<SearchPlan>>),
     /// A sample of requests for a comparison.
@@ -48,13 +49,15 @@ pub struct TagLookup {
     pub(crate) count_max: usize,
 }
 
-/// The rules of a [`crate::select::select`].
+/// The rules of one selection.
 #[derive(Debug, Clone)]
-pub struct RemoteSelection {
-    pub(crate) selectors: Vec<TraceSelector>,
-    pub(crate) sample: Option<f64>,
-    /// The times of the target blocks; `None` if the target is the live spans.
-    pub(crate) blocks: Option<TimeRange>,
+pub struct Rules {
+    /// At most 63, because each has a bit in [`crate::select::Selection::found`].
+    pub selectors: Vec<TraceSelector>,
+    /// `Some`: every trace gets a verdict, and this fraction of the traces (0 to 1) is selected by the hash of the
+    /// trace id. `None`: a match need only be found in the block that holds the matching spans, so indexes and filters
+    /// avoid most reads.
+    pub sample: Option<f64>,
 }
 
 /// The traces that are being erased, as a request names them.
@@ -88,10 +91,6 @@ impl TagLookup {
         }
     }
 
-    pub(crate) fn window(&self) -> TimeRange {
-        self.window
-    }
-
     pub(crate) fn compile(&self) -> query::Result<TagFilter> {
         TagFilter::new(self.window, query::parse_lenient(&self.filter).as_ref())
     }
@@ -111,7 +110,7 @@ impl RemotePlan {
 
     /// The checks of a request that its types cannot express.
     pub(crate) fn is_valid(&self, hidden: &Hidden) -> bool {
-        !matches!(self, Self::Select(selection) if selection.selectors.len() > SELECTORS_MAX)
+        !matches!(self, Self::Select(rules, _) if rules.selectors.len() > SELECTORS_MAX)
             && !matches!(hidden, Hidden::Listed(traces) if !traces.is_sorted())
     }
 
@@ -129,7 +128,7 @@ impl RemotePlan {
 
 impl_codec! {
     TagLookup { window, filter, count_max }
-    RemoteSelection { selectors, sample, blocks }
+    Rules { selectors, sample }
 }
 
 impl_enum_codec! {
@@ -141,7 +140,7 @@ impl_enum_codec! {
         4: Spans(trace, bytes_max),
         5: TagNames(lookup, scopes),
         6: TagValues(lookup, field),
-        7: Select(selection),
+        7: Select(rules, blocks),
         8: Pods(window, filter),
         9: Requests(scan, sampling),
         10: Counts(plan),

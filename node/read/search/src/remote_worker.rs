@@ -3,23 +3,26 @@
 use std::sync::Arc;
 
 use catalog::CatalogView;
+use comparison::pods::Inventory;
 use comparison::scan::Collector;
-use futures::StreamExt as _;
 use model::TraceId;
 use query::codec::encode;
 
-use crate::compare::{Inventories, request_visitor};
+use crate::compare::request_visitor;
 use crate::context::QueryContext;
+use crate::driver::Driver;
 use crate::error::Result;
 use crate::job::row_group_jobs;
+use crate::operator::Pool;
 use crate::remote_plan::RemotePlan;
 use crate::remote_scan::RemoteScanResponse;
-use crate::request_counts::Sums;
-use crate::scan_plan::CONCURRENT_OPENS;
+use crate::request_counts::sums;
+use crate::scan_plan::open_blocks;
 use crate::scan_request::{RowGroups, ScanQuery};
 use crate::snapshot::Snapshot;
 use crate::split_set::SplitSet;
-use crate::{metrics_query, search, whole_traces};
+use crate::whole_traces::WholeTraces;
+use crate::{metrics_query, search};
 
 /// Scans the row groups of a request. `hidden` are the traces that its [`ScanQuery::hidden`] stands for.
 ///
@@ -30,35 +33,29 @@ pub async fn run(
     hidden: Arc<[TraceId]>,
     context: &QueryContext,
 ) -> Result<RemoteScanResponse> {
-    let mut unknown_blocks = Vec::new();
-    let mut jobs = Vec::new();
-    let opening = futures::stream::iter(source.groups).map(|(id, groups)| {
-        let record = view.block(id).filter(|record| record.tenant == query.tenant);
-        let (record, view) = (record.cloned(), &view);
-        async move {
-            // The coordinating node retries a block that cannot be opened here.
-            let block = match &record {
-                Some(record) => context.blocks.open(view, record).await.ok(),
-                None => None,
-            };
-            (id, groups, block)
-        }
+    let snapshot = Arc::new(Snapshot {
+        hidden,
+        ..Snapshot::of_blocks(view, &query.tenant)
     });
-    let opened: Vec<_> = opening.buffered(CONCURRENT_OPENS).collect().await;
-    for (id, groups, block) in opened {
-        match block {
-            Some(block) if groups.iter().all(|group| *group < block.index().fences().len()) => {
-                jobs.extend(row_group_jobs(&block, Some(id), groups));
+    let records = source.groups.iter().filter_map(|(id, _)| snapshot.view.block(*id));
+    let records = Vec::from_iter(records.filter(|record| record.tenant == query.tenant).cloned());
+    // The coordinating node retries a block that cannot be opened here.
+    let opened = open_blocks(&snapshot, &context.blocks, records, &mut Vec::new()).await;
+    let (mut jobs, mut unknown_blocks) = (Vec::new(), Vec::new());
+    for (id, groups) in source.groups {
+        match opened.iter().find(|(record, _)| record.id == id) {
+            Some((_, block)) if groups.iter().all(|group| *group < block.index().fences().len()) => {
+                jobs.extend(row_group_jobs(block, Some(id), groups));
             }
             Some(_) | None => unknown_blocks.push(id),
         }
     }
     jobs.sort_by_key(|job| std::cmp::Reverse(job.latest_start()));
-    let snapshot = Arc::new(Snapshot {
-        hidden,
-        ..Snapshot::of_blocks(view, &query.tenant)
-    });
     let assignment = (jobs, SplitSet::of(source.split));
+    let visit = |scan: WholeTraces, assignment| {
+        let mut driver = Driver::new(&snapshot, context, scan);
+        async move { driver.serve(assignment).await.map(|joins| (joins, driver.stats)) }
+    };
     let (found, split, stats) = match &query.plan {
         RemotePlan::Search(plan) => {
             let (traces, split, stats) = search::serve(&snapshot, (plan, source.floor), assignment, context).await?;
@@ -69,21 +66,21 @@ pub async fn run(
             (context.encode(&query.tenant, partial).await?, split, stats)
         }
         RemotePlan::Pods(window, filter) => {
-            let parts = Arc::<Inventories>::default();
+            let parts = Arc::<Pool<Inventory>>::default();
             let visitor = parts.visitor(*window, filter.as_ref());
-            let (joins, stats) = whole_traces::serve(&snapshot, (*window, visitor), assignment, context).await?;
+            let (joins, stats) = visit(WholeTraces::new(*window, visitor), assignment).await?;
             (encode(&parts.finish()), joins, stats)
         }
         RemotePlan::Requests(scan, sampling) => {
             let collector = Arc::new(Collector::for_part(*sampling));
             let visitor = request_visitor(scan, &collector);
-            let (joins, stats) = whole_traces::serve(&snapshot, (scan.window, visitor), assignment, context).await?;
+            let (joins, stats) = visit(WholeTraces::new(scan.window, visitor), assignment).await?;
             let encoding = context.compute(&snapshot.tenant, move |_| Ok(encode(&collector.finish())));
             (encoding.await?, joins, stats)
         }
         RemotePlan::Counts(plan) => {
-            let (sums, window) = (Sums::new(plan, &snapshot, context), query.plan.window());
-            let (joins, stats) = whole_traces::serve(&snapshot, (window, sums.visitor()), assignment, context).await?;
+            let ((sums, visitor), window) = (sums(plan, &snapshot, context), query.plan.window());
+            let (joins, stats) = visit(WholeTraces::new(window, visitor), assignment).await?;
             let encoding = context.compute(&snapshot.tenant, move |budget| Ok(encode(&sums.finish(budget)?)));
             (encoding.await?, joins, stats)
         }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use model::BlockId;
-use parking_lot::Mutex;
+use model::words::Sought;
 use query::budget::Budget;
 use query::codec::{Codec, decode};
 use query::reason::Reason;
@@ -15,7 +15,7 @@ use query::source::{Chunk, TimeRange};
 use crate::context::QueryContext;
 use crate::driver::Driver;
 use crate::error::{Error, Result};
-use crate::operator::{ChunkOutcome, ProgressObserver, ScanOperator, ScanProgress, Site};
+use crate::operator::{ChunkOutcome, Pool, ProgressObserver, ScanOperator, ScanProgress, Site};
 use crate::scan_plan::SplitTraceHandling;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
@@ -23,7 +23,7 @@ use crate::stats::ScanStats;
 /// The partial results and statistics of a scan.
 #[derive(Debug, Default)]
 pub struct Scanned<T> {
-    /// In no particular order; a thread may contribute more than one.
+    /// In no particular order.
     pub parts: Vec<T>,
     pub stats: ScanStats,
     /// Why the scan ended early: cancellation, or a limit.
@@ -45,7 +45,7 @@ pub type ScanObserver<T> = Arc<dyn ProgressObserver<Scanned<T>>>;
 
 struct Scan<T, F> {
     work: F,
-    parts: Mutex<Vec<T>>,
+    parts: Pool<T>,
     observer: Option<ScanObserver<T>>,
 }
 
@@ -64,9 +64,22 @@ where
     T: Codec + Default + Send + 'static,
     F: Fn(&dyn Chunk, &mut T, &Budget) -> query::Result<()> + Send + Sync + 'static,
 {
-    let parts = Mutex::default();
+    scan_for(snapshot, (window, None), context, observer, work).await
+}
+
+/// [`scan`] without the row groups that word indexes rule out for `sought`.
+pub(crate) async fn scan_for<T: Codec + Default + Send + 'static>(
+    snapshot: &Arc<Snapshot>,
+    (window, sought): (TimeRange, Option<Sought>),
+    context: &QueryContext,
+    observer: Option<ScanObserver<T>>,
+    work: impl Fn(&dyn Chunk, &mut T, &Budget) -> query::Result<()> + Send + Sync + 'static,
+) -> Result<Scanned<T>> {
+    // A report follows a job, and so would confirm a word that the view hides.
+    let observer = observer.filter(|_| context.view.is_none() || sought.is_none());
+    let parts = Pool::default();
     let mut driver = Driver::new(snapshot, context, Scan { work, parts, observer });
-    driver.plan(window, SplitTraceHandling::Ignore);
+    driver.plan(window, SplitTraceHandling::Ignore).prune(sought).await;
     let scanning = async {
         driver.merge_live().await?;
         driver.run_planned(|_| true).await
@@ -78,7 +91,7 @@ where
         }
         Err(error) => return Err(error),
     };
-    let (parts, stats) = (std::mem::take(&mut *driver.operator.parts.lock()), driver.stats);
+    let (parts, stats) = (driver.operator.parts.take(), driver.stats);
     Ok(Scanned { parts, stats, cut })
 }
 
@@ -87,48 +100,30 @@ where
     T: Codec + Default + Send + 'static,
     F: Fn(&dyn Chunk, &mut T, &Budget) -> query::Result<()> + Send + Sync + 'static,
 {
-    type Part = T;
     const FOLDS_PARTS: bool = false;
 
     fn may_end_early(&self, _: bool) -> bool {
         true
     }
 
-    fn scan_chunk(
-        &self,
-        _: &Site<'_>,
-        chunk: &dyn Chunk,
-        part: &mut T,
-        budget: &Budget,
-    ) -> query::Result<ChunkOutcome> {
-        (self.work)(chunk, part, budget).map(|()| ChunkOutcome::default())
+    fn scan_chunk(&self, _: &Site<'_>, chunk: &dyn Chunk, budget: &Budget) -> query::Result<ChunkOutcome> {
+        self.parts.with(|part| (self.work)(chunk, part, budget))?;
+        Ok(ChunkOutcome::default())
     }
 
     fn merge_encoded(&self, found: &[u8], _: Option<BlockId>, _: &Budget) -> query::Result<bool> {
-        Ok(decode(found).map(|part| self.parts.lock().push(part)).is_ok())
+        Ok(decode(found).map(|part| self.parts.push(part)).is_ok())
     }
 
     fn wants_progress(&self) -> bool {
         self.observer.as_ref().is_some_and(|observer| observer.wants_progress())
     }
 
-    fn merge_part(&self, part: T, _: &Budget) -> query::Result<()> {
-        self.parts.lock().push(part);
-        Ok(())
-    }
-
-    fn report_progress(&self, part: &mut T, _: &Budget, progress: &dyn Fn() -> ScanProgress) -> query::Result<()> {
-        let Some(observer) = &self.observer else {
-            return Ok(());
-        };
-        let mut parts = std::mem::take(&mut *self.parts.lock());
-        parts.push(std::mem::take(part));
-        let stats = progress().stats;
-        observer.show(Scanned {
-            parts,
-            stats,
-            cut: None,
-        });
+    fn report_progress(&self, ScanProgress { stats, .. }: ScanProgress) -> query::Result<()> {
+        if let Some(observer) = &self.observer {
+            let (parts, cut) = (self.parts.take(), None);
+            observer.show(Scanned { parts, stats, cut });
+        }
         Ok(())
     }
 }

@@ -224,10 +224,7 @@ impl<'a> ScanPlanner<'a> {
             return;
         };
         let (snapshot, joins) = (self.snapshot, self.split_handling != SplitTraceHandling::Ignore);
-        let near = TimeRange {
-            start_unix_nanos: self.window.start_unix_nanos.saturating_sub(JOINED_WITHIN_NANOS),
-            end_unix_nanos: self.window.end_unix_nanos.saturating_add(JOINED_WITHIN_NANOS),
-        };
+        let near = self.window.widened(JOINED_WITHIN_NANOS);
         let records: Vec<&BlockRecord> = match joins {
             true => snapshot.blocks_in(near).map(Arc::as_ref).collect(),
             false => self.inside.iter().map(Arc::as_ref).collect(),
@@ -332,19 +329,15 @@ impl<'a> ScanPlanner<'a> {
         let (times, live) = self.times(inside);
         let (start, end) = (self.window.start_unix_nanos, self.window.end_unix_nanos);
         let is_live_inside = live.overlaps(start, end);
-        let (from, to) = (
-            start.saturating_sub(JOINED_WITHIN_NANOS),
-            end.saturating_add(JOINED_WITHIN_NANOS),
-        );
         let known: HashSet<BlockId> = inside.iter().map(|(record, _)| record.id).collect();
         let is_related = |record: &&Arc<BlockRecord>| {
             let shares =
                 || self.checks_all_neighbours || inside.iter().any(|(other, _)| other.may_share_traces(record));
             !known.contains(&record.id)
-                && record.overlaps(from, to)
                 && ((is_live_inside && record.is_joined_with(&live)) || (record.is_joined_with(&times) && shares()))
         };
-        let related: Vec<_> = self.snapshot.blocks().filter(is_related).map(Arc::clone).collect();
+        let near = self.snapshot.blocks_in(self.window.widened(JOINED_WITHIN_NANOS));
+        let related: Vec<_> = near.filter(is_related).map(Arc::clone).collect();
         let related = read_filters(self.snapshot, self.blocks, related, missing).await;
         let scanned: Vec<FilteredBlock> = inside.iter().map(filtered).collect();
         let both: Vec<FilteredBlock> = scanned.iter().chain(&related).cloned().collect();

@@ -35,12 +35,12 @@ use shard::blocks::OpenBlock;
 pub use self::cross_tenant::{RankedPage, SearchPage};
 use self::cutoff::Cutoff;
 use self::deferred::{DeferredFinds, RowGroupFinds};
-use crate::chunk::row_group::{RowGroupChunk, prefetch_all};
+use crate::chunk::row_group::{FetchContext, RowGroupChunk, prefetch_all};
 use crate::context::QueryContext;
 use crate::driver::{Assignment, Driver, Served};
 use crate::error::{Result, is_unreadable};
 use crate::job::Job;
-use crate::operator::{ChunkOutcome, DeferredReads, JoinOrder, ProgressObserver, ScanOperator, ScanProgress, Site};
+use crate::operator::{ChunkOutcome, JoinOrder, ProgressObserver, ScanOperator, ScanProgress, Site};
 use crate::parts::with_parts;
 use crate::remote_plan::RemotePlan;
 use crate::remote_scan::LISTED_SPANS_MAX;
@@ -125,12 +125,13 @@ async fn search_once(
         let planner = driver.plan(window, SplitTraceHandling::Join);
         planner.prune(sought).await;
         if plan.needs_running() && snapshot.only_in_blocks.is_none() {
-            let (records, asked) = (planner.blocks().iter().cloned(), plan.request().window);
+            let (records, asked) = (planner.blocks().to_vec(), plan.request().window);
             let (start, end) = (asked.start_unix_nanos, asked.end_unix_nanos);
-            // Blocks inside a range stay, so that an unreadable one is reported.
-            let (inside, before): (Vec<_>, _) = records.partition(|record| start < end && record.overlaps(start, end));
-            let mut blocks: Vec<BlockId> = Box::pin(with_parts(snapshot, before, context).collect()).await;
-            blocks.extend(inside.iter().map(|record| record.id));
+            let mut blocks: Vec<BlockId> = Box::pin(with_parts(snapshot, records.clone(), context).collect()).await;
+            // Unreadable blocks inside a range stay, so that they are reported.
+            let inside = records.iter().filter(|one| start < end && one.overlaps(start, end));
+            let known = &context.caches.blocks_with_parts;
+            blocks.extend(inside.map(|one| one.id).filter(|id| !known.contains_key(id)));
             planner.only(&blocks);
         }
         let search = Arc::clone(&driver.operator);
@@ -146,11 +147,8 @@ async fn search_once(
     Ok(Some(answer(driver)))
 }
 
-fn answer(
-    Driver {
-        operator, mut stats, ..
-    }: Driver<'_, Search>,
-) -> SearchAnswer {
+fn answer(driver: Driver<'_, Search>) -> SearchAnswer {
+    let (operator, mut stats) = (driver.operator, driver.stats);
     stats.missing.extend(operator.cutoff.as_ref().and_then(Cutoff::note));
     let traces = operator.found.lock().top.iter().cloned().collect();
     SearchAnswer { traces, stats }
@@ -250,8 +248,8 @@ impl Search {
     }
 
     /// Reads the deferred matches of several row groups concurrently.
-    fn read(&self, batch: Vec<RowGroupFinds>, reads: &mut DeferredReads) -> query::Result<()> {
-        let open = |of: &RowGroupFinds| reads.row_group(&of.block, of.group);
+    fn read(&self, batch: Vec<RowGroupFinds>, fetch_context: &FetchContext, cost: &mut ScanStats) -> query::Result<()> {
+        let open = |of: &RowGroupFinds| RowGroupChunk::new(Arc::clone(&of.block), of.group, fetch_context.clone());
         let chunks: Vec<RowGroupChunk> = batch.iter().map(open).collect();
         if chunks.len() > 1 {
             match prefetch_all(
@@ -266,13 +264,14 @@ impl Search {
         for (chunk, RowGroupFinds { finds, .. }) in chunks.iter().zip(batch) {
             let places: Vec<Place> = finds.iter().map(Find::place).collect();
             let held = finds.iter().map(Find::held_bytes).sum();
-            let traces = query::show_finds(&self.plan, chunk, finds, reads.budget());
-            let traces = reads.done(chunk, traces)?;
-            reads.budget().release(held);
+            let traces = query::show_finds(&self.plan, chunk, finds, &fetch_context.budget);
+            chunk.count_reads(cost);
+            let traces = cost.if_readable(traces)?;
+            fetch_context.budget.release(held);
             if traces.is_none() {
                 self.found.lock().has_unreadable = true;
             }
-            self.merge(&places, traces.unwrap_or_default(), reads.budget())?;
+            self.merge(&places, traces.unwrap_or_default(), &fetch_context.budget)?;
         }
         Ok(())
     }
@@ -326,7 +325,6 @@ impl Search {
 const CONCURRENT_READS: usize = 8;
 
 impl ScanOperator for Search {
-    type Part = ();
     const JOIN_ORDER: JoinOrder = JoinOrder::Newest;
 
     fn may_join(&self, pieces: &Piece) -> bool {
@@ -348,10 +346,8 @@ impl ScanOperator for Search {
     }
 
     fn can_skip(&self, job: &Job) -> bool {
-        let (latest_start, is_stored) = (
-            job.latest_start(),
-            matches!(job, Job::RowGroup { .. } | Job::Join { .. }),
-        );
+        let is_stored = matches!(job, Job::RowGroup { .. } | Job::Join { .. });
+        let latest_start = job.latest_start();
         self.is_below_floor(latest_start) || (is_stored && self.is_cut_off(latest_start, job.is_whole()))
     }
 
@@ -359,13 +355,7 @@ impl ScanOperator for Search {
         self.plan.may_match(chunk, site.has_split)
     }
 
-    fn scan_chunk(
-        &self,
-        site: &Site<'_>,
-        chunk: &dyn Chunk,
-        (): &mut (),
-        budget: &Budget,
-    ) -> query::Result<ChunkOutcome> {
+    fn scan_chunk(&self, site: &Site<'_>, chunk: &dyn Chunk, budget: &Budget) -> query::Result<ChunkOutcome> {
         let is_split = |trace: &TraceId| site.is_split(trace);
         let (inspected, split) = match site.job {
             Job::RowGroup { block, group, .. } if !self.reads_eagerly && !chunk.is_subset() => {
@@ -391,14 +381,14 @@ impl ScanOperator for Search {
         self.observer.as_ref().is_some_and(|observer| observer.wants_progress())
     }
 
-    fn read_deferred(&self, reads: &mut DeferredReads) -> query::Result<()> {
+    fn run_deferred(&self, fetch_context: &FetchContext, cost: &mut ScanStats) -> query::Result<()> {
         loop {
-            reads.budget().check()?;
+            fetch_context.budget.check()?;
             let batch = self.found.lock().deferred.take(CONCURRENT_READS);
             if batch.is_empty() {
                 return Ok(());
             }
-            self.read(batch, reads)?;
+            self.read(batch, fetch_context, cost)?;
         }
     }
 
@@ -414,9 +404,9 @@ impl ScanOperator for Search {
             .then(|| (RemotePlan::Search(Arc::clone(&self.plan)), self.floor()))
     }
 
-    fn report_progress(&self, (): &mut (), _: &Budget, progress: &dyn Fn() -> ScanProgress) -> query::Result<()> {
+    fn report_progress(&self, progress: ScanProgress) -> query::Result<()> {
         if let Some(observer) = &self.observer {
-            observer.show(self.final_results(progress()));
+            observer.show(self.final_results(progress));
         }
         Ok(())
     }

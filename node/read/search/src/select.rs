@@ -17,11 +17,12 @@ use query::source::{Chunk, TimeRange};
 
 use crate::context::QueryContext;
 use crate::driver::Driver;
-use crate::error::{Result, chain};
+use crate::error::Result;
 use crate::job::{Job, JoinedPlaces};
 use crate::operator::{ChunkOutcome, ScanOperator, Site};
-use crate::remote_plan::{RemotePlan, RemoteSelection};
-use crate::scan_plan::SplitTraceHandling;
+use crate::remote_plan::RemotePlan;
+pub use crate::remote_plan::Rules;
+use crate::scan_plan::{SplitTraceHandling, tail_jobs};
 use crate::snapshot::Snapshot;
 use crate::stage::Piece;
 
@@ -34,17 +35,6 @@ pub enum Target<'a> {
     Blocks(&'a [BlockId]),
     /// Live and spooled spans.
     Live,
-}
-
-/// The rules of one selection.
-#[derive(Debug)]
-pub struct Rules {
-    /// At most 64, because each has a bit in [`Selection::found`].
-    pub selectors: Vec<TraceSelector>,
-    /// `Some`: every trace gets a verdict, and this fraction of the traces (0 to 1) is selected by the hash of the
-    /// trace id. `None`: a match need only be found in the block that holds the matching spans, so indexes and filters
-    /// avoid most reads.
-    pub sample: Option<f64>,
 }
 
 impl Rules {
@@ -61,31 +51,15 @@ impl Rules {
             Target::Blocks(blocks) => {
                 let records = || blocks.iter().filter_map(|block| view.block(*block));
                 // A lagging node may not know a block yet, and so not its times.
-                let times = TimeRange {
-                    start_unix_nanos: records().map(|record| record.min_unix_nanos).min().unwrap_or(0),
-                    end_unix_nanos: records().map(|record| record.max_unix_nanos).max().unwrap_or(u64::MAX),
-                };
-                Some(if records().count() == blocks.len() {
-                    times
-                } else {
-                    TimeRange::ALWAYS
+                let is_known = records().count() == blocks.len();
+                let known = || records().filter(|_| is_known);
+                Some(TimeRange {
+                    start_unix_nanos: known().map(|record| record.min_unix_nanos).min().unwrap_or(0),
+                    end_unix_nanos: known().map(|record| record.max_unix_nanos).max().unwrap_or(u64::MAX),
                 })
             }
         };
-        Some(RemotePlan::Select(RemoteSelection {
-            selectors: self.selectors.clone(),
-            sample: self.sample,
-            blocks,
-        }))
-    }
-}
-
-impl From<&RemoteSelection> for Rules {
-    fn from(selection: &RemoteSelection) -> Self {
-        Self {
-            selectors: selection.selectors.clone(),
-            sample: selection.sample,
-        }
+        Some(RemotePlan::Select(self.clone(), blocks))
     }
 }
 
@@ -236,15 +210,9 @@ pub async fn judge(
     let split = traces
         .extract_if(.., |trace| snapshot.scanned.claimed.contains(trace))
         .collect();
-    let mut spooled = Vec::new();
-    for block in snapshot.spooled() {
-        if let Some(section) = block.section_of(&snapshot.tenant) {
-            match context.blocks.open_spooled(block, section).await {
-                Ok(open) => spooled.push(open),
-                Err(error) => driver.stats.note_unavailable([chain(&error)]),
-            }
-        }
-    }
+    let (always, mut missing) = ((TimeRange::ALWAYS, 0), Vec::new());
+    let spooled = tail_jobs(snapshot, &context.blocks, always, &mut Vec::new(), &mut missing).await;
+    driver.stats.note_unavailable(missing);
     let whole = Job::Join {
         traces,
         latest_start: u64::MAX,
@@ -299,15 +267,7 @@ impl SelectionScan {
 }
 
 impl ScanOperator for SelectionScan {
-    type Part = ();
-
-    fn scan_chunk(
-        &self,
-        site: &Site<'_>,
-        chunk: &dyn Chunk,
-        (): &mut (),
-        budget: &Budget,
-    ) -> query::Result<ChunkOutcome> {
+    fn scan_chunk(&self, site: &Site<'_>, chunk: &dyn Chunk, budget: &Budget) -> query::Result<ChunkOutcome> {
         let is_split = |trace: &TraceId| site.is_split(trace);
         let mut found = Vec::new();
         for (number, selector) in self.rules.selectors.iter().enumerate() {

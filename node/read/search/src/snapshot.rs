@@ -29,6 +29,7 @@ const ATTEMPTS: usize = 16;
 
 #[derive(Debug, Clone)]
 pub struct Snapshot {
+    /// The catalog. A reader's view is in [`crate::context::QueryContext::view`].
     pub view: Arc<CatalogView>,
     pub tenant: TenantId,
     /// Per shard: the spans above the catalog's watermark.
@@ -128,14 +129,14 @@ impl Snapshot {
     }
 
     /// The first and last placement hash of a tail's traces.
-    pub(crate) fn range_of(&self, shard: &Shard) -> (u64, u64) {
-        self.ranges.get(&shard.group()).copied().unwrap_or((0, u64::MAX))
+    pub(crate) fn range_of(&self, group: GroupKey) -> (u64, u64) {
+        self.ranges.get(&group).copied().unwrap_or((0, u64::MAX))
     }
 
     /// Whether live spans of the trace would be in these tails.
     pub(crate) fn is_in_ranges(&self, trace: &TraceId) -> bool {
         let hash = self.tenant.placement_hash(trace);
-        let mut ranges = self.tails.iter().map(|(shard, _)| self.range_of(shard));
+        let mut ranges = self.tails.iter().map(|(shard, _)| self.range_of(shard.group()));
         ranges.any(|(first, last)| (first..=last).contains(&hash))
     }
 
@@ -147,7 +148,7 @@ impl Snapshot {
 
     /// Whether the block may hold traces of the tails' hash ranges.
     pub(crate) fn overlaps_ranges(&self, record: &BlockRecord) -> bool {
-        let mut ranges = self.tails.iter().map(|(shard, _)| self.range_of(shard));
+        let mut ranges = self.tails.iter().map(|(shard, _)| self.range_of(shard.group()));
         ranges.any(|range| record.may_hold_hashes(Some(range)))
     }
 

@@ -115,16 +115,12 @@ impl Joiner<'_> {
         traces: &[TraceId],
         mut visit: impl FnMut(&dyn Chunk) -> query::Result<()>,
     ) -> query::Result<ScanStats> {
-        if traces.is_empty() {
-            return Ok(ScanStats::default());
-        }
         let mut traces = traces.to_vec();
         traces.sort_unstable();
         let mut groups = Groups::default();
         let (count, wanted) = self.next_batch(traces.iter().map(|trace| self.candidates(trace)));
         if count == traces.len() {
-            groups.open_only(&wanted, self);
-            self.join_batch(&traces, &mut groups, &mut visit)?;
+            self.join_batch(&traces, &wanted, &mut groups, &mut visit)?;
         } else {
             let located = self.locate(&traces, &mut groups)?;
             let mut rest = located.as_slice();
@@ -133,8 +129,7 @@ impl Joiner<'_> {
                 let mut batch: Vec<TraceId> = rest[..count].iter().map(|(_, trace)| *trace).collect();
                 batch.sort_unstable();
                 rest = &rest[count..];
-                groups.open_only(&wanted, self);
-                self.join_batch(&batch, &mut groups, &mut visit)?;
+                self.join_batch(&batch, &wanted, &mut groups, &mut visit)?;
             }
         }
         groups.open_only(&BTreeSet::new(), self);
@@ -197,10 +192,12 @@ impl Joiner<'_> {
     fn join_batch(
         &self,
         traces: &[TraceId],
+        wanted: &BTreeSet<Group>,
         groups: &mut Groups,
         visit: &mut impl FnMut(&dyn Chunk) -> query::Result<()>,
     ) -> query::Result<()> {
         let budget = &self.fetch_context.budget;
+        groups.open_only(wanted, self);
         let mut found = groups.find(traces, budget)?;
         for (group, runs) in &mut found {
             if group.is_some_and(|(block, _)| !self.blocks[block].is_spooled()) {
@@ -210,41 +207,35 @@ impl Joiner<'_> {
         let live = live_traces(self.snapshot, traces, u64::MAX);
         groups.cost.note_unavailable(live.missing);
         found.insert(None, runs_in_table(&live.spans, traces));
-        let held = live.spans.heap_bytes();
-        budget.hold(held)?;
-        let rows = rows_by_trace(traces.len(), &found);
+        let _held = budget.reserve(live.spans.heap_bytes())?;
+        let mut rows = vec![0; traces.len()];
+        for run in found.values().flatten() {
+            rows[run.trace as usize] += run.rows.len();
+        }
         for runs in found.values_mut() {
             runs.retain(|run| rows[run.trace as usize] >= self.spans_min);
         }
         let mut parts = parts(rows).into_iter();
-        let outcome = parts.try_for_each(|part| groups.visit_part(part, traces, &found, &live.spans, budget, visit));
-        budget.release(held);
-        outcome
+        parts.try_for_each(|part| groups.visit_part(part, traces, &found, &live.spans, budget, visit))
     }
 }
 
 impl Groups {
     /// Opens the `wanted` row groups and closes all others.
     fn open_only(&mut self, wanted: &BTreeSet<Group>, joiner: &Joiner<'_>) {
-        let Self {
-            open,
-            charged,
-            unreadable,
-            cost,
-        } = self;
-        open.retain(|group, chunk| {
-            let stays = wanted.contains(group) && !unreadable.contains(group);
+        self.open.retain(|group, chunk| {
+            let stays = wanted.contains(group) && !self.unreadable.contains(group);
             if !stays {
-                chunk.count_reads(cost);
-                charged.insert(*group, chunk.take_charged());
+                chunk.count_reads(&mut self.cost);
+                self.charged.insert(*group, chunk.take_charged());
             }
             stays
         });
-        for group in wanted.difference(unreadable) {
-            open.entry(*group).or_insert_with(|| {
+        for group in wanted.difference(&self.unreadable) {
+            self.open.entry(*group).or_insert_with(|| {
                 let block = Arc::clone(&joiner.blocks[group.0]);
                 RowGroupChunk::new(block, group.1, joiner.fetch_context.clone())
-                    .continuing(charged.remove(group).unwrap_or_default())
+                    .continuing(self.charged.remove(group).unwrap_or_default())
             });
         }
     }
@@ -259,15 +250,10 @@ impl Groups {
         let mut found = Found::new();
         for (group, chunk) in &self.open {
             budget.check()?;
-            match runs_in(chunk, traces) {
-                Ok(runs) => {
-                    found.insert(Some(*group), runs);
-                }
-                Err(error) if is_unreadable(&error) => {
-                    self.cost.note_unavailable([chain(&error)]);
-                    self.unreadable.insert(*group);
-                }
-                Err(error) => return Err(error),
+            if let Some(runs) = self.cost.if_readable(runs_in(chunk, traces))? {
+                found.insert(Some(*group), runs);
+            } else {
+                self.unreadable.insert(*group);
             }
         }
         Ok(found)
@@ -381,14 +367,6 @@ fn runs_in_table(table: &SpanTable, traces: &[TraceId]) -> Vec<Run> {
         }
     }
     runs
-}
-
-fn rows_by_trace(traces: usize, found: &Found) -> Vec<usize> {
-    let mut rows = vec![0; traces];
-    for run in found.values().flatten() {
-        rows[run.trace as usize] += run.rows.len();
-    }
-    rows
 }
 
 /// Splits traces with these numbers of rows into ranges of at most [`ROWS_MAX`] rows.

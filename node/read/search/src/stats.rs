@@ -4,6 +4,8 @@ use query::Inspected;
 use query::budget::Budget;
 use query::reason::{Code, Reason};
 
+use crate::error::{chain, is_unreadable};
+
 /// The cost of a query, and the parts that it could not scan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ScanStats {
@@ -78,16 +80,24 @@ impl ScanStats {
         self.missing.extend(reasons.into_iter().map(Reason::unavailable));
     }
 
-    /// Reports the models whose cost the query has needed since the last call, and that have no price.
+    /// Reports unreadable data and returns `None` for it. Errors: every other error of `outcome`.
+    pub(crate) fn if_readable<T>(&mut self, outcome: query::Result<T>) -> query::Result<Option<T>> {
+        match outcome {
+            Err(error) if is_unreadable(&error) => {
+                self.note_unavailable([chain(&error)]);
+                Ok(None)
+            }
+            outcome => outcome.map(Some),
+        }
+    }
+
+    /// Reports the models whose cost the query has needed since the last call, and that have no price. Sorts the reasons.
     pub fn note_unpriced(&mut self, budget: &Budget) {
-        let notes = budget
-            .take_unpriced()
-            .into_iter()
-            .map(|model| Code::Unpriced.because(query::prices::unpriced_note(&model)));
-        self.add(ScanStats {
-            missing: notes.collect(),
-            ..ScanStats::default()
-        });
+        let note = |model: &str| Code::Unpriced.because(query::prices::unpriced_note(model));
+        self.missing
+            .extend(budget.take_unpriced().iter().map(|model| note(model)));
+        self.missing.sort();
+        self.missing.dedup();
     }
 
     /// Adds the cost of one job, and leaves [`ScanStats::missing`] unsorted.

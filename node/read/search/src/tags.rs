@@ -10,7 +10,7 @@ use query::tags::{TagFilter, TagNames, TagValues, collect_tag_names, collect_tag
 
 use crate::context::QueryContext;
 use crate::error::Result;
-use crate::scan::{ScanObserver, Scanned, scan};
+use crate::scan::{ScanObserver, Scanned, scan_for};
 use crate::snapshot::Snapshot;
 
 /// The attribute names in `scopes` of the `wanted` spans. Errors: as [`crate::scan::scan`].
@@ -22,11 +22,11 @@ pub async fn names(
     context: &QueryContext,
     observer: Option<ScanObserver<TagNames>>,
 ) -> Result<Scanned<TagNames>> {
-    let (wanted, scopes) = (Arc::clone(wanted), scopes.to_vec());
+    let (sought, wanted, scopes) = (wanted.sought(), Arc::clone(wanted), scopes.to_vec());
     let work = move |chunk: &dyn Chunk, names: &mut TagNames, budget: &Budget| {
         collect_tag_names(&wanted, &scopes, chunk, names, budget)
     };
-    scan(snapshot, window, context, observer, work).await
+    scan_for(snapshot, (window, sought), context, observer, work).await
 }
 
 /// The values of `field` in the `wanted` spans. Errors: as [`crate::scan::scan`].
@@ -38,9 +38,9 @@ pub async fn values(
     context: &QueryContext,
     observer: Option<ScanObserver<TagValues>>,
 ) -> Result<Scanned<TagValues>> {
-    let (wanted, field) = (Arc::clone(wanted), field.clone());
+    let (sought, wanted, field) = (wanted.sought(), Arc::clone(wanted), field.clone());
     let work = move |chunk: &dyn Chunk, values: &mut TagValues, budget: &Budget| {
         collect_tag_values(&wanted, &field, chunk, values, budget)
     };
-    scan(snapshot, window, context, observer, work).await
+    scan_for(snapshot, (window, sought), context, observer, work).await
 }

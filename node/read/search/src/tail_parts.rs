@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TimeCoverage, TraceId};
-use shard::head::{LiveTable, Tail};
+use shard::head::LiveTable;
 use shard::spool::SpooledBlock;
 
 use crate::caches::shared_traces::{FilteredBlock, PartKey, SharedTraces};
@@ -77,67 +77,33 @@ pub(crate) fn shared_with_blocks(
 
 /// Traces that lie in several parts of the tails.
 pub(crate) fn shared_by_parts(snapshot: &Snapshot) -> HashSet<TraceId> {
-    let mut split = HashSet::new();
-    for (at, (shard, tail)) in snapshot.tails.iter().enumerate() {
-        add_shared_within_tail(snapshot, tail, &mut split);
-        // While a sealed generation waits for its last flush, its traces continue in the generations that took over its
-        // hash range. Other tails share no trace, and comparing them pairwise takes longer than most queries.
-        let (first, last) = snapshot.range_of(shard);
-        for (other, other_tail) in &snapshot.tails[at + 1..] {
-            let (other_first, other_last) = snapshot.range_of(other);
-            if first <= other_last && other_first <= last {
-                add_shared_between_tails(snapshot, tail, other_tail, &mut split);
+    let (parts, mut split) = (Vec::from_iter(tail_parts(snapshot)), HashSet::new());
+    for (at, (key, part)) in parts.iter().enumerate() {
+        if let TailPart::Spooled(block, section) = part {
+            // A trace too long for one row group lies in several row groups of the same block.
+            let summary = block.summary().sections.get(*section);
+            split.extend(summary.into_iter().flat_map(|section| &section.split_traces));
+        }
+        let ((first, last), mut traces) = (snapshot.range_of(key.group), Vec::new());
+        for (other_key, other) in &parts[at + 1..] {
+            // While a sealed generation waits for its last flush, its traces continue in the generations that took over its
+            // hash range. Other tails share no trace, and comparing them pairwise takes longer than most queries.
+            let (other_first, other_last) = snapshot.range_of(other_key.group);
+            if first > other_last || other_first > last {
+                continue;
+            }
+            if traces.is_empty() {
+                // Borrow one table at a time, because a borrow blocks appends.
+                part.with_traces(|ids| traces.extend_from_slice(ids));
+            }
+            let ids = traces.iter().copied();
+            match other {
+                TailPart::Live(live) => {
+                    live.read(|table| split.extend(ids.filter(|id| table.find_trace(id).is_some())))
+                }
+                TailPart::Spooled(block, _) => split.extend(ids.filter(|id| block.holds_trace(&snapshot.tenant, id))),
             }
         }
     }
     split
-}
-
-fn add_shared_between_tails(snapshot: &Snapshot, former: &Tail, next: &Tail, split: &mut HashSet<TraceId>) {
-    let mut traces: Vec<TraceId> = Vec::new();
-    for spooled in &former.spooled {
-        let section = spooled.section_of(&snapshot.tenant);
-        traces.extend(section.map_or(&[][..], |section| spooled.traces(section)));
-    }
-    // Borrow one table at a time, because a borrow blocks appends.
-    for chunk in &former.chunks {
-        chunk.read(|table| traces.extend(table.traces()));
-    }
-    for spooled in &next.spooled {
-        let is_shared = |trace: &&TraceId| spooled.holds_trace(&snapshot.tenant, trace);
-        split.extend(traces.iter().filter(is_shared));
-    }
-    for chunk in &next.chunks {
-        add_held(chunk, &traces, split);
-    }
-}
-
-/// Adds those of `traces` that a live table holds.
-fn add_held(chunk: &LiveTable, traces: &[TraceId], split: &mut HashSet<TraceId>) {
-    chunk.read(|table| split.extend(traces.iter().filter(|trace| table.find_trace(trace).is_some())));
-}
-
-/// Adds the traces that the parts of one generation share. A trace belongs to one shard, so different shards share
-/// none.
-fn add_shared_within_tail(snapshot: &Snapshot, tail: &Tail, split: &mut HashSet<TraceId>) {
-    for (position, spooled) in tail.spooled.iter().enumerate() {
-        let Some(section) = spooled.section_of(&snapshot.tenant) else {
-            continue;
-        };
-        let traces = spooled.traces(section);
-        // A trace too long for one row group lies in several row groups of the same block.
-        let summary = spooled.summary().sections.get(section);
-        split.extend(summary.into_iter().flat_map(|section| &section.split_traces));
-        for later in tail.spooled.iter().skip(position + 1) {
-            split.extend(traces.iter().filter(|trace| later.holds_trace(&snapshot.tenant, trace)));
-        }
-        for chunk in &tail.chunks {
-            add_held(chunk, traces, split);
-        }
-    }
-    for (position, chunk) in tail.chunks.iter().enumerate() {
-        for later in tail.chunks.iter().skip(position + 1) {
-            chunk.read(|table| add_held(later, table.traces(), split));
-        }
-    }
 }

@@ -18,7 +18,7 @@ use shard::blocks::Blocks;
 use self::lookup::Lookup;
 use crate::chunk::blob;
 use crate::error::chain;
-use crate::live_scan::{LiveResult, MALFORMED};
+use crate::live_scan::MALFORMED;
 use crate::snapshot::Snapshot;
 
 /// The result of a trace lookup.
@@ -87,14 +87,18 @@ pub struct TraceSources {
     pub blocks: bool,
     /// Live and spooled spans.
     pub recent: bool,
+    /// The results of leaders, which must have scanned for [`crate::remote_plan::RemotePlan::Spans`]. Needs `recent`.
+    pub leaders: bool,
     /// Only blocks that overlap this range are read.
     pub window: TimeRange,
 }
 
 impl TraceSources {
+    /// All that this node reads itself.
     pub const ALL: Self = Self {
         blocks: true,
         recent: true,
+        leaders: false,
         window: TimeRange::ALWAYS,
     };
 }
@@ -109,28 +113,6 @@ pub async fn whole_trace(
     sources: TraceSources,
     bytes_max: u64,
 ) -> WholeTrace {
-    collect(snapshot, blocks, trace, sources, bytes_max, &[]).await
-}
-
-/// [`whole_trace`] on a snapshot whose leaders scanned for [`crate::remote_plan::RemotePlan::Spans`].
-pub async fn whole_trace_with_leaders(
-    snapshot: &Snapshot,
-    blocks: &Arc<Blocks>,
-    trace: TraceId,
-    sources: TraceSources,
-    bytes_max: u64,
-) -> WholeTrace {
-    collect(snapshot, blocks, trace, sources, bytes_max, &snapshot.scanned.results).await
-}
-
-async fn collect(
-    snapshot: &Snapshot,
-    blocks: &Arc<Blocks>,
-    trace: TraceId,
-    sources: TraceSources,
-    bytes_max: u64,
-    of_leaders: &[LiveResult],
-) -> WholeTrace {
     if snapshot.hidden.binary_search(&trace).is_ok() {
         return live_traces(snapshot, &[], bytes_max);
     }
@@ -141,7 +123,12 @@ async fn collect(
             ..WholeTrace::default()
         },
     };
-    for result in of_leaders.iter().filter(|_| sources.recent) {
+    for result in snapshot
+        .scanned
+        .results
+        .iter()
+        .filter(|_| sources.recent && sources.leaders)
+    {
         whole
             .missing
             .extend(result.stats.missing.iter().map(ToString::to_string));

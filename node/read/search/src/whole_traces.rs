@@ -2,7 +2,7 @@
 //!
 //! The visitor skips traces that may have parts in other chunks, and returns the ids of those that it needs. These
 //! traces are joined after all chunks have been scanned, and passed to the visitor as further chunks. Other nodes take
-//! part only if the visitor has a [`Remote`] counterpart.
+//! part only if the visitor has a counterpart there.
 
 use std::sync::Arc;
 
@@ -10,10 +10,11 @@ use comparison::scan::Stride;
 use model::{BlockId, TraceId};
 use query::answer::Place;
 use query::budget::Budget;
+use query::codec::{Codec, decode};
 use query::source::{Chunk, TimeRange};
 
 use crate::context::QueryContext;
-use crate::driver::{Assignment, Driver};
+use crate::driver::Driver;
 use crate::error::Result;
 use crate::job::Job;
 use crate::operator::{ChunkOutcome, ScanOperator, Site};
@@ -29,18 +30,11 @@ pub type Visitor =
     Box<dyn Fn(&dyn Chunk, &dyn Fn(&TraceId) -> bool, &Budget) -> query::Result<Vec<TraceId>> + Send + Sync>;
 
 /// Merges an encoded result; false if it cannot be decoded.
-type Merge = Arc<dyn Fn(&[u8], &Budget) -> query::Result<bool> + Send + Sync>;
+type Merge = Box<dyn Fn(&[u8], &Budget) -> query::Result<bool> + Send + Sync>;
 
-/// A visitor's counterpart on other nodes.
-pub(crate) struct Remote {
-    /// The plan for the next remote scan.
-    pub(crate) plan: Box<dyn Fn() -> RemotePlan + Send + Sync>,
-    pub(crate) merge: Merge,
-}
-
-struct WholeTraces {
+pub(crate) struct WholeTraces {
     visitor: Visitor,
-    remote: Option<Remote>,
+    remote: Option<(Box<dyn Fn() -> RemotePlan + Send + Sync>, Merge)>,
     window: TimeRange,
 }
 
@@ -53,92 +47,70 @@ pub async fn scan(
     context: &QueryContext,
     visitor: Visitor,
 ) -> Result<ScanStats> {
-    scan_with(
-        snapshot,
-        window,
-        SplitTraceHandling::Join,
-        Stride::NONE,
-        context,
-        visitor,
-        None,
-    )
-    .await
+    let (scan, join) = (WholeTraces::new(window, visitor), SplitTraceHandling::Join);
+    scan.run(snapshot, join, Stride::NONE, context).await
 }
 
-/// [`scan`], with other nodes. With [`SplitTraceHandling::Ignore`] no trace counts as split. A stride visits
-/// chunks evenly over time, and none outside the window.
-pub(crate) async fn scan_with(
-    snapshot: &Arc<Snapshot>,
-    window: TimeRange,
-    split_handling: SplitTraceHandling,
-    stride: Stride,
-    context: &QueryContext,
-    visitor: Visitor,
-    remote: Option<Remote>,
-) -> Result<ScanStats> {
-    let mut driver = Driver::new(
-        snapshot,
-        context,
-        WholeTraces {
-            visitor,
-            remote,
-            window,
-        },
-    );
-    if split_handling == SplitTraceHandling::Join {
-        driver.stats.missing.extend(snapshot.thinned_note(window));
-    }
-    if driver.operator.remote.is_some() {
-        driver.merge_live().await?;
-    }
-    driver.plan(window, split_handling);
-    let mut seen = [0; 2];
-    let mut is_in_stride = |job: &Job| {
-        let part = stride.part_of(job.latest_start());
-        job.outside().is_none() && job.may_start_in(window) && {
-            seen[part] += 1;
-            (seen[part] - 1) % stride.steps[part].max(1) == 0
-        }
-    };
-    driver
-        .run_planned(|job| !stride.skips_chunks() || job.is_whole() || is_in_stride(job))
-        .await?;
-    Ok(driver.stats)
-}
-
-/// Visits row groups for the coordinating node. Returns the traces that it has to join.
-pub(crate) async fn serve(
-    snapshot: &Arc<Snapshot>,
-    (window, visitor): (TimeRange, Visitor),
-    assignment: Assignment,
-    context: &QueryContext,
-) -> Result<(Vec<(TraceId, Piece)>, ScanStats)> {
-    let mut driver = Driver::new(
-        snapshot,
-        context,
-        WholeTraces {
+impl WholeTraces {
+    pub(crate) fn new(window: TimeRange, visitor: Visitor) -> Self {
+        Self {
             visitor,
             remote: None,
             window,
-        },
-    );
-    Ok((driver.serve(assignment).await?, driver.stats))
+        }
+    }
+
+    /// Lets other nodes take part: `plan` is called for each remote scan, and `merge` gets their results.
+    pub(crate) fn with_remote<T: Codec>(
+        mut self,
+        plan: impl Fn() -> RemotePlan + Send + Sync + 'static,
+        merge: impl Fn(T, &Budget) -> query::Result<()> + Send + Sync + 'static,
+    ) -> Self {
+        let merge = move |found: &[u8], budget: &Budget| {
+            decode(found).map_or(Ok(false), |found| merge(found, budget).map(|()| true))
+        };
+        self.remote = Some((Box::new(plan), Box::new(merge)));
+        self
+    }
+
+    /// See [`scan`]. With [`SplitTraceHandling::Ignore`] no trace counts as split. A stride visits chunks evenly over time, and none
+    /// outside the window.
+    pub(crate) async fn run(
+        self,
+        snapshot: &Arc<Snapshot>,
+        split_handling: SplitTraceHandling,
+        stride: Stride,
+        context: &QueryContext,
+    ) -> Result<ScanStats> {
+        let (window, mut driver) = (self.window, Driver::new(snapshot, context, self));
+        if split_handling == SplitTraceHandling::Join {
+            driver.stats.missing.extend(snapshot.thinned_note(window));
+        }
+        if driver.operator.remote.is_some() {
+            driver.merge_live().await?;
+        }
+        driver.plan(window, split_handling);
+        let mut seen = [0; 2];
+        let mut is_in_stride = |job: &Job| {
+            let part = stride.part_of(job.latest_start());
+            job.outside().is_none() && job.may_start_in(window) && {
+                seen[part] += 1;
+                (seen[part] - 1) % stride.steps[part].max(1) == 0
+            }
+        };
+        driver
+            .run_planned(|job| !stride.skips_chunks() || job.is_whole() || is_in_stride(job))
+            .await?;
+        Ok(driver.stats)
+    }
 }
 
 impl ScanOperator for WholeTraces {
-    type Part = ();
-
     fn may_match(&self, _: &Site<'_>, chunk: &dyn Chunk) -> bool {
         chunk.row_count() > 0 && chunk.time_range().overlaps(&self.window)
     }
 
-    fn scan_chunk(
-        &self,
-        site: &Site<'_>,
-        chunk: &dyn Chunk,
-        (): &mut (),
-        budget: &Budget,
-    ) -> query::Result<ChunkOutcome> {
+    fn scan_chunk(&self, site: &Site<'_>, chunk: &dyn Chunk, budget: &Budget) -> query::Result<ChunkOutcome> {
         let split = (self.visitor)(chunk, &|trace| site.is_split(trace), budget)?;
         Ok(ChunkOutcome::joining(
             split,
@@ -149,10 +121,10 @@ impl ScanOperator for WholeTraces {
     fn merge_encoded(&self, found: &[u8], _: Option<BlockId>, budget: &Budget) -> query::Result<bool> {
         self.remote
             .as_ref()
-            .map_or(Ok(false), |remote| (remote.merge)(found, budget))
+            .map_or(Ok(false), |(_, merge)| merge(found, budget))
     }
 
     fn remote_plan(&self) -> Option<(RemotePlan, Option<Place>)> {
-        Some(((self.remote.as_ref()?.plan)(), None))
+        self.remote.as_ref().map(|(plan, _)| (plan(), None))
     }
 }

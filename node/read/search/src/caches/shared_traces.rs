@@ -3,7 +3,6 @@
 //! Out of scope: the list of shared traces that a flush or merge records for a new block ([`shard::blocks::shared_traces`]).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use block::TraceFilter;
 use catalog::{BlockRecord, CatalogView, GroupKey, SplitTraces};
@@ -14,12 +13,12 @@ use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use twox_hash::XxHash3_128;
 
+use super::TracesByBytes;
+
 /// Maximum number of cached tail parts; a node has a few per shard and tenant.
 const PARTS_MAX: usize = 4096;
-/// Maximum number of cached block pairs, about 100 bytes each.
-const PAIRS_MAX: usize = 64 * 1024;
-/// Memory limit of the pairs' lists of traces. The lists of duplicates are parts of them.
-const PAIR_LIST_BYTES_MAX: usize = 16 << 20;
+/// Memory limit of each cache by pair.
+const PAIR_LIST_BYTES_MAX: u64 = 16 << 20;
 /// Memory limit of [`SharedTraces::listed`].
 const LISTED_BYTES_MAX: u64 = 16 << 20;
 
@@ -57,10 +56,7 @@ type Checked = HashMap<BlockId, (usize, Vec<usize>)>;
 /// Two blocks, the smaller id first.
 pub(crate) type Pair = (BlockId, BlockId);
 
-#[derive(Debug, Clone)]
-struct ListedByBytes;
-
-impl Weighter<u128, Arc<HashSet<TraceId>>> for ListedByBytes {
+impl Weighter<u128, Arc<HashSet<TraceId>>> for TracesByBytes {
     fn weight(&self, _: &u128, listed: &Arc<HashSet<TraceId>>) -> u64 {
         listed.allocation_size() as u64 + 128
     }
@@ -70,24 +66,21 @@ impl Weighter<u128, Arc<HashSet<TraceId>>> for ListedByBytes {
 #[derive(Debug)]
 pub(crate) struct SharedTraces {
     /// Unions of split-trace lists, keyed by a hash of the blocks' ids.
-    listed: Cache<u128, Arc<HashSet<TraceId>>, ListedByBytes>,
+    listed: Cache<u128, Arc<HashSet<TraceId>>, TracesByBytes>,
     checked: Mutex<HashMap<PartKey, Checked>>,
     /// Traces that two blocks share.
-    pairs: Mutex<HashMap<Pair, Arc<[TraceId]>>>,
-    /// The bytes of the lists in `pairs`; changed under its lock.
-    pair_list_bytes: AtomicUsize,
+    pairs: Cache<Pair, Arc<[TraceId]>, TracesByBytes>,
     /// For block pairs compared span by span: the traces with a span in both blocks. Usually none.
-    duplicates: Mutex<HashMap<Pair, Arc<[TraceId]>>>,
+    pub(crate) duplicates: Cache<Pair, Arc<[TraceId]>, TracesByBytes>,
 }
 
 impl Default for SharedTraces {
     fn default() -> Self {
         Self {
-            listed: Cache::with_weighter(256, LISTED_BYTES_MAX, ListedByBytes),
+            listed: Cache::with_weighter(256, LISTED_BYTES_MAX, TracesByBytes),
             checked: Mutex::default(),
-            pairs: Mutex::default(),
-            pair_list_bytes: AtomicUsize::new(0),
-            duplicates: Mutex::default(),
+            pairs: Cache::with_weighter(256, PAIR_LIST_BYTES_MAX, TracesByBytes),
+            duplicates: Cache::with_weighter(256, PAIR_LIST_BYTES_MAX, TracesByBytes),
         }
     }
 }
@@ -102,11 +95,9 @@ impl SharedTraces {
             checked.retain(|id, _| is_live(id));
             view.watermark(part.group).is_some_and(|flushed| part.from >= flushed)
         });
-        let are_live = |(one, other): &Pair, _: &mut Arc<[TraceId]>| is_live(one) && is_live(other);
-        self.duplicates.lock().retain(are_live);
-        let mut pairs = self.pairs.lock();
-        pairs.retain(are_live);
-        self.pair_list_bytes.store(list_bytes(&pairs), Ordering::Relaxed);
+        for cache in [&self.pairs, &self.duplicates] {
+            cache.retain(|(one, other), _| is_live(one) && is_live(other));
+        }
     }
 
     pub(super) fn heap_bytes(&self) -> u64 {
@@ -114,15 +105,9 @@ impl SharedTraces {
             let found: usize = checked.values().map(|(_, found)| found.capacity()).sum();
             checked.allocation_size() + found * size_of::<usize>()
         };
-        let checked = {
-            let parts = self.checked.lock();
-            parts.allocation_size() + parts.values().map(of_part).sum::<usize>()
-        };
-        let pairs = [&self.pairs, &self.duplicates].map(|pairs| {
-            let pairs = pairs.lock();
-            pairs.allocation_size() + list_bytes(&pairs)
-        });
-        self.listed.weight() + (checked + pairs.iter().sum::<usize>()) as u64
+        let parts = self.checked.lock();
+        let checked = parts.allocation_size() + parts.values().map(of_part).sum::<usize>();
+        self.listed.weight() + self.pairs.weight() + self.duplicates.weight() + checked as u64
     }
 
     /// The union of the split traces that these blocks list.
@@ -186,8 +171,8 @@ impl SharedTraces {
             return None;
         };
         let key = pair(&one.record, &other.record);
-        if let Some(known) = self.pairs.lock().get(&key) {
-            return Some(Arc::clone(known));
+        if let Some(known) = self.pairs.get(&key) {
+            return Some(known);
         }
         let held_by = |block: &FilteredBlock, traces: &[TraceId]| -> Vec<TraceId> {
             traces.iter().filter(|trace| block.may_hold(trace)).copied().collect()
@@ -197,42 +182,13 @@ impl SharedTraces {
         shared.sort_unstable();
         shared.dedup();
         let shared: Arc<[TraceId]> = shared.into();
-        self.keep_pair(key, Arc::clone(&shared));
+        self.pairs.insert(key, Arc::clone(&shared));
         Some(shared)
-    }
-
-    fn keep_pair(&self, key: Pair, shared: Arc<[TraceId]>) {
-        let (mut pairs, bytes) = (self.pairs.lock(), size_of_val(&*shared));
-        let before = self.pair_list_bytes.fetch_add(bytes, Ordering::Relaxed);
-        if pairs.len() >= PAIRS_MAX || before + bytes > PAIR_LIST_BYTES_MAX {
-            pairs.clear();
-            self.duplicates.lock().clear();
-            self.pair_list_bytes.store(bytes, Ordering::Relaxed);
-        }
-        pairs.insert(key, shared);
-    }
-
-    /// Traces with a span in both blocks; `None` until a query has compared the blocks.
-    pub(crate) fn duplicates_of(&self, pair: Pair) -> Option<Arc<[TraceId]>> {
-        self.duplicates.lock().get(&pair).map(Arc::clone)
-    }
-
-    /// Records the result of comparing all spans of the traces that two blocks share.
-    pub(crate) fn record_duplicates(&self, pair: Pair, traces: Arc<[TraceId]>) {
-        let mut known = self.duplicates.lock();
-        if known.len() >= PAIRS_MAX {
-            known.clear();
-        }
-        known.insert(pair, traces);
     }
 }
 
 pub(crate) fn pair(one: &BlockRecord, other: &BlockRecord) -> Pair {
     (one.id.min(other.id), one.id.max(other.id))
-}
-
-fn list_bytes(pairs: &HashMap<Pair, Arc<[TraceId]>>) -> usize {
-    pairs.values().map(|traces| size_of_val(&**traces)).sum()
 }
 
 #[cfg(test)]
@@ -247,8 +203,8 @@ mod tests {
     fn long_lists_of_few_pairs_stay_within_the_limit() {
         let known = SharedTraces::default();
         for n in 0..100 {
-            known.keep_pair((BlockId(n), BlockId(n + 1)), traces(1 << 16));
-            assert!((1..=PAIR_LIST_BYTES_MAX).contains(&list_bytes(&known.pairs.lock())));
+            known.pairs.insert((BlockId(n), BlockId(n + 1)), traces(1 << 16));
+            assert!((1..=PAIR_LIST_BYTES_MAX).contains(&known.pairs.weight()));
         }
     }
 
@@ -264,8 +220,8 @@ mod tests {
             tenant: TenantId::new("a").unwrap(),
         };
         let (known, merged) = (SharedTraces::default(), (BlockId(1), BlockId(2)));
-        known.keep_pair(merged, traces(3));
-        known.duplicates.lock().insert(merged, traces(1));
+        known.pairs.insert(merged, traces(3));
+        known.duplicates.insert(merged, traces(1));
         for generation in [1, 2] {
             let checked = Checked::from_iter([(merged.0, (1, vec![0]))]);
             known.checked.lock().insert(part(generation), checked);
@@ -273,7 +229,7 @@ mod tests {
         let mut catalog = catalog::Catalog::new();
         catalog.open_group(part(2).group);
         known.keep_only(catalog.view());
-        assert!(known.pairs.lock().is_empty() && known.duplicates.lock().is_empty());
+        assert!(known.pairs.is_empty() && known.duplicates.is_empty());
         assert_eq!(*known.checked.lock(), HashMap::from_iter([(part(2), Checked::new())]));
     }
 }

@@ -13,7 +13,7 @@ use futures::FutureExt as _;
 use hashbrown::HashMap;
 use model::{BlockId, NodeId};
 use query::codec::decode;
-use query::reason::Code;
+use query::reason::{Code, Reason};
 
 use super::Shared;
 use crate::job::Job;
@@ -118,9 +118,9 @@ impl<W: ScanOperator> Shared<W> {
         let pending: Vec<usize> = self.state.lock().pending.local.iter().copied().collect();
         let mut homes: HashMap<BlockId, Option<NodeId>> = HashMap::new();
         let mut assignments: Vec<(usize, NodeId)> = Vec::new();
-        for at in pending {
-            let Some(job) = self.jobs.get(at) else { continue };
-            let Some(block) = job.home() else { continue };
+        // Only this node can confirm the parts of traces outside the window.
+        for at in pending.into_iter().filter(|at| self.jobs[*at].outside().is_none()) {
+            let Some(block) = self.jobs[at].home() else { continue };
             let home = *homes.entry(block).or_insert_with(|| scanners.home_of(block));
             assignments.extend(home.map(|node| (at, node)));
         }
@@ -167,8 +167,8 @@ impl<W: ScanOperator> Shared<W> {
         self.requeue(&rest.unwrap_or_default().into_iter().collect::<Vec<_>>());
     }
 
-    /// The node's next jobs that are still needed. Jobs that cannot run remotely go to the local threads.
-    fn take_remote_scan(self: &Arc<Self>, node: NodeId) -> Option<Vec<usize>> {
+    /// The node's next jobs that are still needed.
+    fn take_remote_scan(&self, node: NodeId) -> Option<Vec<usize>> {
         loop {
             let taken = {
                 let mut state = self.state.lock();
@@ -190,27 +190,24 @@ impl<W: ScanOperator> Shared<W> {
             for at in skipped {
                 self.end_job(at, Ok(ScanStats::default()));
             }
-            let is_remote = |at: &usize| self.jobs[*at].outside().is_none();
-            let (remote, local): (Vec<_>, Vec<_>) = wanted.into_iter().partition(is_remote);
-            self.requeue(&local);
-            if !remote.is_empty() {
-                return Some(remote);
+            if !wanted.is_empty() {
+                return Some(wanted);
             }
         }
     }
 
     fn can_skip(&self, at: usize) -> bool {
-        self.jobs.get(at).is_none_or(|job| self.operator.can_skip(job))
+        self.operator.can_skip(&self.jobs[at])
     }
 
     async fn run_remote_scan(&self, scanners: &dyn RemoteScanners, node: NodeId, taken: &[usize]) -> RemoteOutcome {
         let mut groups: BTreeMap<BlockId, Vec<usize>> = BTreeMap::new();
         for at in taken {
-            if let Some(Job::RowGroup {
+            if let Job::RowGroup {
                 group, id: Some(id), ..
-            }) = self.jobs.get(*at)
+            } = self.jobs[*at]
             {
-                groups.entry(*id).or_default().push(*group);
+                groups.entry(id).or_default().push(group);
             }
         }
         let blocks: Vec<BlockId> = groups.keys().copied().collect();
@@ -257,39 +254,27 @@ impl<W: ScanOperator> Shared<W> {
     fn merge_response(self: &Arc<Self>, answer: &[u8], taken: &[usize]) -> bool {
         // Data that the remote node could not read may be readable locally. The whole response is discarded, so that
         // nothing is counted twice.
-        let is_whole = |response: &RemoteScanResponse| {
-            response
-                .stats
-                .missing
-                .iter()
-                .all(|reason| reason.code == Code::Unpriced)
-        };
+        let is_unpriced = |reason: &Reason| reason.code == Code::Unpriced;
+        let is_whole = |response: &RemoteScanResponse| response.stats.missing.iter().all(is_unpriced);
         let Some(response) = decode(answer).ok().filter(is_whole) else {
             self.requeue(taken);
             return false;
         };
         let is_unknown = |at: &usize| {
-            let home = self.jobs.get(*at).and_then(Job::home);
+            let home = self.jobs[*at].home();
             home.is_some_and(|block| response.unknown_blocks.contains(&block))
         };
         let (returned, done): (Vec<usize>, Vec<usize>) = taken.iter().copied().partition(is_unknown);
         let block = done.first().and_then(|at| self.jobs[*at].home());
         let block = block.filter(|_| self.operator.records_blocks());
         let (budget, stats) = (&self.context.budget, response.stats);
-        match stats
+        let merged = stats
             .charge(budget)
             .and_then(|()| self.join_later(&self.jobs[taken[0]], response.split))
-            .and_then(|()| self.operator.merge_encoded(&response.found, block, budget))
-        {
-            Err(error) => {
-                self.fail(error);
-                return false;
-            }
-            Ok(false) => {
-                self.requeue(taken);
-                return false;
-            }
-            Ok(true) => {}
+            .and_then(|()| self.operator.merge_encoded(&response.found, block, budget));
+        if merged.map_err(|error| self.fail(error)) != Ok(true) {
+            self.requeue(taken);
+            return false;
         }
         // `end_job` counts the jobs, so the remote node's job counts are dropped.
         let mut cost = Some(ScanStats {
@@ -304,9 +289,7 @@ impl<W: ScanOperator> Shared<W> {
         if !self.operator.wants_progress() {
             return true;
         }
-        let reported = self
-            .operator
-            .report_progress(&mut W::Part::default(), budget, &|| self.progress());
+        let reported = self.operator.report_progress(self.progress());
         reported.map_err(|error| self.fail(error)).is_ok()
     }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use block::{Columns, RowGroup};
 use model::{SpanTable, TraceId};
-use query::budget::Budget;
+use query::budget::{Budget, Reservation};
 use query::flat::{Extent, flatten_part};
 use query::source::Chunk;
 use shard::blocks::OpenBlock;
@@ -44,14 +44,7 @@ pub(super) struct Slicer<'a> {
     table: Arc<SpanTable>,
     /// The rows of `table` that are still to be written.
     slices: Vec<Vec<u32>>,
-    /// Bytes charged to the budget.
-    held: usize,
-}
-
-impl Drop for Slicer<'_> {
-    fn drop(&mut self) {
-        self.context.budget.release(self.held);
-    }
+    held: Reservation,
 }
 
 impl<'a> Slicer<'a> {
@@ -71,7 +64,7 @@ impl<'a> Slicer<'a> {
             traces,
             table: Arc::default(),
             slices: Vec::new(),
-            held: 0,
+            held: Reservation::new(&context.budget),
         }
     }
 
@@ -110,13 +103,6 @@ impl<'a> Slicer<'a> {
         self.context.compute(&self.snapshot.tenant, work).await
     }
 
-    fn charge(&mut self, table: &SpanTable) -> query::Result<()> {
-        self.context.budget.release(std::mem::take(&mut self.held));
-        self.context.budget.hold(table.heap_bytes())?;
-        self.held = table.heap_bytes();
-        Ok(())
-    }
-
     /// Takes as many traces as fit into a table.
     async fn load_some(&mut self) -> Result<WholeTrace> {
         loop {
@@ -140,21 +126,16 @@ impl<'a> Slicer<'a> {
         let mut loaded = self
             .compute(move |_| Ok(live_traces(&snapshot, &wanted, bytes_max)))
             .await?;
-        self.charge(&loaded.spans)?;
+        self.held.resize(loaded.spans.heap_bytes())?;
         for block in &places.spooled {
             loaded = self.add_block(loaded, block, &traces, bytes_max).await?;
         }
+        let blocks = &self.context.blocks;
         for records in places.records.chunks(CONCURRENT_OPENS) {
-            let mut holders = read_filters(
-                self.snapshot,
-                &self.context.blocks,
-                records.to_vec(),
-                &mut loaded.missing,
-            )
-            .await;
+            let mut holders = read_filters(self.snapshot, blocks, records.to_vec(), &mut loaded.missing).await;
             holders.retain(|block| !loaded.is_cut && traces.iter().any(|trace| block.may_hold(trace)));
             let holders = Vec::from_iter(holders.into_iter().map(|block| block.record));
-            for (_, block) in open_blocks(self.snapshot, &self.context.blocks, holders, &mut loaded.missing).await {
+            for (_, block) in open_blocks(self.snapshot, blocks, holders, &mut loaded.missing).await {
                 loaded = self.add_block(loaded, &block, &traces, bytes_max).await?;
             }
         }
@@ -182,7 +163,7 @@ impl<'a> Slicer<'a> {
                         Ok(loaded)
                     });
                     loaded = copying.await?;
-                    self.charge(&loaded.spans)?;
+                    self.held.resize(loaded.spans.heap_bytes())?;
                 }
                 Err(error) => loaded.missing.push(chain(&error)),
             }
@@ -287,9 +268,7 @@ fn encode(
     let flat = shown(table, &Expansion::new(budget).only(&rows), context, |chunk| {
         flatten_part(chunk, (None, export.window), Extent::Only(&spans), &|_| false, budget)
     })?;
-    let held = flat.held_bytes();
-    budget.hold(held)?;
+    let _held = budget.reserve(flat.held_bytes())?;
     let encoded = (!flat.spans.is_empty()).then(|| EncodedRowGroup::new(flat, budget));
-    budget.release(held);
     encoded.transpose()
 }

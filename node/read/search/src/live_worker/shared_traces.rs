@@ -63,10 +63,6 @@ pub(super) async fn shared_with_blocks(
     }
 
     // One node joins a live trace with all its parts in the first stage, and follows a long trace from block to block.
-    let (from, to) = (
-        start.saturating_sub(JOINED_WITHIN_NANOS),
-        end.saturating_add(JOINED_WITHIN_NANOS),
-    );
     let (mut candidates, mut next) = (near, first_stage(snapshot, window));
     next.retain(|record| is_in_ranges(&record) && examined.insert(record.id));
     loop {
@@ -87,16 +83,10 @@ pub(super) async fn shared_with_blocks(
             .collect();
         let continues = |record: &&Arc<BlockRecord>| {
             let mut sharing = holders.iter().filter(|(_, holder)| holder.may_share_traces(record));
-            !examined.contains(&record.id)
-                && record.overlaps(from, to)
-                && sharing.any(|(holder_lists, _)| *holder_lists || lists(record))
+            !examined.contains(&record.id) && sharing.any(|(holder_lists, _)| *holder_lists || lists(record))
         };
-        next = snapshot
-            .blocks()
-            .filter(is_in_ranges)
-            .filter(continues)
-            .cloned()
-            .collect();
+        let reached = snapshot.blocks_in(window.widened(JOINED_WITHIN_NANOS));
+        next = reached.filter(is_in_ranges).filter(continues).cloned().collect();
         examined.extend(next.iter().map(|record| record.id));
         shared.blocks.extend(holders.into_iter().map(|(_, record)| record));
     }

@@ -21,7 +21,7 @@ use search::remote_plan::{Hidden, RemotePlan, TagLookup};
 use search::scan_request::{ScanQuery, ScanRequest, Tails};
 use search::select::{Rules, Target};
 use search::snapshot::Snapshot;
-use search::trace::{TraceSources, whole_trace_with_leaders};
+use search::trace::{TraceSources, whole_trace};
 use shard::catalog_client::CatalogClient as _;
 use shard::flush::Flusher;
 
@@ -363,8 +363,17 @@ impl Cluster {
                 Some(RemotePlan::Spans(trace, u64::MAX)),
                 "spans",
                 async |snapshot, context| {
-                    let whole =
-                        whole_trace_with_leaders(snapshot, &context.blocks, trace, TraceSources::ALL, u64::MAX).await;
+                    let whole = whole_trace(
+                        snapshot,
+                        &context.blocks,
+                        trace,
+                        TraceSources {
+                            leaders: true,
+                            ..TraceSources::ALL
+                        },
+                        u64::MAX,
+                    )
+                    .await;
                     let mut spans = Vec::from_iter(
                         whole
                             .spans
