@@ -53,9 +53,14 @@ impl ReadPath {
             ring: Arc::clone(&membership.ring),
             shards: Arc::clone(&storage.shards),
             peers: membership.transport(),
-            clock: Arc::clone(&context.clock),
-            spool_dir: storage.spool_dir.clone(),
-            new_block_id: Arc::clone(&storage.new_block_id),
+            options: shard::shard_state::ShardOptions {
+                spool_dir: storage.spool_dir.clone(),
+                // The budget of all mirrors is checked after each page.
+                live_bytes_max: usize::MAX,
+                wait_for_disk: Arc::new(|| ()),
+                clock: Arc::clone(&context.clock),
+                new_block_id: Arc::clone(&storage.new_block_id),
+            },
             // Mirrors may use half as much memory as the local heads.
             bytes_max: storage.heads_max / 2,
             slots: Mutex::default(),

@@ -1,4 +1,4 @@
-//! Converts search and scan results into responses and errors of the query API.
+//! Turns the aggregates of a metrics query into its previews and its answer.
 
 use std::sync::Arc;
 
@@ -7,7 +7,6 @@ use query::metrics::{MetricsPartial, MetricsPlan};
 use search::executor::ProgressObserver;
 use search::stats::ScanStats;
 
-use backend::api_error::ApiError;
 use backend::progress::Progress;
 use backend::querier::{HeldMemory, MetricsAnswer};
 
@@ -18,7 +17,7 @@ pub(super) fn finish(
     series_max: usize,
     stats: ScanStats,
     budget: &Budget,
-) -> Result<MetricsAnswer, ApiError> {
+) -> query::Result<MetricsAnswer> {
     let is_cut = sums.keep_largest(plan, series_max);
     let mut set = sums.finish(plan, budget)?;
     set.keep_first(series_max);

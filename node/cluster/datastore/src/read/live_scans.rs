@@ -47,8 +47,6 @@ pub(super) struct LiveScans<'a> {
     plan: &'a RemotePlan,
     hiding: &'a Hiding,
     context: &'a QueryContext,
-    /// Set if leaders are to keep their snapshots.
-    pinning: Option<&'a Pinning>,
     results: Vec<Scanned>,
     /// Leaders found during this query. They override a local replica's opinion, which may be outdated.
     leaders: BTreeMap<GroupKey, NodeId>,
@@ -57,10 +55,8 @@ pub(super) struct LiveScans<'a> {
 
 /// One leader's result.
 struct Scanned {
-    node: NodeId,
-    generations: Vec<LiveGeneration>,
     watermarks: Vec<(GroupKey, LogIndex)>,
-    pin: Option<u64>,
+    pin: Option<LeaderPin>,
     result: LiveResult,
 }
 
@@ -92,26 +88,25 @@ impl<'a> LiveScans<'a> {
             plan,
             hiding,
             context,
-            pinning: None,
             results: Vec::new(),
             leaders: BTreeMap::new(),
             failures: BTreeMap::new(),
         }
     }
 
-    /// Has the leaders keep their snapshots.
-    pub(super) fn pinning(self, pinning: Option<&'a Pinning>) -> Self {
-        Self { pinning, ..self }
-    }
-
     /// Removes from `generations` those that leaders scan, and returns the ones among them that have no result at
-    /// `view` yet. `None`: all are read here.
-    pub(super) fn next_round(&mut self, view: &RingView, generations: &mut Vec<LiveGeneration>) -> Option<Round> {
+    /// `ring` yet. `None`: all are read here.
+    pub(super) fn next_round(
+        &mut self,
+        ring: &RingView,
+        pinning: Option<&Pinning>,
+        generations: &mut Vec<LiveGeneration>,
+    ) -> Option<Round> {
         let tails = &self.reader.tails;
         let leader_of = |generation: &LiveGeneration| {
             let (key, preferred) = (generation.key, generation.sole_leader?);
             let has_failed = self.failures.get(&key).is_some_and(|count| *count >= ATTEMPTS_MAX)
-                || self.pinning.is_some_and(|pinning| pinning.mirrors(key));
+                || pinning.is_some_and(|pinning| pinning.mirrors(key));
             let known = self.leaders.get(&key).copied().or_else(|| tails.known_leader(key));
             (!has_failed && !tails.has_no_quorum(key)).then_some((key, known.unwrap_or(preferred)))
         };
@@ -129,7 +124,7 @@ impl<'a> LiveScans<'a> {
             .collect();
         self.results.retain(|scanned| {
             let is_valid =
-                |(key, known): &(GroupKey, LogIndex)| leaders.contains_key(key) && watermark(view, *key) == *known;
+                |(key, known): &(GroupKey, LogIndex)| leaders.contains_key(key) && watermark(ring, *key) == *known;
             scanned.watermarks.iter().all(is_valid)
         });
         for (key, _) in self.results.iter().flat_map(|scanned| &scanned.watermarks) {
@@ -144,29 +139,34 @@ impl<'a> LiveScans<'a> {
         Some(round)
     }
 
-    /// Asks the nodes of a round at once. Returns whether all have sent results.
+    /// Asks the nodes of a round at once; with `pinning` they keep their snapshots. Returns whether all have sent results.
     ///
     /// Errors: the query has exceeded a limit at a leader.
-    pub(super) async fn run(&mut self, view: &RingView, round: &Round) -> Result<bool, ApiError> {
-        let ask = |(node, generations): (&NodeId, &'_ Vec<LiveGeneration>)| {
-            let pin = self.pinning.map(|pinning| pinning.new_pin(*node));
-            (*node, generations.clone(), pin)
-        };
-        let requests: Vec<_> = round.iter().map(ask).collect();
-        let asking = requests.iter();
-        let outcomes =
-            join_all(asking.map(|(node, generations, pin)| self.ask(view, *node, generations, pin.map(Pin::Take))))
-                .await;
+    pub(super) async fn run(
+        &mut self,
+        ring: &RingView,
+        pinning: Option<&Pinning>,
+        round: &Round,
+    ) -> Result<bool, ApiError> {
+        let (mut pins, mut asking) = (Vec::new(), Vec::new());
+        for (node, generations) in round {
+            let pin = pinning.map(|pinning| pinning.new_pin(*node));
+            asking.push(self.ask(ring, *node, generations, pin.map(Pin::Take)));
+            pins.push(pin);
+        }
+        let outcomes = join_all(asking).await;
         let mut is_complete = true;
-        for ((node, generations, pin), outcome) in requests.into_iter().zip(outcomes) {
+        for (((&node, generations), pin), outcome) in round.iter().zip(pins).zip(outcomes) {
             let keys = generations.iter().map(|generation| generation.key);
             is_complete &= matches!(outcome, Outcome::Scanned(_));
             match outcome {
                 Outcome::Scanned(result) => self.results.push(Scanned {
-                    node,
-                    watermarks: watermarks(view, &generations),
-                    generations,
-                    pin,
+                    watermarks: watermarks(ring, generations),
+                    pin: pin.map(|id| LeaderPin {
+                        node,
+                        generations: generations.clone(),
+                        id,
+                    }),
                     result,
                 }),
                 Outcome::Retry(leaders) => {
@@ -183,40 +183,29 @@ impl<'a> LiveScans<'a> {
 
     /// The results, and the snapshots that the leaders keep.
     pub(super) fn into_results(self) -> (Vec<LiveResult>, Vec<LeaderPin>) {
-        let (mut results, mut pins) = (Vec::new(), Vec::new());
-        for Scanned {
-            node,
-            generations,
-            pin,
-            result,
-            ..
-        } in self.results
-        {
-            results.push(result);
-            pins.extend(pin.map(|id| LeaderPin { node, generations, id }));
-        }
-        (results, pins)
+        let (results, pins): (_, Vec<_>) = self.results.into_iter().map(|one| (one.result, one.pin)).unzip();
+        (results, pins.into_iter().flatten().collect())
     }
 
     /// Has a leader scan the snapshot that it keeps. `None`: it no longer can.
     ///
     /// Errors: the query has exceeded a limit there.
-    pub(super) async fn scan_pinned(&self, view: &RingView, pin: &LeaderPin) -> Result<Option<LiveResult>, ApiError> {
-        match self.ask(view, pin.node, &pin.generations, Some(Pin::Use(pin.id))).await {
+    pub(super) async fn scan_pinned(&self, ring: &RingView, pin: &LeaderPin) -> Result<Option<LiveResult>, ApiError> {
+        match self.ask(ring, pin.node, &pin.generations, Some(Pin::Use(pin.id))).await {
             Outcome::Scanned(result) => Ok(Some(result)),
             Outcome::Retry(_) | Outcome::Mirror => Ok(None),
             Outcome::Failed(error) => Err(error),
         }
     }
 
-    async fn ask(&self, view: &RingView, node: NodeId, generations: &[LiveGeneration], pin: Option<Pin>) -> Outcome {
+    async fn ask(&self, ring: &RingView, node: NodeId, generations: &[LiveGeneration], pin: Option<Pin>) -> Outcome {
         let is_in_ranges = |trace: &TraceId| {
             let hash = self.tenant.placement_hash(trace);
             generations.iter().any(|generation| generation.range.contains(hash))
         };
-        let watermarks = watermarks(view, generations).into_iter();
+        let watermarks = watermarks(ring, generations).into_iter();
         let tails = Tails {
-            ring_index: view.applied,
+            ring_index: ring.applied,
             generations: watermarks.map(|(key, at)| ((key.shard, key.generation), at)).collect(),
             needs_majority: self.consistency != Consistency::Stale,
             pin,
@@ -304,11 +293,11 @@ impl<'a> LiveScans<'a> {
     }
 }
 
-fn watermark(view: &RingView, key: GroupKey) -> LogIndex {
-    view.state.catalog.view().watermark(key).unwrap_or_default()
+fn watermark(ring: &RingView, key: GroupKey) -> LogIndex {
+    ring.state.catalog.view().watermark(key).unwrap_or_default()
 }
 
-fn watermarks(view: &RingView, generations: &[LiveGeneration]) -> Vec<(GroupKey, LogIndex)> {
+fn watermarks(ring: &RingView, generations: &[LiveGeneration]) -> Vec<(GroupKey, LogIndex)> {
     let keys = generations.iter().map(|generation| generation.key);
-    keys.map(|key| (key, watermark(view, key))).collect()
+    keys.map(|key| (key, watermark(ring, key))).collect()
 }

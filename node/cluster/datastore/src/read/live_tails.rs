@@ -3,8 +3,8 @@
 //! Owns [`LiveTails`]. A locally led generation is read in place, once a majority has confirmed the leadership. For a
 //! generation led elsewhere this node keeps a *mirror* while queries use it: the leader sends the committed log entries
 //! that the mirror lacks, and the mirror replays them as a new leader replays its own tail. So a query joins traces
-//! across blocks and all tails on one node, and the next query fetches only the entries added since. From feature
-//! level 2 on, mirrors are the fallback for tails that no leader scans ([`super::live_scans`]).
+//! across blocks and all tails on one node, and the next query fetches only the entries added since. Mirrors
+//! are the fallback for tails that no leader scans ([`super::live_scans`]).
 //!
 //! Invariants:
 //! - a mirror has exactly the committed entries above a watermark, up to a position that a majority confirmed after the
@@ -24,14 +24,13 @@ mod quorum_loss;
 mod stuck_generations;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::GroupKey;
 use consensus::{ConsensusError, Kind};
-use model::{BlockId, Clock, LogIndex, NodeId};
+use model::{LogIndex, NodeId};
 use parking_lot::Mutex;
 use shard::shard_state::{Shard, ShardOptions};
 use tokio::time::Instant;
@@ -73,10 +72,8 @@ pub(crate) struct LiveTails {
     pub(crate) shards: Arc<Shards>,
     /// `None` on a standalone node.
     pub(crate) peers: Option<PeerTransport>,
-    pub(crate) clock: Arc<dyn Clock>,
-    /// Never written to: a mirror builds no blocks.
-    pub(crate) spool_dir: PathBuf,
-    pub(crate) new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
+    /// The options of mirrors, which build no blocks.
+    pub(crate) options: ShardOptions,
     /// The memory budget of all mirrors together.
     pub(crate) bytes_max: usize,
     pub(crate) slots: Mutex<HashMap<GroupKey, Arc<Slot>>>,
@@ -107,7 +104,7 @@ struct Mirror {
 #[derive(Default)]
 pub(crate) struct ReadableShards {
     pub(crate) shards: Vec<Arc<Shard>>,
-    /// Each shard's `life()` at the time it was confirmed.
+    /// Each shard's head epoch at the time it was confirmed.
     lives: Vec<u64>,
     /// The first and last hash of each shard.
     pub(crate) ranges: BTreeMap<GroupKey, (u64, u64)>,
@@ -175,23 +172,11 @@ impl LiveTails {
         readable
     }
 
-    /// The live generations of the newest map, with their members; `hash` selects only those whose range contains it.
-    fn generations(&self, hash: Option<u64>) -> Vec<(GroupKey, BTreeSet<NodeId>)> {
-        let view = self.ring.ring_view();
-        let map = &view.state.map;
-        let is_selected =
-            |key: &GroupKey| hash.is_none_or(|hash| map.range_of(*key).is_some_and(|range| range.contains(hash)));
-        map.live_generations()
-            .filter(|(key, _)| is_selected(key))
-            .map(|(key, members)| (key, members.clone()))
-            .collect()
-    }
-
     pub(crate) fn is_standalone(&self) -> bool {
         self.peers.is_none()
     }
 
-    /// Reads one generation's tail. Returns the shard, its `life()`, and a warning if spans may be missing.
+    /// Reads one generation's tail. Returns the shard, its head epoch, and a warning if spans may be missing.
     async fn read(
         &self,
         key: GroupKey,
@@ -339,7 +324,7 @@ impl LiveTails {
         mut upto: LogBound,
     ) -> Result<(Arc<Shard>, u64), TailError> {
         let mut held = slot.mirror.lock().await;
-        *slot.last_used.lock() = self.clock.monotonic();
+        *slot.last_used.lock() = self.options.clock.monotonic();
         let watermark = self.ring.watermark(key);
         // A flush seldom ends on a page boundary; if the mirror straddles the watermark, the log above it is fetched
         // again.
@@ -349,7 +334,7 @@ impl LiveTails {
         }
         // If the query is cancelled, the entries read so far stay in the mirror for the next query.
         let mirror = held.get_or_insert_with(|| Mirror {
-            shard: Arc::new(Shard::starting_after(key, watermark, self.options())),
+            shard: Arc::new(Shard::starting_after(key, watermark, self.options.clone())),
             reached: watermark,
         });
         mirror.shard.head().drop_to(watermark);
@@ -366,7 +351,11 @@ impl LiveTails {
                 Err(CallError::Transport(_)) => {
                     return Err(TailError::Transient(format!("node {target} does not answer")));
                 }
-                Err(CallError::Sealed | CallError::Malformed) => return Err(incompatible(target)),
+                Err(CallError::Sealed | CallError::Malformed) => {
+                    return Err(TailError::Permanent(format!(
+                        "node {target} runs an incompatible version"
+                    )));
+                }
             };
             if upto != LogBound::Unconfirmed {
                 *slot.leader.lock() = Some(target);
@@ -396,20 +385,9 @@ impl LiveTails {
                 ));
             }
             if mirror.reached >= applied {
-                // A mirror never drops and reloads its spans, so its `life` is constant.
+                // A mirror never drops and reloads its spans, so its head epoch is constant.
                 return Ok((Arc::clone(&mirror.shard), mirror.shard.head_epoch().unwrap_or_default()));
             }
-        }
-    }
-
-    fn options(&self) -> ShardOptions {
-        ShardOptions {
-            spool_dir: self.spool_dir.clone(),
-            // The budget of all mirrors is checked after each page.
-            live_bytes_max: usize::MAX,
-            wait_for_disk: Arc::new(|| ()),
-            clock: Arc::clone(&self.clock),
-            new_block_id: Arc::clone(&self.new_block_id),
         }
     }
 
@@ -427,7 +405,7 @@ impl LiveTails {
     pub(crate) async fn evict_idle(self: Arc<Self>, stop: CancellationToken) {
         let mut stuck = BTreeSet::new();
         while sleep_unless_stopped(EVICT_EVERY, &stop).await {
-            let now = self.clock.monotonic();
+            let now = self.options.clock.monotonic();
             let is_used = |slot: &Arc<Slot>| now.saturating_sub(*slot.last_used.lock()) < IDLE_MAX;
             self.slots.lock().retain(|_, slot| is_used(slot));
             self.pins.expire();
@@ -499,10 +477,6 @@ impl LiveTails {
             Err(_) => Err("the task that reads the log failed".to_owned()),
         }
     }
-}
-
-fn incompatible(node: NodeId) -> TailError {
-    TailError::Permanent(format!("node {node} runs an incompatible version"))
 }
 
 async fn read_local(replica: &Replica, members: usize) -> Result<(Arc<Shard>, u64), TailError> {

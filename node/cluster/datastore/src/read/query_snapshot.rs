@@ -46,8 +46,8 @@ pub(super) struct LeaderPin {
 
 /// The other nodes' part of a snapshot.
 pub(super) struct PinnedLeaders {
-    /// The view of the ring that the pins belong to.
-    pub(super) view: View,
+    /// The state of the ring that the pins belong to.
+    pub(super) ring: View,
     pub(super) pins: Vec<LeaderPin>,
     pub(super) hiding: Hiding,
 }
@@ -193,11 +193,11 @@ impl QuerySnapshot<'_> {
             }
             return Ok(Arc::new(snapshot));
         };
-        let PinnedLeaders { view, pins, hiding } = &kept.leaders;
+        let PinnedLeaders { ring, pins, hiding } = &kept.leaders;
         let scans = LiveScans::new(self.reader, tenant, self.consistency, plan, hiding, context);
         let is_needed = needed_by(Some(plan), tenant);
         let needed = Vec::from_iter(pins.iter().filter(|pin| pin.generations.iter().any(&is_needed)));
-        let scanning = needed.iter().map(|pin| scans.scan_pinned(view, pin));
+        let scanning = needed.iter().map(|pin| scans.scan_pinned(ring, pin));
         let results = futures::future::try_join_all(Vec::from_iter(scanning)).await?;
         let failed = needed.iter().zip(&results).filter(|(_, result)| result.is_none());
         let failed = failed.flat_map(|(pin, _)| &pin.generations);

@@ -7,6 +7,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use admin_protocol::arrivals::Arrivals;
 use bytes::Bytes;
@@ -158,15 +159,11 @@ impl Reader {
         mut limits: Limits,
     ) -> (QueryContext, CancelOnDrop) {
         let ring = self.ring.ring_view();
-        let scan_peers = self
-            .peers
-            .clone()
-            .filter(|_| self.is_scaled_out(&ring))
-            .and_then(|peers| {
-                let clock = Arc::clone(&self.node_context.clock);
-                let share_delay = self.node_context.settings.query.share_after.duration();
-                ScanPeers::of(&ring, peers, clock, share_delay, self.backoff.clone())
-            });
+        let scan_peers = self.peers.clone().and_then(|peers| {
+            let clock = Arc::clone(&self.node_context.clock);
+            let share_delay = self.node_context.settings.query.share_after.duration();
+            ScanPeers::of(&ring, peers, clock, share_delay, self.backoff.clone())
+        });
         if let Some(scan_peers) = &scan_peers {
             limits = scan_peers.pooled(limits);
         }
@@ -314,21 +311,9 @@ impl Reader {
         let (plan, found) = Box::pin(answering).await?;
         stats.add(found.stats);
         // With thousands of series this takes seconds, so it runs under the fair scheduler like the scan.
-        let slot = query.tenants.first().map(|tenant| self.scheduler.of(tenant));
-        let budget = context.budget.clone();
-        let finishing = self.scheduler.spawn(move || {
-            let budget = match slot {
-                None => budget,
-                Some(slot) => {
-                    slot.take();
-                    budget.pausing(Arc::new(move || slot.yield_if_due()))
-                }
-            };
-            finish(found.partial, &plan, series_max, stats, &budget)
-        });
-        let mut answer = finishing
-            .await
-            .map_err(|_| ApiError::new(Kind::Internal, "the task that finishes the metrics query failed"))??;
+        let tenant = query.tenants.first().cloned().unwrap_or_else(TenantId::single);
+        let finishing = move |budget: &Budget| finish(found.partial, &plan, series_max, stats, budget);
+        let mut answer = context.compute(&tenant, finishing).await?;
         answer.stats.memory_bytes = context.budget.held_most();
         answer.held = context.budget.into();
         Ok(answer)
@@ -344,8 +329,8 @@ impl Querier for Reader {
         })
     }
 
-    fn incidents(&self, query: ChangesQuery) -> BoxFuture<'_, Result<Vec<Incident>, ApiError>> {
-        Box::pin(self.open_incidents(query))
+    fn incidents(&self, query: ChangesQuery, patience: Duration) -> BoxFuture<'_, Result<Vec<Incident>, ApiError>> {
+        Box::pin(self.open_incidents(query, patience))
     }
 
     fn compare(&self, query: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>> {

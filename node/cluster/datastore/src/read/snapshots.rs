@@ -4,14 +4,13 @@
 //! ring confirmed ─► generations ─┬► alone in their range ─► scanned by their leaders ─► results ─┬► snapshot
 //!                                └► all others ─► read in place or mirrored ─► tails ────────────┘
 //! ```
-//! Below feature level 2, and when this node leads all that the query needs, there are no live scans.
+//! When this node leads all that the query needs, there are no live scans.
 //!
-//! Invariant: blocks, tails and results belong to one view of the ring, so no span is missed or read twice.
+//! Invariant: blocks, tails and results belong to one state of the ring, so no span is missed or read twice.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_protocol::feature_level;
 use consensus::ring::RingView;
 use lifecycle::Hiding;
 use model::TenantId;
@@ -35,11 +34,6 @@ const STALE_PAUSE: Duration = Duration::from_millis(50);
 const ERASURE_WAIT: Duration = Duration::from_secs(5);
 
 impl Reader {
-    /// Whether other nodes know live scans.
-    pub(super) fn is_scaled_out(&self, view: &RingView) -> bool {
-        self.peers.is_some() && view.state.feature_level >= feature_level::SCALE_OUT
-    }
-
     /// The snapshot for a query whose only step is `plan`, without the traces that are being erased. `None`: live spans do not
     /// matter. The leaders' results are charged to the context's budget.
     pub(super) async fn snapshot(
@@ -73,9 +67,8 @@ impl Reader {
             // Asked first: the findings only grow.
             let was_withheld = is_withheld();
             let hiding = self.erasures.hiding(tenant, &limits.load());
-            let (mut snapshot, leaders) = self
-                .take_snapshot(tenant, consistency, plan, &hiding, pinning, context)
-                .await?;
+            let taking = self.take_snapshot(tenant, consistency, plan, &hiding, pinning, context);
+            let (mut snapshot, leaders) = self_tracing::Span::child("snapshot").run(taking).await?;
             if !was_withheld || snapshot.is_empty() {
                 self.erasures.apply(hiding, &mut snapshot);
                 return Ok((snapshot, leaders));
@@ -93,10 +86,10 @@ impl Reader {
         }
     }
 
-    /// Each tenant's blocks in the local view, for decisions that come before a snapshot.
+    /// Each tenant's blocks in the local catalog, for decisions that come before a snapshot.
     pub(super) fn stored_blocks(&self, tenants: &[TenantId]) -> Vec<Arc<Snapshot>> {
-        let view = self.ring.ring_view();
-        let of = |tenant| Snapshot::of_blocks(Arc::clone(view.state.catalog.view()), tenant);
+        let ring = self.ring.ring_view();
+        let of = |tenant| Snapshot::of_blocks(catalog_of(&ring), tenant);
         tenants.iter().map(of).map(Arc::new).collect()
     }
 
@@ -115,39 +108,39 @@ impl Reader {
         let is_for_plan = needed_by(plan, tenant);
         let needs_all = pinning.is_some_and(|pinning| pinning.covers_all);
         let is_needed = |generation: &LiveGeneration| needs_all || is_for_plan(generation);
-        let mut scans =
-            plan.map(|plan| LiveScans::new(self, tenant, consistency, plan, hiding, context).pinning(pinning));
+        let mut scans = plan.map(|plan| LiveScans::new(self, tenant, consistency, plan, hiding, context));
         let mut failure = None;
         for _ in 0..=STALE_RETRIES_MAX {
-            let stale_view = seeded_bugs::is(SeededBug::LiveBeforeCatalog).then(|| self.ring.ring_view());
-            if stale_view.is_some() {
+            let stale_catalog =
+                seeded_bugs::is(SeededBug::LiveBeforeCatalog).then(|| catalog_of(&self.ring.ring_view()));
+            if stale_catalog.is_some() {
                 // Stands in for the time that a majority may take to confirm.
                 tokio::time::sleep(10 * STALE_PAUSE).await;
             }
-            let view = self.ring.ring_view();
-            let mut here: Vec<_> = LiveGeneration::all_of(&view.state.map).filter(is_needed).collect();
+            let ring = self.ring.ring_view();
+            let mut here: Vec<_> = LiveGeneration::all_of(&ring.state.map).filter(is_needed).collect();
             let round = match &mut scans {
-                Some(scans) if self.is_scaled_out(&view) => scans.next_round(&view, &mut here),
+                Some(scans) if self.peers.is_some() => scans.next_round(&ring, pinning, &mut here),
                 _ => None,
             };
             let scanning = async {
                 match scans.as_mut().zip(round.as_ref()) {
-                    Some((scans, round)) => scans.run(&view, round).await,
+                    Some((scans, round)) => scans.run(&ring, pinning, round).await,
                     None => Ok(true),
                 }
             };
-            let reading = self.read_tails(tenant, consistency, &here, round.as_ref().map(|_| &*view));
+            let reading = self.read_tails(tenant, consistency, &here, round.as_ref().map(|_| &*ring));
             match futures::future::try_join(scanning, reading).await? {
                 (true, Ok(mut snapshot)) => {
-                    if let Some(view) = stale_view {
-                        snapshot.view = Arc::clone(view.state.catalog.view());
+                    if let Some(catalog) = stale_catalog {
+                        snapshot.view = catalog;
                     }
                     let scans = scans.filter(|_| round.is_some());
                     let (results, pins) = scans.map(LiveScans::into_results).unwrap_or_default();
                     snapshot.scanned = Arc::new(ScannedTails::new(results, &context.budget)?);
                     snapshot.missing.splice(..0, unconfirmed);
                     let leaders = pinning.map(|_| PinnedLeaders {
-                        view: Arc::clone(&view),
+                        ring: Arc::clone(&ring),
                         pins,
                         hiding: hiding.clone(),
                     });
@@ -163,19 +156,19 @@ impl Reader {
         Err(failure.unwrap_or_else(keep_moving))
     }
 
-    /// The catalog of `view`, or else the newest one, with the tails of `generations`. The inner error asks for a retry.
+    /// The catalog of `ring`, or else the newest one, with the tails of `generations`. The inner error asks for a retry.
     async fn read_tails(
         &self,
         tenant: &TenantId,
         consistency: Consistency,
         generations: &[LiveGeneration],
-        view: Option<&RingView>,
+        ring: Option<&RingView>,
     ) -> Result<Result<Snapshot, ApiError>, ApiError> {
         let readable = self.tails.readable(generations, consistency).await;
-        let snapshot = match view {
+        let snapshot = match ring {
             // The spans of a generation that was retired meanwhile are only in a newer catalog.
             Some(_) if readable.has_retired => return Ok(Err(keep_moving())),
-            Some(view) => Snapshot::at(Arc::clone(view.state.catalog.view()), &readable.shards, tenant),
+            Some(ring) => Snapshot::at(catalog_of(ring), &readable.shards, tenant),
             // On a standalone node the shards are never behind the catalog, so it is enough to wait for the catalog.
             None if self.tails.is_standalone() => Ok(Snapshot::take(&*self.ring, &readable.shards, tenant)
                 .await
@@ -203,6 +196,10 @@ pub(super) fn needed_by(plan: Option<&RemotePlan>, tenant: &TenantId) -> impl Fn
         let contains = |hash: &u64| generation.range.contains(*hash);
         hashes.as_ref().is_none_or(|hashes| hashes.iter().any(contains))
     }
+}
+
+fn catalog_of(ring: &RingView) -> Arc<catalog::CatalogView> {
+    Arc::clone(ring.state.catalog.view())
 }
 
 fn keep_moving() -> ApiError {

@@ -14,14 +14,14 @@ use query::field::PRECEDENCE;
 use query::reason::Reason;
 use query::source::TimeRange;
 use query::tags::{TagFilter, TagNames, TagValues};
+use search::context::QueryContext;
 use search::executor::ProgressObserver;
-use search::fair_scheduler::FairScheduler;
 use search::remote_plan::{RemotePlan, TagLookup};
-use search::scan::{ScanObserver, Scanned};
+use search::scan::Scanned;
 
 use super::reader::Reader;
-use backend::api_error::{ApiError, Kind};
-use backend::progress::{OnProgress, Progress};
+use backend::api_error::ApiError;
+use backend::progress::OnProgress;
 use backend::querier::{ScanStats, TagsAnswer, TagsQuery, ValuesAnswer, ValuesQuery};
 
 impl Reader {
@@ -36,32 +36,22 @@ impl Reader {
         let (context, _cancel) = self.context(&query.tenants, query.view.clone(), query.limits);
         let lookup = TagLookup::new(window, query.filter.as_ref(), query.names_max);
         let plan = RemotePlan::TagNames(lookup, scopes.clone());
-        let names = Arc::new(Mutex::new(TagNames::new(query.names_max)));
-        let observer = on_progress.map(|preview| {
-            let (names, scopes) = (Arc::clone(&names), scopes.clone());
-            let to_answer = move |Scanned { parts, stats, .. }: Scanned<TagNames>| {
-                let mut names = names.lock();
-                parts.into_iter().for_each(|part| names.merge(part));
-                names_answer(&names, &scopes, stats)
-            };
-            Arc::new(Watcher { preview, to_answer }) as ScanObserver<_>
+        let shown = scopes.clone();
+        let tags = Arc::new(Collected {
+            sum: Mutex::new(TagNames::new(query.names_max)),
+            merge: |names, parts| parts.into_iter().for_each(|part| names.merge(part)),
+            answer: Box::new(move |names, stats| names_answer(names, &shown, stats)),
+            preview: on_progress,
         });
         let mut stats = ScanStats::default();
         for tenant in query.tenants.iter() {
             let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &context).await?;
-            let scan = search::tags::names(&snapshot, window, &wanted, &scopes, &context, Option::clone(&observer));
-            let scanned = with_timeout(scan, query.time_max, &context.budget).await?;
-            stats.add(scanned.stats);
-            stats
-                .missing
-                .extend(truncation_reason(scanned.cut.as_ref(), query.time_max));
-            let mut names = names.lock();
-            scanned.parts.into_iter().for_each(|part| names.merge(part));
-            if scanned.cut.is_some() {
+            let scan = search::tags::names(&snapshot, window, &wanted, &scopes, &context, Some(tags.clone()));
+            if !tags.add(scan, query.time_max, tenant, &context, &mut stats).await? {
                 break;
             }
         }
-        Ok(names_answer(&names.lock(), &scopes, stats))
+        Ok((tags.answer)(&mut tags.sum.lock(), stats))
     }
 
     pub(crate) async fn read_values(
@@ -74,62 +64,26 @@ impl Reader {
         let (context, _cancel) = self.context(&query.tenants, query.view.clone(), query.limits);
         let lookup = TagLookup::new(window, query.filter.as_ref(), query.values_max);
         let plan = RemotePlan::TagValues(lookup, query.field.clone());
-        let values = Arc::new(Mutex::new(TagValues::new(query.values_max)));
-        let bytes_max = query.bytes_max;
-        let observer = on_progress.map(|preview| {
-            let values = Arc::clone(&values);
-            let to_answer = move |Scanned { parts, stats, .. }: Scanned<TagValues>| {
-                let mut values = values.lock();
+        let tags = Arc::new(Collected {
+            sum: Mutex::new(TagValues::new(query.values_max)),
+            merge: |values, parts| {
                 parts.into_iter().for_each(|part| values.merge(part));
                 // `is_cut` sorts the values: once here, instead of in each copy.
                 values.is_cut();
-                values_answer(values.clone(), bytes_max, stats)
-            };
-            Arc::new(Watcher { preview, to_answer }) as ScanObserver<_>
+            },
+            answer: Box::new(move |values, stats| values_answer(values, query.bytes_max, stats)),
+            preview: on_progress,
         });
         let mut stats = ScanStats::default();
         for tenant in query.tenants.iter() {
             let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &context).await?;
-            let scan = search::tags::values(
-                &snapshot,
-                window,
-                &wanted,
-                &query.field,
-                &context,
-                Option::clone(&observer),
-            );
-            let scanned = with_timeout(scan, query.time_max, &context.budget).await?;
-            stats.add(scanned.stats);
-            stats
-                .missing
-                .extend(truncation_reason(scanned.cut.as_ref(), query.time_max));
-            merge_values(&context.scheduler, tenant, &values, scanned.parts).await?;
-            if scanned.cut.is_some() {
+            let scan = search::tags::values(&snapshot, window, &wanted, &query.field, &context, Some(tags.clone()));
+            if !tags.add(scan, query.time_max, tenant, &context, &mut stats).await? {
                 break;
             }
         }
-        let values = std::mem::take(&mut *values.lock());
-        Ok(values_answer(values, bytes_max, stats))
+        Ok((tags.answer)(&mut tags.sum.lock(), stats))
     }
-}
-
-/// Merges the parts while holding a CPU slot: sorting a high-cardinality tag takes milliseconds.
-async fn merge_values(
-    scheduler: &Arc<FairScheduler>,
-    tenant: &TenantId,
-    values: &Arc<Mutex<TagValues>>,
-    parts: Vec<TagValues>,
-) -> Result<(), ApiError> {
-    let (slot, values) = (scheduler.of(tenant), Arc::clone(values));
-    let sorting = scheduler.spawn(move || {
-        slot.take();
-        let mut values = values.lock();
-        parts.into_iter().for_each(|part| values.merge(part));
-        values.is_cut();
-    });
-    sorting
-        .await
-        .map_err(|_| ApiError::new(Kind::Internal, "the task that sorts tag values failed"))
 }
 
 /// Waits for a scan. On timeout the scan ends at its threads' next budget check, with partial results.
@@ -164,9 +118,9 @@ fn names_answer(names: &TagNames, scopes: &[Scope], stats: ScanStats) -> TagsAns
     }
 }
 
-fn values_answer(mut values: TagValues, bytes_max: usize, stats: ScanStats) -> ValuesAnswer {
+fn values_answer(values: &mut TagValues, bytes_max: usize, stats: ScanStats) -> ValuesAnswer {
     let is_cut = values.is_cut();
-    let mut values = values.into_list();
+    let mut values = values.clone().into_list();
     ValuesAnswer {
         is_cut: values.cut_to(bytes_max) || is_cut,
         values,
@@ -174,23 +128,50 @@ fn values_answer(mut values: TagValues, bytes_max: usize, stats: ScanStats) -> V
     }
 }
 
-/// Publishes the results so far as a preview.
-struct Watcher<A, F> {
-    preview: Arc<Progress<A>>,
-    to_answer: F,
+type ToAnswer<T, A> = Box<dyn Fn(&mut T, ScanStats) -> A + Send + Sync>;
+
+/// The names or values of one lookup, from which its previews and its answer are made.
+struct Collected<T, A> {
+    sum: Mutex<T>,
+    merge: fn(&mut T, Vec<T>),
+    answer: ToAnswer<T, A>,
+    preview: OnProgress<A>,
 }
 
-impl<T, A, F> ProgressObserver<Scanned<T>> for Watcher<A, F>
-where
-    A: Send,
-    F: Fn(Scanned<T>) -> A + Send + Sync,
-{
+impl<T: Send + 'static, A: Send + 'static> Collected<T, A> {
+    /// Adds one tenant's scan, and returns whether the lookup goes on.
+    async fn add(
+        self: &Arc<Self>,
+        scan: impl Future<Output = search::Result<Scanned<T>>>,
+        time_max: Duration,
+        tenant: &TenantId,
+        context: &QueryContext,
+        stats: &mut ScanStats,
+    ) -> Result<bool, ApiError> {
+        let (scanned, this) = (with_timeout(scan, time_max, &context.budget).await?, Arc::clone(self));
+        stats.add(scanned.stats);
+        stats.missing.extend(truncation_reason(scanned.cut.as_ref(), time_max));
+        // Sorting a high-cardinality tag takes milliseconds.
+        let merging = context.compute(tenant, move |_| {
+            (this.merge)(&mut this.sum.lock(), scanned.parts);
+            Ok(())
+        });
+        merging.await?;
+        Ok(scanned.cut.is_none())
+    }
+}
+
+impl<T: Send + 'static, A: Send + 'static> ProgressObserver<Scanned<T>> for Collected<T, A> {
     fn wants_progress(&self) -> bool {
-        self.preview.is_wanted()
+        self.preview.as_ref().is_some_and(|preview| preview.is_wanted())
     }
 
     fn show(&self, so_far: Scanned<T>) {
-        self.preview.show((self.to_answer)(so_far));
+        if let Some(preview) = &self.preview {
+            let mut sum = self.sum.lock();
+            (self.merge)(&mut sum, so_far.parts);
+            preview.show((self.answer)(&mut sum, so_far.stats));
+        }
     }
 }
 

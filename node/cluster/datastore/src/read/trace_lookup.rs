@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use model::{NodeId, TenantId};
-use query::budget::Limits;
+use model::TenantId;
+use query::budget::{Limits, Reservation};
 use query::source::TimeRange;
 use search::remote_plan::RemotePlan;
-use search::trace::whole_trace_with_leaders;
+use search::trace::whole_trace;
 
 use super::reader::Reader;
 use super::trace_assembly;
@@ -82,7 +82,7 @@ impl Reader {
             let leader = record.map(|record| (record.key(), self.router.target(record, tries)));
             let forwarded = match leader.filter(|(_, target)| *target != self.ring.node()) {
                 Some((key, target)) => tokio::select! {
-                    answer = self.forward(peers, target, &query) => answer,
+                    answer = peers.ask(target, FindTrace { query: query.clone() }, REQUEST_TIMEOUT) => answer.ok(),
                     // Stop waiting for a hanging node once another one leads.
                     _ = self.tails.shards.other_leader(key, target) => continue,
                 },
@@ -101,11 +101,6 @@ impl Reader {
         self.find_trace_locally(query).await
     }
 
-    async fn forward(&self, peers: &PeerTransport, node: NodeId, query: &TraceQuery) -> Option<TraceAnswer> {
-        let query = query.clone();
-        peers.ask(node, FindTrace { query }, REQUEST_TIMEOUT).await.ok()
-    }
-
     /// Looks the trace up in the blocks and in the live spans that this node reads, for a client or for another node.
     pub(crate) fn find_trace_locally(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>> {
         Box::pin(self.read_trace(query))
@@ -122,10 +117,11 @@ impl Reader {
         // The view is applied to the whole trace, which decides whether its foreign spans are shown.
         let (context, _cancel) = self.context(&query.tenants, None, limits);
         let budget = context.budget.clone();
-        let mut held = 0;
+        let held = Reservation::new(&budget);
         let sources = search::trace::TraceSources {
             blocks: query.sources != TraceSources::Recent,
             recent: query.sources != TraceSources::Blocks,
+            leaders: true,
             window: query.window.unwrap_or(TimeRange::ALWAYS),
         };
         let (mut found, mut otlp_bytes_max) = (Vec::new(), query.bytes_max);
@@ -133,7 +129,7 @@ impl Reader {
             let plan = RemotePlan::Spans(query.trace_id, query.bytes_max);
             let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &context).await?;
             let (blocks, bytes_max) = (&self.blocks, query.bytes_max);
-            let whole = whole_trace_with_leaders(&snapshot, blocks, query.trace_id, sources, bytes_max).await;
+            let whole = whole_trace(&snapshot, blocks, query.trace_id, sources, bytes_max).await;
             otlp_bytes_max = otlp_bytes_max.max(whole.otlp_bytes_max(bytes_max));
             answer.stats.note_unavailable(whole.missing);
             answer.stats.add(ScanStats {
@@ -141,9 +137,7 @@ impl Reader {
                 reads: whole.reads,
                 ..ScanStats::default()
             });
-            let bytes = whole.spans.heap_bytes();
-            budget.hold(bytes)?;
-            held += bytes;
+            held.grow(whole.spans.heap_bytes())?;
             let spans = match query.view.clone() {
                 Some(view) => {
                     self.assemble(move || Ok(search::viewed_trace::apply(&view, &whole.spans)?))
@@ -163,7 +157,7 @@ impl Reader {
         answer.is_cut |= assembled.truncated;
         answer.is_picked = is_picked;
         answer.trace = assembled.bytes.into();
-        budget.release(held);
+        drop(held);
         budget.hold(RESPONSE_SIZE_FACTOR * answer.trace.len().saturating_sub(message_bytes))?;
         if answer.trace.len() as u64 > query.bytes_max {
             let trace = answer.trace.clone();

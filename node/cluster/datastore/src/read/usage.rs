@@ -142,10 +142,6 @@ impl Usage {
         let Some(peers) = self.peers.as_ref().filter(|_| !others.is_empty()) else {
             return (sums, None);
         };
-        if !self.ring.is_scaled_out() {
-            let reason = "received spans are those of one node until the upgrade is finalized";
-            return (sums, Some(reason.to_owned()));
-        }
         let tenants = tenants.to_vec();
         let responses = peers.ask_all(&others, GetReceived { tenants }, PEER_TIMEOUT).await;
         let silent = others.len() - responses.len();

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{CONFIRM_TIMEOUT, LiveTails, LogBound};
+use super::{CONFIRM_TIMEOUT, LiveGeneration, LiveTails, LogBound};
 
 /// Long enough for an election, which begins after three seconds without a leader.
 pub(super) const QUORUM_WAIT: Duration = Duration::from_secs(4);
@@ -89,7 +89,8 @@ impl LiveTails {
 
     /// Whether any member is confirmed as the leader; also true for a retired generation.
     pub(crate) async fn has_leader(&self, key: GroupKey) -> bool {
-        let members = self.generations(None).into_iter().find(|(known, _)| *known == key);
+        let ring = self.ring.ring_view();
+        let members = ring.state.map.live_generations().find(|(known, _)| *known == key);
         let Some((_, members)) = members.filter(|(_, members)| !members.is_empty()) else {
             return true;
         };
@@ -100,16 +101,23 @@ impl LiveTails {
         futures::future::select_ok(request).await.is_ok()
     }
 
+    /// The live generations of the newest map whose range contains `hash`.
+    fn groups_of(&self, hash: u64) -> Vec<QuorumOf> {
+        let ring = self.ring.ring_view();
+        let generations = LiveGeneration::all_of(&ring.state.map).filter(|one| one.range.contains(hash));
+        generations.map(|one| QuorumOf::Shard(one.key)).collect()
+    }
+
     /// Whether a generation whose range contains `hash` is known to have no leader.
     pub(crate) fn is_leaderless(&self, hash: u64) -> bool {
-        let mut generations = self.generations(Some(hash)).into_iter();
-        generations.any(|(key, _)| self.losses.is_prolonged(QuorumOf::Shard(key)))
+        self.groups_of(hash)
+            .iter()
+            .any(|group| self.losses.is_prolonged(*group))
     }
 
     /// Whether the ring or a generation for `hash` has lost its quorum, so that a retry cannot complete the answer.
     pub(crate) async fn has_lost_quorum(&self, hash: u64) -> bool {
-        let generations = self.generations(Some(hash)).into_iter();
-        let group = generations.map(|(key, _)| QuorumOf::Shard(key)).chain([QuorumOf::Ring]);
+        let group = self.groups_of(hash).into_iter().chain([QuorumOf::Ring]);
         let probes =
             group.map(|group| async move { !self.is_confirmed(group).await && self.losses.is_prolonged(group) });
         let found = futures::future::join_all(probes).await;
