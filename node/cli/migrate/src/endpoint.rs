@@ -18,7 +18,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_
 const RESPONSE_BYTES_MAX: usize = 1 << 30;
 const DOWNLOAD_TIME_MAX: Duration = Duration::from_secs(6 * 3_600);
 const MESSAGE_CHARS_MAX: usize = 2_000;
-/// Part of a node's warning about a trace that it returns with every stored span. No retry ends that warning.
+/// Version 0.2 sends no codes: a part of its sentence for the code `refused`.
 const AT_SIZE_LIMIT: &str = "has reached the size limit of a live trace";
 
 #[derive(Debug, Clone)]
@@ -201,9 +201,7 @@ impl Endpoint {
 
     async fn finish(mut response: Response) -> Attempt<(HeaderMap, Bytes)> {
         let headers = std::mem::take(response.headers_mut());
-        if let Some(missing) = headers.get("x-vivace-partial").map(|value| message(value.as_bytes()))
-            && missing.split("; ").any(|reason| !reason.contains(AT_SIZE_LIMIT))
-        {
+        if let Some(missing) = missing_data(&headers) {
             return Err((Failure::Transient, anyhow!("incomplete response: {missing}")));
         }
         let mut body = Vec::new();
@@ -233,4 +231,37 @@ fn message(body: &[u8]) -> String {
         .filter(|c| !c.is_control())
         .take(MESSAGE_CHARS_MAX)
         .collect()
+}
+
+/// The reasons why a node's answer lacks stored spans. Spans that it has refused are not missing, and no retry brings them.
+fn missing_data(headers: &HeaderMap) -> Option<String> {
+    let reasons = message(headers.get("x-vivace-partial")?.as_bytes());
+    let has_all = match headers.get("x-vivace-partial-code") {
+        Some(codes) => codes == "refused",
+        None => reasons.split("; ").all(|reason| reason.contains(AT_SIZE_LIMIT)),
+    };
+    (!has_all).then_some(reasons)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_code_of_a_partial_answer_decides_where_there_is_one() {
+        for (text, codes, is_missing) in [
+            ("any words", Some("refused"), false),
+            (AT_SIZE_LIMIT, Some("refused, unavailable"), true),
+            (AT_SIZE_LIMIT, Some("limit"), true),
+            (AT_SIZE_LIMIT, None, false),
+            ("block 1: away", None, true),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.insert("x-vivace-partial", text.parse().unwrap());
+            if let Some(codes) = codes {
+                headers.insert("x-vivace-partial-code", codes.parse().unwrap());
+            }
+            assert_eq!(missing_data(&headers).is_some(), is_missing, "{text} {codes:?}");
+        }
+    }
 }

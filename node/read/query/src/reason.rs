@@ -19,6 +19,8 @@ pub enum Code {
     Thinned,
     /// A cost lacks the models without a price.
     Unpriced,
+    /// The answer has all stored spans of a trace, but a limit may have refused later ones.
+    Refused,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,7 +34,7 @@ crate::impl_codec! {
 }
 
 crate::impl_enum_codec! {
-    Code { 0: Unavailable, 1: Limit, 2: Series, 3: Estimated, 4: Summarised, 5: Thinned, 6: Unpriced }
+    Code { 0: Unavailable, 1: Limit, 2: Series, 3: Estimated, 4: Summarised, 5: Thinned, 6: Unpriced, 7: Refused }
 }
 
 impl Code {
@@ -46,6 +48,7 @@ impl Code {
             Self::Summarised => "summarised",
             Self::Thinned => "thinned",
             Self::Unpriced => "unpriced",
+            Self::Refused => "refused",
         }
     }
 

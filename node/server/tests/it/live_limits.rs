@@ -76,6 +76,7 @@ async fn live_spans_per_trace_are_limited() {
     let opened = strict::get(format!("http://{}{}", node.http, path("/api", "01")))
         .await
         .unwrap();
+    assert_eq!(opened.headers()["x-vivace-partial-code"], "refused");
     let partial = opened.headers()["x-vivace-partial"].to_str().unwrap();
     assert!(partial.contains("limit trace_spans_max 5"), "{partial}");
     assert_eq!(node.send(&ids(4, 1..5)).await.1, 0);
