@@ -20,7 +20,7 @@ use crate::series::{Labels, Series, Value};
 const OVERFLOW: &str = "metric_overflow";
 /// Maximum number of services with an overflow set of their own. Further services share one set without a service
 /// label.
-const OVERFLOW_SERVICES_MAX: usize = 1000;
+const OVERFLOW_SERVICES_MAX: usize = 5000;
 /// The maximum number of distinct overflowed label sets that are tracked, to report their count.
 const OVERFLOWED_MAX: usize = 100_000;
 /// A set's overhead besides its labels and values: map entries and allocations.

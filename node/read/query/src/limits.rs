@@ -30,8 +30,8 @@ pub const COMPARE_TOP_MAX: u32 = 1000;
 pub const COMPARE_TOP_DEFAULT: u32 = 10;
 /// Maximum number of quantiles in one `quantile_over_time`.
 pub const QUANTILES_MAX: usize = 32;
-/// Maximum number of attribute names collected per scope.
-pub const TAG_NAMES_MAX: usize = 10_000;
+/// Maximum number of attribute names collected per scope, whatever a request or a setting allows.
+pub const TAG_NAMES_MAX: usize = 50_000;
 /// Maximum bytes of values collected for one field; Tempo's default for `max_bytes_per_tag_values_query`.
 pub const TAG_VALUES_BYTES_MAX: usize = 1_000_000;
 /// Maximum number of samples per series of a metrics query, as in Tempo.

@@ -246,7 +246,7 @@ async fn a_too_expensive_trace_is_reported_and_the_others_are_returned() {
 }
 
 /// Returns (span attribute names, event attribute names, whether the lists are truncated), and the number of reads.
-async fn tag_names(fixture: &Fixture) -> ((Vec<String>, Vec<String>, bool), u64) {
+async fn tag_names(fixture: &Fixture, names_max: usize) -> ((Vec<String>, Vec<String>, bool), u64) {
     let wanted = TagFilter::new(TimeRange::ALWAYS, None).unwrap();
     let work = move |chunk: &dyn Chunk, names: &mut TagNames, budget: &Budget| {
         collect_tag_names(&wanted, &[Scope::Span, Scope::Event], chunk, names, budget)
@@ -257,7 +257,7 @@ async fn tag_names(fixture: &Fixture) -> ((Vec<String>, Vec<String>, bool), u64)
         .await
         .unwrap();
     assert_eq!(scanned.stats.missing, Vec::<String>::new());
-    let mut names = TagNames::default();
+    let mut names = TagNames::new(names_max);
     scanned.parts.into_iter().for_each(|part| names.merge(part));
     let of = |scope| names.names(scope).map(str::to_owned).collect();
     ((of(Scope::Span), of(Scope::Event), names.is_cut()), scanned.stats.reads)
@@ -267,7 +267,7 @@ async fn tag_names(fixture: &Fixture) -> ((Vec<String>, Vec<String>, bool), u64)
 #[tokio::test(flavor = "multi_thread")]
 async fn tag_names_are_complete_or_marked_truncated_before_and_after_a_flush() {
     const PER_SPAN: usize = 100;
-    let most = query::limits::TAG_NAMES_MAX;
+    let most = 12_000;
     for count in [4_095, 4_096, 4_097, 8_193, most, most + 1] {
         let mut fixture = Fixture::new();
         let names: Vec<String> = (0..count).map(|n| format!("key-{n:05}")).collect();
@@ -288,9 +288,9 @@ async fn tag_names_are_complete_or_marked_truncated_before_and_after_a_flush() {
         fixture.send(&spans);
         let kept = names[..count.min(most)].to_vec();
         let expected = (kept.clone(), kept, count > most);
-        assert!(tag_names(&fixture).await.0 == expected, "{count} live");
+        assert!(tag_names(&fixture, most).await.0 == expected, "{count} live");
         fixture.flush().await;
-        let (found, reads) = tag_names(&fixture).await;
+        let (found, reads) = tag_names(&fixture, most).await;
         assert!(found == expected, "{count} flushed");
         assert_eq!(reads, 0, "{count}: the index has them");
     }
@@ -312,9 +312,9 @@ async fn tag_names_read_from_spans_are_cached() {
         fixture.send(&spans.collect::<Vec<_>>());
     }
     fixture.flush().await;
-    let (found, reads) = tag_names(&fixture).await;
+    let (found, reads) = tag_names(&fixture, 0).await;
     assert!(found.0.len() == query::limits::TAG_NAMES_MAX && found.2 && reads > 0);
-    let again = tag_names(&fixture).await;
+    let again = tag_names(&fixture, 0).await;
     assert!(again.0 == found && again.1 == 0, "{} reads", again.1);
 }
 

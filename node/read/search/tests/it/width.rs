@@ -1,10 +1,12 @@
-//! Tests of metrics queries with many series.
+//! Tests of metrics queries with many series, services, pods and keys.
 
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::trace::v1::Span;
+use prost::Message as _;
 use query::budget::Budget;
 use query::metrics::Intervals;
 
-use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, span, text};
+use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, request, span, text};
 
 /// The last label of each series that a limit leaves.
 async fn largest(spans: &[Span], query: &str, series_max: usize) -> Vec<String> {
@@ -89,4 +91,50 @@ async fn percentiles_of_5000_routes_in_120_steps_fit_the_default_memory() {
         bytes < settings::Limits::default().query_memory_max.bytes() / 4 * 3,
         "{bytes}"
     );
+}
+
+/// One span from each of 20,000 pods of 2,000 services, with one of 10,000 keys. The pods of the last zone fail.
+fn company() -> Vec<u8> {
+    let of_pod = |pod: u32| {
+        let mut one = span(0, 0, 0, 1, u8::from(pod < 19_900));
+        one.trace_id = u128::from(pod + 1).to_be_bytes().to_vec();
+        one.attributes = vec![text(&format!("key{}", pod % 10_000), "x".to_owned())];
+        let mut sent = ExportTraceServiceRequest::decode(&*request(&[one])).unwrap();
+        let keys = [("service.name", 10), ("pod", 1), ("host", 40), ("zone", 100)];
+        let attributes = keys.map(|(key, pods)| text(key, format!("n{}", pod / pods)));
+        sent.resource_spans[0].resource.as_mut().unwrap().attributes = attributes.into();
+        sent.encode_to_vec()
+    };
+    (0..20_000).flat_map(of_pod).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_thousand_services_with_their_pods_and_keys_are_counted_and_compared() {
+    let mut fixture = Fixture::new();
+    let minute = Intervals::instant(NOW - SECOND, NOW + 60 * SECOND).unwrap();
+    fixture.send_body(&company());
+    for is_flushed in [false, true] {
+        if is_flushed {
+            fixture.flush().await;
+        }
+        for (key, count) in [("service.name", 2_000), ("pod", 20_000)] {
+            let (found, _) = fixture
+                .measure(&format!("{{ }} | rate() by (resource.{key})"), minute)
+                .await;
+            assert_eq!((found.series.len(), found.is_cut), (count, false));
+        }
+        let query = "{ } | compare({ status = error })";
+        let (plan, mut partial) = (
+            metrics_plan(query, minute),
+            fixture.measure(query, minute).await.1.partial,
+        );
+        assert!(partial.legs[0].comparison.attributes.len() > 10_000);
+        assert!(partial.keep_largest(&plan, 100));
+        let series = partial.finish(&plan, &Budget::default()).unwrap().series;
+        let mut zones = series.iter().filter(|series| series.labels[1].0 == "resource.zone");
+        let failing = zones
+            .find(|series| series.labels[0].1.display() == "selection")
+            .unwrap();
+        assert_eq!((&*failing.labels[1].1.display(), failing.samples[0].1), ("n199", 100.0));
+    }
 }

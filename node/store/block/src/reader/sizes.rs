@@ -24,8 +24,9 @@ use crate::section::service_name;
 const NAMES_MAX: usize = 500;
 /// The name that stands for all further services, and for hidden traces. Their attributes are not named.
 const OTHER_SERVICES: &[u8] = b"(others)";
-/// Attribute keys of one column of raw fields that are told apart.
-const KEYS_MAX: usize = 500;
+/// Attribute keys of one column of raw fields that are measured, and the largest of them that are named.
+const KEYS_MAX: usize = 20_000;
+const NAMED_KEYS_MAX: usize = 500;
 /// The bytes of an operation's strings that are compressed; the rest is extrapolated from their second half.
 const PROBE_BYTES: usize = 32 << 10;
 /// Fewer bytes do not compress.
@@ -230,7 +231,9 @@ impl Ledger {
         weights.sort_unstable_by_key(|(key, _)| *key);
         let total: f64 = weights.iter().map(|(_, weight)| weight).sum();
         if total > 0.0 {
+            let is_named = largest_parts(&weights, probes.parts.len());
             for ((operation, part), weight) in weights {
+                let part = if is_named[part] { part } else { 0 };
                 self.charge(operation, &probes.parts[part], text_bytes * weight / total);
             }
         } else {
@@ -238,6 +241,19 @@ impl Ledger {
         }
         self.charge_evenly(&probes.parts[0], rows, bytes - text_bytes);
     }
+}
+
+/// For each of `count` parts: whether it is among the [`NAMED_KEYS_MAX`] with the most weight over all operations.
+fn largest_parts(weights: &[((u32, usize), f64)], count: usize) -> Vec<bool> {
+    let mut ranked = Vec::from_iter((0..count).map(|part| (0.0_f64, part)));
+    weights.iter().for_each(|((_, part), weight)| ranked[*part].0 += weight);
+    ranked.sort_by(|one, other| other.0.total_cmp(&one.0));
+    let mut is_named = vec![false; count];
+    ranked
+        .iter()
+        .take(NAMED_KEYS_MAX)
+        .for_each(|(_, part)| is_named[*part] = true);
+    is_named
 }
 
 /// Whether a fixed column's values differ in size or occur in few spans, so that it must be read to be divided.
@@ -361,5 +377,25 @@ impl RowGroup {
             parts: HashMap::new(),
             compressor: zstd::bulk::Compressor::new(ZSTD_LEVEL).map_err(Error::from)?,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_key_is_named_behind_ten_thousand_small_ones() {
+        let mut probes = Probes::new(SpanPart::Field(Field::Tail));
+        for n in 0..=10_000 {
+            let (mut pair, mut field) = (Vec::new(), Vec::new());
+            model::proto::write_bytes(&mut pair, 1, format!("key.{n:05}").as_bytes());
+            model::proto::write_bytes(&mut field, model::otlp::span_field::ATTRIBUTES, &pair);
+            (0..=n / 10_000).for_each(|operation| probes.push_value(operation, &field));
+        }
+        let weights = Vec::from_iter(probes.probes.iter().map(|(key, probe)| (*key, probe.length as f64)));
+        let is_named = largest_parts(&weights, probes.parts.len());
+        assert!(is_named[probes.numbers[&b"key.10000"[..]]]);
+        assert_eq!(is_named.iter().filter(|is_named| **is_named).count(), NAMED_KEYS_MAX);
     }
 }
