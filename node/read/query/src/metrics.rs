@@ -46,7 +46,7 @@ use crate::predicate::Predicate;
 use crate::source::{Chunk, ColumnRef, TimeRange};
 use crate::value::Static;
 
-pub use accumulator::Accumulator;
+pub use accumulator::{Accumulator, BlockHook, Target};
 pub use finish::{Series, SeriesExemplar, SeriesSet};
 pub use partial::MetricsPartial;
 use weight::Sampling;

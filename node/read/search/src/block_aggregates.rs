@@ -88,7 +88,7 @@ impl BlockAggregates {
                 plan.cache_key()?
             )
         );
-        // Recording is much slower than a scan, and a zoom changes the step and repeats nothing.
+        // Recording slows a scan down, and a zoom changes the step and repeats nothing.
         let step = (plan.intervals().count() > 1).then(|| plan.intervals().step_nanos());
         context.caches.is_repeated(&format!("{step:?} {query}")).then(|| {
             Arc::new(Self {
@@ -208,12 +208,10 @@ impl BlockAggregates {
             return;
         };
         let sum = &mut recording.entry.aggregates;
-        sum.partial.merge(partial, budget.limits().series_max);
+        let growth = sum.partial.merge_counting(partial, budget.limits().series_max);
         sum.joins.extend(joins);
-        budget.release(std::mem::replace(
-            &mut recording.held,
-            sum.partial.heap_bytes() + size_of_val(&*sum.joins),
-        ));
+        budget.release(recording.held);
+        recording.held = recording.held.saturating_add_signed(growth) + size_of_val(joins);
         let held = recording.held + recordings.values().map(|other| other.held).sum::<usize>();
         if held as u64 <= budget.limits().memory_max / MEMORY_SHARE && budget.hold(recording.held).is_ok() {
             recordings.insert(block, recording);
@@ -237,10 +235,11 @@ impl BlockAggregates {
         for mut recording in std::mem::take(&mut *self.recordings.lock()).into_values() {
             self.context.budget.release(recording.held);
             if stats.missing.is_empty() && recording.entry.cost.jobs_done == recording.jobs {
-                recording.entry.aggregates.partial.shift(recording.first_interval, 0);
+                let Aggregates { partial, joins } = &mut recording.entry.aggregates;
+                partial.shift(recording.first_interval, 0);
                 let note = Decoded::Note {
+                    bytes: size_of::<Entry>() + partial.heap_bytes() + size_of_val(&**joins),
                     note: Arc::new(recording.entry),
-                    bytes: size_of::<Entry>() + recording.held,
                 };
                 self.context.caches.decoded.keep(recording.key, note, Arc::default());
             }

@@ -11,6 +11,8 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use model::BlockId;
+
 use super::tally::Tally;
 use super::{MetricsPartial, MetricsPlan};
 use crate::budget::Budget;
@@ -27,12 +29,22 @@ struct Charged<T> {
     held: usize,
 }
 
-/// By pipeline.
-type Tallies = Vec<Charged<Option<Tally>>>;
+struct Tallies {
+    /// The block of their chunks, if it is kept apart.
+    block: Option<BlockId>,
+    by_pipeline: Vec<Charged<Option<Tally>>>,
+}
+
+/// Sees, and may change, the aggregates of a block that is kept apart. They pass in pieces, on their way to the sum.
+pub type BlockHook = Box<dyn Fn(BlockId, &mut MetricsPartial) + Send + Sync>;
+
+/// An accumulator, and a chunk's block if that is to be kept apart.
+pub type Target<'a> = (&'a Accumulator, Option<BlockId>);
 
 pub struct Accumulator {
     tallies: Vec<Mutex<Tallies>>,
     sum: Mutex<Charged<MetricsPartial>>,
+    hook: BlockHook,
     budget: Budget,
 }
 
@@ -48,20 +60,27 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Accumulator {
     /// For `threads` that compute at once.
-    pub fn new(plan: &MetricsPlan, threads: usize, budget: &Budget) -> Self {
-        let of_thread = |_| Mutex::new(plan.legs.iter().map(|_| Charged::default()).collect());
+    pub fn new(plan: &MetricsPlan, threads: usize, budget: &Budget, hook: BlockHook) -> Self {
+        let of_thread = |_| {
+            Mutex::new(Tallies {
+                block: None,
+                by_pipeline: plan.legs.iter().map(|_| Charged::default()).collect(),
+            })
+        };
         Self {
             tallies: (0..threads.max(1)).map(of_thread).collect(),
             sum: Mutex::new(Charged {
                 value: MetricsPartial::new(plan),
                 held: 0,
             }),
+            hook,
             budget: budget.without_pause(),
         }
     }
 
     /// Adds aggregates, and takes over the `held` bytes that are charged for them.
-    pub fn merge(&self, partial: MetricsPartial, held: usize) -> Result<()> {
+    pub fn merge(&self, block: Option<BlockId>, mut partial: MetricsPartial, held: usize) -> Result<()> {
+        block.inspect(|block| (self.hook)(*block, &mut partial));
         let mut sum = lock(&self.sum);
         let growth = sum.value.merge_counting(partial, self.budget.limits().series_max);
         let (before, now) = (sum.held + held, sum.held.saturating_add_signed(growth));
@@ -84,36 +103,51 @@ impl Accumulator {
     }
 
     /// Lets `add` count a chunk in a tally of the pipeline `leg`. If it has to begin a new tally, it returns the former one.
-    pub(super) fn tally(&self, leg: usize, add: impl FnOnce(&mut Option<Tally>) -> Option<Tally>) -> Result<()> {
-        let free = self.tallies.iter().find_map(|tallies| tallies.try_lock().ok());
-        let mut tallies = free.unwrap_or_else(|| lock(&self.tallies[0]));
-        let count = (self.tallies.len() * tallies.len()) as u64;
-        let Charged { value: tally, held } = &mut tallies[leg];
+    pub(super) fn tally(
+        &self,
+        block: Option<BlockId>,
+        leg: usize,
+        add: impl FnOnce(&mut Option<Tally>) -> Option<Tally>,
+    ) -> Result<()> {
+        let free = || self.tallies.iter().filter_map(|tallies| tallies.try_lock().ok());
+        let chosen = free().find(|tallies| tallies.block == block).or_else(|| free().next());
+        let mut tallies = chosen.unwrap_or_else(|| lock(&self.tallies[0]));
+        if tallies.block != block {
+            self.empty(&mut tallies)?;
+            tallies.block = block;
+        }
+        let count = (self.tallies.len() * tallies.by_pipeline.len()) as u64;
+        let Charged { value: tally, held } = &mut tallies.by_pipeline[leg];
         self.budget.release(std::mem::take(held));
-        self.flush(leg, add(tally))?;
+        self.flush(block, leg, add(tally))?;
         let bytes = tally.as_ref().map_or(0, Tally::held_bytes);
         let fits = bytes as u64 <= TALLY_BYTES_MAX.min(self.budget.memory_free() / MEMORY_SHARE / count);
         if fits && self.budget.hold(bytes).is_ok() {
             *held = bytes;
             return Ok(());
         }
-        self.flush(leg, tally.take())
+        self.flush(block, leg, tally.take())
     }
 
-    fn flush(&self, leg: usize, tally: Option<Tally>) -> Result<()> {
+    fn flush(&self, block: Option<BlockId>, leg: usize, tally: Option<Tally>) -> Result<()> {
         let Some(tally) = tally else { return Ok(()) };
         let mut legs = vec![Default::default(); leg];
         legs.push(tally.finish(&self.budget)?);
-        self.merge(MetricsPartial { legs }, 0)
+        self.merge(block, MetricsPartial { legs }, 0)
     }
 
-    fn flush_all(&self) -> Result<()> {
-        for tallies in &self.tallies {
-            for (leg, tally) in lock(tallies).iter_mut().enumerate() {
-                self.budget.release(std::mem::take(&mut tally.held));
-                self.flush(leg, tally.value.take())?;
-            }
+    fn empty(&self, tallies: &mut Tallies) -> Result<()> {
+        for (leg, tally) in tallies.by_pipeline.iter_mut().enumerate() {
+            self.budget.release(std::mem::take(&mut tally.held));
+            self.flush(tallies.block, leg, tally.value.take())?;
         }
         Ok(())
+    }
+
+    /// Moves all that has been added through the hook into the sum.
+    pub fn flush_all(&self) -> Result<()> {
+        self.tallies
+            .iter()
+            .try_for_each(|tallies| self.empty(&mut lock(tallies)))
     }
 }

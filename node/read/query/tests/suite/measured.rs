@@ -35,7 +35,7 @@ fn execute(query: &Query, request: MetricsRequest, chunks: &[Vec<Span>]) -> Seri
         .map(|(trace, _)| trace_id(*trace))
         .collect();
     let budget = Budget::default();
-    let sum = Accumulator::new(&plan, 1, &budget);
+    let sum = Accumulator::new(&plan, 1, &budget, Box::new(|_, _| ()));
     let mut joins = BTreeSet::new();
     let seen = RefCell::new(BTreeSet::new());
     let elsewhere = Elsewhere {
@@ -49,10 +49,10 @@ fn execute(query: &Query, request: MetricsRequest, chunks: &[Vec<Span>]) -> Seri
         if plan.may_match(&chunk, has_split) {
             let found = match has_split {
                 true => metrics_chunk(&plan, &chunk, Some(&elsewhere), &budget).unwrap(),
-                false => metrics_chunk_at(&plan, &chunk, None, None, Some(&sum), &budget).unwrap(),
+                false => metrics_chunk_at(&plan, &chunk, None, None, Some((&sum, None)), &budget).unwrap(),
             };
             assert!(plan.needs_whole_trace() || found.split.is_empty());
-            sum.merge(found.partial, found.held_bytes).unwrap();
+            sum.merge(None, found.partial, found.held_bytes).unwrap();
             joins.extend(found.split.iter().map(|candidate| candidate.trace_id));
         }
     }
@@ -64,8 +64,16 @@ fn execute(query: &Query, request: MetricsRequest, chunks: &[Vec<Span>]) -> Seri
             .filter(|span| trace_id(span.trace) == id && once.insert((span.trace, span.id, span.kind)))
             .cloned()
             .collect();
-        let found = metrics_chunk_at(&plan, &MemoryChunk::arrival(whole), None, None, Some(&sum), &budget).unwrap();
-        sum.merge(found.partial, found.held_bytes).unwrap();
+        let found = metrics_chunk_at(
+            &plan,
+            &MemoryChunk::arrival(whole),
+            None,
+            None,
+            Some((&sum, None)),
+            &budget,
+        )
+        .unwrap();
+        sum.merge(None, found.partial, found.held_bytes).unwrap();
     }
     let (partial, held) = sum.finish().unwrap();
     assert_eq!((partial.held_bytes(), budget.held()), (held, held as u64));
