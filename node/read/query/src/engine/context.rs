@@ -5,10 +5,10 @@
 
 use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
-use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use hashbrown::HashMap;
 use model::column::{Rows, Seconds, Values};
 use model::tree::{NONE, Node};
 use model::{Scope, SpanTimes, TraceId};
@@ -254,7 +254,10 @@ impl<'c> Context<'c> {
         let traces = self.traces()?;
         if traces.in_preorder {
             let start = traces.ordinals.partition_point(|o| *o < ordinal);
-            let end = start + traces.ordinals[start..].partition_point(|o| *o == ordinal);
+            // Most traces are short, and a search of all later rows would miss the processor's caches.
+            let later = &traces.ordinals[start..];
+            let near = later.get(..64).filter(|near| near.last() != Some(&ordinal));
+            let end = start + near.unwrap_or(later).partition_point(|o| *o == ordinal);
             return Ok(TraceRun::Range(start as u32, end as u32));
         }
         let groups = self.groups.get_or_init(|| group(traces.ordinals, traces.ids.len()));
@@ -398,8 +401,13 @@ impl<'c> Context<'c> {
     pub(crate) fn start_seconds(&self) -> Result<Option<Arc<Seconds>>> {
         let seconds = self.chunk.start_seconds()?;
         let is_valid = |seconds: &Seconds| {
-            let count = seconds.bounds.len() as u32;
-            seconds.rows.len() == self.rows && !seconds.rows.iter().fold(false, |bad, at| bad | (*at >= count))
+            // An index outside the bounds sets the sign bit. Unlike a comparison, this is vectorized.
+            let last = (seconds.bounds.len() as u32).wrapping_sub(1);
+            let signs = seconds
+                .rows
+                .iter()
+                .fold(0, |signs, at| signs | at | last.wrapping_sub(*at));
+            seconds.rows.len() == self.rows && signs >> 31 == 0
         };
         if seconds.as_deref().is_some_and(|seconds| !is_valid(seconds)) {
             return Err(Error::inconsistent("seconds differ in number from the rows"));
@@ -434,11 +442,12 @@ impl<'c> Context<'c> {
             return Ok(*known);
         }
         let (starts, durations, roots) = (self.starts()?, self.durations()?, self.roots()?);
+        let (starts, durations) = (starts.values(), durations.values());
         let mut summary = Summary::EMPTY;
         let mut root_start = u64::MAX;
         for row in self.run(ordinal)?.iter() {
-            let start = starts.get(row);
-            summary.add(start, durations.get(row));
+            let [start, duration] = [starts, durations].map(|values| values.get(row as usize).copied().unwrap_or(0));
+            summary.add(start, duration);
             let start = start.cast_unsigned();
             if roots.contains(row) && (summary.root.is_none() || start <= root_start) {
                 let tie = start == root_start && summary.root.is_some();

@@ -242,10 +242,20 @@ pub(super) fn choose_candidates(
 /// The hash and one counted row of each of the `most` stripes with the smallest hashes, ascending.
 fn best_rows(counted: &RowSet, traces: usize, origin: &Origin, most: usize) -> Vec<(u64, u32)> {
     let length = (counted.rows() / traces.max(1)).max(1) as u32;
-    let (mut stripes, mut next) = (Vec::new(), 0);
-    while let Some(row) = counted.first_from(next) {
-        stripes.push((mix(origin.seed ^ u64::from(row / length)), row));
-        next = (row / length + 1) * length;
+    let (mut stripes, mut stripe, mut worst) = (Vec::new(), 0, u64::MAX);
+    while let Some(row) = counted.first_from(stripe * length) {
+        if row - stripe * length >= length {
+            stripe = row / length;
+        }
+        let hash = mix(origin.seed ^ u64::from(stripe));
+        if hash <= worst {
+            stripes.push((hash, row));
+        }
+        if stripes.len() / 2 > most {
+            worst = stripes.select_nth_unstable(most).1.0;
+            stripes.truncate(most);
+        }
+        stripe += 1;
     }
     if most < stripes.len() {
         stripes.select_nth_unstable(most);

@@ -1,9 +1,10 @@
 //! Group by: assigns each row of a chunk to a series. Groups are numbers instead of labels: dictionary ids where the
 //! field has a dictionary.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hashbrown::HashMap;
 use model::Value;
 use model::column::{DictView, Rows, Values, slice_at};
 
@@ -144,7 +145,12 @@ pub(super) fn encode_field(ctx: &Context<'_>, choices: &Choices, field: &Field, 
         for group in groups {
             encode_group(ctx, group, &mut codes, &mut encoder)?;
         }
-        if *missing != Static::Nil {
+        let is_missing = match &few {
+            _ if *missing == Static::Nil => false,
+            Some(rows) => rows.iter().any(|row| codes[*row as usize] == NIL),
+            None => codes.contains(&NIL),
+        };
+        if is_missing {
             let code = encoder.code(missing.clone());
             codes.iter_mut().filter(|c| **c == NIL).for_each(|c| *c = code);
         }
@@ -195,14 +201,10 @@ impl Encoder {
         };
         match value {
             Static::Nil => NIL,
-            Static::Str(text) => match self.texts.get(&text) {
-                Some(code) => *code,
-                None => {
-                    let code = new(Static::Str(Arc::clone(&text)));
-                    self.texts.insert(text, code);
-                    code
-                }
-            },
+            Static::Str(text) => *self
+                .texts
+                .entry(text)
+                .or_insert_with_key(|text| new(Static::Str(Arc::clone(text)))),
             other => *self
                 .codes
                 .entry(GroupKey(vec![other.clone()]))
@@ -235,7 +237,10 @@ fn is_single_valued(rows: usize, group: &Group<'_>) -> bool {
         let single = match view.rows {
             Rows::All => !several,
             Rows::Sparse(at_rows) => {
-                let repeats = at_rows.windows(2).any(|pair| pair[0] == pair[1]);
+                let repeats = at_rows
+                    .iter()
+                    .zip(at_rows.iter().skip(1))
+                    .fold(false, |any, (row, next)| any | (row == next));
                 // A span may carry one key twice, with values of two types.
                 let shared = several && at_rows.iter().any(|row| taken.contains(*row));
                 at_rows.iter().filter(|_| several).for_each(|row| taken.insert(*row));
@@ -279,6 +284,7 @@ fn encode_group(ctx: &Context<'_>, group: &Group<'_>, codes: &mut [u32], encoder
         let view = column.view();
         if let Values::Dict { ids, dict } = view.values {
             ctx.budget.check()?;
+            encoder.texts.reserve(dict.len().min(ids.len()));
             let code_of = |id| encoder.code_of(&dict, id, group.logical_type);
             match view.rows {
                 Rows::All => encode_ids(0..codes.len(), ids, dict.len(), codes, code_of),

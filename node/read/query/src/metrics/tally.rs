@@ -7,9 +7,9 @@
 //! Out of scope: selecting rows and assigning their group and interval (`scan`, `groups`), and choosing exemplars
 //! (`exemplars`).
 
-use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasherDefault;
 
+use hashbrown::HashMap;
 use model::weight::ONE;
 
 use super::exemplars::{ExemplarCandidates, ExemplarTraces};
@@ -85,7 +85,7 @@ const LANES: usize = 4;
 
 pub(super) struct Tally {
     /// The number of each group.
-    groups: BTreeMap<GroupKey, u32>,
+    groups: HashMap<GroupKey, u32>,
     numbers: Numbers,
     rows: usize,
     /// By slot.
@@ -133,7 +133,7 @@ impl Tally {
         };
         let width = shape.dense_width();
         let mut tally = Tally {
-            groups: BTreeMap::new(),
+            groups: HashMap::new(),
             numbers: match width {
                 Some(width) => Numbers::Dense {
                     width: width as u32,
