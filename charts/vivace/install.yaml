@@ -5458,10 +5458,9 @@ spec:
                       depend on it. Default: true. Change: live.'
                     type: boolean
                   name:
-                    description: 'Its name in Grafana. Outside the cluster''s namespace,
-                      or with a slash, it follows the name of the cluster''s data
-                      source. Default: the cluster''s data source and the display
-                      name. Change: live.'
+                    description: 'Its name in Grafana. A name of the form namespace/cluster
+                      follows the name of the cluster''s data source. Default: the
+                      cluster''s data source and the display name. Change: live.'
                     maxLength: 190
                     minLength: 1
                     type: string

@@ -216,7 +216,7 @@ section! {
         /// Whether the data source of the whole tenant is created, if the cluster has one per tenant. Those of its views do not
         /// depend on it. Change: live.
         enabled: bool = true,
-        /// Its name in Grafana. Outside the cluster's namespace, or with a slash, it follows the name of the cluster's
+        /// Its name in Grafana. A name of the form namespace/cluster follows the name of the cluster's
         /// data source. Default: the cluster's data source and the display name. Change: live.
         #[schemars(length(min = 1, max = 190))]
         name: Option<String> = None,

@@ -278,7 +278,7 @@ spec:
                     description: "Whether the data source of the whole tenant is created, if the cluster has one per tenant. Those of its views do not depend on it. Default: true. Change: live."
                     type: boolean
                   name:
-                    description: "Its name in Grafana. Outside the cluster's namespace, or with a slash, it follows the name of the cluster's data source. Default: the cluster's data source and the display name. Change: live."
+                    description: "Its name in Grafana. A name of the form namespace/cluster follows the name of the cluster's data source. Default: the cluster's data source and the display name. Change: live."
                     maxLength: 190
                     minLength: 1
                     type: string

@@ -215,8 +215,7 @@ pub fn datasources(cluster: &Cluster, given: &ObjectInputs) -> Vec<Datasource> {
     }
     for verdict in cluster.tenants.active() {
         let shown = verdict.display_name.as_deref().unwrap_or(&verdict.tenant_id);
-        let is_local = verdict.namespace == cluster.namespace;
-        let name = naming::of_tenant(&name, verdict.grafana.name.as_deref(), shown, is_local);
+        let name = naming::of_tenant(&name, verdict.grafana.name.as_deref(), shown);
         let correlations = with_defaults_of(&verdict.grafana.correlations, correlations);
         let tenant = is_multitenant.then_some(verdict.tenant_id.as_str());
         let token = |grant| (verdict.namespace.as_str(), names::tenant_token(&verdict.name, grant));

@@ -3,8 +3,7 @@
 //! Grafana's provisioning and grafana-operator overwrite a data source that has the same name, and tenants choose theirs.
 //!
 //! **Always holds:** a cluster's names differ, also for a database that ignores case; no tenant changes the name of the cluster's own
-//! data source; the name of a tenant of another namespace begins with the cluster's, since the operator cannot know what else is in
-//! Grafana.
+//! data source, or takes a default name of another cluster. Not here: the other names in Grafana, which the operator does not know.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +12,24 @@ use super::Datasource;
 /// Longest name of a data source in Grafana.
 const NAME_MAX: usize = 190;
 
-/// `cluster` is the name of the cluster's data source. A tenant in the cluster's namespace `is_local`.
-pub(super) fn of_tenant(cluster: &str, chosen: Option<&str>, display_name: &str, is_local: bool) -> String {
+/// `cluster` is the name of the cluster's data source.
+pub(super) fn of_tenant(cluster: &str, chosen: Option<&str>, display_name: &str) -> String {
     let prefix = format!("{cluster}: ");
     match chosen {
-        // The default names of all clusters have a slash.
-        Some(name) if name.starts_with(&prefix) || (is_local && !name.contains('/')) => name.to_owned(),
+        Some(name) if name.starts_with(&prefix) || !has_default_form(name) => name.to_owned(),
         _ => prefix + chosen.unwrap_or(display_name),
     }
+}
+
+/// Whether the name is `namespace/cluster`, alone or before `: tenant` or ` (grant)`.
+fn has_default_form(name: &str) -> bool {
+    let name = cut(name, NAME_MAX);
+    let start = name.split([':', '(']).next().unwrap_or_default().trim();
+    let is_label =
+        |text: &str| !text.is_empty() && text.chars().all(|letter| letter.is_alphanumeric() || letter == '-');
+    start
+        .split_once('/')
+        .is_some_and(|(namespace, cluster)| is_label(namespace) && is_label(cluster))
 }
 
 /// Appends the tenant id to colliding names, and then the uid to those that still collide.
@@ -83,14 +92,16 @@ mod tests {
     }
 
     #[test]
-    fn a_tenant_cannot_take_a_name_outside_its_cluster() {
-        for (chosen, is_local, expected) in [
-            ("Prometheus", false, "ops/main: Prometheus"),
-            ("ops/other: Bank", true, "ops/main: ops/other: Bank"),
-            ("ops/main: Shop", false, "ops/main: Shop"),
-            ("Shop", true, "Shop"),
+    fn a_tenant_cannot_take_a_default_name_of_another_cluster() {
+        for (chosen, expected) in [
+            ("Ops/other ", "ops/main: Ops/other "),
+            ("ops/other: Bank", "ops/main: ops/other: Bank"),
+            ("ops/other (team)", "ops/main: ops/other (team)"),
+            ("ops/main: Shop", "ops/main: Shop"),
+            ("Shop EU/US", "Shop EU/US"),
+            ("Shop", "Shop"),
         ] {
-            assert_eq!(of_tenant("ops/main", Some(chosen), "shop", is_local), expected);
+            assert_eq!(of_tenant("ops/main", Some(chosen), "shop"), expected);
         }
     }
 
