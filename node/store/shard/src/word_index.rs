@@ -11,6 +11,7 @@
 //! - The words of such blocks leave older indexes within a day. Erasure does not wait for that ([`rewrite`]).
 
 mod builder;
+mod deferral;
 mod picker;
 mod pruning;
 
@@ -23,6 +24,7 @@ use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TenantId};
 use parking_lot::Mutex;
 
+pub use self::deferral::without_deferred;
 pub use self::picker::{Existing, Planned, plan};
 pub use self::pruning::Pruning;
 use crate::catalog_client::CatalogClient;
@@ -115,7 +117,7 @@ impl WordIndexer {
                 Some(known) => known,
                 None => match blocks.open_word_index(tenant, object).await {
                     Err(error) if blocks.note_word_index_error(object.id, &error) => Arc::default(),
-                    opened => Arc::clone(opened?.blocks()),
+                    opened => opened?.complete_blocks(),
                 },
             };
             taken.extend(covered.iter().map(|block| block.id));
@@ -127,13 +129,17 @@ impl WordIndexer {
             self.state.lock().covered.insert(object.id, covered);
             tokio::task::consume_budget().await;
         }
-        let uncovered = view
-            .blocks_of(tenant)
+        let (all, now) = (
+            Vec::from_iter(view.blocks_of(tenant).map(|record| &**record)),
+            catalog.now().unix_nanos,
+        );
+        let uncovered = all
+            .iter()
             .filter(|record| !taken.contains(&record.id) && !busy.contains(&record.id));
         Ok(plan(
-            uncovered.map(|record| &**record).collect(),
+            without_deferred(uncovered.copied().collect(), &all, now),
             existing,
-            catalog.now().unix_nanos,
+            now,
         ))
     }
 

@@ -15,7 +15,7 @@ use query::metrics::Intervals;
 use query::source::TimeRange;
 use query::view::View;
 use shard::catalog_client::CatalogClient as _;
-use shard::word_index::{Existing, Planned, plan};
+use shard::word_index::{Existing, Planned, plan, without_deferred};
 
 use crate::against_naive::{Case, any_case, ingest, run_cases};
 use crate::fixture::{Fixture, NOW, SECOND, span, text, trace_id};
@@ -418,5 +418,101 @@ async fn values_of_every_type_are_found_in_the_tail_and_in_columns() {
                 assert_eq!(fixture.find(&query).await.len(), 1, "{query} among {}", spans.len());
             }
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocks_wait_for_their_merge_only_while_flushes_keep_coming() {
+    let mut fixture = Fixture::new();
+    fixture.send(&[order(0, 0, 0, "a")]);
+    fixture.flush().await;
+    let view = fixture.catalog.view();
+    // Seconds since the arrival, level, thousands of spans.
+    let blocks = [
+        (700, 0, 200),
+        (90, 2, 6_000),
+        (80, 1, 900),
+        (70, 0, 4_000),
+        (60, 0, 1),
+        (20, 0, 2_000),
+        (10, 0, 300),
+    ];
+    for (lag_seconds, quiet_seconds, indexed) in [
+        (0, 0, vec![200, 6_000, 900, 1, 2_000]),
+        (3_600, 0, vec![200, 6_000, 1]),
+        (3_600, 40, Vec::from(blocks.map(|block| block.2))),
+    ] {
+        let records = blocks.map(|(seconds, level, thousands): (u64, u8, u64)| {
+            let mut record = BlockRecord::clone(view.blocks().next().unwrap());
+            (record.level, record.spans, record.extent.arrived_unix_nanos) = (level, thousands * 1_000, None);
+            record.created_unix_nanos = NOW - seconds * SECOND;
+            record.max_unix_nanos = record.created_unix_nanos - lag_seconds * SECOND;
+            record
+        });
+        let due = without_deferred(
+            records.iter().collect(),
+            &records.each_ref(),
+            NOW + quiet_seconds * SECOND,
+        );
+        assert_eq!(Vec::from_iter(due.iter().map(|record| record.spans / 1_000)), indexed);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn short_values_and_filters_of_tags_cost_one_row_group() {
+    let mut fixture = Fixture::new();
+    let ids = ["user-41", "user-42", "a7", "東京", "Müller", "Möller"];
+    for (trace, id) in (0..).zip(ids) {
+        // Blocks list no status messages, so only the index can prune.
+        let mut span = span(trace, 0, 0, 0, 1);
+        span.status.get_or_insert_default().message = id.to_owned();
+        fixture.send(&[span]);
+        fixture.flush().await;
+    }
+    fixture.index_words().await;
+    let (snapshot, context) = (fixture.snapshot().await, fixture.context(Default::default()));
+    for id in ids {
+        let text = format!("{{ statusMessage = `{id}` }}");
+        let found = fixture.search(&text, TimeRange::ALWAYS).await;
+        assert_eq!((found.traces.len(), found.stats.row_groups), (1, 1), "{id}");
+        let filter = query::tags::TagFilter::new(TimeRange::ALWAYS, query::parse_lenient(&text).as_ref());
+        let (filter, scopes) = (Arc::new(filter.unwrap()), [model::Scope::Resource]);
+        let names = search::tags::names(&snapshot, TimeRange::ALWAYS, &filter, &scopes, &context, None).await;
+        assert_eq!(names.unwrap().stats.row_groups, 1, "{id}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clustered_tail_is_searched_merged_and_indexed() {
+    let mut fixture = Fixture::new();
+    for traces in [0..40u8, 40..80] {
+        for trace in traces {
+            fixture.send(&Vec::from_iter((0..50).map(|number| {
+                let (mut span, serial) = (span(trace, number, 0, 0, 1), u32::from(trace) * 50 + u32::from(number));
+                let team = serial.pow(2).wrapping_mul(2_654_435_761) % 401;
+                span.attributes
+                    .push(text(&format!("app.team{team}.ref"), format!("ref{serial}x")));
+                for name in ["state", "variant", "zone"] {
+                    span.attributes
+                        .push(text(&format!("app.team{team}.{name}"), (serial % 3).to_string()));
+                }
+                span
+            })));
+        }
+        fixture.flush().await;
+    }
+    for _ in 0..2 {
+        fixture.index_words().await;
+        for serial in (0..4_000u32).step_by(571) {
+            let team = serial.pow(2).wrapping_mul(2_654_435_761) % 401;
+            for query in [
+                format!("{{ span.app.team{team}.ref = `ref{serial}x` }}"),
+                query::any_value_search(&format!("ef{serial}x")),
+            ] {
+                let found = Vec::from_iter(fixture.find(&query).await.iter().map(|found| found.trace_id));
+                assert_eq!(found, [trace_id((serial / 50) as u8)], "{query}");
+            }
+        }
+        fixture.merge().await;
     }
 }

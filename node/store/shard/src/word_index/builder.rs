@@ -4,7 +4,7 @@ use std::fs::File;
 use std::sync::Arc;
 
 use block::word_index::{CoveredBlock, WordIndexWriter};
-use block::{Block, Columns, RangeReader, StoreReader};
+use block::{Block, Columns, Field, JoiningReader, RangeReader, StoreReader};
 use catalog::{BlockRecord, CatalogView, Command, ObjectId, ObjectRecord, TraceIndexRecord};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use hashbrown::HashSet;
@@ -18,7 +18,7 @@ use crate::scratch::ScratchFile;
 use crate::store::Store;
 use crate::trace_index::Indexer;
 
-/// Row groups that are fetched at once, about 6 MB each.
+/// Row groups that are fetched at once, about 3 MB each.
 const READS_IN_FLIGHT: usize = 3;
 
 type SharedWriter = Arc<Mutex<WordIndexWriter<File>>>;
@@ -128,7 +128,8 @@ impl Indexer {
         writer: &SharedWriter,
     ) -> Result<()> {
         let path = self.blocks.path_of(view, record)?;
-        let block = &Block::open(Arc::clone(reader), path.as_ref(), &location_of(record), &record.tenant).await?;
+        let reader = Arc::new(JoiningReader::new(Arc::clone(reader)));
+        let block = &Block::open(reader, path.as_ref(), &location_of(record), &record.tenant).await?;
         let covered = CoveredBlock {
             id: record.id,
             object: record.object.0,
@@ -138,9 +139,13 @@ impl Indexer {
         };
         let begun = block.clone();
         step(writer, move |writer| writer.add_block(covered, &begun)).await?;
+        // Ids and times, which are half of the bytes, come before the name.
+        let columns = &Vec::from_iter(Field::Name.ordinal()..block.index().schema().len());
         let adding = stream::iter(0..covered.row_groups as usize).map(|group| async move {
             let rows = block
-                .read_row_group(group, Columns::All, |rows| rows.verify().map(|()| rows.clone()))
+                .read_row_group(group, Columns::Some(columns), |rows| {
+                    rows.verify().map(|()| rows.clone())
+                })
                 .await?;
             step(writer, move |writer| writer.add_row_group(&rows)).await
         });
