@@ -101,3 +101,36 @@ async fn a_trace_is_found_drawn_and_explained() {
     );
     node.stop().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_uuid_is_a_trace_and_a_value_and_a_scan_goes_back_in_slices() {
+    let fixture = fixture("query_command::text", json!({}));
+    let node = fixture.start().await;
+    let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), None).unwrap();
+    let (uuid, mut request) = ("abababab-abab-abab-abab-abababababab", order());
+    let spans = &mut request.resource_spans[0].scope_spans[0].spans;
+    // The second lasts from one slice into the next.
+    for (id, minutes) in [(0x11, 30), (0x22, 65), (0x33, 600)] {
+        let start = spans[0].start_time_unix_nano - minutes * 60_000_000_000;
+        spans.push(Span {
+            trace_id: vec![id; 16],
+            name: format!("retry {uuid}"),
+            start_time_unix_nano: start,
+            end_time_unix_nano: start + 600_000_000_000,
+            ..spans[0].clone()
+        });
+    }
+    assert_eq!(otlp.export(request).await, Reply::Accepted);
+    for (args, listed) in [
+        (&[uuid][..], "123"),
+        (&["etry", "--since", "2d"], "123"),
+        (&["etry", "--since", "2d", "--limit", "2"], "12"),
+        (&["etry", "--since", "5h"], "12"),
+    ] {
+        let text = run_query(&fixture, &node, args).await;
+        let rows = text.lines().filter(|line| line.contains("name="));
+        assert_eq!(String::from_iter(rows.map(|row| &row[..1])), listed, "{text}");
+        assert_eq!(text.contains("└ SELECT orders"), args == [uuid], "{text}");
+    }
+    node.stop().await.unwrap();
+}

@@ -159,6 +159,16 @@ async fn typed_text_is_found_in_any_attribute() {
     let scanning = "!!document.querySelector('.nothing') && !document.querySelector('.range a').click()";
     browser.until(scanning).await.unwrap();
     texts(&browser, ".row mark", &["RD-47"]).await;
+    let uuid = "abababab-abab-abab-abab-abababababab";
+    let named = Span {
+        trace_id: vec![0xab; 16],
+        ..root(3, "named", start)
+    };
+    send(&node, "shop", vec![named, root(4, uuid, start)]).await;
+    browser.open(&format!("{}/?status", node.http_url())).await.unwrap();
+    browser.keys(&format!("/{uuid}{}", key::ENTER)).await.unwrap();
+    texts(&browser, ".mentions a", &["Other traces have this id as a value"]).await;
+    browser.open(&format!("{}/?status", node.http_url())).await.unwrap();
     browser.keys("/{ } <<").await.unwrap();
     texts(&browser, ".proposals code", &["<<", "<<-", "&<<-"]).await;
     browser.end().await.unwrap();

@@ -28,7 +28,7 @@ test('a trace id is found in pasted text', () => {
   for (const [text, expected] of /** @type {const} */ ([
     [ID, { trace: ID }],
     [` "${ID.toUpperCase()}" `, { trace: ID }],
-    ['4bf92f35-77b3-4da6-a3ce-929d0e0e4736', { trace: ID }],
+    ['4bf92f35-77b3-4da6-a3ce-929d0e0e4736', { trace: ID, uuid: '' }],
     [`00-${ID}-${SPAN}-01`, { trace: ID, span: SPAN }],
     [`traceparent: 00-${ID}-${SPAN}-01`, { trace: ID, span: SPAN }],
     [`https://example.com/x/?trace=${ID}&span=${SPAN}`, { trace: ID, span: SPAN }],

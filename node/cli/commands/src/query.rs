@@ -6,6 +6,7 @@
 
 mod chart;
 mod table;
+mod text;
 pub(crate) mod time;
 mod tree;
 
@@ -20,6 +21,7 @@ use query::value::Static;
 use settings::Period;
 use wire::tempopb;
 
+use self::text::{find_text, mentions};
 use super::api_client::{ApiClient, Fetched, escape};
 use crate::connect::ConnectArgs;
 use crate::time_arg;
@@ -200,18 +202,26 @@ pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::R
     let typed = args.words.concat();
     let is_uuid = typed.contains('-');
     if matches!(operation, Operation::Trace(_)) && (is_uuid || !is_json) && is_absent(&response, is_json) {
-        match find_text(&node, typed, &args, accept).await {
+        match find_text(&node, typed.clone(), &args, accept).await {
             Ok(found) if is_uuid || has_traces(&found.1, is_json) => (operation, response) = found,
             Err(error) if is_uuid => return Err(error),
             _ => {}
         }
     }
-    let missing = missing(&operation, &response, is_json);
+    let mut missing = missing(&operation, &response, is_json);
     let text = match args.output {
         Output::Json => indented(&response.body),
         Output::Text => print(&operation, response, Screen::detect())?,
     };
     out.write_all(text.as_bytes())?;
+    if let (Operation::Trace(id), true) = (&operation, is_uuid) {
+        let (others, lack) = mentions(&node, &typed, *id, &args).await?;
+        match args.output {
+            Output::Json => eprint!("{others}"),
+            Output::Text => out.write_all(with_notes(others, lack.clone()).as_bytes())?,
+        }
+        missing = missing.or(lack);
+    }
     match (missing, operation) {
         (None, _) => {}
         (Some(_), Operation::Tags(_) | Operation::Values(_)) if args.output == Output::Text => {}
@@ -220,35 +230,6 @@ pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::R
         (Some(missing), _) => anyhow::bail!("the answer is incomplete: {missing}"),
     }
     Ok(())
-}
-
-/// Looks a text up as whole words, by default in the whole retention. If that finds nothing, scans for it as a substring.
-async fn find_text(
-    node: &ApiClient,
-    text: String,
-    args: &QueryArgs,
-    accept: &'static str,
-) -> anyhow::Result<(Operation, Fetched)> {
-    if !args.substring {
-        let (words, mut args) = (Operation::Words(text.clone()), args.clone());
-        if args.since.is_none() && args.start.is_none() {
-            let settings = node.get("/api/status/ui", &[], "application/json").await.ok();
-            let seconds = settings.and_then(|settings| json_of(&settings)["search_range_max_seconds"].as_u64());
-            // Nodes of version 0.1 allow a week.
-            args.since = Some(seconds.map_or(Period::hours(7 * 24), Period::secs));
-        }
-        let (path, parameters) = request(&words, &args);
-        let found = node.get(&path, &parameters, accept).await?;
-        if found.missing.is_some() || has_traces(&found, args.output == Output::Json) {
-            return Ok((words, found));
-        }
-        if std::io::stderr().is_terminal() {
-            eprintln!("no value has this as whole words; scanning for it inside words");
-        }
-    }
-    let text = Operation::Text(text);
-    let (path, parameters) = request(&text, args);
-    Ok((text, node.get(&path, &parameters, accept).await?))
 }
 
 fn json_of(response: &Fetched) -> serde_json::Value {

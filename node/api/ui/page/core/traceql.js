@@ -7,13 +7,13 @@
  * The trace that a text names: 1 to 32 hexadecimal digits, a UUID, a `traceparent`, or a link that holds one; quotes and spaces
  * are dropped. A short word without digits is not treated as an id.
  * @param {string} text
- * @returns {{ trace: string, span?: string } | undefined}
+ * @returns {{ trace: string, span?: string, uuid?: '' } | undefined}
  */
 export function idIn(text) {
   const plain = text.replace(/["'\x60\s]/g, '').toLowerCase();
   const parent = /(?:^|[^\da-f])[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-[\da-f]{2}(?:$|[^\da-f])/.exec(plain);
   if (parent?.[1] && parent[2]) return { trace: parent[1], span: parent[2] };
-  if (/^\{?[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}\}?$/.test(plain)) return { trace: plain.replace(/[{}-]/g, '') };
+  if (/^\{?[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}\}?$/.test(plain)) return { trace: plain.replace(/[{}-]/g, ''), uuid: '' };
   if (/^[\da-f]{1,32}$/.test(plain) && (/\d/.test(plain) || plain.length >= 16)) return { trace: plain };
   if (!/^(https?:\/\/|[?/])/.test(plain)) return undefined;
   // The digits of a percent escape, as in `%22`, do not belong to an id.

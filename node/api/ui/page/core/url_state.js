@@ -17,6 +17,7 @@
  * @property {string} [list] Rows of the search, `spans` or `traces`, where the query does not decide
  * @property {string} [q] Search; in a trace, the filter that marks spans
  * @property {string} [trace] Trace id
+ * @property {string} [uuid] The id was typed as a UUID, so it is also looked up as a value
  * @property {string} [file] The dropped file; a trace id selects one of its traces
  * @property {string} [span] Selected span
  * @property {string} [find] Text to find in the trace
@@ -44,6 +45,7 @@
 /** @type {(keyof State)[]} */
 const FIELDS = [
   'trace',
+  'uuid',
   'file',
   'with',
   'span',
