@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
+use model::SpanTable;
 use query::metrics::{MetricsPartial, MetricsPlan};
-use query::source::TimeRange;
+use query::source::{Chunk, TimeRange};
 
 use crate::answer::Answer;
 use crate::plan::Plan;
@@ -29,6 +30,8 @@ pub trait Store: Sync {
     fn collect(&self, plan: Arc<MetricsPlan>) -> impl Future<Output = Result<MetricsPartial, Self::Error>> + Send;
     /// The counts of operations. Errors: also if some are missing.
     fn counts(&self, plan: counts::Plan) -> impl Future<Output = Result<counts::Table, Self::Error>> + Send;
+    /// A few spans in the form that queries read.
+    fn chunk_of(spans: &SpanTable) -> impl Chunk;
     /// Runs statistics where they may block.
     fn compute<T: Send + 'static>(
         &self,

@@ -6,6 +6,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::BASELINE;
+use super::diagnosis::TOGETHER;
 use super::history::{Cell, History, Scope};
 use super::traffic::STEADY;
 use crate::SECOND;
@@ -90,6 +91,16 @@ impl Anomaly {
         let is_part = self.harm == Harm::Absence && self.scope == other.scope.whole_service();
         let is_sum = self.harm == Harm::Failure && self.scope.whole_service() == other.scope;
         self.harm == other.harm && (self.scope == other.scope || is_part || is_sum)
+    }
+
+    /// Whether both are the same harm to one service from about the same time on. They would share an incident whatever their traces show.
+    pub(super) fn goes_with(&self, other: &Self) -> bool {
+        self.harm == other.harm
+            && self.harm != Harm::Absence
+            && !self.is_escalation
+            && !other.is_over
+            && self.since.abs_diff(other.since) <= TOGETHER
+            && self.scope.whole_service() == other.scope.whole_service()
     }
 
     pub(super) fn lasts(&self, now: u64) -> bool {

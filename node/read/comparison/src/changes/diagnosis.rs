@@ -27,14 +27,14 @@ use crate::store::Store;
 /// Anomalies that begin within this many seconds may have one cause.
 pub(super) const TOGETHER: u64 = 180;
 const ROUNDS_MAX: usize = 3;
-/// A round reads at least about this many spans of each side, and at most these of its window and of its baseline.
+/// A round reads at least about this many spans of each side, and at most that many.
 const SPANS_MIN: u64 = SCANNED_SPANS / 2;
-const SPANS_MAX: [u64; 2] = [3 * SCANNED_SPANS, 2 * SCANNED_SPANS];
+const SPANS_MAX: u64 = 3 * SCANNED_SPANS / 2;
 /// The services of one round. Up to as many operations are selected by name.
 const SCOPES_MAX: usize = 24;
 /// A round reads enough chunks for this many hits.
-const HITS: f64 = 150.0;
-/// Of a longer anomaly only this many seconds are read, if they have the hits.
+const HITS: f64 = 50.0;
+/// Of a longer anomaly only this many seconds are read, if they have three times the hits.
 const WINDOW: u64 = 600;
 
 #[derive(Default)]
@@ -102,6 +102,15 @@ impl<S: Store> Diagnoser<'_, S> {
                 }
                 other => other?,
             };
+            for cause in &mut causes {
+                let is_own = |one: &&Anomaly| {
+                    one.scope.service == cause.service
+                        && !cause.anomalies.contains(one)
+                        && cause.anomalies.iter().any(|known| one.goes_with(known))
+                };
+                let own = Vec::from_iter(rest.iter().filter(is_own).cloned());
+                cause.anomalies.extend(own);
+            }
             let is_explained = |one: &Anomaly| causes.iter().any(|cause| cause.anomalies.contains(one));
             rest.retain(|one| !is_explained(one));
             if !group.iter().any(is_explained) || lead.harm == Harm::Absence {
@@ -187,8 +196,7 @@ impl<S: Store> Diagnoser<'_, S> {
         let of_stratum = |(stratum, seconds): (u8, Range<u64>)| {
             let enough = (seconds.end.saturating_sub(seconds.start) / lead.seconds_for_hits()) as usize;
             let mut scan = scan(Some(Arc::clone(&search)), stratum, seconds_between(seconds));
-            let [least, most] =
-                [SPANS_MAX[usize::from(stratum)], SPANS_MIN].map(|spans| self.store.step(scan.window, spans));
+            let [least, most] = [SPANS_MAX, SPANS_MIN].map(|spans| self.store.step(scan.window, spans));
             scan.stride.steps = [enough.min(most).max(least); 2];
             scan
         };
@@ -205,7 +213,7 @@ impl<S: Store> Diagnoser<'_, S> {
         let wait = (line.iter().map(Cell::hit_millis).fold(0.0, f64::max) / 1e3) as u64;
         let recent = lead
             .seen
-            .saturating_sub(lead.seconds_for_hits().clamp(WINDOW, 6 * WINDOW) + wait);
+            .saturating_sub((3 * lead.seconds_for_hits()).clamp(WINDOW, 6 * WINDOW) + wait);
         let has_onset = recent <= lead.since;
         let from = if has_onset {
             lead.since.saturating_sub(60)
@@ -248,7 +256,7 @@ impl<S: Store> Diagnoser<'_, S> {
         // Details cost most. A multiple of a stride reads a part of its chunks.
         for scan in scans.iter_mut().filter(|_| !is_cut) {
             let step = scan.stride.steps[0];
-            scan.stride = Stride::every((store.step(scan.window, SPANS_MIN) / step).max(1) * step);
+            scan.stride = Stride::every(store.step(scan.window, SPANS_MIN).next_multiple_of(step));
         }
         // A cause without its statement is better than none.
         let detailed = add_details(store, causes.clone(), &scans).await;
@@ -259,7 +267,7 @@ impl<S: Store> Diagnoser<'_, S> {
         let (store, history, lead) = (self.store, self.history, &group[0]);
         let recent = history
             .end
-            .saturating_sub(lead.seconds_for_hits().clamp(WINDOW, 6 * WINDOW));
+            .saturating_sub((3 * lead.seconds_for_hits()).clamp(WINDOW, 6 * WINDOW));
         let (window, mut conditions) = (recent.max(lead.baseline.end)..history.end, conditions(group));
         let scans = self.scans(lead, window.clone(), &conditions)?;
         let usual = store.sample(&scans[1..]).await?.requests;

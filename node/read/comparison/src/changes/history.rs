@@ -105,6 +105,8 @@ pub(super) struct History {
     pub(super) start: u64,
     pub(super) end: u64,
     pub(super) operations: Table,
+    /// With their attributes as they were sent.
+    pub(super) services: BTreeSet<Service>,
     /// The waits of messages as durations, by the minute in which they were taken. `None` if they were not read.
     pub(super) lags: Option<Table>,
     /// By minute: whether the tenant has any request.
@@ -151,6 +153,11 @@ impl History {
                     ..Key::default()
                 })
             };
+            let services = tables
+                .iter()
+                .flat_map(Table::keys)
+                .map(|key| key.service.clone())
+                .collect();
             let mut sum = Sum::default();
             tables.into_iter().for_each(|table| sum.add_mapped(&table, scope, Some));
             let operations = sum.finish();
@@ -165,6 +172,7 @@ impl History {
                 start: start / 60 * 60,
                 end,
                 operations,
+                services,
                 lags: None,
                 is_active,
             }
@@ -190,7 +198,7 @@ impl History {
                 end_unix_nanos: self.end * SECOND,
                 ago: None,
             };
-            let scans = question.strided(store, SCANNED_SPANS / 2);
+            let scans = question.strided(store, SCANNED_SPANS / 4);
             let all = &observe(store, store.sample(&scans).await?, &scans).await?.requests;
             cells.extend(all.rows.iter().filter_map(|row| {
                 let (operation, nanos) = (all.operation_of(row), (all.value_of(row, Measure::Lag)? * 1e6) as i64);

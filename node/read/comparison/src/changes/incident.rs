@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::anomaly::{Anomaly, Harm};
 use super::answer::{Cause, Symptom};
+use super::detection::ANOMALIES_MAX;
 use super::diagnosis::TOGETHER;
 use super::history::History;
 use crate::answer::Kind;
@@ -91,6 +92,21 @@ impl Incident {
             (hits + one.hit_rate, all + one.request_rate)
         });
         (hits, if all > 0.0 { hits / all } else { 0.0 })
+    }
+
+    /// Takes an anomaly of another operation of its service, whose traces then need not be read.
+    pub(super) fn adopts(&mut self, new: &Anomaly, now: u64) -> bool {
+        let is_own = self.is_open
+            && !self.is_unexplained
+            && new.scope.service == self.cause.service
+            && self.anomalies.iter().any(|known| new.goes_with(known));
+        if is_own && self.anomalies.len() < ANOMALIES_MAX {
+            self.anomalies.push(Anomaly {
+                diagnosed: now,
+                ..new.clone()
+            });
+        }
+        is_own
     }
 
     /// False once it can be forgotten.

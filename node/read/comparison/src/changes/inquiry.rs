@@ -13,10 +13,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use counts::Service;
 use counts::definitions::{ENVIRONMENT, NAMESPACE};
+use query::SearchPlan;
+use query::budget::Budget;
 use query::field::Field;
 use query::links::{DISTANCE_NANOS, ends_of};
 use query::source::TimeRange;
+use query::trace_reader::TraceReader;
 
 use super::absence::{Absence, absences, unexported};
 use super::answer::{Cause, Changes, Note, NoteKind};
@@ -99,7 +103,7 @@ impl Question {
         let (watch, purpose) = (
             watch.at(end),
             if is_brief {
-                Purpose::AnswerWithPast
+                Purpose::AnswerOfLargeStore
             } else {
                 Purpose::Answer
             },
@@ -134,10 +138,15 @@ impl Question {
 
     /// Whether counts see all that is asked for. They know services, but no other attributes, and have thresholds of their own.
     fn is_plain(&self, thresholds: &Thresholds) -> bool {
+        *thresholds == Thresholds::default() && self.is_by_service()
+    }
+
+    fn is_by_service(&self) -> bool {
         let keys = ["service.name"].into_iter().chain(ENVIRONMENT).chain(NAMESPACE);
         let counted = Vec::from_iter(keys.map(|key| Field::attribute(Some(model::Scope::Resource), key)));
-        let mut fields = self.search.iter().flat_map(|search| search.fields());
-        *thresholds == Thresholds::default() && fields.all(|field| counted.contains(&field))
+        self.search
+            .iter()
+            .all(|search| !search.needs_whole_trace() && search.fields().iter().all(|field| counted.contains(field)))
     }
 
     /// The scans, with strides at which each reads about this many spans.
@@ -210,8 +219,19 @@ impl Question {
             history.add_lags(store).await?;
         }
         let (history, search) = (&Arc::new(history), self.search.as_deref());
-        if search.is_none() {
-            return Ok(watch.step(store, history, purpose).await?.findings(history.end));
+        if self.is_by_service() {
+            let (mut causes, mut notes) = watch.step(store, history, purpose).await?.findings(history.end);
+            if let Some(search) = search {
+                let is_asked = |concerns: &dyn Fn(&Service) -> bool| {
+                    history
+                        .services
+                        .iter()
+                        .any(|service| concerns(service) && matches::<S>(search, service))
+                };
+                causes.retain(|cause| is_asked(&|service| cause.concerns(service)));
+                notes.retain(|note| is_asked(&|service| service.name() == note.service));
+            }
+            return Ok((causes, notes));
         }
         let shared = Arc::clone(history);
         let anomalies = store.compute(move || watch.all_anomalies(&shared, purpose)).await?;
@@ -244,6 +264,16 @@ impl Question {
         changes.causes.truncate(CAUSES_MAX);
         Ok(())
     }
+}
+
+/// Whether a search on the attributes of services selects this one.
+fn matches<S: Store>(search: &SearchPlan, service: &Service) -> bool {
+    service.as_span().is_ok_and(|span| {
+        let (chunk, budget) = (S::chunk_of(&span), Budget::default());
+        TraceReader::new(&chunk, &budget)
+            .matches(search)
+            .is_ok_and(|rows| rows == [true])
+    })
 }
 
 /// Resolves the peers and links of the sample of `scans`, of which the latest is first.
@@ -403,6 +433,25 @@ impl Changes {
 }
 
 impl Cause {
+    /// Whether it lies in the service, or the service suffers from it.
+    fn concerns(&self, service: &Service) -> bool {
+        let mut harmed = self
+            .anomalies
+            .iter()
+            .map(|one| &one.scope)
+            .filter(|scope| scope.service == service.name())
+            .peekable();
+        let is_hit = match harmed.peek().is_some() {
+            true => harmed.any(|scope| scope.namespace == service.namespace()),
+            false => self
+                .path
+                .iter()
+                .chain(&self.witnesses)
+                .any(|name| name == service.name()),
+        };
+        is_hit && self.environment == service.environment()
+    }
+
     fn is_among(&self, others: &[Self]) -> bool {
         let is_same = |other: &Self| other.service == self.service || !other.witnesses.is_disjoint(&self.witnesses);
         others

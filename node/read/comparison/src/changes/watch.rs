@@ -56,7 +56,7 @@ pub(super) enum Purpose {
     /// Unless scrapes are under way, a silence counts at first sight.
     Answer,
     /// The same, with the anomalies that are over.
-    AnswerWithPast,
+    AnswerOfLargeStore,
 }
 
 impl Watch {
@@ -104,7 +104,12 @@ impl Watch {
         let (shared, now) = (Arc::clone(history), history.end);
         let detecting = store.compute(move || {
             self.incidents.retain_mut(|incident| incident.follow(&shared));
-            let anomalies = self.new_anomalies(&shared, purpose);
+            // Traces of a large store take seconds to read, so an answer leaves that to the next scrape.
+            if purpose == Purpose::AnswerOfLargeStore && self.is_scraped(now) {
+                return (self, Vec::new());
+            }
+            let mut anomalies = self.new_anomalies(&shared, purpose);
+            anomalies.retain(|new| !self.incidents.iter_mut().any(|incident| incident.adopts(new, now)));
             (self, anomalies)
         });
         let (mut watch, anomalies) = detecting.await?;
@@ -115,6 +120,10 @@ impl Watch {
         };
         watch.record(diagnoser.diagnose(anomalies).await?, now);
         Ok(watch)
+    }
+
+    fn is_scraped(&self, now: u64) -> bool {
+        self.advanced.abs_diff(now) < CONFIRMED
     }
 
     fn record(&mut self, found: Diagnosis, now: u64) {
@@ -189,7 +198,7 @@ impl Watch {
         if let Some(late) = self
             .silences
             .iter()
-            .find(|first| first.is_serious && now < first.seen + CONFIRMED && self.advanced > 0)
+            .find(|first| first.is_serious && now < first.seen + CONFIRMED && self.is_scraped(now))
         {
             let (service, minutes) = (late.scope.service.clone(), now.saturating_sub(late.since) / 60);
             let message =
@@ -213,7 +222,7 @@ impl Watch {
     /// The anomalies whose traces have to be read.
     fn new_anomalies(&mut self, history: &History, purpose: Purpose) -> Vec<Anomaly> {
         let now = history.end;
-        let is_scraped = purpose == Purpose::Alert || self.advanced.abs_diff(now) < CONFIRMED;
+        let is_scraped = purpose == Purpose::Alert || self.is_scraped(now);
         let explained = self.incidents.iter().filter(|incident| !incident.is_unexplained);
         let (open, closed): (Vec<_>, Vec<_>) = explained.partition(|incident| incident.is_open);
         let known = Vec::from_iter(open.iter().flat_map(|incident| &incident.anomalies));
@@ -228,8 +237,8 @@ impl Watch {
         }
         for anomaly in detect(history) {
             let mut past = closed.iter().flat_map(|incident| &incident.anomalies);
-            let is_wanted =
-                anomaly.lasts(now) || (purpose == Purpose::AnswerWithPast && !past.any(|one| one.includes(&anomaly)));
+            let is_wanted = anomaly.lasts(now)
+                || (purpose == Purpose::AnswerOfLargeStore && !past.any(|one| one.includes(&anomaly)));
             if is_wanted && !found.iter().any(|relapse| relapse.includes(&anomaly)) {
                 found.push(anomaly);
             }

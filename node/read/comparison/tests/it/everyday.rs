@@ -286,6 +286,10 @@ impl Store for Counting<'_> {
         panic!("no requests are missing, and the sample is whole")
     }
 
+    fn chunk_of(spans: &model::SpanTable) -> impl query::source::Chunk {
+        search::chunk::TableChunk::new(spans)
+    }
+
     async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> query::Result<T> {
         Ok(work())
     }

@@ -16,7 +16,7 @@ use model::weight::ONE;
 use model::{Scope, SpanTable};
 use query::budget::{Budget, Limits};
 use query::metrics::{MetricsPartial, MetricsPlan, metrics_chunk};
-use query::source::{Chunk as _, ColumnRef, TimeRange};
+use query::source::{Chunk, ColumnRef, TimeRange};
 use query::trace_reader::TraceReader;
 use query::value::Static;
 use query::{SearchPlan, SearchRequest};
@@ -156,6 +156,10 @@ impl Store for Tables<'_> {
         }
         cells.retain(|(key, ..)| plan.service.as_ref().is_none_or(|name| name == key.service.name()));
         Ok(cells.into_iter().collect())
+    }
+
+    fn chunk_of(spans: &SpanTable) -> impl Chunk {
+        TableChunk::new(spans)
     }
 
     async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> query::Result<T> {

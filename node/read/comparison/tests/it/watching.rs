@@ -403,6 +403,10 @@ impl Store for Unreliable<'_> {
         self.0.counts(plan).await
     }
 
+    fn chunk_of(spans: &SpanTable) -> impl query::source::Chunk {
+        search::chunk::TableChunk::new(spans)
+    }
+
     async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> query::Result<T> {
         Ok(work())
     }
@@ -524,4 +528,30 @@ fn the_link_of_an_alert_finds_a_cause_that_is_too_small_for_the_survey() {
             .len()
     });
     assert_eq!(causes, [1, 1]);
+}
+
+#[test]
+fn an_answer_for_a_service_or_an_environment_has_the_incidents_that_concern_it() {
+    let spans = each_second(0..2_100, |at| {
+        failing_if(at >= ONSET && at % 3 == 0).replace(
+            "web",
+            ["web/1/a/m/staging", "web/1/b/m/live", "cart/1/c/m/staging"][at as usize % 3],
+        )
+    });
+    let store = Tables {
+        tables: &[&spans],
+        is_large: false,
+    };
+    for (key, value, causes) in [
+        ("service", "web", 1),
+        ("service", "cart", 0),
+        ("deployment.environment", "staging", 1),
+        ("deployment.environment", "live", 0),
+    ] {
+        let mut asked = question(None, 2_100);
+        asked.search = Some(crate::fixture::search(&format!(
+            "{{ resource.{key}.name = {value:?} }}"
+        )));
+        assert_eq!(store.changes(&asked).causes.len(), causes, "{value}");
+    }
 }
