@@ -179,8 +179,14 @@ impl Matcher {
     pub(crate) fn accepts_int(&self, value: i64) -> bool {
         match self {
             Matcher::Compare(op, Static::Int(literal) | Static::Duration(literal)) => op.accepts(value.cmp(literal)),
-            _ => self.accepts_number(&Static::Int(value)),
+            _ => !self.outgrows(value) && self.accepts_number(&Static::Int(value)),
         }
+    }
+
+    /// Whether the matcher is a pattern that needs more characters than this integer has, with its sign.
+    fn outgrows(&self, value: i64) -> bool {
+        let digits = || value.unsigned_abs().checked_ilog10().unwrap_or(0) as usize + 1;
+        matches!(self, Matcher::Regex(regex) if regex.needle.len() > digits() + usize::from(value < 0))
     }
 
     /// The general case for numbers, without the integer fast path.
@@ -213,7 +219,7 @@ impl Matcher {
                 (None, _) => Verdict::No,
             };
         }
-        if self.rejects_integers() {
+        if self.rejects_integers() || (self.outgrows(first) && self.outgrows(last)) {
             return Verdict::No;
         }
         let at_first = self.accepts_int(first);
@@ -306,6 +312,8 @@ mod tests {
             (CompareOp::Ge, "x", ""),
             (CompareOp::Match, "404|500", "404 404.0 `404`"),
             (CompareOp::Match, "-?[0-9.]+", "404 -1 404.0 0.5 `404`"),
+            (CompareOp::Match, ".*404.*", "404 404.0 `404`"),
+            (CompareOp::Match, ".*-1.*", "-1"),
             (CompareOp::NotMatch, "4.*|t.*", "-1 0.5"),
         ] {
             let matcher = Matcher::new(op, &Static::str(text)).unwrap();

@@ -12,7 +12,7 @@ mod stats;
 
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use model::{ByteReader, TenantId, TraceId, ValueType};
 
@@ -95,6 +95,8 @@ pub struct BlockIndex {
     /// Empty for blocks of earlier releases.
     longest_traces: Vec<u64>,
     owners: Arc<Owners>,
+    pub(crate) nested_span_keys: OnceLock<Vec<Vec<u8>>>,
+    pub(crate) non_string_resource_keys: OnceLock<Vec<Vec<u8>>>,
     services: Vec<Box<[u8]>>,
     names: Option<Vec<Box<[u8]>>>,
     attribute_stats: StoredStats,
@@ -287,6 +289,8 @@ impl BlockIndex {
             fences,
             longest_traces: Vec::new(),
             owners: Arc::default(),
+            nested_span_keys: OnceLock::new(),
+            non_string_resource_keys: OnceLock::new(),
             services: Vec::new(),
             names: None,
             attribute_stats: StoredStats::default(),

@@ -48,7 +48,8 @@ fn candidates(ctx: &Context<'_>, scope: Option<Scope>, matcher: &Matcher) -> Res
         let test = ValueTest {
             may_match: &|key| may_match_field(&field(key), matcher, ctx.chunk),
             may_accept: &may_accept,
-            needle: if matcher.wants_text() { needle } else { &[] },
+            needle,
+            wants_text: matcher.wants_text(),
         };
         fields.extend(ctx.chunk.keys_with_value(one, &test)?.iter().map(field));
     }

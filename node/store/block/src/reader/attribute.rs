@@ -3,14 +3,20 @@
 use std::sync::Arc;
 
 use hashbrown::HashSet;
+use memchr::memmem::Finder;
 use model::column::{Column, Dict, OwnedValues};
 use model::{Scope, Value, ValueRef, ValueType};
 
 use super::RowGroup;
+use crate::decode::{Chunk, CorruptPage, Dictionary};
 use crate::error::Result;
+use crate::format::PAGE_ROWS;
 use crate::index::BlockIndex;
 use crate::schema::{AttributeKey, Field};
 use crate::section::owner_attribute;
+
+/// A shorter substring is in most columns.
+const NEEDLE_BYTES_MIN: usize = 4;
 
 impl RowGroup {
     /// The columns of a span attribute: its dedicated columns, and its values in the tail. Empty if no row has it.
@@ -55,6 +61,55 @@ impl RowGroup {
         columns
     }
 
+    /// The columns of strings that [`RowGroup::span_keys_with`] should search for `needle`, given the keys that `may_match`.
+    pub fn searched_columns(
+        index: &BlockIndex,
+        group: usize,
+        needle: &[u8],
+        may_match: impl Fn(&[u8]) -> bool,
+    ) -> Vec<usize> {
+        let Some(fence) = index.fences().get(group) else {
+            return Vec::new();
+        };
+        // The columns of a small row group are better decoded and cached.
+        let is_searched = |key: &AttributeKey| {
+            fence.rows > PAGE_ROWS
+                && needle.len() >= NEEDLE_BYTES_MIN
+                && key.value_type == ValueType::String
+                && may_match(&key.key)
+        };
+        let own = (Field::ALL.len()..).zip(index.schema().attributes());
+        own.filter(|(_, def)| is_searched(&def.attribute))
+            .map(|(column, _)| column)
+            .collect()
+    }
+
+    /// The keys of spans that may have a value which `accepts` takes. Of the tail and the columns of strings, those among `columns`
+    /// are searched without being decoded; any other tail is left out. Accepted strings contain `needle`. With `wants_text`, no
+    /// number or boolean is accepted.
+    pub fn span_keys_with(
+        &self,
+        columns: &[usize],
+        (needle, wants_text): (&[u8], bool),
+        accepts: &dyn Fn(ValueRef<'_>) -> bool,
+    ) -> Result<HashSet<Vec<u8>>> {
+        let (finder, mut keys) = (Finder::new(needle), HashSet::new());
+        if columns.contains(&Field::Tail.ordinal()) {
+            let is_searched = wants_text && self.index.catalogue_is_whole();
+            keys = self.tail_keys_with(if is_searched { needle } else { &[] }, accepts)?;
+            if is_searched {
+                // Queries see a nested value as a text that is not stored.
+                keys.extend(self.index.nested_span_keys().iter().cloned());
+            }
+        }
+        for (column, def) in (Field::ALL.len()..).zip(self.index.schema().attributes()) {
+            if !columns.contains(&column) || self.chunk(column, |chunk| may_contain(chunk, &finder))? {
+                keys.insert(def.attribute.key.to_vec());
+            }
+        }
+        Ok(keys)
+    }
+
     /// A dictionary column whose ids are each row's resource or scope id. `dict` has one value per resource or scope.
     pub fn owner_column(&self, field: Field, dict: Arc<Dict>) -> Result<Column> {
         let ids = self.numbers32(field, &(0..self.len() as u32))?;
@@ -88,6 +143,19 @@ impl RowGroup {
     }
 }
 
+/// False only if no string of the chunk contains the needle.
+fn may_contain(chunk: &Chunk<'_>, finder: &Finder<'_>) -> Result<bool, CorruptPage> {
+    if let Some(dictionary) = chunk.dictionary()? {
+        return Ok(!matches!(dictionary, Dictionary::Text(text) if finder.find(&text.bytes).is_none()));
+    }
+    let mut is_found = false;
+    chunk.each_page(0..chunk.meta.pages.len(), |page| {
+        is_found |= finder.find(page.values).is_some();
+        Some(())
+    })?;
+    Ok(is_found)
+}
+
 fn tail_may_hold(index: &BlockIndex, group: usize, key: &[u8]) -> bool {
     attribute_types(key).any(|attribute| index.tail_may_hold(group, &attribute))
 }
@@ -99,10 +167,40 @@ fn attribute_types(key: &[u8]) -> impl Iterator<Item = AttributeKey> {
 }
 
 impl BlockIndex {
-    /// The keys of resource attributes with a value that `accepts` takes.
-    pub fn resource_keys_with(&self, accepts: &dyn Fn(ValueRef<'_>) -> bool) -> Result<HashSet<Vec<u8>>> {
-        let mut keys = HashSet::new();
-        for blob in self.owners().resources.view().iter() {
+    /// The keys under which spans have arrays, maps or bytes, as far as the statistics cover them.
+    fn nested_span_keys(&self) -> &[Vec<u8>] {
+        self.nested_span_keys.get_or_init(|| {
+            let is_nested = |key: &&[u8]| self.catalogue_number(&AttributeKey::new(key, ValueType::Raw)).is_some();
+            self.known_span_keys()
+                .into_iter()
+                .filter(is_nested)
+                .map(<[u8]>::to_vec)
+                .collect()
+        })
+    }
+
+    /// The keys of resource attributes with a string that contains `needle` and that `accepts` takes, or with another type.
+    pub fn resource_keys_with(
+        &self,
+        needle: &[u8],
+        accepts: &dyn Fn(ValueRef<'_>) -> bool,
+    ) -> Result<HashSet<Vec<u8>>> {
+        let others = match self.non_string_resource_keys.get() {
+            Some(known) => known,
+            None => {
+                let found = self.search_resources(&[], &|value| !matches!(value, ValueRef::String(_)))?;
+                self.non_string_resource_keys.get_or_init(|| Vec::from_iter(found))
+            }
+        };
+        let mut keys = self.search_resources(needle, accepts)?;
+        keys.extend(others.iter().cloned());
+        Ok(keys)
+    }
+
+    fn search_resources(&self, needle: &[u8], accepts: &dyn Fn(ValueRef<'_>) -> bool) -> Result<HashSet<Vec<u8>>> {
+        let (resources, mut keys) = (&self.owners().resources, HashSet::new());
+        for at in super::tail::containing(resources, &Finder::new(needle)) {
+            let blob = resources.view().get(at);
             super::tail::add_keys(
                 model::table::read_owner(blob)?.0.unwrap_or_default(),
                 1,

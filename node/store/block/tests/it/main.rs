@@ -14,5 +14,6 @@ mod read_retries;
 mod round_trip;
 mod seams;
 mod shared_ids;
+mod substrings;
 mod summaries;
 mod support;
