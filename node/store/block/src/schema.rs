@@ -288,6 +288,7 @@ pub struct Schema {
 impl Schema {
     /// Chooses the attribute columns: the most frequent ones, at most 64, each in at least 0.5 % of the spans. Ordered
     /// by frequency, ties by key, so that equal inputs give equal blocks. Numbered keys get the columns that are left.
+    /// Wide columns, such as URLs, then move to the end, so that the narrow ones can be read with one request.
     /// The messages of LLMs get none: in the tail, keys with the same text are compressed together.
     pub fn choose(stats: &BlockStats) -> Self {
         let mut ranked: Vec<_> = stats
@@ -298,6 +299,7 @@ impl Schema {
             .collect();
         ranked.sort_by_cached_key(|(key, s)| (is_numbered(&key.key), Reverse(s.values), *key));
         ranked.truncate(ATTRIBUTE_COLUMNS_MAX);
+        ranked.sort_by_key(|(_, s)| s.distinct_bytes > crate::GAP_BYTES_MAX.max(2 * stats.spans));
         let attributes = ranked
             .into_iter()
             .map(|(key, s)| AttributeDef {
