@@ -83,7 +83,7 @@ pub const INTRINSIC_TAGS: [&str; 37] = [
 #[derive(Clone, Debug)]
 pub struct TagFilter {
     window: TimeRange,
-    predicate: Predicate,
+    pub(crate) predicate: Predicate,
 }
 
 impl TagFilter {
