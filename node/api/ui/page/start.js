@@ -57,11 +57,12 @@ const MODULES = {
 };
 
 /** @type {Record<string, string>} */
-const WINDOWS = { '15m': '15 min', '1h': '1 h', '6h': '6 h', '24h': '24 h', '7d': '7 days', '30d': '30 days' };
+const WINDOWS = { '15m': '15 min', '1h': '1 h', '6h': '6 h', '24h': '24 h', '7d': '7 days', '14d': '14 days', '30d': '30 days' };
 /** Longer or fixed windows wait for the tenant's range limits and thinned time. */
 const SHORT_WINDOW_SECONDS = 3600;
 /** A window without model calls is searched for them at most this often. */
 const AGENTS_PROBE_MS = 60_000;
+const PRELOAD_AFTER_MS = 3000;
 
 /** @param {string} screen */
 const defaultWindow = (screen) => ({ map: '15m', incidents: '24h', search: searchWindow(read().q) })[screen] ?? '1h';
@@ -112,6 +113,11 @@ function permalink() {
 /** The open screen. @type {{ about: string, screen?: Screen, keys: Keys }} */
 let open = { about: '', keys: {} };
 
+/** Loads the modules that the first screens do not need. An upgrade of the node would take them away from an open page. */
+function preloadRest() {
+  for (const link of document.querySelectorAll('link[data-later]:not([rel])')) link.setAttribute('rel', 'modulepreload');
+}
+
 async function draw() {
   const state = read();
   const [name, ...what] = screenOf(state);
@@ -134,6 +140,7 @@ async function draw() {
     edit: queryBox.extend,
   };
   context.title('');
+  if (!['home', 'map', 'service-page'].includes(name)) preloadRest();
   const loading = showView();
   try {
     const module = await MODULES[name]();
@@ -371,4 +378,5 @@ replace(byId('share'), copyButton(permalink, 'Copy link', 'Copy link with fixed 
 shareToken();
 takeTokenFromUrl();
 showUser();
+setTimeout(preloadRest, PRELOAD_AFTER_MS);
 finishSignIn().then(draw);

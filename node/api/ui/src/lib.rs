@@ -130,6 +130,20 @@ const DOCUMENT: &str = include_str!("../page/index.html");
 /// The only script that is not a module: the document waits for it.
 const BLOCKING_SCRIPT: &str = "theme.js";
 
+/// The modules of home, the map and a service's page, by the start of their paths. `start.js` preloads the other half later.
+const FIRST_MODULES: [&str; 10] = [
+    "start.js",
+    "core/",
+    "components/",
+    "overview/",
+    "map/",
+    "service/",
+    "agents/conventions.js",
+    "agents/model_calls.js",
+    "trace/attribute_value.js",
+    "trace/spans.js",
+];
+
 /// Placeholders in the document: the folder of its files, and the links that preload its modules.
 const FOLDER: &str = "{folder}";
 const PRELOADS: &str = "<!-- preloads -->";
@@ -189,7 +203,11 @@ pub fn document() -> File {
         .iter()
         .filter(|(name, _)| name.ends_with(".js") && *name != BLOCKING_SCRIPT);
     let preloads: Vec<String> = modules
-        .map(|(name, _)| format!("<link rel=\"modulepreload\" href=\"{FOLDER}/{name}\">"))
+        .map(|(name, _)| {
+            let is_first = FIRST_MODULES.iter().any(|start| name.starts_with(start));
+            let role = if is_first { "rel=modulepreload" } else { "data-later" };
+            format!("<link {role} href=\"{FOLDER}/{name}\">")
+        })
         .collect();
     let document = match from_disk("index.html") {
         Some(bytes) => Cow::Owned(String::from_utf8_lossy(&bytes).into_owned()),
@@ -245,7 +263,7 @@ mod tests {
 
     use super::*;
 
-    /// All files as they are sent; compressed a third of it. Each part of the page is loaded before the first is drawn.
+    /// All files as they are sent; compressed a third of it.
     const BYTES_MAX: usize = 355_000;
 
     fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {

@@ -47,3 +47,10 @@ test('a call that closes a cycle is a back edge', () => {
 test('services that no root reaches are placed too', () => {
   assert.equal(columns('web>a x>y c>d d>c', 'web'), 'c web x | d a y');
 });
+
+test('in a tall drawing a service stays level with its callees', () => {
+  const numbers = { q: '', failed: '', calls: 1, errors: 0, p95: 0 };
+  const calls = [...'abcde'].flatMap((from) => [1, 2, 3].map((at) => ({ from, to: from + at, ...numbers })));
+  const { places } = layout(calls, new Set());
+  for (const name of 'abcde') assert.equal(places.get(name)?.row, places.get(`${name}2`)?.row);
+});

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import test from 'node:test';
 
 import './browser.js';
-import { endsOf, ratesOf } from '../page/core/counts.js';
+import { endsOf, quickPart, ratesOf } from '../page/core/counts.js';
 import { inEnvironment } from '../page/core/environment.js';
 import { unhealthyFirst } from '../page/core/requests.js';
 import { callOf } from '../page/map/calls.js';
@@ -74,4 +74,16 @@ test('statements that differ in literals are one, by total time', () => {
       ['é'.repeat(1000), 1, true],
     ],
   );
+});
+
+test('a busy window is scanned at its end, or where its failures subsided', () => {
+  const window = { params: { start: 600, end: 1200 }, seconds: 600, isLive: false };
+  /** @param {number} start @param {number[]} [points] */
+  const partOf = (start, points) =>
+    quickPart(window, /** @type {any} */ ({ start: 600, end: 1200, step: 120, quickScan: { start, end: 1200 } }), points).params;
+  assert.deepEqual(partOf(1080), { start: 1080, end: 1200 });
+  assert.deepEqual(partOf(1080, [3, 9, 5, 4, 3]), { start: 1080, end: 1200 });
+  assert.deepEqual(partOf(1080, [0, 90, 40, 4, 3]), { start: 840, end: 960 });
+  assert.equal(partOf(610), window.params);
+  assert.equal(quickPart(window, undefined), window);
 });

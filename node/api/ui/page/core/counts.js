@@ -73,7 +73,8 @@ export function quickPart(window, counts, points = []) {
   // The counts of a long window are refreshed rarely, and the part must not grow with their age.
   const newest = between(start + Math.max(0, now - counts.end), now);
   const part = last < start && counts.step <= end - start ? between(last - (end - start), last) : newest;
-  return part.seconds > 0 && Number(part.params.start) * 1000 > edges(window)[0] ? part : window;
+  const spared = window.seconds - part.seconds;
+  return part.seconds > 0 && edges(part)[0] > edges(window)[0] && spared > (end - start) / 2 ? part : window;
 }
 
 /** @param {number} from @param {number} to @returns {Window} */

@@ -8,6 +8,8 @@
 
 /** Height of a line that passes between services. */
 const LINE_ROWS = 0.4;
+/** In a taller drawing, a centred column would be off the screen while its neighbours are on it. */
+const CENTRED_ROWS_MAX = 12;
 
 /**
  * @param {Call[]} calls
@@ -61,6 +63,21 @@ export function layout(calls, roots) {
       const height = heightOf([name]);
       places.set(name, { column, row: row + height / 2 });
       row += height;
+    }
+  }
+  if (rows <= CENTRED_ROWS_MAX) return { places, rows, ways };
+
+  // From the tallest column outwards, each vertex moves towards its neighbours on that side, and keeps its order.
+  const [tallest] = columns.find(([, items]) => heightOf(items) === rows) ?? [0];
+  for (const [column, items] of columns.toSorted(([a], [b]) => Math.abs(a - tallest) - Math.abs(b - tallest)).slice(1)) {
+    let [top, rest] = [0, heightOf(items)];
+    for (const name of items) {
+      const own = ways.filter((way) => way.includes(name));
+      const near = own.flatMap((way) => places.get(way[way.indexOf(name) + Math.sign(tallest - column)])?.row ?? []).sort((a, b) => a - b);
+      const height = heightOf([name]);
+      top = Math.min(rows - rest, Math.max(top, (near[Math.floor((near.length - 1) / 2)] ?? 0) - height / 2));
+      places.set(name, { column, row: top + height / 2 });
+      [top, rest] = [top + height, rest - height];
     }
   }
   return { places, rows, ways };

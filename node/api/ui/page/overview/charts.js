@@ -45,8 +45,15 @@ export function requestCharts() {
     );
     rate.show([{ name: '', points: ratesOf(counts, curves?.counts ?? []), class: 'accent' }], ends);
     errors.show([{ name: '', points: ratesOf(counts, judged.curves?.failures ?? []), class: 'failed' }], ends);
+    // The few requests of a step that has just begun would look like a recovery.
+    const [before = 0, last = before] = curves?.counts.slice(-2) ?? [];
+    const shown = ends.length - Number(last < before / 4 && ends.length - (counts.end - counts.start) / counts.step > 0.75);
     times.show(
-      PERCENTILES.map((name) => ({ name, points: (curves?.[`${name}s`] ?? []).map((seconds) => seconds ?? undefined), class: name })),
+      PERCENTILES.map((name) => ({
+        name,
+        points: (curves?.[`${name}s`] ?? []).map((seconds, at) => (at < shown ? (seconds ?? undefined) : undefined)),
+        class: name,
+      })),
       ends,
     );
   }

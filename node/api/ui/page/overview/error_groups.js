@@ -118,7 +118,10 @@ export async function errorRows(spans, window, isQuick) {
   const rows = groupErrors(series).map(({ service, name, text, points, total, q }) => (later) => {
     const [first, last] = [points.findIndex(Boolean), points.findLastIndex(Boolean)].map((at) => ends[at] - step * 1000);
     const isOld = first <= edges(window)[0];
-    const [firstCell, lastCell] = [el('time', isOld ? 'from the start' : clock(first)), el('time', clock(last))];
+    const [firstCell, lastCell] = [
+      el('time', isQuick ? `by ${clock(Math.min(first + step * 1000, edges(window)[1]))}` : isOld ? 'from the start' : clock(first)),
+      el('time', clock(last)),
+    ];
     const links = el('span.links', el('a', { href: href({ q, panel: 'breakdown' }) }, 'For whom?'));
     later(async () => {
       /** @type {{ traces?: any[] }} */
@@ -128,7 +131,7 @@ export async function errorRows(spans, window, isQuick) {
         links.append(el('a', { href: href({ trace, span }), title: 'Example trace' }, el('code', shortId(trace).slice(0, 6))));
       const starts = found.map(({ startTimeUnixNano }) => msOf(startTimeUnixNano));
       replace(lastCell, clock(Math.max(...starts, last)));
-      if (!isOld && (!isQuick || total <= found.length))
+      if (!isOld && !isQuick)
         replace(firstCell, clock(total <= found.length ? Math.min(...starts) : await firstSeen(`${failed} !<< ${q}`, first / 1000, step)));
     });
     return [

@@ -28,6 +28,8 @@ import { listItems, searchTraces } from './trace_lists.js';
 const REFRESH_MS = 10_000;
 /** Longer windows refresh this many times per length: they cost more and change less. */
 const REFRESHES_PER_WINDOW = 1440;
+/** The first numbers have the node to themselves for this time at most. */
+const HEAD_START_MS = 500;
 /** Poll interval while the window is empty. */
 const WAIT_MS = 2000;
 /** Changes are looked for at most this often, and costly panels are refreshed this often. */
@@ -66,6 +68,10 @@ export function liveScreen(root, state, context, spans) {
   const counts = async () => (await (loaded = isLoading && loaded ? loaded : load())).counts;
   /** If the counts fail, their own panel says so. */
   const latest = async () => (await loaded?.catch(rethrowAbort)) || undefined;
+  async function headStart() {
+    await Promise.race([latest(), pause(HEAD_START_MS)]);
+    await pause(0);
+  }
   const range = async () => (!state.since && !state.start && (await latest())?.range) || window();
 
   /**
@@ -191,6 +197,7 @@ export function liveScreen(root, state, context, spans) {
       for (const one of panels) one.restedAtMs = 0;
       for (;;) {
         const counting = content.hidden ? undefined : loadCounted();
+        await headStart();
         const searching = withProgress(newest, () => searchTraces(spans, recent()));
         // Without spans, nothing waits for the counts.
         const both = searching.then(async ({ entries }) => entries.length === 0 || (await counting));
@@ -227,5 +234,16 @@ export function liveScreen(root, state, context, spans) {
     });
   }
 
-  return { start, counts, latest, range, scanning, newest, changes: changes.element, errors: errors.element, unfinished: unfinishedPlace };
+  return {
+    start,
+    counts,
+    latest,
+    headStart,
+    range,
+    scanning,
+    newest,
+    changes: changes.element,
+    errors: errors.element,
+    unfinished: unfinishedPlace,
+  };
 }

@@ -38,6 +38,7 @@ export function open(root, state, context) {
     return [counts.lack];
   });
   const services = panel('', table.content, async () => {
+    await screen.headStart();
     const { callers, lack } = await loadCounts('call', await screen.range());
     table.showCalls(callers);
     charts.showCalls(together(callers), withKinds('{ }', OUTGOING));
