@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use catalog::{Command, DeleteReason};
 use counts::DAY_MINUTES;
 use object_store::ObjectStoreExt as _;
 use shard::catalog_client::CatalogClient as _;
@@ -70,7 +71,8 @@ async fn rollups_follow_late_spans_expiry_and_erasure() {
     assert_eq!(sources(&mut fixture, &spans).await, [17, 4, 2]);
 
     let oldest = fixture.snapshot().await.blocks().next().unwrap().id;
-    fixture.unlist(oldest);
+    let (ids, reason) = (vec![oldest], DeleteReason::Retention);
+    fixture.catalog.change(Command::Delete { ids, reason }).await.unwrap();
     spans.retain(|span| span.trace != 0);
     assert_eq!(sources(&mut fixture, &spans).await, [16, 6, 5]);
     assert_eq!(fixture.run_rollup_jobs().await, 1);
