@@ -91,7 +91,7 @@ pub(super) fn print_matches(found: &SearchResponse, wanted: &str) -> String {
                 format!("{}={}", pair.key, excerpt(&value, wanted))
             });
             let mut matched = Vec::from_iter(matched);
-            if span.name.contains(wanted) {
+            if span.name.contains(wanted) && span.attributes.iter().all(|pair| pair.key != "name") {
                 matched.push(format!("name={}", excerpt(&span.name, wanted)));
             }
             let (start, service) = (time::instant(span.start_time_unix_nano), &trace.root_service_name);
