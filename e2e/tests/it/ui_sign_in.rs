@@ -19,6 +19,9 @@ const STATUS: &str = "OTLP over gRPC";
 
 /// Ends the browser, whose console may only have refusals of the node.
 async fn end(browser: Browser) {
+    // A page that has just signed out would go on being refused after the console is read.
+    let blank = json!({"url": "about:blank"});
+    browser.devtools("Page.navigate", &blank).await.unwrap();
     let errors = browser.console_errors().await.unwrap();
     assert!(errors.iter().all(|line| line.contains("status of 40")), "{errors:?}");
     browser.end().await.unwrap();
