@@ -180,11 +180,13 @@ async fn the_trace_of_a_search_continues_at_the_peers() {
     let receiver = receiving.start().await;
     let mut cluster = Cluster::new("cluster::traced");
     cluster.sections = vec![("self_tracing", json!({"endpoint": receiver.otlp_http_url()}))];
-    cluster.grow().await;
-    cluster.grow().await;
-    cluster.settled(2, 2).await;
+    for _ in 0..3 {
+        cluster.grow().await;
+    }
+    cluster.settled(3, 3).await;
     let (leader, _) = cluster.leader().await.unwrap();
-    let spans = crate::self_tracing::traced_search(cluster.node(1 - leader), &receiver, &["search", "answer"]).await;
+    let follower = cluster.node((leader + 1) % 3);
+    let spans = crate::self_tracing::traced_search(follower, &receiver, &["search", "answer"]).await;
     let resource_of = |name: &str| {
         spans
             .iter()
