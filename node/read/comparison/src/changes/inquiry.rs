@@ -32,7 +32,7 @@ use super::history::History;
 use super::releases::Releases;
 use super::traffic::{STEP, Traffic};
 use super::watch::Purpose;
-use super::{Observed, Question, REQUESTS_MAX, Watch, grouping, peers};
+use super::{Observed, Question, REQUESTS_MAX, TRACES_MIN, Watch, grouping, peers};
 use crate::answer::{Outcome, Verdict, rounded};
 use crate::details::{CLUES_MAX, Clue};
 use crate::differences::Thresholds;
@@ -115,6 +115,12 @@ impl Question {
         if has_cause && judged.is_empty() && watch.open_incidents().is_empty() {
             return Ok(changes.finish());
         }
+        // Counts also judge operations that are too rare for the sample, unless their names never repeat.
+        let is_counted =
+            is_plain && history.knows_time_before(end) && changes.traces.old.min(changes.traces.new) >= TRACES_MIN;
+        let is_counted = (is_brief || is_counted)
+            && history.operations.cell_count() >= 2 * history.operations.keys().len()
+            && changes.notes.iter().all(|note| note.kind != NoteKind::Spans);
         let has_lag = judged.iter().any(|cause| cause.has_lag);
         let (causes, notes) = Box::pin(self.by_counts(store, history, has_lag, watch, purpose)).await?;
         if let Some(first) = causes.iter().min_by_key(|cause| cause.until.is_some()) {
@@ -126,7 +132,8 @@ impl Question {
             .filter(|one| !one.is_absence && !one.is_among(&causes));
         changes.add_notes(notes.into_iter().chain(harmless.map(|cause| cause.into_note(""))));
         changes.add_counted(causes);
-        if changes.result.verdict == Verdict::Changed || (is_brief && changes.result.verdict == Verdict::Inconclusive) {
+        if changes.result.verdict == Verdict::Changed || (is_counted && changes.result.verdict == Verdict::Inconclusive)
+        {
             let message = "nothing changed that does unusual or lasting harm".to_owned();
             changes.result = Outcome {
                 verdict: Verdict::Same,

@@ -181,3 +181,11 @@ fn pods_that_the_sample_rarely_meets_are_not_new() {
     });
     assert_eq!(changes(&question(None, 3_000), &spans).notes, []);
 }
+
+#[test]
+fn counts_give_a_verdict_on_rare_operations_but_not_on_names_with_ids() {
+    for (names, verdict) in [(400, Verdict::Same), (3_000, Verdict::Inconclusive)] {
+        let spans = each_second(0..3_000, |at| format!("1 0 web server Get/{} 0 5", at % names));
+        assert_eq!(changes(&question(None, 3_000), &spans).result.verdict, verdict);
+    }
+}
