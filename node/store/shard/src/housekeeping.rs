@@ -1,6 +1,6 @@
 //! Metrics of the block maintenance tasks: [`crate::compaction`], [`crate::retention`], [`crate::garbage_collector`].
 //!
-//! Plain atomics; the server exports them under their metric names. Block counts per tenant come from the catalog.
+//! Plain atomics; `datastore` exports them under their metric names. Block counts per tenant come from the catalog.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -19,7 +19,7 @@
 //! - A crash or an error between any two steps leaves at most an orphan object, which [`crate::garbage_collector`]
 //!   deletes.
 //!
-//! Out of scope: the format of an index ([`block::trace_index`]), when the indexer runs (`server`).
+//! Out of scope: the format of an index ([`block::trace_index`]), when the indexer runs (`datastore`).
 
 mod builder;
 mod picker;

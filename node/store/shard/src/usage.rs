@@ -5,7 +5,7 @@
 //!                       └► breakdown ─► a bounded sample of row groups
 //! ```
 //! Invariant: every figure is a function of the catalog, the ring's time and the limits, so all nodes agree. Out of
-//! scope: received spans, which each node counts (`server`).
+//! scope: received spans, which each node counts (`datastore`).
 
 pub mod breakdown;
 mod forecast;
