@@ -49,15 +49,6 @@ impl Incidents {
         Arc::clone(all.entry(tenant.clone()).or_default())
     }
 
-    /// The incidents that an answer without a start has to name. They tell of the whole tenant, so a view gets none.
-    pub(super) async fn watch_for(&self, query: &ChangesQuery) -> Watch {
-        let ([tenant], None, None) = (&*query.tenants, &query.view, query.compared.start_unix_nanos) else {
-            return Watch::default();
-        };
-        let loaded = tokio::time::timeout(LOAD_TIMEOUT, self.load(&key(tenant))).await;
-        loaded.ok().and_then(Result::ok).unwrap_or_default()
-    }
-
     async fn load(&self, key: &str) -> shard::Result<Watch> {
         match self.store.get(key).await {
             // A damaged file costs an incident its early baseline, and must not stop all alerts.
@@ -80,6 +71,24 @@ impl Incidents {
 }
 
 impl Reader {
+    /// The incidents that an answer without a start has to name. They tell of the whole tenant, so a view gets none.
+    pub(super) async fn watch_for(&self, query: &ChangesQuery) -> Watch {
+        let ([tenant], None, None) = (&*query.tenants, &query.view, query.compared.start_unix_nanos) else {
+            return Watch::default();
+        };
+        let loaded = tokio::time::timeout(LOAD_TIMEOUT, self.incidents.load(&key(tenant))).await;
+        self.under_erasure(tenant, loaded.ok().and_then(Result::ok).unwrap_or_default())
+    }
+
+    fn under_erasure(&self, tenant: &TenantId, watch: Watch) -> Watch {
+        let rules = self.node_context.limits.load().erase_rules(tenant.as_str());
+        if rules.is_empty() {
+            watch
+        } else {
+            watch.without_details()
+        }
+    }
+
     /// Errors: the counts or the bucket could not be read. The incidents then stay as they are.
     pub(super) async fn open_incidents(
         &self,
@@ -99,6 +108,7 @@ impl Reader {
         let before = self.incidents.load(&key).await.map_err(unavailable)?;
         let run = |snapshot| self.run_watch(snapshot, &query, before.clone(), deadline);
         let watch = self.on_one_snapshot(query.consistency, Steps::Several, run).await?;
+        let watch = self.under_erasure(tenant, watch);
         if watch != before {
             self.incidents.save(&key, &watch).await.map_err(unavailable)?;
         }

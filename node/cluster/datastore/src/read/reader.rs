@@ -323,7 +323,7 @@ impl Reader {
 impl Querier for Reader {
     fn changes(&self, query: ChangesQuery) -> BoxFuture<'_, Result<ChangesAnswer, ApiError>> {
         Box::pin(async move {
-            let watch = self.incidents.watch_for(&query).await;
+            let watch = self.watch_for(&query).await;
             let run = |snapshot| self.run_changes(snapshot, &query, &watch);
             self.on_one_snapshot(query.consistency, Steps::Several, run).await
         })

@@ -82,6 +82,18 @@ impl Watch {
         Ok(watch)
     }
 
+    /// For a tenant that erases traces: drops all that was taken from single traces, but for the messages of open incidents.
+    #[must_use]
+    pub fn without_details(mut self) -> Self {
+        self.notes.clear();
+        self.incidents.retain(|incident| incident.is_open);
+        for Incident { cause, .. } in &mut self.incidents {
+            (cause.effects, cause.inputs, cause.statement, cause.traces) =
+                (Vec::new(), [].into(), None, Default::default());
+        }
+        self
+    }
+
     /// The part of it that tells of this time.
     pub(super) fn at(&self, time: u64) -> Self {
         let mut watch = if self.advanced.abs_diff(time) < STALE {

@@ -555,3 +555,23 @@ fn an_answer_for_a_service_or_an_environment_has_the_incidents_that_concern_it()
         assert_eq!(store.changes(&asked).causes.len(), causes, "{value}");
     }
 }
+
+#[test]
+fn an_erasure_leaves_only_the_message_of_an_open_incident() {
+    let spans = each_second(0..3_000, |at| {
+        if (ONSET..2_400).contains(&at) && at % 2 == 0 {
+            buy(10, "user=ann broken")
+        } else {
+            buy(10, "user=bob")
+        }
+    });
+    let [open, closed] = [2_400, 3_000].map(|end| polled(ONSET..end, |_| vec![&spans]).1);
+    let [before, after] =
+        [open.clone(), open.without_details()].map(|watch| answer(&spans, false, &watch, None, 2_340).causes.remove(0));
+    assert!(!before.inputs.is_empty() && !before.traces.new.is_empty(), "{before:?}");
+    assert!(after.inputs.is_empty() && after.traces.new.is_empty(), "{after:?}");
+    assert_eq!(after.message, before.message);
+    let quotes = [closed.clone(), closed.without_details()]
+        .map(|watch| serde_json::to_string(&watch).unwrap().contains("user=ann"));
+    assert_eq!(quotes, [true, false]);
+}
