@@ -30,6 +30,8 @@ const ROUNDS_MAX: usize = 3;
 /// A round reads at least about this many spans of each side, and at most that many.
 const SPANS_MIN: u64 = SCANNED_SPANS / 2;
 const SPANS_MAX: u64 = 3 * SCANNED_SPANS / 2;
+/// Requests of this duration are often split over blocks.
+const LONG_MILLIS: f64 = 3_000.0;
 /// The services of one round. Up to as many operations are selected by name.
 const SCOPES_MAX: usize = 24;
 /// A round reads enough chunks for this many hits.
@@ -234,8 +236,15 @@ impl<S: Store> Diagnoser<'_, S> {
         scans.iter_mut().filter(|_| is_sparse).for_each(Scan::skip_split_traces);
         let mut observed = observe(store, store.sample(&scans).await?, &scans).await?;
         // Traces that take longer than a block is filled are all split, so the last of them are joined after all.
-        let is_cut =
-            is_sparse && !is_narrowed && lead.sampled_hits(&observed.requests, windows.new).len() < SAMPLED_HITS_MIN;
+        // Counts lack the durations of failures, so those have to be too many for the sample to miss by chance.
+        let may_be_long = match lead.harm {
+            Harm::Failure => lead.seconds_for_hits() <= lead.seen.saturating_sub(from),
+            _ => lead.hit_millis >= LONG_MILLIS,
+        };
+        let is_cut = may_be_long
+            && is_sparse
+            && !is_narrowed
+            && lead.sampled_hits(&observed.requests, windows.new).len() < SAMPLED_HITS_MIN;
         if is_cut {
             let seconds = lead.seconds_for_hits().clamp(TOGETHER / 2, WINDOW / 2) + (lead.hit_millis / 1e3) as u64;
             whole[0].window.start_unix_nanos = from.max(lead.seen.saturating_sub(seconds)) * SECOND;

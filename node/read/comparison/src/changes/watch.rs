@@ -281,6 +281,14 @@ impl Watch {
                 new.is_serious &= !is_scraped || first.seen + CONFIRMED <= now;
                 self.silences.push(first);
             }
+            // Harm that began with an incident's is mostly its effect on further callers, so other anomalies get the first rounds.
+            if known.iter().any(|one| {
+                one.harm == new.harm
+                    && one.scope.environment == new.scope.environment
+                    && one.since.abs_diff(new.since) <= TOGETHER
+            }) {
+                new.evidence = new.evidence.max(0.0).ln_1p();
+            }
             // Against the time of an earlier incident of its service, only the new cause stands out.
             let earlier = known.iter().filter(|one| {
                 one.scope.whole_service() == new.scope.whole_service()
