@@ -249,7 +249,7 @@ fn shop(services: &[&str], left_out: Option<(&str, &str)>) -> SpanTable {
                 ("span.db.statement", _) => attribute(&mut span, 9, "db.statement", &noise(n % 5, 2_048)),
                 ("event.exception.message", _) => attribute(&mut event, 3, "exception.message", &noise(n, 96)),
                 ("event.exception.stacktrace", _) => attribute(&mut event, 3, "exception.stacktrace", &noise(0, 1_024)),
-                _ if n % 300 == 2 => attribute(&mut span, 9, "rare.dump", &noise(n, 8_192)),
+                _ if n % 300 == 2 => attribute(&mut span, 9, "rare.dump", &noise(n, 6_144)),
                 _ => {}
             }
         }
