@@ -227,7 +227,8 @@ async fn every_kind_of_query_sends_one_request_to_each_leader_and_copies_no_span
             "{path}"
         );
     }
-    let changes = "/api/changes";
+    // One end for both, because the silence since the last span becomes a cause at some second.
+    let changes = &format!("/api/changes?end={}", now_unix_nanos() / 1_000_000_000);
     let expected = answer(&twins.alone, changes, "strict").await;
     let found = answer(&twins.members[2], changes, "strict").await;
     assert_eq!(
