@@ -374,7 +374,10 @@ impl Blocks {
 
 /// A cache with one shard. By default it has four for each core, and never admits a filter that is larger than one of
 /// them, so that every flush would read the filters of full blocks again.
-pub(crate) fn unsharded<K: Eq + std::hash::Hash, V: Clone, W: Weighter<K, V> + Clone>(bytes: u64, weighter: W) -> Cache<K, V, W> {
+pub(crate) fn unsharded<K: Eq + std::hash::Hash, V: Clone, W: Weighter<K, V> + Clone>(
+    bytes: u64,
+    weighter: W,
+) -> Cache<K, V, W> {
     let mut options = quick_cache::OptionsBuilder::new();
     let options = options.shards(1).estimated_items_capacity(4096).weight_capacity(bytes);
     let options = options.build().expect("both capacities are set");
