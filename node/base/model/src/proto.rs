@@ -182,7 +182,11 @@ pub(crate) fn take_varint(from: &mut &[u8]) -> Result<u64, Malformed> {
         *from = rest;
         return Ok(u64::from(*first));
     }
-    take_long_varint(from)
+    // A copy, so that the caller's slice can stay in registers.
+    let mut rest = *from;
+    let value = take_long_varint(&mut rest);
+    *from = rest;
+    value
 }
 
 fn take_long_varint(from: &mut &[u8]) -> Result<u64, Malformed> {
