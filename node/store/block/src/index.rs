@@ -7,6 +7,7 @@
 //! Invariants after [`BlockIndex::open`]: fences ascend by trace id and by offset and lie inside the row-group range;
 //! every page list is bounds-checked when it is looked up.
 
+mod owners;
 mod parts;
 mod stats;
 
@@ -16,6 +17,7 @@ use std::sync::{Arc, OnceLock};
 
 use model::{ByteReader, TenantId, TraceId, ValueType};
 
+use self::owners::{LazyOwners, read_resources};
 pub(crate) use self::parts::{IndexParts, put_chunks, put_list};
 use self::stats::StoredStats;
 use crate::error::{Error, Result};
@@ -26,7 +28,7 @@ use crate::format::{
 };
 use crate::nested::{self, Nested};
 use crate::page::{ChunkMeta, Encoding, PageMeta, crc32};
-use crate::rows::{Owners, Text};
+use crate::rows::Owners;
 use crate::schema::{AttributeDef, AttributeKey, BlockStats, ColumnStats, Field, Schema};
 
 /// One row group's location and min/max statistics (a zone map).
@@ -94,7 +96,7 @@ pub struct BlockIndex {
     fences: Vec<Fence>,
     /// Empty for blocks of earlier releases.
     longest_traces: Vec<u64>,
-    owners: Arc<Owners>,
+    owners: LazyOwners,
     pub(crate) nested_span_keys: OnceLock<Vec<Vec<u8>>>,
     pub(crate) non_string_resource_keys: OnceLock<Vec<Vec<u8>>>,
     services: Vec<Box<[u8]>>,
@@ -131,6 +133,11 @@ pub(crate) fn read_chunk(bytes: &[u8]) -> Option<ChunkMeta> {
         dictionary,
         pages,
     })
+}
+
+fn decompress(stored: &[u8], plain: u32) -> Option<Vec<u8>> {
+    let mut part = Vec::new();
+    crate::decode::decompress_into(stored, plain as usize, &mut part).map(|()| part)
 }
 
 fn read_page(c: &mut ByteReader<'_>) -> Option<PageMeta> {
@@ -185,26 +192,32 @@ impl BlockIndex {
         if crc != crc32(checked).to_le_bytes() || version == 0 {
             return Err(corrupt("index head", 0));
         }
-        let read_part = |what, at: usize, stored: usize, plain: u32, crc: u32| {
+        let stored_part = |what, at: usize, stored: usize, plain: u32, crc: u32| {
             let slice = bytes.get(at..at.saturating_add(stored));
-            let slice = slice.filter(|slice| crc32(slice) == crc && part_is_sane(stored, plain));
-            let part = slice.and_then(|slice| zstd::bulk::decompress(slice, plain as usize).ok());
-            part.filter(|part| part.len() == plain as usize)
+            slice
+                .filter(|slice| crc32(slice) == crc && part_is_sane(stored, plain))
                 .ok_or_else(|| corrupt(what, at))
         };
+        let read_part = |what, at, stored, plain, crc| {
+            decompress(stored_part(what, at, stored, plain, crc)?, plain).ok_or_else(|| corrupt(what, at))
+        };
+        let mut owners = None;
         let mut parts: [Vec<u8>; 4] = Default::default();
         let mut end = INDEX_HEAD_BYTES;
         let names = ["index core", "index resources", "index attribute stats", "index chunks"];
         for (part, what) in parts.iter_mut().zip(names) {
             let mut number = || c.u32().unwrap_or_default();
             let (at, stored, plain, crc) = (number() as usize, number() as usize, number(), number());
-            *part = read_part(what, at, stored, plain, crc)?;
+            match what == names[1] {
+                true => owners = LazyOwners::new(stored_part(what, at, stored, plain, crc)?, plain),
+                false => *part = read_part(what, at, stored, plain, crc)?,
+            }
             end = at + stored;
         }
-        let [core, owners, attribute_stats, chunks] = parts;
+        let [core, _, attribute_stats, chunks] = parts;
         let malformed = |what| corrupt(what, INDEX_HEAD_BYTES);
         let mut index = Self::read_core(&core).ok_or_else(|| malformed(names[0]))?;
-        index.owners = Arc::new(read_resources(&owners).ok_or_else(|| malformed(names[1]))?);
+        index.owners = owners.ok_or_else(|| malformed(names[1]))?;
         index
             .read_attribute_stats(&attribute_stats)
             .ok_or_else(|| malformed(names[2]))?;
@@ -288,7 +301,7 @@ impl BlockIndex {
             columns,
             fences,
             longest_traces: Vec::new(),
-            owners: Arc::default(),
+            owners: LazyOwners::default(),
             nested_span_keys: OnceLock::new(),
             non_string_resource_keys: OnceLock::new(),
             services: Vec::new(),
@@ -379,7 +392,7 @@ impl BlockIndex {
 
     /// Resources and scopes, as received.
     pub fn owners(&self) -> &Arc<Owners> {
-        &self.owners
+        self.owners.get()
     }
 
     /// Distinct `service.name`s, sorted.
@@ -446,7 +459,12 @@ impl BlockIndex {
         }
     }
 
-    /// Whether the index proves that no span has this key.
+    /// False only if no span has an attribute with this key.
+    pub fn may_have_key(&self, key: &[u8]) -> bool {
+        !self.catalogue_is_whole || self.attribute_stats.has_key(key)
+    }
+
+    /// Whether the index proves that no span has this key, given that the statistics lack it.
     pub(crate) fn lacks_key(&self, key: &[u8]) -> bool {
         let is_listed = |others: &Vec<Box<[u8]>>| others.binary_search_by(|other| (**other).cmp(key)).is_ok();
         match &self.other_keys {
@@ -498,7 +516,12 @@ impl BlockIndex {
 
     /// False only if no span of the row group has a link.
     pub fn may_have_links(&self, group: usize) -> bool {
-        let chunk = self.chunk(group, Field::Links.ordinal());
+        self.may_have_values(group, Field::Links)
+    }
+
+    /// False only if the column is null in every row of the row group.
+    pub fn may_have_values(&self, group: usize, field: Field) -> bool {
+        let chunk = self.chunk(group, field.ordinal());
         chunk.is_none_or(|(_, meta)| meta.pages.iter().any(|page| page.values > 0))
     }
 
@@ -569,7 +592,6 @@ impl BlockIndex {
 
     /// Approximate heap bytes, for a cache's budget.
     pub fn memory_bytes(&self) -> usize {
-        let text = |t: &Text| t.bytes.len() + t.offsets.len() * 4;
         let list = |l: &[Box<[u8]>]| l.iter().map(|v| v.len() + 16).sum::<usize>();
         let fences: usize = self
             .fences
@@ -583,8 +605,7 @@ impl BlockIndex {
             + list(&self.services)
             + self.names.as_deref().map_or(0, list)
             + self.nested.iter().flatten().map(|keys| list(keys)).sum::<usize>()
-            + text(&self.owners.resources)
-            + text(&self.owners.scopes)
+            + self.owners.memory_bytes()
     }
 }
 
@@ -645,20 +666,6 @@ fn read_value_type(c: &mut ByteReader<'_>) -> Option<ValueType> {
 pub(crate) fn read_list(c: &mut ByteReader<'_>) -> Option<Vec<Box<[u8]>>> {
     let n = c.count(usize::MAX)?;
     (0..n).map(|_| c.bytes().map(Into::into)).collect()
-}
-
-fn read_resources(bytes: &[u8]) -> Option<Owners> {
-    let mut c = ByteReader::new(bytes);
-    let mut owners = Owners::default();
-    for text in [&mut owners.resources, &mut owners.scopes] {
-        let n = c.count(usize::MAX)?;
-        for _ in 0..n {
-            let blob = c.bytes()?;
-            model::table::read_owner(blob).ok()?;
-            text.push(blob);
-        }
-    }
-    c.is_empty().then_some(owners)
 }
 
 /// Runs the decoders of the parts without their checksums, for the fuzzer.

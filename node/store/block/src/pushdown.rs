@@ -62,11 +62,11 @@ impl Chunk<'_> {
         if !is_any(Verdict::Yes) && !is_any(Verdict::Unsure) {
             return Ok(Some(sorted));
         }
+        // By id whether it has the verdict, and the id if only one has.
         let table = |wanted| {
-            verdicts
-                .iter()
-                .map(|verdict| u8::from(*verdict == wanted))
-                .collect::<Vec<_>>()
+            let table = Vec::from_iter(verdicts.iter().map(|verdict| u8::from(*verdict == wanted)));
+            let only = memchr::memchr(1, &table).filter(|first| memchr::memrchr(1, &table) == Some(*first));
+            (table, only)
         };
         let (tables, mut rows) = ([Verdict::Yes, Verdict::Unsure].map(table), Vec::new());
         const PAGE_WORDS: usize = PAGE_ROWS as usize / 64;
@@ -85,19 +85,19 @@ impl Chunk<'_> {
                 return None;
             }
             let outputs = tables.iter().zip([&mut sorted.kept, &mut sorted.unsure]);
-            for (table, bits) in outputs.filter(|(_, bits)| !bits.is_empty()) {
+            for ((table, only), bits) in outputs.filter(|(_, bits)| !bits.is_empty()) {
+                let mark = |bits: &mut [u64]| match (only, width) {
+                    (Some(id), 1..=rle::EQUAL_WIDTH_MAX) => {
+                        rle::mark_equal(packed, width, page.count, *id as u32, bits)
+                    }
+                    _ => rle::mark(packed, width, page.count, table, bits),
+                };
                 if is_dense {
-                    rle::mark(
-                        packed,
-                        width,
-                        page.count,
-                        table,
-                        &mut bits[page.first_row as usize / 64..],
-                    )?;
+                    mark(&mut bits[page.first_row as usize / 64..])?;
                     continue;
                 }
                 let mut of_values = [0; PAGE_WORDS];
-                rle::mark(packed, width, page.count, table, &mut of_values)?;
+                mark(&mut of_values)?;
                 for (word, rows) in of_values.iter().zip(rows.chunks(64)) {
                     for row in rle::ones(*word).map(|bit| rows[bit as usize]) {
                         bits[row as usize / 64] |= 1 << (row % 64);

@@ -444,14 +444,25 @@ impl RowGroup {
 
     /// Span start times, to the second; `None` for old blocks, which rounded them down. Needs [`Field::StartSeconds`].
     pub fn start_seconds(&self) -> Result<Option<Seconds>> {
+        self.start_seconds_of(None)
+    }
+
+    /// [`RowGroup::start_seconds`], perhaps only for some ascending rows. The others get an arbitrary second.
+    pub fn start_seconds_of(&self, rows: Option<&[u32]>) -> Result<Option<Seconds>> {
         if !self.index.seconds_are_rounded_up() {
             return Ok(None);
         }
-        Ok(match self.decode(Field::StartSeconds.ordinal())?.values {
+        let column = Field::StartSeconds.ordinal();
+        let decoded = rows.map_or_else(|| self.decode(column), |rows| self.decode_at(column, rows))?;
+        Ok(match decoded.values {
             Plain::Ids {
-                ids,
+                mut ids,
                 dictionary: Dictionary::Numbers(seconds),
             } => {
+                if let Some(rows) = rows {
+                    let few = std::mem::replace(&mut ids, vec![0; self.len()]);
+                    rows.iter().zip(few).for_each(|(row, id)| ids[*row as usize] = id);
+                }
                 let bounds = |second: &u64| crate::format::second::bounds(*second as u32);
                 Some(Seconds {
                     rows: ids,
@@ -469,6 +480,15 @@ impl RowGroup {
             self.numbers32(Field::Descendants, &rows)?,
             self.numbers32(Field::ParentDistance, &rows)?,
         ))
+    }
+
+    /// The second half of [`RowGroup::structure`] for some ascending rows. Needs only [`Field::ParentDistance`].
+    pub fn parent_distances(&self, rows: &[u32]) -> Result<Vec<u32>> {
+        let distances = self
+            .decode_at(Field::ParentDistance.ordinal(), rows)?
+            .values
+            .into_numbers32();
+        distances.ok_or_else(|| self.corrupt_field(Field::ParentDistance, "numbers"))
     }
 
     /// A required integer column, with any dictionary expanded.

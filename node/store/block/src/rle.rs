@@ -13,6 +13,8 @@ use model::proto::write_varint;
 /// Shortest run worth an RLE header of its own. A header costs up to three bytes and splits a literal run (another
 /// byte or two); sixteen 4-bit ids take eight bytes.
 const RUN_MIN: usize = 16;
+/// Four ids of this width fit into a word, also if they begin in the middle of a byte.
+pub(crate) const EQUAL_WIDTH_MAX: u8 = 15;
 
 /// Bits needed for ids `0..=max`.
 pub(crate) fn bit_width(max: u32) -> u8 {
@@ -184,7 +186,59 @@ pub(crate) fn mark(bytes: &[u8], width: u8, count: usize, is_wanted: &[u8], bits
 fn mark_width<const W: usize>(bytes: &[u8], count: usize, is_wanted: &[u8], bits: &mut [u64]) -> Option<()> {
     // A missing entry leaves a bit above those of its eight ids.
     let of = |id: u32| is_wanted.get(id as usize).map_or(1 << 8, |bit| u32::from(*bit));
-    let of_all = |ids: &[u32]| ids.iter().rfold(0, |marks, id| marks << 1 | of(*id));
+    let of_eight = |packed: &[u8]| {
+        unpack_first::<W>(packed)
+            .iter()
+            .rfold(0, |marks, id| marks << 1 | of(*id))
+    };
+    mark_by::<W>(bytes, count, of, of_eight, bits)
+}
+
+/// [`mark`] for one wanted id, which is compared with the ids as they are packed. `width` is from 1 to [`EQUAL_WIDTH_MAX`].
+pub(crate) fn mark_equal(bytes: &[u8], width: u8, count: usize, wanted: u32, bits: &mut [u64]) -> Option<()> {
+    let bits = bits.get_mut(..count.div_ceil(64))?;
+    with_width!(width, mark_equal_width(bytes, count, wanted, bits), 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15)
+}
+
+fn mark_equal_width<const W: usize>(bytes: &[u8], count: usize, wanted: u32, bits: &mut [u64]) -> Option<()> {
+    let of_eight = |packed: &[u8]| match W {
+        ..=8 => equal_fields::<W, 8>(word_at(packed, 0), wanted),
+        _ => {
+            equal_fields::<W, 4>(word_at(packed, 0), wanted)
+                | equal_fields::<W, 4>(word_at(packed, W / 2) >> (W % 2 * 4), wanted) << 4
+        }
+    };
+    mark_by::<W>(bytes, count, |id| u32::from(id == wanted), of_eight, bits).filter(|()| wanted >> W == 0)
+}
+
+/// A bit for each of a word's first `N` fields of `W` bits that equals `wanted` (SIMD within a register).
+#[inline(always)]
+fn equal_fields<const W: usize, const N: usize>(word: u64, wanted: u32) -> u32 {
+    /// `pattern` at the start of every `step`-th field.
+    const fn repeated(pattern: u64, width: usize, step: usize, fields: usize) -> u64 {
+        match fields {
+            0 => 0,
+            _ => pattern | repeated(pattern, width, step, fields - step).unbounded_shl((width * step) as u32),
+        }
+    }
+    let (ones, lower) = const { (repeated(1, W, 1, N), repeated((1 << (W - 1)) - 1, W, 1, N)) };
+    let differences = word ^ ones.wrapping_mul(wanted.into());
+    // Any difference in a field's lower bits carries into its top bit.
+    let singles = !((differences & lower).wrapping_add(lower) | differences) >> (W - 1) & ones;
+    let pairs = (singles | singles >> (W - 1)) & const { repeated(0b11, W, 2, N) };
+    let fours = (pairs | pairs >> (2 * (W - 1))) & const { repeated(0b1111, W, 4, N) };
+    u32::from((fours | fours >> (4 * (W - 1))) as u8)
+}
+
+/// `of` gives the mark of an id, and `of_eight` those of the first eight packed ids.
+#[inline(always)]
+fn mark_by<const W: usize>(
+    bytes: &[u8],
+    count: usize,
+    of: impl Fn(u32) -> u32,
+    of_eight: impl Fn(&[u8]) -> u32,
+    bits: &mut [u64],
+) -> Option<()> {
     let mut seen = 0;
     let mut set = |at: usize, word: u64| {
         let wide = u128::from(word) << (at % 64);
@@ -204,13 +258,15 @@ fn mark_width<const W: usize>(bytes: &[u8], count: usize, is_wanted: &[u8], bits
             for done in (0..count).step_by(64) {
                 let (length, mut word) = ((count - done).min(64), 0);
                 for group in 0..length / 8 {
-                    let marks = of_all(&unpack_first::<W>(packed));
+                    let marks = of_eight(packed);
                     packed = packed.get(W..).unwrap_or_default();
                     seen |= marks;
                     word |= u64::from(marks as u8) << (8 * group);
                 }
                 if length % 8 > 0 {
-                    let marks = of_all(&unpack_first::<W>(packed)[..length % 8]);
+                    let marks = unpack_first::<W>(packed)[..length % 8]
+                        .iter()
+                        .rfold(0, |marks, id| marks << 1 | of(*id));
                     seen |= marks;
                     word |= u64::from(marks as u8) << (length / 8 * 8);
                 }
@@ -382,6 +438,20 @@ mod tests {
                 "width {width}"
             );
             assert!(mark(&bytes, width, ids.len(), &is_wanted[1..], &mut bits).is_none());
+        }
+        for wanted in ids
+            .iter()
+            .take(3)
+            .chain([&0])
+            .filter(|_| (1..=EQUAL_WIDTH_MAX).contains(&width))
+        {
+            let mut bits = vec![0; ids.len().div_ceil(64)];
+            mark_equal(&bytes, width, ids.len(), *wanted, &mut bits).unwrap();
+            let marked = (0..bits.len() * 64).filter(|at| bits[at / 64] >> (at % 64) & 1 == 1);
+            assert!(
+                marked.eq((0..ids.len()).filter(|at| ids[*at] == *wanted)),
+                "width {width}"
+            );
         }
         if !bytes.is_empty() {
             assert!(decode(&bytes[..bytes.len() - 1], width, &mut back).is_none());

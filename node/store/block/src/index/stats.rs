@@ -5,8 +5,6 @@
 //!
 //! Invariant: every entry was decoded once when the section was opened, so decoding it again does not fail.
 
-use std::cmp::Ordering;
-
 use model::{ByteReader, ValueType};
 
 use super::{AttributeSummary, read_list, read_value_type};
@@ -124,15 +122,28 @@ impl StoredStats {
         Head::read(ByteReader::new(self.bytes.get(start..)?))
     }
 
+    /// [`Head::order`], without decoding the rest of the head.
+    fn order(&self, number: u32) -> Option<(&[u8], ValueType)> {
+        let mut c = ByteReader::new(self.bytes.get(*self.starts.get(number as usize)? as usize..)?);
+        let value_type = read_value_type(&mut c)?;
+        Some((c.bytes()?, value_type))
+    }
+
     /// The number of an attribute's entry.
     pub(super) fn number(&self, attribute: &AttributeKey) -> Option<u32> {
-        let wanted = (&*attribute.key, attribute.value_type);
-        let order = |number: &u32| {
-            self.head(*number)
-                .map_or(Ordering::Less, |head| head.order().cmp(&wanted))
-        };
-        let place = self.by_key.binary_search_by(order).ok()?;
+        let wanted = Some((&*attribute.key, attribute.value_type));
+        let place = self
+            .by_key
+            .binary_search_by_key(&wanted, |number| self.order(*number))
+            .ok()?;
         self.by_key.get(place).copied()
+    }
+
+    /// Whether an entry of any type has this key.
+    pub(super) fn has_key(&self, key: &[u8]) -> bool {
+        self.by_key
+            .binary_search_by_key(&Some(key), |number| Some(self.order(*number)?.0))
+            .is_ok()
     }
 
     pub(super) fn summary(&self, number: u32) -> Option<AttributeSummary> {
@@ -146,7 +157,7 @@ impl StoredStats {
 
     /// The keys, ascending. A key with values of several types appears once per type.
     pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.by_key.iter().filter_map(|number| Some(self.head(*number)?.key))
+        self.by_key.iter().filter_map(|number| Some(self.order(*number)?.0))
     }
 
     /// Whether `value` is among an attribute's listed values; `None` if they are not listed.
