@@ -163,12 +163,8 @@ impl Blocks {
             store,
             reader,
             spool: Arc::new(SpoolReader::new(spool_dir)),
-            // About 300 KB per block of a million spans.
-            open: Cache::with_weighter(
-                (cache_bytes / (256 << 10)).max(64) as usize,
-                cache_bytes / 8 * 6,
-                ByBytes,
-            ),
+            // About 300 KB per million spans, and 1 KB per pod.
+            open: unsharded(cache_bytes / 8 * 6, ByBytes),
             // In addition to `cache_bytes`; about 40 KB per million traces.
             indexes: Cache::with_weighter(256, (cache_bytes / 4).max(1 << 20), IndexByBytes),
             // About 1 MB per billion spans.
