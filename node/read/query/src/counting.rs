@@ -115,9 +115,17 @@ fn count_rows(
     let (mut is_wanted, mut split, mut nodes) = (vec![false; traces.ids.len()], Vec::new(), Vec::new());
     reader.retain_finished(&mut rows)?;
     let matches = filter.as_ref().map(|filter| reader.matches(filter)).transpose()?;
+    // A name that is too long counts as empty, and a number as its digits.
+    let may_count = Vec::from_iter(resources.values.iter().map(|values| {
+        let is_own =
+            |service: &str| service.is_empty() || !matches!(&values[0], Static::Str(name) if **name != *service);
+        plan.breakdowns
+            .iter()
+            .any(|breakdown| plan.service_in(*breakdown).is_none_or(is_own))
+    }));
     for row in rows.iter().map(|row| *row as usize) {
         steps[row] = plan.step_at(starts[row]);
-        is_wanted[traces.ordinals[row] as usize] |= steps[row].is_some();
+        is_wanted[traces.ordinals[row] as usize] |= steps[row].is_some() && may_count[resources.of_row[row] as usize];
     }
     for (ordinal, trace) in (0..)
         .zip(traces.ids)

@@ -156,6 +156,13 @@ impl RowSet {
         self.words.iter().map(|word| word.count_ones() as usize).sum()
     }
 
+    /// The rows as a list, if they are at most one in `one_in`.
+    pub(crate) fn few(&self, one_in: usize) -> Option<Vec<u32>> {
+        let mut rows = Vec::with_capacity(Some(self.len()).filter(|count| count * one_in <= self.rows)?);
+        self.iter().for_each(|row| rows.push(row));
+        Some(rows)
+    }
+
     pub(crate) fn intersect_with(&mut self, other: &RowSet) {
         self.words.iter_mut().zip(&other.words).for_each(|(a, b)| *a &= b);
     }
@@ -217,6 +224,7 @@ impl RowBatch<'_> {
         for (word, base) in self.words.iter().zip((self.first..).step_by(64)) {
             let mut bits = *word;
             match bits {
+                0 => {}
                 u64::MAX => rows.extend(base..base + 64),
                 _ => rows.extend((0..bits.count_ones()).map(|_| {
                     let row = base | bits.trailing_zeros();

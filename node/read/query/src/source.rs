@@ -175,6 +175,13 @@ pub trait Chunk: Send + Sync {
         Ok(None)
     }
 
+    /// [`Preorder::parent_distance`] of some ascending rows, if that is cheaper to read than the trees. `Some` implies that
+    /// [`Chunk::preorder`] is `Some`.
+    fn parent_distances_at(&self, rows: &[u32]) -> Result<Option<Vec<u32>>> {
+        let _ = rows;
+        Ok(None)
+    }
+
     /// An upper bound on the duration of the chunk's spans, and of its traces as far as it holds them. Must be cheap.
     fn longest_trace_nanos(&self) -> Option<u64> {
         None
@@ -189,6 +196,12 @@ pub trait Chunk: Send + Sync {
     /// The spans' starts at a resolution of one second, if that is cheaper to read than [`ColumnRef::Start`].
     fn start_seconds(&self) -> Result<Option<Arc<Seconds>>> {
         Ok(None)
+    }
+
+    /// [`Chunk::start_seconds`] for a caller that uses only the values at `rows`, as in [`Chunk::columns_at`].
+    fn start_seconds_at(&self, rows: &[u32]) -> Result<Option<Arc<Seconds>>> {
+        let _ = rows;
+        self.start_seconds()
     }
 
     /// Predicate pushdown: classifies all rows by the verdicts that `judge` returns for the column's distinct values,

@@ -3,9 +3,9 @@
 //! [`TraceReader`] hides the physical forms of columns, and whether trees are stored or built from ids. Values are decoded once
 //! per distinct value; rows get small numbers.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
+use hashbrown::HashMap;
 use model::Scope;
 use model::column::{ColumnCow, Dict, Rows, Values};
 
@@ -21,9 +21,6 @@ use crate::value::Static;
 
 /// The sentinel for "no group" and "no parent".
 pub const NONE: u32 = model::tree::NONE;
-
-/// Slots of the direct-mapped cache in front of the hash table of groups.
-const CACHE_SLOTS: usize = 1 << 12;
 
 /// Reads one chunk on one thread. Errors of all methods: as [`crate::search_chunk`].
 pub struct TraceReader<'c> {
@@ -42,7 +39,7 @@ impl std::fmt::Debug for TraceReader<'_> {
 pub struct Groups {
     /// By row: an index into `values`; [`NONE`] for rows that were not requested.
     pub of_row: Vec<u32>,
-    /// By group: a value for each column. Two groups may have equal values, and a group may have no rows.
+    /// By group: a value for each column. Two groups may have equal values.
     pub values: Vec<Vec<Static>>,
 }
 
@@ -191,42 +188,39 @@ impl<'c> TraceReader<'c> {
         if rows.is_empty() {
             return Ok(groups);
         }
-        groups.values.push(Vec::new());
         rows.iter().for_each(|row| groups.of_row[*row as usize] = 0);
-        let mut codes = vec![NONE; self.ctx.rows];
-        let mut with_value = Vec::with_capacity(rows.len());
-        for column in columns {
-            with_value.clear();
-            let values = encode(&self.read(column)?, rows, |row, code| {
-                if std::mem::replace(&mut codes[row as usize], code) == NONE {
-                    with_value.push(row);
-                }
-            });
-            // Rows without a value stay in their groups, so a sparse column costs only its own rows.
-            let coarse = std::mem::take(&mut groups.values);
-            if with_value.len() < rows.len() {
-                groups.values = coarse.iter().map(|key| [key, &[Static::Nil][..]].concat()).collect();
+        // A trie of the keys: each node has its parent, a column and a code. Rows without a value stay at their nodes, so a sparse
+        // column costs only its own rows.
+        let (mut nodes, mut distinct) = (vec![(0, usize::MAX, NONE)], Vec::new());
+        for (at, column) in columns.iter().enumerate() {
+            let (mut children, first_new) = (HashMap::new(), nodes.len() as u32);
+            distinct.push(encode(&self.read(column)?, rows, |row, code| {
+                let node = &mut groups.of_row[row as usize];
+                let parent = if *node < first_new {
+                    *node
+                } else {
+                    nodes[*node as usize].0
+                };
+                *node = *children.entry((parent, code)).or_insert_with(|| {
+                    nodes.push((parent, at, code));
+                    nodes.len() as u32 - 1
+                });
+            }));
+        }
+        let mut numbers = vec![NONE; nodes.len()];
+        rows.iter()
+            .for_each(|row| numbers[groups.of_row[*row as usize] as usize] = 0);
+        for (mut node, number) in numbers.iter_mut().enumerate().filter(|(_, number)| **number != NONE) {
+            let mut key = vec![Static::Nil; columns.len()];
+            while node > 0 {
+                let (parent, at, code) = nodes[node];
+                (key[at], node) = (distinct[at][code as usize].clone(), parent as usize);
             }
-            if with_value.is_empty() {
-                continue;
-            }
-            let mut known = HashMap::new();
-            let mut cache = vec![((NONE, NONE), NONE); CACHE_SLOTS];
-            for row in &with_value {
-                let group = &mut groups.of_row[*row as usize];
-                let pair = (*group, std::mem::replace(&mut codes[*row as usize], NONE));
-                let slot = &mut cache[pair.0.wrapping_mul(61).wrapping_add(pair.1) as usize % CACHE_SLOTS];
-                if slot.0 != pair {
-                    let refined = known.entry(pair).or_insert_with(|| {
-                        let mut key = coarse[pair.0 as usize].clone();
-                        key.push(values.get(pair.1 as usize).cloned().unwrap_or(Static::Nil));
-                        groups.values.push(key);
-                        groups.values.len() as u32 - 1
-                    });
-                    *slot = (pair, *refined);
-                }
-                *group = slot.1;
-            }
+            *number = groups.values.len() as u32;
+            groups.values.push(key);
+        }
+        for row in rows {
+            groups.of_row[*row as usize] = numbers[groups.of_row[*row as usize] as usize];
         }
         Ok(groups)
     }
@@ -287,12 +281,17 @@ fn encode(columns: &[ColumnCow<'_>], rows: &[u32], mut each: impl FnMut(u32, u32
     let (mut distinct, mut codes) = (Vec::new(), HashMap::new());
     for column in columns {
         let view = column.view();
-        let mut code_at = |at: usize| match value_at(&view.values, at, LogicalType::Plain) {
-            Static::Nil => NONE,
-            value => *codes.entry(value.to_string()).or_insert_with(|| {
+        let mut code_at = |at: usize| {
+            let value = value_at(&view.values, at, LogicalType::Plain);
+            let key = match &value {
+                Static::Nil => return NONE,
+                Static::Str(text) => (true, Arc::clone(text)),
+                other => (false, other.to_string().into()),
+            };
+            *codes.entry(key).or_insert_with(|| {
                 distinct.push(value);
                 distinct.len() as u32 - 1
-            }),
+            })
         };
         let mut code_of_id = match view.values {
             Values::Dict { dict, .. } => vec![None; dict.len()],

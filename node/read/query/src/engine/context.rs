@@ -398,16 +398,17 @@ impl<'c> Context<'c> {
     }
 
     /// See [`Chunk::start_seconds`].
-    pub(crate) fn start_seconds(&self) -> Result<Option<Arc<Seconds>>> {
-        let seconds = self.chunk.start_seconds()?;
+    pub(crate) fn start_seconds(&self, few: Option<&[u32]>) -> Result<Option<Arc<Seconds>>> {
+        let seconds = few.map_or_else(|| self.chunk.start_seconds(), |rows| self.chunk.start_seconds_at(rows))?;
         let is_valid = |seconds: &Seconds| {
             // An index outside the bounds sets the sign bit. Unlike a comparison, this is vectorized.
             let last = (seconds.bounds.len() as u32).wrapping_sub(1);
-            let signs = seconds
-                .rows
-                .iter()
-                .fold(0, |signs, at| signs | at | last.wrapping_sub(*at));
-            seconds.rows.len() == self.rows && signs >> 31 == 0
+            let add = |signs, at: u32| signs | at | last.wrapping_sub(at);
+            let signs = || match few {
+                Some(rows) => rows.iter().map(|row| seconds.rows[*row as usize]).fold(0, add),
+                None => seconds.rows.iter().copied().fold(0, add),
+            };
+            seconds.rows.len() == self.rows && signs() >> 31 == 0
         };
         if seconds.as_deref().is_some_and(|seconds| !is_valid(seconds)) {
             return Err(Error::inconsistent("seconds differ in number from the rows"));

@@ -71,7 +71,7 @@ pub(crate) fn filter(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) 
             matcher,
         ) => any_value::rows(ctx, *scope, matcher, within)?,
         Predicate::Match(field, matcher) => match_field(ctx, field, matcher, within)?,
-        Predicate::Exists(field) => match Reader::new(ctx, field, few_rows(within).as_deref())? {
+        Predicate::Exists(field) => match Reader::new(ctx, field, within.few(FEW_ROWS).as_deref())? {
             Reader::Columns {
                 groups,
                 missing: Static::Nil,
@@ -157,12 +157,7 @@ fn match_field(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &Row
     if let Some(found) = match_distinct_values(ctx, field, matcher, within)? {
         return Ok(found);
     }
-    match_stored_values(ctx, field, matcher, within, few_rows(within).as_deref())
-}
-
-/// The rows as a list, if they are few enough to be read alone.
-fn few_rows(rows: &RowSet) -> Option<Vec<u32>> {
-    (rows.len() * FEW_ROWS <= rows.rows()).then(|| rows.iter().collect())
+    match_stored_values(ctx, field, matcher, within, within.few(FEW_ROWS).as_deref())
 }
 
 /// Evaluates the matcher on the distinct values, if storage can classify its rows by them.

@@ -206,26 +206,37 @@ pub(crate) fn find(
         return Ok(finds);
     }
     let covered = window.covers(&chunk.time_range());
+    let times = match search.order {
+        Order::Slowest if !whole.is_empty() => {
+            let columns = vec![ColumnRef::Start, ColumnRef::Duration];
+            chunk.expect(&Expected {
+                columns,
+                ..Expected::default()
+            })?;
+            Some((ctx.starts()?, ctx.durations()?))
+        }
+        Order::Slowest | Order::Newest => None,
+    };
     let mut places: Vec<(Place, u32)> = Vec::with_capacity(whole.len());
     for (i, ordinal) in whole.iter().enumerate() {
         if i % BATCH == 0 {
             budget.check()?;
         }
-        let place = match search.order {
-            Order::Newest => place_of(*ordinal),
-            Order::Slowest => Place::new(trace_duration(ctx, *ordinal)?, traces.ids[*ordinal as usize]),
+        let place = match &times {
+            None => place_of(*ordinal),
+            Some(times) => Place::new(trace_duration(ctx.run(*ordinal)?, times), traces.ids[*ordinal as usize]),
         };
         let is_on_earlier_page = search.request.after.is_some_and(|after| place <= after);
-        if !is_on_earlier_page
-            && floor.is_none_or(|floor| place <= floor)
-            && (covered || overlaps_window(ctx, *ordinal, window)?)
-        {
+        if !is_on_earlier_page && floor.is_none_or(|floor| place <= floor) {
             places.push((place, *ordinal));
         }
     }
     places.sort_unstable();
     for (place, ordinal) in places {
         budget.check()?;
+        if !covered && !overlaps_window(ctx, ordinal, window)? {
+            continue;
+        }
         let sets = run.trace(ordinal)?;
         if !sets.is_empty() {
             let rows = match ctx.run(ordinal)? {
@@ -256,17 +267,30 @@ fn traces_up_to(ctx: &Context<'_>, floor: Place) -> Result<RowSet> {
 }
 
 /// Nanoseconds from the first start to the last end of a trace's spans.
-fn trace_duration(ctx: &Context<'_>, ordinal: u32) -> Result<u64> {
-    let (starts, durations) = (ctx.starts()?, ctx.durations()?);
-    let mut summary = Summary::EMPTY;
-    for row in ctx.run(ordinal)?.iter() {
-        summary.add(starts.get(row), durations.get(row));
+fn trace_duration(run: TraceRun<'_>, (starts, durations): &(Ints<'_>, Ints<'_>)) -> u64 {
+    let (starts, durations, mut summary) = (starts.values(), durations.values(), Summary::EMPTY);
+    for row in run.iter() {
+        let [start, duration] = [starts, durations].map(|values| values.get(row as usize).copied().unwrap_or(0));
+        summary.add(start, duration);
     }
-    Ok(summary.duration_nanos())
+    summary.duration_nanos()
 }
 
-/// Whether any span of the trace overlaps the window.
+/// Whether any span of the trace overlaps the window. The start of the trace mostly tells, which spares the times of its spans.
 fn overlaps_window(ctx: &Context<'_>, ordinal: u32, window: TimeRange) -> Result<bool> {
+    // A span without a start is placed at its end.
+    if let start @ 1.. = ctx.trace_starts()?[ordinal as usize] {
+        if start >= window.start_unix_nanos {
+            return Ok(start <= window.end_unix_nanos);
+        }
+        if ctx
+            .chunk
+            .longest_trace_nanos()
+            .is_some_and(|longest| longest < window.start_unix_nanos - start)
+        {
+            return Ok(false);
+        }
+    }
     let overlaps = ctx.overlap_test(window)?;
     Ok(ctx.run(ordinal)?.iter().any(overlaps))
 }

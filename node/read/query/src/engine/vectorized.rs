@@ -15,6 +15,10 @@ use crate::source::Preorder;
 /// Only corrupt storage causes this error.
 const OUTSIDE: Error = Error::inconsistent("a parent distance points before the first row");
 
+/// The most rows that climb to their ancestors, and the most levels. Beyond either, reading the trees is cheaper.
+const CLIMBERS_MAX: usize = 2_048;
+const LEVELS_MAX: usize = 16;
+
 impl Run<'_, '_> {
     /// Rows that the first step keeps, in traces that are complete in the chunk; None if the step must be evaluated trace by
     /// trace. Call it after the first step's filters have been evaluated.
@@ -61,7 +65,7 @@ impl Run<'_, '_> {
         };
         // If a trace could exceed the limit on join steps, traces are evaluated one by one, so that it can be left out.
         let is_allowed = joins * self.ctx.rows as u64 <= self.ctx.budget.limits().join_steps_max;
-        Ok(is_allowed && self.ctx.preorder()?.is_some())
+        Ok(is_allowed && (self.ctx.chunk.parent_distances_at(&[])?.is_some() || self.ctx.preorder()?.is_some()))
     }
 
     fn rows(&self, step: &SpansetStep) -> Result<RowSet> {
@@ -118,11 +122,51 @@ fn joins(step: &SpansetStep) -> Option<usize> {
     }
 }
 
+/// [`related`] without the trees: the rows of the lower side climb to their ancestors, level by level. `None` if that does not pay.
+fn related_by_climbing(ctx: &Context<'_>, relation: Relation, from: &RowSet, among: &RowSet) -> Result<Option<RowSet>> {
+    let keeps_lower = matches!(relation, Relation::Child | Relation::Descendant);
+    let (lower, mut reached) = (if keeps_lower { among } else { from }, RowSet::empty(ctx.rows));
+    if relation == Relation::Sibling || lower.len() > CLIMBERS_MAX {
+        return Ok(None);
+    }
+    // The row at which each climber stands, and the row from which it came.
+    let mut climbers = Vec::from_iter(lower.iter().map(|row| (row, row)));
+    for _ in 0..LEVELS_MAX {
+        let (by_row, mut higher) = (climbers.chunk_by(|a, b| a.0 == b.0), Vec::new());
+        let rows = Vec::from_iter(by_row.clone().map(|together| together[0].0));
+        let Some(distances) = ctx.chunk.parent_distances_at(&rows)? else {
+            break;
+        };
+        for (together, distance) in by_row.zip(distances).filter(|(_, distance)| *distance > 0) {
+            let parent = together[0].0.checked_sub(distance).ok_or(OUTSIDE)?;
+            // A parent in `from` is the goal, or else climbs by itself.
+            match from.contains(parent) {
+                false => higher.extend(together.iter().map(|(_, origin)| (parent, *origin))),
+                true if keeps_lower => together.iter().for_each(|(_, origin)| reached.insert(*origin)),
+                true => {}
+            }
+            if !keeps_lower {
+                reached.insert(parent);
+            }
+        }
+        if higher.is_empty() || matches!(relation, Relation::Child | Relation::Parent) {
+            reached.intersect_with(among);
+            return Ok(Some(reached));
+        }
+        higher.sort_unstable();
+        climbers = higher;
+    }
+    Ok(None)
+}
+
 /// Rows of `among` that are in `relation` to some row of `from`, of the same trace.
 fn related(ctx: &Context<'_>, relation: Relation, from: &RowSet, among: &RowSet) -> Result<RowSet> {
     let mut kept = RowSet::empty(ctx.rows);
     if from.is_empty() || among.is_empty() {
         return Ok(kept);
+    }
+    if let Some(found) = related_by_climbing(ctx, relation, from, among)? {
+        return Ok(found);
     }
     let Some(Preorder {
         descendants,

@@ -209,7 +209,7 @@ pub(crate) fn compare_rows(
     expected.fields(&COMPARED.map(Field::intrinsic));
     ctx.chunk.expect(&expected)?;
     let (series_cells, mut by_row) = (
-        SeriesCells::new(ctx, intervals, None)?,
+        SeriesCells::new(ctx, intervals, None, None)?,
         vec![(0, Side::Baseline, 0); ctx.rows],
     );
     let (mut first, mut end, listed) = (u32::MAX, 0, Vec::from_iter(rows.iter()));

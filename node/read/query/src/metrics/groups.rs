@@ -26,7 +26,7 @@ const NIL: u32 = 0;
 const UNSEEN: u32 = u32::MAX;
 
 /// If at most one row in this many is grouped, only the values of those rows are decoded.
-const FEW_ROWS: usize = 16;
+pub(super) const FEW_ROWS: usize = 16;
 
 /// Group numbers of rows.
 pub(super) enum Groups {
@@ -124,7 +124,7 @@ pub(super) struct EncodedField {
 
 /// Dictionary-encodes the values of a field.
 pub(super) fn encode_field(ctx: &Context<'_>, choices: &Choices, field: &Field, rows: &RowSet) -> Result<EncodedField> {
-    let few = (rows.len() * FEW_ROWS <= ctx.rows).then(|| rows.iter().collect::<Vec<_>>());
+    let few = rows.few(FEW_ROWS);
     let reader = Reader::choosing(ctx, choices, field, few.as_deref())?;
     let mut encoder = Encoder {
         texts: HashMap::new(),

@@ -12,7 +12,7 @@ use model::{SpanId, TraceId};
 
 use super::attributes::{Side, compare_rows};
 use super::exemplars::{self, ExemplarCandidates, Origin};
-use super::groups::group_rows;
+use super::groups::{FEW_ROWS, group_rows};
 use super::partial::{LegPartial, MetricsPartial, seconds};
 use super::series_cells::{SeriesCells, only_interval, start_seconds};
 use super::tally::{Batch, Shape, Tally};
@@ -334,7 +334,7 @@ fn rows_in_time(ctx: &Context<'_>, plan: &MetricsPlan) -> Result<RowSet> {
         start_unix_nanos,
         end_unix_nanos,
     } = window;
-    if let Some(seconds) = start_seconds(ctx, &plan.intervals)? {
+    if let Some(seconds) = start_seconds(ctx, &plan.intervals, None)? {
         let inside = |(first, last): &(u64, u64)| start_unix_nanos <= *first && *last <= end_unix_nanos;
         let inside: Vec<bool> = seconds.bounds.iter().map(inside).collect();
         return Ok(RowSet::from_values(&seconds.rows, |at| inside[at as usize]));
@@ -419,7 +419,7 @@ fn measure(
         return Err(Error::inconsistent("durations differ in number from the rows"));
     }
     let (groups, keys) = group_rows(ctx, &leg.spans.choices, &leg.first.by, rows)?;
-    let series_cells = SeriesCells::new(ctx, &plan.intervals, groups.by_row())?;
+    let series_cells = SeriesCells::new(ctx, &plan.intervals, groups.by_row(), rows.few(FEW_ROWS).as_deref())?;
     let values = match &source {
         Measure::Field(runner) => Some(field_values(ctx, rows, runner)?),
         Measure::Nothing | Measure::Duration(_) => None,

@@ -15,15 +15,19 @@ use crate::error::{Error, Result};
 
 const SECOND: u64 = 1_000_000_000;
 
-/// The spans' start seconds, if that precision determines their intervals.
-pub(super) fn start_seconds(ctx: &Context<'_>, intervals: &Intervals) -> Result<Option<Arc<Seconds>>> {
+/// The spans' start seconds, if that precision determines their intervals. With `few`, only those rows have theirs.
+pub(super) fn start_seconds(
+    ctx: &Context<'_>,
+    intervals: &Intervals,
+    few: Option<&[u32]>,
+) -> Result<Option<Arc<Seconds>>> {
     if !intervals.are_of_whole_seconds() {
         return Ok(None);
     }
     // The highest second number is open-ended: it covers all later times.
     let is_one_second = |(first, last): &(u64, u64)| last - first < SECOND;
     Ok(ctx
-        .start_seconds()?
+        .start_seconds(few)?
         .filter(|seconds| seconds.bounds.iter().all(is_one_second)))
 }
 
@@ -62,15 +66,16 @@ enum RowIntervals<'c> {
 }
 
 impl<'a, 'c> SeriesCells<'a, 'c> {
-    /// `groups` is the group of each row; `None` if there is only one group.
+    /// `groups` is the group of each row; `None` if there is only one group. With `few`, only those rows are mapped.
     pub(super) fn new(
         ctx: &Context<'c>,
         intervals: &'a Intervals,
         groups: Option<&'a [u32]>,
+        few: Option<&[u32]>,
     ) -> Result<SeriesCells<'a, 'c>> {
         let row_intervals = match only_interval(ctx, intervals) {
             Some(index) => RowIntervals::Same(index),
-            None => match start_seconds(ctx, intervals)? {
+            None => match start_seconds(ctx, intervals, few)? {
                 Some(seconds) => {
                     let indices = seconds.bounds.iter().map(|(first, _)| intervals.index(*first));
                     let indices = indices.collect();

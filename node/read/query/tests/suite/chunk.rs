@@ -315,6 +315,15 @@ impl Chunk for MemoryChunk {
         }))
     }
 
+    /// Declines for every third size, so that some climbs end halfway.
+    fn parent_distances_at(&self, rows: &[u32]) -> Result<Option<Vec<u32>>> {
+        let preorder = self
+            .preorder
+            .as_ref()
+            .filter(|_| !(self.spans.len() + rows.len()).is_multiple_of(3));
+        Ok(preorder.map(|(_, distances)| rows.iter().map(|row| distances[*row as usize]).collect()))
+    }
+
     fn columns(&self, column_ref: &ColumnRef) -> Result<Vec<ColumnCow<'_>>> {
         let columns = match column_ref {
             ColumnRef::Name => self.texts(|s| &s.name, 0),
