@@ -126,16 +126,20 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
     fn join_jobs(&self, mut waiting: Vec<Waiting>) -> Vec<Job> {
         waiting
             .retain(|(_, (pieces, _))| pieces.spans_max >= self.operator.spans_min() && self.operator.may_join(pieces));
+        let order = self
+            .operator
+            .nanos_min()
+            .map_or(W::JOIN_ORDER, |_| JoinOrder::Bulk(usize::MAX));
         let stage = |(_, (_, stages)): &Waiting| *stages.start();
         waiting.sort_unstable_by_key(|one @ (trace, (pieces, _))| {
-            let leading = (W::JOIN_ORDER != JoinOrder::Newest).then(|| stage(one));
+            let leading = (order != JoinOrder::Newest).then(|| stage(one));
             (leading, Reverse(pieces.start_unix_nanos), stage(one), *trace)
         });
         let (mut jobs, mut before) = (Vec::new(), 0);
         for mut rest in waiting.chunk_by(|one, next| stage(one) == stage(next)) {
             let share = rest.len().div_ceil(self.context.scheduler.at_once());
             while !rest.is_empty() {
-                let count = rest.len().min(match W::JOIN_ORDER {
+                let count = rest.len().min(match order {
                     JoinOrder::Newest => JOINED_FIRST.max(3 * before),
                     JoinOrder::Bulk(traces_max) => share.min(traces_max),
                 });

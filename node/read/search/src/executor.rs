@@ -391,6 +391,7 @@ impl<W: ScanOperator> Shared<W> {
                     fetch_context,
                     at_once: &|| threads.min(self.state.lock().unfinished),
                     spans_min: self.operator.spans_min(),
+                    nanos_min: &|| self.operator.nanos_min().unwrap_or(0),
                 };
                 let joined = joiner.run(traces, |chunk| self.scan(site, chunk, budget, &mut cost).map(drop));
                 cost.count(joined?);

@@ -44,6 +44,14 @@ impl Job {
         }
     }
 
+    /// The longest trace of a row group, as far as its block's index knows; otherwise the maximum.
+    pub(crate) fn longest_trace(&self) -> u64 {
+        let Self::RowGroup { block, group, .. } = self else {
+            return u64::MAX;
+        };
+        block.index().longest_trace(*group).unwrap_or(u64::MAX)
+    }
+
     /// `None` unless the job is a row group.
     pub(crate) fn fence(&self) -> Option<&block::Fence> {
         match self {

@@ -117,6 +117,11 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
         0
     }
 
+    /// `Some` if the result is the slowest traces: one that lasts fewer nanoseconds need not be joined. It only rises.
+    fn nanos_min(&self) -> Option<u64> {
+        None
+    }
+
     /// Whether the job can no longer change the result.
     fn can_skip(&self, _job: &Job) -> bool {
         false

@@ -12,8 +12,7 @@
 //! read last, when most matches have been displaced. An observer receives only final results (traces that start later
 //! than anything still to be scanned), so a streamed result never changes its rank.
 //!
-//! In [`Order::Slowest`] times give no bound: every stage is scanned, every split candidate is joined, and no result is final
-//! before the end.
+//! In [`Order::Slowest`] the bound is a row group's longest trace. Every stage is opened, and no result is final before the end.
 
 mod cross_tenant;
 mod cutoff;
@@ -135,9 +134,13 @@ async fn search_once(
             planner.only(&blocks);
         }
         let search = Arc::clone(&driver.operator);
-        driver
-            .run_planned(|job| !job.is_whole() || !search.found.lock().has_unreadable)
-            .await?;
+        while let Some(mut jobs) = driver.next().await? {
+            jobs.retain(|job| !job.is_whole() || !search.found.lock().has_unreadable);
+            if plan.order() == Order::Slowest && search.cutoff.is_none() {
+                jobs.sort_by_key(|job| std::cmp::Reverse(job.longest_trace()));
+            }
+            driver.run(jobs).await?;
+        }
         let found = search.found.lock();
         if found.has_unreadable {
             context.budget.release(found.top.held_bytes());
@@ -345,6 +348,10 @@ impl ScanOperator for Search {
         self.plan.spans_min()
     }
 
+    fn nanos_min(&self) -> Option<u64> {
+        (self.plan.order() == Order::Slowest).then(|| self.floor().map_or(0, |floor| floor.key()))
+    }
+
     fn can_skip(&self, job: &Job) -> bool {
         let is_stored = matches!(job, Job::RowGroup { .. } | Job::Join { .. });
         let latest_start = job.latest_start();
@@ -352,7 +359,9 @@ impl ScanOperator for Search {
     }
 
     fn may_match(&self, site: &Site<'_>, chunk: &dyn Chunk) -> bool {
-        self.plan.may_match(chunk, site.has_split)
+        let bounds = chunk.longest_trace_nanos().zip(self.nanos_min());
+        (site.has_split || bounds.is_none_or(|(longest, least)| longest >= least))
+            && self.plan.may_match(chunk, site.has_split)
     }
 
     fn scan_chunk(&self, site: &Site<'_>, chunk: &dyn Chunk, budget: &Budget) -> query::Result<ChunkOutcome> {

@@ -18,9 +18,10 @@ use std::sync::Arc;
 use block::TraceHash;
 use futures::StreamExt as _;
 use hashbrown::HashMap;
+use model::column::Cell;
 use model::{SpanTable, TraceId};
 use query::budget::Budget;
-use query::source::{Chunk, Expected, TraceRows};
+use query::source::{Chunk, ColumnRef, Expected, TraceRows};
 use shard::blocks::{Blocks, OpenBlock};
 
 use crate::chunk::TableChunk;
@@ -57,6 +58,8 @@ pub(crate) struct Joiner<'a> {
     pub(crate) at_once: &'a dyn Fn() -> usize,
     /// Traces with fewer rows are left out, for the price of their trace ids alone.
     pub(crate) spans_min: usize,
+    /// Traces that last fewer nanoseconds are left out, for the price of their times.
+    pub(crate) nanos_min: &'a dyn Fn() -> u64,
 }
 
 /// Opens the blocks that may hold any of `traces`. Also returns descriptions of the unreadable ones.
@@ -189,6 +192,58 @@ impl Joiner<'_> {
         (all, groups)
     }
 
+    /// For each trace: false only if its rows together last less than [`Joiner::nanos_min`].
+    fn may_be_long(&self, traces: &[TraceId], found: &Found, groups: &Groups) -> query::Result<Vec<bool>> {
+        let nanos_min @ 1.. = (self.nanos_min)() else {
+            return Ok(vec![true; traces.len()]);
+        };
+        let mut extents = vec![(u64::MAX, 0); traces.len()];
+        let mut widen = |chunk: &dyn Chunk, runs: &[Run]| {
+            let rows = Vec::from_iter(runs.iter().flat_map(|run| run.rows.clone()));
+            let (starts, durations) = (
+                chunk.columns_at(&ColumnRef::Start, &rows)?,
+                chunk.columns_at(&ColumnRef::Duration, &rows)?,
+            );
+            let parts = chunk.columns(&ColumnRef::Unfinished)?;
+            for (trace, row) in runs.iter().flat_map(|run| run.rows.clone().map(|row| (run.trace, row))) {
+                let (start, (first, last)) = (
+                    Cell::at(&starts, row).int().cast_unsigned(),
+                    &mut extents[trace as usize],
+                );
+                let end = match Cell::at(&parts, row) {
+                    Cell::Absent => start.saturating_add_signed(Cell::at(&durations, row).int().max(0)),
+                    // A part may be of a span that is still running.
+                    _ => u64::MAX,
+                };
+                (*first, *last) = (start.min(*first), end.max(*last));
+            }
+            query::Result::Ok(())
+        };
+        let stored = found
+            .iter()
+            .filter_map(|(group, runs)| Some((groups.open.get(group.as_ref()?)?, runs)));
+        for (chunk, runs) in stored.filter(|(_, runs)| !runs.is_empty()) {
+            match widen(chunk, runs) {
+                // The join reports it.
+                Err(error) if is_unreadable(&error) => return Ok(vec![true; traces.len()]),
+                other => other?,
+            }
+        }
+        for live in self.snapshot.chunks() {
+            live.read(|table| {
+                widen(
+                    &TableChunk::from(table),
+                    &runs_in_table(table.traces(), table.trace(), traces),
+                )
+            })?;
+        }
+        Ok(Vec::from_iter(
+            extents
+                .iter()
+                .map(|(first, last)| last.saturating_sub(*first) >= nanos_min),
+        ))
+    }
+
     fn join_batch(
         &self,
         traces: &[TraceId],
@@ -204,9 +259,17 @@ impl Joiner<'_> {
                 runs.retain(|run| self.snapshot.shows_in_blocks(&traces[run.trace as usize]));
             }
         }
-        let live = live_traces(self.snapshot, traces, u64::MAX);
+        let is_long = self.may_be_long(traces, &found, groups)?;
+        found
+            .values_mut()
+            .for_each(|runs| runs.retain(|run| is_long[run.trace as usize]));
+        let long = traces
+            .iter()
+            .zip(is_long)
+            .filter_map(|(trace, is_long)| is_long.then_some(*trace));
+        let live = live_traces(self.snapshot, &Vec::from_iter(long), u64::MAX);
         groups.cost.note_unavailable(live.missing);
-        found.insert(None, runs_in_table(&live.spans, traces));
+        found.insert(None, runs_in_table(live.spans.traces(), live.spans.trace(), traces));
         let _held = budget.reserve(live.spans.heap_bytes())?;
         let mut rows = vec![0; traces.len()];
         for run in found.values().flatten() {
@@ -352,11 +415,11 @@ fn count_below(ids: &[TraceId], bound: &TraceId) -> usize {
 }
 
 /// The runs of `traces` among live spans, which are in arrival order.
-fn runs_in_table(table: &SpanTable, traces: &[TraceId]) -> Vec<Run> {
+fn runs_in_table(ids: &[TraceId], ordinals: &[u32], traces: &[TraceId]) -> Vec<Run> {
     let position = |id: &TraceId| traces.binary_search(id).ok().map(|at| at as u32);
-    let places: Vec<Option<u32>> = table.traces().iter().map(position).collect();
+    let places: Vec<Option<u32>> = ids.iter().map(position).collect();
     let mut runs: Vec<Run> = Vec::new();
-    for (row, trace) in (0u32..).zip(table.trace()) {
+    for (row, trace) in (0u32..).zip(ordinals) {
         let Some(trace) = places[*trace as usize] else { continue };
         match runs.last_mut() {
             Some(last) if last.trace == trace && last.rows.end == row => last.rows.end += 1,

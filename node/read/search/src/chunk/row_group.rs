@@ -455,6 +455,14 @@ impl Chunk for RowGroupChunk {
         self.sorted_tops()
     }
 
+    fn parent_distances_at(&self, rows: &[u32]) -> query::Result<Option<Vec<u32>>> {
+        match rows {
+            _ if self.trees.get().is_some() || !self.block.index().servers_stand_below_clients() => Ok(None),
+            [] => Ok(Some(Vec::new())),
+            _ => self.fetch_fields(&[Field::ParentDistance], |all| all.parent_distances(rows).map(Some)),
+        }
+    }
+
     fn longest_trace_nanos(&self) -> Option<u64> {
         // A running span lasts until now.
         self.block
@@ -469,6 +477,16 @@ impl Chunk for RowGroupChunk {
 
     fn start_seconds(&self) -> query::Result<Option<Arc<Seconds>>> {
         self.seconds()
+    }
+
+    fn start_seconds_at(&self, rows: &[u32]) -> query::Result<Option<Arc<Seconds>>> {
+        if self.seconds.get().is_some() || self.is_cached(&Part::Seconds) {
+            return self.seconds();
+        }
+        self.hold(self.row_count() * size_of::<u32>())?;
+        Ok(self
+            .fetch_fields(&[Field::StartSeconds], |all| all.start_seconds_of(Some(rows)))?
+            .map(Arc::new))
     }
 
     fn sort_rows(

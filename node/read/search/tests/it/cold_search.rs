@@ -9,7 +9,7 @@ use query::source::TimeRange;
 use twox_hash::XxHash3_64;
 
 use crate::counted::CountingStore;
-use crate::fixture::{Fixture, span, text};
+use crate::fixture::{Fixture, span, text, trace_id};
 
 const SPANS: u64 = 120_000;
 const ROW_GROUPS: u64 = 2;
@@ -102,4 +102,20 @@ async fn a_number_in_the_tail_is_found_outside_the_range_of_its_column() {
     let live = fixture.find("{ span.code > 800 }").await;
     fixture.flush().await;
     assert_eq!((live.len(), fixture.find("{ span.code > 800 }").await), (1, live));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_slowest_traces_are_sought_in_the_row_groups_with_the_longest() {
+    let mut fixture = Fixture::new();
+    // The newest block has the quickest traces.
+    for block in 0..12 {
+        let trace = |trace: u8| span(trace, 0, 0, block.into(), 200 - trace);
+        fixture.send(&Vec::from_iter((10 * block..10 * (block + 1)).map(trace)));
+        fixture.flush().await;
+    }
+    let answer = fixture.search("{ } with(slowest=true)", TimeRange::ALWAYS).await;
+    let found = Vec::from_iter(answer.traces.iter().map(|trace| trace.trace_id));
+    assert_eq!(found, Vec::from_iter((0..10).map(trace_id)));
+    // One for each of the threads, which begin without a floor.
+    assert!(answer.stats.row_groups <= 3, "{:?}", answer.stats);
 }

@@ -1,11 +1,11 @@
 //! Attribute names of a row group, listed strings, and attribute values of resources and scopes, cached per open block.
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use block::{AttributeKey, Field};
 use hashbrown::HashMap;
 use model::column::Dict;
-use model::{Scope, ValueType};
+use model::{Scope, Value, ValueType};
 use parking_lot::Mutex;
 use query::source::{ColumnRef, ValueTest};
 
@@ -32,6 +32,7 @@ struct AttributeCache {
     owner_values: Mutex<OwnerValues>,
     listed_texts: Mutex<HashMap<ColumnRef, Option<Arc<Dict>>>>,
     keys: Mutex<CachedKeys>,
+    services_are_strings: OnceLock<bool>,
 }
 
 fn dictionary(texts: &[Box<[u8]>]) -> Arc<Dict> {
@@ -63,24 +64,54 @@ impl RowGroupChunk {
             .index()
             .owner_values(scope, key.as_bytes())
             .map_err(read_error)?;
-        let mut known = self.attribute_cache().owner_values.lock();
-        // Queries choose the keys, so the cache needs a bound.
-        let owners = values.as_ref().map_or(1, |values| values.view().len().max(1));
-        if known.len() >= OWNER_KEYS_MAX.min(OWNER_VALUES_MAX / owners) {
-            known.clear();
-        }
-        known.insert((scope, Arc::clone(key)), values.clone());
+        self.keep_owner_values(scope, std::slice::from_ref(key), std::slice::from_ref(&values));
         Ok(values)
     }
 
-    /// [`Self::owner_values`] of several resource attributes. More than the cache holds are decoded in one pass instead.
+    fn keep_owner_values(&self, scope: Scope, keys: &[Arc<str>], values: &[Option<Arc<Dict>>]) {
+        let mut known = self.attribute_cache().owner_values.lock();
+        // Queries choose the keys, so the cache needs a bound.
+        let count: usize = known
+            .values()
+            .chain(values)
+            .flatten()
+            .map(|dict| dict.view().len())
+            .sum();
+        if known.len() + keys.len() > OWNER_KEYS_MAX || count > OWNER_VALUES_MAX {
+            known.clear();
+        }
+        known.extend(
+            keys.iter()
+                .map(|key| (scope, Arc::clone(key)))
+                .zip(values.iter().cloned()),
+        );
+    }
+
+    /// Whether a resource attribute can be read from [`Field::Service`], which holds only string values of `service.name`.
+    pub(super) fn is_service(&self, key: &str, owners: &Dict) -> bool {
+        let is_string = |value: &Option<Value>| matches!(value, Some(Value::String(_)));
+        let are_strings = || matches!(owners, Dict::Values(values) if values.iter().all(is_string));
+        key == "service.name" && *self.attribute_cache().services_are_strings.get_or_init(are_strings)
+    }
+
+    /// [`Self::owner_values`] of several resource attributes, decoded in one pass.
     pub(super) fn resource_values(&self, keys: &[Arc<str>]) -> query::Result<Vec<Option<Arc<Dict>>>> {
         let blobs = self.block.index().owners().resources.view();
-        if keys.len() * blobs.len() <= OWNER_VALUES_MAX {
-            return keys.iter().map(|key| self.owner_values(Scope::Resource, key)).collect();
+        let known = self.attribute_cache().owner_values.lock();
+        if let Some(all) = keys
+            .iter()
+            .map(|key| known.get(&(Scope::Resource, Arc::clone(key))).cloned())
+            .collect()
+        {
+            return Ok(all);
         }
+        drop(known);
         let values = nested::resource_attributes((0..blobs.len()).map(|id| blobs.get(id)), keys);
-        values.map_err(|error| corrupt("owners of a block", error))
+        let values = values.map_err(|error| corrupt("owners of a block", error))?;
+        if keys.len() * blobs.len() <= OWNER_VALUES_MAX {
+            self.keep_owner_values(Scope::Resource, keys, &values);
+        }
+        Ok(values)
     }
 
     /// The block's span names, or the strings of a span attribute, decoded once; `None` if the index lists none.

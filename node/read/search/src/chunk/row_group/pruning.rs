@@ -36,7 +36,8 @@ impl RowGroupChunk {
             (ColumnRef::Links | ColumnRef::LinkTraceId | ColumnRef::LinkSpanId, _) => index.may_have_links(self.group),
             (ColumnRef::Attribute(scope @ (Scope::Event | Scope::Link), key), _) => !self.lacks_nested(*scope, key),
             (ColumnRef::Attribute(Scope::Span, key), _)
-                if RowGroup::attribute_columns(index, self.group, key.as_bytes()).is_empty() =>
+                if !index.may_have_key(key.as_bytes())
+                    || RowGroup::attribute_columns(index, self.group, key.as_bytes()).is_empty() =>
             {
                 false
             }
@@ -95,6 +96,7 @@ impl RowGroupChunk {
                     Err(_) => true,
                 }
             }
+            ColumnRef::Attribute(Scope::Span, key) if !index.may_have_key(key.as_bytes()) => false,
             ColumnRef::Attribute(Scope::Span, key) => {
                 use ValueType::{Bool, Double, Int, Raw, String};
                 [String, Int, Double, Bool, Raw].into_iter().any(|value_type| {

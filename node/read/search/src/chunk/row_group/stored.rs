@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use block::{Field, RowGroup};
+use model::Scope;
 use model::column::Dict;
-use model::{Scope, Value};
 use query::source::ColumnRef;
 
 use super::RowGroupChunk;
@@ -34,16 +34,20 @@ pub(super) enum Stored<'c> {
 
 impl RowGroupChunk {
     pub(super) fn stored<'c>(&self, column: &'c ColumnRef) -> query::Result<Stored<'c>> {
+        let optional = |field| match self.block.index().may_have_values(self.group, field) {
+            true => Stored::Field(field),
+            false => Stored::Absent,
+        };
         Ok(match column {
             ColumnRef::Name => Stored::Field(Field::Name),
             ColumnRef::Kind => Stored::Field(Field::Kind),
             ColumnRef::Status => Stored::Field(Field::Status),
-            ColumnRef::StatusMessage => Stored::Field(Field::StatusMessage),
+            ColumnRef::StatusMessage => optional(Field::StatusMessage),
             ColumnRef::Duration => Stored::Field(Field::Duration),
             ColumnRef::SpanId => Stored::Field(Field::SpanId),
-            ColumnRef::ParentSpanId => Stored::Field(Field::ParentSpanId),
+            ColumnRef::ParentSpanId => optional(Field::ParentSpanId),
             ColumnRef::ParentDistance => Stored::Field(Field::ParentDistance),
-            ColumnRef::TraceState => Stored::Field(Field::TraceState),
+            ColumnRef::TraceState => optional(Field::TraceState),
             ColumnRef::Start => Stored::Start,
             ColumnRef::Unfinished if !self.lacks_parts() => Stored::Unfinished,
             ColumnRef::Links if !self.block.index().may_have_links(self.group) => Stored::Absent,
@@ -60,6 +64,9 @@ impl RowGroupChunk {
             | ColumnRef::LinkTraceId
             | ColumnRef::LinkSpanId
             | ColumnRef::Attribute(Scope::Link, _) => Stored::Nested(Field::Links),
+            ColumnRef::Attribute(Scope::Span, key) if !self.block.index().may_have_key(key.as_bytes()) => {
+                Stored::Absent
+            }
             ColumnRef::Attribute(Scope::Span, key) => {
                 match RowGroup::attribute_columns(self.block.index(), self.group, key.as_bytes()) {
                     columns if columns.is_empty() => Stored::Absent,
@@ -69,17 +76,11 @@ impl RowGroupChunk {
             ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key) => {
                 match (scope, self.owner_values(*scope, key)?) {
                     (_, None) => Stored::Absent,
-                    (Scope::Resource, Some(owners)) if is_service(key, &owners) => Stored::Field(Field::Service),
+                    (Scope::Resource, Some(owners)) if self.is_service(key, &owners) => Stored::Field(Field::Service),
                     (Scope::Resource, Some(owners)) => Stored::Owner(Field::Resource, owners),
                     (_, Some(owners)) => Stored::Owner(Field::Scope, owners),
                 }
             }
         })
     }
-}
-
-/// Whether a resource attribute can be read from [`Field::Service`], which holds only string values of `service.name`.
-fn is_service(key: &str, owners: &Dict) -> bool {
-    let is_string = |value: &Option<Value>| matches!(value, Some(Value::String(_)));
-    key == "service.name" && matches!(owners, Dict::Values(values) if values.iter().all(is_string))
 }
