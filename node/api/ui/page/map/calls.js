@@ -42,22 +42,35 @@ function toPeer({ type, peer, system = '' }) {
   return ['kind = client', system && `(${anyOf(DATABASE, `= ${literal(system)}`)})`, at].filter(Boolean).join(' && ');
 }
 
-/** Pure. @param {Row} row @param {string} filter @returns {Call} */
-export function callOf(row, filter) {
-  const { service, type, peer, system, unanswered } = row;
+/** The queries for the spans of a call, and for those that failed. @param {Row} row @param {string} filter */
+function queriesOf(row, filter) {
+  const { service, type, peer, unanswered } = row;
   const own = withFilter(filter, serviceIs(service));
-  const numbers = { calls: Math.round(row.count), errors: row.failed / row.count, p95: row.p95 * 1e9 };
-  if (type === 'service') {
-    const q = withFilter(filter, `${serviceIs(peer)} && ${serviceIs(service, `parent.${SERVICE}`)}`);
-    // Calls that never reached the service have only a client span.
-    const lost = unanswered && 2 * unanswered.failed > row.failed && withFilter(own, toPeer(unanswered));
-    const failed = lost ? withFilter(lost, FAILURE) : withFilter(q, CALL_FAILURE);
-    return { from: service, to: peer, q: lost || q, failed, ...numbers };
-  }
+  // Calls that never reached a service have only a client span.
+  const called = type !== 'service' ? row : unanswered && 2 * unanswered.failed > row.failed && unanswered;
+  const q = called ? withFilter(own, toPeer(called)) : withFilter(filter, `${serviceIs(peer)} && ${serviceIs(service, `parent.${SERVICE}`)}`);
+  return { q, failed: withFilter(q, called ? FAILURE : CALL_FAILURE) };
+}
+
+/** Pure. Of thousands of calls few are shown, so their queries are built on demand. @param {Row} row @param {string} filter @returns {Call} */
+export function callOf(row, filter) {
+  const { service, type, peer, system } = row;
   const database = peer ? `${peer}\t${system || type}` : `${system}\t${type}`;
-  const vertex = type === 'database' ? database : `${peer}\t${type === 'host' ? 'outside' : 'queue'}`;
-  const [[from, to], q] = [type === 'consumes' ? [vertex, service] : [service, vertex], withFilter(own, toPeer(row))];
-  return { from, to, q, failed: withFilter(q, FAILURE), ...numbers };
+  const vertex = type === 'service' ? peer : type === 'database' ? database : `${peer}\t${type === 'host' ? 'outside' : 'queue'}`;
+  const [from, to] = type === 'consumes' ? [vertex, service] : [service, vertex];
+  return {
+    from,
+    to,
+    get q() {
+      return queriesOf(row, filter).q;
+    },
+    get failed() {
+      return queriesOf(row, filter).failed;
+    },
+    calls: Math.round(row.count),
+    errors: row.failed / row.count,
+    p95: row.p95 * 1e9,
+  };
 }
 
 /**
