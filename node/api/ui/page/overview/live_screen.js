@@ -51,11 +51,12 @@ export function liveScreen(root, state, context, spans) {
 
   /** The counts by service of the latest round, and the range of its panels. @type {ReturnType<typeof loadServices> | undefined} */
   let loaded;
-  let isLoading = false;
+  let [isLoading, isBusy] = [false, false];
   async function load() {
     const whole = window();
     isLoading = true;
     const found = await loadServices(whole, state.service, !state.since && !state.start).finally(() => (isLoading = false));
+    isBusy = !!found.counts.quickScan;
     const toWhole = el('a', { href: href({ ...state, since: '1h' }) }, 'Whole hour');
     refresh(
       note,
@@ -191,6 +192,18 @@ export function liveScreen(root, state, context, spans) {
       Promise.all([counting, loadDue([...main, ...(areDue ? costly : [])])]).then(() => (content.ariaBusy = 'false'));
     }
 
+    /**
+     * True once the counts are there and either they or the search show spans, or when patience ends. False if the search finds none.
+     * @param {Promise<unknown>} counting
+     * @param {ReturnType<typeof searchTraces>} searching
+     */
+    function mayScan(counting, searching) {
+      const counted = counting.then(() => true);
+      const searched = searching.then(({ entries }) => entries.length > 0 && counted);
+      const hasRequests = latest().then((found) => (found?.counts.rows.length ? counted : searched));
+      return Promise.race([searched, hasRequests, pause(PATIENCE_MS).then(() => true)]);
+    }
+
     attempt(problems, async () => {
       // After a sign-in or an outage every panel is due.
       countedAt = costlyAt = changesAskedAt = -Infinity;
@@ -198,14 +211,11 @@ export function liveScreen(root, state, context, spans) {
       for (;;) {
         const counting = content.hidden ? undefined : loadCounted();
         await headStart();
-        const searching = withProgress(newest, () => searchTraces(spans, recent()));
-        // Without spans, nothing waits for the counts.
-        const both = searching.then(async ({ entries }) => entries.length === 0 || (await counting));
-        both.catch(() => {});
-        const isLate = counting && !(await Promise.race([both, pause(PATIENCE_MS)]));
+        const searching = withProgress(newest, () => searchTraces(spans, recent(), { isBusy }));
+        const haveStarted = counting && (await mayScan(counting, searching));
         // Throws if the screen was left meanwhile, which panels do not.
         await pause(0);
-        if (isLate) startScans(counting);
+        if (haveStarted) startScans(counting);
         const found = await searching;
         const isEmpty = found.entries.length === 0 && !(await hasOlderSpans());
         if (isEmpty !== content.hidden) {
@@ -221,7 +231,7 @@ export function liveScreen(root, state, context, spans) {
         } else {
           replace(nothing);
           refresh(newestList, listItems(found.entries));
-          if (!isLate) startScans(counting ?? loadCounted());
+          if (!haveStarted) startScans(counting ?? loadCounted());
         }
         ({ lack } = found);
         drawLacks();

@@ -45,8 +45,8 @@ export function open(root, state, context) {
     return [lack];
   });
   const list = el('ol.traces.slowest');
-  const slowest = screen.scanning('', 'Longest traces', list, async (part) => {
-    const { entries, lack } = await searchTraces('{ }', part, true);
+  const slowest = screen.scanning('', 'Longest traces', list, async (part, isBusy) => {
+    const { entries, lack } = await searchTraces('{ }', part, { isSlowest: true, isBusy });
     refresh(list, listItems(entries));
     return [lack];
   });

@@ -14,6 +14,8 @@ import { textOf } from '../trace/spans.js';
 /** @typedef {{ entries: Entry[], lack: string }} Entries */
 
 const LOADED = 100;
+/** Among millions of spans, each listed trace costs the read of another row group. */
+const LOADED_IF_BUSY = 20;
 const ROWS = 10;
 /** The earliest spans of a trace, among which its topmost is sought: clocks differ. */
 const EARLIEST = 4;
@@ -25,12 +27,12 @@ function topmost(spans) {
 }
 
 /** @param {string} filter @param {Window} window @returns {Promise<Entries>} */
-export async function searchTraces(filter, { params }, isSlowest = false) {
+export async function searchTraces(filter, { params }, { isSlowest = false, isBusy = false } = {}) {
   const q = `${filter} | select(${SERVICE}, span:parentID)`;
   /** @type {{ traces?: any[], lack: string }} */
   const { traces = [], lack } = await fetchJson('/api/search', {
     q: isSlowest ? slowestFirst(q) : q,
-    limit: LOADED,
+    limit: isBusy ? LOADED_IF_BUSY : LOADED,
     spss: EARLIEST,
     ...params,
   });
