@@ -114,6 +114,8 @@ export async function errorRows(spans, window, isQuick) {
   const failed = withFilter(spans, FAILURE);
   const step = stepOf(seconds, isQuick ? 24 : 60);
   const { series, ends, lacks } = await countErrors(failed, params, step);
+  // The first step begins before a part, and a group may have all its failures there.
+  const counted = isQuick ? { ...params, start: ends[0] / 1000 - step } : params;
   /** @type {import('../components/tables.js').Row[]} */
   const rows = groupErrors(series).map(({ service, name, text, points, total, q }) => (later) => {
     const [first, last] = [points.findIndex(Boolean), points.findLastIndex(Boolean)].map((at) => ends[at] - step * 1000);
@@ -125,7 +127,7 @@ export async function errorRows(spans, window, isQuick) {
     const links = el('span.links', el('a', { href: href({ q, panel: 'breakdown' }) }, 'For whom?'));
     later(async () => {
       /** @type {{ traces?: any[] }} */
-      const { traces = [] } = await fetchJson('/api/search', { q: `${failed} !<< ${q}`, limit: SEARCHED, spss: 1, ...params });
+      const { traces = [] } = await fetchJson('/api/search', { q: `${failed} !<< ${q}`, limit: SEARCHED, spss: 1, ...counted });
       const found = traces.map(({ traceID, spanSet }) => ({ trace: traceID, ...spanSet.spans[0] }));
       for (const { trace, spanID: span } of found.slice(0, EXAMPLES))
         links.append(el('a', { href: href({ trace, span }), title: 'Example trace' }, el('code', shortId(trace).slice(0, 6))));
