@@ -43,6 +43,8 @@ pub(super) struct Absence {
     keys: Vec<Key>,
     fall: Fall,
     is_consumer: bool,
+    /// No other requests arrive either.
+    is_silence: bool,
     pub(super) cause: Cause,
 }
 
@@ -114,7 +116,7 @@ pub(super) fn absences(
             .then(b.cause.impact.total_cmp(&a.cause.impact))
     });
     let mut incidents: Vec<Absence> = Vec::new();
-    for one in found {
+    for mut one in found {
         match incidents
             .iter_mut()
             .find(|known| known.cause.course.since.abs_diff(one.cause.course.since) <= TOGETHER)
@@ -123,7 +125,10 @@ pub(super) fn absences(
                 known.cause.impact += one.cause.impact;
                 known.cause.effects.push(Symptom::from(one.cause));
             }
-            None => incidents.push(one),
+            None => {
+                one.cause.message.extend(one.is_silence.then_some(SILENCE));
+                incidents.push(one);
+            }
         }
     }
     incidents
@@ -196,7 +201,7 @@ impl Absence {
         } else {
             format!("a second instead of {old}")
         };
-        let mut message = match entry.queue {
+        let message = match entry.queue {
             Some(queue) => format!(
                 "the consumer {service} takes {amount} messages from {}{operation} {rate}",
                 format!("the queue {queue}").trim_end()
@@ -204,18 +209,12 @@ impl Absence {
             None => format!("{service} gets {amount} requests{operation} {rate}"),
         };
         let settled = between(during.start_unix_nanos + LATE / 2, during.end_unix_nanos);
-        if traffic.rate(settled, |_| true) == 0.0 {
-            message += SILENCE;
-        }
+        let is_silence = traffic.rate(settled, |_| true) == 0.0;
         let keys = Vec::from_iter(entries.iter().map(|(key, _)| (*key).clone()));
-        let is_entry = |key: &Key| {
-            observed
-                .requests
-                .operations
-                .entries
-                .iter()
-                .any(|root| root.caller.is_empty() && (&root.service, &root.name) == (&key.0, &key.1))
-        };
+        let operations = observed.requests.operations.entries.iter();
+        let roots = operations.filter(|operation| operation.caller.is_empty());
+        let roots = BTreeSet::from_iter(roots.map(|root| (&*root.service, &*root.name)));
+        let is_entry = |key: &Key| roots.contains(&(&*key.0, &*key.1));
         let lost = fall.rates[0] - fall.rates[1];
         let seconds = (during.end_unix_nanos - during.start_unix_nanos) as f64 / SECOND as f64;
         let [expected, missing] = [fall.rates[0], lost].map(|rate| (rate * seconds).round() as usize);
@@ -262,6 +261,7 @@ impl Absence {
             keys,
             fall,
             is_consumer: entry.queue.is_some(),
+            is_silence,
             cause,
         }
     }

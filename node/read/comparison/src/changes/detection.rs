@@ -307,6 +307,7 @@ fn has_moved(history: &History, absence: &Anomaly) -> bool {
     };
     let namesakes = others
         .iter()
+        .filter(|other| other.seen().1 as usize > onset)
         .filter(|other| own.iter().any(|series| series.key.name == other.key.name));
     namesakes.map(gain).sum::<f64>() >= absence.usual * seconds / 3.0
 }

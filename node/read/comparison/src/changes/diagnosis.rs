@@ -105,10 +105,11 @@ impl<S: Store> Diagnoser<'_, S> {
                 other => other?,
             };
             for cause in &mut causes {
+                // Absences that began together are one cause, whatever further rounds would read.
                 let is_own = |one: &&Anomaly| {
-                    one.scope.service == cause.service
-                        && !cause.anomalies.contains(one)
-                        && cause.anomalies.iter().any(|known| one.goes_with(known))
+                    let goes_with =
+                        one.scope.service == cause.service && cause.anomalies.iter().any(|known| one.goes_with(known));
+                    (goes_with || (lead.harm == Harm::Absence && is_along(one))) && !cause.anomalies.contains(one)
                 };
                 let own = Vec::from_iter(rest.iter().filter(is_own).cloned());
                 cause.anomalies.extend(own);

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use comparison::changes::{Changes, Incident, NoteKind, Watch};
 use comparison::rollout::Thresholds;
@@ -377,8 +378,8 @@ fn an_incident_of_version_0_2_keeps_its_labels_and_ends_with_its_fault() {
     }
 }
 
-/// A store whose samples fail unless the flag is set.
-struct Unreliable<'a>(Tables<'a>, bool);
+/// A store that counts its samples, which fail unless the flag is set.
+struct Unreliable<'a>(Tables<'a>, bool, AtomicUsize);
 
 impl Store for Unreliable<'_> {
     type Error = query::Error;
@@ -388,6 +389,7 @@ impl Store for Unreliable<'_> {
     }
 
     async fn sample(&self, scans: &[Scan]) -> query::Result<Sample> {
+        self.2.fetch_add(1, Ordering::Relaxed);
         if self.1 {
             self.0.sample(scans).await
         } else {
@@ -413,6 +415,28 @@ impl Store for Unreliable<'_> {
 }
 
 #[test]
+fn a_silence_of_many_services_is_read_once_and_says_once_that_nothing_arrives() {
+    let lines = Vec::from_iter((1..=30).map(|at| format!("{at} 0 web{at} server Buy 0 10"))).join("\n");
+    let spans = each_second(0..ONSET, |_| lines.clone());
+    let tables = Tables {
+        tables: &[&spans],
+        is_large: false,
+    };
+    let (store, mut watch) = (Unreliable(tables, true, AtomicUsize::new(0)), Watch::default());
+    for at in [ONSET + 120, ONSET + 270, ONSET + 300] {
+        let advancing = watch.advance(&store, &store, NOW + at * SECOND);
+        watch = advancing.now_or_never().unwrap().unwrap();
+    }
+    let [Incident { cause, .. }] = &watch.open_incidents()[..] else {
+        panic!("{watch:?}")
+    };
+    assert!(cause.message.ends_with("its export has stopped"), "{cause:?}");
+    assert!(cause.effects.iter().all(|effect| effect.message.ends_with("a second")));
+    // The baseline, and both sides.
+    assert_eq!(store.2.load(Ordering::Relaxed), 2);
+}
+
+#[test]
 fn an_incident_opens_while_traces_cannot_be_read_and_gives_way_to_its_cause() {
     let (spans, mut watch) = (each_second(0..2_400, |at| failing_if(at >= ONSET)), Watch::default());
     let polls = [(1_920, false), (2_040, false), (2_160, true), (2_400, false)];
@@ -423,6 +447,7 @@ fn an_incident_opens_while_traces_cannot_be_read_and_gives_way_to_its_cause() {
                 is_large: false,
             },
             has_traces,
+            AtomicUsize::new(0),
         );
         watch = watch
             .clone()
