@@ -13,8 +13,10 @@ use crate::reader::RowGroup;
 use crate::rows::{Owners, TextView};
 use crate::schema::{Field, Form};
 
-/// Recent postings, which keep most repetitions out of the sort.
-const RECENT: usize = 1 << 15;
+/// Recent postings, which keep most repetitions out of the sort. A larger table would not stay in the processor's cache.
+const RECENT: usize = 1 << 12;
+/// The most values of resources that are remembered.
+const OWNER_VALUES_MAX: usize = 1 << 15;
 /// A text of at least this length is compared with the last one that began alike.
 const HEAD_BYTES: usize = 128;
 /// The most bytes of such texts that are remembered.
@@ -49,7 +51,7 @@ impl<'a> Collector<'a> {
             for blob in blobs.view().iter() {
                 for pair in otlp::attributes(model::table::read_owner(blob)?.0.unwrap_or_default(), number) {
                     let value = pair?.1;
-                    if seen.len() >= RECENT || seen.insert(value) {
+                    if seen.len() >= OWNER_VALUES_MAX || seen.insert(value) {
                         self.value_ref(ValueRef::from_any_value(value)?);
                     }
                 }
