@@ -189,6 +189,17 @@ pub struct Seconds {
     pub bounds: Vec<(u64, u64)>,
 }
 
+impl Seconds {
+    /// The seconds of only these rows, in their order. Rows beyond the last are left out.
+    #[must_use]
+    pub fn of_rows(&self, rows: &[u32]) -> Self {
+        Self {
+            rows: Vec::from_iter(rows.iter().filter_map(|row| self.rows.get(*row as usize).copied())),
+            bounds: self.bounds.clone(),
+        }
+    }
+}
+
 /// One physical column of a chunk, owned: decoded from a block, or gathered from events and links.
 #[derive(Debug, Clone)]
 pub struct Column {

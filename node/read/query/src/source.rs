@@ -198,10 +198,9 @@ pub trait Chunk: Send + Sync {
         Ok(None)
     }
 
-    /// [`Chunk::start_seconds`] for a caller that uses only the values at `rows`, as in [`Chunk::columns_at`].
+    /// [`Chunk::start_seconds`] with one entry for each of the ascending `rows`.
     fn start_seconds_at(&self, rows: &[u32]) -> Result<Option<Arc<Seconds>>> {
-        let _ = rows;
-        self.start_seconds()
+        Ok(self.start_seconds()?.map(|all| Arc::new(all.of_rows(rows))))
     }
 
     /// Predicate pushdown: classifies all rows by the verdicts that `judge` returns for the column's distinct values,

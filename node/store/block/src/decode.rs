@@ -52,6 +52,8 @@ pub(crate) enum Dictionary {
     Text(Text),
     Numbers(Vec<u64>),
     Fixed16(Vec<[u8; 16]>),
+    /// The caller has the entries already; this is their number.
+    Skipped(usize),
 }
 
 impl Dictionary {
@@ -63,7 +65,7 @@ impl Dictionary {
                 let values = numbers.into_iter().map(|n| Some(Value::Int(n.cast_signed())));
                 Some(Dict::Values(values.collect()))
             }
-            Dictionary::Fixed16(_) => None,
+            Dictionary::Fixed16(_) | Dictionary::Skipped(_) => None,
         }
     }
 
@@ -72,6 +74,7 @@ impl Dictionary {
             Dictionary::Text(text) => text.view().len(),
             Dictionary::Numbers(n) => n.len(),
             Dictionary::Fixed16(f) => f.len(),
+            Dictionary::Skipped(entries) => *entries,
         }
     }
 }
@@ -165,7 +168,11 @@ impl Chunk<'_> {
     /// Decodes the non-null values of the ascending rows `wanted`. The result lists its rows, numbered from the start
     /// of the chunk.
     pub(crate) fn decode_at(&self, wanted: &[u32]) -> Result<Decoded, CorruptPage> {
-        let dictionary = self.dictionary()?;
+        self.decode_with(self.dictionary()?, wanted)
+    }
+
+    /// [`Chunk::decode_at`] with the chunk's dictionary, or one that was [skipped](Dictionary::Skipped).
+    pub(crate) fn decode_with(&self, dictionary: Option<Dictionary>, wanted: &[u32]) -> Result<Decoded, CorruptPage> {
         let mut sink = Plain::new(self.form, dictionary, wanted.len());
         let mut found = Vec::with_capacity(wanted.len());
         let (mut present, mut indexes) = (Vec::new(), Vec::new());

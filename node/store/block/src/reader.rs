@@ -359,6 +359,22 @@ impl RowGroup {
             .into_column(self.index.schema().form(column)))
     }
 
+    /// [`RowGroup::column_at`] for a caller that has kept the dictionary of this row group's column.
+    pub fn column_with(&self, column: usize, dict: &Arc<Dict>, rows: &[u32]) -> Result<Column> {
+        let skipped = Dictionary::Skipped(dict.view().len());
+        match self.chunk(column, |chunk| chunk.decode_with(Some(skipped), rows))? {
+            Decoded {
+                rows,
+                values: Plain::Ids { ids, .. },
+            } => {
+                let dict = Arc::clone(dict);
+                let values = OwnedValues::Dict { ids, dict };
+                Ok(Column { rows, values })
+            }
+            Decoded { .. } => Err(self.corrupt(column, 0, "dictionary page")),
+        }
+    }
+
     fn decode_at(&self, column: usize, rows: &[u32]) -> Result<Decoded> {
         self.chunk(column, |chunk| chunk.decode_at(rows))
     }
@@ -447,7 +463,7 @@ impl RowGroup {
         self.start_seconds_of(None)
     }
 
-    /// [`RowGroup::start_seconds`], perhaps only for some ascending rows. The others get an arbitrary second.
+    /// [`RowGroup::start_seconds`], perhaps only of some ascending rows.
     pub fn start_seconds_of(&self, rows: Option<&[u32]>) -> Result<Option<Seconds>> {
         if !self.index.seconds_are_rounded_up() {
             return Ok(None);
@@ -456,13 +472,9 @@ impl RowGroup {
         let decoded = rows.map_or_else(|| self.decode(column), |rows| self.decode_at(column, rows))?;
         Ok(match decoded.values {
             Plain::Ids {
-                mut ids,
+                ids,
                 dictionary: Dictionary::Numbers(seconds),
             } => {
-                if let Some(rows) = rows {
-                    let few = std::mem::replace(&mut ids, vec![0; self.len()]);
-                    rows.iter().zip(few).for_each(|(row, id)| ids[*row as usize] = id);
-                }
                 let bounds = |second: &u64| crate::format::second::bounds(*second as u32);
                 Some(Seconds {
                     rows: ids,

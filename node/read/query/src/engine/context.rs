@@ -403,12 +403,8 @@ impl<'c> Context<'c> {
         let is_valid = |seconds: &Seconds| {
             // An index outside the bounds sets the sign bit. Unlike a comparison, this is vectorized.
             let last = (seconds.bounds.len() as u32).wrapping_sub(1);
-            let add = |signs, at: u32| signs | at | last.wrapping_sub(at);
-            let signs = || match few {
-                Some(rows) => rows.iter().map(|row| seconds.rows[*row as usize]).fold(0, add),
-                None => seconds.rows.iter().copied().fold(0, add),
-            };
-            seconds.rows.len() == self.rows && signs() >> 31 == 0
+            let add = |signs, at: &u32| signs | at | last.wrapping_sub(*at);
+            seconds.rows.len() == few.map_or(self.rows, <[u32]>::len) && seconds.rows.iter().fold(0_u32, add) >> 31 == 0
         };
         if seconds.as_deref().is_some_and(|seconds| !is_valid(seconds)) {
             return Err(Error::inconsistent("seconds differ in number from the rows"));

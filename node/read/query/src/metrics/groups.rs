@@ -141,10 +141,11 @@ pub(super) fn encode_field(ctx: &Context<'_>, choices: &Choices, field: &Field, 
         && !groups.iter().any(has_others)
         && groups.iter().all(|group| is_single_valued(ctx.rows, group))
     {
-        let mut codes = vec![NIL; ctx.rows];
+        let mut codes = Vec::new();
         for group in groups {
             encode_group(ctx, group, &mut codes, &mut encoder)?;
         }
+        codes.resize(ctx.rows, NIL);
         let is_missing = match &few {
             _ if *missing == Static::Nil => false,
             Some(rows) => rows.iter().any(|row| codes[*row as usize] == NIL),
@@ -213,6 +214,7 @@ impl Encoder {
     }
 
     /// The code of a dictionary entry. Most strings are already known, because many spans share a few owners.
+    #[inline(never)]
     fn code_of(&mut self, dict: &DictView<'_>, id: usize, logical_type: LogicalType) -> u32 {
         let text = match dict {
             DictView::Bytes { offsets, bytes } => std::str::from_utf8(slice_at(offsets, bytes, id)).ok(),
@@ -259,36 +261,39 @@ fn is_single_valued(rows: usize, group: &Group<'_>) -> bool {
     })
 }
 
-/// Encodes a column with a dictionary of `entries`. Each is decoded once, on first use.
-fn encode_ids(
-    rows: impl Iterator<Item = usize>,
-    ids: &[u32],
-    entries: usize,
-    codes: &mut [u32],
-    mut code_of: impl FnMut(usize) -> u32,
-) {
-    let mut by_id = vec![UNSEEN; entries];
+/// Fills in the codes of those `rows` that have none yet.
+fn encode_ids(rows: impl Iterator<Item = usize>, ids: &[u32], codes: &mut [u32], mut code_of: impl FnMut(&u32) -> u32) {
     for (row, id) in rows.zip(ids) {
-        if let (code @ &mut NIL, Some(known)) = (&mut codes[row], by_id.get_mut(*id as usize)) {
-            if *known == UNSEEN {
-                *known = code_of(*id as usize);
-            }
-            *code = *known;
+        if let code @ &mut NIL = &mut codes[row] {
+            *code = code_of(id);
         }
     }
 }
 
-/// Fills in the codes of rows that have none yet.
-fn encode_group(ctx: &Context<'_>, group: &Group<'_>, codes: &mut [u32], encoder: &mut Encoder) -> Result<()> {
+/// Fills in the codes of rows that have none yet. `codes` is empty before the first column, which often has all rows.
+fn encode_group(ctx: &Context<'_>, group: &Group<'_>, codes: &mut Vec<u32>, encoder: &mut Encoder) -> Result<()> {
     for column in group.columns.iter() {
         let view = column.view();
+        if !codes.is_empty() || !matches!((view.rows, view.values), (Rows::All, Values::Dict { .. })) {
+            codes.resize(ctx.rows, NIL);
+        }
         if let Values::Dict { ids, dict } = view.values {
             ctx.budget.check()?;
             encoder.texts.reserve(dict.len().min(ids.len()));
-            let code_of = |id| encoder.code_of(&dict, id, group.logical_type);
+            // Each entry is decoded once, on first use.
+            let mut by_id = vec![UNSEEN; dict.len()];
+            let by_id = by_id.as_mut_slice();
+            let code_of = |id: &u32| match by_id.get_mut(*id as usize) {
+                Some(known @ &mut UNSEEN) => {
+                    *known = encoder.code_of(&dict, *id as usize, group.logical_type);
+                    *known
+                }
+                known => known.map_or(NIL, |known| *known),
+            };
             match view.rows {
-                Rows::All => encode_ids(0..codes.len(), ids, dict.len(), codes, code_of),
-                Rows::Sparse(rows) => encode_ids(rows.iter().map(|row| *row as usize), ids, dict.len(), codes, code_of),
+                Rows::All if codes.is_empty() => codes.extend(ids.iter().map(code_of)),
+                Rows::All => encode_ids(0..ctx.rows, ids, codes, code_of),
+                Rows::Sparse(rows) => encode_ids(rows.iter().map(|row| *row as usize), ids, codes, code_of),
             }
             continue;
         }

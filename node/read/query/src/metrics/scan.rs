@@ -419,7 +419,8 @@ fn measure(
         return Err(Error::inconsistent("durations differ in number from the rows"));
     }
     let (groups, keys) = group_rows(ctx, &leg.spans.choices, &leg.first.by, rows)?;
-    let series_cells = SeriesCells::new(ctx, &plan.intervals, groups.by_row(), rows.few(FEW_ROWS).as_deref())?;
+    let few = rows.few(FEW_ROWS);
+    let series_cells = SeriesCells::new(ctx, &plan.intervals, groups.by_row(), few.as_deref())?;
     let values = match &source {
         Measure::Field(runner) => Some(field_values(ctx, rows, runner)?),
         Measure::Nothing | Measure::Duration(_) => None,

@@ -15,7 +15,7 @@ use crate::error::{Error, Result};
 
 const SECOND: u64 = 1_000_000_000;
 
-/// The spans' start seconds, if that precision determines their intervals. With `few`, only those rows have theirs.
+/// The spans' start seconds, if that precision determines their intervals. With `few`, one for each of those rows.
 pub(super) fn start_seconds(
     ctx: &Context<'_>,
     intervals: &Intervals,
@@ -47,6 +47,8 @@ const NO_INTERVAL: KnownInterval = (1, 0, 0);
 pub(super) struct SeriesCells<'a, 'c> {
     /// The group of each row; `None` if there is only one group.
     groups: Option<&'a [u32]>,
+    /// The only rows that are mapped, if they are few. Start seconds are then numbered by their position here.
+    few: Option<&'a [u32]>,
     intervals: &'a Intervals,
     /// The first and last interval in which a row can start.
     range: (u32, u32),
@@ -71,7 +73,7 @@ impl<'a, 'c> SeriesCells<'a, 'c> {
         ctx: &Context<'c>,
         intervals: &'a Intervals,
         groups: Option<&'a [u32]>,
-        few: Option<&[u32]>,
+        few: Option<&'a [u32]>,
     ) -> Result<SeriesCells<'a, 'c>> {
         let row_intervals = match only_interval(ctx, intervals) {
             Some(index) => RowIntervals::Same(index),
@@ -89,6 +91,7 @@ impl<'a, 'c> SeriesCells<'a, 'c> {
         }
         Ok(SeriesCells {
             groups,
+            few,
             intervals,
             range: interval_range(ctx, intervals),
             row_intervals,
@@ -119,20 +122,39 @@ impl<'a, 'c> SeriesCells<'a, 'c> {
 
     /// Gives each row of `batch` its slot. `numbers` are the tally's numbers of the chunk's groups. Each case has its own tight loop.
     pub(super) fn slot_all(&self, first_slots: &[u32], numbers: &[u32], Batch { rows, slots }: &mut Batch) {
-        let rows = rows.iter().map(|row| *row as usize);
         slots.clear();
+        let (Some(&first), Some(&last)) = (rows.first(), rows.last()) else {
+            return;
+        };
+        let (is_run, of_second) = ((last - first) as usize + 1 == rows.len(), |second: &u32| {
+            first_slots[*second as usize]
+        });
         match &self.row_intervals {
+            RowIntervals::Seconds(seconds, _) if is_run || self.few.is_some() => {
+                slots.extend(seconds.rows[self.position(first)..][..rows.len()].iter().map(of_second));
+            }
             RowIntervals::Seconds(seconds, _) => {
                 let seconds = seconds.rows.as_slice();
-                slots.extend(rows.clone().map(|row| first_slots[seconds[row] as usize]));
+                slots.extend(rows.iter().map(|row| of_second(&seconds[*row as usize])));
             }
             _ => slots.resize(rows.len(), first_slots[0]),
         }
-        if let Some(groups) = self.groups {
-            for (slot, row) in slots.iter_mut().zip(rows) {
-                *slot = slot.wrapping_add(numbers[groups[row] as usize]);
+        let add = |(slot, group): (&mut u32, &u32)| *slot = slot.wrapping_add(numbers[*group as usize]);
+        match self.groups {
+            None => {}
+            Some(groups) if is_run => slots.iter_mut().zip(&groups[first as usize..]).for_each(add),
+            Some(groups) => {
+                let groups = rows.iter().map(|row| &groups[*row as usize]);
+                slots.iter_mut().zip(groups).for_each(add);
             }
         }
+    }
+
+    /// The place of a row's start second.
+    #[inline]
+    fn position(&self, row: u32) -> usize {
+        self.few
+            .map_or(row as usize, |few| few.partition_point(|earlier| *earlier < row))
     }
 
     /// Keeps the rows of `batch` that are in an interval, and gives them their slots.
@@ -153,7 +175,7 @@ impl<'a, 'c> SeriesCells<'a, 'c> {
         let index = match &self.row_intervals {
             RowIntervals::Same(index) => *index,
             RowIntervals::Seconds(seconds, intervals) => {
-                let second = seconds.rows.get(row as usize)?;
+                let second = seconds.rows.get(self.position(row))?;
                 intervals.get(*second as usize).copied().flatten()?
             }
             RowIntervals::Starts(starts) => self.interval(starts.get(row).cast_unsigned())?,

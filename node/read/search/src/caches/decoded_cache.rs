@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use model::TraceId;
-use model::column::{Column, ColumnRef, Note, Seconds};
+use model::column::{Column, ColumnRef, Dict, Note, Seconds};
 use quick_cache::sync::Cache;
 use quick_cache::{OptionsBuilder, Weighter};
 use shard::range_cache::Objects;
@@ -82,6 +82,7 @@ pub enum Decoded {
     Traces(Arc<Traces>),
     Trees(Arc<Trees>),
     Seconds(Arc<Seconds>),
+    Dictionary(Arc<Dict>),
     Note { note: Note, bytes: usize },
 }
 
@@ -92,6 +93,7 @@ impl Decoded {
             Decoded::Traces(traces) => traces.heap_bytes(),
             Decoded::Trees(trees) => trees.heap_bytes(),
             Decoded::Seconds(seconds) => seconds.rows.len() * 4 + seconds.bounds.len() * 16,
+            Decoded::Dictionary(dict) => dict.heap_bytes(),
             Decoded::Note { bytes, .. } => *bytes,
         }
     }
@@ -114,6 +116,8 @@ pub enum Part {
     Traces,
     Trees,
     Seconds,
+    /// The dictionary of span names.
+    Names,
     Note(Arc<str>),
     /// The traces with copies of a span, in a block of an earlier release.
     Copies,

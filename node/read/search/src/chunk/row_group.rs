@@ -332,6 +332,19 @@ impl RowGroupChunk {
         self.columns.lock().contains_key(column) || self.is_cached(&Part::Column(column.clone()))
     }
 
+    /// The dictionary of thousands of names takes longer to decode than a few rows, so it is cached by itself.
+    fn names_at(&self, rows: &[u32]) -> query::Result<Column> {
+        let (field, before) = (Field::Name, self.columns_used());
+        if let Some(Decoded::Dictionary(names)) = self.cached(&Part::Names)? {
+            return self.fetch_fields(&[field], |all| all.column_with(field.ordinal(), &names, rows));
+        }
+        let column = self.fetch_fields(&[field], |all| all.field_at(field, rows))?;
+        if let OwnedValues::Dict { dict, .. } = &column.values {
+            self.store_in_cache(&Part::Names, Decoded::Dictionary(Arc::clone(dict)), before);
+        }
+        Ok(column)
+    }
+
     /// Decodes only the pages that hold `rows`. `None` if there are too many rows for that to be faster, or the column
     /// has no pages of its own.
     fn read_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Option<Vec<Column>>> {
@@ -345,6 +358,7 @@ impl RowGroupChunk {
         Ok(Some(match self.stored(column)? {
             Stored::Field(Field::StatusMessage | Field::TraceState) => return Ok(None),
             Stored::Field(field @ Field::Duration) => vec![plain_ints(read(&[field])?)],
+            Stored::Field(Field::Name) => vec![self.names_at(rows)?],
             Stored::Field(field) => vec![read(&[field])?],
             Stored::Start => vec![read(&[Field::Start, Field::TraceStart])?],
             Stored::Attribute(key, columns) => {
@@ -481,9 +495,9 @@ impl Chunk for RowGroupChunk {
 
     fn start_seconds_at(&self, rows: &[u32]) -> query::Result<Option<Arc<Seconds>>> {
         if self.seconds.get().is_some() || self.is_cached(&Part::Seconds) {
-            return self.seconds();
+            return Ok(self.seconds()?.map(|all| Arc::new(all.of_rows(rows))));
         }
-        self.hold(self.row_count() * size_of::<u32>())?;
+        self.hold(size_of_val(rows))?;
         Ok(self
             .fetch_fields(&[Field::StartSeconds], |all| all.start_seconds_of(Some(rows)))?
             .map(Arc::new))

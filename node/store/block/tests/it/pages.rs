@@ -1,6 +1,7 @@
 //! Tests that reading a few pages of a column gives the same values as reading all of them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::support::*;
 use block::{Columns, Field, PAGE_ROWS};
@@ -87,6 +88,15 @@ fn decoding_some_rows_agrees_with_decoding_all() {
                 "{field:?}: no other page"
             );
         }
+        let names = Arc::new(group.distinct_texts(Field::Name.ordinal()).unwrap().unwrap());
+        assert_eq!(
+            values(&[group.column_with(Field::Name.ordinal(), &names, &rows).unwrap()]),
+            values(&[group.field_at(Field::Name, &rows).unwrap()])
+        );
+        assert_eq!(
+            group.start_seconds_of(Some(&rows)).unwrap(),
+            group.start_seconds().unwrap().map(|all| all.of_rows(&rows))
+        );
         for key in [b"often".as_slice(), b"seldom"] {
             let all = values(&group.attribute(key).unwrap());
             let some = values(&group.attribute_at(key, &rows).unwrap());
