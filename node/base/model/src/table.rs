@@ -415,10 +415,48 @@ impl SpanTable {
         self.write_parts(shown.row, &parts, out);
     }
 
+    /// The output of [`SpanTable::write_span`] for each of the ascending `rows`. With thousands of columns this is much faster, because
+    /// each column is searched once.
+    pub fn written_spans(&self, rows: &[u32]) -> impl Iterator<Item = Vec<u8>> {
+        let (mut is_wanted, mut cells) = (vec![false; self.len()], Vec::new());
+        rows.iter().for_each(|row| is_wanted[*row as usize] = true);
+        for (number, column) in self.attributes.iter().enumerate() {
+            let own = column.rows();
+            // A binary search costs about as much as this many steps of a scan.
+            if 32 * rows.len() < own.len() {
+                let cell = |row: &u32| Some((*row, number, own.binary_search(row).ok()?));
+                cells.extend(rows.iter().filter_map(cell));
+            } else {
+                let wanted = own.iter().enumerate().filter(|(_, row)| is_wanted[**row as usize]);
+                cells.extend(wanted.map(|(at, row)| (*row, number, at)));
+            }
+        }
+        cells.sort_unstable();
+        let mut cells = cells.into_iter().peekable();
+        rows.iter().map(move |row| {
+            let own = std::iter::from_fn(|| cells.next_if(|cell| cell.0 == *row));
+            let values = own.map(|(_, number, at)| (&self.attributes[number], self.attributes[number].value_at(at)));
+            let mut out = Vec::new();
+            self.write_with(*row, &self.parts(*row), values, &mut out);
+            out
+        })
+    }
+
     fn write_parts(&self, row: u32, parts: &SpanParts<'_>, out: &mut Vec<u8>) {
+        let values = self.attributes.iter().map(|column| (column, column.value(row)));
+        self.write_with(row, parts, values, out);
+    }
+
+    fn write_with<'t>(
+        &self,
+        row: u32,
+        parts: &SpanParts<'_>,
+        values: impl Iterator<Item = (&'t AttributeColumn, Option<ValueRef<'t>>)>,
+        out: &mut Vec<u8>,
+    ) {
         otlp::write_span(out, parts, |out| {
-            for column in &self.attributes {
-                if let Some(value) = column.value(row) {
+            for (column, value) in values {
+                if let Some(value) = value {
                     write_attribute(out, column.key(), value);
                 }
             }

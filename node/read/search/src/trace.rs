@@ -185,19 +185,16 @@ fn copy_live(table: Prefix<'_>, traces: &[TraceId], whole: &mut WholeTrace, byte
     }
     let mut is_wanted = vec![false; table.traces().len()];
     found.for_each(|trace| is_wanted[trace as usize] = true);
-    let (resources, mut span) = (table.resource(), Vec::new());
-    for (row, trace) in (0u32..).zip(table.trace()) {
-        if !is_wanted[*trace as usize] {
-            continue;
-        }
+    let rows = (0u32..).zip(table.trace());
+    let rows = Vec::from_iter(rows.filter_map(|(row, trace)| is_wanted[*trace as usize].then_some(row)));
+    let resources = table.resource();
+    for (&row, span) in rows.iter().zip(table.written_spans(&rows)) {
         if whole.spans.otlp_bytes() > whole.otlp_bytes_max(bytes_max) {
             whole.is_cut = true;
             break;
         }
         let resource = blob(table.resources(), resources[row as usize] as usize);
         let scope = blob(table.scopes(), table.scope()[row as usize] as usize);
-        span.clear();
-        table.write_span(row, &mut span);
         append(&mut whole.spans, resource, scope, &span)?;
     }
     Ok(())

@@ -250,6 +250,16 @@ impl<'a> Prefix<'a> {
         self.table.write_span(row, out);
     }
 
+    /// See [`SpanTable::written_spans`].
+    pub fn written_spans(&self, rows: &[u32]) -> impl Iterator<Item = Vec<u8>> {
+        assert!(
+            rows.last().is_none_or(|row| self.has_row(*row)),
+            "rows are beyond {:?}",
+            self.extent
+        );
+        self.table.written_spans(rows)
+    }
+
     fn has_row(&self, row: u32) -> bool {
         (row as usize) < self.extent.rows
     }

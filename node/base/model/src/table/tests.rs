@@ -103,6 +103,23 @@ proptest! {
     }
 
     #[test]
+    fn spans_are_written_alike_one_by_one_and_together(
+        spans in proptest::collection::vec(arbitrary_span(), 1..4),
+        rows in proptest::collection::btree_set(0..200_u32, 0..9),
+    ) {
+        let (mut table, rows) = (SpanTable::new(), Vec::from_iter(rows));
+        for span in spans.iter().cycle().take(200) {
+            table.append(0, 0, &span.encode_to_vec()).unwrap();
+        }
+        let one = |row: &u32| {
+            let mut bytes = Vec::new();
+            table.write_span(*row, &mut bytes);
+            bytes
+        };
+        prop_assert_eq!(Vec::from_iter(table.written_spans(&rows)), Vec::from_iter(rows.iter().map(one)));
+    }
+
+    #[test]
     fn a_failed_append_changes_nothing(span in arbitrary_span(), cut in 1usize..40) {
         let mut table = SpanTable::new();
         let whole = span.encode_to_vec();
