@@ -318,7 +318,7 @@ impl<W: ScanOperator> Shared<W> {
         match job {
             Job::Live(chunk) => {
                 slot.take();
-                // Uses the budget that never yields the CPU slot, because borrowing the table blocks appends.
+                // Uses the budget that never yields the CPU slot, because later queries wait for the borrowed table.
                 let budget = &self.context.budget;
                 let visit = |chunk: &dyn Chunk| self.scan(site, chunk, budget, &mut cost);
                 chunk.grown_by(SeededBug::ScansLaterSpans).read(|table| {

@@ -6,7 +6,7 @@
 //!                               └──────────────── next traces ◄───────────────┘
 //! ```
 //! Traces of the same row groups are joined together, so each row group's columns are read about once, however many blocks
-//! there are. Live spans are copied, so that appends are not blocked.
+//! there are. Live spans are copied, so that no table stays borrowed during a read.
 //!
 //! Out of scope: how the rows of several sources become one chunk ([`crate::chunk::joined`]), and lookup by trace id
 //! ([`crate::trace`]).

@@ -28,7 +28,7 @@ impl TailPart<'_> {
         }
     }
 
-    /// The part's trace ids, in a stable order. Blocks appends to a live table during the call.
+    /// The part's trace ids, in a stable order. Defers appends to a live table during the call.
     fn with_traces(&self, visit: impl FnOnce(&[TraceId])) {
         match self {
             Self::Live(chunk) => chunk.read(|table| visit(table.traces())),
@@ -93,7 +93,7 @@ pub(crate) fn shared_by_parts(snapshot: &Snapshot) -> HashSet<TraceId> {
                 continue;
             }
             if traces.is_empty() {
-                // Borrow one table at a time, because a borrow blocks appends.
+                // Borrow one table at a time, because a borrow defers appends.
                 part.with_traces(|ids| traces.extend_from_slice(ids));
             }
             let ids = traces.iter().copied();

@@ -73,7 +73,7 @@ mod tests {
     use model::proto::write_bytes;
     use model::{Generation, ManualClock, ShardId, TenantId, TraceId};
     use proptest::prelude::*;
-    use wire::frame::{BatchHash, EntryBuilder, EntryStream};
+    use wire::frame::{BatchHash, EntryBuilder, EntryStream, SubBatch};
     use wire::ingest::{IngestLimits, scan};
 
     use super::*;
@@ -99,8 +99,8 @@ mod tests {
         TraceId(u128::from(number).to_be_bytes())
     }
 
-    /// An entry with one span of trace `number`.
-    fn append(number: u64, stream: Option<&mut EntryStream>) -> Bytes {
+    /// One span of trace `number`.
+    fn sub_batches(number: u64) -> Vec<SubBatch> {
         let mut body = Vec::new();
         write_bytes(&mut body, 1, &trace(number).0);
         write_bytes(&mut body, 2, &[1; 8]);
@@ -110,9 +110,14 @@ mod tests {
             write_bytes(&mut body, field, &inner);
         }
         let scanned = scan(&body, &IngestLimits::default(), |_| ShardId(0)).unwrap();
+        let routed = scanned.into_sub_batches(&TenantId::single(), BatchHash(number.into()));
+        routed.into_iter().map(|routed| routed.sub_batch).collect()
+    }
+
+    fn append(number: u64, stream: Option<&mut EntryStream>) -> Bytes {
         let mut builder = EntryBuilder::default();
-        for routed in scanned.into_sub_batches(&TenantId::single(), BatchHash(number.into())) {
-            builder.push(routed.sub_batch).unwrap();
+        for sub_batch in sub_batches(number) {
+            builder.push(sub_batch).unwrap();
         }
         let command = ShardCommand::Append {
             stamped_unix_nanos: 1,
@@ -127,6 +132,28 @@ mod tests {
         let live: BTreeSet<u64> = sizes.filter(|(_, size)| size.spans > 0).map(|(at, _)| at).collect();
         assert_eq!(shard.head().spans(), live.len());
         live
+    }
+
+    #[test]
+    fn entries_are_applied_during_a_scan_and_the_next_query_or_cut_has_them() {
+        let (shard, tenant) = (shard(Some(0)), TenantId::single());
+        let apply = |number| {
+            let (entry, hint) = (append(number, None), sub_batches(number));
+            shard.apply_own(LogIndex(number), &entry, Some(&hint)).unwrap();
+        };
+        let table = || shard.tail_above(&tenant, LogIndex(0)).unwrap().chunks.remove(0);
+        apply(1);
+        table().read(|_| {
+            [2, 3].into_iter().for_each(apply);
+            assert_eq!(shard.head().live_traces(&tenant).largest.spans, 3);
+        });
+        assert_eq!(table().read(|table| table.traces().to_vec()), [1, 2, 3].map(trace));
+        table().read(|_| apply(4));
+        apply(5);
+        table().read(|_| apply(6));
+        let chunk = shard.head().cut(LogIndex(6)).tenants.remove(0).1.remove(0);
+        assert_eq!(chunk.table().traces(), [1, 2, 3, 4, 5, 6].map(trace));
+        assert_eq!((chunk.to(), shard.head().spans()), (LogIndex(6), 6));
     }
 
     proptest! {

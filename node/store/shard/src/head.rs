@@ -14,10 +14,12 @@
 //! - a cut closes every open chunk, so each part lies wholly below or wholly above any watermark of the catalog;
 //! - parts at or below [`Head::dropped_to`] are dropped; a reader with an older catalog view gets [`StaleCatalog`]
 //!   instead of a gap;
+//! - an append does not wait for a scan ([`deferred`]), and a chunk is closed only when it has all its spans;
 //! - a chunk leaves the head only after its rows were counted for span metrics ([`crate::span_counter`]).
 //!
 //! Out of scope: driving the appends (`crate::shard_state`), querying a chunk (`search::chunk`).
 
+mod deferred;
 mod tail;
 
 use std::sync::Arc;
@@ -29,6 +31,8 @@ use model::table::TraceSize;
 use model::{LogIndex, SpanTable, TenantId, TraceId};
 use parking_lot::{Mutex, RwLock};
 
+pub(crate) use self::deferred::DeferredAppend;
+use self::deferred::{BRIEF_WAIT, Queue, off_runtime};
 pub use self::tail::{LiveTable, Tail};
 use crate::span_counter::{SpanCounter, UncountedRows};
 use crate::spool::SpooledBlock;
@@ -49,6 +53,7 @@ pub struct HeadChunk {
     largest_trace_bytes: AtomicU64,
     largest_trace_spans: AtomicU32,
     table: RwLock<SpanTable>,
+    deferred: Queue,
     uncounted: Mutex<UncountedRows>,
 }
 
@@ -64,6 +69,7 @@ impl HeadChunk {
             largest_trace_bytes: AtomicU64::new(0),
             largest_trace_spans: AtomicU32::new(0),
             table,
+            deferred: Queue::default(),
             uncounted: Mutex::default(),
         }
     }
@@ -83,9 +89,10 @@ impl HeadChunk {
         }
     }
 
-    /// The spans. Hold the guard no longer than one scan: appends to the open chunk wait for it.
+    /// The spans. Hold the guard no longer than one scan: later queries wait for it, to see the spans that have come meanwhile.
     pub fn table(&self) -> parking_lot::RwLockReadGuard<'_, SpanTable> {
-        self.table.read()
+        let table = self.table.try_read_for(BRIEF_WAIT);
+        table.unwrap_or_else(|| off_runtime(|| self.table.read()))
     }
 
     /// The log index after which the chunk starts; it identifies the chunk within its shard and tenant.
@@ -200,9 +207,61 @@ impl Head {
         fill: impl FnOnce(&mut SpanTable) -> Result<T, E>,
     ) -> Result<T, E> {
         let chunk = self.open_chunk(index, tenant);
-        let mut table = chunk.table.write();
+        let mut table = self.complete_table(&chunk);
+        let filled = self.fill(&chunk, &mut table, arrived, fill);
+        let bytes = (chunk.heap_bytes.load(Ordering::Relaxed) as u64).max(chunk.message_bytes.load(Ordering::Relaxed));
+        chunk.to.store(index.0, Ordering::Release);
+        drop(table);
+        if bytes >= CHUNK_BYTES_MAX as u64
+            && let Some(head) = self.state.write().tenants.get_mut(tenant)
+        {
+            head.open = false;
+        }
+        filled
+    }
+
+    /// Takes the place of [`Head::append`] if that would have to wait; otherwise returns false.
+    pub(crate) fn defer(&self, index: LogIndex, tenant: &TenantId, append: impl FnOnce() -> DeferredAppend) -> bool {
+        let chunk = self.open_chunk(index, tenant);
+        let is_deferred =
+            chunk.table.is_locked() && chunk.traces.load(Ordering::Relaxed) > 0 && chunk.deferred.push(append());
+        if is_deferred {
+            chunk.to.store(index.0, Ordering::Release);
+        }
+        is_deferred
+    }
+
+    /// Appends the deferred spans of one tenant, or of all. Waits for the scans that they wait for.
+    pub(crate) fn catch_up(&self, tenant: Option<&TenantId>) {
+        let chunks = match tenant {
+            Some(tenant) => self.chunks_of(tenant),
+            None => Vec::from_iter(self.state.read().open_chunks().cloned()),
+        };
+        for chunk in chunks.iter().filter(|chunk| chunk.deferred.size().bytes > 0) {
+            drop(self.complete_table(chunk));
+        }
+    }
+
+    /// Locks a chunk's table for writing, and appends its deferred spans.
+    fn complete_table<'c>(&self, chunk: &'c HeadChunk) -> parking_lot::RwLockWriteGuard<'c, SpanTable> {
+        let table = chunk.table.try_write();
+        let mut table = table.unwrap_or_else(|| off_runtime(|| chunk.table.write()));
+        chunk
+            .deferred
+            .drain(|append| self.fill(chunk, &mut table, append.arrived, append.fill));
+        table
+    }
+
+    /// Lets `fill` append to the chunk's `table`, and counts the added spans.
+    fn fill<T>(
+        &self,
+        chunk: &HeadChunk,
+        table: &mut SpanTable,
+        arrived: Option<Duration>,
+        fill: impl FnOnce(&mut SpanTable) -> T,
+    ) -> T {
         let rows_before = table.len();
-        let filled = fill(&mut table);
+        let filled = fill(table);
         let (rows, bytes) = (table.len(), table.heap_bytes());
         if let Some(arrived) = arrived {
             chunk.uncounted.lock().push(rows_before as u32..rows as u32, arrived);
@@ -213,18 +272,11 @@ impl Head {
         chunk.traces.store(table.traces().len(), Ordering::Relaxed);
         chunk.largest_trace_bytes.store(largest.bytes, Ordering::Relaxed);
         chunk.largest_trace_spans.store(largest.spans, Ordering::Relaxed);
-        chunk.to.store(index.0, Ordering::Release);
-        drop(table);
         self.spans.fetch_add(rows - rows_before, Ordering::Relaxed);
         let bytes_before = chunk.heap_bytes.swap(bytes, Ordering::Relaxed);
         // Tables only grow while they are open.
         self.heap_bytes
             .fetch_add(bytes.saturating_sub(bytes_before), Ordering::Relaxed);
-        if bytes.max(message_bytes as usize) >= CHUNK_BYTES_MAX
-            && let Some(head) = self.state.write().tenants.get_mut(tenant)
-        {
-            head.open = false;
-        }
         filled
     }
 
@@ -243,7 +295,7 @@ impl Head {
         chunk
     }
 
-    /// The tenant's spans above `watermark`. The caller blocks appends meanwhile.
+    /// The tenant's spans above `watermark`, without the deferred ones. The caller blocks appends meanwhile.
     pub(crate) fn tail(&self, tenant: &TenantId, watermark: LogIndex) -> Result<Tail, StaleCatalog> {
         let state = self.state.read();
         let dropped_to = state.dropped_to;
@@ -269,6 +321,7 @@ impl Head {
     /// Closes every open chunk and returns the chunks of the log range `(watermark, applied]`. The caller blocks
     /// appends meanwhile.
     pub fn cut(&self, applied: LogIndex) -> Cut {
+        self.catch_up(None);
         let mut state = self.state.write();
         let from = state.spooled_to;
         let mut tenants: Vec<_> = state
@@ -354,6 +407,7 @@ impl Head {
     pub(crate) fn count_spans(&self) {
         let Some(counter) = &self.counter else { return };
         let _counting = self.counting.lock();
+        self.catch_up(None);
         let state = self.state.read();
         let chunks = state.tenants.iter().flat_map(|(tenant, head)| {
             let chunks = head.chunks.iter().map(Arc::clone);
@@ -375,6 +429,7 @@ impl Head {
     /// Clears the head and restarts it after `watermark`, or after the last dropped index if that is later. Called when
     /// another node leads the shard, or before the log is replayed. The caller blocks appends meanwhile.
     pub fn restart(&self, watermark: LogIndex) {
+        self.catch_up(None);
         let mut state = self.state.write();
         state.spooled.clear();
         for head in state.tenants.values_mut() {
@@ -411,8 +466,9 @@ impl Head {
             .sum()
     }
 
-    /// The size of each of these traces, in their order, as `trace_bytes_max` counts it. Waits for a running append.
+    /// The size of each of these traces, in their order, as `trace_bytes_max` counts it. Waits for running and deferred appends.
     pub fn live_sizes(&self, tenant: &TenantId, traces: &[TraceId], trace_bytes_max: u64) -> Vec<TraceSize> {
+        self.catch_up(Some(tenant));
         let mut sizes = vec![TraceSize::default(); traces.len()];
         for chunk in self.chunks_of(tenant) {
             let table = chunk.table();
@@ -434,9 +490,11 @@ impl Head {
     pub fn live_traces(&self, tenant: &TenantId) -> LiveTraces {
         let mut live = LiveTraces::default();
         for chunk in self.chunks_of(tenant) {
+            // Read first, because its spans may move into the table meanwhile.
+            let deferred = chunk.deferred.size();
             live.count += chunk.traces.load(Ordering::Relaxed);
-            live.largest.bytes += chunk.largest_trace_bytes.load(Ordering::Relaxed);
-            live.largest.spans += chunk.largest_trace_spans.load(Ordering::Relaxed);
+            live.largest.bytes += chunk.largest_trace_bytes.load(Ordering::Relaxed) + deferred.bytes;
+            live.largest.spans += chunk.largest_trace_spans.load(Ordering::Relaxed) + deferred.spans;
         }
         live
     }

@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use catalog::{GroupKey, LogRange};
+use model::table::TraceSize;
 use model::{BlockId, Clock, LogIndex, SpanTable, TenantId};
 use parking_lot::Mutex;
 use seeded_bugs::SeededBug;
@@ -35,7 +36,7 @@ use crate::command::{CommandError, ShardCommand};
 use crate::dedup::{Dedup, Seen};
 use crate::entry_streams::EntryStreams;
 use crate::error::Result;
-use crate::head::{Head, HeadChunk, StaleCatalog, Tail};
+use crate::head::{DeferredAppend, Head, HeadChunk, StaleCatalog, Tail};
 use crate::span_counter::{SpanCounter, Uncounted};
 use crate::spool::{self, SpooledBlock};
 
@@ -69,7 +70,7 @@ pub struct Appended {
     pub stored: u32,
     /// Sub-batches that were duplicates.
     pub duplicates: u32,
-    /// Spans added to the head.
+    /// Spans added to the head, without deferred ones.
     pub spans: u32,
     /// Nothing was stored because the generation was already sealed.
     pub is_sealed: bool,
@@ -182,8 +183,9 @@ impl Shard {
         &self.head
     }
 
-    /// The tenant's spans above `watermark`, up to the last entry that was applied.
+    /// The tenant's spans above `watermark`, with every entry that was applied before the call.
     pub fn tail_above(&self, tenant: &TenantId, watermark: LogIndex) -> Result<Tail, StaleCatalog> {
+        self.head.catch_up(Some(tenant));
         let _between_entries = self.state.lock();
         self.head.tail(tenant, watermark)
     }
@@ -292,8 +294,12 @@ impl Shard {
         if state.is_live && index > self.head.dropped_to() {
             match hint {
                 Some(sub_batches) => {
-                    let parts = sub_batches.iter().map(|part| Ok((part.header(), part.contents()?)));
-                    self.fill_head(index, parts, &new, counter, &mut outcome)?;
+                    for (part, _) in sub_batches.iter().zip(&new).filter(|(_, is_new)| **is_new) {
+                        let (tenant, contents) = (&part.header().tenant, part.contents()?);
+                        if !self.head.defer(index, tenant, || self.deferred(part, counter)) {
+                            outcome.spans += self.append_part(index, tenant, &contents, counter)?;
+                        }
+                    }
                 }
                 None => {
                     let body = state.streams.open(&decoded)?;
@@ -326,13 +332,45 @@ impl Shard {
         for (part, is_new) in parts.zip(new) {
             let (header, contents) = part?;
             if *is_new {
-                let is_counted = counter.is_some_and(|counter| counter.is_on(&header.tenant));
-                let arrived = is_counted.then(|| self.options.clock.monotonic());
-                let fill = |table: &mut SpanTable| append_contents(table, &contents);
-                outcome.spans += self.head.append(index, &header.tenant, arrived, fill)?;
+                outcome.spans += self.append_part(index, &header.tenant, &contents, counter)?;
             }
         }
         Ok(())
+    }
+
+    fn append_part(
+        &self,
+        index: LogIndex,
+        tenant: &TenantId,
+        contents: &Contents<'_>,
+        counter: Option<&dyn SpanCounter>,
+    ) -> Result<u32> {
+        let fill = |table: &mut SpanTable| append_contents(table, contents);
+        self.head.append(index, tenant, self.arrival(tenant, counter), fill)
+    }
+
+    fn deferred(&self, part: &SubBatch, counter: Option<&dyn SpanCounter>) -> DeferredAppend {
+        let (header, own, shard) = (part.header(), part.clone(), self.group);
+        DeferredAppend {
+            arrived: self.arrival(&header.tenant, counter),
+            size: TraceSize {
+                bytes: u64::from(header.body_bytes).max(1),
+                spans: header.span_count,
+            },
+            fill: Box::new(move |table| {
+                let contents = own.contents().map_err(Into::into);
+                // Its spans were checked before they were proposed.
+                if let Err(error) = contents.and_then(|contents| append_contents(table, &contents)) {
+                    tracing::error!(%error, %shard, "a committed sub-batch is malformed");
+                }
+            }),
+        }
+    }
+
+    /// The present time, if the tenant's spans are counted for span metrics.
+    fn arrival(&self, tenant: &TenantId, counter: Option<&dyn SpanCounter>) -> Option<Duration> {
+        let is_counted = counter.is_some_and(|counter| counter.is_on(tenant));
+        is_counted.then(|| self.options.clock.monotonic())
     }
 
     /// Counts the spans of an entry that does not fill the head: another node has become the leader, or the tail is not
@@ -535,6 +573,8 @@ impl Shard {
     /// Errors leave the spans live; the same cut is built again by the next call.
     pub fn build_cut(&self) -> Result<CutOutcome> {
         let mut counted_calls = self.building.lock();
+        // The cut does this too, but while it blocks appends.
+        self.head.catch_up(None);
         let (cut, tail_before) = {
             let mut state = self.state.lock();
             if !self.head.can_be_cut() {

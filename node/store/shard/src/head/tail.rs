@@ -1,7 +1,7 @@
 //! A reader's snapshot of a head: the spans between the catalog's watermark and the last entry that was applied.
 //!
 //! Invariant: a [`Tail`] never changes. It is the only way from a query to a live table, and it shows neither later
-//! entries nor a part of an entry. It keeps its tables in memory, also after their flush.
+//! entries nor a part of a sub-batch. It keeps its tables in memory, also after their flush.
 
 use std::sync::Arc;
 
@@ -31,7 +31,8 @@ pub struct LiveTable {
 
 impl LiveTable {
     pub(super) fn new(chunk: &Arc<HeadChunk>) -> Self {
-        let table = chunk.table();
+        // Appends are blocked, so this must not queue behind a writer that waits for a scan.
+        let table = chunk.table.read_recursive();
         Self {
             chunk: Arc::clone(chunk),
             extent: table.extent(),
@@ -53,7 +54,7 @@ impl LiveTable {
         &self.times
     }
 
-    /// Borrows the rows. Appends to the chunk wait meanwhile, so `read` must neither wait nor borrow the same table.
+    /// Borrows the rows. Appends to the chunk are deferred meanwhile, so `read` must neither wait nor borrow the same table.
     pub fn read<T>(&self, read: impl FnOnce(Prefix<'_>) -> T) -> T {
         read(self.chunk.table().prefix(self.extent))
     }
