@@ -188,7 +188,11 @@ fn by_commonest_error(all: &Requests, window: TimeRange, rest: &mut Vec<Anomaly>
         }
     }
     let commonest = errors.into_iter().max_by_key(|(_, spans)| spans.len());
-    let Some(((service, error), spans)) = commonest.filter(|(_, spans)| spans.len() >= errors_min) else {
+    // A few sampled traces may all have an error that is usual.
+    let usual_share = anomalies[0].usual / anomalies[0].unusual;
+    let is_enough =
+        |count: usize| count >= SAMPLED_HITS_MIN || (count >= errors_min && usual_share.powi(count as i32) <= LEVEL);
+    let Some(((service, error), spans)) = commonest.filter(|(_, spans)| is_enough(spans.len())) else {
         let symptom = anomalies[0].symptom();
         return (errors_min == 0).then_some(Cause { anomalies, ..symptom });
     };

@@ -535,6 +535,23 @@ fn a_new_operation_that_fails_is_named_with_its_error() {
 }
 
 #[test]
+fn one_sampled_error_names_no_cause_where_requests_have_always_failed() {
+    let counted = each_second(0..2_400, |at| failing_if(at % if at < ONSET { 50 } else { 5 } == 0));
+    let sampled = each_second(0..2_400, |at| match at {
+        2_300 => failing_if(true) + "\n2 1 stock server Get 0 5 timeout",
+        _ => failing_if(false),
+    });
+    let tables = [[&counted], [&sampled]];
+    let [store, traces] = tables.each_ref().map(|tables| Tables {
+        tables,
+        is_large: false,
+    });
+    let advancing = Watch::default().advance(&store, &traces, NOW + 2_400 * SECOND);
+    let open = advancing.now_or_never().unwrap().unwrap().open_incidents();
+    assert_eq!(Vec::from_iter(open.iter().map(|open| &*open.cause.service)), ["web"]);
+}
+
+#[test]
 fn a_large_store_finds_a_past_incident_from_its_counts() {
     let spans = each_second(0..3_600, |at| failing_if((ONSET..2_100).contains(&at)));
     let cause = answer(&spans, true, &Watch::default(), None, 3_600).causes.remove(0);
