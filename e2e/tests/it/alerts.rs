@@ -412,10 +412,8 @@ async fn a_receiver_of_span_metrics_that_is_down_makes_them_late() {
     recording.assert_fires(&[Alert::SpanMetricsLate]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Debian's Prometheus"]
-async fn a_slow_service_is_named_by_the_same_labels_after_a_restart() {
-    let site = Site::start("changed", |_| json!({})).await;
+async fn with_slow_payment(test: &str) -> Site {
+    let site = Site::start(test, |_| json!({})).await;
     let mut load = Command::new(binary());
     load.args("load --incident payment=slow --requests 4 --elapsed 180s --protocol http --endpoint".split(' '));
     assert!(
@@ -425,6 +423,32 @@ async fn a_slow_service_is_named_by_the_same_labels_after_a_restart() {
             .status
             .success()
     );
+    site
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erase_rule_takes_the_trace_ids_out_of_an_open_incident() {
+    let names_trace = async |site: &Site| {
+        let tempo = Tempo::new(&site.node.http_url(), None).unwrap();
+        let changes: Value = tempo.get("/api/changes", "*/*").await.unwrap().json().await.unwrap();
+        changes.pointer("/causes/0/traces/new").unwrap() != ""
+    };
+    let mut site = with_slow_payment("erased").await;
+    let first = site.scrape_at(CHANGES).await;
+    assert!(names_trace(&site).await);
+    // The second start has no rule, and shows what the first has left in the bucket.
+    for rules in [json!(["{ span.secret != nil }"]), json!([])] {
+        site.fixture.options.settings["limits"] = json!({"defaults": {"erase": rules}});
+        site = site.restart().await;
+        assert!(!names_trace(&site).await, "{rules}");
+        assert!(first.keys().eq(site.scrape_at(CHANGES).await.keys()));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Debian's Prometheus"]
+async fn a_slow_service_is_named_by_the_same_labels_after_a_restart() {
+    let site = with_slow_payment("changed").await;
     let first = site.scrape_at(CHANGES).await;
     let is_named =
         |series: &String| series.contains(r#"message="payment takes "#) && series.contains(r#"service="payment""#);
