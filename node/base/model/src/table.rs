@@ -86,6 +86,8 @@ pub struct TraceSize {
 }
 
 const NO_COLUMN: u32 = u32::MAX;
+/// Bounds the list of attributes that [`SpanTable::written_spans`] holds. Tests cross it with few rows.
+const WRITTEN_AT_ONCE: usize = if cfg!(test) { 3 } else { 4096 };
 
 /// The spans of one tenant in columns.
 #[derive(Debug, Clone, Default)]
@@ -416,30 +418,41 @@ impl SpanTable {
     }
 
     /// The output of [`SpanTable::write_span`] for each of the ascending `rows`. With thousands of columns this is much faster, because
-    /// each column is searched once.
+    /// each column is searched once for a batch of rows.
     pub fn written_spans(&self, rows: &[u32]) -> impl Iterator<Item = Vec<u8>> {
-        let (mut is_wanted, mut cells) = (vec![false; self.len()], Vec::new());
+        let mut is_wanted = vec![false; self.len()];
         rows.iter().for_each(|row| is_wanted[*row as usize] = true);
+        rows.chunks(WRITTEN_AT_ONCE).flat_map(move |batch| {
+            let mut cells = self.cells_of(batch, &is_wanted).into_iter().peekable();
+            batch.iter().map(move |row| {
+                let own = std::iter::from_fn(|| cells.next_if(|cell| cell.0 == *row));
+                let values =
+                    own.map(|(_, number, at)| (&self.attributes[number], self.attributes[number].value_at(at)));
+                let mut out = Vec::new();
+                self.write_with(*row, &self.parts(*row), values, &mut out);
+                out
+            })
+        })
+    }
+
+    /// The attributes of the ascending `rows`, sorted: row, column, and position in the column.
+    fn cells_of(&self, rows: &[u32], is_wanted: &[bool]) -> Vec<(u32, usize, usize)> {
+        let mut cells = Vec::new();
         for (number, column) in self.attributes.iter().enumerate() {
-            let own = column.rows();
+            let all = column.rows();
+            let from = all.partition_point(|row| Some(row) < rows.first());
+            let own = &all[from..all.partition_point(|row| Some(row) <= rows.last())];
             // A binary search costs about as much as this many steps of a scan.
             if 32 * rows.len() < own.len() {
-                let cell = |row: &u32| Some((*row, number, own.binary_search(row).ok()?));
+                let cell = |row: &u32| Some((*row, number, from + own.binary_search(row).ok()?));
                 cells.extend(rows.iter().filter_map(cell));
             } else {
-                let wanted = own.iter().enumerate().filter(|(_, row)| is_wanted[**row as usize]);
+                let wanted = (from..).zip(own).filter(|(_, row)| is_wanted[**row as usize]);
                 cells.extend(wanted.map(|(at, row)| (*row, number, at)));
             }
         }
         cells.sort_unstable();
-        let mut cells = cells.into_iter().peekable();
-        rows.iter().map(move |row| {
-            let own = std::iter::from_fn(|| cells.next_if(|cell| cell.0 == *row));
-            let values = own.map(|(_, number, at)| (&self.attributes[number], self.attributes[number].value_at(at)));
-            let mut out = Vec::new();
-            self.write_with(*row, &self.parts(*row), values, &mut out);
-            out
-        })
+        cells
     }
 
     fn write_parts(&self, row: u32, parts: &SpanParts<'_>, out: &mut Vec<u8>) {
