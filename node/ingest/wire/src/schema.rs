@@ -16,7 +16,7 @@ pub struct Message {
 pub struct Field {
     /// The protobuf field number.
     pub number: u32,
-    /// The field's name in JSON.
+    /// The field's name in JSON, which needs no escapes.
     pub json: &'static str,
     pub kind: Kind,
     pub shape: Shape,

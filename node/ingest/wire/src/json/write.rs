@@ -64,9 +64,10 @@ impl Writer<'_> {
             if !is_first {
                 self.out.push(b',');
             }
-            quote(field.json.as_bytes(), self.out);
-            self.out.push(b':');
-            if self.field(field, bytes, depth)? {
+            self.out.push(b'"');
+            self.out.extend_from_slice(field.json.as_bytes());
+            self.out.extend_from_slice(b"\":");
+            if self.field(field, present.only(index).unwrap_or(bytes), depth)? {
                 is_first = false;
             } else {
                 self.out.truncate(before);
@@ -181,19 +182,19 @@ impl Writer<'_> {
                 self.out.push(b'"');
             }
             Kind::Bool => self.plain(entry.varint()? != 0),
-            Kind::Int32 => self.plain(entry.varint()? as u32 as i32),
+            Kind::Int32 => self.integer(entry.varint()? as u32 as i32),
             Kind::Int64 => self.quoted(entry.varint()?.cast_signed()),
             Kind::Uint64 => self.quoted(entry.varint()?),
             Kind::Fixed64 => self.quoted(entry.fixed64()?),
             // A 32-bit integer on the wire may have more bits; protobuf keeps the lower ones.
-            Kind::Uint32 => self.plain(entry.varint()? as u32),
-            Kind::Fixed32 => self.plain(entry.fixed32()?),
+            Kind::Uint32 => self.integer(entry.varint()? as u32),
+            Kind::Fixed32 => self.integer(entry.fixed32()?),
             Kind::Double => self.double(f64::from_bits(entry.fixed64()?)),
             Kind::Enum(names) => {
                 let value = entry.varint()? as u32 as i32;
                 match names.iter().find(|(known, _)| *known == value) {
                     Some((_, name)) if self.dialect == Dialect::Tempo => quote(name.as_bytes(), self.out),
-                    _ => self.plain(value),
+                    _ => self.integer(value),
                 }
             }
         }
@@ -205,9 +206,13 @@ impl Writer<'_> {
         let _ = write!(self.out, "{value}");
     }
 
-    fn quoted(&mut self, value: impl std::fmt::Display) {
+    fn integer(&mut self, value: impl itoa::Integer) {
+        self.out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
+    }
+
+    fn quoted(&mut self, value: impl itoa::Integer) {
         self.out.push(b'"');
-        self.plain(value);
+        self.integer(value);
         self.out.push(b'"');
     }
 
@@ -230,7 +235,7 @@ impl Writer<'_> {
         } else if value == 0.0 {
             self.plain(value);
         } else if value.abs() < 1e15 && value.fract() == 0.0 {
-            self.plain(value as i64);
+            self.integer(value as i64);
         } else {
             // Debug writes an exponent where Display would write hundreds of zeros.
             self.plain(format_args!("{value:?}"));
@@ -239,17 +244,23 @@ impl Writer<'_> {
 }
 
 /// Which fields of a message occur; of a oneof, only the last member counts.
-struct Present {
+#[derive(Default)]
+struct Present<'b> {
     fields: u64,
     oneof: Option<usize>,
+    /// The encoding of each of the first fields, if it occurs once. That saves a search in the small messages of which answers consist.
+    leading: [Option<&'b [u8]>; 4],
 }
 
-impl Present {
-    fn of(message: &'static Message, bytes: &[u8]) -> Result<Self, Malformed> {
-        let mut present = Self { fields: 0, oneof: None };
+impl<'b> Present<'b> {
+    fn of(message: &'static Message, bytes: &'b [u8]) -> Result<Self, Malformed> {
+        let mut present = Self::default();
         let mut fields = Fields::new(bytes);
         while let Some(entry) = fields.next_field()? {
             if let Some(index) = message.fields.iter().position(|field| field.number == entry.number) {
+                if let Some(only) = present.leading.get_mut(index) {
+                    *only = (present.fields & (1 << index) == 0).then_some(entry.raw);
+                }
                 present.fields |= 1 << index;
                 if message.fields[index].shape == Shape::Oneof {
                     present.oneof = Some(index);
@@ -257,6 +268,10 @@ impl Present {
             }
         }
         Ok(present)
+    }
+
+    fn only(&self, index: usize) -> Option<&'b [u8]> {
+        *self.leading.get(index)?
     }
 
     fn has(&self, index: usize, field: &Field) -> bool {
