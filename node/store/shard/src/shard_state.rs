@@ -18,27 +18,31 @@
 //!
 //! Out of scope: proposing and leadership (`consensus`), uploading (`crate::flush`).
 
+mod cuts;
+mod snapshot;
+
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
-use catalog::{GroupKey, LogRange};
+use bytes::Bytes;
+use catalog::GroupKey;
 use model::table::TraceSize;
 use model::{BlockId, Clock, LogIndex, SpanTable, TenantId};
 use parking_lot::Mutex;
 use seeded_bugs::SeededBug;
 use wire::frame::{Contents, Entry, EntryBody, EntryReader, SubBatch, SubBatchHeader};
 
+pub use self::cuts::CutOutcome;
 use crate::command::{CommandError, ShardCommand};
 use crate::dedup::{Dedup, Seen};
 use crate::entry_streams::EntryStreams;
 use crate::error::Result;
 use crate::head::{DeferredAppend, Head, HeadChunk, StaleCatalog, Tail};
 use crate::span_counter::{SpanCounter, Uncounted};
-use crate::spool::{self, SpooledBlock};
+use crate::spool;
 
 /// The limits and services that a node gives its shards.
 #[derive(Clone)]
@@ -76,18 +80,6 @@ pub struct Appended {
     pub is_sealed: bool,
     /// Nothing was stored because the entry continues a stream that has ended.
     pub is_out_of_stream: bool,
-}
-
-/// The result of a cut.
-#[derive(Debug, Clone)]
-pub enum CutOutcome {
-    /// Nothing was appended since the last cut.
-    Nothing,
-    /// The range holds only duplicate batches. It is covered by the next block, or by a catalog command without a
-    /// block.
-    Empty(LogRange),
-    /// A spooled block that awaits upload.
-    Built(Arc<SpooledBlock>),
 }
 
 /// Size and age of the entries applied since the last cut.
@@ -540,82 +532,6 @@ impl Shard {
         self.state.lock().sealed
     }
 
-    /// Builds a block now if live memory is full. This happens only when a replay after a restart outruns the flusher;
-    /// new spans are refused at ingest earlier.
-    ///
-    /// After a disk error the build is retried only after further growth, so that not every entry pays for a failing
-    /// build. From twice the maximum on, nothing is applied until a build succeeds.
-    fn spill_if_full(&self) {
-        let max = self.options.live_bytes_max;
-        if self.head.heap_bytes() < self.spill_at_bytes.load(Ordering::Relaxed) {
-            return;
-        }
-        while let Err(error) = self.build_cut() {
-            let live = self.head.heap_bytes();
-            tracing::error!(
-                error = &error as &dyn std::error::Error,
-                shard = %self.group,
-                live,
-                "live spans fill their memory and cannot become a block"
-            );
-            if live < max.saturating_mul(2) {
-                self.spill_at_bytes
-                    .store(live.saturating_add(max / 8 + 1), Ordering::Relaxed);
-                return;
-            }
-            (self.options.wait_for_disk)();
-        }
-        self.spill_at_bytes.store(max, Ordering::Relaxed);
-    }
-
-    /// Cuts the head and builds the block, on this thread.
-    ///
-    /// Errors leave the spans live; the same cut is built again by the next call.
-    pub fn build_cut(&self) -> Result<CutOutcome> {
-        let mut counted_calls = self.building.lock();
-        // The cut does this too, but while it blocks appends.
-        self.head.catch_up(None);
-        let (cut, tail_before) = {
-            let mut state = self.state.lock();
-            if !self.head.can_be_cut() {
-                // Another node's block ends inside the tail, which must first be replayed from that block's end.
-                return Ok(CutOutcome::Nothing);
-            }
-            let tail = std::mem::take(&mut state.tail);
-            (self.head.cut(state.cut_end()), tail)
-        };
-        if tail_before.since.is_none() {
-            return Ok(CutOutcome::Nothing);
-        }
-        if cut.tenants.is_empty() {
-            let range = LogRange {
-                group: self.group,
-                from: cut.from,
-                to: cut.to,
-            };
-            return Ok(CutOutcome::Empty(range));
-        }
-        match spool::build(
-            &self.options.spool_dir,
-            self.group,
-            &cut,
-            (self.options.new_block_id)(),
-            &mut counted_calls,
-        ) {
-            Ok(block) => {
-                let block = Arc::new(block);
-                self.head.spool(Arc::clone(&block));
-                Ok(CutOutcome::Built(block))
-            }
-            Err(error) => {
-                let mut state = self.state.lock();
-                state.tail.log_bytes += tail_before.log_bytes;
-                state.tail.since = tail_before.since.or(state.tail.since);
-                Err(error)
-            }
-        }
-    }
-
     /// The size of the entries that wait for the next cut.
     pub fn tail(&self) -> TailSize {
         self.state.lock().tail
@@ -641,81 +557,11 @@ impl Shard {
         Self::advance_applied(&mut self.state.lock(), applied);
     }
 
-    /// The replicated state as of [`Shard::flushed`].
-    pub fn snapshot(&self) -> (LogIndex, Bytes) {
-        let state = self.state.lock();
-        let mut out = BytesMut::new();
-        // A seal above the snapshot is in the log that follows it.
-        match state.sealed.filter(|sealed| *sealed <= state.flushed) {
-            None => {
-                out.put_u8(SNAPSHOT_FORMAT);
-                out.put_u64_le(state.flushed.0);
-            }
-            Some(sealed) => {
-                out.put_u8(SEALED_SNAPSHOT_FORMAT);
-                out.put_u64_le(sealed.0);
-                out.put_u64_le(state.flushed.0);
-            }
-        }
-        for seen in state.dedup.up_to(state.flushed) {
-            out.put_u128_le(seen.hash);
-            out.put_u64_le(seen.stamped_unix_nanos);
-            out.put_u64_le(seen.index.0);
-        }
-        (state.flushed, out.freeze())
-    }
-
-    /// Replaces the replicated state with a snapshot taken at `at`.
-    pub fn install(&self, at: LogIndex, mut snapshot: Bytes) -> Result<(), CommandError> {
-        let sealed = match snapshot.try_get_u8().map_err(|_| CommandError::Malformed)? {
-            SNAPSHOT_FORMAT => None,
-            SEALED_SNAPSHOT_FORMAT => {
-                let sealed = snapshot.try_get_u64_le().map_err(|_| CommandError::Malformed)?;
-                Some(LogIndex(sealed))
-            }
-            format => return Err(CommandError::Format(format)),
-        };
-        if snapshot.len() < 8 || !(snapshot.len() - 8).is_multiple_of(SEEN_BYTES) {
-            return Err(CommandError::Malformed);
-        }
-        let flushed = LogIndex(snapshot.get_u64_le());
-        let mut seen = Vec::with_capacity(snapshot.len() / SEEN_BYTES);
-        while snapshot.has_remaining() {
-            let hash = snapshot.get_u128_le();
-            let stamped_unix_nanos = snapshot.get_u64_le();
-            seen.push(Seen {
-                hash,
-                stamped_unix_nanos,
-                index: LogIndex(snapshot.get_u64_le()),
-            });
-        }
-        let mut state = self.state.lock();
-        if seeded_bugs::is(SeededBug::DedupNotRestored) {
-            seen.clear();
-        }
-        state.dedup = Dedup::from_seen(seen);
-        state.repeats.clear();
-        state.applied = at;
-        state.streams = EntryStreams::default();
-        state.covered = flushed;
-        state.flushed = flushed;
-        state.sealed = sealed;
-        if state.is_live {
-            state.filled = at;
-        }
-        Ok(())
-    }
-
     /// Drops the tail up to `watermark`, which blocks in the catalog cover.
     pub fn covered_to(&self, watermark: LogIndex) {
         self.head.drop_to(watermark);
     }
 }
-
-const SNAPSHOT_FORMAT: u8 = 1;
-/// The snapshot format that begins with the index of the seal.
-const SEALED_SNAPSHOT_FORMAT: u8 = 2;
-const SEEN_BYTES: usize = 32;
 
 /// Appends the spans of one sub-batch; returns how many were new.
 fn append_contents(table: &mut SpanTable, contents: &Contents<'_>) -> Result<u32> {
