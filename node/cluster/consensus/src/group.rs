@@ -243,10 +243,12 @@ impl<M: Machine> Group<M> {
     }
 
     /// Takes a snapshot and purges the whole log if more than `entries_max` entries were applied since the last
-    /// snapshot; returns whether it did. Call it periodically for a group whose log is not read, such as the ring.
+    /// snapshot, or if they keep the WAL from reusing its space; returns whether it did. Call it periodically for a group whose
+    /// log is not read, such as the ring.
     pub async fn compact_log(&self, entries_max: u64, within: Duration) -> Result<bool, ConsensusError> {
         let status = self.status();
-        if status.applied.0 - status.snapshot.0.min(status.applied.0) <= entries_max {
+        let entries = status.applied.0.saturating_sub(status.snapshot.0);
+        if entries <= entries_max && !self.core.log.pins_the_wal() {
             return Ok(false);
         }
         self.snapshot_and_purge(status.applied, within).await?;

@@ -221,6 +221,11 @@ impl LogStore {
         LogIndex(self.shared.state().purged.map_or(0, |mark| mark.index))
     }
 
+    /// See [`Wal::is_pinned_by`].
+    pub(crate) fn pins_the_wal(&self) -> bool {
+        self.shared.wal.is_pinned_by(self.shared.key)
+    }
+
     /// The log error that stopped the group, if any.
     pub(crate) fn failure(&self) -> Option<WalError> {
         self.shared.failure.lock().clone()

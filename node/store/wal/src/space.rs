@@ -13,8 +13,11 @@
 use crate::WalError;
 use crate::log::Log;
 use crate::options::WalOptions;
-use crate::record::Space;
+use crate::record::{GroupKey, Space};
 use crate::state::State;
+
+/// A group may keep the quota divided by this from being reused.
+const PINNED_DIVISOR: u64 = 8;
 
 /// The level of space pressure, named after the action that it calls for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,6 +91,16 @@ impl Log {
             level,
             disk_full,
         }
+    }
+
+    pub(crate) fn is_pinned_by(&self, state: &State, group: GroupKey) -> bool {
+        let kept = match self.usage_of(state).level {
+            Level::Normal => (self.options.segments_max() as u64 / PINNED_DIVISOR).max(1),
+            _ => 1,
+        };
+        let old = state.tail.segment.saturating_sub(kept);
+        let group = state.groups.get(&group);
+        group.is_some_and(|group| group.slots_before(old).next().is_some())
     }
 
     pub(crate) fn full(&self, state: &State) -> WalError {

@@ -218,6 +218,12 @@ impl Wal {
         self.log.usage_of(&self.log.state.lock())
     }
 
+    /// Whether `group` should purge its entries, however few, because they keep much of the quota from being reused. Segments are
+    /// freed oldest first, and only a nearly empty one is copied forward.
+    pub fn is_pinned_by(&self, group: GroupKey) -> bool {
+        self.log.is_pinned_by(&self.log.state.lock(), group)
+    }
+
     /// Returns the memory of the log's index and of its cache of recent entries.
     pub fn heap_bytes(&self) -> usize {
         self.log.state.lock().heap_bytes()

@@ -308,3 +308,29 @@ async fn shorten_log_bounds_the_length_of_the_log() {
     assert_eq!(shortened.len(), 2);
     node.stop().await;
 }
+
+/// The records of blocks with many split traces make such entries, which are too large to be copied forward.
+#[tokio::test(start_paused = true)]
+async fn a_few_large_entries_do_not_fill_the_wal_of_other_groups() {
+    let node = Node::start_simulated(Node::options(NodeId(1)), SimVfs::new(1), &MemoryNetwork::new());
+    let (group, _) = node.open().await;
+    group.found(&BTreeSet::from([node.id])).await.unwrap();
+    let index = propose(&group, &"x".repeat(100 << 10)).await.unwrap();
+    until("the metrics", || group.status().applied == index).await;
+    let (other, mut compactions) = (wal::GroupKey(u64::MAX), 0);
+    for index in 0..80 {
+        let payload = vec![0; 250 << 10].into();
+        let entries = vec![wal::EntryRecord {
+            index,
+            term: 1,
+            payload,
+        }];
+        node.wal.append(other, entries, Box::new(|_| ())).unwrap();
+        node.wal.purge_to(other, index, 1, "".into(), Box::new(|_| ())).unwrap();
+        compactions += u32::from(group.compact_log(u64::MAX, TIMEOUT).await.unwrap());
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        assert!(node.wal.usage().used <= node.wal.usage().quota / 5, "{index}");
+    }
+    assert_eq!(compactions, 1);
+    node.stop().await;
+}

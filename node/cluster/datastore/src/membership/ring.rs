@@ -31,8 +31,7 @@ use process::sleep_unless_stopped;
 /// The ring's time must advance at least once a minute, or retention does not trust it. Every voter reports its own
 /// clock at the same interval.
 const TICK: Duration = Duration::from_secs(30);
-/// The ring's log is compacted into a snapshot after this many entries, which take a few megabytes to replay at
-/// startup.
+/// The ring's log is compacted into a snapshot after this many entries at most, which bounds its replay at startup.
 const LOG_ENTRIES_MAX: u64 = 10_000;
 /// A large catalog waits for an entry per this many blocks, so that each change costs a constant part of a snapshot.
 const BLOCKS_PER_ENTRY: u64 = 8;
