@@ -17,9 +17,12 @@ use crate::blocks::Blocks;
 use crate::catalog_client::CatalogClient;
 use crate::error::{Error, Kind, Result};
 use crate::housekeeping::{HousekeepingMetrics, count, set_gauge};
-use crate::jobs::{JobFailure, JobOutput, JobRunner, JobSpec};
+use crate::jobs::{JobFailure, JobOutput, JobRunner};
 use crate::spool;
 use crate::store::Store;
+
+/// A ring that works has ticked by then.
+const RING_IDLE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub struct CompactorOptions {
@@ -64,6 +67,19 @@ struct State {
     backoff: Backoff,
     /// For round-robin over tenants.
     last_tenant: Option<TenantId>,
+    /// The ring's time at the last plan, and the monotonic time of the first plan that saw it.
+    ring_time: (u64, Duration),
+}
+
+impl State {
+    /// The ring's time, which stands still between two ticks of an idle ring, continued by the monotonic clock.
+    fn now(&mut self, ring_unix_nanos: u64, monotonic: Duration) -> u64 {
+        if self.ring_time.0 != ring_unix_nanos {
+            self.ring_time = (ring_unix_nanos, monotonic);
+        }
+        let since = monotonic.saturating_sub(self.ring_time.1).min(RING_IDLE_MAX);
+        ring_unix_nanos.saturating_add(since.as_nanos() as u64)
+    }
 }
 
 /// An exclusive claim on a job within this node. Released on drop.
@@ -124,7 +140,7 @@ impl Compactor {
         // The claims are read before the view, so that a merge that ends in between is not planned again.
         let mut state = self.state.lock();
         let (mut taken, last_tenant) = (state.busy.clone(), state.last_tenant.clone());
-        let (view, ring_now) = (catalog.view(), catalog.now().unix_nanos);
+        let (view, ring_now) = (catalog.view(), state.now(catalog.now().unix_nanos, now));
         state.backoff.retain(|id| view.block(id).is_some());
         taken.extend(state.backoff.waiting(now));
         drop(state);
@@ -205,14 +221,8 @@ impl Compactor {
     /// the same, without the backoff.
     pub async fn merge(&self, claim: Claim, runner: &dyn JobRunner) -> Result<Outcome> {
         let job = &claim.job;
-        let inputs = job.inputs.iter().map(|input| input.id).collect();
-        let spec = if job.settles {
-            JobSpec::Settle { inputs }
-        } else {
-            JobSpec::Merge { inputs }
-        };
         let mut results = 0;
-        let done = match runner.run(spec).await {
+        let done = match runner.run(job.spec()).await {
             Ok(JobOutput::Obsolete) => Ok(Outcome::Lost),
             Ok(JobOutput::Change { command, .. }) => {
                 if let Command::Replace { records, .. } = &*command {

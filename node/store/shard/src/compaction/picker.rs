@@ -41,6 +41,7 @@ use catalog::{BlockRecord, CatalogView};
 pub(super) use self::settling::SEAM_REACH_NANOS;
 use self::settling::Settling;
 use crate::hash_cell::{HashCell, depth_for, depth_of_shards};
+use crate::jobs::JobSpec;
 
 /// Maximum number of spans per block. A trace lookup costs the same in a block of any size; with ten million spans a
 /// block is about 430 MB, is read by eighty jobs, and an hour of 30,000 spans a second is a dozen blocks.
@@ -109,6 +110,14 @@ impl Job {
             .iter()
             .map(|input| input.ages_from_unix_nanos())
             .fold(0, u64::max)
+    }
+
+    pub(super) fn spec(&self) -> JobSpec {
+        let inputs = self.inputs.iter().map(|input| input.id).collect();
+        match self.settles {
+            true => JobSpec::Settle { inputs },
+            false => JobSpec::Merge { inputs },
+        }
     }
 
     /// Bytes of the inputs' row groups.

@@ -1,6 +1,9 @@
 //! Tests that merges make the traces whole that cross windows, without keeping any span much longer.
 
+use futures::future::BoxFuture;
+
 use super::*;
+use crate::jobs::{JobOutput, JobRunner, JobSpec};
 
 /// Flushes a block with a large whole trace and a span of each trace of `shared`, and lets an hour pass.
 async fn flush_hour(fixture: &Fixture, hour: u8, shared: Vec<u8>) {
@@ -102,4 +105,125 @@ async fn a_seam_finds_a_holder_that_was_merged_meanwhile() {
     let holder = fixture.view().blocks().find(|record| record.level == 0).unwrap().id;
     set_split(&fixture, holder, SplitTraces::default());
     assert_eq!(settle(&fixture).await, []);
+}
+
+#[tokio::test]
+async fn blocks_stop_waiting_for_late_spans_while_the_ring_is_idle() {
+    let fixture = Fixture::new();
+    fixture.advance(6 * HOUR);
+    for flush in 1..=2 {
+        let mut spans = filler(flush, START);
+        spans.push((1, flush, START));
+        fixture.flush(&[(&tenant("a"), &spans)]).await;
+    }
+    let settings = settings_with_large_blocks().await;
+    let compactor = fixture.compactor(settings.clone(), "scratch");
+    assert_eq!(compactor.plan(), 0);
+    fixture.clock.advance(2 * settings.interval.duration());
+    assert_eq!(compactor.plan(), 2);
+}
+
+#[derive(Debug, Clone)]
+enum Event {
+    /// Flushes a span of each shared trace, near the end of the first hour or the beginning of the second.
+    Flush {
+        is_late: bool,
+        is_large: bool,
+        shared: Vec<u8>,
+    },
+    /// Claims the next job and writes its result.
+    Write,
+    /// Commits one of the written results.
+    Commit(prop::sample::Index),
+    /// The tenant stops counting as sending.
+    Pause,
+}
+
+fn event() -> impl Strategy<Value = Event> {
+    let flush = (any::<bool>(), any::<bool>(), prop::collection::vec(0..6u8, 0..3));
+    prop_oneof![
+        3 => flush.prop_map(|(is_late, is_large, shared)| Event::Flush { is_late, is_large, shared }),
+        3 => Just(Event::Write),
+        2 => any::<prop::sample::Index>().prop_map(Event::Commit),
+        1 => Just(Event::Pause),
+    ]
+}
+
+/// A job that has run already.
+struct Written(JobOutput);
+
+impl JobRunner for Written {
+    fn run(&self, _: JobSpec) -> BoxFuture<'_, crate::Result<JobOutput>> {
+        Box::pin(async { Ok(self.0.clone()) })
+    }
+}
+
+/// Whole traces that make a block large under [`settings_with_large_blocks`].
+fn filler(flush: u8, start: u64) -> Vec<Span> {
+    let spans = (0..4).flat_map(|trace| (1..=250).map(move |span| (32 + 4 * flush + trace, span)));
+    spans
+        .map(|(trace, span)| (trace, span, start + u64::from(trace ^ span).pow(4)))
+        .collect()
+}
+
+async fn settings_with_large_blocks() -> CompactionSettings {
+    let (_, records) = Fixture::new().upload(&[(&tenant("a"), &filler(0, START))]).await;
+    CompactionSettings {
+        block_bytes_max: settings::ByteSize(records[0].bytes * 200),
+        ..CompactionSettings::default()
+    }
+}
+
+async fn settle_beside(events: Vec<Event>) {
+    let fixture = Fixture::new();
+    fixture.advance(6 * HOUR);
+    let compactor = fixture.compactor(settings_with_large_blocks().await, "scratch");
+    let mut written = Vec::new();
+    for (n, event) in (1..).zip(events) {
+        match event {
+            Event::Flush {
+                is_late,
+                is_large,
+                shared,
+            } => {
+                let start = START + HOUR * if is_late { 7 } else { 5 } / 6;
+                let mut spans = if is_large {
+                    filler(n, start)
+                } else {
+                    vec![(32 + 4 * n, 1, start)]
+                };
+                spans.extend(shared.into_iter().map(|trace| (trace, n, start)));
+                fixture.flush(&[(&tenant("a"), &spans)]).await;
+            }
+            Event::Write => {
+                if let Some(claim) = compactor.next() {
+                    let output = compactor.merger().run(claim.job().spec()).await.unwrap();
+                    written.push((claim, Written(output)));
+                }
+            }
+            Event::Commit(index) if !written.is_empty() => {
+                let (claim, output) = written.remove(index.index(written.len()));
+                compactor.merge(claim, &output).await.unwrap();
+            }
+            Event::Commit(_) => {}
+            Event::Pause => fixture.advance(HOUR / 12),
+        }
+    }
+    for (claim, output) in written {
+        compactor.merge(claim, &output).await.unwrap();
+    }
+    fixture.advance(HOUR / 12);
+    merge_all(&compactor).await;
+    check_splits(&fixture, &tenant("a")).await;
+    let view = fixture.view();
+    assert!(!view.blocks().any(|record| record.lists_traces()), "{view:?}");
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn traces_become_whole_however_flushes_and_merges_overlap(events in prop::collection::vec(event(), 1..24)) {
+        tokio::runtime::Runtime::new().unwrap().block_on(settle_beside(events));
+    }
 }
