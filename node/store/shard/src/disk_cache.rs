@@ -294,7 +294,10 @@ fn write_file(dir: &Path, key: u128, content: &[u8]) -> std::io::Result<()> {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let number = NUMBER.fetch_add(1, Ordering::Relaxed);
     let unfinished = dir.join(format!("{key:032x}.{number}"));
-    let written = permissions::write(&unfinished, content).and_then(|_| fs::rename(&unfinished, file_of(dir, key)));
+    let written = permissions::write(&unfinished, content).and_then(|file| {
+        crate::writeback::start(&file);
+        fs::rename(&unfinished, file_of(dir, key))
+    });
     if written.is_err() {
         let _ = fs::remove_file(&unfinished);
     }

@@ -40,5 +40,6 @@ pub mod store;
 pub mod trace_index;
 pub mod usage;
 pub mod word_index;
+mod writeback;
 
 pub use error::{Error, Kind, Result};

@@ -13,17 +13,25 @@ use crate::permissions;
 
 /// The size of the write buffer.
 const BUFFER_BYTES: usize = 1 << 20;
+/// Writeback starts whenever this much was written. A smaller file is usually deleted before it reaches the disk.
+const DIRTY_BYTES_MAX: usize = 4 << 20;
 
 /// Writes to a scratch file, and hashes the bytes written.
 pub(crate) struct Sink {
     inner: BufWriter<File>,
     hash: XxHash3_64,
+    dirty_bytes: usize,
 }
 
 impl Write for Sink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.inner.write(bytes)?;
         self.hash.write(&bytes[..written]);
+        self.dirty_bytes += written;
+        if self.dirty_bytes >= DIRTY_BYTES_MAX {
+            self.dirty_bytes = 0;
+            crate::writeback::start(self.inner.get_ref());
+        }
         Ok(written)
     }
 
@@ -45,6 +53,7 @@ impl ScratchFile {
         let sink = Sink {
             inner: BufWriter::with_capacity(BUFFER_BYTES, file),
             hash: XxHash3_64::new(),
+            dirty_bytes: 0,
         };
         Ok((scratch, sink))
     }
