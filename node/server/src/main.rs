@@ -79,8 +79,8 @@ fn run(command: Command) -> anyhow::Result<()> {
                 allocator::tune_for(process::memory::available());
                 telemetry::memory::set_allocator(allocator::stats);
             }
-            let (runtime, query_runtime) = (runtime()?, process::cpu::query_runtime()?);
-            let outcome = runtime.block_on(standalone(settings, &args, query_runtime.handle().clone()));
+            let (runtime, background_runtime) = (runtime()?, process::cpu::background_runtime()?);
+            let outcome = runtime.block_on(standalone(settings, &args, background_runtime.handle().clone()));
             // The runtimes end with the process. The thread of a cancelled query may still wait for a read, and would panic
             // if the timers were shut down under it.
             if let Err(error) = &outcome {
@@ -95,7 +95,7 @@ fn run(command: Command) -> anyhow::Result<()> {
 async fn standalone(
     settings: settings::NodeSettings,
     args: &StandaloneArgs,
-    query_runtime: tokio::runtime::Handle,
+    background_runtime: tokio::runtime::Handle,
 ) -> anyhow::Result<()> {
     let out = &mut &*STDOUT;
     telemetry::output::queue_panics();
@@ -104,7 +104,7 @@ async fn standalone(
     context::reload::warn_without_effect(&settings.span_metrics);
     let stop = stop_on_signal()?;
     let mut context = NodeContext::new(settings, Arc::new(SystemClock::new()));
-    context.query_runtime = Some(query_runtime);
+    context.background_runtime = Some(background_runtime);
     context::reload::note_emptied(args.config.as_deref(), &context);
     let objects = object_store_client::open(&context.settings)?;
     if let Some(folder) = &context.settings.storage.move_from {

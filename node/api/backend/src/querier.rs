@@ -308,6 +308,10 @@ pub struct UsageQuery {
 /// Errors: a refused query, or a failure that leaves no useful result. Partly readable data gives an answer with
 /// `missing`.
 pub trait Querier: Send + Sync + 'static {
+    /// The runtime on which queries are to run now, if not the caller's.
+    fn runtime(&self) -> Option<tokio::runtime::Handle> {
+        None
+    }
     fn compare(&self, query: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>>;
     fn changes(&self, query: ChangesQuery) -> BoxFuture<'_, Result<ChangesAnswer, ApiError>>;
     /// The open incidents of one tenant at the end of the query's question. Only the ring's leader has any; this default is that

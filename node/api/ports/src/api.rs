@@ -78,7 +78,7 @@ use net::client_identity::Client;
 use net::grpc;
 use net::small_body::{read_json, read_message};
 use params::{Params, Shape};
-use process::cpu::CpuPool;
+use process::cpu::{CpuPool, run_on};
 use queries::{FoundTrace, TraceApi, field_v1, field_v2};
 use route::Route;
 use telemetry::metrics::Metrics;
@@ -180,8 +180,15 @@ fn method_label(method: &Method) -> &'static str {
     }
 }
 
-/// Serves one request of the query port.
+/// Serves one request of the query port. Probes, metrics and administration do not wait for the runtime of queries.
 pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBody> {
+    let path = route::without_prefix(request.uri().path(), &api.settings.query.path_prefix);
+    let reads = route::route(path).is_none_or(|route| route.roles() == [Role::Read]);
+    let runtime = reads.then(|| api.querier.runtime()).flatten();
+    run_on(runtime, Box::pin(serve_here(api, request))).await
+}
+
+async fn serve_here(api: Arc<Api>, request: Request<Received>) -> Response<ApiBody> {
     if let Some(system) = compat::System::of(request.uri().path(), &api.settings.query) {
         return compat::serve(&api, system, "http", request).await;
     }

@@ -165,7 +165,7 @@ impl App {
         } = backend;
         let grace = context.settings.listen.shutdown_grace.duration();
         let receiver = Arc::new(Receiver::new(&context, ingest));
-        let query_pool = CpuPool::on(context.query_runtime.clone(), cores());
+        let query_pool = CpuPool::on(context.background_runtime.clone(), cores());
         let mut api = Api::new(&context, querier, Arc::clone(&readiness), query_pool);
         api.admin = Some(admin);
         let api = Arc::new(api);

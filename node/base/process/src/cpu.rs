@@ -9,7 +9,9 @@ use std::sync::Arc;
 
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
+use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use api_error::{ApiError, Kind};
 
@@ -21,17 +23,15 @@ pub struct CpuPool {
     threads: Option<Handle>,
 }
 
-/// The niceness of the query pool, above that of the process. A value of 2 gives two thirds of the weight, so a waking receiver
-/// thread usually runs first. A scan uses this pool only when queries have a thread for every CPU already
-/// (`search::fair_scheduler::FairScheduler::on`).
-///
-/// Niceness counts against other programs too. With 5 (a third of the weight) and four busy programs on two CPUs, queries took
-/// twice as long. Queries lock the live spans that they scan, so the p90 of writes rose from 60 ms to 2 s.
-const NICENESS: i32 = 2;
+/// The niceness of background threads, above that of the process: a third of the weight. It counts against other programs of
+/// the same control group too, and a node that receives at full speed must still answer and merge.
+const NICENESS: i32 = 5;
 const NICENESS_MAX: i32 = 19;
 
-/// The runtime whose threads do query work at a lower priority.
-pub fn query_runtime() -> std::io::Result<tokio::runtime::Runtime> {
+/// The runtime that answers queries, merges and indexes at a lower priority, so that senders do not wait for that work.
+///
+/// Its threads must not enter the other runtime to start blocking threads, which would inherit their niceness for good.
+pub fn background_runtime() -> std::io::Result<tokio::runtime::Runtime> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     // Linux keeps a niceness for each thread, and a thread inherits that of its parent: so the value is computed once.
     #[cfg(target_os = "linux")]
@@ -41,11 +41,25 @@ pub fn query_runtime() -> std::io::Result<tokio::runtime::Runtime> {
         let niceness = getpriority_process(Some(gettid())).map(|own| (own + NICENESS).min(NICENESS_MAX));
         builder.on_thread_start(move || {
             if let Err(error) = niceness.and_then(|niceness| setpriority_process(Some(gettid()), niceness)) {
-                tracing::debug!(%error, "cannot lower the priority of a query thread");
+                tracing::debug!(%error, "cannot lower the priority of a background thread");
             }
         });
     }
-    builder.worker_threads(1).thread_name("query").build()
+    builder.enable_all().thread_name("background").build()
+}
+
+/// Runs `work` as a task of `runtime`, or here without one. Cancel: the task is aborted.
+pub async fn run_on<T: Send + 'static>(runtime: Option<Handle>, work: impl Future<Output = T> + Send + 'static) -> T {
+    let Some(runtime) = runtime else { return work.await };
+    match AbortOnDropHandle::new(runtime.spawn(work))
+        .await
+        .map_err(JoinError::try_into_panic)
+    {
+        Ok(done) => done,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The process is ending.
+        Err(Err(_)) => std::future::pending().await,
+    }
 }
 
 impl CpuPool {
@@ -54,7 +68,7 @@ impl CpuPool {
         Self::on(None, at_once)
     }
 
-    /// A pool on a separate runtime's threads, such as those of [`query_runtime`] for query work.
+    /// A pool on a separate runtime's threads, such as those of [`background_runtime`] for query work.
     pub fn on(threads: Option<Handle>, at_once: usize) -> Self {
         Self {
             permits: Arc::new(Semaphore::new(at_once.clamp(1, Semaphore::MAX_PERMITS))),
@@ -104,11 +118,10 @@ mod tests {
 
     use super::*;
 
-    /// Each step of niceness takes a fifth of a thread's weight.
     #[test]
-    fn queries_have_more_than_half_the_weight_of_writes() {
+    fn the_niceness_of_nested_threads_does_not_add_up() {
         let niceness = || getpriority_process(Some(gettid())).unwrap();
-        let runtime = query_runtime().unwrap();
+        let runtime = background_runtime().unwrap();
         // A scan thread that waits for the object store starts the next one.
         let nested = move || {
             Handle::current()
@@ -118,6 +131,23 @@ mod tests {
         let of_queries = runtime.block_on(runtime.spawn_blocking(nested)).unwrap();
         let nicer = of_queries - niceness();
         assert!(nicer == NICENESS || of_queries == NICENESS_MAX, "{nicer}");
+    }
+
+    #[test]
+    fn a_request_runs_in_the_background_until_its_caller_leaves() {
+        let (runtime, (begin, has_begun)) = (background_runtime().unwrap(), tokio::sync::oneshot::channel());
+        let (alive, has_ended) = tokio::sync::oneshot::channel::<()>();
+        let mut request = Box::pin(run_on(Some(runtime.handle().clone()), async move {
+            let _alive = alive;
+            begin.send(std::thread::current().name().map(str::to_owned)).unwrap();
+            std::future::pending::<()>().await;
+        }));
+        futures::executor::block_on(async {
+            assert!(futures::poll!(&mut request).is_pending());
+            assert_eq!(has_begun.await.unwrap().as_deref(), Some("background"));
+            drop(request);
+            has_ended.await.unwrap_err();
+        });
     }
 
     #[tokio::test]

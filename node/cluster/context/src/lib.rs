@@ -57,8 +57,8 @@ pub struct NodeContext {
     pub notices: Arc<Notices>,
     pub cpu: CpuPool,
     pub scheduling_delay: Arc<SchedulingDelay>,
-    /// The runtime of the query threads, which have a lower priority than ingest; `None` in tests.
-    pub query_runtime: Option<tokio::runtime::Handle>,
+    /// See [`process::cpu::background_runtime`]; `None` in tests.
+    pub background_runtime: Option<tokio::runtime::Handle>,
 }
 
 impl std::fmt::Debug for NodeContext {
@@ -111,7 +111,7 @@ impl NodeContext {
             notices,
             cpu: CpuPool::new(cores()),
             scheduling_delay: Arc::default(),
-            query_runtime: None,
+            background_runtime: None,
             budgets,
             settings: Arc::new(settings),
         }

@@ -126,6 +126,8 @@ struct Inner {
     security: Security,
     network: Arc<dyn StreamNetwork>,
     connect_timeout: Duration,
+    /// Drives the shared connections, even if a task of lower priority is the first to need one.
+    runtime: tokio::runtime::Handle,
     /// The cluster id; 0 until this node has joined or bootstrapped a cluster.
     cluster: RwLock<u128>,
     /// The cluster's feature level.
@@ -183,6 +185,7 @@ impl PeerTransport {
                 security,
                 network,
                 connect_timeout,
+                runtime: tokio::runtime::Handle::current(),
                 cluster: RwLock::new(cluster),
                 feature_level: AtomicU32::new(0),
                 address_book: AddressBook::default(),
@@ -261,6 +264,7 @@ impl PeerTransport {
             let this = this.clone();
             async move { this.connect(node, kind).await.map(TokioIo::new) }
         });
+        let _entered = self.inner.runtime.enter();
         endpoint().connect_with_connector_lazy(connector)
     }
 

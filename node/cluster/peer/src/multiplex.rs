@@ -126,7 +126,7 @@ impl Multiplexer {
 
     fn open(&self) -> Arc<Calls> {
         let calls = Arc::new(Calls::new(BATCH_BYTES_MAX));
-        tokio::spawn(run_stream(
+        self.transport.inner.runtime.spawn(run_stream(
             self.transport.clone(),
             self.node,
             self.mode,

@@ -74,6 +74,7 @@ async fn merge(node: &Node) {
     let compactor = Compactor::new(CompactorOptions {
         settings: settings::CompactionSettings::default(),
         scratch_dir: scratch.path().join("merge"),
+        threads: Default::default(),
         store: fixture.flusher.store.clone(),
         catalog: Arc::clone(&fixture.catalog) as _,
         blocks: Arc::clone(&fixture.blocks),

@@ -95,6 +95,7 @@ fn compactor(fixture: &Fixture, dir: &std::path::Path) -> Compactor {
     Compactor::new(CompactorOptions {
         settings: CompactionSettings::default(),
         scratch_dir: dir.join("merge"),
+        threads: Default::default(),
         store: fixture.flusher.store.clone(),
         catalog: Arc::clone(&fixture.flusher.catalog),
         blocks: Arc::clone(&fixture.flusher.blocks),
@@ -149,6 +150,7 @@ async fn index(fixture: &Fixture) {
         blocks: Arc::clone(&fixture.flusher.blocks),
         new_block_id: Arc::clone(&fixture.flusher.new_block_id),
         scratch_dir: dir.path().to_owned(),
+        threads: Default::default(),
         memory: 128 << 20,
         metrics: Arc::default(),
         state: Arc::default(),

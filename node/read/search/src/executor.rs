@@ -49,7 +49,6 @@ struct Shared<W> {
     state: Mutex<State>,
     /// Notified when a job ends or is claimed for another node, and when the query fails.
     job_events: Notify,
-    runtime: tokio::runtime::Handle,
     threads: Mutex<Threads>,
 }
 
@@ -106,7 +105,6 @@ pub(crate) async fn run<W: ScanOperator>(
             stats: std::mem::take(stats),
             failure: None,
         }),
-        runtime: tokio::runtime::Handle::current(),
         threads: Mutex::new(Threads {
             running: Vec::new(),
             active: 0,
@@ -186,7 +184,7 @@ impl<W: ScanOperator> Shared<W> {
         let start_replacement = Box::new(move || shared.start_thread());
         let slot = scheduler.of_with_wait_hook(&self.snapshot.tenant, Some(start_replacement));
         let fetch_context = FetchContext {
-            runtime: self.runtime.clone(),
+            runtime: tokio::runtime::Handle::current(),
             slot: Arc::clone(&slot),
             caches: Arc::clone(&self.context.caches),
             budget: self.context.budget.pausing(Arc::new(move || slot.yield_if_due())),
@@ -359,7 +357,7 @@ impl<W: ScanOperator> Shared<W> {
                 // waits.
                 let (blocks, all) = (&self.context.blocks, TraceSources::ALL);
                 let mut reading = std::pin::pin!(whole_trace(&self.snapshot, blocks, *trace, all, u64::MAX));
-                let whole = self.runtime.block_on(std::future::poll_fn(|context| {
+                let whole = fetch_context.runtime.block_on(std::future::poll_fn(|context| {
                     slot.take();
                     let polled = reading.as_mut().poll(context);
                     slot.release();

@@ -32,14 +32,26 @@ pub const QUANTUM: Duration = Duration::from_millis(2);
 
 /// Grants the node's CPU slots to the threads of queries.
 pub struct FairScheduler {
-    /// The runtime of lower priority; `None`: all threads run on the caller's runtime.
-    threads: Option<Handle>,
+    /// `None`: all threads run on the caller's runtime.
+    background: Option<Background>,
     /// Every spawned thread holds a clone, so the reference count is one more than their number.
     spawned: Arc<()>,
     clock: Arc<dyn Clock>,
     at_once: usize,
     state: Mutex<State>,
     scan_delay: OnceLock<ScanDelay>,
+}
+
+/// The runtime of lower OS priority, and when writes need queries to use it.
+pub struct Background {
+    pub threads: Handle,
+    pub is_receiving: Box<dyn Fn() -> bool + Send + Sync>,
+}
+
+impl std::fmt::Debug for Background {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Background").finish_non_exhaustive()
+    }
 }
 
 /// Draws the time that a query waits before a scan. The simulation, in which computing takes no time, lets spans arrive,
@@ -172,11 +184,11 @@ impl FairScheduler {
         Self::on(None, at_once, clock)
     }
 
-    /// A scheduler that starts threads on a runtime of lower OS priority once there is one for each CPU. So a single query gets
-    /// an equal share beside other programs, and writes go first in a storm of queries.
-    pub fn on(threads: Option<Handle>, at_once: usize, clock: Arc<dyn Clock>) -> Arc<Self> {
+    /// A scheduler that starts threads in the `background` while the node receives, or once there is one for each CPU. So writes
+    /// go first, and on a quiet node a single query gets an equal share beside other programs.
+    pub fn on(background: Option<Background>, at_once: usize, clock: Arc<dyn Clock>) -> Arc<Self> {
         Arc::new(Self {
-            threads,
+            background,
             spawned: Arc::new(()),
             clock,
             at_once: at_once.max(1),
@@ -199,10 +211,17 @@ impl FairScheduler {
             let _spawned = spawned;
             work()
         });
-        match &self.threads {
-            Some(threads) if is_busy => threads.spawn_blocking(work),
+        match &self.background {
+            Some(background) if is_busy || (background.is_receiving)() => background.threads.spawn_blocking(work),
             _ => tokio::task::spawn_blocking(work),
         }
+    }
+
+    /// The runtime for the asynchronous part of queries, if not the caller's. Opening blocks and merging results would hold up
+    /// the tasks of senders for tens of milliseconds.
+    pub fn runtime(&self) -> Option<Handle> {
+        let background = self.background.as_ref()?;
+        (background.is_receiving)().then(|| background.threads.clone())
     }
 
     /// The number of regular CPU slots.

@@ -18,6 +18,7 @@
 mod encoding;
 mod scheduler;
 mod slots;
+mod threads;
 mod worker;
 
 use std::sync::Arc;
@@ -29,6 +30,7 @@ use model::{BlockId, TenantId, TraceId};
 
 pub use self::scheduler::{LeasedRunner, Scheduler, Slot, Workers};
 pub use self::slots::Slots;
+pub use self::threads::JobThreads;
 pub use self::worker::Worker;
 use crate::error::{Error, Kind, Result};
 

@@ -41,7 +41,7 @@ use crate::catalog_client::CatalogClient;
 use crate::error::{Error, Result};
 use crate::hash_cell::HashCell;
 use crate::housekeeping::{HousekeepingMetrics, count};
-use crate::jobs::{JobFailure, JobOutput, JobRunner, JobSpec};
+use crate::jobs::{JobFailure, JobOutput, JobRunner, JobSpec, JobThreads};
 use crate::store::Store;
 
 /// Memory per trace of a new block while its index is built, including space for sorting.
@@ -75,6 +75,7 @@ pub struct Indexer {
     /// Memory for trace ids while an index is built; exceeded only if a single block has more.
     pub memory: u64,
     pub metrics: Arc<HousekeepingMetrics>,
+    pub threads: JobThreads,
     pub state: Arc<Mutex<IndexerState>>,
 }
 

@@ -22,10 +22,12 @@ use crate::write::pacing::RequestSize;
 use crate::write::proposal_batcher::WriteError;
 use crate::write::router::Router;
 use backend::api_error::{ApiError, Kind};
+use backend::querier::Querier as _;
 use peer::PeerTransport;
 use peer::accept::RequestHandler;
 use peer::hello::Hello;
 use peer::request::{PeerRequest, PeerResponse};
+use process::cpu::run_on;
 
 /// The components behind the peer service; empty while the node is being built.
 #[derive(Default)]
@@ -162,7 +164,8 @@ impl PeerServiceParts {
                 PeerResponse::Received(shards.reader.usage.received_here(&tenants))
             }
             (PeerRequest::RemoteScan(request) | PeerRequest::LiveScan(request), Some(shards)) => {
-                let response = shards.reader.serve_scan(&request).await;
+                let (runtime, reader) = (shards.reader.runtime(), Arc::clone(&shards.reader));
+                let response = run_on(runtime, Box::pin(async move { reader.serve_scan(&request).await })).await;
                 response.map_or_else(PeerResponse::Refused, PeerResponse::ScanResult)
             }
             (PeerRequest::Store { group, frame, is_small }, Some(ShardServices { router, .. })) => {

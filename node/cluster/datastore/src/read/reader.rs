@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use query::budget::{Budget, Limits, SharedMemory};
 use search::caches::QueryCaches;
 use search::context::QueryContext;
-use search::fair_scheduler::FairScheduler;
+use search::fair_scheduler::{Background, FairScheduler};
 use search::remote_plan::RemotePlan;
 use search::search::RankedPage;
 use search::snapshot::Snapshot;
@@ -97,6 +97,11 @@ impl Reader {
             .query
             .threads
             .map_or(cores(), |threads| threads as usize);
+        let shards = Arc::clone(&tails.shards);
+        let background = node_context.background_runtime.clone().map(|threads| Background {
+            threads,
+            is_receiving: Box::new(move || shards.live().iter().any(|shard| shard.head().spans() > 0)),
+        });
         Self {
             usage: Usage::new(&node_context, &tails.ring, tails.peers.clone(), &stored.blocks),
             ring: Arc::clone(&tails.ring),
@@ -105,11 +110,7 @@ impl Reader {
             router,
             blocks: Arc::clone(&stored.blocks),
             caches: Arc::clone(&stored.query_caches),
-            scheduler: FairScheduler::on(
-                node_context.query_runtime.clone(),
-                cpu_slots,
-                Arc::clone(&node_context.clock),
-            ),
+            scheduler: FairScheduler::on(background, cpu_slots, Arc::clone(&node_context.clock)),
             memory: Arc::new(SharedMemory::new(
                 node_context.budgets.queries.bytes(),
                 "memory.queries",
@@ -321,6 +322,10 @@ impl Reader {
 }
 
 impl Querier for Reader {
+    fn runtime(&self) -> Option<tokio::runtime::Handle> {
+        self.scheduler.runtime()
+    }
+
     fn changes(&self, query: ChangesQuery) -> BoxFuture<'_, Result<ChangesAnswer, ApiError>> {
         Box::pin(async move {
             let watch = self.watch_for(&query).await;

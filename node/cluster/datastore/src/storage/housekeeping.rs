@@ -30,7 +30,7 @@ use shard::catalog_client::CatalogClient;
 use shard::compaction::{Compactor, CompactorOptions};
 use shard::garbage_collector::{Collector, CollectorRun, NAME_MARGIN_NANOS};
 use shard::housekeeping::HousekeepingMetrics;
-use shard::jobs::{Scheduler, Worker};
+use shard::jobs::{JobThreads, Scheduler, Worker};
 use shard::retention::Retention;
 use shard::retention::budget::Budgets;
 use shard::retention::large_deletions::LargeDrop;
@@ -108,6 +108,7 @@ pub(super) fn start(
         }),
         settings: context.budgets.compaction(settings),
         scratch_dir: settings.node.data_dir.join("merge"),
+        threads: JobThreads(context.background_runtime.clone()),
         store: stored.store.clone(),
         catalog: Arc::clone(&catalog),
         blocks: Arc::clone(&stored.blocks),
@@ -127,6 +128,7 @@ pub(super) fn start(
         blocks: Arc::clone(&stored.blocks),
         new_block_id: Arc::clone(&storage.new_block_id),
         scratch_dir: compactor.scratch_dir().to_owned(),
+        threads: JobThreads(context.background_runtime.clone()),
         memory: context.budgets.job_memory.bytes() / 4,
         metrics: Arc::clone(&metrics),
         state: Arc::default(),

@@ -55,7 +55,7 @@ type TailAttributes = HashMap<Vec<u8>, Vec<Column>>;
 /// The resources that a scanning thread needs to read row groups.
 #[derive(Debug, Clone)]
 pub struct FetchContext {
-    /// Drives the fetches.
+    /// The thread's own runtime, so that the threads that its fetches start have its priority.
     pub runtime: tokio::runtime::Handle,
     /// Released while the thread waits for a fetch.
     pub slot: Arc<CpuSlot>,

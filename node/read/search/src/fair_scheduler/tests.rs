@@ -180,7 +180,7 @@ fn a_tenant_with_several_slots_yields_when_slots_exceed_cpus() {
 }
 
 #[test]
-fn threads_beyond_one_per_cpu_start_on_the_runtime_of_lower_priority() {
+fn threads_beside_writes_or_beyond_one_per_cpu_start_in_the_background() {
     let runtime = |name| {
         tokio::runtime::Builder::new_current_thread()
             .thread_name(name)
@@ -188,7 +188,15 @@ fn threads_beyond_one_per_cpu_start_on_the_runtime_of_lower_priority() {
             .unwrap()
     };
     let (usual, lower) = (runtime("usual"), runtime("lower"));
-    let scheduler = FairScheduler::on(Some(lower.handle().clone()), 2, Arc::new(ManualClock::at(0)));
+    let is_receiving = Arc::new(AtomicBool::new(true));
+    let background = Background {
+        threads: lower.handle().clone(),
+        is_receiving: Box::new({
+            let is_receiving = Arc::clone(&is_receiving);
+            move || is_receiving.load(Ordering::Relaxed)
+        }),
+    };
+    let scheduler = FairScheduler::on(Some(background), 2, Arc::new(ManualClock::at(0)));
     let names_of = |count| {
         let barrier = Arc::new(Barrier::new(count));
         let start = |_| {
@@ -200,6 +208,8 @@ fn threads_beyond_one_per_cpu_start_on_the_runtime_of_lower_priority() {
         };
         usual.block_on(async { futures::future::try_join_all((0..count).map(start)).await.unwrap() })
     };
+    assert_eq!(names_of(2), ["lower", "lower"]);
+    is_receiving.store(false, Ordering::Relaxed);
     assert_eq!(names_of(4), ["usual", "usual", "lower", "lower"]);
     assert_eq!(names_of(2), ["usual", "usual"]);
 

@@ -274,6 +274,7 @@ impl Fixture {
                 ..Default::default()
             },
             scratch_dir: self.dir.path().join("merge"),
+            threads: Default::default(),
             store: self.flusher.store.clone(),
             catalog: Arc::clone(&self.catalog) as _,
             blocks: Arc::clone(&self.blocks),
@@ -301,6 +302,7 @@ impl Fixture {
             blocks: Arc::clone(&self.blocks),
             new_block_id: Arc::clone(&self.flusher.new_block_id),
             scratch_dir: self.dir.path().to_owned(),
+            threads: Default::default(),
             memory: 64 << 10,
             metrics: Arc::default(),
             state: Arc::default(),

@@ -17,7 +17,7 @@ use crate::blocks::Blocks;
 use crate::catalog_client::CatalogClient;
 use crate::error::{Error, Kind, Result};
 use crate::housekeeping::{HousekeepingMetrics, count, set_gauge};
-use crate::jobs::{JobFailure, JobOutput, JobRunner};
+use crate::jobs::{JobFailure, JobOutput, JobRunner, JobThreads};
 use crate::spool;
 use crate::store::Store;
 
@@ -39,6 +39,7 @@ pub struct CompactorOptions {
     /// Returns a tenant's retention period.
     pub retention_of: Arc<dyn Fn(&TenantId) -> Duration + Send + Sync>,
     pub metrics: Arc<HousekeepingMetrics>,
+    pub threads: JobThreads,
 }
 
 impl std::fmt::Debug for CompactorOptions {

@@ -20,7 +20,7 @@ use crate::catalog_client::CatalogClient;
 use crate::error::{Error, Result};
 use crate::flush::record_of_section;
 use crate::housekeeping::{HousekeepingMetrics, count};
-use crate::jobs::{JobFailure, JobOutput, JobRunner, JobSpec};
+use crate::jobs::{JobFailure, JobOutput, JobRunner, JobSpec, JobThreads};
 use crate::scratch::ScratchFile;
 use crate::store::Store;
 
@@ -59,6 +59,7 @@ pub struct Merger {
     blocks: Arc<Blocks>,
     new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
     metrics: Arc<HousekeepingMetrics>,
+    threads: JobThreads,
     options: MergeOptions,
 }
 
@@ -101,6 +102,7 @@ impl Merger {
             blocks: Arc::clone(&options.blocks),
             new_block_id: Arc::clone(&options.new_block_id),
             metrics: Arc::clone(&options.metrics),
+            threads: options.threads.clone(),
             options: MergeOptions {
                 batch_rows: MergeOptions::default()
                     .batch_rows
@@ -292,16 +294,13 @@ impl Merger {
         };
         // Dropping this future drops `cancel_guard`, which cancels the thread.
         let (cancel_guard, mut cancelled) = watch::channel(());
-        let runtime = tokio::runtime::Handle::current();
         let writing = self_tracing::Span::child("write").run(Box::pin(writing));
-        let thread = tokio::task::spawn_blocking(move || {
-            runtime.block_on(async {
-                tokio::select! {
-                    biased;
-                    _ = cancelled.changed() => None,
-                    merged = writing => Some(merged),
-                }
-            })
+        let thread = self.threads.block_on(async move {
+            tokio::select! {
+                biased;
+                _ = cancelled.changed() => None,
+                merged = writing => Some(merged),
+            }
         });
         let merged = thread.await.expect("a merge does not panic");
         drop(cancel_guard);

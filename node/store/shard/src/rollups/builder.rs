@@ -63,9 +63,7 @@ impl Indexer {
                 (added, writer)
             };
             let added;
-            (added, writer) = tokio::task::spawn_blocking(add)
-                .await
-                .expect("adding summaries does not panic");
+            (added, writer) = self.threads.spawn(add).await.expect("adding summaries does not panic");
             match (added, &source.rollup) {
                 (Ok(Some(blocks)), _) => listed.extend(blocks),
                 (Err(error), _) if error.damaged_object().is_none() => return Err(error),
@@ -120,7 +118,7 @@ impl Indexer {
     ) -> Result<TraceIndexRecord> {
         let blocks = listed.len() as u32;
         let (file, mut sink) = ScratchFile::create(self.scratch_dir.join(format!("{}.parquet", id.0)))?;
-        let writing = tokio::task::spawn_blocking(move || {
+        let writing = self.threads.spawn(move || {
             let (bytes, directory) = writer.finish(listed)?;
             sink.write_all(&bytes)?;
             Ok::<_, block::Error>((sink, directory..bytes.len() as u64))

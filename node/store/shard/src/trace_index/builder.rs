@@ -92,8 +92,7 @@ impl Indexer {
         }
         let id = ObjectId((self.new_block_id)());
         let (file, sink) = ScratchFile::create(self.scratch_dir.join(format!("{}.parquet", id.0)))?;
-        let runtime = tokio::runtime::Handle::current();
-        let writing = tokio::task::spawn_blocking(move || runtime.block_on(writer.write(sink)));
+        let writing = self.threads.block_on(writer.write(sink));
         let (sink, directory, bytes) = writing.await.expect("writing an index does not panic")?;
         let key = Store::trace_index_key(tenant, id.0);
         Ok(Some(TraceIndexRecord {

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use crate::blocks::location_of;
 use crate::error::Result;
-use crate::jobs::JobOutput;
+use crate::jobs::{JobOutput, JobThreads};
 use crate::scratch::ScratchFile;
 use crate::store::Store;
 use crate::trace_index::Indexer;
@@ -104,8 +104,9 @@ impl Indexer {
         }
         let writer = Arc::into_inner(writer).expect("every step has ended").into_inner();
         let (file, mut sink) = ScratchFile::create(scratch(""))?;
-        let runtime = tokio::runtime::Handle::current();
-        let writing = tokio::task::spawn_blocking(move || (runtime.block_on(writer.write(&reader, &mut sink)), sink));
+        let writing = self
+            .threads
+            .block_on(async move { (writer.write(&reader, &mut sink).await, sink) });
         let (written, sink) = writing.await.expect("writing an index does not panic");
         let (directory, entries) = written?;
         Ok(Some(TraceIndexRecord {
@@ -138,7 +139,7 @@ impl Indexer {
             row_groups: block.index().fences().len() as u32,
         };
         let begun = block.clone();
-        step(writer, move |writer| writer.add_block(covered, &begun)).await?;
+        step(&self.threads, writer, move |writer| writer.add_block(covered, &begun)).await?;
         // Ids and times, which are half of the bytes, come before the name.
         let columns = &Vec::from_iter(Field::Name.ordinal()..block.index().schema().len());
         let adding = stream::iter(0..covered.row_groups as usize).map(|group| async move {
@@ -147,7 +148,7 @@ impl Indexer {
                     rows.verify().map(|()| rows.clone())
                 })
                 .await?;
-            step(writer, move |writer| writer.add_row_group(&rows)).await
+            step(&self.threads, writer, move |writer| writer.add_row_group(&rows)).await
         });
         adding.buffered(READS_IN_FLIGHT).try_collect().await
     }
@@ -155,10 +156,11 @@ impl Indexer {
 
 /// Runs a step of the writer outside the async runtime.
 async fn step(
+    threads: &JobThreads,
     writer: &SharedWriter,
     work: impl FnOnce(&mut WordIndexWriter<File>) -> block::Result<()> + Send + 'static,
 ) -> Result<()> {
     let writer = Arc::clone(writer);
-    let working = tokio::task::spawn_blocking(move || work(&mut writer.lock()));
+    let working = threads.spawn(move || work(&mut writer.lock()));
     Ok(working.await.expect("collecting words does not panic")?)
 }
