@@ -66,12 +66,16 @@ impl Reordered {
         match self {
             Self::Dense(dense) => {
                 let slice = &dense[group.positions()];
-                for (row, payload) in slice.iter().enumerate() {
-                    if *payload != NONE {
-                        rows.push(row as u32);
-                        payloads.push(*payload);
-                    }
+                rows.resize(slice.len(), 0);
+                payloads.resize(slice.len(), 0);
+                // Without a branch, which would be unpredictable.
+                let mut count = 0;
+                for (row, payload) in (0..).zip(slice) {
+                    (rows[count], payloads[count]) = (row, *payload);
+                    count += usize::from(*payload != NONE);
                 }
+                rows.truncate(count);
+                payloads.truncate(count);
             }
             Self::Sorted(sorted) => {
                 let from = sorted.partition_point(|v| *v < u64::from(group.start) << 32);

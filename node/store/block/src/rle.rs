@@ -23,29 +23,26 @@ pub(crate) fn bit_width(max: u32) -> u8 {
 
 /// Appends `ids` in the hybrid encoding, with `width` bits per id.
 pub(crate) fn encode(ids: &[u32], width: u8, out: &mut Vec<u8>) {
-    let n = ids.len();
-    let (mut literal, mut i) = (0, 0);
-    while i < n {
-        let v = ids[i];
-        let mut end = i + 1;
-        while end < n && ids[end] == v {
-            end += 1;
+    let is_run = |ids: &[u32]| ids.iter().fold(0, |bits, id| bits | id ^ ids[0]) == 0;
+    let (mut literal, mut at) = (0, 0);
+    // Literals come in groups of eight, so a run can only begin after a whole group.
+    while let Some(next) = ids.get(at..).and_then(<[u32]>::first_chunk::<RUN_MIN>) {
+        if !is_run(next) {
+            at += 8;
+            continue;
         }
-        // Literal runs come in groups of eight, so the first values of this run pad the preceding literal group.
-        let pad = (8 - (i - literal) % 8) % 8;
-        if end - i >= RUN_MIN + pad || (i == literal && end == n && end - i >= 8) {
-            if i > literal {
-                literals(&ids[literal..i + pad], width, out);
-                run(v, end - i - pad, width, out);
-            } else {
-                run(v, end - i, width, out);
-            }
-            literal = end;
+        if at > literal {
+            literals(&ids[literal..at], width, out);
         }
-        i = end;
+        let count = RUN_MIN + ids[at + RUN_MIN..].iter().take_while(|id| **id == next[0]).count();
+        run(next[0], count, width, out);
+        at += count;
+        literal = at;
     }
-    if literal < n {
-        literals(&ids[literal..], width, out);
+    match &ids[literal..] {
+        [] => {}
+        rest if rest.len() >= 8 && is_run(rest) => run(rest[0], rest.len(), width, out),
+        rest => literals(rest, width, out),
     }
 }
 
