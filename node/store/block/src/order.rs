@@ -118,7 +118,7 @@ struct Scratch {
     place: Vec<u32>,
 }
 
-/// Sorts the rows of `sources`, except the ascending `left_out`, and divides them into row groups of `group_rows`.
+/// Sorts the rows of `sources`, except `left_out`, and divides them into row groups of `group_rows`.
 pub(crate) fn lay_out(sources: &[RowsView<'_>], left_out: &[u32], group_rows: u32) -> Layout {
     lay_out_only(sources, left_out, group_rows, &|_| true)
 }
@@ -143,13 +143,12 @@ pub(crate) fn lay_out_only(
         adopted: Vec::new(),
     };
     let bases = bases(sources);
-    let mut scratch = Scratch::default();
+    let (mut scratch, mut is_left_out) = (Scratch::default(), vec![false; total]);
+    left_out.iter().for_each(|row| is_left_out[*row as usize] = true);
     for (t, id) in ids.iter().enumerate() {
         let rows = &buckets[bounds[t] as usize..bounds[t + 1] as usize];
         gather(sources, &bases, rows, &mut scratch.nodes);
-        if !left_out.is_empty() {
-            scratch.nodes.retain(|node| left_out.binary_search(&node.row).is_err());
-        }
+        scratch.nodes.retain(|node| !is_left_out[node.row as usize]);
         if scratch.nodes.is_empty() || !keeps(id) {
             continue;
         }

@@ -99,6 +99,31 @@ impl RowsView<'_> {
     }
 }
 
+/// The rows that may share their ids with another, numbered through all sources. Two bitmaps rule out 15 of 16 others, at a fraction
+/// of the cost of a hash table.
+fn candidates<'s, 'a>(sources: &'s [RowsView<'a>]) -> Vec<(u32, (&'s RowsView<'a>, usize))> {
+    let rows = || {
+        sources
+            .iter()
+            .flat_map(|source| (0..source.len()).map(move |row| (source, row)))
+    };
+    let words = (sources.iter().map(RowsView::len).sum::<usize>() / 4).next_power_of_two();
+    let bit_of = |(source, row): (&RowsView<'_>, usize)| {
+        let hash = source.fingerprint(row).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+        ((hash >> 6) as usize & (words - 1), 1_u64 << (hash % 64))
+    };
+    let (mut once, mut twice) = (vec![0; words], vec![0; words]);
+    rows().map(bit_of).for_each(|(word, bit)| {
+        twice[word] |= once[word] & bit;
+        once[word] |= bit;
+    });
+    let is_candidate = |(word, bit): (usize, u64)| twice[word] & bit != 0;
+    (0..)
+        .zip(rows())
+        .filter(|(_, row)| is_candidate(bit_of(*row)))
+        .collect()
+}
+
 /// The spans of some sources that had several rows.
 #[derive(Debug)]
 pub(crate) struct Folded {
@@ -111,11 +136,8 @@ pub(crate) struct Folded {
 
 impl Folded {
     pub(crate) fn of(sources: &[RowsView<'_>]) -> Result<Self> {
-        let rows = || {
-            sources
-                .iter()
-                .flat_map(|source| (0..source.len()).map(move |row| (source, row)))
-        };
+        let candidates = candidates(sources);
+        let rows = || candidates.iter().map(|(_, place)| *place);
         let mut keys = parts::repeated(rows().map(|(source, row)| (source.fingerprint(row), source.kind[row])));
         if seeded_bugs::is(SeededBug::KeepsCopies) {
             let parts = rows().filter(|(source, row)| source.completion(*row).is_part());
@@ -130,7 +152,7 @@ impl Folded {
             return Ok(folded);
         }
         let has_key = |(_, (source, row)): &(u32, (&RowsView<'_>, usize))| keys.contains(&source.fingerprint(*row));
-        let places: Vec<_> = (0u32..).zip(rows()).filter(has_key).collect();
+        let places: Vec<_> = candidates.into_iter().filter(has_key).collect();
         let members = (0..)
             .zip(&places)
             .map(|(number, (_, (source, row)))| source.member(*row, number));
