@@ -4,14 +4,16 @@
 //! and the index records that. Keys beyond the limit are listed separately ([`OtherKeys`]), so that readers need not
 //! scan the spans for them.
 
-use hashbrown::{HashMap, HashSet};
+use hashbrown::HashMap;
 use model::ValueType;
+use model::table::Interner;
 
 use crate::format::{
     CATALOGUE_BYTES_MAX, CATALOGUE_KEYS_MAX, CATALOGUE_VALUE_BYTES_MAX, CATALOGUE_VALUES_MAX, OTHER_KEYS_BYTES_MAX,
     OTHER_KEYS_MAX,
 };
 use crate::index::AttributeSummary;
+use crate::rows::interned;
 use crate::schema::AttributeKey;
 
 #[derive(Debug)]
@@ -26,7 +28,7 @@ impl Entry {
     fn unlist(&mut self) {
         if let Some(listed) = self.listed.take() {
             self.summary.distinct += listed.values.len() as u64;
-            self.summary.distinct_bytes += listed.bytes as u64;
+            self.summary.distinct_bytes += listed.bytes() as u64;
         }
     }
 }
@@ -34,29 +36,26 @@ impl Entry {
 /// A bounded set of distinct strings.
 #[derive(Debug, Default)]
 pub(crate) struct DistinctTexts {
-    values: HashSet<Box<[u8]>>,
-    bytes: usize,
+    values: Interner,
 }
 
 impl DistinctTexts {
     /// Adds values. Returns `false` once there are too many; the set is incomplete from then on.
     #[must_use]
-    pub(crate) fn add<'a>(&mut self, values: impl Iterator<Item = &'a [u8]>, max: usize, bytes_max: usize) -> bool {
-        for value in values {
-            if !self.values.contains(value) {
-                self.bytes += value.len();
-                self.values.insert(value.into());
-                if self.values.len() > max || self.bytes > bytes_max {
-                    return false;
-                }
-            }
-        }
-        true
+    pub(crate) fn add<'a>(&mut self, mut values: impl Iterator<Item = &'a [u8]>, max: usize, bytes_max: usize) -> bool {
+        values.all(|value| {
+            self.values.intern(value);
+            self.values.len() <= max && self.bytes() <= bytes_max
+        })
+    }
+
+    fn bytes(&self) -> usize {
+        self.values.bytes().len()
     }
 
     /// The strings, ascending.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &[u8]> {
-        let mut sorted = Vec::from_iter(self.values.iter().map(|v| &**v));
+        let mut sorted = Vec::from_iter(interned(&self.values).iter());
         sorted.sort_unstable();
         sorted.into_iter()
     }
@@ -191,9 +190,9 @@ impl AttributeStats {
         let finish = |Entry { mut summary, listed }| {
             if let Some(listed) = listed {
                 summary.distinct = listed.values.len() as u64;
-                summary.distinct_bytes = listed.bytes as u64;
-                if listed.bytes <= bytes_left {
-                    bytes_left -= listed.bytes;
+                summary.distinct_bytes = listed.bytes() as u64;
+                if listed.bytes() <= bytes_left {
+                    bytes_left -= listed.bytes();
                     summary.listed = Some(listed.iter().map(Box::from).collect());
                 }
             }
