@@ -13,11 +13,12 @@ use std::io;
 use hashbrown::HashMap;
 
 use crate::encode::{Chunker, EncodedChunk, EncodedColumn, Heat};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::format::{duration, second};
 use crate::gather::{Reordered, dense};
 use crate::nested::Nested;
 use crate::order::{Group, Layout, NONE, TraceSlot, bases, locate};
+use crate::owner_ids::{OwnerIds, owner_ids};
 use crate::page::{Compress, Data, Extent, RawFields};
 use crate::rows::{RowsView, SparseView, TextView, interned};
 use crate::schema::{Field, Form, Schema};
@@ -62,6 +63,7 @@ type PickSparse<'a> = fn(&RowsView<'a>) -> SparseView<'a>;
 pub(crate) fn encode_batch<'a>(
     sources: &'a [RowsView<'a>],
     layout: &'a Layout,
+    resource_ids: &OwnerIds,
     schema: &Schema,
     section: &'a mut Section,
     chunker: &'a mut Chunker,
@@ -82,7 +84,7 @@ pub(crate) fn encode_batch<'a>(
     batch.structure()?;
     batch.times()?;
     batch.small_numbers()?;
-    batch.names_and_resources()?;
+    batch.names_and_resources(resource_ids)?;
     batch.sparse_fields()?;
     let mut attributes = Vec::with_capacity(schema.attributes().len());
     for (at, def) in schema.attributes().iter().enumerate() {
@@ -253,7 +255,7 @@ impl<'a> Batch<'a> {
         self.required(Field::Flags, |at| flags[at].into())
     }
 
-    fn names_and_resources(&mut self) -> Result<()> {
+    fn names_and_resources(&mut self, resource_ids: &OwnerIds) -> Result<()> {
         let global = GlobalText::merge(self.sources.iter().map(|s| Some(s.names)));
         let names = dense(self.sources, self.layout, |s| s.name, |s, id| global.map(s, id));
         self.section.add_names(global.used_by(&names).into_iter());
@@ -262,41 +264,30 @@ impl<'a> Batch<'a> {
             Ok(batch.chunker.interned(extent, ids, &global.values, Heat::Hot)?.0)
         })?;
 
-        let resources = self.resource_ids(|s| (s.resource, s.resources), Section::resource)?;
+        let resources = dense(
+            self.sources,
+            self.layout,
+            |s| s.resource,
+            |s, id| resource_ids[s][id as usize],
+        );
         let services: Vec<u32> = resources.iter().map(|r| self.section.service_of[*r as usize]).collect();
         let service_values = self.section.services.clone();
         let service_values: Vec<&[u8]> = interned(&service_values).iter().collect();
         self.optional_ids(Field::Service, |_, at| services[at], &service_values)?;
         self.required(Field::Resource, |at| resources[at].into())?;
-        let scopes = self.resource_ids(|s| (s.scope, s.scopes), |section, blob| Ok(section.scopes.intern(blob)))?;
+        let intern = |blob: &[u8]| Ok(self.section.scopes.intern(blob));
+        let scope_ids = owner_ids(self.sources, self.layout, Vec::new(), |s| (s.scope, s.scopes), intern)?;
+        let scopes = dense(
+            self.sources,
+            self.layout,
+            |s| s.scope,
+            |s, id| scope_ids[s][id as usize],
+        );
         self.required(Field::Scope, |at| scopes[at].into())?;
 
         let root = |ids: &[u32], slot: &TraceSlot| ids.get(slot.root as usize).copied().unwrap_or(NONE);
         self.optional_ids(Field::RootService, |slot, _| root(&services, slot), &service_values)?;
         self.optional_ids(Field::RootName, |slot, _| root(&names, slot), &global.values)
-    }
-
-    /// For each position, the section's id of the row's resource or scope.
-    fn resource_ids(
-        &mut self,
-        column: impl Fn(&'a RowsView<'a>) -> (&'a [u32], TextView<'a>),
-        mut number: impl FnMut(&mut Section, &[u8]) -> Result<u32>,
-    ) -> Result<Vec<u32>> {
-        let mut maps: Vec<Vec<u32>> = Vec::with_capacity(self.sources.len());
-        for (source, base) in self.sources.iter().zip(&self.bases) {
-            let (ids, blobs) = column(source);
-            let mut map = vec![NONE; blobs.len()];
-            let placed = ids.iter().zip(&self.layout.position[*base as usize..]);
-            for id in placed.filter(|(_, at)| **at != NONE).map(|(id, _)| *id as usize) {
-                let slot = map.get_mut(id).ok_or_else(|| Error::no_such("resource", id))?;
-                if *slot == NONE {
-                    *slot = number(self.section, blobs.get(id))?;
-                }
-            }
-            maps.push(map);
-        }
-        let renumber = |s: usize, id: u32| maps[s][id as usize];
-        Ok(dense(self.sources, self.layout, |s| column(s).0, renumber))
     }
 
     /// Encodes an optional column of interned strings. `id` maps a trace and a position to an index into `values`.

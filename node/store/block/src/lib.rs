@@ -32,6 +32,7 @@ mod index;
 mod merge;
 mod nested;
 mod order;
+mod owner_ids;
 mod page;
 pub mod parts;
 mod pushdown;

@@ -14,6 +14,7 @@ pub(crate) mod seam;
 
 use std::collections::VecDeque;
 use std::io::Write;
+use std::ops::Range;
 
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use model::TraceId;
@@ -23,6 +24,7 @@ use self::seam::Seam;
 use crate::error::{Error, Result, check_limit};
 use crate::format::MERGED_ROW_GROUP_ROWS;
 use crate::order;
+use crate::owner_ids::OwnerIds;
 use crate::parts::Folded;
 use crate::reader::{Block, Columns, RowGroup};
 use crate::rows::{RowsView, SpanRows};
@@ -166,9 +168,14 @@ async fn write_rows<W: Write + Send>(
         if message_bytes <= bytes_max / 4 {
             target = rows_max.min(2 * target);
         }
-        let consumed = write_batch(writer, seam.as_deref_mut(), &decoded, is_last)?.or(bound);
+        let origins = Vec::from_iter(pieces(&inputs, bound).map(|(input, ..)| input));
+        let known = Vec::from_iter(origins.iter().map(|input| inputs[*input].resource_ids.clone()));
+        let (deferred, resource_ids) = write_batch(writer, seam.as_deref_mut(), &decoded, known, is_last)?;
+        for (input, ids) in origins.into_iter().zip(resource_ids) {
+            inputs[input].resource_ids = ids;
+        }
         for input in &mut inputs {
-            input.consume(consumed);
+            input.consume(deferred.or(bound));
         }
     }
     Ok(())
@@ -240,6 +247,17 @@ fn choose_bound(inputs: &[Input<'_>], limit: Bound, target: u64) -> Bound {
     }
 }
 
+/// The unconsumed rows below `bound`, by the number of their input and by row group.
+fn pieces<'i>(inputs: &'i [Input<'_>], bound: Bound) -> impl Iterator<Item = (usize, &'i RowGroup, Range<u32>)> {
+    let groups = inputs
+        .iter()
+        .enumerate()
+        .flat_map(|(number, input)| input.open.iter().map(move |open| (number, open)));
+    groups
+        .map(move |(number, open)| (number, &open.rows, open.next_row..open.row_of(bound)))
+        .filter(|(.., rows)| !rows.is_empty())
+}
+
 /// Decodes the rows below `bound`, and returns the memory of their LLM messages. Stops once that is over `bytes_max`.
 fn decode_batch(schema: &Schema, inputs: &[Input<'_>], bound: Bound, bytes_max: u64) -> Result<(Vec<SpanRows>, u64)> {
     let wanted: hashbrown::HashSet<(&[u8], model::ValueType)> = schema
@@ -248,27 +266,26 @@ fn decode_batch(schema: &Schema, inputs: &[Input<'_>], bound: Bound, bytes_max: 
         .map(|d| (&*d.attribute.key, d.attribute.value_type))
         .collect();
     let (mut decoded, mut message_bytes) = (Vec::new(), 0);
-    for input in inputs {
-        for open in &input.open {
-            let rows = open.next_row..open.row_of(bound);
-            if !rows.is_empty() && message_bytes <= bytes_max {
-                let mut spans = open.rows.spans(rows)?;
-                spans.expand_tail(&|key, value_type| wanted.contains(&(key, value_type)))?;
-                message_bytes += spans.llm_messages.heap_bytes() as u64;
-                decoded.push(spans);
-            }
+    for (_, group, rows) in pieces(inputs, bound) {
+        let mut spans = group.spans(rows)?;
+        spans.expand_tail(&|key, value_type| wanted.contains(&(key, value_type)))?;
+        message_bytes += spans.llm_messages.heap_bytes() as u64;
+        decoded.push(spans);
+        if message_bytes > bytes_max {
+            break;
         }
     }
     Ok((decoded, message_bytes))
 }
 
-/// Sorts and writes the rows, except a small last row group, whose first trace it returns.
+/// Sorts and writes the rows, except a small last row group, whose first trace it returns with the ids of the resources.
 fn write_batch<W: Write + Send>(
     writer: &mut BlockWriter<W>,
     mut seam: Option<&mut Seam<'_, W>>,
     decoded: &[SpanRows],
+    known: OwnerIds,
     is_last: bool,
-) -> Result<Bound> {
+) -> Result<(Bound, OwnerIds)> {
     let views: Vec<RowsView<'_>> = decoded.iter().map(SpanRows::view).collect();
     let folded = Folded::of(&views)?;
     writer.note_folded_parts(folded.has_parts);
@@ -277,7 +294,7 @@ fn write_batch<W: Write + Send>(
     let stays = |trace: &TraceId| moved.binary_search_by_key(trace, |run| run.0).is_err();
     let mut layout = order::lay_out_only(&views, &folded.replaced, MERGED_ROW_GROUP_ROWS, &stays);
     let deferred = if is_last { None } else { layout.defer_small_group() };
-    writer.append_laid_out(&views, &layout)?;
+    let resource_ids = writer.append_laid_out(&views, &layout, known)?;
     if let Some(seam) = seam {
         seam.note_services(&views, &layout, &folded.replaced, &stays)?;
         let done = moved
@@ -285,7 +302,7 @@ fn write_batch<W: Write + Send>(
             .take_while(|run| deferred.is_none_or(|bound| run.0 < bound));
         seam.writer.append(decoded, done)?;
     }
-    Ok(deferred)
+    Ok((deferred, resource_ids))
 }
 
 /// One input of a merge and its read position.
@@ -294,6 +311,8 @@ struct Input<'a> {
     block: &'a Block,
     next_group: usize,
     open: VecDeque<OpenGroup>,
+    /// The output's ids of the block's resources, so that not every batch hashes them again.
+    resource_ids: Vec<u32>,
 }
 
 /// A fetched row group, consumed up to a row.
@@ -320,6 +339,7 @@ impl<'a> Input<'a> {
             block,
             next_group: 0,
             open: VecDeque::new(),
+            resource_ids: Vec::new(),
         }
     }
 

@@ -33,6 +33,7 @@ pub use self::stored::{Detail, StoredSummary};
 pub use self::stored_counts::StoredCounts;
 pub(crate) use self::stored_counts::fuzz as fuzz_counts;
 use crate::error::{Error, Result};
+use crate::owner_ids::{owner_ids, resources};
 use crate::reader::{Block, Columns, RowGroup};
 use crate::rows::RowsView;
 use crate::section::service_name;
@@ -279,7 +280,7 @@ impl Summaries {
     }
 
     async fn of_row_groups(block: &Block, counting: Counting) -> Result<Self> {
-        let (mut summaries, mut resources) = (Self::default(), model::table::Interner::default());
+        let (mut summaries, mut blobs) = (Self::default(), model::table::Interner::default());
         let mut counter = (counting == Counting::Inherited).then(RowCounter::default);
         for group in 0..block.index().fences().len() {
             let spans = block.read_row_group(group, Columns::All, RowGroup::all_spans).await?;
@@ -287,7 +288,8 @@ impl Summaries {
             summaries.add(Self::of_rows(&sources, &[], &mut RecentCalls::default())?);
             if let Some(counter) = &mut counter {
                 let layout = crate::order::lay_out(&sources, &[], crate::format::ROW_GROUP_ROWS);
-                counter.add(&sources, &layout, |blob| Ok(resources.intern(blob)))?;
+                let ids = owner_ids(&sources, &layout, Vec::new(), resources, |blob| Ok(blobs.intern(blob)))?;
+                counter.add(&sources, &layout, &ids)?;
             }
         }
         Ok(Self {

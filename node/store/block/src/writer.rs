@@ -44,6 +44,7 @@ use crate::error::{Error, Result, check_limit};
 use crate::format::{FOOTER_KEY, PAGE_ROWS, ROW_GROUP_ROWS, ROW_GROUPS_MAX, VERSION, ZSTD_LEVEL};
 use crate::index::{Fence, Totals, put_chunks};
 use crate::order::{self, Group, Layout};
+use crate::owner_ids::{OwnerIds, owner_ids, resources};
 use crate::page::{Compress, Encoding};
 use crate::parts::Folded;
 use crate::rows::RowsView;
@@ -171,11 +172,16 @@ impl<W: Write + Send> BlockWriter<W> {
             });
         }
         let layout = order::lay_out(sources, left_out, ROW_GROUP_ROWS);
-        self.append_laid_out(sources, &layout)
+        self.append_laid_out(sources, &layout, OwnerIds::new()).map(drop)
     }
 
-    /// Appends the rows in `layout`.
-    pub(crate) fn append_laid_out(&mut self, sources: &[RowsView<'_>], layout: &Layout) -> Result<()> {
+    /// Appends the rows in `layout`, and returns the ids of their resources. `known` has those of an earlier batch of the section.
+    pub(crate) fn append_laid_out(
+        &mut self,
+        sources: &[RowsView<'_>],
+        layout: &Layout,
+        known: OwnerIds,
+    ) -> Result<OwnerIds> {
         let section = self.open.as_mut().expect("a section is begun before rows are appended");
         let groups = section.fences.len() + layout.groups.len();
         check_limit("row groups in one section", groups as u64, ROW_GROUPS_MAX as u64)?;
@@ -183,13 +189,12 @@ impl<W: Write + Send> BlockWriter<W> {
             let is_written = |row: usize| layout.position[base as usize + row] != order::NONE;
             section.has_parts |= (0..source.len()).any(|row| source.completion(row).is_part() && is_written(row));
         }
-        let batch = encode_batch(sources, layout, &self.schema, section, &mut self.chunker)?;
+        let ids = owner_ids(sources, layout, known, resources, |blob| section.resource(blob))?;
+        let batch = encode_batch(sources, layout, &ids, &self.schema, section, &mut self.chunker)?;
         self.write_groups(layout, batch)?;
         let section = self.open.as_mut().expect("a section is begun before rows are appended");
-        let mut counter = std::mem::take(&mut section.counter);
-        counter.add(sources, layout, |blob| section.resource(blob))?;
-        section.counter = counter;
-        Ok(())
+        section.counter.add(sources, layout, &ids)?;
+        Ok(ids)
     }
 
     /// The columns of the block.

@@ -22,6 +22,7 @@ use super::{
 };
 use crate::error::Result;
 use crate::order::{Layout, NONE, bases};
+use crate::owner_ids::OwnerIds;
 use crate::rows::RowsView;
 
 /// Rows are gathered up to this number, at about 60 bytes each, before they become cells.
@@ -41,32 +42,14 @@ pub(crate) struct RowCounter {
 }
 
 impl RowCounter {
-    /// Counts the finished spans in `layout`. `resources` numbers the resources of all batches.
-    pub(crate) fn add(
-        &mut self,
-        sources: &[RowsView<'_>],
-        layout: &Layout,
-        mut resources: impl FnMut(&[u8]) -> Result<u32>,
-    ) -> Result<()> {
+    /// Counts the finished spans in `layout`. `ids` number the resources alike in all batches.
+    pub(crate) fn add(&mut self, sources: &[RowsView<'_>], layout: &Layout, ids: &OwnerIds) -> Result<()> {
         if self.gathered_rows >= GATHERED_ROWS_MAX || self.requests.text_count() >= 2 * OPERATIONS_MAX {
             self.counted = Some(std::mem::take(self).finish());
         }
-        let mut ids = Vec::from_iter(sources.iter().map(|rows| vec![NONE; rows.resources.len()]));
-        for ((rows, ids), base) in sources.iter().zip(&mut ids).zip(bases(sources)) {
-            for (resource, position) in rows
-                .resource
-                .iter()
-                .map(|id| *id as usize)
-                .zip(&layout.position[base as usize..])
-            {
-                if ids[resource] == NONE && *position != NONE {
-                    ids[resource] = resources(rows.resources.get(resource))?;
-                }
-            }
-        }
         self.gathered_rows += layout.rows();
-        self.spans.add(sources, &ids, layout)?;
-        self.requests.add(sources, &ids, layout)
+        self.spans.add(sources, ids, layout)?;
+        self.requests.add(sources, ids, layout)
     }
 
     pub(crate) fn finish(mut self) -> SpanSummaries {

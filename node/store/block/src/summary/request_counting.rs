@@ -36,7 +36,7 @@ impl RequestCounter {
         let (mut spans, wanted) = (vec![Span::default(); layout.rows()], Attribute::of(&Breakdown::ALL));
         for ((rows, ids), base) in sources.iter().zip(ids).zip(bases(sources)) {
             let positions = &layout.position[base as usize..][..rows.len()];
-            let mut names = vec![None; rows.names.len()];
+            let (mut names, mut resources) = (vec![None; rows.names.len()], vec![None; ids.len()]);
             for (row, &position) in positions.iter().enumerate() {
                 let Some(span) = spans.get_mut(position as usize) else {
                     continue;
@@ -45,9 +45,9 @@ impl RequestCounter {
                 let distance = layout.pdelta[position as usize];
                 *span = Span {
                     parent: if distance == 0 { NO_PARENT } else { position - distance },
-                    resource: match self.resources.get(&ids[resource]) {
+                    resource: match &mut resources[resource] {
                         Some(known) => *known,
-                        None => self.resource(ids[resource], rows.resources.get(resource))?,
+                        unknown => *unknown.insert(self.resource(ids[resource], rows.resources.get(resource))?),
                     },
                     name: *names[name].get_or_insert_with(|| self.counter.text(rows.names.get(name))),
                     time: (rows.start[row] / MINUTE_NANOS) as u32,
@@ -103,6 +103,9 @@ impl RequestCounter {
     }
 
     fn resource(&mut self, id: u32, blob: &[u8]) -> Result<u32> {
+        if let Some(known) = self.resources.get(&id) {
+            return Ok(*known);
+        }
         let mut values = vec![None; self.resource_keys.len()];
         for (key, value) in attributes(resource_message(blob)?, 1).map_while(Result::ok) {
             if let Some(at) = self.resource_keys.iter().position(|wanted| wanted.as_bytes() == key) {
