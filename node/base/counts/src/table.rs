@@ -121,20 +121,25 @@ impl<'a> Series<'a> {
 }
 
 impl Table {
-    /// `keys` are distinct, and have the numbers that `cells` use.
-    fn sorted(mut keys: Vec<(Key, u32)>, mut cells: Cells, resolution: u32) -> Self {
-        keys.sort_unstable();
-        let mut ranks = vec![0; keys.len()];
-        (0..)
-            .zip(&keys)
-            .for_each(|(rank, (_, number))| ranks[*number as usize] = rank);
+    /// `numbered` has the keys with the numbers that `cells` use. The cells of equal keys are added up.
+    fn sorted(mut numbered: Vec<(Key, u32)>, mut cells: Cells, resolution: u32) -> Self {
+        // The stable sort merges the keys of two tables in one pass.
+        numbered.sort();
+        let (mut ranks, mut keys) = (vec![0; numbered.len()], Vec::with_capacity(numbered.len()));
+        for (key, number) in numbered {
+            if keys.last() != Some(&key) {
+                keys.push(key);
+            }
+            ranks[number as usize] = keys.len() as u32 - 1;
+        }
+        keys.shrink_to_fit();
         cells
             .list
             .iter_mut()
             .for_each(|cell| cell.key = ranks[cell.key as usize]);
         cells.compact();
         Self {
-            keys: keys.into_iter().map(|(key, _)| key).collect(),
+            keys,
             cells,
             resolution,
         }
@@ -200,11 +205,15 @@ impl Table {
         if self.keys.is_empty() {
             *self = other;
         } else if !other.keys.is_empty() {
-            let mut sum = Sum::default();
-            for table in [std::mem::take(self), other] {
-                sum.push_mapped(&table, |key| Some(key.clone()), Some);
+            let Self { keys, mut cells, .. } = std::mem::take(self);
+            for cell in other.cells.list {
+                let packed = &other.cells.packed[cell.packed];
+                cells.push(keys.len() as u32 + cell.key, cell.time, |out| {
+                    out.extend_from_slice(packed)
+                });
             }
-            *self = sum.finish();
+            let numbered = keys.into_iter().chain(other.keys).zip(0..);
+            *self = Self::sorted(numbered.collect(), cells, resolution);
         }
         self.resolution = resolution;
     }
@@ -277,22 +286,13 @@ impl Sum {
     pub fn add_mapped(
         &mut self,
         table: &Table,
-        key: impl FnMut(&Key) -> Option<Key>,
+        mut key: impl FnMut(&Key) -> Option<Key>,
         time: impl Fn(u32) -> Option<u32>,
     ) {
         if self.cells.heap_bytes() > 3 * self.compacted_bytes + UNSUMMED_BYTES {
             self.cells.compact();
             self.compacted_bytes = self.cells.heap_bytes();
         }
-        self.push_mapped(table, key, time);
-    }
-
-    fn push_mapped(
-        &mut self,
-        table: &Table,
-        mut key: impl FnMut(&Key) -> Option<Key>,
-        time: impl Fn(u32) -> Option<u32>,
-    ) {
         self.resolution = self.resolution.max(table.resolution);
         for series in table.series() {
             let mut cells = series
