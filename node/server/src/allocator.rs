@@ -18,10 +18,13 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// Background threads return pages after half a second. By default jemalloc waits ten seconds and purges only during an
 /// allocation; a small node under heavy queries then needs 510 MB instead of 390. The options are in the program
 /// because `cargo install` reads no variables from .cargo/config.toml.
+///
+/// The threads share two arenas, so that a merge reuses the pages that a flush has freed. The default of four for each core
+/// of the machine takes more page faults and memory. Small allocations come from a cache of each thread and take no lock.
 // SAFETY: jemalloc declares this symbol as a weak `const char *` for programs to replace, and only reads it. A reference
 // to an array is a thin pointer, and this array ends with NUL.
 #[unsafe(export_name = "_rjem_malloc_conf")]
-static OPTIONS: &[u8; 59] = b"background_thread:true,dirty_decay_ms:500,muzzy_decay_ms:0\0";
+static OPTIONS: &[u8; 69] = b"narenas:2,background_thread:true,dirty_decay_ms:500,muzzy_decay_ms:0\0";
 
 /// From this limit on, the memory outside the budgets has room for the pages of [`ROOMY_DECAY_MILLIS`].
 const ROOMY: ByteSize = ByteSize::gib(2);
