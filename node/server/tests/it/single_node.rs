@@ -17,6 +17,7 @@ use model::proto::Malformed;
 use ports::app::App;
 use process::clock::SystemClock;
 use serde_json::{Value, json};
+use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -40,6 +41,11 @@ async fn start(dir: &Path) -> Running {
 
 /// Starts a node with these settings, on free ports and by default with a small log.
 pub(crate) async fn start_with(dir: &Path, settings: &str) -> Running {
+    start_with_background(dir, settings, None).await
+}
+
+/// [`start_with`] for a node that has a runtime for its queries and jobs.
+pub(crate) async fn start_with_background(dir: &Path, settings: &str, background: Option<Handle>) -> Running {
     let ports = "
 listen: {otlp_grpc: '127.0.0.1:0', otlp_http: '127.0.0.1:0', http: '127.0.0.1:0', shutdown_grace: 5s}
 ";
@@ -49,7 +55,8 @@ listen: {otlp_grpc: '127.0.0.1:0', otlp_http: '127.0.0.1:0', http: '127.0.0.1:0'
     };
     let mut settings = settings::parse(&format!("{ports}{wal}{settings}")).unwrap();
     settings.node.data_dir = dir.to_owned();
-    let context = NodeContext::new(settings, Arc::new(SystemClock::new()));
+    let mut context = NodeContext::new(settings, Arc::new(SystemClock::new()));
+    context.background_runtime = background;
     let objects = object_store_client::open(&context.settings).unwrap();
     let app = App::bind(context.clone(), None).await.unwrap();
     let addresses: HashMap<_, _> = app.addresses().into_iter().collect();

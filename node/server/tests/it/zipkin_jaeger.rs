@@ -13,7 +13,7 @@ use settings::receivers::SamplingSettings;
 use tokio::sync::Notify;
 
 use crate::access::{READ, READ_SHA256, WRITE, WRITE_SHA256, basic};
-use crate::single_node::{Running, start_with};
+use crate::single_node::{Running, start_with, start_with_background};
 use crate::test_server::{GrpcResponse, compressed, framed, grpc_call, open};
 
 const JSON: &str = "application/json";
@@ -596,6 +596,35 @@ async fn every_port_checks_credential_role_and_tenant() {
     assert_eq!(services("shop").await.1, r#"["front"]"#);
     until(async || status_and_text(node.get("zipkin/health")).await.0 == 200).await;
     node.running.stop().await;
+}
+
+#[tokio::test]
+async fn every_query_port_leaves_the_senders_runtime_free() {
+    // Nothing drives this runtime, so its tasks stay alive.
+    let stalled = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let (background, data) = (stalled.handle().clone(), tempfile::tempdir().unwrap());
+    let _stalled = std::mem::ManuallyDrop::new(stalled);
+    let node = Node {
+        running: start_with_background(&data.path().join("data"), SETTINGS, Some(background.clone())).await,
+        client: reqwest::Client::builder().tls_certs_only([]).build().unwrap(),
+        _data: data,
+    };
+    // Queries stand back only while the node has live spans.
+    let span = json!([{"traceId": "a".repeat(16), "id": "b".repeat(16), "timestamp": MICROS}]).to_string();
+    node.send(span.clone()).await;
+    // These requests would be refused without a scan, which has a way of its own to that runtime.
+    for url in [
+        "http/api/search?q=}",
+        "zipkin/api/v2/trace/x",
+        "jaeger-query/api/traces/x",
+    ] {
+        let before = background.metrics().num_alive_tasks();
+        let request = tokio::spawn(node.get(url).send());
+        until(async || background.metrics().num_alive_tasks() > before || request.is_finished()).await;
+        assert_eq!(status_and_text(node.get("http/metrics")).await.0, 200);
+        node.send(span.clone()).await;
+        assert!(!request.is_finished(), "{url}");
+    }
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@
 
 mod executor;
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use compat::jaeger::{grpc as jaeger_grpc, http_v1, http_v3};
@@ -13,6 +14,7 @@ use futures::future::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, request};
 use http_body_util::BodyExt as _;
+use process::cpu::run_on;
 use serde_json::json;
 use settings::Role;
 use settings::query::QuerySettings;
@@ -55,6 +57,17 @@ impl System {
         let behind_proxy = || path.strip_prefix(&settings.path_prefix)?.strip_prefix(self.prefix());
         behind_proxy().or(path.strip_prefix(self.prefix()))
     }
+}
+
+/// [`serve`] on the runtime of queries, for a port of the system's own.
+pub(crate) async fn serve_own_port(
+    api: Arc<Api>,
+    system: System,
+    port: &'static str,
+    request: Request<Received>,
+) -> Response<ApiBody> {
+    let runtime = api.querier.runtime();
+    run_on(runtime, async move { serve(&api, system, port, request).await }).await
 }
 
 /// Serves one request. The future is boxed, so that it does not enlarge the future of every request to the query port.

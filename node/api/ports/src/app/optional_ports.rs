@@ -123,10 +123,10 @@ impl Services {
         } = &*self;
         let response = match port {
             Port::Zipkin if matches!(*request.method(), Method::GET | Method::HEAD) => {
-                return query_api::serve(api, System::Zipkin, port.name(), request).await;
+                return query_api::serve_own_port(Arc::clone(api), System::Zipkin, port.name(), request).await;
             }
             Port::JaegerQuery | Port::JaegerQueryGrpc => {
-                return query_api::serve(api, System::Jaeger, port.name(), request).await;
+                return query_api::serve_own_port(Arc::clone(api), System::Jaeger, port.name(), request).await;
             }
             Port::Zipkin => zipkin::serve(receiver, zipkin_cors, request).await,
             Port::JaegerGrpc | Port::JaegerHttp => jaeger::serve(receiver, sampling, port, request).await,
