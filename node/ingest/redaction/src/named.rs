@@ -130,7 +130,8 @@ impl<'t> Layer<'t> {
             return layer.found;
         }
         let (mut done, mut name, mut is_in_list) = (0, None, false);
-        for string in escapes::json_strings(text) {
+        let may_hold_card = |key: &[u8]| rule == NamedRule::CardNumbers && cards::PREFILTER.is_match(key);
+        for string in escapes::json_strings(text, may_hold_card) {
             let before = text[done..string.start - 1].trim_ascii();
             if !(is_in_list && before == b",") {
                 (name, is_in_list) = (credentials::member_name(rule, before), before.ends_with(b"["));

@@ -99,9 +99,9 @@ impl Encoding {
     }
 }
 
-/// The contents of the quoted strings that stand where JSON has strings, but for keys that are plain names. The last one may lack
-/// its closing quote.
-pub(super) fn json_strings(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
+/// The contents of the quoted strings that stand where JSON has strings, but for keys that are plain names and cannot hold a
+/// secret. The last one may lack its closing quote.
+pub(super) fn json_strings(text: &[u8], may_hold_secret: impl Fn(&[u8]) -> bool) -> impl Iterator<Item = Range<usize>> {
     let mut at = 0;
     std::iter::from_fn(move || {
         loop {
@@ -124,7 +124,7 @@ pub(super) fn json_strings(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
                     .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(byte))
             };
             match text.get(end + 1..).unwrap_or_default().trim_ascii_start().first() {
-                Some(b':') if is_name() => at = end + 1,
+                Some(b':') if is_name() && !may_hold_secret(&text[content.clone()]) => at = end + 1,
                 None | Some(b':' | b',' | b']' | b'}') => {
                     at = end + 1;
                     return Some(content);

@@ -142,6 +142,14 @@ fn a_number_in_json_becomes_a_string() {
     );
 }
 
+#[test]
+fn a_replacement_in_a_key_is_escaped() {
+    assert_eq!(
+        all_rules(r#""X"#).text(r#"{"4111111111111111": 1, "card-4111111111111111" : 2}"#),
+        r#"{"\"X": 1, "card-\"X" : 2}"#
+    );
+}
+
 const PIECES: &str = r#"(token|password|cookie|authorization|x-api-key|Bearer |4111111111111111|a1b2c3d4|://|%22|%3D|%C3|\\u00|[=:]|[=:"'\\?&;,@{}\[\] \n+%é😀]){0,12}"#;
 
 fn any_json() -> impl Strategy<Value = Value> {
