@@ -261,7 +261,12 @@ fn shrink(view: &ClusterView<'_>, saved: &SavedState, slot: &Slot, id: Option<Ra
     if saved.pods() <= view.replicas && id.is_none() {
         return Next::done(saved);
     }
-    if let Some(claim) = view.claim(&slot.pod).filter(|claim| claim.retired.is_none()) {
+    // A claim that was retired before its node joined names no member, so `surplus_pods` would take the ready pod for one.
+    let is_unmarked = |retired: Option<&str>| retired.is_none_or(|member| member.is_empty() && id.is_some());
+    if let Some(claim) = view
+        .claim(&slot.pod)
+        .filter(|claim| is_unmarked(claim.retired.as_deref()))
+    {
         let action = PlannedAction::RetireClaim {
             claim: names::claim(&slot.pod),
             uid: claim.uid.clone(),

@@ -188,6 +188,36 @@ fn a_retained_volume_stalls_only_the_scale_up() {
 }
 
 #[test]
+fn a_node_that_joined_on_a_retired_claim_is_scaled_down_although_its_pod_stays_ready() {
+    let (cluster, hashes, mut observed) = converged();
+    let (group, pods) = observed.saved.groups.first_key_value().unwrap();
+    let (group, pods) = (group.clone(), *pods);
+    let (first, last) = (names::pod("main", &group, 0), names::pod("main", &group, pods));
+    let mut claim = observed.claims[&names::claim(&first)].clone();
+    claim.retired = Some(String::new());
+    observed.claims.insert(names::claim(&last), claim);
+    observed.pods.insert(last.clone(), observed.pods[&first].clone());
+    observed.sets.get_mut(&names::set("main", &group)).unwrap().replicas += 1;
+    observed.saved.groups.insert(group, pods + 1);
+    // The ring no longer lists the member.
+    observed.saved.operation = Operation {
+        kind: OperationKind::ScaleDown,
+        target: Some(last),
+        target_id: Some("77".to_owned()),
+        ..Operation::default()
+    };
+    let shrinks = (0..5).any(|_| {
+        let decision = decide(&cluster, &observed, &hashes);
+        observed.saved = decision.saved;
+        if let Some(PlannedAction::RetireClaim { claim, member, .. }) = &decision.action {
+            observed.claims.get_mut(claim).unwrap().retired = member.map(|id| id.to_string());
+        }
+        matches!(decision.action, Some(PlannedAction::ShrinkSet { pods: left, .. }) if left == pods)
+    });
+    assert!(shrinks, "{:?}", observed.saved.operation);
+}
+
+#[test]
 fn pods_without_an_ip_are_not_polled_frequently() {
     let (cluster, hashes, mut observed) = converged();
     let pod = observed.pods.values_mut().next().unwrap();
