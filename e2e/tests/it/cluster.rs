@@ -14,7 +14,7 @@ mod namespaces;
 mod oracle;
 mod reader;
 mod recover;
-mod upgrade;
+pub(crate) mod upgrade;
 
 use std::time::Duration;
 

@@ -20,8 +20,8 @@ use super::{GAP_MAX, GAP_SLACK, SETTLE_SECONDS};
 use crate::fixture::eventually;
 
 /// The feature levels of the last release and of this program.
-const FORMER_LEVEL: u64 = 3;
-const LEVEL: u64 = 3;
+pub(crate) const FORMER_LEVEL: u64 = 3;
+pub(crate) const LEVEL: u64 = 3;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the last release's binary; full tier"]

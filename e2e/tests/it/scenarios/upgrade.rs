@@ -2,15 +2,23 @@
 
 use std::sync::Arc;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use vivace_e2e::kube::condition;
 use vivace_e2e::ledger::Ledger;
 use vivace_e2e::spans::Workload;
 
 use super::{PODS, ScenarioContext, TENANT, lifecycle};
+use crate::cluster::upgrade::{FORMER_LEVEL, LEVEL};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const FORMER_VERSION: &str = "0.2.0";
+/// Without a new feature level the operator has nothing to finalize, and the rollback stays open.
+const FINALIZED: &str = if LEVEL > FORMER_LEVEL { VERSION } else { FORMER_VERSION };
+
+fn is_finalized(cluster: &Value) -> bool {
+    let status = &cluster["status"];
+    status["version"] == VERSION && status["formatVersion"] == LEVEL && status["finalizedVersion"] == FINALIZED
+}
 
 impl ScenarioContext<'_> {
     /// Upgrades and finalizes a single node, which the operator reads from its status pages until then.
@@ -33,10 +41,7 @@ impl ScenarioContext<'_> {
         let load = self.load(&ledger).await;
         self.change(json!({"spec": {"version": VERSION, "image": {"tag": "next"}}}))
             .await;
-        self.wait("the finalize", |cluster| {
-            cluster["status"]["finalizedVersion"] == VERSION
-        })
-        .await;
+        self.wait("the finalize", is_finalized).await;
         self.ready().await;
         load.check("the single node is upgraded and finalized").await;
         self.end(&ledger, load).await;
@@ -67,10 +72,7 @@ impl ScenarioContext<'_> {
         }
         self.change(json!({"metadata": {"annotations": {"tracing.vivace.dev/finalize": VERSION}}}))
             .await;
-        self.wait("the finalize", |cluster| {
-            cluster["status"]["finalizedVersion"] == VERSION
-        })
-        .await;
+        self.wait("the finalize", is_finalized).await;
         // Twenty seconds of writes, during which the shards are replaced.
         load.wait_for_acks(130).await;
         self.ready().await;
