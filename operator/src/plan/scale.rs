@@ -185,7 +185,8 @@ pub(super) fn down(view: &ClusterView<'_>, saved: &SavedState) -> Next {
                 let (pod, uid) = (pod.to_owned(), seen.uid.clone());
                 Next::Do("ShrinkSet", PlannedAction::DeletePod { pod, uid })
             }
-            (None, Some(_)) => Next::Wait("ShrinkSet", format!("{pod} is terminating")),
+            (None, Some(seen)) if seen.is_terminating => Next::Wait("ShrinkSet", format!("{pod} is terminating")),
+            (None, Some(_)) => Next::Wait("ShrinkSet", format!("the StatefulSet has not deleted {pod} yet")),
             (None, None) => Next::done(saved),
         };
     };
