@@ -158,6 +158,11 @@ impl<'a> ClusterView<'a> {
     fn refusal(&self, slot: &Slot) -> Option<String> {
         let set = self.observed.sets.get(&names::set(&self.cluster.name, &slot.group))?;
         let cause = set.refusal.as_ref()?;
+        // Kubernetes drops an object's events beyond a rate, so the latest may be about a pod that has been created since.
+        let is_named = |pod: &String| cause.contains(&format!(" Pod {pod} in StatefulSet "));
+        if self.observed.pods.keys().any(is_named) {
+            return Some("no event says yet why it is not created; check the namespace's quota".to_owned());
+        }
         Some(format!(
             "{cause}; correct what it names. If that is a quota, raise it, or lower spec.persistence.size or spec.resources"
         ))

@@ -529,6 +529,21 @@ async fn a_refused_pod_is_reported_before_its_claim() {
 }
 
 #[tokio::test]
+async fn a_refusal_of_a_pod_that_exists_is_not_blamed_for_a_missing_one() {
+    let mut operator = Operator::new().await;
+    operator.reconcile().await;
+    let (missing, _) = operator.observed.pods.pop_first().unwrap();
+    let existing = operator.observed.pods.keys().next().unwrap().clone();
+    for (pod, is_blamed) in [(missing, true), (existing, false)] {
+        let event = format!("create Pod {pod} in StatefulSet main-node failed error: tracing/nobody not found");
+        operator.observed.sets.values_mut().next().unwrap().refusal = Some(event);
+        operator.reconcile().await;
+        let message = &operator.condition("Ready").message;
+        assert_eq!(message.contains("tracing/nobody"), is_blamed, "{message}");
+    }
+}
+
+#[tokio::test]
 async fn a_running_cluster_reports_the_object_stores_error() {
     let mut operator = Operator::new().await;
     operator.reconcile().await;
