@@ -3,7 +3,7 @@
 //! A simulation that finds nothing proves nothing by itself. Each seeded bug is a plausible mistake, at the place where
 //! it would have been made; if no seed of a few hundred finds it, the scenarios or the checker have a gap.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use seeded_bugs::SeededBug;
 
@@ -37,46 +37,47 @@ pub(crate) fn find_all(only: Option<&str>, seeds: u64, jobs: usize) -> anyhow::R
         None => SeededBug::ALL.to_vec(),
     };
     enable(wanted[0].name())?;
-    let mut all = true;
-    for bug in wanted {
-        match find(bug, seeds, jobs)? {
-            Some((seed, output)) => println!("{:<22} seed {seed:>3}: {output}", bug.name()),
-            None => {
-                println!("{:<22} NOT FOUND in {seeds} seeds", bug.name());
-                all = false;
-            }
-        }
-    }
-    Ok(all)
-}
-
-/// The first seed that finds the bug, and its failure message.
-fn find(bug: SeededBug, seeds: u64, jobs: usize) -> anyhow::Result<Option<(u64, String)>> {
-    let (next, found) = (AtomicU64::new(0), parking_lot::Mutex::new(None));
-    let work = || -> std::io::Result<()> {
-        while found.lock().is_none() {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= seeds {
-                break;
-            }
-            let (output, passed) = seed_runner::one(seed, &["--seeded-bug", bug.name()])?;
-            if !passed && let Some(why) = product_failure(&output) {
-                let mut found = found.lock();
-                if found.as_ref().is_none_or(|(earlier, _)| *earlier > seed) {
-                    *found = Some((seed, why.to_owned()));
-                }
-            }
+    let (wanted, all_found) = (parking_lot::Mutex::new(wanted.into_iter()), AtomicBool::new(true));
+    let next = || wanted.lock().next();
+    seed_runner::in_parallel(jobs, || {
+        while let Some(bug) = next() {
+            let search = find(bug.name(), seeds, seed_runner::one)?;
+            all_found.fetch_and(matches!(search, Search::Found(..)), Ordering::Relaxed);
+            let result = match search {
+                Search::Found(seed, why) => format!("seed {seed:>3}: {why}"),
+                Search::FailsAnyway(seed) => format!("NOT FOUND: seed {seed} also fails without it"),
+                Search::Missed => format!("NOT FOUND in {seeds} seeds"),
+            };
+            println!("{:<26} {result}", bug.name());
         }
         Ok(())
-    };
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..jobs.max(1)).map(|_| scope.spawn(work)).collect();
-        for thread in threads {
-            thread.join().expect("running a process does not panic")?;
-        }
-        Ok::<_, std::io::Error>(())
     })?;
-    Ok(found.into_inner())
+    Ok(all_found.into_inner())
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Search {
+    /// The first seed that finds the bug, and its failure message.
+    Found(u64, String),
+    FailsAnyway(u64),
+    Missed,
+}
+
+fn find(
+    bug: &str,
+    seeds: u64,
+    run: impl Fn(u64, &[&str]) -> std::io::Result<(String, bool)>,
+) -> std::io::Result<Search> {
+    for seed in 0..seeds {
+        let (output, passed) = run(seed, &["--seeded-bug", bug])?;
+        if !passed && let Some(why) = product_failure(&output) {
+            return Ok(match run(seed, &[])? {
+                (_, true) => Search::Found(seed, why.to_owned()),
+                (_, false) => Search::FailsAnyway(seed),
+            });
+        }
+    }
+    Ok(Search::Missed)
 }
 
 /// The first line of a failed run's reason. `None` if the harness failed, which says nothing about the bug.
@@ -95,5 +96,19 @@ mod tests {
         assert_eq!(lost, Some("I1 a span is lost"));
         let stuck = product_failure("seed 3: BROKEN: harness: runtime and threads waited for each other");
         assert_eq!(stuck, None);
+    }
+
+    #[test]
+    fn a_seed_that_fails_without_the_bug_does_not_find_it() {
+        let search = |fails: fn(u64, bool) -> bool| {
+            let run = |seed, bug: &[&str]| Ok(("BROKEN: I1".to_owned(), !fails(seed, !bug.is_empty())));
+            find("bug", 5, run).unwrap()
+        };
+        assert_eq!(
+            search(|seed, has_bug| has_bug && seed >= 2),
+            Search::Found(2, "I1".to_owned())
+        );
+        assert_eq!(search(|seed, _| seed == 2), Search::FailsAnyway(2));
+        assert_eq!(search(|_, _| false), Search::Missed);
     }
 }

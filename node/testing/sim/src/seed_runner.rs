@@ -68,12 +68,17 @@ pub(crate) fn run(seeds: Seeds, jobs: usize, twice: bool) -> std::io::Result<boo
             }
         }
     };
+    in_parallel(jobs, work)?;
+    Ok(all_passed.into_inner())
+}
+
+/// Runs `work` on `jobs` threads at once.
+pub(crate) fn in_parallel(jobs: usize, work: impl Fn() -> std::io::Result<()> + Sync) -> std::io::Result<()> {
     std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..jobs.max(1)).map(|_| scope.spawn(work)).collect();
+        let threads: Vec<_> = (0..jobs.max(1)).map(|_| scope.spawn(&work)).collect();
         for thread in threads {
             thread.join().expect("running a process does not panic")?;
         }
-        Ok::<_, std::io::Error>(())
-    })?;
-    Ok(all_passed.into_inner())
+        Ok(())
+    })
 }
