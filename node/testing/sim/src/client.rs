@@ -186,6 +186,13 @@ impl Clients {
         self.send(batch, machines);
     }
 
+    /// Sends the last `count` batches again, as a client does that has missed their acknowledgements.
+    pub(crate) fn resend_last(&mut self, count: u64) {
+        for batch in self.next_batch.saturating_sub(count)..self.next_batch {
+            self.send_later(batch);
+        }
+    }
+
     /// Sends a random query to a random machine.
     pub(crate) fn query_at_random(&mut self, machines: &[Machine]) {
         if self.next_batch == 0 || self.lookups.len() + self.counts.len() >= QUERIES_MAX {

@@ -1,10 +1,12 @@
 //! One run: a cluster is bootstrapped and grows, faults are injected under client load, all faults end, and then every
 //! acknowledged span must be found.
 
+mod deposed_leader;
 mod lost_lease;
 mod oracle;
 mod orphans;
 mod request_counts;
+mod resending;
 mod retention_rules;
 mod settling;
 
@@ -382,6 +384,9 @@ impl Run {
         self.clients.deduplicates_retries = self.deduplicates_retries();
         self.query_all(true)?;
         self.clients.deduplicates_retries = false;
+        if self.deduplicates_retries() && !self.is_over() {
+            self.resend_after_a_restart()?;
+        }
         if let Some(faults) = self.scenario.oracle_with_faults.filter(|_| !self.is_over()) {
             return self.run_oracle(self.machines[0].environment.seed, faults);
         }
@@ -396,6 +401,9 @@ impl Run {
         }
         if self.scenario.has_rules && !self.is_over() {
             self.erase_and_thin()?;
+        }
+        if self.scenario.deposes_a_leader && !self.is_over() {
+            self.query_a_deposed_leader()?;
         }
         Ok(())
     }

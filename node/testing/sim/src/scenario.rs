@@ -86,6 +86,8 @@ pub(crate) struct Scenario {
     pub(crate) oracle_with_faults: Option<bool>,
     /// Whether a merge loses its lease at the end.
     pub(crate) loses_a_lease: bool,
+    /// Whether a leader is cut off and queried at the end.
+    pub(crate) deposes_a_leader: bool,
     /// Whether the oracle's blocks get word indexes, and are merged afterwards.
     pub(crate) indexes_words: bool,
     /// Whether merges write seams after the scenario.
@@ -119,13 +121,14 @@ impl Scenario {
             splits: later.per_mille(250),
             follows_nodes: false,
             grows_under_load: rng.per_mille(600),
-            collects_orphans: later.per_mille(250),
+            collects_orphans: seed % 20 == 3,
             // Rarely: it takes as long as several other runs.
             has_rules: seed % 40 == 2,
             oracle_with_faults: seed.is_multiple_of(4).then_some(seed % 12 == 8),
             indexes_words: matches!(seed % 40, 20 | 28 | 36),
             settles: seed % 20 == 6,
             loses_a_lease: machines >= 3 && seed % 10 == 1,
+            deposes_a_leader: machines >= 3 && seed % 2 == 1,
             is_graceful: Rng::of(seed, "orderly").per_mille(100),
             events: Vec::new(),
         };
@@ -135,7 +138,7 @@ impl Scenario {
             scenario.shards = if following.per_mille(500) { 4 } else { scenario.shards };
         }
         // Only scenarios with merges run garbage collection often enough.
-        scenario.collects_orphans &= scenario.merges && !scenario.has_rules && !scenario.settles;
+        scenario.merges |= scenario.collects_orphans;
         let mut at = rng.between(500, 3_000);
         while at < length_millis {
             scenario.draw_event(at, &mut rng);

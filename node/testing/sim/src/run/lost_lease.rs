@@ -13,11 +13,7 @@ const UPLOAD_MILLIS: u64 = 25_000;
 impl Run {
     pub(super) fn merge_under_a_lost_lease(&mut self) -> anyhow::Result<()> {
         self.world.note("scenario", "a merge loses its lease");
-        self.restart_merging(false)?;
-        self.clients.rate_per_mille = self.scenario.rate_per_mille;
-        self.until("a merge is due", 2 * FLUSH_MILLIS, |run| {
-            run.flushed_blocks().len() >= 20
-        })?;
+        self.build_merge_backlog()?;
         self.clients.rate_per_mille = 0;
         self.until("every span is in a block", RECOVER_MILLIS + FLUSH_MILLIS, |run| {
             run.clients.all_stored() && run.stored_in_blocks() >= Some(run.clients.stored_spans())
@@ -40,11 +36,13 @@ impl Run {
             })?;
             self.machines[leader].resume();
         }
+        // Merges that duplicate spans get ever slower, so the first duplicate ends the waiting.
+        let has_grown = |run: &Self| run.stored_in_blocks() > before;
         self.until("the late result arrives", 2 * UPLOAD_MILLIS, |run| {
-            run.world.now_millis() > uploaded + 5_000
+            has_grown(run) || run.world.now_millis() > uploaded + 5_000
         })?;
         self.until("another node has merged the blocks", SETTLE_MILLIS, |run| {
-            run.flushed_blocks().len() < inputs.len()
+            has_grown(run) || run.flushed_blocks().len() < inputs.len()
         })?;
         // A merge drops spans that were stored twice, so there may be fewer.
         let after = self.stored_in_blocks();
@@ -55,6 +53,15 @@ impl Run {
         }
         self.check_objects()?;
         self.query_all(false)
+    }
+
+    /// Stops merging until enough blocks wait for it. The clients go on sending.
+    pub(super) fn build_merge_backlog(&mut self) -> anyhow::Result<()> {
+        self.restart_merging(false)?;
+        self.clients.rate_per_mille = self.scenario.rate_per_mille;
+        self.until("a merge is due", 2 * FLUSH_MILLIS, |run| {
+            run.flushed_blocks().len() >= 20
+        })
     }
 
     /// Restarts all nodes with merges on or off, and with a flush every second.

@@ -1,5 +1,5 @@
-//! Checks garbage collection after the scenario. All clocks advance by more than half a day; orphaned objects must then be
-//! deleted from the store (I9), and all other objects must stay.
+//! Checks garbage collection after the scenario (I9). A young orphaned object must stay. Then all clocks advance by more
+//! than half a day; orphaned objects must be deleted from the store, and all other objects must stay.
 
 use catalog::{NAME_AGE_MAX_NANOS, ObjectId};
 use futures::{FutureExt as _, StreamExt as _};
@@ -19,11 +19,19 @@ const STEP_MILLIS: i64 = 55 * 60 * 1000;
 const CLOCK_REPORT_MILLIS: u64 = 90_000;
 /// Timeout for two garbage collection passes.
 const COLLECT_MILLIS: u64 = 60_000;
+/// Long enough for the garbage collector to list the store twice.
+const LIST_MILLIS: u64 = 20_000;
 const NANOS_PER_MILLI: u64 = 1_000_000;
 
 impl Run {
     pub(super) fn check_orphan_collection(&mut self) -> anyhow::Result<()> {
-        self.leave_an_orphan()?;
+        let young = self.leave_an_orphan()?;
+        let listed = self.world.now_millis() + LIST_MILLIS;
+        self.until("time passes", COLLECT_MILLIS, |run| run.world.now_millis() >= listed)?;
+        if let Some(young) = young.filter(|young| !self.orphans(u64::MAX).contains(young)) {
+            self.world
+                .record_violation(format!("I9 the young orphan {young:?} is gone"));
+        }
         self.world.note("scenario", "clocks advance beyond the orphan age");
         let orphan_age_millis = (NAME_AGE_MAX_NANOS + NAME_MARGIN_NANOS) / NANOS_PER_MILLI;
         let advance_millis = i64::try_from(orphan_age_millis)?;
@@ -57,22 +65,27 @@ impl Run {
     }
 
     /// Kills all nodes after an upload has arrived and before the catalog names its block.
-    fn leave_an_orphan(&mut self) -> anyhow::Result<()> {
+    fn leave_an_orphan(&mut self) -> anyhow::Result<Option<ObjectId>> {
         self.bucket.set_fault_rates(FaultRates {
-            delay_millis: (300, 600),
+            late_millis: (300, 600),
             ..FaultRates::default()
         });
         self.clients.rate_per_mille = self.scenario.rate_per_mille;
-        let later = u64::MAX;
-        self.until("a block is uploaded", RECOVER_MILLIS, |run| {
-            !run.orphans(later).is_empty()
-        })?;
+        let earlier = self.orphans(u64::MAX);
+        let uploaded = |run: &Self| {
+            run.orphans(u64::MAX)
+                .into_iter()
+                .find(|object| !earlier.contains(object))
+        };
+        self.until("a block is uploaded", RECOVER_MILLIS, |run| uploaded(run).is_some())?;
+        let orphan = uploaded(self);
         self.restart_all()?;
         self.clients.rate_per_mille = 0;
         self.bucket.set_fault_rates(FaultRates::default());
         self.until("every batch is accepted after the restart", RECOVER_MILLIS, |run| {
             run.clients.all_stored() && run.clients.has_no_queries() && run.is_settled()
-        })
+        })?;
+        Ok(orphan)
     }
 
     pub(super) fn restart_all(&mut self) -> anyhow::Result<()> {

@@ -16,8 +16,8 @@ impl Run {
             machine.environment.settings.compaction.input_blocks_max = 2;
         }
         (1..=2).try_for_each(|step| self.step_clocks(step))?;
+        self.build_merge_backlog()?;
         self.restart_merging(true)?;
-        self.clients.rate_per_mille = self.scenario.rate_per_mille;
         for _ in 0..2 {
             self.until("a merge writes a seam", SETTLE_MILLIS, |run| {
                 run.has_block(BlockRecord::is_seam)
