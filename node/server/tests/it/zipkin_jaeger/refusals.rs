@@ -1,4 +1,4 @@
-//! What Zipkin's and Jaeger's ports refuse: bad requests, and callers without access.
+//! Error responses and access control of Zipkin's and Jaeger's ports.
 
 use access::exposure::Exposure;
 use reqwest::Method;
