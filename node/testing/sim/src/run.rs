@@ -228,6 +228,11 @@ impl Run {
         Ok(())
     }
 
+    fn wait(&mut self, millis: u64) -> anyhow::Result<()> {
+        let end = self.world.now_millis() + millis;
+        self.until("time passes", millis + 1, |run| run.world.now_millis() >= end)
+    }
+
     /// Replaces, as an operator would, each disk on which no node can start because the ring's log is damaged.
     fn replace_damaged(&mut self) -> anyhow::Result<()> {
         for machine in self.machines.iter_mut().filter(|machine| machine.is_damaged) {

@@ -19,8 +19,7 @@ impl Run {
             run.clients.all_stored() && run.stored_in_blocks() >= Some(run.clients.stored_spans())
         })?;
         // Batches that were stored twice count too, so the last ones may still be live.
-        let flushed = self.world.now_millis() + 3_000;
-        self.until("time passes", FLUSH_MILLIS, |run| run.world.now_millis() >= flushed)?;
+        self.wait(3_000)?;
         let (before, inputs) = (self.stored_in_blocks(), self.flushed_blocks());
 
         self.bucket.delay_next_merge(UPLOAD_MILLIS);

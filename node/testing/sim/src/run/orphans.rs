@@ -26,8 +26,7 @@ const NANOS_PER_MILLI: u64 = 1_000_000;
 impl Run {
     pub(super) fn check_orphan_collection(&mut self) -> anyhow::Result<()> {
         let young = self.leave_an_orphan()?;
-        let listed = self.world.now_millis() + LIST_MILLIS;
-        self.until("time passes", COLLECT_MILLIS, |run| run.world.now_millis() >= listed)?;
+        self.wait(LIST_MILLIS)?;
         if let Some(young) = young.filter(|young| !self.orphans(u64::MAX).contains(young)) {
             self.world
                 .record_violation(format!("I9 the young orphan {young:?} is gone"));

@@ -1,7 +1,7 @@
 //! Once all spans are in blocks, every node restarts from its snapshots and the last batches are sent again. The nodes
 //! must still recognise them, so blocks gain no span (I2).
 
-use super::{FLUSH_MILLIS, RECOVER_MILLIS, Run, SETTLE_MILLIS};
+use super::{RECOVER_MILLIS, Run, SETTLE_MILLIS};
 
 /// Enough to reach every shard.
 const BATCHES: u64 = 20;
@@ -16,8 +16,7 @@ impl Run {
         self.until("resent batches are accepted", RECOVER_MILLIS, |run| {
             run.clients.all_stored()
         })?;
-        let flushed = self.world.now_millis() + self.scenario.flush_millis + 3_000;
-        self.until("time passes", FLUSH_MILLIS, |run| run.world.now_millis() >= flushed)?;
+        self.wait(self.scenario.flush_millis + 3_000)?;
         let after = self.stored_in_blocks();
         if after != before {
             let violation = format!("I2 blocks hold {after:?} spans after batches were sent again, {before:?} before");

@@ -180,11 +180,6 @@ impl Run {
         self.wait(15_000)
     }
 
-    fn wait(&mut self, millis: u64) -> anyhow::Result<()> {
-        let end = self.world.now_millis() + millis;
-        self.until("time passes", millis + 1, |run| run.world.now_millis() >= end)
-    }
-
     /// The operator's rule for the condition `Erased`.
     fn is_erased(&self) -> bool {
         let output: Option<Vec<_>> = self.machines.iter().map(Machine::erased).collect();
