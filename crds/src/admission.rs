@@ -8,7 +8,7 @@
 use std::fmt;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::core::cel::Validator;
+use kube::core::cel::{CompiledSchema, compile_schema, validate_compiled};
 use serde_json::{Map, Value};
 
 /// One reason for a refusal.
@@ -29,8 +29,8 @@ impl fmt::Display for Refusal {
 #[derive(Debug)]
 pub struct Admission {
     schema: Value,
-    /// The schema without the rules against nulls, which `kube-cel` cannot run. The check of types refuses those nulls.
-    for_rules: Value,
+    /// The rules but those against nulls, which `kube-cel` cannot run. The check of types refuses those nulls.
+    rules: CompiledSchema,
 }
 
 /// The former name of [`Admission`].
@@ -49,7 +49,8 @@ impl Admission {
         let schema = serde_json::to_value(schema).expect("a schema is plain data");
         let mut for_rules = schema.clone();
         remove_null_rules(&mut for_rules);
-        Self { schema, for_rules }
+        let rules = compile_schema(&for_rules);
+        Self { schema, rules }
     }
 
     /// The schema.
@@ -66,7 +67,7 @@ impl Admission {
             return Err(refusals);
         }
         apply_defaults(&self.schema, &mut object);
-        match Validator::new().validate(&self.for_rules, &object, old) {
+        match validate_compiled(&self.rules, &object, old) {
             Ok(()) => Ok(object),
             Err(errors) => Err(errors
                 .into_vec()

@@ -4,6 +4,7 @@
 //! The last test compares the table with the definitions: a rule without a case fails it.
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use serde_json::{Value, json};
 use vivace_crds::admission::{Admission, Refusal};
@@ -489,8 +490,10 @@ const TENANT: &[Case] = &[
     ),
 ];
 
-fn admission(index: usize) -> Admission {
-    Admission::of(&definitions()[index])
+fn admission(index: usize) -> &'static Admission {
+    static ADMISSIONS: LazyLock<[Admission; 2]> =
+        LazyLock::new(|| definitions().map(|definition| Admission::of(&definition)));
+    &ADMISSIONS[index]
 }
 
 fn cluster(spec: &str, name: &str) -> Value {
@@ -538,12 +541,12 @@ fn try_all(admission: &Admission, cases: &[Case], object: impl Fn(&str, &str) ->
 
 #[test]
 fn cluster_rules_accept_and_refuse() {
-    try_all(&admission(0), CLUSTER, cluster);
+    try_all(admission(0), CLUSTER, cluster);
 }
 
 #[test]
 fn tenant_rules_accept_and_refuse() {
-    try_all(&admission(1), TENANT, tenant);
+    try_all(admission(1), TENANT, tenant);
 }
 
 #[test]
