@@ -48,6 +48,8 @@ pub mod quantity;
 mod refusal;
 pub mod status;
 mod storage_move;
+#[cfg(test)]
+mod test_yaml;
 pub mod token;
 pub mod validate;
 pub mod version;

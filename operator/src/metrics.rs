@@ -149,7 +149,7 @@ mod tests {
                     {readyReplicas: 2, replicas: 3, operation: {kind: Upgrade}, certificates: [{name: peer, notAfter: \
                     '1970-01-02T00:00:00Z'}], conditions: [{type: Ready, status: 'False', reason: Progressing, message: why, \
                     lastTransitionTime: '2026-11-22T00:00:00Z'}]}}";
-        let cluster: TracingCluster = serde_saphyr::from_str(text).unwrap();
+        let cluster: TracingCluster = crate::test_yaml::parse(text);
         let page = super::text(&Counters::default(), true, [&cluster]);
         let of = "cluster_namespace=\"shop\",cluster_name=\"main\"";
         for line in [

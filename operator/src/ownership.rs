@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     fn object(text: &str) -> ObjectMeta {
-        serde_saphyr::from_str(text).unwrap()
+        crate::test_yaml::parse(text)
     }
 
     #[test]

@@ -192,7 +192,7 @@ mod tests {
                     main-node-0, state: Active, ready: true}], conditions: [{type: Available, status: 'True', reason: Serving, \
                     message: x, lastTransitionTime: '2026-11-22T00:00:00Z'}, {type: Ready, status: 'False', reason: Progressing, \
                     message: why, lastTransitionTime: '2026-11-22T00:00:00Z'}]}}";
-        serde_saphyr::from_str(text).unwrap()
+        crate::test_yaml::parse(text)
     }
 
     #[test]

@@ -99,7 +99,7 @@ mod tests {
             "{{apiVersion: x, kind: y, metadata: {{name: t, namespace: a, finalizers: [{finalizers}]{deleted}}}, spec: \
              {{clusterRef: {{name: main}}, deletionPolicy: {policy}}}}}"
         );
-        serde_saphyr::from_str(&text).unwrap()
+        crate::test_yaml::parse(&text)
     }
 
     fn verdict(is_ok: bool) -> Verdict {

@@ -236,7 +236,7 @@ mod tests {
     fn a_cluster_depends_on_the_secrets_it_names_and_on_its_own() {
         let text = "{apiVersion: x, kind: y, metadata: {name: main, namespace: a}, spec: {storage: {type: S3, s3: {bucket: b}, \
                     credentials: {secretRef: {name: keys}}}, grafana: {api: [{url: 'http://g', tokenSecretRef: {name: token}}]}}}";
-        let cluster: TracingCluster = serde_saphyr::from_str(text).unwrap();
+        let cluster: TracingCluster = crate::test_yaml::parse(text);
         for (secret, wanted) in [
             ("keys", true),
             ("token", true),

@@ -175,7 +175,7 @@ mod tests {
     fn pod(is_ready: bool) -> ObservedPod {
         let text = format!("{{metadata: {{}}, status: {{conditions: [{{type: Ready, status: '{is_ready}'}}]}}}}");
         let text = text.replace("true", "True").replace("false", "False");
-        observed_pod(&serde_saphyr::from_str::<Pod>(&text).unwrap())
+        observed_pod(&crate::test_yaml::parse::<Pod>(&text))
     }
 
     fn node(leads: bool) -> NodeStatus {

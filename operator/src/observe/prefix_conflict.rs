@@ -80,7 +80,7 @@ mod tests {
             "{{apiVersion: x, kind: y, metadata: {{name: {name}, namespace: a, creationTimestamp: '{created}'}}, spec: {{storage: \
              {{{storage}}}}}}}"
         );
-        serde_saphyr::from_str(&text).unwrap()
+        crate::test_yaml::parse(&text)
     }
 
     #[test]
@@ -121,7 +121,7 @@ mod tests {
                 &format!("2026-01-{day}T00:00:00Z"),
                 "type: S3, s3: {bucket: b}, prefix: x",
             );
-            cluster.status = serde_saphyr::from_str(&format!("bootstrapped: true\n{storage}")).unwrap();
+            cluster.status = crate::test_yaml::parse(&format!("bootstrapped: true\n{storage}"));
             cluster
         });
         assert_eq!(conflicting_cluster(&both[0], &both).as_deref(), Some("a/main"));

@@ -195,7 +195,7 @@ mod tests {
         let pod = "{containers: [{name: node, resources: {requests: {cpu: 500m, memory: 1Gi}}}], tolerations: [{key: ours, \
                    operator: Exists}], affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: \
                    {nodeSelectorTerms: [{matchExpressions: [{key: pool, operator: In, values: [a]}]}]}}}}";
-        let pod: PodSpec = serde_saphyr::from_str(pod).unwrap();
+        let pod: PodSpec = crate::test_yaml::parse(pod);
         for (pool, spec, memory, fits) in [
             ("a", "", "2Gi", true),
             ("a", "", "2047Mi", false),
@@ -208,7 +208,7 @@ mod tests {
                 "{{metadata: {{labels: {{pool: {pool}}}}}, spec: {{{spec}}}, status: {{allocatable: {{cpu: '1', pods: '2', \
                  memory: {memory}}}}}}}"
             );
-            let machine: Node = serde_saphyr::from_str(&text).unwrap();
+            let machine: Node = crate::test_yaml::parse(&text);
             assert_eq!(
                 admits(&machine, &pod) && has_capacity(&machine, &[&pod, &pod]),
                 fits,

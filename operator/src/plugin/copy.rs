@@ -70,7 +70,7 @@ mod tests {
              {{mode: NodeIdentity}}}}}}, \
              status: {{bootstrapped: true}}}}"
         );
-        serde_saphyr::from_str(&text).unwrap()
+        crate::test_yaml::parse(&text)
     }
 
     #[test]

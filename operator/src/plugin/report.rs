@@ -270,7 +270,7 @@ status:
 "#;
 
     fn report_text() -> String {
-        let cluster = serde_saphyr::from_str(CLUSTER).unwrap();
+        let cluster = crate::test_yaml::parse(CLUSTER);
         let pod = serde_json::from_value(json!({
             "metadata": {"name": "main-node-0"},
             "spec": {"nodeName": "secret-machine", "containers": [{"name": "node", "image": "other.secret.example:5000/vivace:1"}]},

@@ -20,7 +20,7 @@ fn cluster(spec: &str, status: &str) -> TracingCluster {
         "{{metadata: {{name: main, namespace: tracing}}, status: {status}, spec: {{storage: {{type: S3, s3: {{bucket: traces}}, \
          credentials: {{secretRef: {{name: s3}}}}}}, {spec}}}, apiVersion: x, kind: y}}"
     );
-    serde_saphyr::from_str(&text).unwrap()
+    crate::test_yaml::parse(&text)
 }
 
 fn valid(spec: &str) -> Cluster {

@@ -12,9 +12,9 @@ use vivace_operator::context::Counters;
 use vivace_operator::metrics;
 use vivace_operator::objects::build;
 
+use crate::fixture::Operator;
 use crate::golden::{check, testdata};
 use crate::objects::{input, validated};
-use crate::status::Operator;
 
 fn repository(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
@@ -240,7 +240,7 @@ async fn the_rules_and_the_metrics_of_the_operators_faults_are_recorded() {
         operator.reconcile().await;
         let text =
             "{apiVersion: x, kind: y, metadata: {name: main, namespace: tracing}, spec: {storage: {type: Filesystem}}}";
-        let mut cluster: TracingCluster = serde_saphyr::from_str(text).unwrap();
+        let mut cluster: TracingCluster = crate::test_yaml::parse(text);
         cluster.status = Some(operator.status().clone());
         if state == "stalled" {
             cluster.status = Some(vivace_operator::status::refused_by_api(

@@ -14,6 +14,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("net", ""),
     ("quantity", ""),
     ("refusal", ""),
+    ("test_yaml", ""),
     ("token", ""),
     ("version", ""),
     ("x509", ""),

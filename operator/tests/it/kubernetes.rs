@@ -377,7 +377,7 @@ impl Kubernetes {
             }
             let status = self.get(&path).map(|resource| resource["status"].clone());
             if let Some(status) = status.filter(|status| !status.is_null()) {
-                crate::status::check(&serde_json::from_value(status).unwrap());
+                crate::fixture::check(&serde_json::from_value(status).unwrap());
             }
         }
     }

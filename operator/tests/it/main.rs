@@ -9,6 +9,7 @@ mod certificates;
 mod client_tls;
 mod fake_cluster;
 mod feature_levels;
+mod fixture;
 mod golden;
 mod grafana;
 mod grafana_api;
@@ -31,6 +32,8 @@ mod slips;
 mod span_metrics;
 mod status;
 mod teams;
+#[path = "../../src/test_yaml.rs"]
+mod test_yaml;
 mod usage;
 mod volumes;
 mod waits;

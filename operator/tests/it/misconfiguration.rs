@@ -232,7 +232,7 @@ async fn only_a_forced_rebuild_takes_the_prefix_of_a_running_cluster() {
 
 #[tokio::test]
 async fn a_cluster_that_has_lost_its_prefix_or_its_objects_is_not_ready() {
-    let mut operator = crate::status::Operator::new().await;
+    let mut operator = crate::fixture::Operator::new().await;
     for problem in [StorageProblem::Fenced, StorageProblem::ObjectsMissing] {
         let (node, message) = (operator.observed.nodes.values_mut().last().unwrap(), "why".to_owned());
         node.storage = StorageView::Unusable { problem, message };
@@ -285,7 +285,7 @@ async fn a_resource_made_anew_with_another_storage_waits_for_its_revert() {
 
 #[tokio::test]
 async fn a_machine_with_most_copies_is_named() {
-    let mut operator = crate::status::Operator::new().await;
+    let mut operator = crate::fixture::Operator::new().await;
     operator.cluster.groups.iter_mut().for_each(|group| group.zone = None);
     operator.reconcile().await;
     assert!(

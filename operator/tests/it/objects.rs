@@ -5,6 +5,7 @@
 //! `client_ca`.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use crds::admission::Admission;
 use crds::{TracingCluster, TracingTenant, definitions};
@@ -21,6 +22,10 @@ use vivace_operator::objects::{DiscoveredKinds, ObjectInputs, Objects, build};
 use vivace_operator::validate::validate;
 
 use crate::golden::{check, testdata};
+
+/// The admission of clusters and of tenants.
+pub(crate) static ADMISSIONS: LazyLock<[Admission; 2]> =
+    LazyLock::new(|| definitions().map(|definition| Admission::of(&definition)));
 
 pub(crate) fn environment() -> Environment {
     Environment {
@@ -41,7 +46,7 @@ pub(crate) struct Input {
 
 /// Parses an input as an API server would admit it: fills in defaults, and panics if it is invalid.
 pub(crate) fn input(text: &str) -> Input {
-    let [clusters, tenants] = definitions().map(|definition| Admission::of(&definition));
+    let [clusters, tenants] = &*ADMISSIONS;
     let mut cluster = None;
     let mut lookups = Lookups {
         credential_keys: Some(["access_key_id".to_owned(), "access_key_secret".to_owned()].into()),

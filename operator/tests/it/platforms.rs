@@ -21,7 +21,7 @@ fn built(more: &str, given: &ObjectInputs, environment: &Environment) -> Objects
         "{{apiVersion: x, kind: y, metadata: {{name: main, namespace: tracing}}, spec: {{storage: {{type: S3, s3: {{bucket: traces, \
          endpoint: 'http://minio.store.svc'}}, credentials: {{secretRef: {{name: s3}}}}}}{more}}}}}"
     );
-    let cluster: TracingCluster = serde_saphyr::from_str(&text).unwrap();
+    let cluster: TracingCluster = crate::test_yaml::parse(&text);
     let cluster = validate(&cluster, &Lookups::default(), environment).unwrap();
     build(&cluster, given)
 }
@@ -235,12 +235,7 @@ fn pods_below_half_a_cpu_are_spread_without_anti_affinity() {
 fn the_stores_ca_is_trusted_beside_the_public_ones() {
     let text = "{apiVersion: x, kind: y, metadata: {name: main, namespace: tracing}, spec: {storage: {type: S3, s3: {bucket: traces}, \
                 credentials: {mode: NodeIdentity}, tls: {caConfigMapRef: {name: ca, key: ca.crt}}}}}";
-    let cluster = validate(
-        &serde_saphyr::from_str(text).unwrap(),
-        &Lookups::default(),
-        &environment(),
-    )
-    .unwrap();
+    let cluster = validate(&crate::test_yaml::parse(text), &Lookups::default(), &environment()).unwrap();
     let set = json!(build(&cluster, &ObjectInputs::default()).stateful_sets[0]);
     let variables = set["spec"]["template"]["spec"]["containers"][0]["env"]
         .as_array()
@@ -301,12 +296,7 @@ fn the_ambient_tunnel_admits_nobody_whom_a_port_refuses() {
 fn the_purge_job_has_the_nodes_identity_and_machines_and_no_sidecar() {
     let text = "{apiVersion: x, kind: y, metadata: {name: main, namespace: tracing}, spec: {storage: {type: Azure, azure: {account: acc, \
                 container: traces}, credentials: {mode: WorkloadIdentity, azureClientId: id}}}}";
-    let cluster = validate(
-        &serde_saphyr::from_str(text).unwrap(),
-        &Lookups::default(),
-        &environment(),
-    )
-    .unwrap();
+    let cluster = validate(&crate::test_yaml::parse(text), &Lookups::default(), &environment()).unwrap();
     let pod = json!(purge::build(&cluster, "0f"))["spec"]["template"].take();
     let labels = [
         "azure.workload.identity/use",

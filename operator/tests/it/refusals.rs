@@ -4,7 +4,7 @@ use jiff::SignedDuration;
 use vivace_operator::admin::{NodeStatus, Refusal, RefusalReason, RetentionView};
 use vivace_operator::status::by_type;
 
-use crate::status::Operator;
+use crate::fixture::Operator;
 
 fn nodes(operator: &mut Operator) -> impl Iterator<Item = &mut NodeStatus> {
     operator.observed.nodes.values_mut()

@@ -9,9 +9,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crds::admission::Admission;
+use crds::TracingCluster;
 use crds::cluster::status::{MemberStatus, OperationKind};
-use crds::{TracingCluster, definitions};
 use serde_json::{Value, json};
 use vivace_operator::cluster::tenants::Candidate;
 use vivace_operator::cluster::{Cluster, Lookups};
@@ -21,7 +20,7 @@ use vivace_operator::plan::{ClusterView, applied_pods, decide};
 use vivace_operator::validate::validate;
 
 use crate::fake_cluster::FakeCluster;
-use crate::objects::environment;
+use crate::objects::{ADMISSIONS, environment};
 
 const TEXTS: &[&str] = &[
     "wrong",
@@ -343,7 +342,7 @@ fn examples() -> [Vec<Value>; 2] {
 }
 
 fn every_field_heals(kind: usize, resources: impl Fn(Value) -> Resources) {
-    let admission = Admission::of(&definitions()[kind]);
+    let admission = &ADMISSIONS[kind];
     let mut bases = Vec::new();
     for example in &examples()[kind] {
         let (stored, mut fake) = (admission.admit(example.clone(), None).unwrap(), FakeCluster::new(3));
@@ -408,6 +407,6 @@ fn every_field_of_a_cluster_can_be_reverted() {
 #[test]
 fn every_field_of_a_tenant_can_be_reverted() {
     let cluster = with(&examples()[0][0], "/spec/auth/mode", json!("Header"));
-    let cluster = Admission::of(&definitions()[0]).admit(cluster, None).unwrap();
+    let cluster = ADMISSIONS[0].admit(cluster, None).unwrap();
     every_field_heals(1, |tenant| (cluster.clone(), Some(tenant)));
 }

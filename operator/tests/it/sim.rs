@@ -91,7 +91,7 @@ impl DesiredState {
              progressDeadline: 10m}}, storage: {{type: S3, s3: {{bucket: traces}}, credentials: {{mode: NodeIdentity}}}}}}}}",
             self.replicas, self.volume
         );
-        let mut cluster: TracingCluster = serde_saphyr::from_str(&text).unwrap();
+        let mut cluster: TracingCluster = crate::test_yaml::parse(&text);
         cluster.metadata.annotations = Some(self.annotations.clone());
         cluster.spec.hibernated = self.is_hibernated;
         cluster.spec.storage.recovery = self.recovery;

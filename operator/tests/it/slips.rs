@@ -3,8 +3,6 @@
 //! Every field of the manifests is emptied, misspelt and made invalid, and every object is lost and made anew. The whole
 //! operator runs against the fake API server. The oracle reads only the nodes' settings, and assumes nodes that store no policy.
 
-use std::sync::LazyLock;
-
 use crds::admission::Admission;
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
@@ -12,6 +10,7 @@ use settings::{NodeSettings, Role, TokenDigest};
 use vivace_operator::token::Token;
 
 use crate::kubernetes::{Kubernetes, merge};
+use crate::objects::ADMISSIONS;
 
 const CLUSTER: &str = "tracing.vivace.dev/v1alpha1/a/tracingclusters/main";
 const TENANT: &str = "tracing.vivace.dev/v1alpha1/team/tracingtenants/shop";
@@ -41,8 +40,6 @@ access:
   readers: [{issuer: sso, subject: ada, claims: {groups: shop}}]
   grants: [{name: web, roles: [Read, Write], spans: '{ resource.team = "web" }', hide: [card], resource: {team: web}}]
 "#;
-
-static ADMISSIONS: LazyLock<[Admission; 2]> = LazyLock::new(|| crds::definitions().map(|one| Admission::of(&one)));
 
 fn manifest(path: &str) -> Value {
     let (kind, spec) = match path {

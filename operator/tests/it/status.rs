@@ -1,177 +1,23 @@
 //! Tests of a cluster's status across reconciliations: it changes only when the cluster does, and reports only observed
 //! state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use crds::TracingClusterStatus;
 use crds::cluster::observability::When;
 use crds::cluster::security::{AuthMode, TlsMode};
 use crds::cluster::status::OperationKind;
 use crds::cluster::upgrade::UpgradeStrategy;
-use crds::tenant::{TenantEffective, TenantGrafana};
-use crds::{TracingCluster, TracingClusterStatus, TracingTenant, TracingTenantStatus};
-use jiff::SignedDuration;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde_json::{Value, json};
 use vivace_operator::admin::{ErasureView, ReceiverView, SpanMetricsView, StorageProblem, StorageView, limits_hash};
-use vivace_operator::apply::apply;
-use vivace_operator::cluster::Cluster;
-use vivace_operator::cluster::tenants::Verdict;
 use vivace_operator::names;
-use vivace_operator::objects::{DiscoveredKinds, ObjectInputs, Objects, build};
-use vivace_operator::observe::certificates::CertificateState;
-use vivace_operator::observe::state::{Observed, Pending};
-use vivace_operator::plan::access::AccessPlan;
-use vivace_operator::plan::certificates::CertificateRenewal;
-use vivace_operator::plan::{Plan, decide};
-use vivace_operator::status::events::between;
-use vivace_operator::status::tenant_status::of_tenant;
-use vivace_operator::status::{self, by_type, has_changed};
+use vivace_operator::objects::DiscoveredKinds;
+use vivace_operator::observe::state::Pending;
+use vivace_operator::plan::decide;
+use vivace_operator::status::by_type;
 
-use crate::kubernetes::{Kubernetes, merge};
-use crate::monitoring::sidecars;
-use crate::sim::converged;
-
-pub(crate) struct Operator {
-    pub(crate) cluster: Cluster,
-    hashes: BTreeMap<String, String>,
-    pub(crate) observed: Observed,
-    /// The resource as the API server stores it.
-    resource: TracingCluster,
-    /// One of the cluster's tenants, as the API server stores it.
-    tenant: TracingTenant,
-    tenant_writes: u32,
-    kubernetes: Kubernetes,
-    has_grafana: bool,
-}
-
-impl Operator {
-    pub(crate) async fn new() -> Self {
-        Box::pin(Self::converged()).await
-    }
-
-    async fn converged() -> Self {
-        let (cluster, hashes, mut observed) = converged();
-        observed.certificates = CertificateState {
-            ca_not_after: Some("2031-11-22T00:00:00.123456789Z".parse().unwrap()),
-            leaf_not_after: Some("2027-02-22T00:00:00.5Z".parse().unwrap()),
-            ..CertificateState::default()
-        };
-        let text = "{apiVersion: x, kind: y, metadata: {name: main}, spec: {storage: {type: Filesystem}}}";
-        Self {
-            cluster,
-            hashes,
-            observed,
-            resource: serde_saphyr::from_str(text).unwrap(),
-            tenant: serde_saphyr::from_str(
-                "{apiVersion: x, kind: y, metadata: {name: shop}, spec: {clusterRef: {name: main}}}",
-            )
-            .unwrap(),
-            tenant_writes: 0,
-            kubernetes: Kubernetes::new().await,
-            has_grafana: true,
-        }
-    }
-
-    /// Reconciles some seconds after the last run; returns whether the status was written, and the events.
-    pub(crate) async fn reconcile(&mut self) -> (bool, Vec<String>) {
-        self.observed.now += SignedDuration::from_millis(61_500);
-        let given = ObjectInputs {
-            pods: self.observed.saved.groups.values().copied().collect(),
-            sidecars: sidecars(self.has_grafana),
-            served: self.observed.external_state.served.clone(),
-            ..ObjectInputs::default()
-        };
-        let plan = Plan {
-            cluster: &self.cluster,
-            observed: &self.observed,
-            is_idle: self.cluster.is_paused(),
-            client_certificates: None,
-            certificates: CertificateRenewal::default(),
-            access: AccessPlan::default(),
-            objects: Objects {
-                pod_hashes: self.hashes.clone(),
-                ..build(&self.cluster, &given)
-            },
-            decision: decide(&self.cluster, &self.observed, &self.hashes),
-        };
-        let applied = apply(self.kubernetes.context(), &plan).await.unwrap();
-        let status = status::after_apply(&self.resource, &plan, &applied);
-        check(&status);
-        let is_written = has_changed(self.resource.status.as_ref(), &status);
-        let before = self.resource.status.clone().unwrap_or_default();
-        let reasons = between(&before, &status).into_iter().map(|event| event.reason);
-        // Round-trip the status through JSON, as the API server does.
-        self.resource.status = Some(serde_json::from_value(serde_json::to_value(&status).unwrap()).unwrap());
-        let of_tenant = of_tenant(&self.tenant, &verdict(), &self.cluster, &self.observed, &applied);
-        self.tenant_writes += u32::from(has_changed(self.tenant.status.as_ref(), &of_tenant));
-        let mut merged = serde_json::to_value(&self.tenant.status).unwrap();
-        merge(&mut merged, &serde_json::to_value(&of_tenant).unwrap());
-        self.tenant.status = serde_json::from_value(merged).unwrap();
-        self.observed.saved.progressed_at = status.progressed_at.as_ref().map(|at| at.0);
-        (is_written, reasons.collect())
-    }
-
-    pub(crate) fn status(&self) -> &TracingClusterStatus {
-        self.resource.status.as_ref().unwrap()
-    }
-
-    pub(crate) fn tenant_status(&self) -> &TracingTenantStatus {
-        self.tenant.status.as_ref().unwrap()
-    }
-
-    pub(crate) fn condition(&self, kind: &str) -> Condition {
-        let conditions = &self.status().conditions;
-        let found = by_type(conditions)[kind];
-        Condition {
-            message: text_of(conditions, found).to_owned(),
-            ..found.clone()
-        }
-    }
-}
-
-/// A condition's message, following a reference to another condition.
-fn text_of<'a>(conditions: &'a [Condition], condition: &'a Condition) -> &'a str {
-    match condition.message.strip_prefix("see condition ") {
-        Some(holder) => &by_type(conditions)[holder].message,
-        None => &condition.message,
-    }
-}
-
-/// Checks the invariants of every status.
-pub(crate) fn check(status: &TracingClusterStatus) {
-    let conditions = by_type(&status.conditions);
-    let is_true = |kind: &str| conditions.get(kind).is_some_and(|condition| condition.status == "True");
-    // kstatus reads the first true condition that it finds, and Flux would keep waiting while a manual step is needed.
-    let [is_ready, is_stalled, is_reconciling] = ["Ready", "Stalled", "Reconciling"].map(is_true);
-    let true_count = u8::from(is_ready) + u8::from(is_stalled) + u8::from(is_reconciling);
-    assert!(true_count <= 1, "{:#?}", status.conditions);
-    assert!(status.phase.as_deref() != Some("Running") || is_ready, "{status:#?}");
-    // Each message appears once, and other conditions refer to it.
-    let texts = status
-        .conditions
-        .iter()
-        .map(|condition| text_of(&status.conditions, condition));
-    let texts: BTreeSet<&str> = texts.collect();
-    let written = status.conditions.iter().map(|condition| condition.message.as_str());
-    let written: Vec<&str> = written.filter(|text| !text.starts_with("see condition ")).collect();
-    assert_eq!(written.len(), texts.len(), "{:#?}", status.conditions);
-}
-
-/// The verdict of an accepted tenant.
-fn verdict() -> Verdict {
-    Verdict {
-        grants: Vec::new(),
-        namespace: "tracing".to_owned(),
-        name: "shop".to_owned(),
-        uid: String::new(),
-        tenant_id: "shop".to_owned(),
-        display_name: None,
-        grafana: TenantGrafana::default(),
-        outcome: Ok(TenantEffective::default()),
-        note: None,
-        is_leaving: false,
-    }
-}
+use crate::fixture::Operator;
+use crate::kubernetes::Kubernetes;
 
 #[tokio::test]
 async fn an_unchanged_status_is_not_written_again() {

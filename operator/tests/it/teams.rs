@@ -133,7 +133,7 @@ fn a_new_tenant_with_a_bad_pattern_or_limit_takes_no_span() {
 #[test]
 fn a_lost_tenant_leaves_the_named_ones_once_nodes_have_stored_its_policy() {
     let mut input = input(&format!("{CLUSTER}{AUTH}    tenancy: {{mode: Strict}}\n"));
-    input.lookups.former_limits = serde_saphyr::from_str("tenants: {shop: {retention: 90d}}").unwrap();
+    input.lookups.former_limits = crate::test_yaml::parse("tenants: {shop: {retention: 90d}}");
     for (version, is_synced, entries) in [("0.3.0", false, 1), ("0.3.0", true, 0), ("0.2.0", true, 1)] {
         (input.lookups.oldest_version, input.lookups.has_synced_limits) = (Some(version.to_owned()), is_synced);
         assert_eq!(validated(&input).settings.limits.tenants.len(), entries);

@@ -6,7 +6,7 @@ use vivace_operator::admin::StorageView;
 use vivace_operator::plugin::usage::from_statuses;
 use vivace_operator::status::by_type;
 
-use crate::status::Operator;
+use crate::fixture::Operator;
 
 const GIB: u64 = 1 << 30;
 
@@ -109,7 +109,7 @@ async fn a_budget_says_how_long_it_holds_or_why_it_waits() {
         }
     }
     let text = "{apiVersion: x, kind: y, metadata: {name: shop}, spec: {clusterRef: {name: main}, retention: {maxBytes: 3Gi}}}";
-    let mut tenant: crds::TracingTenant = serde_saphyr::from_str(text).unwrap();
+    let mut tenant: crds::TracingTenant = crate::test_yaml::parse(text);
     let mut status = operator.tenant_status().clone();
     status.effective.get_or_insert_default().retention = "2w".to_owned();
     tenant.status = Some(status);

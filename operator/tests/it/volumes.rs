@@ -177,9 +177,9 @@ async fn growth_changes_the_claim_alone_and_its_obstacles_name_the_remedy() {
     let (mut cluster, _, mut observed) = converged();
     let name = fill(&mut observed, [20, 20, 20, 19]);
     let path = format!("v1/{}/persistentvolumeclaims/{name}", cluster.namespace);
-    let resource =
-        serde_saphyr::from_str("{apiVersion: x, kind: y, metadata: {name: main}, spec: {storage: {type: Filesystem}}}")
-            .unwrap();
+    let resource = crate::test_yaml::parse(
+        "{apiVersion: x, kind: y, metadata: {name: main}, spec: {storage: {type: Filesystem}}}",
+    );
     let before = plan(&cluster, &observed, &mut || unreachable!()).unwrap().objects;
     for (max_size, expandable, expected, size) in [
         ("10Gi", None, "MaxSizeTooSmall: raise spec.persistence.maxSize", None),

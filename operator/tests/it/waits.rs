@@ -8,8 +8,8 @@ use vivace_operator::names;
 use vivace_operator::observe::state::Observed;
 use vivace_operator::plan::{PlannedAction, decide};
 
+use crate::fixture::Operator;
 use crate::sim::converged;
-use crate::status::Operator;
 
 /// The machine of a node that does not lead stops answering; its Node stays. Returns the node's pod.
 fn silence_a_machine(observed: &mut Observed) -> String {
@@ -215,6 +215,25 @@ fn a_node_that_joined_on_a_retired_claim_is_scaled_down_although_its_pod_stays_r
         matches!(decision.action, Some(PlannedAction::ShrinkSet { pods: left, .. }) if left == pods)
     });
     assert!(shrinks, "{:?}", observed.saved.operation);
+}
+
+#[test]
+fn a_surplus_pod_is_called_terminating_only_if_it_is() {
+    let (cluster, hashes, mut observed) = converged();
+    let (group, pods) = observed.saved.groups.first_key_value().unwrap();
+    let (first, last) = (names::pod("main", group, 0), names::pod("main", group, *pods));
+    observed.pods.insert(last.clone(), observed.pods[&first].clone());
+    observed.saved.operation = Operation {
+        kind: OperationKind::ScaleDown,
+        target: Some(last.clone()),
+        ..Operation::default()
+    };
+    for (is_terminating, expected) in [(false, "has not deleted"), (true, "is terminating")] {
+        let pod = observed.pods.get_mut(&last).unwrap();
+        (pod.is_ready, pod.is_terminating) = (false, is_terminating);
+        let message = decide(&cluster, &observed, &hashes).message;
+        assert!(message.contains(expected), "{message}");
+    }
 }
 
 #[test]

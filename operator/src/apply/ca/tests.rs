@@ -25,7 +25,7 @@ fn cluster(annotations: &str) -> Cluster {
          {{caDuration: 100d, duration: 30d, renewBefore: 10d}}, storage: {{type: S3, s3: {{bucket: traces}}, credentials: {{mode: \
          NodeIdentity}}}}}}}}"
     );
-    let resource: TracingCluster = serde_saphyr::from_str(&text).unwrap();
+    let resource: TracingCluster = crate::test_yaml::parse(&text);
     let environment = Environment {
         version: "0.1.0".to_owned(),
         node_image: "vivace:0.1.0".to_owned(),

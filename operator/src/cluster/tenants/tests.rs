@@ -5,7 +5,7 @@ use crds::TracingClusterSpec;
 use super::*;
 
 fn spec(text: &str) -> TracingClusterSpec {
-    serde_saphyr::from_str(&format!("{{storage: {{type: S3}}, {text}}}")).unwrap()
+    crate::test_yaml::parse(&format!("{{storage: {{type: S3}}, {text}}}"))
 }
 
 /// Parses a candidate from `namespace/name creation-day spec`; `labels` are those of its namespace.
@@ -19,7 +19,7 @@ fn candidate(written: &str, labels: &[(&str, &str)]) -> Candidate {
          spec: {{clusterRef: {{name: main, namespace: tracing}}, {spec}}}}}"
     );
     Candidate {
-        tenant: serde_saphyr::from_str(&text).unwrap(),
+        tenant: crate::test_yaml::parse(&text),
         namespace_labels: labels
             .iter()
             .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))

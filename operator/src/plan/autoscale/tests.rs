@@ -20,9 +20,9 @@ fn decide(cluster: &Cluster, observed: &Observed) -> Option<Scaling> {
 
 fn cluster() -> Cluster {
     let text = "{apiVersion: x, kind: y, metadata: {name: main, namespace: tracing}, spec: {autoscaling: {mode: Operator, \
-                minReplicas: 3, maxReplicas: 9, targets: {ingestBytesPerSecond: 1000}}, storage: {type: S3, s3: {bucket: traces}, \
+                minReplicas: 3, maxReplicas: 9, targets: {ingestBytesPerSecond: '1000'}}, storage: {type: S3, s3: {bucket: traces}, \
                 credentials: {mode: NodeIdentity}}}}";
-    let resource: TracingCluster = serde_saphyr::from_str(text).unwrap();
+    let resource: TracingCluster = crate::test_yaml::parse(text);
     let environment = Environment {
         version: "0.1.0".to_owned(),
         node_image: "vivace:0.1.0".to_owned(),
