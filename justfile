@@ -23,6 +23,10 @@ explore CASES="2000" SEED=`date +%s`:
 crds:
     cargo run -p vivace-crds --bin crdgen -- crds/yaml charts/vivace/files/crds docs/reference/resources.md
 
+# the Rust code of Tempo's messages, from their .proto files
+codegen:
+    cargo run -p vivace-codegen --features generator
+
 # the manual's other generated pages
 references:
     UPDATE_EXPECT=1 cargo test -p vivace-server -p vivace-commands --lib --test it reference

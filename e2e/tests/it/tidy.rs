@@ -14,6 +14,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     // Bugs that the simulation switches on; compiled out of everything else.
     ("vivace-seeded-bugs", &[]),
     ("vivace-workspace-hack", &[]),
+    ("vivace-codegen", &[]),
     ("vivace-model", &["conventions"]),
     ("vivace-settings", &[]),
     ("vivace-self-tracing", &[]),
@@ -439,7 +440,7 @@ fn one_crate_is_tested_with_the_features_of_the_workspace() {
 #[test]
 fn deny_toml_lists_every_duplicate_crate() {
     let mut versions: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    let tree = cargo_tree(&["--workspace"]);
+    let tree = cargo_tree(&["--workspace", "--features", "vivace-codegen/generator"]);
     for line in tree.lines() {
         if let Some((name, rest)) = line.split_once(" v") {
             let version = rest.split(' ').next().unwrap_or_default();

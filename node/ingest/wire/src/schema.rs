@@ -2,7 +2,7 @@
 //!
 //! One set of tables drives both directions ([`crate::json`]): JSON into bytes at ingest, bytes into JSON in responses.
 //! No struct is ever built in between. The tables are generated from `proto/*.proto` together with the Rust types and
-//! checked in; `tests/it/generated.rs` regenerates and compares.
+//! checked in; `just codegen` writes them.
 
 #[derive(Debug)]
 pub struct Message {

@@ -1,8 +1,8 @@
 //! The messages of Tempo's query API, and their JSON encoding.
 //!
-//! The Rust types, the service and the tables are generated from `proto/*.proto` and checked in; `tests/it/generated.rs`
-//! compares and, with `UPDATE_GENERATED=1`, writes them. A trace's spans are OTLP's: [`trace::v1`] and [`common::v1`] have
-//! its field numbers, so a [`Trace`] is an OTLP `TracesData` byte for byte.
+//! The Rust types, the service and the tables are generated from `proto/*.proto` by `just codegen`, and checked in. A
+//! trace's spans are OTLP's: [`trace::v1`] and [`common::v1`] have its field numbers, so a [`Trace`] is an OTLP `TracesData`
+//! byte for byte.
 
 #![allow(
     missing_debug_implementations,

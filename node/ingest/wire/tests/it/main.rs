@@ -2,4 +2,3 @@
 #![allow(clippy::unwrap_used, reason = "a test panics on any error")]
 
 mod corpus;
-mod generated;
