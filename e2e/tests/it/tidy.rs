@@ -17,6 +17,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("vivace-codegen", &[]),
     ("vivace-model", &["conventions"]),
     ("vivace-settings", &[]),
+    ("vivace-boxed", &[]),
     ("vivace-self-tracing", &[]),
     ("vivace-admin-protocol", &["settings", "usage"]),
     // The usage report, which the operator reads too.
@@ -39,6 +40,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "vivace-shard",
         &[
             "block",
+            "boxed",
             "catalog",
             "counts",
             "model",
@@ -54,6 +56,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "api-error",
             "block",
+            "boxed",
             "catalog",
             "comparison",
             "counts",
@@ -66,13 +69,17 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     // A client of nodes and of other tracing systems.
-    ("vivace-migrate", &["admin-protocol", "compat", "model", "wire"]),
+    (
+        "vivace-migrate",
+        &["admin-protocol", "boxed", "compat", "model", "wire"],
+    ),
     ("vivace-summaries", &["block", "catalog", "counts", "model", "query"]),
     ("vivace-comparison", &["conventions", "counts", "model", "query"]),
     (
         "vivace-lifecycle",
         &[
             "block",
+            "boxed",
             "catalog",
             "model",
             "query",
@@ -83,7 +90,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     // Raft replicates the catalog and is independent of storage.
-    ("vivace-consensus", &["catalog", "model", "seeded-bugs", "wal"]),
+    ("vivace-consensus", &["boxed", "catalog", "model", "seeded-bugs", "wal"]),
     ("vivace-api-error", &["compat", "query", "settings", "wire"]),
     (
         "vivace-backend",
@@ -126,13 +133,22 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     (
         "vivace-object-store-client",
-        &["admin-protocol", "block", "process", "settings", "shard", "telemetry"],
+        &[
+            "admin-protocol",
+            "block",
+            "boxed",
+            "process",
+            "settings",
+            "shard",
+            "telemetry",
+        ],
     ),
     (
         "vivace-peer",
         &[
             "admin-protocol",
             "backend",
+            "boxed",
             "catalog",
             "consensus",
             "model",
@@ -169,6 +185,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "access",
             "admin-protocol",
+            "boxed",
             "context",
             "model",
             "object-store-client",
@@ -212,6 +229,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "admin-protocol",
             "backend",
             "block",
+            "boxed",
             "catalog",
             "comparison",
             "consensus",
@@ -241,6 +259,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "access",
             "admin-protocol",
+            "boxed",
             "comparison",
             "consensus",
             "context",

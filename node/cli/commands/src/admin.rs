@@ -144,6 +144,7 @@ fn resolve_member(status: &NodeStatus, word: &str) -> anyhow::Result<RaftId> {
 }
 
 /// Runs the subcommand and prints the response.
+#[boxed::future]
 pub async fn command(args: AdminArgs, out: &mut (dyn Write + Send)) -> anyhow::Result<()> {
     let client = client(&args)?;
     let base = args.url.trim_end_matches('/');

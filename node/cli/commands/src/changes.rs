@@ -43,6 +43,7 @@ pub struct ChangesArgs {
 }
 
 /// Returns the exit status.
+#[boxed::future(?Send)]
 pub async fn command(args: ChangesArgs, out: &mut dyn Write) -> i32 {
     match run(args, out).await {
         Ok(Verdict::Same) => 0,

@@ -59,6 +59,7 @@ pub struct CompareArgs {
 }
 
 /// Returns the exit status. Errors have their own status, so that a pipeline does not mistake them for a regression.
+#[boxed::future(?Send)]
 pub async fn command(args: CompareArgs, out: &mut dyn Write) -> i32 {
     match run(&args, out).await {
         Ok(Verdict::Pass) => 0,

@@ -16,6 +16,7 @@ pub struct CopyBlocksArgs {
     pub dry_run: bool,
 }
 
+#[boxed::future(?Send)]
 pub async fn command(args: CopyBlocksArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
     let settings = settings::read(&args.config)?;
     settings::check_secret_files(&settings)?;

@@ -71,6 +71,7 @@ struct FoundProblem<'a> {
 /// Runs the check and writes the report to `out`.
 ///
 /// Errors: problems were found (and have been reported), or the store is unreachable.
+#[boxed::future]
 pub async fn command(args: FsckArgs, out: &mut (dyn Write + Send)) -> anyhow::Result<()> {
     let settings = settings::load(&args.config)?;
     let (store, cluster) = open_store(&settings).await?;

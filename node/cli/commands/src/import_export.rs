@@ -164,6 +164,7 @@ pub struct ExportArgs {
 }
 
 /// Runs `vivace import` and reports on `out`.
+#[boxed::future]
 pub async fn import(command: ImportCommand, out: &mut (dyn Write + Send)) -> Result<()> {
     match command {
         ImportCommand::Tempo(args) => import_tempo(args, out).await,
@@ -228,6 +229,7 @@ async fn import_by_query(protocol: Protocol, args: QueryApiArgs, out: &mut (dyn 
 }
 
 /// Runs `vivace export` and reports on `out`.
+#[boxed::future]
 pub async fn export(args: ExportArgs, out: &mut (dyn Write + Send)) -> Result<()> {
     // Capped at now, so that future hours are not recorded as finished.
     let window = window(args.start, args.end.min(parse_time("now")?))?;

@@ -204,6 +204,7 @@ impl Plan {
 }
 
 /// Runs `vivace load`: executes the plan, shows progress on a terminal, and prints the report.
+#[boxed::future(?Send)]
 pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
     if args.dry_run {
         let dry = dry_run(&Templates::new(args.seed), args.spans.unwrap_or(DRY_SPANS));

@@ -16,6 +16,7 @@ pub struct PurgeArgs {
 }
 
 /// Runs the purge, prints the number of deleted objects, and returns the exit status.
+#[boxed::future(?Send)]
 pub async fn command(args: PurgeArgs, out: &mut dyn std::io::Write) -> anyhow::Result<i32> {
     let mut settings = settings::read(&args.config)?;
     // This process accepts no connections, and the nodes' certificates may be deleted already.

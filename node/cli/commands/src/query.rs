@@ -181,6 +181,7 @@ fn slowest_first(text: &str) -> String {
 ///
 /// Errors: the node's error message, or why it is unreachable. An incomplete answer is printed and is then an error, so
 /// that no script takes it for the whole; lists of names and values, which `--limit` cuts, only get a note.
+#[boxed::future(?Send)]
 pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
     let mut operation = Operation::of(&args.words, args.instant)?;
     let node = ApiClient::new(&args.url, args.tenant.clone(), &args.connect)?;

@@ -54,6 +54,7 @@ struct RebuildArgs {
 }
 
 /// Runs the subcommand and reports on `out`.
+#[boxed::future]
 pub async fn command(args: CatalogArgs, out: &mut (dyn Write + Send)) -> anyhow::Result<()> {
     let CatalogCommand::Rebuild(args) = args.command;
     let mut settings = settings::load(&args.config)?;

@@ -56,6 +56,7 @@ enum Action {
 type Places = BTreeMap<String, (u64, String)>;
 
 /// Runs the command and prints its result on `out`.
+#[boxed::future(?Send)]
 pub async fn command(args: RedactArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
     let Action::Try {
         file,

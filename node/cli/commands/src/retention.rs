@@ -37,6 +37,7 @@ enum Action {
 }
 
 /// Runs the command and prints its result on `out`.
+#[boxed::future(?Send)]
 pub async fn command(args: RetentionArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
     match args.action {
         Action::Keep { trace_id } => {

@@ -74,6 +74,7 @@ struct Found {
 }
 
 /// Runs the command and reports on `out`.
+#[boxed::future]
 pub async fn command(args: SalvageArgs, out: &mut (dyn Write + Send)) -> anyhow::Result<()> {
     let mut settings = match &args.config {
         Some(path) => settings::load(path)?,

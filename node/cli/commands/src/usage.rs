@@ -29,6 +29,7 @@ pub struct UsageArgs {
 }
 
 /// Runs the command and prints its result on `out`.
+#[boxed::future(?Send)]
 pub async fn command(args: UsageArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
     let node = ApiClient::new(&args.url, args.tenant, &args.connect)?;
     let path = if args.all { "/status/usage" } else { "/api/usage" };

@@ -118,6 +118,7 @@ struct Counts {
 
 impl Export {
     /// Writes the hours that no earlier run has finished, and reports on `out`.
+    #[boxed::future]
     pub async fn run(&self, out: &mut (dyn Write + Send)) -> Result<()> {
         let mut progress = self.load_progress().await?;
         if progress.finished_unix_nanos != self.window.start {

@@ -79,6 +79,7 @@ enum Place {
 
 impl Source {
     /// Imports all files and reports on `out`. Fails at the end if any data was not imported.
+    #[boxed::future]
     pub async fn import(&self, import: &mut Import, out: &mut (dyn Write + Send)) -> Result<()> {
         let tenants = by_tenant(self.files().await?).await?;
         let files: Vec<&File> = tenants.values().flatten().collect();

@@ -62,6 +62,7 @@ struct Pass {
 
 impl Source {
     /// Imports the window and reports on `out`. Fails at the end if any data was not imported.
+    #[boxed::future]
     pub async fn import(&self, import: &mut Import, out: &mut (dyn Write + Send)) -> Result<()> {
         let mut sink = TenantImport::begin(import, None, out).await?;
         let start = self.window.start.max(sink.totals.oldest_unix_nanos);

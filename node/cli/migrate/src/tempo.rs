@@ -78,6 +78,7 @@ enum BlockError {
 
 impl Source {
     /// Imports the tenants one by one and reports on `out`. Fails at the end if any data was not imported.
+    #[boxed::future]
     pub async fn import(&self, import: &mut Import, out: &mut (dyn Write + Send)) -> Result<()> {
         let (tenants, mut problems) = (self.tenants().await?, 0);
         for tenant in &tenants {

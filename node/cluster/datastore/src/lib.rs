@@ -186,6 +186,7 @@ impl Node {
     /// ([`shard::rebuild`]). The next [`Node::open`] starts that cluster.
     ///
     /// Errors: the cluster is alive and `cluster.rebuild_force` is not set, or a step failed. A retry resumes at that step.
+    #[boxed::future]
     pub async fn rebuild_from_store(
         context: &NodeContext,
         objects: &Arc<dyn ObjectStore>,

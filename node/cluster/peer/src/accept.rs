@@ -104,6 +104,7 @@ impl PeerListener {
     }
 
     /// Accepts connections until `stop` is cancelled, and spawns a task on `tasks` for each.
+    #[boxed::future]
     pub async fn serve(self, mut listener: Box<dyn StreamListener>, stop: CancellationToken, tasks: TaskTracker) {
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {

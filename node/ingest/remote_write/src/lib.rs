@@ -103,6 +103,7 @@ impl RemoteWrite {
     }
 
     /// Sends a round each interval until stopped. Call [`RemoteWrite::finish`] afterwards.
+    #[boxed::future]
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         loop {
             let interval = self.context.span_metrics.load().interval.duration();
@@ -119,6 +120,7 @@ impl RemoteWrite {
     }
 
     /// Sends the final values, after counting has ended.
+    #[boxed::future]
     pub async fn finish(&self) {
         self.round().await;
         let targets = self.targets();

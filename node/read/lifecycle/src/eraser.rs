@@ -117,6 +117,7 @@ impl Eraser {
     }
 
     /// Runs once per `retention.interval`: lists the blocks to rewrite and checks whether the bucket is clean.
+    #[boxed::future]
     pub async fn plan(&self, host: &dyn Host, runner: &dyn JobRunner) {
         let findings = self.erasures.0.lock().findings.clone();
         let mut progress_by_tenant = std::mem::take(&mut *self.tenants.lock());

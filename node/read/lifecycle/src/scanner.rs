@@ -65,6 +65,7 @@ impl Scanner {
     }
 
     /// Searches the live spans and the newest unseen blocks of each of [`Erasures::tenants`]. True if blocks are left.
+    #[boxed::future]
     pub async fn pass(&mut self, host: &dyn Host, tenants: &BTreeSet<TenantId>) -> bool {
         self.tenants.retain(|tenant, _| tenants.contains(tenant));
         let published = &self.erasures.0;

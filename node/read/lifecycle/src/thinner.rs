@@ -157,6 +157,7 @@ impl Thinner {
     }
 
     /// Lists the blocks that are due. Returns a notice for operators, if thinning is delayed or has failed.
+    #[boxed::future]
     pub async fn plan(&self, host: &dyn Host) -> Option<String> {
         let (view, now, settings) = (host.catalog().view(), host.catalog().now(), host.limits());
         self.rules.lock().observe(&settings, &view, host.clock().unix_nanos());
@@ -222,6 +223,7 @@ impl Thinner {
     /// Has `runner` thin the claimed block, and commits the result.
     ///
     /// Cancel: the block stays as it is, and the next round lists it again.
+    #[boxed::future]
     pub async fn thin(&self, host: &dyn Host, compactor: &Compactor, runner: &dyn JobRunner, claim: Claim) {
         let record = Arc::clone(&claim.job().inputs[0]);
         match self.try_thin(host, compactor, runner, claim).await {

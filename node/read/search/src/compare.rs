@@ -41,6 +41,7 @@ pub(crate) fn request_visitor(scan: &Scan, collector: &Arc<Collector>) -> Visito
 /// The pods with spans in `window` that match `filter`. Leaders must have scanned for [`RemotePlan::Pods`].
 ///
 /// Errors: budget errors. Unreadable data is reported in the statistics instead.
+#[boxed::future]
 pub async fn pods(
     snapshot: &Arc<Snapshot>,
     window: TimeRange,
@@ -69,6 +70,7 @@ pub fn step(stored: &[Arc<Snapshot>], window: TimeRange, spans_max: u64) -> usiz
 /// Adds the requests of `scan` to `collector`. Leaders must have scanned for [`RemotePlan::Requests`].
 ///
 /// Errors: budget errors. Unreadable and thinned data is reported in the statistics instead.
+#[boxed::future]
 pub async fn requests(
     snapshot: &Arc<Snapshot>,
     scan: &Scan,

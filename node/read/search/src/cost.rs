@@ -19,6 +19,7 @@ const PILOT_ROW_GROUPS: u64 = 12;
 pub(crate) const SPANS_MIN: u64 = 20 * PILOT_ROW_GROUPS * block::format::MERGED_ROW_GROUP_ROWS as u64;
 
 /// Whether word indexes leave so little of a large window that it needs neither a pilot nor a sample, which would miss an id.
+#[boxed::future]
 pub async fn is_pruned(stored: &[Arc<Snapshot>], plan: &MetricsPlan, context: &QueryContext) -> bool {
     let Some(sought) = plan.sought().filter(|_| !plan.is_comparison()) else {
         return false;
@@ -38,6 +39,7 @@ pub async fn is_pruned(stored: &[Arc<Snapshot>], plan: &MetricsPlan, context: &Q
 }
 
 /// Fails if the plan's window has at least `spans_min` spans, and scanning them would clearly exceed a limit.
+#[boxed::future]
 pub async fn check(
     stored: &[Arc<Snapshot>],
     plan: &Arc<MetricsPlan>,

@@ -141,6 +141,7 @@ fn pick_blocks(snapshot: &Snapshot, plan: &MetricsPlan, share: f64) -> Vec<Pick>
 /// [`crate::remote_plan::RemotePlan::LiveMetrics`].
 ///
 /// Errors: budget errors, if even one row group of each stratum is too much.
+#[boxed::future]
 pub async fn answer(
     snapshot: &Arc<Snapshot>,
     plan: &Arc<MetricsPlan>,

@@ -16,6 +16,7 @@ use crate::snapshot::Snapshot;
 /// The traces that `traces` link to from their spans in `records`. Both lists ascend.
 ///
 /// Errors: budget errors, and unreadable blocks.
+#[boxed::future]
 pub async fn linked_from(
     snapshot: &Snapshot,
     records: &[Arc<BlockRecord>],

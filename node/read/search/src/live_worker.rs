@@ -29,6 +29,7 @@ use crate::{compare, metrics_query, request_counts, search, select, tags, trace}
 /// Evaluates `plan` for the traces in the snapshot's tails.
 ///
 /// Errors: budget errors. Unreadable data is reported in [`ScanStats::missing`].
+#[boxed::future]
 pub async fn run(mut snapshot: Snapshot, plan: &RemotePlan, context: &QueryContext) -> Result<LiveResult> {
     let mut result = LiveResult {
         has_spans: snapshot.has_live_spans(),

@@ -58,6 +58,7 @@ struct MetricsScan {
 /// Runs a metrics query on a snapshot.
 ///
 /// Errors: budget errors. Unreadable data is reported in the result instead.
+#[boxed::future]
 pub async fn measure(
     snapshot: &Arc<Snapshot>,
     plan: &Arc<MetricsPlan>,

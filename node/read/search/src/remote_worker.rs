@@ -27,6 +27,7 @@ use crate::{metrics_query, search};
 /// Scans the row groups of a request. `hidden` are the traces that its [`ScanQuery::hidden`] stands for.
 ///
 /// Errors: budget errors. Unreadable data is reported in the statistics.
+#[boxed::future]
 pub async fn run(
     (query, source): (ScanQuery, RowGroups),
     view: Arc<CatalogView>,

@@ -99,6 +99,7 @@ enum Stored {
 /// Counts one tenant's spans. Leaders must have scanned for [`RemotePlan::Counts`].
 ///
 /// Errors: budget errors. Unreadable data is reported in the statistics instead.
+#[boxed::future]
 pub async fn answer(
     snapshot: &Arc<Snapshot>,
     query: &CountsPlan,

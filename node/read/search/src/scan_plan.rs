@@ -117,6 +117,7 @@ impl<'a> ScanPlanner<'a> {
 
     /// The jobs of the next stage, newest first; the first stage includes the live spans. Blocks that cannot be opened
     /// are reported in [`ScanStats::missing`].
+    #[boxed::future]
     pub(crate) async fn next(&mut self, stats: &mut ScanStats) -> Option<(Vec<Job>, Stage)> {
         let is_first = self.stages == 0;
         let records = self.take();

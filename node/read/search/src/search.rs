@@ -82,6 +82,7 @@ struct Found {
 /// Searches a snapshot.
 ///
 /// Errors: budget errors. Unreadable data is reported in the result instead.
+#[boxed::future]
 pub async fn search(
     snapshot: &Arc<Snapshot>,
     plan: &Arc<SearchPlan>,
@@ -160,6 +161,7 @@ fn answer(driver: Driver<'_, Search>) -> SearchAnswer {
 /// Searches only `traces`. Leaders must have scanned for [`RemotePlan::Lookup`].
 ///
 /// Errors: budget errors. Unreadable data is reported in the result instead.
+#[boxed::future]
 pub async fn look_up(
     snapshot: &Arc<Snapshot>,
     plan: &Arc<SearchPlan>,

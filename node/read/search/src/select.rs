@@ -150,9 +150,10 @@ fn sample_hash(trace: &TraceId) -> u64 {
 /// Selects the traces of `target` that match `rules`. Leaders must have scanned for [`Rules::remote_plan`].
 ///
 /// Errors: budget errors.
-pub async fn select(
-    snapshot: &Arc<Snapshot>,
-    target: Target<'_>,
+#[boxed::future]
+pub async fn select<'a>(
+    snapshot: &'a Arc<Snapshot>,
+    target: Target<'a>,
     rules: &Arc<Rules>,
     context: &QueryContext,
 ) -> Result<Selection> {

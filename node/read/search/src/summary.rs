@@ -110,6 +110,7 @@ fn widening_note(snapshots: &[Arc<Snapshot>], requested: &MetricsPlan, used: &In
 /// be scanned. Leaders must have scanned for the [`widened`] plan, as [`crate::remote_plan::RemotePlan::LiveMetrics`].
 ///
 /// Errors: budget errors.
+#[boxed::future]
 pub async fn answer(
     snapshots: &[Arc<Snapshot>],
     plan: &MetricsPlan,

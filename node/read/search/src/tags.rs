@@ -14,6 +14,7 @@ use crate::scan::{ScanObserver, Scanned, scan_for};
 use crate::snapshot::Snapshot;
 
 /// The attribute names in `scopes` of the `wanted` spans. Errors: as [`crate::scan::scan`].
+#[boxed::future]
 pub async fn names(
     snapshot: &Arc<Snapshot>,
     window: TimeRange,
@@ -30,6 +31,7 @@ pub async fn names(
 }
 
 /// The values of `field` in the `wanted` spans. Errors: as [`crate::scan::scan`].
+#[boxed::future]
 pub async fn values(
     snapshot: &Arc<Snapshot>,
     window: TimeRange,

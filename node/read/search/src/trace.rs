@@ -106,6 +106,7 @@ impl TraceSources {
 /// Collects the spans of `trace`, up to about [`WholeTrace::otlp_bytes_max`].
 ///
 /// An unreadable block is reported in [`WholeTrace::missing`]; the other spans are returned.
+#[boxed::future]
 pub async fn whole_trace(
     snapshot: &Snapshot,
     blocks: &Arc<Blocks>,

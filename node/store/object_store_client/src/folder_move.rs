@@ -57,6 +57,7 @@ impl<'a> FolderMove<'a> {
     /// Copies the objects that the bucket lacks. The node may be running on the folder.
     ///
     /// Errors: the folder is no store, the prefix is in use, or a request fails.
+    #[boxed::future]
     pub async fn copy(&self) -> Result<Copied> {
         let owner = self.owner()?;
         let owner = owner.with_context(|| format!("storage.move_from: {} has no {OWNER}", self.folder.display()))?;
@@ -66,6 +67,7 @@ impl<'a> FolderMove<'a> {
     /// Completes the move, unless that was done before. No node may be running on the folder.
     ///
     /// Errors: the prefix is in use, or a request fails; the folder is then still the store.
+    #[boxed::future]
     pub async fn finish(&self) -> Result<()> {
         if let Some(owner) = self.owner()? {
             let (copied, stale) = self.copy_for(&owner).await?;

@@ -346,6 +346,7 @@ impl CatalogCheckpointer {
     ///
     /// Errors: those of the object store or the ring. Objects already written are harmless; the next run starts over. Cancel: the
     /// same.
+    #[boxed::future]
     pub async fn run(&self) -> Result<Outcome> {
         let outcome = self.run_counted().await;
         match &outcome {

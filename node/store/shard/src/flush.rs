@@ -82,6 +82,7 @@ impl Flusher {
     /// waiting.
     ///
     /// Errors leave everything as it was, except perhaps for an orphan object; call again. Cancel: the same.
+    #[boxed::future]
     pub async fn flush_oldest(&self) -> Result<Option<LogIndex>> {
         let Some(block) = self.shard.head().oldest_spooled() else {
             return Ok(None);

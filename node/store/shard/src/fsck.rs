@@ -53,6 +53,7 @@ pub struct Findings {
 /// Compares the store with its newest root, which must belong to `cluster`.
 ///
 /// Errors: those of the object store. An unusable root or manifest is a finding, not an error.
+#[boxed::future]
 pub async fn fsck(store: &Store, cluster: u128, depth: Depth) -> Result<Findings> {
     let mut findings = Findings::default();
     let newest = match catalog_checkpoint::read_newest(store, cluster).await {

@@ -96,6 +96,7 @@ impl Collector {
     ///
     /// Errors: those of the object store or the ring; the next run continues after the deletions made so far. Cancel:
     /// the same.
+    #[boxed::future]
     pub async fn run(&self) -> Result<CollectorRun> {
         let run = self.run_counted().await;
         match &run {

@@ -90,6 +90,7 @@ struct Flush {
 ///
 /// Errors: those of the object store; [`Error::Checkpoint`] for an unusable root or manifest, and for merged blocks
 /// without a root, unless [`RebuildOptions::without_root`] is set.
+#[boxed::future]
 pub async fn rebuild(
     store: &Store,
     cluster: u128,

@@ -34,6 +34,7 @@ const ROUNDS_MAX: usize = 4;
 /// generates block ids.
 ///
 /// Errors: those of [`rebuild`] and of the object store. Copied objects stay for the next call. Cancel: the same.
+#[boxed::future]
 pub async fn restore(
     source: &Store,
     target: &Store,

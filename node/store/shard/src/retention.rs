@@ -87,6 +87,7 @@ impl Retention {
     /// retention period.
     ///
     /// Errors: the next run continues where this one stopped. Nothing is skipped because of an error. Cancel: the same.
+    #[boxed::future]
     pub async fn run(&self, retention_of: &(dyn Fn(&TenantId) -> Duration + Sync)) -> Result<RetentionRun> {
         let run = self.run_counted(retention_of).await;
         match &run {

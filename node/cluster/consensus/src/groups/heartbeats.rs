@@ -29,6 +29,7 @@ impl Groups {
     /// Sends the heartbeats of all groups, and starts elections soon after a leader falls silent. Never returns.
     ///
     /// Cancel: each group returns to openraft's own timer.
+    #[boxed::future]
     pub async fn run_timers(&self) {
         tokio::join!(self.share_heartbeats(), self.replace_silent_leaders());
     }

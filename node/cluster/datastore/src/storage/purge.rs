@@ -62,6 +62,7 @@ fn kind_of(key: &str) -> Option<Kind> {
 /// directory belongs to. Returns their number.
 ///
 /// Errors: [`NotOwner`]; the cluster still runs; a request fails.
+#[boxed::future]
 pub async fn purge(
     settings: &NodeSettings,
     objects: &Arc<dyn ObjectStore>,

@@ -9,6 +9,7 @@ use crate::tail_parts::{TailPart, tail_parts};
 
 /// The ascending time ranges of live spans and of blocks that arrived at the ring time `since` or later; then those among them
 /// that may have parts of spans. Ranges are widened to multiples of `grain_nanos`.
+#[boxed::future]
 pub async fn arrivals(
     snapshot: &Snapshot,
     since: u64,

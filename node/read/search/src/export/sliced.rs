@@ -69,6 +69,7 @@ impl<'a> Slicer<'a> {
     }
 
     /// `None` at the end, and once unreadable data was added to `missing`.
+    #[boxed::future]
     pub(super) async fn next(&mut self, missing: &mut Vec<String>) -> Result<Option<EncodedRowGroup>> {
         while missing.is_empty() {
             let (table, export, context) = (Arc::clone(&self.table), Arc::clone(self.export), self.context.clone());

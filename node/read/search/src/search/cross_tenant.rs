@@ -51,6 +51,7 @@ impl RankedPage {
     /// Searches one snapshot per tenant. The other methods name a tenant by its position among them.
     ///
     /// Errors: the same as for [`search`].
+    #[boxed::future]
     pub async fn search(
         snapshots: &[Arc<Snapshot>],
         plan: &Arc<SearchPlan>,

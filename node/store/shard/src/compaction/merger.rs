@@ -131,6 +131,7 @@ impl Merger {
 
     /// Writes a block again with some of its traces, and with its times. Below feature level 2 a block must
     /// have spans: if none is kept, the output deletes the block.
+    #[boxed::future]
     pub async fn rewrite(&self, block: BlockId, rewrite: Rewrite) -> Result<JobOutput> {
         let view = self.catalog.view();
         let Some(job) = job_of(&view, &[block]) else {

@@ -27,6 +27,7 @@ const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 ///
 /// A merge may replace an object before it is read, under a key that the listing has passed. So the prefix is listed
 /// again, until a further listing has no new object that vanishes.
+#[boxed::future]
 pub async fn objects_holding(store: &Store, secrets: &[&[u8]]) -> Result<(u64, Vec<String>)> {
     let (mut seen, mut objects, mut holding) = (BTreeSet::new(), 0, Vec::new());
     let (mut lists_again, mut clean, mut indexes) = (true, BTreeSet::new(), Vec::new());
@@ -63,6 +64,7 @@ enum Found {
 }
 
 /// Whether an object, or a former version of it, contains any of `secrets`; `None` if it does not exist.
+#[boxed::future]
 pub async fn object_holds(
     store: &Store,
     path: &Path,

@@ -26,6 +26,7 @@ impl Indexer {
     /// counts are left out and named as damaged. If another rollup proves damaged, the output only drops that.
     ///
     /// Errors, cancel: nothing has changed; an orphan object may be left.
+    #[boxed::future]
     pub async fn build_rollup(
         &self,
         tenant: TenantId,

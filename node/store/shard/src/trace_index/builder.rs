@@ -19,6 +19,7 @@ impl Indexer {
     /// Builds an index of those `blocks` that are still in the catalog, to replace the indexes `old`.
     ///
     /// Errors, cancel: nothing has changed; an orphan object may be left.
+    #[boxed::future]
     pub async fn build(&self, tenant: &TenantId, old: Vec<ObjectId>, blocks: &[BlockId]) -> Result<JobOutput> {
         let view = self.catalog.view();
         let is_old = |index: &&Arc<TraceIndexRecord>| old.contains(&index.object.id);

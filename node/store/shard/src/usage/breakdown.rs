@@ -145,6 +145,7 @@ impl Sampler {
 
     /// The breakdown of `stored`, and the number of draws that could not be read, whose bytes count for "others". So do
     /// those of the ascending `hidden` traces, which are being erased.
+    #[boxed::future]
     pub async fn breakdown(
         &self,
         view: &CatalogView,

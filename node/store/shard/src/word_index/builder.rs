@@ -28,6 +28,7 @@ impl Indexer {
     /// damaged, the output only drops that index or names those blocks.
     ///
     /// Errors, cancel: nothing has changed; an orphan object may be left.
+    #[boxed::future]
     pub async fn build_words(&self, tenant: &TenantId, old: Vec<ObjectId>, blocks: &[BlockId]) -> Result<JobOutput> {
         // Erasure relies on the name being older than the view.
         let id = ObjectId((self.new_block_id)());
