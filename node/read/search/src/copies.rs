@@ -266,8 +266,13 @@ impl SpanIds {
 }
 
 impl ScanOperator for SpanIds {
-    const FOLDS_PARTS: bool = false;
-    const IGNORES_VIEW: bool = true;
+    fn folds_parts(&self) -> bool {
+        false
+    }
+
+    fn ignores_view(&self) -> bool {
+        true
+    }
 
     fn scan_chunk(&self, site: &Site<'_>, chunk: &dyn Chunk, budget: &Budget) -> query::Result<ChunkOutcome> {
         let Ok(home) = self.homes.binary_search_by_key(&site.job.home(), |(home, _)| *home) else {

@@ -97,7 +97,7 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
             return Ok(None);
         };
         let mut next = None;
-        if !std::mem::replace(&mut self.has_begun, true) && W::JOIN_ORDER == JoinOrder::Newest {
+        if !std::mem::replace(&mut self.has_begun, true) && self.operator.join_order() == JoinOrder::Newest {
             next = planner.tails_first(&mut self.stats).await;
         }
         let later = self.stages.current().later;
@@ -119,41 +119,14 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
                 .map(|trace| (*trace, (Piece::UNKNOWN, 0..=usize::MAX)))
                 .collect();
         }
-        Ok(Some(self.join_jobs(waiting)).filter(|jobs| !jobs.is_empty()))
-    }
-
-    /// Traces of one stage and time lie in the same few blocks, and neighbouring ids in the same row groups.
-    fn join_jobs(&self, mut waiting: Vec<Waiting>) -> Vec<Job> {
-        waiting
-            .retain(|(_, (pieces, _))| pieces.spans_max >= self.operator.spans_min() && self.operator.may_join(pieces));
-        let order = self
-            .operator
-            .nanos_min()
-            .map_or(W::JOIN_ORDER, |_| JoinOrder::Bulk(usize::MAX));
-        let stage = |(_, (_, stages)): &Waiting| *stages.start();
-        waiting.sort_unstable_by_key(|one @ (trace, (pieces, _))| {
-            let leading = (order != JoinOrder::Newest).then(|| stage(one));
-            (leading, Reverse(pieces.start_unix_nanos), stage(one), *trace)
-        });
-        let (mut jobs, mut before) = (Vec::new(), 0);
-        for mut rest in waiting.chunk_by(|one, next| stage(one) == stage(next)) {
-            let share = rest.len().div_ceil(self.context.scheduler.at_once());
-            while !rest.is_empty() {
-                let count = rest.len().min(match order {
-                    JoinOrder::Newest => JOINED_FIRST.max(3 * before),
-                    JoinOrder::Bulk(traces_max) => share.min(traces_max),
-                });
-                jobs.push(self.stages.join_job(&rest[..count]));
-                (rest, before) = (&rest[count..], before + count);
-            }
-        }
-        jobs
+        let jobs = join_jobs(&*self.operator, &self.stages, self.context.scheduler.at_once(), waiting);
+        Ok(Some(jobs).filter(|jobs| !jobs.is_empty()))
     }
 
     pub(crate) async fn run(&mut self, jobs: Vec<Job>) -> Result<()> {
         let is_join = matches!(jobs.first(), Some(Job::Join { .. }));
         let span = Span::child(if is_join { "join" } else { "scan" }).with("vivace.jobs", jobs.len());
-        let shared = (&self.operator, &self.stages);
+        let shared = (Arc::clone(&self.operator) as Arc<dyn ScanOperator>, &self.stages);
         span.run(executor::run(
             self.snapshot,
             self.context,
@@ -189,4 +162,30 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
         let waiting = self.stages.take_waiting(&self.context.budget).into_iter();
         Ok(waiting.map(|(trace, (pieces, _))| (trace, pieces)).collect())
     }
+}
+
+/// Traces of one stage and time lie in the same few blocks, and neighbouring ids in the same row groups.
+fn join_jobs(operator: &dyn ScanOperator, stages: &Stages, threads: usize, mut waiting: Vec<Waiting>) -> Vec<Job> {
+    waiting.retain(|(_, (pieces, _))| pieces.spans_max >= operator.spans_min() && operator.may_join(pieces));
+    let order = operator
+        .nanos_min()
+        .map_or(operator.join_order(), |_| JoinOrder::Bulk(usize::MAX));
+    let stage = |(_, (_, stages)): &Waiting| *stages.start();
+    waiting.sort_unstable_by_key(|one @ (trace, (pieces, _))| {
+        let leading = (order != JoinOrder::Newest).then(|| stage(one));
+        (leading, Reverse(pieces.start_unix_nanos), stage(one), *trace)
+    });
+    let (mut jobs, mut before) = (Vec::new(), 0);
+    for mut rest in waiting.chunk_by(|one, next| stage(one) == stage(next)) {
+        let share = rest.len().div_ceil(threads);
+        while !rest.is_empty() {
+            let count = rest.len().min(match order {
+                JoinOrder::Newest => JOINED_FIRST.max(3 * before),
+                JoinOrder::Bulk(traces_max) => share.min(traces_max),
+            });
+            jobs.push(stages.join_job(&rest[..count]));
+            (rest, before) = (&rest[count..], before + count);
+        }
+    }
+    jobs
 }

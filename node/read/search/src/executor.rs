@@ -40,8 +40,8 @@ use crate::stage::{Piece, Stages};
 use crate::stats::ScanStats;
 use crate::trace::{TraceSources, whole_trace};
 
-struct Shared<W> {
-    operator: Arc<W>,
+struct Shared {
+    operator: Arc<dyn ScanOperator>,
     stages: Arc<Stages>,
     snapshot: Arc<Snapshot>,
     context: QueryContext,
@@ -72,10 +72,11 @@ struct State {
 ///
 /// Cancel: dropping the future leaves the threads running until their next budget check; the caller that drops it
 /// cancels the budget. Errors: those of the operator that are neither unavailable nor corrupt.
-pub(crate) async fn run<W: ScanOperator>(
+#[boxed::future]
+pub(crate) async fn run(
     snapshot: &Arc<Snapshot>,
     context: &QueryContext,
-    (operator, stages): (&Arc<W>, &Arc<Stages>),
+    (operator, stages): (Arc<dyn ScanOperator>, &Arc<Stages>),
     jobs: Vec<Job>,
     stats: &mut ScanStats,
 ) -> Result<()> {
@@ -89,7 +90,7 @@ pub(crate) async fn run<W: ScanOperator>(
         .unwrap_or(0);
     let (pending, unfinished) = (PendingJobs::new(jobs.len()), jobs.len());
     let shared = Arc::new(Shared {
-        operator: Arc::clone(operator),
+        operator,
         stages: Arc::clone(stages),
         snapshot: Arc::clone(snapshot),
         context: QueryContext {
@@ -137,7 +138,7 @@ pub(crate) async fn run<W: ScanOperator>(
     state.failure.take().map_or(Ok(()), |error| Err(error.into()))
 }
 
-impl<W: ScanOperator> Shared<W> {
+impl Shared {
     fn has_pending_jobs(&self) -> bool {
         let state = self.state.lock();
         state.failure.is_none() && !state.pending.is_empty()
@@ -286,7 +287,7 @@ impl<W: ScanOperator> Shared<W> {
             true => operator.scan_chunk(site, chunk, budget).map(Some),
             false => Ok(None),
         };
-        let mut outcome = match self.context.view.as_ref().filter(|_| !W::IGNORES_VIEW) {
+        let mut outcome = match self.context.view.as_ref().filter(|_| !self.operator.ignores_view()) {
             None => scan(chunk)?,
             Some(view) if !view.has_outlines() && !operator.may_match(site, chunk) => None,
             Some(view) => viewed::with_view(view, chunk, budget, scan)?.flatten(),
@@ -323,7 +324,8 @@ impl<W: ScanOperator> Shared<W> {
                     let expansion = Expansion::new(budget);
                     let input = InputChunk::Table(TableChunk::from(table).expanding_into(&expansion));
                     // A view selects a part by the resource of its span.
-                    let folds = W::FOLDS_PARTS || (self.context.view.is_some() && !W::IGNORES_VIEW);
+                    let folds =
+                        self.operator.folds_parts() || (self.context.view.is_some() && !self.operator.ignores_view());
                     hidden::without(&self.snapshot.hidden, None, folds, input, budget, visit)
                 })?;
             }
@@ -342,7 +344,7 @@ impl<W: ScanOperator> Shared<W> {
                 };
                 let input = InputChunk::Group(&chunk);
                 let visit = |chunk: &dyn Chunk| self.scan(site, chunk, budget, &mut cost);
-                match is_wanted && hidden::without(erased, only, W::FOLDS_PARTS, input, budget, visit)? {
+                match is_wanted && hidden::without(erased, only, self.operator.folds_parts(), input, budget, visit)? {
                     true => cost.row_groups = 1,
                     false => cost.row_groups_skipped = 1,
                 }

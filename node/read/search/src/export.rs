@@ -174,7 +174,9 @@ fn places_of(job: &Job) -> Arc<JoinedPlaces> {
 }
 
 impl ScanOperator for Export {
-    const JOIN_ORDER: JoinOrder = JoinOrder::Bulk(JOINED_AT_ONCE);
+    fn join_order(&self) -> JoinOrder {
+        JoinOrder::Bulk(JOINED_AT_ONCE)
+    }
 
     fn may_match(&self, _: &Site<'_>, chunk: &dyn Chunk) -> bool {
         chunk.row_count() > 0 && chunk.start_range().overlaps(&self.window)

@@ -90,12 +90,18 @@ pub(crate) enum JoinOrder {
 /// The logic of one kind of query. Called from several threads at once.
 pub(crate) trait ScanOperator: Send + Sync + 'static {
     /// Whether the parts and copies of a span have to be one row.
-    const FOLDS_PARTS: bool = true;
+    fn folds_parts(&self) -> bool {
+        true
+    }
 
     /// Whether the operator reads the rows that the query's view hides. Its result must then reach no answer.
-    const IGNORES_VIEW: bool = false;
+    fn ignores_view(&self) -> bool {
+        false
+    }
 
-    const JOIN_ORDER: JoinOrder = JoinOrder::Bulk(usize::MAX);
+    fn join_order(&self) -> JoinOrder {
+        JoinOrder::Bulk(usize::MAX)
+    }
 
     /// False only if a split trace with these pieces cannot contribute.
     fn may_join(&self, _pieces: &Piece) -> bool {

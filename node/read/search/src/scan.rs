@@ -100,7 +100,9 @@ where
     T: Codec + Default + Send + 'static,
     F: Fn(&dyn Chunk, &mut T, &Budget) -> query::Result<()> + Send + Sync + 'static,
 {
-    const FOLDS_PARTS: bool = false;
+    fn folds_parts(&self) -> bool {
+        false
+    }
 
     fn may_end_early(&self, _: bool) -> bool {
         true

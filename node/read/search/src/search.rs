@@ -330,7 +330,9 @@ impl Search {
 const CONCURRENT_READS: usize = 8;
 
 impl ScanOperator for Search {
-    const JOIN_ORDER: JoinOrder = JoinOrder::Newest;
+    fn join_order(&self) -> JoinOrder {
+        JoinOrder::Newest
+    }
 
     fn may_join(&self, pieces: &Piece) -> bool {
         self.plan.may_join(pieces.marks)

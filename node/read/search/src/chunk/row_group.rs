@@ -223,22 +223,29 @@ impl RowGroupChunk {
 
     /// Fetches and decodes columns. Retries the fetch once if they are corrupt.
     fn fetch<T>(&self, columns: &[usize], decode: impl Fn(&RowGroup) -> block::Result<T>) -> query::Result<T> {
-        let (block, wanted) = (self.block.block(), Columns::Some(columns));
-        self.use_columns(columns)?;
-        let is_prefetched = |(_, prefetched): &&(Vec<usize>, RowGroup)| prefetched.has(columns);
-        let prefetched = self.prefetched.lock().iter().find(is_prefetched).cloned();
-        let first = decode(&match prefetched {
-            Some((_, prefetched)) => prefetched,
-            None => self.wait(block.row_group(self.group, wanted))?,
-        });
-        match first {
+        match decode(&self.fetch_bytes(columns)?) {
             Err(error) if error.kind() == block::Kind::Corrupt => {
-                let again = decode(&self.wait(block.row_group_again(self.group, wanted))?);
-                block.report(&again);
+                let again = decode(&self.fetch_bytes_again(columns)?);
+                self.block.block().report(&again);
                 again.map_err(read_error)
             }
             decoded => decoded.map_err(read_error),
         }
+    }
+
+    /// Apart from the generic [`Self::fetch`], so that the read is compiled once.
+    fn fetch_bytes(&self, columns: &[usize]) -> query::Result<RowGroup> {
+        self.use_columns(columns)?;
+        let is_prefetched = |(_, prefetched): &&(Vec<usize>, RowGroup)| prefetched.has(columns);
+        let prefetched = self.prefetched.lock().iter().find(is_prefetched).cloned();
+        match prefetched {
+            Some((_, prefetched)) => Ok(prefetched),
+            None => self.wait(self.block.block().row_group(self.group, Columns::Some(columns))),
+        }
+    }
+
+    fn fetch_bytes_again(&self, columns: &[usize]) -> query::Result<RowGroup> {
+        self.wait(self.block.block().row_group_again(self.group, Columns::Some(columns)))
     }
 
     fn hold(&self, bytes: usize) -> query::Result<()> {

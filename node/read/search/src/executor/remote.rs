@@ -17,7 +17,6 @@ use query::reason::{Code, Reason};
 
 use super::Shared;
 use crate::job::Job;
-use crate::operator::ScanOperator;
 use crate::remote_plan::Hidden;
 use crate::remote_scan::{RemoteScanResponse, RemoteScanners};
 use crate::scan_request::{RowGroups, ScanQuery, ScanRequest};
@@ -90,7 +89,7 @@ impl PendingJobs {
     }
 }
 
-impl<W: ScanOperator> Shared<W> {
+impl Shared {
     /// Sends jobs to their home nodes if the query runs long enough. Resolves when no remote scan is outstanding.
     pub(super) async fn distribute(self: &Arc<Self>) {
         let may_travel = || self.stages.current().split.is_listed() && self.operator.remote_plan().is_some();
