@@ -6,6 +6,8 @@
 use std::panic::Location;
 use std::time::Duration;
 
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -25,7 +27,13 @@ impl Background {
     where
         F: Future + Send + 'static,
     {
-        let (task, stop, started_at) = (make(self.stop.clone()), self.stop.clone(), Location::caller());
+        self.spawn_boxed(make(self.stop.clone()).map(drop).boxed())
+    }
+
+    /// Not generic, so that the runtime's code for a task is compiled once and not for each caller.
+    #[track_caller]
+    fn spawn_boxed(&self, task: BoxFuture<'static, ()>) -> JoinHandle<()> {
+        let (stop, started_at) = (self.stop.clone(), Location::caller());
         self.tasks.spawn(async move {
             let overdue = async {
                 stop.cancelled().await;
@@ -33,7 +41,7 @@ impl Background {
             };
             tokio::select! {
                 biased;
-                _ = task => {}
+                () = task => {}
                 () = overdue => tracing::warn!(%started_at, "stopping without waiting any longer for a task"),
             }
         })
