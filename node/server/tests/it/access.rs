@@ -18,7 +18,7 @@ use serde_json::json;
 use tokio::net::TcpStream;
 use wire::tempopb;
 
-use crate::test_server::{RpcStatus, TestServer, framed, grpc_call, open};
+use crate::test_server::{RpcStatus, TestServer, framed, grpc_call, new_client, open};
 
 // The digests below come from: printf %s TOKEN | sha256sum
 pub(crate) const WRITE: &str = "vvt_planted0writer0000000000000000000000000000w";
@@ -228,7 +228,7 @@ async fn streaming_and_mcp_need_a_credential() {
         (basic(READ), None, 200),
         (basic(READ), Some("https://evil.example"), 403),
     ] {
-        let mut request = reqwest::Client::new().post(&url).body(message.to_string());
+        let mut request = new_client().post(&url).body(message.to_string());
         request = request.header("authorization", credential);
         if let Some(origin) = origin {
             request = request.header("origin", origin);

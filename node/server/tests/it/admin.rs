@@ -15,6 +15,7 @@ use process::clock::SystemClock;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::test_server::new_client;
 use crate::{cluster, strict};
 
 struct AdminNode {
@@ -49,7 +50,7 @@ impl AdminNode {
     }
 
     async fn post_command(&self, command: &Value) -> (u16, String) {
-        let request = reqwest::Client::new()
+        let request = new_client()
             .post(format!("http://{}/admin/v1/command", self.address))
             .body(command.to_string());
         let response = request.send().await.unwrap();
@@ -238,7 +239,7 @@ async fn the_size_of_a_command_is_limited() {
     const BYTES_MAX: usize = 1 << 20;
     let admin = AdminNode::new().await;
     let post = async |body: String| {
-        let request = reqwest::Client::new().post(format!("http://{}/admin/v1/command", admin.address));
+        let request = new_client().post(format!("http://{}/admin/v1/command", admin.address));
         let response = request.body(body).send().await.unwrap();
         (response.status().as_u16(), response.text().await.unwrap())
     };

@@ -11,6 +11,7 @@ use traffic::template::{PREFIX_BYTES, Templates};
 use crate::live_limits::now_unix_nanos;
 use crate::single_node::{Running, start_with};
 use crate::strict;
+use crate::test_server::new_client;
 
 const SECOND: u64 = 1_000_000_000;
 const SETTINGS: &str = "limits: {defaults: {ingest_rate: 1GB, ingest_burst: 1GB}}\nquery: {mcp_enabled: true}\n";
@@ -26,7 +27,7 @@ pub(crate) fn traffic(scenario: &str, requests_per_second: f64, hashes: [&str; 2
 }
 
 async fn send(node: &Running, templates: &Templates, is_sent: impl Fn(usize) -> bool) {
-    let (client, base) = (reqwest::Client::new(), templates.base_in_the_past(0, 0).unwrap());
+    let (client, base) = (new_client(), templates.base_in_the_past(0, 0).unwrap());
     for request in (0..templates.len()).filter(|request| is_sent(*request)) {
         let body = templates.copy(0, request, base).split_off(PREFIX_BYTES);
         let post = client.post(format!("http://{}/v1/traces", node.otlp_http));
@@ -40,7 +41,7 @@ async fn send(node: &Running, templates: &Templates, is_sent: impl Fn(usize) -> 
 }
 
 async fn post(node: &Running, path: &str, body: Value) -> (u16, String) {
-    let response = reqwest::Client::new()
+    let response = new_client()
         .post(format!("http://{}{path}", node.http))
         .json(&body)
         .send()
@@ -315,7 +316,7 @@ async fn every_client_gets_the_cause_of_an_incident_of_its_tenant() {
     }
     let refused = Cli::try_parse_from(["vivace", "changes", "--start", "soon"]).err();
     assert_eq!(refused.map(|error| error.exit_code()), Some(2));
-    let client = reqwest::Client::new();
+    let client = new_client();
     let call = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "what-changed"}});
     let asked = client.post(format!("http://{}/api/mcp", node.http)).json(&call);
     let text = asked.header("x-scope-orgid", "shop").send().await.unwrap().text().await;

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use crate::live_limits::now_unix_nanos;
 use crate::single_node::start_with;
+use crate::test_server::new_client;
 
 /// A span of the trace and minute `trace`: service, id, parent, kind and one attribute.
 fn span(start: u64, trace: u64, (service, id, parent, kind): (&str, u8, u8, u8), (key, value): (&str, &str)) -> Value {
@@ -35,7 +36,7 @@ async fn requests_are_weighted_and_a_dead_service_keeps_its_edge() {
         span(start, 2, ("web", 2, 1, 3), ("server.address", "pay.svc")),
     ];
     spans[4]["scopeSpans"][0]["spans"][0]["status"] = json!({"code": 2});
-    let post = reqwest::Client::new().post(format!("http://{}/v1/traces", node.otlp_http));
+    let post = new_client().post(format!("http://{}/v1/traces", node.otlp_http));
     assert_eq!(
         post.json(&json!({"resourceSpans": spans}))
             .send()

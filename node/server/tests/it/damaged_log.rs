@@ -9,6 +9,7 @@ use commands::cli::{Cli, Command};
 use serde_json::json;
 
 use crate::single_node::{Running, start_with};
+use crate::test_server::new_client;
 
 const SETTINGS: &str = "flush: {tail_age: 1h}\nshards: {count: 1}\nwal: {segment_bytes: 8MiB, quota_bytes: 512MiB}\n";
 
@@ -26,7 +27,7 @@ pub(crate) async fn send_one(otlp_http: SocketAddr, trace: u128) -> String {
         "traceId": format!("{trace:032x}"), "spanId": format!("{trace:016x}"), "name": "x",
         "startTimeUnixNano": now, "endTimeUnixNano": now,
     });
-    let sending = reqwest::Client::new()
+    let sending = new_client()
         .post(format!("http://{otlp_http}/v1/traces"))
         .json(&json!({"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]}))
         .send();

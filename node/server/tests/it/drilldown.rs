@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use crate::live_limits::now_unix_nanos;
 use crate::single_node::{Running, start_with};
 use crate::strict;
+use crate::test_server::new_client;
 
 const DAY: u128 = 86_400;
 
@@ -20,14 +21,14 @@ async fn node_with(folder: &std::path::Path, limits: &str, spans: &[(u128, u128)
     });
     let request = json!({"resourceSpans": [{"resource": {"attributes": text("service.name", "shop")},
         "scopeSpans": [{"spans": Vec::from_iter(spans)}]}]});
-    let post = reqwest::Client::new().post(format!("http://{}/v1/traces", node.addresses["otlp-http"]));
+    let post = new_client().post(format!("http://{}/v1/traces", node.addresses["otlp-http"]));
     assert_eq!(strict::send(post.json(&request)).await.unwrap().status(), 200);
     node
 }
 
 async fn get(node: &Running, path: &str, query: &str) -> reqwest::Response {
     let url = reqwest::Url::parse_with_params(&format!("http://{}/{path}", node.http), [("q", query)]);
-    reqwest::Client::new().get(url.unwrap()).send().await.unwrap()
+    new_client().get(url.unwrap()).send().await.unwrap()
 }
 
 async fn complete(response: reqwest::Response) -> Value {

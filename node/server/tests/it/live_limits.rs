@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::cluster::{LIVE, Shape, until};
 use crate::single_node::{Running, start_with};
 use crate::strict;
+use crate::test_server::new_client;
 
 /// Sends spans given as (trace, span id, length of the name) to an OTLP/HTTP receiver. Returns the status, the number
 /// of rejected spans and the response body.
@@ -17,7 +18,7 @@ async fn send_to(otlp_http: SocketAddr, spans: &[(u8, u8, usize)]) -> (u16, u64,
             "name": "x".repeat(*name), "startTimeUnixNano": now_unix_nanos().to_string()})
     };
     let spans: Vec<Value> = spans.iter().map(span).collect();
-    let response = reqwest::Client::new()
+    let response = new_client()
         .post(format!("http://{otlp_http}/v1/traces"))
         .json(&json!({"resourceSpans": [{"scopeSpans": [{"spans": spans}]}]}))
         .send()
@@ -246,7 +247,7 @@ async fn a_repeated_history_counts_once_unless_the_limit_was_lowered() {
             format!("limits: {{defaults: {{trace_bytes_max: {limit}}}}}"),
         );
         let node = start_with(folder.path(), &settings).await;
-        let request = reqwest::Client::new().post(format!("http://{}/v1/traces", node.otlp_http));
+        let request = new_client().post(format!("http://{}/v1/traces", node.otlp_http));
         assert_eq!(request.json(&run).send().await.unwrap().status(), 200);
         let trace = node.json(&format!("/api/v2/traces/{}", "01".repeat(16))).await;
         assert_eq!(trace.get("status"), None);

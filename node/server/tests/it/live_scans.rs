@@ -11,6 +11,7 @@ use crate::cluster::{LIVE, Member, Shape, start_with, until};
 use crate::compare::traffic;
 use crate::live_limits::now_unix_nanos;
 use crate::strict;
+use crate::test_server::new_client;
 
 /// The goal for a first search in a cluster of six.
 const QUERY_BYTES_MAX: u64 = 500_000;
@@ -97,7 +98,7 @@ impl Twins {
 }
 
 async fn send(member: &Member, templates: &Templates, is_sent: impl Fn(usize) -> bool) {
-    let (client, base) = (reqwest::Client::new(), templates.base_in_the_past(0, 0).unwrap());
+    let (client, base) = (new_client(), templates.base_in_the_past(0, 0).unwrap());
     for request in (0..templates.len()).filter(|request| is_sent(*request)) {
         let body = templates.copy(0, request, base).split_off(PREFIX_BYTES);
         until("a request is stored", async || {
@@ -111,7 +112,7 @@ async fn send(member: &Member, templates: &Templates, is_sent: impl Fn(usize) ->
 
 /// The first complete answer, without its statistics.
 async fn answer(member: &Member, path: &str, consistency: &str) -> Value {
-    let (client, mut answer) = (reqwest::Client::new(), Value::Null);
+    let (client, mut answer) = (new_client(), Value::Null);
     until(&format!("{path} has a complete answer"), async || {
         let request = client.get(format!("http://{}{path}", member.http));
         let response = strict::send(request.header("x-vivace-consistency", consistency))
@@ -235,7 +236,7 @@ async fn every_kind_of_query_sends_one_request_to_each_leader_and_copies_no_span
         (&found["result"], &found["traces"]),
         (&expected["result"], &expected["traces"])
     );
-    let trial = reqwest::Client::new().post(format!("http://{}/api/retention/try", twins.members[0].http));
+    let trial = new_client().post(format!("http://{}/api/retention/try", twins.members[0].http));
     let trial = trial.json(&json!({"keep": ["{} | count() > 1"]})).send().await.unwrap();
     let trial = trial.text().await.unwrap();
     assert!(

@@ -5,7 +5,7 @@ use query::metrics::Series;
 use query::value::Static;
 use serde_json::{Value, json};
 
-use crate::test_server::{self, TestServer, open};
+use crate::test_server::{self, TestServer, new_client, open};
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -135,7 +135,7 @@ async fn requests_without_a_handshake_are_served_and_unknown_revisions_refused()
     ] {
         let meta = json!({"io.modelcontextprotocol/protocolVersion": version, "io.modelcontextprotocol/clientCapabilities": {}});
         let params = json!({"_meta": meta, "name": "docs-traceql", "arguments": {"name": "basic"}, "uri": "é"});
-        let request = reqwest::Client::new()
+        let request = new_client()
             .post(format!("http://{}/api/mcp", server.api))
             .header("mcp-protocol-version", version)
             .header("mcp-method", method)
@@ -154,7 +154,7 @@ async fn requests_without_a_handshake_are_served_and_unknown_revisions_refused()
 async fn pages_of_other_origins_are_refused() {
     let ping = json!({"jsonrpc": "2.0", "id": 1, "method": "ping"}).to_string();
     let post_ping = async |server: &TestServer, path: &str, headers: &[(&str, &str)]| {
-        let mut request = reqwest::Client::new().post(format!("http://{}{path}", server.api));
+        let mut request = new_client().post(format!("http://{}{path}", server.api));
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
@@ -252,7 +252,7 @@ async fn initialization_listings_and_errors_follow_the_protocol() {
         assert_eq!(response["error"]["code"], code, "{body}");
     }
     let url = format!("http://{}/api/mcp", server.api);
-    let broken = reqwest::Client::new().post(url).body("{").send().await.unwrap();
+    let broken = new_client().post(url).body("{").send().await.unwrap();
     assert_eq!(broken.json::<Value>().await.unwrap()["error"]["code"], -32700);
 }
 

@@ -13,6 +13,7 @@ use serde_json::json;
 
 use crate::live_limits::now_unix_nanos;
 use crate::single_node::{Running, start_with};
+use crate::test_server::new_client;
 use crate::{cluster, strict};
 
 /// The calls counter by service, scraped from a node.
@@ -157,7 +158,7 @@ fn one_span(service: &str, kind: u8, id: u64, parent: u64) -> String {
 }
 
 async fn post(node: &Running, body: &str) {
-    let post = reqwest::Client::new().post(format!("http://{}/v1/traces", node.otlp_http));
+    let post = new_client().post(format!("http://{}/v1/traces", node.otlp_http));
     let post = post.header("content-type", "application/json").body(body.to_owned());
     assert_eq!(strict::send(post).await.unwrap().status(), 200);
 }

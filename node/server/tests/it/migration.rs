@@ -12,6 +12,7 @@ use crate::access::{READ, READ_SHA256};
 use crate::live_limits::now_unix_nanos;
 use crate::single_node::{Running, count_by_trace, start_with};
 use crate::strict;
+use crate::test_server::new_client;
 
 const SECOND: u128 = 1_000_000_000;
 const HOUR: u128 = 3_600 * SECOND;
@@ -64,7 +65,7 @@ pub(crate) async fn post(node: &Running, path: &str, spans: &[Value]) -> Vec<u8>
 pub(crate) async fn post_to(otlp_http: std::net::SocketAddr, path: &str, spans: &[Value]) -> Vec<u8> {
     let resource = json!({"attributes": [{"key": "service.name", "value": {"stringValue": "shop"}}]});
     let request = json!({"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": spans}]}]});
-    let post = reqwest::Client::new().post(format!("http://{otlp_http}{path}"));
+    let post = new_client().post(format!("http://{otlp_http}{path}"));
     let body = wire::json::export_request(request.to_string().as_bytes()).unwrap();
     let response = strict::send(post.header("content-type", "application/x-protobuf").body(body))
         .await
@@ -420,7 +421,7 @@ async fn a_posted_file_is_converted_and_not_stored() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with(folder.path(), "").await;
     let convert = async |file: Vec<u8>| {
-        let post = reqwest::Client::new().post(format!("http://{}/api/file", node.http));
+        let post = new_client().post(format!("http://{}/api/file", node.http));
         let response = post.body(file).send().await.unwrap();
         (response.status().as_u16(), response.text().await.unwrap())
     };

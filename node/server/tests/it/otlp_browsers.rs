@@ -5,12 +5,12 @@ use std::time::Duration;
 use backend::api_error::ApiError;
 use reqwest::{Method, Response};
 
-use crate::test_server::{TestServer, noise, open};
+use crate::test_server::{TestServer, new_client, noise, open};
 
 const PAGE: &str = "http://localhost:8080";
 
 async fn preflight(server: &TestServer, origin: &str) -> Response {
-    let request = reqwest::Client::new().request(Method::OPTIONS, format!("http://{}/v1/traces", server.http));
+    let request = new_client().request(Method::OPTIONS, format!("http://{}/v1/traces", server.http));
     request
         .header("origin", origin)
         .header("access-control-request-method", "POST")

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use serde_json::{Value, json};
 
-use crate::test_server::{RpcStatus, compressed, noise, open};
+use crate::test_server::{RpcStatus, compressed, new_client, noise, open};
 
 const PROTOBUF: (&str, &str) = ("content-type", "application/x-protobuf");
 const JSON: (&str, &str) = ("content-type", "application/json");
@@ -141,7 +141,7 @@ async fn requests_that_are_not_otlp_are_refused() {
         let response = server.post(headers, "not compressed").await;
         assert_eq!(response.status(), status, "{headers:?}");
     }
-    let client = reqwest::Client::new();
+    let client = new_client();
     let elsewhere = client
         .post(format!("http://{}/v1/metrics", server.http))
         .send()

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use prost::Message as _;
 
 use crate::strict;
-use crate::test_server::{RpcStatus, TestServer, framed, grpc_call, open};
+use crate::test_server::{RpcStatus, TestServer, framed, grpc_call, new_client, open};
 
 const EXPORT: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 const SEARCH: &str = "/tempopb.StreamingQuerier/Search";
@@ -89,7 +89,7 @@ async fn grpc_at_the_other_ports() {
 async fn http_at_the_query_port_and_queries_at_the_http_port() {
     let server = open("").await;
     let (_, http, queries) = ports(&server);
-    let client = reqwest::Client::new();
+    let client = new_client();
     let response = client
         .post(format!("http://{}/v1/traces", server.api))
         .body("{}")
@@ -117,7 +117,7 @@ async fn senders_of_metrics_and_logs_are_told_how_to_stop() {
         ("metrics", "metrics.v1.MetricsService"),
         ("logs", "logs.v1.LogsService"),
     ] {
-        let request = reqwest::Client::new().post(format!("http://{}/v1/{signal}", server.http));
+        let request = new_client().post(format!("http://{}/v1/{signal}", server.http));
         let response = request
             .header("content-type", "application/x-protobuf")
             .send()
@@ -139,7 +139,7 @@ async fn senders_of_metrics_and_logs_are_told_how_to_stop() {
 #[tokio::test]
 async fn grpc_over_http1_gets_an_error_that_names_http2() {
     let server = open("").await;
-    let request = reqwest::Client::new().post(format!("http://{}{EXPORT}", server.grpc));
+    let request = new_client().post(format!("http://{}{EXPORT}", server.grpc));
     let response = request
         .header("content-type", "application/grpc")
         .body(framed(false, b"x"))

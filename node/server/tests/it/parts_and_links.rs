@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::single_node::{Running, start_with};
 use crate::strict;
-use crate::test_server::{framed, grpc_call, open};
+use crate::test_server::{framed, grpc_call, new_client, open};
 
 const SECOND: u64 = 1_000_000_000;
 const PRODUCER: u8 = 4;
@@ -53,13 +53,11 @@ pub(crate) async fn send(request: reqwest::RequestBuilder) -> Value {
 }
 
 pub(crate) fn post(address: std::net::SocketAddr, path: &str, body: &Value) -> reqwest::RequestBuilder {
-    reqwest::Client::new()
-        .post(format!("http://{address}{path}"))
-        .json(body)
+    new_client().post(format!("http://{address}{path}")).json(body)
 }
 
 pub(crate) fn get(address: std::net::SocketAddr, path: &str) -> reqwest::RequestBuilder {
-    reqwest::Client::new().get(format!("http://{address}{path}"))
+    new_client().get(format!("http://{address}{path}"))
 }
 
 pub(crate) fn search(node: &Running, query: &str) -> reqwest::RequestBuilder {
@@ -181,7 +179,7 @@ async fn log_records_arrive_as_protobuf_over_both_transports() {
         grpc_call(server.grpc, path, &[], framed(false, b"\x0a\x09")).await.code,
         "3"
     );
-    let post = reqwest::Client::new().post(format!("http://{}/v1/logs", server.http));
+    let post = new_client().post(format!("http://{}/v1/logs", server.http));
     send(
         post.header("content-type", "application/x-protobuf")
             .body(request.clone()),

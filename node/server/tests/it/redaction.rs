@@ -8,6 +8,7 @@ use crate::parts_and_links::{
     attribute, found, get, ids, logs, merged, now_unix_nanos, post, root, search, send, traces,
 };
 use crate::single_node::{Running, start_with};
+use crate::test_server::new_client;
 
 const CARD: &str = "4111111111111111";
 const EMAIL: &str = "ann@shop.example";
@@ -37,7 +38,7 @@ async fn no_receiver_stores_a_secret_and_its_plain_value_finds_and_erases_its_tr
     let node = start(folder.path(), "").await;
     let import = |node: &Running| {
         let body = wire::json::export(request(4).to_string().as_bytes()).unwrap().message;
-        let request = reqwest::Client::new().post(format!("http://{}/v1/import", node.otlp_http));
+        let request = new_client().post(format!("http://{}/v1/import", node.otlp_http));
         request.header("content-type", "application/x-protobuf").body(body)
     };
     for request in [post(node.otlp_http, "/v1/traces", &request(1)), import(&node)] {

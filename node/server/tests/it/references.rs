@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use crate::single_node::start_with;
+use crate::test_server::new_client;
 
 fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -81,7 +82,7 @@ async fn the_openapi_document_has_the_nodes_routes_methods_and_parameters() {
     let described: BTreeSet<&str> = paths.filter(|path| is_of_queries(path)).collect();
     assert_eq!(described, node.page("/status/endpoints").await.lines().collect());
 
-    let client = reqwest::Client::new();
+    let client = new_client();
     let mut names = BTreeSet::new();
     for (pattern, method, operation) in operations(&document) {
         let address = if is_of_queries(pattern) {

@@ -5,24 +5,18 @@ use serde_json::{Value, json};
 use crate::live_limits::now_unix_nanos;
 use crate::single_node::start_with;
 use crate::strict;
+use crate::test_server::new_client;
 
 const SETTINGS: &str = "receivers: {zipkin: {address: 0}}\nquery: {zipkin: {}, jaeger: {address: 0}}";
 
 async fn get(url: String, parameters: &[(&str, &str)]) -> Value {
     let url = reqwest::Url::parse_with_params(&url, parameters).unwrap();
-    let text = reqwest::Client::new()
-        .get(url)
-        .send()
-        .await
-        .unwrap()
-        .text()
-        .await
-        .unwrap();
+    let text = new_client().get(url).send().await.unwrap().text().await.unwrap();
     serde_json::from_str(&text).unwrap_or_else(|_| panic!("{text}"))
 }
 
 async fn post(url: String, body: &Value) {
-    let response = strict::send(reqwest::Client::new().post(url).json(body)).await.unwrap();
+    let response = strict::send(new_client().post(url).json(body)).await.unwrap();
     assert!(response.status().is_success());
 }
 

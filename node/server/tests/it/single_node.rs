@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::live_limits::now_unix_nanos;
 use crate::strict;
+use crate::test_server::new_client;
 
 pub(crate) struct Running {
     pub(crate) otlp_grpc: SocketAddr,
@@ -97,7 +98,7 @@ impl Running {
     /// The number of spans in a trace's protobuf response.
     async fn spans_of(&self, id: model::TraceId) -> usize {
         let url = format!("http://{}/api/traces/{id}", self.http);
-        let request = reqwest::Client::new().get(url).header("accept", "application/protobuf");
+        let request = new_client().get(url).header("accept", "application/protobuf");
         let response = strict::send(request).await.unwrap();
         if response.status() == 404 {
             return 0;
@@ -243,7 +244,7 @@ async fn status_lists_the_tenants_with_live_or_flushed_spans() {
     let span = json!({"traceId": "01".repeat(16), "spanId": "01".repeat(8), "name": "a",
         "startTimeUnixNano": now_unix_nanos().to_string()});
     for tenant in ["shop", "bank"] {
-        let sent = reqwest::Client::new()
+        let sent = new_client()
             .post(format!("http://{}/v1/traces", node.otlp_http))
             .header("x-scope-orgid", tenant)
             .json(&json!({"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]}));
@@ -531,7 +532,7 @@ async fn damage_in_the_log_is_found_while_its_spans_are_in_memory() {
                 json!({"traceId": text(32), "spanId": text(16), "name": "x", "startTimeUnixNano": now, "attributes": [note]})
             })
             .collect();
-        let response = reqwest::Client::new()
+        let response = new_client()
             .post(format!("http://{}/v1/traces", node.otlp_http))
             .json(&json!({"resourceSpans": [{"scopeSpans": [{"spans": spans}]}]}))
             .send()

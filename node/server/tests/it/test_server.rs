@@ -35,6 +35,11 @@ use tokio_util::task::TaskTracker;
 
 use crate::strict;
 
+/// A client for plain HTTP. It leaves out the system's root certificates, whose loading costs more than most requests.
+pub(crate) fn new_client() -> reqwest::Client {
+    reqwest::Client::builder().tls_certs_only([]).build().unwrap()
+}
+
 /// A fake [`Ingest`] that records requests and returns a scripted result.
 #[derive(Default)]
 pub(crate) struct Recorder {
@@ -272,9 +277,7 @@ impl TestServer {
 
     /// `POST /v1/traces` with these headers.
     pub(crate) async fn post(&self, headers: &[(&str, &str)], body: impl Into<reqwest::Body>) -> reqwest::Response {
-        let mut request = reqwest::Client::new()
-            .post(format!("http://{}/v1/traces", self.http))
-            .body(body);
+        let mut request = new_client().post(format!("http://{}/v1/traces", self.http)).body(body);
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
@@ -295,12 +298,7 @@ impl TestServer {
     /// `POST` of JSON on the query port.
     pub(crate) async fn post_json(&self, path: &str, body: &serde_json::Value) -> reqwest::Response {
         let url = format!("http://{}{path}", self.api);
-        reqwest::Client::new()
-            .post(url)
-            .body(body.to_string())
-            .send()
-            .await
-            .unwrap()
+        new_client().post(url).body(body.to_string()).send().await.unwrap()
     }
 
     /// Status and text of a `GET` on the query port.

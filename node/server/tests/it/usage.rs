@@ -11,6 +11,7 @@ use crate::jobs::{flush_rounds, start_cluster};
 use crate::live_limits::now_unix_nanos;
 use crate::single_node::{Running, start_with};
 use crate::strict;
+use crate::test_server::new_client;
 
 fn listed_bytes(path: &Path) -> u64 {
     match std::fs::read_dir(path) {
@@ -105,7 +106,7 @@ async fn store(node: &Running, tenant: &str, hours_old: u128, kib: usize) {
         "startTimeUnixNano": (end - 1_000).to_string(), "endTimeUnixNano": end.to_string(),
         "attributes": [{"key": format!("of.{tenant}"), "value": {"stringValue": value}}],
     });
-    let request = reqwest::Client::new().post(format!("http://{}/v1/traces", node.otlp_http));
+    let request = new_client().post(format!("http://{}/v1/traces", node.otlp_http));
     let request = request.header("x-scope-orgid", tenant);
     let request = request.json(&json!({"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]}));
     assert_eq!(request.send().await.unwrap().status(), 200);

@@ -8,6 +8,7 @@ use crate::access::{READ, READ_SHA256};
 use crate::live_limits::now_unix_nanos;
 use crate::single_node::{count_by_trace, start_with};
 use crate::strict;
+use crate::test_server::new_client;
 
 const TRACE: &str = "1-6553f100-000102030405060708090a0b";
 
@@ -24,7 +25,7 @@ async fn segments_of_both_ports_reach_the_configured_tenant() {
          access: {{grants: [{{name: a, token_sha256: [{READ_SHA256}], tenants: [shop, bank], roles: [read, write]}}]}}"
     );
     let node = start_with(folder.path(), &settings).await;
-    let client = reqwest::Client::new();
+    let client = new_client();
     let post = |path: &str, body: &Value| {
         client
             .post(format!("http://{}{path}", node.addresses["xray-tcp"]))
@@ -94,7 +95,7 @@ async fn segments_of_both_ports_reach_the_configured_tenant() {
 async fn streamed_subsegments_get_the_service_of_their_segment_in_any_order() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with(folder.path(), "receivers: {xray: {tcp: 0}}").await;
-    let (client, now) = (reqwest::Client::new(), now_unix_nanos() / 1_000_000_000);
+    let (client, now) = (new_client(), now_unix_nanos() / 1_000_000_000);
     // Segment `b0` of `pay` is called by subsegment `a2` of `cart`. The last row repeats the first.
     for (id, parent, service) in [
         ("a2", "a1", None),

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use wire::tempopb;
 
 use super::{PROTOBUF, SECOND, found};
-use crate::test_server::{framed, grpc_call, open};
+use crate::test_server::{framed, grpc_call, new_client, open};
 
 #[tokio::test]
 async fn health_and_status_endpoints_respond() {
@@ -48,7 +48,7 @@ async fn health_and_status_endpoints_respond() {
         assert_eq!(server.page(path).await.0, 200, "{path}");
     }
     assert_eq!(server.page("/nowhere").await, (404, "404 page not found".into()));
-    let delete = reqwest::Client::new()
+    let delete = new_client()
         .delete(format!("http://{}/api/search", server.api))
         .send()
         .await
