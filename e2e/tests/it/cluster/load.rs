@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use vivace_e2e::client::{Otlp, Reply};
 use vivace_e2e::ledger::Ledger;
-use vivace_e2e::spans::Workload;
+use vivace_e2e::spans::{TRACE_SPANS, Workload};
 
 use super::SETTLE_SECONDS;
 use super::members::{Cluster, TENANT};
 use crate::fixture::{eventually, send};
 
 const WRITERS: u16 = 3;
-/// Spans per request.
-const BATCH: u64 = 40;
+/// Spans per request: two traces, so that a request may go to two shards. Every node is asked for each trace in the end.
+const BATCH: u64 = 2 * TRACE_SPANS;
 /// The maximum number of spans in flight.
 pub(super) const IN_FLIGHT_MAX: usize = WRITERS as usize * BATCH as usize;
 /// How long a writer waits for a response before it retries on another node.
