@@ -2,8 +2,8 @@
 //! appears that was never sent.
 //!
 //! Four writers for two tenants send over both transports, and resend some acknowledged batches. At a moment drawn from
-//! the seed, the node is killed and restarted on the same data directory. `VIVACE_CRASHES` sets the number of crashes
-//! (default 20); `VIVACE_SEED` repeats a run.
+//! the seed, the node is killed and restarted on the same data directory. `VIVACE_CRASHES` sets the number of crashes;
+//! `VIVACE_SEED` repeats a run.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -35,6 +35,11 @@ fn env_number(name: &str, default: u64) -> u64 {
         .unwrap_or(default)
 }
 
+/// Ten include two reads between crashes and two rounds without a store.
+fn crashes() -> u64 {
+    env_number("VIVACE_CRASHES", 10)
+}
+
 fn tenancy() -> serde_json::Value {
     json!({"multitenancy_enabled": true, "tenants_auto": true})
 }
@@ -43,7 +48,7 @@ fn tenancy() -> serde_json::Value {
 async fn crashes_lose_nothing_on_a_local_folder() {
     let fixture = fixture("crash::folder", json!({"tenancy": tenancy()}));
     let run = Run::new(&fixture);
-    for round in 0..env_number("VIVACE_CRASHES", 20) {
+    for round in 0..crashes() {
         run.write_and_crash(&fixture, round, Store::Healthy).await;
     }
     run.assert_everything(&fixture).await;
@@ -71,7 +76,7 @@ async fn crashes_lose_nothing_on_a_failing_object_store() {
     fixture.options.settings["storage"] = storage;
 
     let run = Run::new(&fixture);
-    for round in 0..env_number("VIVACE_CRASHES", 20) {
+    for round in 0..crashes() {
         // Bootstrapping a cluster needs a working store; later starts must also cope with a failing one.
         if round > 0 {
             server.toxics().set(faults());

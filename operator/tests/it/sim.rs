@@ -558,7 +558,8 @@ pub(crate) fn seeds(usual: u64) -> std::ops::Range<u64> {
 
 #[test]
 fn random_runs_keep_the_invariants_and_converge() {
-    for seed in seeds(120) {
+    // `.ci/run` asks for 120.
+    for seed in seeds(std::env::var("RANDOM_CASES").map_or(24, |cases| cases.parse().unwrap())) {
         let fake = Run::new(seed, None).run();
         if std::env::var_os("SIM_SEED").is_some() {
             println!("{}", fake.log.join("\n"));
