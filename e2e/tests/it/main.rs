@@ -53,6 +53,7 @@ mod memory_limit;
 mod mid_query;
 mod node_on_stores;
 mod operator;
+mod profiles;
 mod prometheus;
 mod query_command;
 mod query_log;

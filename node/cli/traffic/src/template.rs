@@ -400,7 +400,7 @@ fn into_request(shop: &Shop, batches: Vec<Vec<Recorded>>) -> Template {
     framed.bytes.push(0);
     let length = u32::try_from(request.bytes.len()).expect("a request is far smaller than 4 GiB");
     framed.bytes.extend_from_slice(&length.to_be_bytes());
-    debug_assert_eq!(framed.bytes.len(), PREFIX_BYTES);
+    assert_eq!(framed.bytes.len(), PREFIX_BYTES);
     framed.append(&request);
     Template {
         framed: framed.bytes,
