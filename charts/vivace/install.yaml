@@ -15,7 +15,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:
@@ -34,7 +34,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 ---
@@ -47,7 +47,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     grafana_dashboard: "1"
@@ -426,7 +426,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/part-of: tracing
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
   name: tracingclusters.tracing.vivace.dev
 spec:
   group: tracing.vivace.dev
@@ -5133,7 +5133,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/part-of: tracing
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
   name: tracingtenants.tracing.vivace.dev
 spec:
   group: tracing.vivace.dev
@@ -6208,7 +6208,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 rules:
@@ -6231,7 +6231,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 rules:
@@ -6318,7 +6318,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-view: "true"
@@ -6336,7 +6336,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
@@ -6353,7 +6353,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -6371,7 +6371,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: tracing-system-vivace-operator-read}
@@ -6385,7 +6385,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: tracing-system-vivace-operator}
@@ -6401,7 +6401,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 rules:
@@ -6422,7 +6422,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: vivace-operator-leader}
@@ -6437,7 +6437,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:
@@ -6451,7 +6451,7 @@ spec:
       labels:
         app.kubernetes.io/name: vivace-operator
         app.kubernetes.io/instance: vivace-operator
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.4.0"
         app.kubernetes.io/part-of: tracing
         app.kubernetes.io/managed-by: Helm
     spec:
@@ -6462,7 +6462,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: vivace-operator:0.3.0
+          image: vivace-operator:0.4.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_NAME
@@ -6518,7 +6518,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
   annotations: {argocd.argoproj.io/sync-options: PruneLast=true}
@@ -6551,7 +6551,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:
@@ -6576,7 +6576,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
   annotations: {argocd.argoproj.io/sync-options: PruneLast=true}
@@ -6593,7 +6593,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:

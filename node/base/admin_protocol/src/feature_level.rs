@@ -17,7 +17,7 @@ pub const NEWEST: u32 = PINNED_SNAPSHOTS;
 #[cfg(test)]
 mod tests {
     /// The highest level of each released minor version. A release adds its row.
-    const RELEASED: [(&str, u32); 2] = [("0.1.", 1), ("0.2.", 3)];
+    const RELEASED: [(&str, u32); 3] = [("0.1.", 1), ("0.2.", 3), ("0.3.", 3)];
 
     /// The operator refuses a rollback by the minor version, so a released one must keep its level.
     #[test]
