@@ -4,7 +4,9 @@
 //! - An entry is readable when [`LogStore::append`] returns, and its callback runs after the sync, on the log's writer
 //!   thread, in order. [`LogStore::save_vote`] returns after the sync.
 //! - Votes, appends, truncations and purges go through one ordered stream, so no crash can keep a later write and lose
-//!   an earlier one. That is why truncations and purges need not be awaited.
+//!   an earlier one. That is why purges need not be awaited.
+//! - A truncation returns after the sync. openraft may install a snapshot next, which is stored outside that stream, and
+//!   it refuses to open a log whose conflicting tail reaches past the snapshot.
 //! - Positions are counted from 1 in the log and from 0 in openraft; the conversion is in this file and in
 //!   [`crate::codec`].
 //!
@@ -472,10 +474,10 @@ impl RaftLogStorage<Types> for LogStore {
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         self.shared.cache.truncate_after(last.map(|id| id.index));
         let index = last.map(|id| index_of(Some(&id)).0);
-        self.shared
-            .wal
-            .truncate_after(self.shared.key, index, Box::new(|_| ()))
-            .map_err(|error| self.shared.failed(error))
+        let (completion, durable) = awaited_completion();
+        let queued = self.shared.wal.truncate_after(self.shared.key, index, completion);
+        queued.map_err(|error| self.shared.failed(error))?;
+        durable.await.map_err(|error| self.shared.failed(error))
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {

@@ -129,6 +129,21 @@ async fn t90_a_vote_is_saved_only_when_it_is_durable() {
 }
 
 #[tokio::test]
+async fn t90_a_truncation_returns_only_when_it_is_durable() {
+    let vfs = SimVfs::new(1);
+    let wal = open_wal(&vfs, WriterMode::Manual);
+    let mut store = open_store(&wal);
+    store.append(entries(1, 0..3), IOFlushed::noop()).await.unwrap();
+    while wal.drive() {}
+    let mut truncation = std::pin::pin!(store.truncate_after(Some(log_id(1, 0))));
+    while futures::poll!(&mut truncation).is_pending() {
+        assert!(wal.drive(), "the truncation waits for nothing");
+    }
+    let after = open_store(&open_wal(&vfs.crashed_copy(1, Crash::DropUnsynced), WriterMode::Manual));
+    assert_eq!(texts(&after).await, ["1.0"]);
+}
+
+#[tokio::test]
 async fn t90_a_failed_sync_is_reported_and_remembered() {
     let vfs = SimVfs::new(1);
     let wal = open_wal(&vfs, WriterMode::Threads);
