@@ -75,10 +75,12 @@ fn check(path: &Path) {
         assert_eq!(read, wanted, "{}, section {section}", path.display());
         let stored = summarised_spans(bytes.clone(), location.index.start, &owner);
         let has_summary = path.ends_with("summarised.block") || path.ends_with("copies.block");
-        assert_eq!(stored, has_summary.then_some(spans.len()));
+        let finished = spans.iter().filter(|span| is_finished(span)).count();
+        let counts_parts = path.starts_with(testdata().join("v1"));
+        let summarised = if counts_parts { spans.len() } else { finished };
+        assert_eq!(stored, has_summary.then_some(summarised));
         let (merged, block) = wait(block::merge(&[opened], Vec::new(), MergeOptions::default())).unwrap();
         let counted = summarised_spans(merged.into(), block.sections[0].index.start, &owner);
-        let finished = spans.iter().filter(|span| is_finished(span)).count();
         assert_eq!(counted, stored.or(Some(finished)), "a merge keeps or makes the summary");
     }
 }
@@ -123,14 +125,11 @@ fn summarised_spans(object: Bytes, end: u64, owner: &model::TenantId) -> Option<
     Some(buckets.map(|(_, spans)| spans as usize).sum())
 }
 
-/// Writes a golden block of the current version, once. Run it when a version is released: `cargo test -p vivace-block
-/// --test it old_blocks -- --ignored`.
+/// Writes a candidate for a golden block into `target/tmp`. When a format is released, copy it into `testdata`.
 #[test]
-#[ignore = "writes into testdata"]
 fn freeze_a_block_of_this_version() {
-    let folder = testdata().join(format!("v{}", block::format::VERSION));
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("v{}", block::format::VERSION));
     let path = folder.join("summarised.block");
-    assert!(!path.exists(), "a frozen block is never written again");
     let mut runner = TestRunner::deterministic();
     let odd = table(&owned_spans(60).new_tree(&mut runner).unwrap().current());
     let plain = table(&sample_spans(100));
@@ -152,4 +151,5 @@ fn freeze_a_block_of_this_version() {
     std::fs::create_dir_all(&folder).unwrap();
     std::fs::write(&path, bytes).unwrap();
     std::fs::write(path.with_extension("txt"), text).unwrap();
+    check(&path);
 }

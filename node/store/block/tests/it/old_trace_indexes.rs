@@ -90,13 +90,11 @@ fn check(path: &Path) {
     assert!(found > 0, "{}", path.display());
 }
 
-/// Writes a golden index of the current version, over the golden blocks. Run it when the version changes: `cargo test
-/// -p vivace-block --test it old_trace_indexes -- --ignored`.
+/// Writes a candidate for a golden index of the golden blocks into `target/tmp`. When a format is released, copy it
+/// into `testdata`.
 #[test]
-#[ignore = "writes into testdata"]
 fn freeze_a_trace_index_of_this_version() {
-    let path = testdata().join("v1/shop.tindex");
-    assert!(!path.exists(), "a frozen index is never written again");
+    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("shop.tindex");
     let bytes = Bytes::from(std::fs::read(testdata().join("v1/shop.block")).unwrap());
     let text = std::fs::read_to_string(testdata().join("v1/shop.txt")).unwrap();
     let bob: Vec<&str> = text.lines().nth(1).unwrap().split(' ').collect();
@@ -128,6 +126,7 @@ fn freeze_a_trace_index_of_this_version() {
     }
     std::fs::write(&path, written).unwrap();
     std::fs::write(path.with_extension("tindex.txt"), out).unwrap();
+    check(&path);
 }
 
 /// `orders.words` is golden too. Its one row group has these values, and the integers from 100,000 to 100,299.
