@@ -15,7 +15,7 @@
 //! | [`kube`] | a real Kubernetes whose pods are our binaries as processes, or containers on a real node |
 //! | [`browser`], [`shop`] | a headless Chromium and sample traces, for the web UI |
 //! | [`cpu_time`] | CPU time of a process |
-//! | [`scratch`] | a temporary directory per test |
+//! | [`scratch`], [`subnet`] | a temporary directory and an address range per test |
 //!
 //! The node and the operator are not linked here: tests reach them through their sockets and files, as users do. All
 //! traffic stays on loopback.
@@ -35,4 +35,5 @@ pub mod shop;
 pub mod spans;
 pub mod stores;
 pub mod strict;
+pub mod subnet;
 pub mod tools;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -19,6 +19,7 @@ use super::Kube;
 use super::reflector::Reflector;
 use crate::base64;
 use crate::process::Process;
+use crate::subnet::Subnet;
 
 /// Name of the one node.
 const NODE: &str = "here";
@@ -92,7 +93,7 @@ impl Kubelet {
         });
         kube.apply(&node).await?;
         // Tests run concurrently and all pods use the same ports, so each kubelet gets its own address range.
-        static INSTANCES: AtomicU32 = AtomicU32::new(0);
+        let subnet = Subnet::reserve()?;
         let stop = Arc::new(AtomicBool::new(false));
         let mut kubelet = SyncLoop {
             api_pods: Reflector::start(kube.clone(), "/api/v1/pods", ""),
@@ -100,7 +101,7 @@ impl Kubelet {
             dir,
             bin,
             pods: BTreeMap::new(),
-            net: 16 + (7 * std::process::id() + INSTANCES.fetch_add(1, Ordering::Relaxed)) % 200,
+            subnet,
             addresses: BTreeMap::new(),
         };
         let stopped = stop.clone();
@@ -124,7 +125,7 @@ struct SyncLoop {
     bin: PathBuf,
     pods: BTreeMap<String, Running>,
     /// The second octet of the pods' addresses.
-    net: u32,
+    subnet: Subnet,
     /// Pod addresses by namespace and pod name.
     addresses: BTreeMap<(String, String), String>,
 }
@@ -270,7 +271,7 @@ impl SyncLoop {
 
     fn address(&mut self, namespace: &str, pod: &str) -> String {
         let next = self.addresses.len() + 1;
-        let address = || format!("127.{}.{}.{}", self.net, next / 250, next % 250 + 1);
+        let address = || format!("127.{}.{}.{}", self.subnet.number, next / 250, next % 250 + 1);
         let key = (namespace.to_owned(), pod.to_owned());
         self.addresses.entry(key).or_insert_with(address).clone()
     }

@@ -1,21 +1,19 @@
 //! One network namespace per node, with links that can be cut in one direction, slowed down or made lossy. Needs root.
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use vivace_e2e::subnet::Subnet;
 
 /// Network namespaces on one bridge.
 pub(super) struct Namespaces {
     tag: String,
-    net: u8,
+    subnet: Subnet,
 }
 
 impl Namespaces {
     pub(super) fn create(count: usize) -> Self {
-        // Tests run concurrently, in one process and in several, so each needs its own names and subnet.
-        static INSTANCES: AtomicU32 = AtomicU32::new(0);
-        let number = std::process::id() + 7 * INSTANCES.fetch_add(1, Ordering::Relaxed);
-        let tag = format!("vv{}", number % 10_000);
-        let net = u8::try_from(number % 200 + 20).unwrap();
-        let namespaces = Self { tag, net };
+        let subnet = Subnet::reserve().unwrap();
+        let net = subnet.number;
+        let tag = format!("vv{net}");
+        let namespaces = Self { tag, subnet };
         let bridge = format!("{}b", namespaces.tag);
         let mut is_done = run(&["link", "add", &bridge, "type", "bridge"])
             && run(&["addr", "add", &format!("10.213.{net}.254/24"), "dev", &bridge])
@@ -45,12 +43,12 @@ impl Namespaces {
     }
 
     pub(super) fn ip(&self, number: usize) -> String {
-        format!("10.213.{}.{}", self.net, number + 1)
+        format!("10.213.{}.{}", self.subnet.number, number + 1)
     }
 
     /// The host's address, which all namespaces reach.
     pub(super) fn gateway(&self) -> String {
-        format!("10.213.{}.254", self.net)
+        format!("10.213.{}.254", self.subnet.number)
     }
 
     /// Limits a node's outgoing bandwidth.
