@@ -338,11 +338,11 @@ fn json_data(
     has_header: bool,
     series: MetricSeries,
 ) -> Map<String, Value> {
-    // `traceQuery` subtracts its start shift; the links to logs and metrics add theirs.
+    // With `traceQuery.timeShiftEnabled`, an id outside the time picker's range would not be found. Grafana 13.1 and 13.2
+    // show a streamed instant query as "No data".
     let mut data = json!({
         "nodeGraph": {"enabled": true},
-        "streamingEnabled": {"search": true, "metrics": true},
-        "traceQuery": {"timeShiftEnabled": true, "spanStartTimeShift": "30m", "spanEndTimeShift": "30m"},
+        "streamingEnabled": {"search": true, "metrics": false},
     });
     // Logs and profiles call this label `service_name`; span metrics call it `service`.
     let service = json!([{"key": "service.name", "value": "service_name"}]);
@@ -577,9 +577,10 @@ mod tests {
     #[test]
     fn oauth_pass_through_disables_streaming() {
         let [on, off] = [true, false].map(|is_on| json!({"search": is_on, "metrics": is_on}));
+        let usual = json!({"search": true, "metrics": false});
         for (overlay, wanted) in [
-            (json!({}), &on),
-            (json!({"oauthPassThru": false}), &on),
+            (json!({}), &usual),
+            (json!({"oauthPassThru": false}), &usual),
             (json!({"oauthPassThru": true}), &off),
             (json!({"oauthPassThru": true, "streamingEnabled": on}), &on),
         ] {

@@ -144,7 +144,7 @@ containers:
 fn grafana(target: &Target) -> String {
     let (namespace, secret) = target.secret(READ);
     let url = format!("{}://{}:{}", target.scheme(), target.hosts.query, names::QUERY);
-    let streaming = "streamingEnabled: {search: true, metrics: true}";
+    let streaming = "streamingEnabled: {search: true, metrics: false}";
     // As in the operator's data sources: Grafana's streaming needs a header without TLS, and basic auth with TLS.
     let (field, value, how, json_data) = match target.encryption {
         Encryption::None => (

@@ -753,13 +753,9 @@ spec:
       nodeGraph:
         enabled: true
       streamingEnabled:
-        metrics: true
+        metrics: false
         search: true
       tlsAuthWithCACert: true
-      traceQuery:
-        spanEndTimeShift: 30m
-        spanStartTimeShift: 30m
-        timeShiftEnabled: true
     name: "tracing/main: shop"
     secureJsonData:
       httpHeaderValue1: ${trc-450550741b6e5b48b5e2cfa599815c2a}

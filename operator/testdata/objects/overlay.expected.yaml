@@ -83,12 +83,8 @@ data:
         serviceMap:
           datasourceUid: prometheus
         streamingEnabled:
-          metrics: true
+          metrics: false
           search: true
-        traceQuery:
-          spanEndTimeShift: 30m
-          spanStartTimeShift: 30m
-          timeShiftEnabled: true
         tracesToLogsV2:
           customQuery: true
           datasourceUid: loki

@@ -1015,12 +1015,8 @@ spec:
       nodeGraph:
         enabled: true
       streamingEnabled:
-        metrics: true
+        metrics: false
         search: true
-      traceQuery:
-        spanEndTimeShift: 30m
-        spanStartTimeShift: 30m
-        timeShiftEnabled: true
     name: "tracing/main: acme"
     secureJsonData:
       httpHeaderValue1: ${trc-c9a6f70f34e43980fa5b18e596de32a6}
@@ -1068,12 +1064,8 @@ spec:
       nodeGraph:
         enabled: true
       streamingEnabled:
-        metrics: true
+        metrics: false
         search: true
-      traceQuery:
-        spanEndTimeShift: 30m
-        spanStartTimeShift: 30m
-        timeShiftEnabled: true
     name: "tracing/main: elsewhere"
     secureJsonData:
       httpHeaderValue1: ${trc-5e3d768073deee8cce54247057f0527e}
@@ -1121,12 +1113,8 @@ spec:
       nodeGraph:
         enabled: true
       streamingEnabled:
-        metrics: true
+        metrics: false
         search: true
-      traceQuery:
-        spanEndTimeShift: 30m
-        spanStartTimeShift: 30m
-        timeShiftEnabled: true
     name: "tracing/main: quiet"
     secureJsonData:
       httpHeaderValue1: ${trc-9c5b7ed842146d832c917375cd0866b2}
@@ -1174,12 +1162,8 @@ spec:
       nodeGraph:
         enabled: true
       streamingEnabled:
-        metrics: true
+        metrics: false
         search: true
-      traceQuery:
-        spanEndTimeShift: 30m
-        spanStartTimeShift: 30m
-        timeShiftEnabled: true
     name: "tracing/main: wrong"
     secureJsonData:
       httpHeaderValue1: ${trc-6b12552824c1367e925c7c14fbfc466c}

@@ -1514,12 +1514,8 @@ spec:
       serviceMap:
         datasourceUid: prometheus
       streamingEnabled:
-        metrics: true
+        metrics: false
         search: true
-      traceQuery:
-        spanEndTimeShift: 30m
-        spanStartTimeShift: 30m
-        timeShiftEnabled: true
       tracesToLogsV2:
         datasourceUid: loki-payments
         filterBySpanID: false
