@@ -214,10 +214,16 @@ fn compute(spec: &TracingClusterSpec, problems: &mut Vec<Problem>) -> Compute {
         })
     };
     let request = |key: &str| resources.requests.as_ref()?.get(key);
-    let limit = resources.limits.as_ref().and_then(|limits| limits.get("memory"));
+    let limit = |key: &str| resources.limits.as_ref()?.get(key);
     let cpu_millis = number("spec.resources.requests.cpu", request("cpu"), millis);
     let memory_request = number("spec.resources.requests.memory", request("memory"), units);
-    let memory_bytes = number(MEMORY_LIMIT, limit, units);
+    let memory_bytes = number(MEMORY_LIMIT, limit("memory"), units);
+    if limit("cpu").and_then(millis).is_some_and(|limit| limit < cpu_millis) {
+        problems.push(Problem::new(
+            "spec.resources.limits.cpu",
+            "must not be below requests.cpu",
+        ));
+    }
     if memory_request > memory_bytes {
         problems.push(Problem::new(MEMORY_LIMIT, "must not be below requests.memory"));
     }

@@ -9,7 +9,7 @@ use crds::{Size, TracingCluster, TracingClusterSpec};
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
-use crate::quantity::units;
+use crate::quantity::millis;
 
 /// The defaults of one size.
 #[derive(Debug, Clone, Copy)]
@@ -50,17 +50,18 @@ pub(crate) fn resources(written: &Resources, sizes: &Sizes) -> ResourceRequireme
     let mut requests: BTreeMap<String, Quantity> = written.requests.clone();
     let mut limits: BTreeMap<String, Quantity> = written.limits.clone();
     let requested = requests.get("memory").cloned();
-    let limit = limits.entry("memory".to_owned()).or_insert_with(|| match &requested {
-        Some(requested) => requested.clone(),
-        None => quantity(sizes.memory_limit),
-    });
-    let limit = limit.clone();
-    requests.entry("cpu".to_owned()).or_insert_with(|| quantity(sizes.cpu));
-    requests.entry("memory".to_owned()).or_insert_with(|| {
-        let usual = quantity(sizes.memory);
+    limits
+        .entry("memory".to_owned())
+        .or_insert_with(|| requested.unwrap_or_else(|| quantity(sizes.memory_limit)));
+    for (name, usual) in [("cpu", quantity(sizes.cpu)), ("memory", quantity(sizes.memory))] {
         // A limit below the size's request also lowers the request.
-        if units(&limit) < units(&usual) { limit } else { usual }
-    });
+        let lower_limit = limits
+            .get(name)
+            .filter(|limit| millis(limit).is_some_and(|limit| Some(limit) < millis(&usual)));
+        requests
+            .entry(name.to_owned())
+            .or_insert(lower_limit.cloned().unwrap_or(usual));
+    }
     ResourceRequirements {
         requests: Some(requests),
         limits: Some(limits),

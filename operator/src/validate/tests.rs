@@ -90,6 +90,14 @@ fn size_presets_supply_the_defaults() {
 }
 
 #[test]
+fn a_cpu_limit_lowers_the_presets_request() {
+    for (limit, request_millis) in [("500m", 500), ("'4'", 1_000)] {
+        let cluster = valid(&format!("size: small, resources: {{limits: {{cpu: {limit}}}}}"));
+        assert_eq!(cluster.cpu_millis, request_millis);
+    }
+}
+
+#[test]
 fn memory_stays_within_the_limit_for_every_size() {
     for spec in [
         "size: demo",
@@ -206,6 +214,10 @@ fn errors_beyond_the_schema_name_their_field() {
         (
             "resources: {requests: {memory: 4Gi}, limits: {memory: 2Gi}}",
             "spec.resources.limits.memory: must not be below",
+        ),
+        (
+            "resources: {requests: {cpu: '2'}, limits: {cpu: 500m}}",
+            "spec.resources.limits.cpu: must not be below",
         ),
         (
             "resources: {limits: {memory: 255Mi}}",
