@@ -138,6 +138,16 @@ fn invalid_values_are_refused() {
 /// A key is null when everything in its section is commented out.
 #[test]
 #[ignore = "needs Helm"]
+fn the_condition_of_an_umbrella_chart_changes_nothing() {
+    let helm = Tool::Helm.obtain().unwrap();
+    assert_eq!(
+        template(&helm, RELEASE, &["enabled=true"]).unwrap(),
+        template(&helm, RELEASE, &[]).unwrap()
+    );
+}
+
+#[test]
+#[ignore = "needs Helm"]
 fn null_values_get_their_defaults() {
     let helm = Tool::Helm.obtain().unwrap();
     let written = documents(&std::fs::read_to_string(charts().join("values.yaml")).unwrap()).unwrap();
