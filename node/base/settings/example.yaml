@@ -300,7 +300,7 @@ retention:
   interval: 10m
   clock_jump_max: 10m # a wall clock that jumps further stops deletion until a restart
   drops_per_run_max: 1000 # blocks, or a fifth of all if that is more
-  large_drop_wait: 1d # before more than a fifth of a tenant's blocks is deleted at once; 0s: do not wait
+  large_drop_wait: 1d # before a shortened retention applies, or over a fifth of a tenant's blocks is deleted; 0s: do not wait
   orphan_age: 1d # acts as 13h at least
 
 query:

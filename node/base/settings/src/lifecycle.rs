@@ -53,9 +53,9 @@ section! {
         clock_jump_max: Period = Period::minutes(10),
         /// Blocks that one run may drop, or a fifth of all if that is more; the rest waits for the next run.
         drops_per_run_max: u32 = 1_000,
-        /// Delay before deletion when more than a fifth of a tenant's blocks expires at once, because its retention was
-        /// shortened or a clock is wrong; `/status` reports it. 0: no delay. Does not apply to the minimum retention of an
-        /// hour, which is how a tenant is deleted.
+        /// Grace period after a retention was shortened, and the delay before more than a fifth of a tenant's blocks is
+        /// deleted at once; `/status` reports both. 0: no delay. Does not apply to a tenant's own retention of one hour,
+        /// which is how a tenant is deleted.
         large_drop_wait: Period = Period::hours(24),
         /// An object that no catalog record names is deleted when it is older than this. A value below 13h acts as
         /// 13h, and `/status` says so.

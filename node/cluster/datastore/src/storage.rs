@@ -8,6 +8,7 @@ pub(crate) mod jobs;
 pub(crate) mod policies;
 pub(crate) mod prefix_owner;
 pub(crate) mod purge;
+mod retention_grace;
 pub(crate) mod scrub;
 pub(crate) mod shards;
 pub(crate) mod stored_blocks;

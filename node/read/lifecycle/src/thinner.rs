@@ -20,7 +20,7 @@ use shard::compaction::{Claim, Compactor};
 use shard::jobs::{JobOutput, JobRunner, JobSpec};
 use shard::retention::Safeguards;
 
-use crate::{HOUR_NANOS, Host, kept, must_wait, nanos, percent, tombstones};
+use crate::{HOUR_NANOS, Host, is_waiting, kept, must_wait, nanos, percent, tombstones};
 
 /// Finds blocks that are due, and thins them. Used on the ring's leader.
 #[derive(Debug)]
@@ -185,7 +185,9 @@ impl Thinner {
                 }
             }
             let mut since = before.large_since.get(tenant).copied().flatten();
-            match must_wait(host, &mut since, overdue_blocks as u64, unthinned.len() as u64) {
+            // New blocks lower the share, which must not end a wait that was announced.
+            let is_announced = overdue_blocks > 0 && is_waiting(host, since);
+            match is_announced || must_wait(host, &mut since, overdue_blocks as u64, unthinned.len() as u64) {
                 true => delays.extend(Delay::new(&due, false)),
                 false => state.due.extend(due.into_iter().cloned()),
             }

@@ -64,6 +64,38 @@ async fn a_forced_rebuild_fences_the_first_site_and_keeps_a_lost_tenants_policy(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_grace_period_of_a_shortened_retention_outlives_a_restart() {
+    const MINUTE_NANOS: u64 = 60_000_000_000;
+    let folder = tempfile::tempdir().unwrap();
+    let start = async |retention: &str, wait: &str| {
+        let limits = format!("limits: {{defaults: {{retention: {retention}}}}}");
+        let settings = format!("{limits}\nretention: {{interval: 1s, large_drop_wait: {wait}}}");
+        start(folder.path(), "data", &settings).await
+    };
+    let node = start("7d", "1d").await;
+    // The span expires too recently to count as a mass deletion.
+    let span = root(1, 2, now_unix_nanos() - 150 * MINUTE_NANOS);
+    send(post(node.otlp_http, "/v1/traces", &traces("shop", &[span]))).await;
+    node.wait_until_flushed().await;
+    node.stop().await;
+    let policies = || std::fs::read_to_string(folder.path().join("store/catalog/policies.json")).unwrap_or_default();
+    let mut announced_ends = Vec::new();
+    for _ in 0..2 {
+        let node = start("2h", "1d").await;
+        until("the grace period is recorded", async || policies().contains("former")).await;
+        node.wait_for_text("/status", "was shortened from").await;
+        assert_contains(&node.page("/api/traces/1").await, "shop");
+        let status = node.page("/status").await;
+        announced_ends.push(status.split_once("kept until ").unwrap().1[..20].to_owned());
+        node.stop().await;
+    }
+    assert_eq!(announced_ends[0], announced_ends[1]);
+    let node = start("2h", "1s").await;
+    node.wait_for_text("/metrics", "\nvivace_blocks 0").await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hashes_are_found_after_their_rule_and_no_erasure_ends_without_their_key() {
     let folder = tempfile::tempdir().unwrap();
     let (key, by_email) = (

@@ -10,6 +10,7 @@
 //! - Safeguards bound the share that is deleted, not the speed. A run drops at most a fifth of all blocks, or
 //!   `drops_per_run_max` if that is more, the oldest first. Where more than a fifth of a tenant's blocks expires at
 //!   once, that tenant's deletions are delayed ([`large_deletions`]). A run deletes every object that is due.
+//! - During the grace period of a shortened retention, the former one applies ([`Retention::run_with_grace`]).
 //! - An object is deleted from the store only after the catalog has listed it for deletion, the longest query has ended
 //!   since, and the catalog checkpoint lists it too ([`crate::catalog_checkpoint`]). A crash between deleting and
 //!   [`Command::ForgetObject`] repeats the deletion, which does no harm.
@@ -27,7 +28,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::{Command, DELETE_GRACE_NANOS, DeleteReason, ObjectId, PendingObject, RingTime};
+use catalog::{CatalogView, Command, DELETE_GRACE_NANOS, DeleteReason, ObjectId, PendingObject, RingTime};
 use model::TenantId;
 use settings::RetentionSettings;
 
@@ -44,6 +45,9 @@ use crate::store::Store;
 /// Blocks that one command drops: 64 KiB of ids, and some milliseconds in every node's state machine.
 const BLOCKS_PER_COMMAND: usize = 4_096;
 
+/// Gives a tenant's retention period.
+pub type RetentionOf<'a> = &'a (dyn Fn(&TenantId) -> Duration + Sync);
+
 /// The result of one retention run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RetentionRun {
@@ -57,6 +61,8 @@ pub struct RetentionRun {
     pub held: Option<Safeguard>,
     /// Mass deletions that are being delayed.
     pub waiting: Vec<LargeDrop>,
+    /// Tenants with expired blocks that a grace period keeps.
+    pub in_grace: Vec<TenantId>,
 }
 
 /// The retention task. One run at a time per node; concurrent runs on several nodes are safe.
@@ -83,16 +89,25 @@ impl std::fmt::Debug for Retention {
 }
 
 impl Retention {
-    /// Drops expired blocks, then deletes objects whose grace period is over. `retention_of` returns a tenant's
-    /// retention period.
+    /// A run while no retention has a grace period.
+    pub async fn run(&self, retention_of: RetentionOf<'_>) -> Result<RetentionRun> {
+        self.run_with_grace(retention_of, retention_of).await
+    }
+
+    /// Drops expired blocks, then deletes objects that no query can read any more. Blocks expire by `enforced_of`, which
+    /// is longer than `retention_of` during a grace period. The delay of a mass deletion runs beside that period.
     ///
     /// Errors: the next run continues where this one stopped. Nothing is skipped because of an error. Cancel: the same.
     #[boxed::future]
-    pub async fn run(&self, retention_of: &(dyn Fn(&TenantId) -> Duration + Sync)) -> Result<RetentionRun> {
-        let run = self.run_counted(retention_of).await;
+    pub async fn run_with_grace(
+        &self,
+        retention_of: &(dyn Fn(&TenantId) -> Duration + Sync),
+        enforced_of: &(dyn Fn(&TenantId) -> Duration + Sync),
+    ) -> Result<RetentionRun> {
+        let run = self.run_counted(retention_of, enforced_of).await;
         match &run {
             Ok(run) => {
-                let is_held = run.held.is_some() || !run.waiting.is_empty();
+                let is_held = run.held.is_some() || !run.waiting.is_empty() || !run.in_grace.is_empty();
                 set_gauge(&self.metrics.is_held, is_held.into());
                 count(&self.metrics.runs_held, is_held.into());
             }
@@ -101,13 +116,15 @@ impl Retention {
         run
     }
 
-    async fn run_counted(&self, retention_of: &(dyn Fn(&TenantId) -> Duration + Sync)) -> Result<RetentionRun> {
+    async fn run_counted(&self, retention_of: RetentionOf<'_>, enforced_of: RetentionOf<'_>) -> Result<RetentionRun> {
         let mut run = RetentionRun::default();
         let now = self.catalog.now();
         let view = self.catalog.view();
         let drops_max = (self.settings.drops_per_run_max as usize).max(view.block_count() / LARGE_PART);
+        run.in_grace = tenants_in_grace(&view, retention_of, enforced_of, now);
+        let announced = self.safeguards.delayed_tenants();
         let large = match self.safeguards.check(now) {
-            Ok(()) => large_drops(&view, retention_of, now, self.settings.interval.duration()),
+            Ok(()) => large_drops(&view, retention_of, now, self.settings.interval.duration(), &announced),
             // Ages cannot be trusted.
             Err(_) => Vec::new(),
         };
@@ -117,7 +134,7 @@ impl Retention {
         let delayed: BTreeSet<&TenantId> = run.waiting.iter().map(|drop| &drop.tenant).collect();
         let effective_retention = |tenant: &TenantId| match delayed.contains(tenant) {
             true => Duration::MAX,
-            false => retention_of(tenant),
+            false => enforced_of(tenant),
         };
         match expired(&view, &effective_retention, now, &self.safeguards, drops_max) {
             Err(safeguard) => {
@@ -150,6 +167,25 @@ impl Retention {
         let more = grace.saturating_sub(DELETE_GRACE_NANOS);
         pending.not_before_unix_nanos.saturating_add(more) <= now.unix_nanos
     }
+}
+
+fn tenants_in_grace(
+    view: &CatalogView,
+    retention_of: RetentionOf<'_>,
+    enforced_of: RetentionOf<'_>,
+    now: RingTime,
+) -> Vec<TenantId> {
+    let mut tenants = Vec::new();
+    for (tenant, blocks) in view.tenants() {
+        let spared_ages = retention_of(tenant)..enforced_of(tenant);
+        let mut ages = blocks
+            .iter()
+            .map(|block| Duration::from_nanos(now.unix_nanos.saturating_sub(block.ages_from_unix_nanos())));
+        if !spared_ages.is_empty() && ages.any(|age| spared_ages.contains(&age)) {
+            tenants.push(tenant.clone());
+        }
+    }
+    tenants
 }
 
 #[cfg(test)]

@@ -23,6 +23,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use jiff::Timestamp;
+use model::TenantId;
 use object_store::ObjectStoreExt as _;
 use settings::{Period, RetentionSettings};
 use shard::catalog_checkpoint::{CatalogCheckpointer, Outcome as CheckpointOutcome, has_root};
@@ -40,10 +42,13 @@ use tokio_util::sync::CancellationToken;
 use super::Storage;
 use super::clock_watch::{ClockWatch, ObservedRingTime};
 use super::jobs::{ClusterWorkers, Dispatcher, LocalJobs, RewritePlanner, Rewrites};
+use super::policies;
 use super::prefix_owner::found;
+use super::retention_grace::Retentions;
 use super::stored_blocks::StoredBlocks;
 use crate::Background;
 use crate::membership::Membership;
+use crate::membership::ring::RingClient;
 use crate::read::usage::Usage;
 use context::NodeContext;
 use process::sleep_unless_stopped;
@@ -199,6 +204,7 @@ pub(super) fn start(
     };
     let deleters = Deleters {
         context: context.clone(),
+        ring: Arc::clone(ring),
         retention,
         budgets: Budgets::new(Arc::clone(&context.clock)),
         usage: Arc::clone(usage),
@@ -243,6 +249,7 @@ async fn evict(stored: StoredBlocks, catalog: Arc<dyn CatalogClient>, interval: 
 /// Retention and garbage collection, with the catalog checkpoint that must precede them.
 struct Deleters {
     context: NodeContext,
+    ring: Arc<RingClient>,
     retention: Retention,
     budgets: Budgets,
     usage: Arc<Usage>,
@@ -417,11 +424,25 @@ impl Deleters {
 
     async fn expire(&self) {
         let limits = self.context.limits.load_full();
-        let retention_of = move |tenant: &model::TenantId| limits.of(tenant.as_str()).retention.duration();
-        let run = self.retention.run(&retention_of).await;
+        let retentions = policies::retentions(&self.context, &self.ring, &limits);
+        let retention_of = |tenant: &TenantId| limits.of(tenant.as_str()).retention.duration();
+        let enforced_of = |tenant: &TenantId| {
+            let recorded = retentions.of(&Some(tenant.to_string()));
+            recorded.map_or(Duration::MAX, |recorded| recorded.enforced().duration())
+        };
+        let run = self.retention.run_with_grace(&retention_of, &enforced_of).await;
         if let Ok(run) = &run {
             let wait = self.retention.settings.large_drop_wait;
-            let notice = large_drop_notice(&run.waiting, wait);
+            let mut unexplained = run.waiting.clone();
+            unexplained.retain(|drop| !run.in_grace.contains(&drop.tenant));
+            let notices = [
+                grace_notice(&run.in_grace, &retentions, wait),
+                large_drop_notice(&unexplained, wait),
+            ];
+            let notice = notices
+                .into_iter()
+                .flatten()
+                .reduce(|first, second| format!("{first}. {second}"));
             set_notice(&self.context.notices, RETENTION_NOTICE, notice);
         }
         match run {
@@ -453,6 +474,27 @@ pub(crate) fn set_notice(notices: &Notices, subject: &'static str, notice: Optio
         tracing::error!("{subject}: {notice}");
     }
     notices.set(subject, notice);
+}
+
+/// The warning about the grace period of `tenants` that ends first.
+fn grace_notice(tenants: &[TenantId], retentions: &Retentions, wait: Period) -> Option<String> {
+    let recorded = |tenant: &TenantId| retentions.of(&Some(tenant.to_string()));
+    let tenant = tenants
+        .iter()
+        .min_by_key(|tenant| Some(recorded(tenant)?.grace?.since_unix_nanos))?;
+    let retention = recorded(tenant)?;
+    let grace = retention.grace?;
+    let end = Duration::from_nanos(grace.since_unix_nanos).saturating_add(wait.duration());
+    let end = Timestamp::from_second(i64::try_from(end.as_secs()).ok()?).ok()?;
+    let others = match tenants.len() - 1 {
+        0 => String::new(),
+        others => format!(". {others} more tenants have such a grace period"),
+    };
+    Some(format!(
+        "the retention of tenant {tenant} was shortened from {} to {}. Its older spans are kept until {end} \
+         (`retention.large_drop_wait`): if that was a mistake, restore the retention before then{others}",
+        grace.former, retention.current
+    ))
 }
 
 /// The warning that precedes a mass deletion.

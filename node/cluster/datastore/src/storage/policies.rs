@@ -1,4 +1,5 @@
-//! The records that stay with the cluster's data: each tenant's last policy, what was hashed under which key, and the epoch.
+//! The records that stay with the cluster's data: each tenant's last policy and retention, what was hashed under which key,
+//! and the epoch.
 //!
 //! ```text
 //! leader's limits ─► policies ─┬► ring ─┬► every node's limits and redactors ([`context::policies`])
@@ -22,6 +23,7 @@ use model::TenantId;
 use object_store::ObjectStoreExt as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use settings::LimitSettings;
 use settings::policy::{Policy, Scope};
 use shard::catalog_client::CatalogClient as _;
 use shard::store::Store;
@@ -30,6 +32,7 @@ use twox_hash::XxHash3_128;
 
 use super::housekeeping::set_notice;
 use super::prefix_owner::found;
+use super::retention_grace::{RecordedRetention, Retentions, Timing};
 use crate::Background;
 use crate::membership::ring::RingClient;
 use context::NodeContext;
@@ -42,6 +45,7 @@ const FORMAT: u32 = 1;
 const EPOCH: &str = "(epoch)";
 const DEFAULTS: &str = "(defaults)";
 const HASHING: &str = "(hashing)";
+const RETENTION: &str = "(retention)";
 
 const NOTICE: &str = "stored policies";
 const POLL: Duration = Duration::from_secs(1);
@@ -65,6 +69,10 @@ enum Record {
         of: Hashing,
         until_unix_nanos: u64,
     },
+    Retention {
+        tenant: Scope,
+        retention: RecordedRetention,
+    },
 }
 
 impl Record {
@@ -79,6 +87,7 @@ impl Record {
             }
             Self::Policy { tenant: Some(id), .. } => id.clone(),
             Self::Hashing { of, .. } => format!("{HASHING}{:x}", digest(serde_json::to_value(of)?)),
+            Self::Retention { tenant, .. } => format!("{RETENTION}{:x}", digest(tenant.as_deref().into())),
         };
         Ok(TenantId::new(&name)?)
     }
@@ -106,10 +115,37 @@ fn stored(records: &Records) -> Stored {
         match record {
             Record::Policy { tenant, policy } => drop(stored.policies.insert(tenant, policy)),
             Record::Hashing { of, .. } => stored.hashing.push(of),
-            Record::Epoch(_) => {}
+            Record::Epoch(_) | Record::Retention { .. } => {}
         }
     }
     stored
+}
+
+fn recorded_retentions(records: &Records) -> Retentions {
+    let mut recorded = BTreeMap::new();
+    let mut of_policies = BTreeMap::new();
+    for record in records.values() {
+        match record {
+            Record::Retention { tenant, retention } => drop(recorded.insert(tenant.clone(), *retention)),
+            Record::Policy { tenant, policy } => {
+                let retention = policy.retention.map(RecordedRetention::settled);
+                of_policies.extend(retention.map(|retention| (tenant.clone(), retention)));
+            }
+            Record::Epoch(_) | Record::Hashing { .. } => {}
+        }
+    }
+    // Version 0.3 has recorded only policies, and a retention may be shortened together with the upgrade.
+    Retentions(if recorded.is_empty() { of_policies } else { recorded })
+}
+
+/// The retentions under `limits` with their grace periods, whether or not the ring has recorded them yet.
+pub(super) fn retentions(context: &NodeContext, ring: &RingClient, limits: &LimitSettings) -> Retentions {
+    let timing = Timing {
+        ring: ring.now(),
+        wall_unix_nanos: context.clock.unix_nanos(),
+        wait: context.settings.retention.large_drop_wait.duration(),
+    };
+    recorded_retentions(&records(&ring.ring_view().state)).next(limits, timing)
 }
 
 /// The cluster's epoch ([`super::prefix_owner`]).
@@ -137,9 +173,24 @@ pub(crate) fn holder(state: &RingState, tenant: &TenantId) -> Option<String> {
 pub(crate) struct Backup {
     format: u32,
     records: Vec<Record>,
+    /// Apart from the others, because version 0.3 refuses a kind of record that it does not know.
+    #[serde(default)]
+    retentions: Vec<Record>,
 }
 
 impl Backup {
+    fn of(records: Records) -> Self {
+        let (retentions, records) = records
+            .into_values()
+            .filter(|record| !matches!(record, Record::Epoch(_)))
+            .partition(|record| matches!(record, Record::Retention { .. }));
+        Self {
+            format: FORMAT,
+            records,
+            retentions,
+        }
+    }
+
     /// Errors: those of the store, and [`shard::Error::Checkpoint`] for a damaged file unless `may_be_damaged`.
     pub(crate) async fn read(store: &Store, may_be_damaged: bool) -> shard::Result<Self> {
         let bytes = match store.get(KEY).await {
@@ -166,7 +217,7 @@ impl Backup {
 
     /// Idempotent.
     pub(crate) async fn restore(&self, ring: &RingClient) -> anyhow::Result<()> {
-        for record in &self.records {
+        for record in self.records.iter().chain(&self.retentions) {
             ring.propose(record.put()?).await?;
         }
         Ok(())
@@ -228,15 +279,24 @@ pub(super) async fn record(context: NodeContext, ring: Arc<RingClient>) {
                 .collect();
             let mut obsolete = Vec::new();
             if is_leader {
-                let policies = to_store(&written, &stored(&known).policies);
+                let former = stored(&known).policies;
+                let policies = to_store(&written, &former);
+                let (limits, _) = written.in_effect(&former);
+                let Retentions(retentions) = retentions(&context, &ring, &limits);
                 obsolete.extend(known.values().filter(|record| match record {
                     Record::Policy { tenant, .. } => !policies.contains_key(tenant),
                     // After a long stop, the logs may hold old spans that are in no block yet.
                     Record::Hashing { of, until_unix_nanos } => {
                         renewals > 0 && has_expired(&of.tenant, *until_unix_nanos, view.state.catalog.view(), now)
                     }
+                    Record::Retention { tenant, .. } => !retentions.contains_key(tenant),
                     Record::Epoch(_) => false,
                 }));
+                wanted.extend(
+                    retentions
+                        .into_iter()
+                        .map(|(tenant, retention)| Record::Retention { tenant, retention }),
+                );
                 wanted.extend(
                     policies
                         .into_iter()
@@ -322,18 +382,8 @@ pub(super) async fn back_up(ring: Arc<RingClient>, store: Store) {
 async fn upload(ring: &RingClient, store: &Store) -> anyhow::Result<()> {
     // A deposed leader must not overwrite a newer copy.
     ring.refresh(RETRY).await.context("the ring has no leader")?;
-    let mut records: Vec<_> = records(&ring.ring_view().state).into_values().collect();
-    records.retain(|record| !matches!(record, Record::Epoch(_)));
-    store
-        .upload(
-            KEY,
-            serde_json::to_vec(&Backup {
-                format: FORMAT,
-                records,
-            })?
-            .into(),
-        )
-        .await?;
+    let backup = Backup::of(records(&ring.ring_view().state));
+    store.upload(KEY, serde_json::to_vec(&backup)?.into()).await?;
     Ok(())
 }
 
@@ -348,6 +398,20 @@ mod tests {
         {"policy":{"tenant":"(epoch)","policy":{"retention":"90d","retention_bytes_max":"1GiB","thin_after":null,
             "has_keep":true,"keep_percent":1.0,"redact":[{"attribute":"password","with":"drop"}]}}},
         {"hashing":{"of":{"tenant":null,"rules":[{"attribute":"a","with":"hash"}],"key":"00"},"until_unix_nanos":1}}]}"#;
+
+    #[test]
+    fn retentions_begin_with_the_policies_and_stay_out_of_their_list() {
+        let named = |record: Record| (record.name().unwrap(), record);
+        let backup: Backup = serde_json::from_str(FILE).unwrap();
+        let mut records: Records = backup.records.into_iter().map(named).collect();
+        let tenant = Some(EPOCH.to_owned());
+        let retention = recorded_retentions(&records).of(&tenant).unwrap();
+        assert_eq!(retention.current, settings::Period::days(90));
+        records.extend([named(Record::Retention { tenant, retention })]);
+        let file = serde_json::to_value(Backup::of(records)).unwrap();
+        assert_eq!(file["records"].as_array().unwrap().len(), 2);
+        assert_eq!(file["retentions"][0]["retention"]["retention"]["current"], "90d");
+    }
 
     #[tokio::test]
     async fn the_file_is_read_whole_or_refused() {

@@ -155,6 +155,21 @@ async fn enabling_thinning_on_old_blocks_waits_a_day_and_reports_the_kept_share(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn new_blocks_do_not_end_the_announced_wait() {
+    let mut node = four_traces("retention: 400d").await;
+    node.run_until(5 * DAY).await;
+    node.configure(ERRORS);
+    node.round().await.unwrap();
+    // Each block is in a window of its own, so that no merge joins them.
+    for trace in 5..=10 {
+        node.flush(&[span_of(trace, 0, (98 + 2 * u64::from(trace)) * 3_600, 2)])
+            .await;
+    }
+    node.run_until(5 * DAY + HOUR).await;
+    assert_eq!(node.stored().await.len(), 10);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_clock_or_a_removed_rule_thins_nothing() {
     let mut node = four_traces(ERRORS).await;
     let due = 49 * HOUR + SECOND;

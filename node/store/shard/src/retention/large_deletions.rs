@@ -5,6 +5,7 @@
 //! if a large part of a tenant's blocks is affected, the deletion is delayed ([`super::Safeguards::delay_large_drops`])
 //! to let an operator check.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::TenantId;
@@ -26,12 +27,14 @@ pub struct LargeDrop {
     pub blocks: usize,
 }
 
-/// The tenants that would lose a large part of their blocks in a run now, `interval` after the last one.
+/// The tenants that would lose a large part of their blocks in a run now, `interval` after the last one. The
+/// deletion of an `announced` tenant stays large, however much new blocks lower its share.
 pub fn large_drops(
     view: &CatalogView,
     retention_of: &dyn Fn(&TenantId) -> Duration,
     now: RingTime,
     interval: Duration,
+    announced: &BTreeSet<TenantId>,
 ) -> Vec<LargeDrop> {
     let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
     let late_after = nanos(LATE_AFTER + interval);
@@ -44,7 +47,9 @@ pub fn large_drops(
         let cutoff = now.unix_nanos.checked_sub(nanos(kept).saturating_add(late_after))?;
         let ends = blocks.iter().map(|record| record.ages_from_unix_nanos());
         let due = ends.filter(|end| *end < cutoff).count();
-        (due * LARGE_PART > blocks.len()).then(|| LargeDrop {
+        let is_large = due * LARGE_PART > blocks.len();
+        let was_large = due > 0 && announced.contains(tenant);
+        (is_large || was_large).then(|| LargeDrop {
             tenant: tenant.clone(),
             due,
             blocks: blocks.len(),

@@ -1,6 +1,6 @@
 //! Safeguards that keep a wrong clock, or an old copy of the catalog, from deleting anything.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -92,6 +92,11 @@ impl Safeguards {
     pub fn on_leadership_lost(&self) {
         *self.unknown.lock() = None;
         self.delayed_since.lock().clear();
+    }
+
+    /// The tenants for which the last run found a mass deletion.
+    pub fn delayed_tenants(&self) -> BTreeSet<TenantId> {
+        self.delayed_since.lock().keys().cloned().collect()
     }
 
     /// Returns the `large` drops that are still delayed: those that consecutive runs have found for less than `wait`.

@@ -230,7 +230,7 @@ fn a_sudden_expiry_is_a_large_drop() {
     let interval = Duration::from_secs(600);
     let due = |kept: u64, now: u64| {
         let retention_of = move |_: &TenantId| Duration::from_nanos(kept);
-        let found = large_drops(catalog.view(), &retention_of, at(now), interval);
+        let found = large_drops(catalog.view(), &retention_of, at(now), interval, &BTreeSet::new());
         found.iter().map(|drop| (drop.due, drop.blocks)).next()
     };
     let now = START + 9 * DAY + HOUR;
@@ -248,7 +248,10 @@ fn a_sudden_expiry_is_a_large_drop() {
     // All blocks expire between two runs, as for a tenant that sent data for only one hour.
     let catalog = catalog_of(&[("a", START), ("a", START + HOUR)]);
     let now = at(START + 14 * DAY + HOUR + 600 * SECOND);
-    assert_eq!(large_drops(catalog.view(), &days(14), now, interval), []);
+    assert_eq!(
+        large_drops(catalog.view(), &days(14), now, interval, &BTreeSet::new()),
+        []
+    );
 }
 
 #[test]
@@ -394,6 +397,35 @@ async fn a_mass_deletion_is_delayed() {
     fixture.advance(DAY);
     let run = retention.run(&days(14)).await.unwrap();
     assert_eq!((run.blocks_expired, run.waiting.len()), (1, 0));
+}
+
+#[tokio::test]
+async fn new_blocks_do_not_end_an_announced_delay() {
+    let fixture = Fixture::new();
+    one_old_block(&fixture).await;
+    let mut retention = fixture.retention();
+    retention.settings.large_drop_wait = settings::Period::days(1);
+    for _ in 0..=LARGE_PART {
+        let run = retention.run(&days(14)).await.unwrap();
+        assert_eq!((run.blocks_expired, run.waiting.len()), (0, 1));
+        let spans: [Span; 1] = [(2, 1, START + 20 * DAY)];
+        fixture.flush(&[(&tenant("a"), &spans)]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_grace_period_keeps_blocks_and_adds_no_second_delay() {
+    for wait in [settings::Period::secs(0), settings::Period::days(1)] {
+        let fixture = Fixture::new();
+        one_old_block(&fixture).await;
+        let mut retention = fixture.retention();
+        retention.settings.large_drop_wait = wait;
+        let run = retention.run_with_grace(&days(14), &days(90)).await.unwrap();
+        assert_eq!((run.blocks_expired, run.in_grace), (0, vec![tenant("a")]));
+        assert_eq!(fixture.metrics.is_held.load(Ordering::Relaxed), 1);
+        fixture.advance(DAY);
+        assert_eq!(retention.run(&days(14)).await.unwrap().blocks_expired, 1);
+    }
 }
 
 #[tokio::test]

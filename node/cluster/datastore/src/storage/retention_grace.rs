@@ -1,0 +1,210 @@
+//! The grace period of a shortened retention: the former one still applies for `retention.large_drop_wait`. Pure.
+//!
+//! The ring records the last retention of the defaults, and of each tenant that differs from them ([`super::policies`]).
+//!
+//! Invariants:
+//! - Retention deletes by the *next* records, so a change that is not recorded yet has its whole grace period ahead.
+//! - A restart, a new leader and a rebuild neither end a grace period nor begin it again. Another shortening does begin it again.
+//! - A grace period begins by the later of ring time and the wall clock, and ends by the earlier.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use catalog::RingTime;
+use serde::{Deserialize, Serialize};
+use settings::limits::RETENTION_MIN;
+use settings::policy::Scope;
+use settings::{LimitSettings, Period};
+
+/// The recorded retention of one scope.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(super) struct RecordedRetention {
+    pub(super) current: Period,
+    pub(super) grace: Option<Grace>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(super) struct Grace {
+    pub(super) former: Period,
+    pub(super) since_unix_nanos: u64,
+}
+
+/// The clocks by which grace periods run, and their length.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Timing {
+    pub(super) ring: RingTime,
+    pub(super) wall_unix_nanos: u64,
+    pub(super) wait: Duration,
+}
+
+impl Timing {
+    fn latest_unix_nanos(self) -> u64 {
+        self.ring.unix_nanos.max(self.wall_unix_nanos)
+    }
+
+    fn has_ended(self, grace: Grace) -> bool {
+        let earliest = self.ring.unix_nanos.min(self.wall_unix_nanos);
+        let elapsed = Duration::from_nanos(earliest.saturating_sub(grace.since_unix_nanos));
+        self.ring.is_trusted && elapsed >= self.wait
+    }
+}
+
+impl RecordedRetention {
+    pub(super) fn settled(current: Period) -> Self {
+        Self { current, grace: None }
+    }
+
+    /// The retention by which blocks expire.
+    pub(super) fn enforced(self) -> Period {
+        self.grace.map_or(self.current, |grace| grace.former)
+    }
+
+    fn changed_to(mut self, current: Period, timing: Timing) -> Self {
+        let now = timing.latest_unix_nanos();
+        self.grace.take_if(|grace| timing.has_ended(*grace));
+        let since_unix_nanos = match self.grace {
+            // A start in the future came from a wrong clock.
+            Some(running) if current >= self.current => running.since_unix_nanos.min(now),
+            _ => now,
+        };
+        let former = self.enforced();
+        let has_grace = former > current && !timing.wait.is_zero();
+        let grace = has_grace.then_some(Grace {
+            former,
+            since_unix_nanos,
+        });
+        Self { current, grace }
+    }
+}
+
+/// A tenant without a record has that of the defaults.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct Retentions(pub(super) BTreeMap<Scope, RecordedRetention>);
+
+impl Retentions {
+    /// `None` until the defaults have a record.
+    pub(super) fn of(&self, scope: &Scope) -> Option<RecordedRetention> {
+        self.0.get(scope).or_else(|| self.0.get(&None)).copied()
+    }
+
+    /// The records that succeed these under the limits in effect.
+    pub(super) fn next(&self, limits: &LimitSettings, timing: Timing) -> Self {
+        let changed = |scope: &Scope, current| match self.of(scope) {
+            Some(recorded) => recorded.changed_to(current, timing),
+            None => RecordedRetention::settled(current),
+        };
+        let defaults = changed(&None, limits.defaults.retention);
+        let mut next = BTreeMap::from([(None, defaults)]);
+        let tenants: BTreeSet<&String> = limits.tenants.keys().chain(self.0.keys().flatten()).collect();
+        for tenant in tenants {
+            let scope = Some(tenant.clone());
+            let own = limits.tenants.get(tenant).and_then(|own| own.retention);
+            let is_deletion_of_tenant = own == Some(RETENTION_MIN);
+            let record = match is_deletion_of_tenant {
+                true => RecordedRetention::settled(RETENTION_MIN),
+                false => changed(&scope, own.unwrap_or(defaults.current)),
+            };
+            if record != defaults {
+                next.insert(scope, record);
+            }
+        }
+        Self(next)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use settings::LimitsPatch;
+
+    use super::*;
+
+    const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
+
+    fn at(hour: u64) -> Timing {
+        Timing {
+            ring: RingTime {
+                unix_nanos: hour * HOUR_NANOS,
+                is_trusted: true,
+            },
+            wall_unix_nanos: hour * HOUR_NANOS,
+            wait: Duration::from_nanos(24 * HOUR_NANOS),
+        }
+    }
+
+    /// Each step is a time, the default retention, the tenant's own or "", and the one that is then enforced for it.
+    fn check(steps: &[(Timing, &str, &str, &str)]) -> Retentions {
+        let mut records = Retentions::default();
+        for step @ (timing, default, own, enforced) in steps {
+            let mut limits = LimitSettings::default();
+            limits.defaults.retention = default.parse().unwrap();
+            let patch = LimitsPatch {
+                retention: own.parse().ok(),
+                ..LimitsPatch::default()
+            };
+            limits.tenants.insert("shop".to_owned(), patch);
+            records = records.next(&limits, *timing);
+            let record = records.of(&Some("shop".to_owned())).unwrap();
+            assert_eq!(record.enforced(), enforced.parse().unwrap(), "{step:?}");
+            assert_eq!(records.next(&limits, *timing), records, "{step:?}");
+        }
+        records
+    }
+
+    #[test]
+    fn a_shortened_retention_applies_after_the_wait() {
+        let records = check(&[
+            (at(0), "14d", "90d", "90d"),
+            (at(1), "14d", "", "90d"),
+            (at(24), "14d", "", "90d"),
+            (at(25), "14d", "", "14d"),
+        ]);
+        assert_eq!(records.0.len(), 1, "a tenant with the defaults needs no record");
+    }
+
+    #[test]
+    fn an_inherited_retention_has_a_grace_period_too() {
+        check(&[(at(0), "7d", "", "7d"), (at(1), "1h", "", "7d")]);
+        check(&[(at(0), "7d", "", "7d"), (at(1), "7d", "6d", "7d")]);
+    }
+
+    #[test]
+    fn each_shortening_gets_the_whole_wait() {
+        check(&[
+            (at(0), "90d", "", "90d"),
+            (at(1), "30d", "", "90d"),
+            (at(20), "3d", "", "90d"),
+            (at(43), "30d", "", "90d"),
+            (at(44), "30d", "", "30d"),
+            (at(45), "3d", "", "30d"),
+            (at(46), "30d", "", "30d"),
+            (at(68), "3d", "", "30d"),
+            (at(91), "3d", "", "30d"),
+        ]);
+    }
+
+    #[test]
+    fn the_deletion_of_a_tenant_and_a_wait_of_zero_apply_at_once() {
+        check(&[(at(0), "7d", "", "7d"), (at(1), "7d", "1h", "1h")]);
+        let mut no_wait = at(1);
+        no_wait.wait = Duration::ZERO;
+        check(&[(at(0), "7d", "", "7d"), (no_wait, "2d", "", "2d")]);
+    }
+
+    #[test]
+    fn one_wrong_clock_does_not_shorten_the_wait() {
+        let ring_behind = |hour| Timing {
+            ring: at(0).ring,
+            ..at(hour)
+        };
+        let mut jumped = at(900);
+        jumped.ring.is_trusted = false;
+        check(&[
+            (at(0), "7d", "", "7d"),
+            (ring_behind(100), "2d", "", "7d"),
+            (ring_behind(900), "2d", "", "7d"),
+            (jumped, "2d", "", "7d"),
+            (at(123), "2d", "", "7d"),
+            (at(124), "2d", "", "2d"),
+        ]);
+    }
+}
