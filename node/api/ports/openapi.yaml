@@ -465,7 +465,7 @@ paths:
     post:
       tags: [The node]
       operationId: adminCommand
-      summary: A command of `vivace admin`; the query port takes only a single node's `finalize`
+      summary: A command of `vivace admin`; the query port takes only a single node's `finalize` and `hibernate`
       requestBody: {description: The command., required: true, content: *json}
       responses: *object
 components:

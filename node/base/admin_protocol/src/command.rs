@@ -40,6 +40,9 @@ pub enum Command {
     Snapshot,
     /// Reset the cluster's time to the clocks of the ring's voters.
     ResetClock,
+    /// Record in the bucket that the nodes are about to stop on purpose, so that no rebuild takes them for lost. Nodes
+    /// that go on running, or start again, remove the record.
+    Hibernate,
 }
 
 /// The purpose of a drain.

@@ -31,6 +31,8 @@ pub const STATUS_PATH: &str = "/admin/v1/status";
 pub const COMMAND_PATH: &str = "/admin/v1/command";
 /// In the last error of a node that neither founds nor rebuilds a cluster, because the prefix's owner is alive.
 pub const PREFIX_IN_USE: &str = "is in use by a running cluster";
+/// Likewise, if the owner has recorded a [`Command::Hibernate`].
+pub const OWNER_HIBERNATED: &str = "is in use by a hibernated cluster";
 
 /// In the last error of a node that refuses an unattended rebuild.
 pub const OWNER_NOT_FENCEABLE: &str =

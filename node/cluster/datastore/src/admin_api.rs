@@ -2,7 +2,7 @@
 //!
 //! Owns [`Admin`]. `GET /admin/v1/status` returns this node's view ([`status`]) and `POST /admin/v1/command` runs a
 //! command ([`command`]); the types of both are in [`admin_protocol`]. `GET /admin/v1/join` returns the settings for a
-//! new node. The query port serves the status too, and `finalize` on a standalone node.
+//! new node. The query port serves the status too, and `finalize` and `hibernate` on a standalone node.
 //!
 //! Invariants: a command names its node by ring id, so a late command is harmless; commands are idempotent; one that
 //! would lose data is refused with an alternative; every command is logged with its outcome.
@@ -145,9 +145,9 @@ impl AdminService for Admin {
     fn command(&self, command: Command) -> BoxFuture<'_, Result<(), ApiError>> {
         Box::pin(async move {
             let has_no_admin_port = self.peers.is_none() && self.context.settings.listen.admin.is_none();
-            if !has_no_admin_port || !matches!(command, Command::Finalize { .. }) {
-                let message = "this port takes only finalize, on a standalone node without listen.admin: send the command \
-                               to listen.admin";
+            if !has_no_admin_port || !matches!(command, Command::Finalize { .. } | Command::Hibernate) {
+                let message = "this port takes only finalize and hibernate, on a standalone node without listen.admin: \
+                               send the command to listen.admin";
                 return Err(ApiError::new(Kind::Misdirected, message));
             }
             self.execute(command).await.map_err(|error| match error {

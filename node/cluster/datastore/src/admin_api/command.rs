@@ -61,7 +61,16 @@ impl Admin {
             }
             Command::Snapshot => self.snapshot().await,
             Command::ResetClock => self.reset_clock().await,
+            Command::Hibernate => self.hibernate().await,
         }
+    }
+
+    async fn hibernate(&self) -> Result<(), CommandError> {
+        let recorded = self.ownership.hibernate(self.context.clock.unix_nanos()).await;
+        recorded.map_err(|error| match self.ownership.loss() {
+            Some(loss) => CommandError::Refused(loss),
+            None => CommandError::Unknown(format!("object store: {error}")),
+        })
     }
 
     async fn finalize(&self, level: u32) -> Result<(), CommandError> {

@@ -6,7 +6,9 @@
 //!   cluster claims the prefix with a conditional write.
 //! - Nothing is written or deleted below a prefix unless its owner was this cluster a moment ago ([`OwnedStore`]).
 //! - A rebuild keeps the cluster's id and raises its *epoch*, a fencing token ([`take_over`]). Nodes of a lower epoch
-//!   are fenced. Those of a higher one rewrite the file, so no write of it needs a compare-and-swap.
+//!   are fenced. An owner rewrites the file by compare-and-swap ([`replace`]), so a slow write cannot lift a fence. Where
+//!   the store has none, nodes of the higher epoch restore the file.
+//! - A hibernated owner says so in the file, and counts as alive.
 //! - An owner shows that it is alive by deleting `<prefix>/ping` ([`is_alive`]). That needs no common clock and no
 //!   regular write, of which a bucket with versioning would keep every one.
 //! - Nodes before version 0.3 know neither pings nor epochs, so an unattended rebuild needs a file of a later one ([`ensure_fenceable`]).
@@ -19,11 +21,11 @@ mod owned_store;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_protocol::{OWNER_NOT_FENCEABLE, PREFIX_IN_USE};
+use admin_protocol::{OWNER_HIBERNATED, OWNER_NOT_FENCEABLE, PREFIX_IN_USE};
 use anyhow::{Context as _, bail, ensure};
 use futures::stream::StreamExt as _;
 use object_store::path::Path;
-use object_store::{Error, ObjectStore, ObjectStoreExt as _, PutMode, Result};
+use object_store::{Error, ObjectStore, ObjectStoreExt as _, PutMode, Result, UpdateVersion};
 use object_store_client::folder_move::FOLDERS;
 use serde::{Deserialize, Serialize};
 use settings::NodeSettings;
@@ -68,6 +70,12 @@ pub(crate) struct Owner {
     /// The writer of the file answers pings and obeys epochs. An upgraded cluster sets this with its first renewal.
     #[serde(default)]
     fenceable: bool,
+    /// When the owner announced that its nodes stop on purpose. `fenceable` is then false, for readers of version 0.3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    hibernated_unix_nanos: Option<u64>,
+    /// The version of the object that this was read from.
+    #[serde(skip)]
+    version: Option<UpdateVersion>,
 }
 
 impl Owner {
@@ -77,6 +85,8 @@ impl Owner {
             name: name.map(str::to_owned),
             epoch,
             fenceable: true,
+            hibernated_unix_nanos: None,
+            version: None,
         }
     }
 
@@ -193,7 +203,10 @@ async fn claim(objects: &dyn ObjectStore, prefix: &Path, ours: &Owner) -> Result
         .put_opts(&key, ours.to_json().into(), PutMode::Create.into())
         .await
     {
-        Ok(_) => Ok(ours.clone()),
+        Ok(written) => Ok(Owner {
+            version: Some(written.into()),
+            ..ours.clone()
+        }),
         // Another node claimed it first, or our own claim succeeded and the response was lost.
         Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {
             let owner = read(objects, &key).await?;
@@ -201,6 +214,33 @@ async fn claim(objects: &dyn ObjectStore, prefix: &Path, ours: &Owner) -> Result
         }
         Err(error) => Err(error),
     }
+}
+
+/// Replaces the owner file, unless it has changed since `former` was read.
+async fn replace(objects: &dyn ObjectStore, key: &Path, former: &Owner, next: &Owner) -> Result<()> {
+    let condition = former.version.clone().map_or(PutMode::Create, PutMode::Update);
+    match objects.put_opts(key, next.to_json().into(), condition.into()).await {
+        // A folder has no compare-and-swap, and some stores refuse a condition that holds.
+        Err(refusal @ (Error::NotImplemented { .. } | Error::Precondition { .. })) => {
+            let is_unchanged = read(objects, key)
+                .await?
+                .is_some_and(|now| now.version == former.version);
+            match is_unchanged {
+                true => objects.put(key, next.to_json().into()).await.map(drop),
+                false => Err(refusal),
+            }
+        }
+        outcome => outcome.map(drop),
+    }
+}
+
+/// Errors: the owner is hibernated, so its silence does not mean that it is lost.
+fn ensure_not_hibernated(owner: Option<&Owner>, prefix: &Path) -> anyhow::Result<()> {
+    ensure!(
+        owner.is_none_or(|owner| owner.hibernated_unix_nanos.is_none()),
+        "the prefix \"{prefix}\" of the object store {OWNER_HIBERNATED}: set another storage.prefix, or wake that cluster"
+    );
+    Ok(())
 }
 
 /// Whether a node of the prefix's owner answers a ping within `wait`. Nodes before version 0.3 never do.
@@ -217,7 +257,7 @@ async fn is_alive(objects: &dyn ObjectStore, prefix: &Path, wait: Duration) -> R
     found(objects.delete(&key).await).map(|_| false)
 }
 
-/// Errors: the prefix's owner is alive, or the store is unreachable.
+/// Errors: the prefix's owner is alive or hibernated, or the store is unreachable.
 pub(crate) async fn ensure_dead(settings: &NodeSettings, objects: &dyn ObjectStore) -> anyhow::Result<()> {
     let prefix = object_store_client::prefix(settings);
     tracing::info!("waiting for a sign of life from the cluster that owns the prefix");
@@ -227,12 +267,15 @@ pub(crate) async fn ensure_dead(settings: &NodeSettings, objects: &dyn ObjectSto
             .context("object store")?,
         "the prefix \"{prefix}\" of the object store {PREFIX_IN_USE}: set another storage.prefix, or stop that cluster"
     );
-    Ok(())
+    // Read after the wait, in which the owner may have begun to hibernate.
+    let owner = read(objects, &key(&prefix)).await.context("object store")?;
+    ensure_not_hibernated(owner.as_ref(), &prefix)
 }
 
 /// Errors: the owner's silence proves nothing, or the store is unreachable.
 pub(crate) async fn ensure_fenceable(objects: &dyn ObjectStore, prefix: &Path, cluster: u128) -> anyhow::Result<()> {
     let owner = read(objects, &key(prefix)).await.context("object store")?;
+    ensure_not_hibernated(owner.as_ref(), prefix)?;
     ensure!(
         owner.is_some_and(|owner| owner.fenceable),
         "the prefix \"{prefix}\" of the object store belongs to cluster {cluster:032x}, which {OWNER_NOT_FENCEABLE}: once it is \
@@ -255,6 +298,7 @@ pub(crate) async fn take_over(
         name: Some(name.to_owned()),
         epoch: Some(epoch),
         fenceable: true,
+        hibernated_unix_nanos: None,
         ..former
     };
     objects
@@ -315,8 +359,12 @@ pub(super) async fn read(objects: &dyn ObjectStore, key: &Path) -> Result<Option
     if found.meta.size > OWNER_BYTES_MAX {
         return Err(unusable("the file is too large to be an owner record"));
     }
+    let version = Some(UpdateVersion {
+        e_tag: found.meta.e_tag.clone(),
+        version: found.meta.version.clone(),
+    });
     let owner = serde_json::from_slice(&found.bytes().await?).map_err(unusable)?;
-    Ok(Some(owner))
+    Ok(Some(Owner { version, ..owner }))
 }
 
 fn unusable(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {

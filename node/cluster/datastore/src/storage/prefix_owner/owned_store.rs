@@ -21,7 +21,11 @@ use object_store::{
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{Owner, PING, by_catalog, claim, found, key, read};
+use super::{Owner, PING, by_catalog, claim, found, key, read, replace};
+
+/// A node that still runs this long after it has seen a record of hibernation removes it: the cluster has woken up, or
+/// was not stopped after all.
+pub(super) const AWAKE_AFTER: Duration = Duration::from_secs(300);
 
 /// The cluster that claims a prefix.
 pub(crate) struct PrefixClaim {
@@ -52,6 +56,13 @@ enum Standing {
     Foreign(String),
 }
 
+/// A record of hibernation in the owner file.
+#[derive(Debug, Clone, Copy)]
+struct Hibernation {
+    unix_nanos: u64,
+    first_seen: Instant,
+}
+
 /// Reads are not checked.
 pub(crate) struct OwnedStore {
     objects: Arc<dyn ObjectStore>,
@@ -59,6 +70,7 @@ pub(crate) struct OwnedStore {
     key: Path,
     claim: PrefixClaim,
     standing: Mutex<Standing>,
+    hibernation: Mutex<Option<Hibernation>>,
 }
 
 impl OwnedStore {
@@ -69,6 +81,7 @@ impl OwnedStore {
             key: key(prefix),
             claim,
             standing: Mutex::new(Standing::Unknown),
+            hibernation: Mutex::default(),
         })
     }
 
@@ -79,13 +92,13 @@ impl OwnedStore {
         if holds && !self.claim.may_vanish {
             return Ok(());
         }
-        self.check().await
+        self.check().await.map(drop)
     }
 
     /// Reads the prefix's owner, and writes the file if it is missing or behind.
     ///
     /// Errors: the prefix is another's ([`OwnedStore::loss`]); our owner file is missing; or the store is unreachable.
-    pub(crate) async fn check(&self) -> Result<()> {
+    pub(crate) async fn check(&self) -> Result<Owner> {
         let (checked, ours) = (Instant::now(), self.as_owner());
         let owner = match read(&*self.objects, &self.key).await? {
             Some(owner) => owner,
@@ -106,12 +119,12 @@ impl OwnedStore {
             Standing::Foreign(error.to_string())
         } else {
             if owner.epoch < ours.epoch {
-                self.objects.put(&self.key, ours.to_json().into()).await?;
+                replace(&*self.objects, &self.key, &owner, &ours).await?;
             }
             Standing::Owner { checked }
         };
         *self.standing.lock() = standing;
-        self.loss().map_or(Ok(()), |loss| {
+        self.loss().map_or(Ok(owner), |loss| {
             Err(Error::PermissionDenied {
                 path: self.key.to_string(),
                 source: loss.into(),
@@ -140,20 +153,49 @@ impl OwnedStore {
 
     /// Rewrites a bucket's owner file, so that no lifecycle rule finds it old.
     pub(crate) async fn renew(&self) -> Result<()> {
-        if !self.claim.may_vanish {
-            self.check().await?;
-            self.objects.put(&self.key, self.as_owner().to_json().into()).await?;
+        if self.claim.may_vanish {
+            return Ok(());
         }
-        Ok(())
+        let owner = self.check().await?;
+        self.rewrite(&owner, owner.hibernated_unix_nanos).await
     }
 
-    /// Checks the owner, and answers a ping if that is this cluster.
+    /// Records in the owner file that the nodes are about to stop on purpose.
+    pub(crate) async fn hibernate(&self, now_unix_nanos: u64) -> Result<()> {
+        self.rewrite(&self.check().await?, Some(now_unix_nanos)).await
+    }
+
+    async fn rewrite(&self, former: &Owner, hibernated_unix_nanos: Option<u64>) -> Result<()> {
+        let next = Owner {
+            fenceable: hibernated_unix_nanos.is_none(),
+            hibernated_unix_nanos,
+            ..self.as_owner()
+        };
+        replace(&*self.objects, &self.key, former, &next).await
+    }
+
+    /// Whether this node has seen the owner's record of hibernation for [`AWAKE_AFTER`].
+    fn has_outlived_hibernation(&self, owner: &Owner) -> bool {
+        let mut known = self.hibernation.lock();
+        if known.map(|known| known.unix_nanos) != owner.hibernated_unix_nanos {
+            *known = owner.hibernated_unix_nanos.map(|unix_nanos| Hibernation {
+                unix_nanos,
+                first_seen: Instant::now(),
+            });
+        }
+        known.is_some_and(|known| known.first_seen.elapsed() >= AWAKE_AFTER)
+    }
+
+    /// Checks the owner. If that is this cluster, answers a ping and removes an outdated record of hibernation.
     pub(crate) async fn show_life(&self) -> Result<()> {
-        self.check().await?;
+        let owner = self.check().await?;
         let ping = self.prefix.clone().join(PING);
         if found(self.objects.head(&ping).await)?.is_some() {
             found(self.objects.delete(&ping).await)?;
             tracing::warn!("a new node, a rebuild or a purge has asked for this cluster's prefix, and is refused");
+        }
+        if self.has_outlived_hibernation(&owner) {
+            self.rewrite(&owner, None).await?;
         }
         Ok(())
     }

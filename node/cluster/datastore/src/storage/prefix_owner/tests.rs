@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use object_store::PutPayload;
 use object_store::memory::InMemory;
+use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use shard::catalog_checkpoint::{Root, build_checkpoint};
 
 use super::*;
@@ -297,4 +298,48 @@ async fn an_owner_of_version_0_2_is_fenceable_only_after_its_upgrade() {
     assert!(refused.to_string().contains(OWNER_NOT_FENCEABLE), "{refused}");
     node(&objects, None).0.renew().await.unwrap();
     ensure_fenceable(&*objects, &prefix, 7).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_renewal_does_not_lift_a_fence() {
+    let objects = with_root_of(7).await;
+    put(&node(&objects, None), BLOCK).await.unwrap();
+    let config = ThrottleConfig {
+        wait_put_per_call: LEASE,
+        ..ThrottleConfig::default()
+    };
+    let throttled: Arc<dyn ObjectStore> = Arc::new(ThrottledStore::new(Arc::clone(&objects), config));
+    let old = node(&throttled, None);
+    let rebuild = async {
+        tokio::time::sleep(LEASE / 2).await;
+        take_over(&objects, &prefix(), "c", 0).await.unwrap()
+    };
+    let (renewal, epoch) = tokio::join!(old.0.renew(), rebuild);
+    assert_eq!(find_existing(&objects, &prefix()).await.unwrap().epoch, Some(epoch));
+    assert!(renewal.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hibernated_owner_is_not_dead_until_it_has_woken_up() {
+    let objects = with_root_of(7).await;
+    let mut settings = NodeSettings::default();
+    settings.storage.prefix = prefix().to_string();
+    node(&objects, None).0.hibernate(1).await.unwrap();
+    // Another node becomes the leader while the cluster stops.
+    let other = node(&objects, None).0;
+    other.show_life().await.unwrap();
+    other.renew().await.unwrap();
+    for outcome in [
+        ensure_dead(&settings, &*objects).await,
+        ensure_fenceable(&*objects, &prefix(), 7).await,
+    ] {
+        assert!(outcome.unwrap_err().to_string().contains(OWNER_HIBERNATED));
+    }
+    node(&objects, None).0.hibernate(2).await.unwrap();
+    for is_awake in [false, true] {
+        tokio::time::sleep(owned_store::AWAKE_AFTER).await;
+        other.show_life().await.unwrap();
+        assert_eq!(ensure_dead(&settings, &*objects).await.is_ok(), is_awake);
+        assert_eq!(find_existing(&objects, &prefix()).await.unwrap().fenceable, is_awake);
+    }
 }
