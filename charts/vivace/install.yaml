@@ -1387,6 +1387,8 @@ spec:
                                       port. The endPort must be equal or greater than
                                       port.
                                     format: int32
+                                    maximum: 2147483647
+                                    minimum: -2147483648
                                     type: integer
                                   port:
                                     description: port represents the port on the given
@@ -1785,6 +1787,8 @@ spec:
                                       port. The endPort must be equal or greater than
                                       port.
                                     format: int32
+                                    maximum: 2147483647
+                                    minimum: -2147483648
                                     type: integer
                                   port:
                                     description: port represents the port on the given
@@ -2605,6 +2609,7 @@ spec:
                         description: 'Ceiling of maxLiveTraces. Default: no bound.
                           Change: live.'
                         format: int32
+                        maximum: 2147483647
                         minimum: 1
                         type: integer
                       maxTraceBytes:
@@ -2617,6 +2622,7 @@ spec:
                         description: 'Ceiling of queryConcurrency. Default: no bound.
                           Change: live.'
                         format: int32
+                        maximum: 2147483647
                         minimum: 1
                         type: integer
                     type: object
@@ -4153,6 +4159,12 @@ spec:
                 self.persistence.accessModes : [''ReadWriteOnce'']) == (has(oldSelf.persistence)
                 && has(oldSelf.persistence.accessModes) ? oldSelf.persistence.accessModes
                 : [''ReadWriteOnce''])'
+            - fieldPath: .limits.redact
+              message: 'omitting the rules would store secrets, and could be a mistake:
+                write redact: [] to remove them'
+              reason: FieldValueForbidden
+              rule: '!has(oldSelf.limits) || !has(oldSelf.limits.redact) || size(oldSelf.limits.redact)
+                == 0 || (has(self.limits) && has(self.limits.redact))'
             - fieldPath: .auth.access
               message: 'to open a protected store, set auth.access.mode: Open; omitting
                 the section could be a mistake'
@@ -4221,6 +4233,8 @@ spec:
                     description: 'Desired node count; in mode Operator this replaces
                       spec.replicas. Default: 0.'
                     format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                   lastScaleTime:
                     description: When that last changed.
@@ -4248,11 +4262,15 @@ spec:
                           description: 'Highest recommendation in the period. Default:
                             0.'
                           format: int32
+                          maximum: 2147483647
+                          minimum: -2147483648
                           type: integer
                         low:
                           description: 'Lowest recommendation in the period. Default:
                             0.'
                           format: int32
+                          maximum: 2147483647
+                          minimum: -2147483648
                           type: integer
                       type: object
                     maxItems: 64
@@ -4419,10 +4437,14 @@ spec:
                   replicas:
                     description: Nodes wanted.
                     format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                   replicationFactor:
                     description: Copies of spans that are not in the bucket yet.
                     format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                   resources:
                     description: CPU and memory of one node.
@@ -4496,6 +4518,8 @@ spec:
                   voters:
                     description: Nodes that vote.
                     format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                 type: object
               endpoints:
@@ -4530,6 +4554,8 @@ spec:
                 description: Level of formats on disk and on the wire that is switched
                   on.
                 format: int32
+                maximum: 2147483647
+                minimum: -2147483648
                 type: integer
               groups:
                 description: Desired pod count of each zone; changes only under an
@@ -4545,6 +4571,8 @@ spec:
                     pods:
                       description: 'Desired pod count. Default: 0.'
                       format: int32
+                      maximum: 2147483647
+                      minimum: -2147483648
                       type: integer
                   required:
                   - name
@@ -4605,6 +4633,8 @@ spec:
                     shards:
                       description: Shards it holds.
                       format: int32
+                      maximum: 2147483647
+                      minimum: -2147483648
                       type: integer
                     state:
                       description: 'Its lifecycle state. Default: Unreachable.'
@@ -4649,6 +4679,8 @@ spec:
                     description: 'Number of actions in this operation; each is counted
                       before it runs. Default: 0.'
                     format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                   kind:
                     description: 'Kind; a new one starts only when this is None. Default:
@@ -4734,6 +4766,8 @@ spec:
                   learners:
                     description: 'Number of members without a vote. Default: 0.'
                     format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                   term:
                     description: Its term.
@@ -4755,10 +4789,14 @@ spec:
               readyReplicas:
                 description: 'Pods that serve. Default: 0.'
                 format: int32
+                maximum: 2147483647
+                minimum: -2147483648
                 type: integer
               replicas:
                 description: 'Existing pods. Default: 0.'
                 format: int32
+                maximum: 2147483647
+                minimum: -2147483648
                 type: integer
               restartedAt:
                 description: Value of the annotation tracing.vivace.dev/restart that
@@ -4784,23 +4822,33 @@ spec:
                   healthy:
                     description: 'Shards with every copy alive. Default: 0.'
                     format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                   moving:
                     description: 'Shards that are moving to other nodes. Default:
                       0.'
                     format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                   shards:
                     description: 'All shards. Default: 0.'
                     format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                   unavailable:
                     description: 'Shards without a majority. Default: 0.'
                     format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                   underReplicated:
                     description: 'Shards with a copy missing. Default: 0.'
                     format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                   worst:
                     description: The least healthy shards, at most ten.
@@ -4810,10 +4858,14 @@ spec:
                         id:
                           description: 'Number of the shard. Default: 0.'
                           format: int32
+                          maximum: 2147483647
+                          minimum: -2147483648
                           type: integer
                         live:
                           description: 'Copies alive. Default: 0.'
                           format: int32
+                          maximum: 2147483647
+                          minimum: -2147483648
                           type: integer
                         owners:
                           description: Pods that hold it.
@@ -4825,6 +4877,8 @@ spec:
                         want:
                           description: 'Copies wanted. Default: 0.'
                           format: int32
+                          maximum: 2147483647
+                          minimum: -2147483648
                           type: integer
                       type: object
                     maxItems: 10
@@ -4884,6 +4938,8 @@ spec:
                 description: Fixed shard count of a cluster that has had nodes below
                   feature level 2; ring.shards is the current count.
                 format: int32
+                maximum: 2147483647
+                minimum: -2147483648
                 type: integer
               spanMetrics:
                 description: Metrics from spans, while they are generated.
@@ -4938,14 +4994,20 @@ spec:
                   rejected:
                     description: 'Rejected tenants. Default: 0.'
                     format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                   synced:
                     description: 'Tenants in effect on every node. Default: 0.'
                     format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                   total:
                     description: 'Number of TracingTenants. Default: 0.'
                     format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                 type: object
               usage:
@@ -5895,6 +5957,12 @@ spec:
               reason: FieldValueForbidden
               rule: '(has(self.tenantId) ? self.tenantId : '''') == (has(oldSelf.tenantId)
                 ? oldSelf.tenantId : '''')'
+            - fieldPath: .limits.redact
+              message: 'omitting the rules would store secrets, and could be a mistake:
+                write redact: [] to remove them'
+              reason: FieldValueForbidden
+              rule: '!has(oldSelf.limits) || !has(oldSelf.limits.redact) || size(oldSelf.limits.redact)
+                == 0 || (has(self.limits) && has(self.limits.redact))'
             - message: 'limits or retention has no value: write one, or remove the
                 key'
               rule: size(dyn(self)) == size([has(self.access), has(self.clusterRef),

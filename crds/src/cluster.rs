@@ -349,6 +349,7 @@ fn cluster_rules() -> Vec<Rule> {
             "is fixed at creation: volumes cannot change their class; replace nodes one by one instead",
         ),
         immutable("persistence.accessModes", "['ReadWriteOnce']", "is fixed at creation"),
+        crate::protective::redaction_stays(),
         rule(
             FORBIDDEN,
             ".auth.access",

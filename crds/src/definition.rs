@@ -92,6 +92,7 @@ fn correct(schema: &mut Value) {
     }
     describe(schema);
     bound(schema);
+    bound_integer(schema);
     require_keys(schema);
     for key in ["properties", "additionalProperties", "items"] {
         match (key, schema.get_mut(key)) {
@@ -175,4 +176,12 @@ fn bound(schema: &mut Map<String, Value>) {
         _ => return,
     };
     schema.entry(keyword).or_insert(most.into());
+}
+
+/// Adds the range of `int32`, which the API server does not derive from that format.
+fn bound_integer(schema: &mut Map<String, Value>) {
+    if schema.get("format").is_some_and(|format| format == "int32") {
+        schema.entry("minimum").or_insert(i32::MIN.into());
+        schema.entry("maximum").or_insert(i32::MAX.into());
+    }
 }

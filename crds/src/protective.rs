@@ -97,6 +97,17 @@ pub(crate) fn views_stay() -> kube::core::Rule {
     )
 }
 
+/// The rule that a spec does not lose its rules of redaction by omission.
+pub(crate) fn redaction_stays() -> kube::core::Rule {
+    rule(
+        FORBIDDEN,
+        ".limits.redact",
+        "omitting the rules would store secrets, and could be a mistake: write redact: [] to remove them",
+        "!has(oldSelf.limits) || !has(oldSelf.limits.redact) || size(oldSelf.limits.redact) == 0 || \
+         (has(self.limits) && has(self.limits.redact))",
+    )
+}
+
 /// A protective field that was applied without a value, or an unknown field beside one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Slip {

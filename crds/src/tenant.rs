@@ -294,5 +294,6 @@ fn tenant_rules() -> Vec<Rule> {
     vec![
         rule(FORBIDDEN, ".clusterRef", same, "self.clusterRef == oldSelf.clusterRef"),
         immutable("tenantId", "''", same),
+        crate::protective::redaction_stays(),
     ]
 }

@@ -42,6 +42,12 @@ const fn changed(rule: &'static str, old: &'static str, good: &'static str, bad:
 /// Each spec here is combined with [`S3`] unless it has a storage of its own.
 const CLUSTER: &[Case] = &[
     changed(
+        "spec.limits.redact: omitting the rules",
+        "{limits: {redact: [{attribute: password}]}}",
+        "{limits: {redact: []}}",
+        "{}",
+    ),
+    changed(
         "spec.auth.access.grants: a grant would lose",
         "{auth: {access: {mode: Required, grants: [{name: a, roles: [Read], hide: [x]}]}}}",
         "{auth: {access: {mode: Required, grants: [{name: a, roles: [Read], hide: []}]}}}",
@@ -460,6 +466,12 @@ const CLUSTER: &[Case] = &[
 ];
 
 const TENANT: &[Case] = &[
+    changed(
+        "spec.limits.redact: omitting the rules",
+        "{clusterRef: {name: main}, limits: {redact: [{attribute: password}]}}",
+        "{clusterRef: {name: main}, limits: {redact: []}}",
+        "{clusterRef: {name: main}, limits: {}}",
+    ),
     changed(
         "spec.access.grants: a grant would lose",
         "{clusterRef: {name: main}, access: {grants: [{name: a, roles: [Read], spans: x}]}}",

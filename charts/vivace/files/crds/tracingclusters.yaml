@@ -804,6 +804,8 @@ spec:
                                       field is not defined or if the port field is defined as a named (string) port. The
                                       endPort must be equal or greater than port.
                                     format: int32
+                                    maximum: 2147483647.0
+                                    minimum: -2147483648.0
                                     type: integer
                                   port:
                                     description: >-
@@ -1148,6 +1150,8 @@ spec:
                                       field is not defined or if the port field is defined as a named (string) port. The
                                       endPort must be equal or greater than port.
                                     format: int32
+                                    maximum: 2147483647.0
+                                    minimum: -2147483648.0
                                     type: integer
                                   port:
                                     description: >-
@@ -1873,6 +1877,7 @@ spec:
                       maxLiveTraces:
                         description: "Ceiling of maxLiveTraces. Default: no bound. Change: live."
                         format: int32
+                        maximum: 2147483647.0
                         minimum: 1.0
                         type: integer
                       maxTraceBytes:
@@ -1883,6 +1888,7 @@ spec:
                       queryConcurrency:
                         description: "Ceiling of queryConcurrency. Default: no bound. Change: live."
                         format: int32
+                        maximum: 2147483647.0
                         minimum: 1.0
                         type: integer
                     type: object
@@ -3106,6 +3112,10 @@ spec:
               message: is fixed at creation
               reason: FieldValueForbidden
               rule: "(has(self.persistence) && has(self.persistence.accessModes) ? self.persistence.accessModes : ['ReadWriteOnce']) == (has(oldSelf.persistence) && has(oldSelf.persistence.accessModes) ? oldSelf.persistence.accessModes : ['ReadWriteOnce'])"
+            - fieldPath: .limits.redact
+              message: "omitting the rules would store secrets, and could be a mistake: write redact: [] to remove them"
+              reason: FieldValueForbidden
+              rule: "!has(oldSelf.limits) || !has(oldSelf.limits.redact) || size(oldSelf.limits.redact) == 0 || (has(self.limits) && has(self.limits.redact))"
             - fieldPath: .auth.access
               message: "to open a protected store, set auth.access.mode: Open; omitting the section could be a mistake"
               reason: FieldValueForbidden
@@ -3154,6 +3164,8 @@ spec:
                   desiredReplicas:
                     description: "Desired node count; in mode Operator this replaces spec.replicas. Default: 0."
                     format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
                     type: integer
                   lastScaleTime:
                     description: When that last changed.
@@ -3181,10 +3193,14 @@ spec:
                         high:
                           description: "Highest recommendation in the period. Default: 0."
                           format: int32
+                          maximum: 2147483647.0
+                          minimum: -2147483648.0
                           type: integer
                         low:
                           description: "Lowest recommendation in the period. Default: 0."
                           format: int32
+                          maximum: 2147483647.0
+                          minimum: -2147483648.0
                           type: integer
                       type: object
                     maxItems: 64
@@ -3347,10 +3363,14 @@ spec:
                   replicas:
                     description: Nodes wanted.
                     format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
                     type: integer
                   replicationFactor:
                     description: Copies of spans that are not in the bucket yet.
                     format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
                     type: integer
                   resources:
                     description: CPU and memory of one node.
@@ -3416,6 +3436,8 @@ spec:
                   voters:
                     description: Nodes that vote.
                     format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
                     type: integer
                 type: object
               endpoints:
@@ -3448,6 +3470,8 @@ spec:
               formatVersion:
                 description: Level of formats on disk and on the wire that is switched on.
                 format: int32
+                maximum: 2147483647.0
+                minimum: -2147483648.0
                 type: integer
               groups:
                 description: Desired pod count of each zone; changes only under an operation.
@@ -3463,6 +3487,8 @@ spec:
                     pods:
                       description: "Desired pod count. Default: 0."
                       format: int32
+                      maximum: 2147483647.0
+                      minimum: -2147483648.0
                       type: integer
                   required:
                   - name
@@ -3522,6 +3548,8 @@ spec:
                     shards:
                       description: Shards it holds.
                       format: int32
+                      maximum: 2147483647.0
+                      minimum: -2147483648.0
                       type: integer
                     state:
                       description: "Its lifecycle state. Default: Unreachable."
@@ -3563,6 +3591,8 @@ spec:
                   attempts:
                     description: "Number of actions in this operation; each is counted before it runs. Default: 0."
                     format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
                     type: integer
                   kind:
                     description: "Kind; a new one starts only when this is None. Default: None."
@@ -3649,6 +3679,8 @@ spec:
                   learners:
                     description: "Number of members without a vote. Default: 0."
                     format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
                     type: integer
                   term:
                     description: Its term.
@@ -3671,10 +3703,14 @@ spec:
               readyReplicas:
                 description: "Pods that serve. Default: 0."
                 format: int32
+                maximum: 2147483647.0
+                minimum: -2147483648.0
                 type: integer
               replicas:
                 description: "Existing pods. Default: 0."
                 format: int32
+                maximum: 2147483647.0
+                minimum: -2147483648.0
                 type: integer
               restartedAt:
                 description: Value of the annotation tracing.vivace.dev/restart that the running pods carry.
@@ -3698,22 +3734,32 @@ spec:
                   healthy:
                     description: "Shards with every copy alive. Default: 0."
                     format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
                     type: integer
                   moving:
                     description: "Shards that are moving to other nodes. Default: 0."
                     format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
                     type: integer
                   shards:
                     description: "All shards. Default: 0."
                     format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
                     type: integer
                   unavailable:
                     description: "Shards without a majority. Default: 0."
                     format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
                     type: integer
                   underReplicated:
                     description: "Shards with a copy missing. Default: 0."
                     format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
                     type: integer
                   worst:
                     description: The least healthy shards, at most ten.
@@ -3723,10 +3769,14 @@ spec:
                         id:
                           description: "Number of the shard. Default: 0."
                           format: int32
+                          maximum: 2147483647.0
+                          minimum: -2147483648.0
                           type: integer
                         live:
                           description: "Copies alive. Default: 0."
                           format: int32
+                          maximum: 2147483647.0
+                          minimum: -2147483648.0
                           type: integer
                         owners:
                           description: Pods that hold it.
@@ -3738,6 +3788,8 @@ spec:
                         want:
                           description: "Copies wanted. Default: 0."
                           format: int32
+                          maximum: 2147483647.0
+                          minimum: -2147483648.0
                           type: integer
                       type: object
                     maxItems: 10
@@ -3796,6 +3848,8 @@ spec:
                   Fixed shard count of a cluster that has had nodes below feature level 2;
                   ring.shards is the current count.
                 format: int32
+                maximum: 2147483647.0
+                minimum: -2147483648.0
                 type: integer
               spanMetrics:
                 description: Metrics from spans, while they are generated.
@@ -3847,14 +3901,20 @@ spec:
                   rejected:
                     description: "Rejected tenants. Default: 0."
                     format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
                     type: integer
                   synced:
                     description: "Tenants in effect on every node. Default: 0."
                     format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
                     type: integer
                   total:
                     description: "Number of TracingTenants. Default: 0."
                     format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
                     type: integer
                 type: object
               usage:

@@ -645,6 +645,10 @@ spec:
               message: "is fixed at creation: create a new TracingTenant"
               reason: FieldValueForbidden
               rule: "(has(self.tenantId) ? self.tenantId : '') == (has(oldSelf.tenantId) ? oldSelf.tenantId : '')"
+            - fieldPath: .limits.redact
+              message: "omitting the rules would store secrets, and could be a mistake: write redact: [] to remove them"
+              reason: FieldValueForbidden
+              rule: "!has(oldSelf.limits) || !has(oldSelf.limits.redact) || size(oldSelf.limits.redact) == 0 || (has(self.limits) && has(self.limits.redact))"
             - message: "limits or retention has no value: write one, or remove the key"
               rule: >-
                 size(dyn(self)) == size([has(self.access), has(self.clusterRef),
