@@ -14,10 +14,10 @@ use kube::api::{Api, ListParams, PatchParams, PostParams};
 use kube::client::{Body, ClientBuilder};
 use kube::runtime::events::{Event, Recorder};
 use kube::{Client, Config, Error, Resource};
-use serde::de::DeserializeOwned;
 use tower::{BoxError, Service};
 
 use crate::names;
+use crate::parsed::{Parsed, StandIn};
 
 /// Timeout until the response headers arrive. A busy server may take seconds; the next reconciliation retries.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -68,16 +68,16 @@ where
     }
 }
 
-/// Lists objects in all namespaces, or in `namespace` alone if RBAC forbids that.
+/// Lists objects in all namespaces, or in `namespace` alone if RBAC forbids that. Unreadable ones are left out.
 pub async fn list_visible<K>(client: &Client, namespace: &str, params: &ListParams) -> Result<Vec<K>, Error>
 where
-    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned + Debug,
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + StandIn + Debug,
 {
-    let list = match Api::<K>::all(client.clone()).list(params).await {
+    let list = match Api::<Parsed<K>>::all(client.clone()).list(params).await {
         Err(Error::Api(status)) if status.code == 403 => Api::namespaced(client.clone(), namespace).list(params).await,
         other => other,
     };
-    Ok(list?.items)
+    Ok(list?.into_iter().filter_map(Parsed::readable).collect())
 }
 
 /// The value of one key of a Secret; `None` if the Secret or the key does not exist.

@@ -45,6 +45,7 @@ use crate::observe::state::Observed;
 use crate::observe::{self, ObserveError, observe};
 use crate::orphans;
 use crate::ownership::{self, NameConflict};
+use crate::parsed::Parsed;
 use crate::plan::{Plan, PlannedAction, plan};
 use crate::refusal;
 use crate::status::status_writer::{record_outcome, write_refusal, write_status, write_tenant_statuses};
@@ -138,10 +139,15 @@ async fn reconcile_resource(resource: Arc<TracingCluster>, context: Arc<Context>
     let (name, namespace) = (resource.name_any(), resource.namespace().unwrap_or_default());
     let api = Api::<TracingCluster>::namespaced(client.clone(), &namespace);
     // The cache may lag behind our own recent writes.
-    let Some(resource) = api.get_opt(&name).await? else {
+    let stored = Api::<Parsed<TracingCluster>>::namespaced(client.clone(), &namespace);
+    let Some(Parsed { resource, error }) = stored.get_opt(&name).await? else {
         orphans::release_all(&context, &name, &namespace, ClusterAbsence::NotFound).await?;
         return Ok(Action::await_change());
     };
+    if let Some(error) = error {
+        status::unreadable::report_cluster(&context, &resource, &error).await?;
+        return Ok(Action::requeue(REQUEUE_INVALID));
+    }
     if resource.metadata.deletion_timestamp.is_some() {
         orphans::release_all(&context, &name, &namespace, ClusterAbsence::Deleted).await?;
         return Ok(deletion::step(client, &resource, &context.environment, &context.recorder).await?);

@@ -15,6 +15,7 @@
 //! | [`cluster`] | the validated cluster, size presets, tenants |
 //! | [`objects`] | the desired Kubernetes objects of a cluster |
 //! | [`ownership`] | which objects belong to a cluster |
+//! | [`parsed`] | our resources, read so that an unreadable one fails no list or watch |
 //! | [`ledger`] | access tokens and their rotation |
 //! | [`admin`] | the client of the nodes' admin API |
 //!
@@ -42,6 +43,7 @@ pub mod objects;
 pub mod observe;
 pub mod orphans;
 pub mod ownership;
+pub mod parsed;
 pub mod plan;
 pub mod plugin;
 pub mod quantity;

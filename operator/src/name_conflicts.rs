@@ -18,6 +18,7 @@ use crate::objects::kinds::{all, is_optional, kind_of, resource_type};
 use crate::objects::{DiscoveredKinds, ObjectInputs, build};
 use crate::observe::prefix_conflict::rank;
 use crate::ownership::{CLAIM, NameConflict, Owner};
+use crate::parsed::Parsed;
 use crate::refusal;
 use crate::validate::validate;
 
@@ -123,14 +124,15 @@ async fn by_clusters(
     environment: &Environment,
 ) -> Result<Vec<NameConflict>, kube::Error> {
     let namespace = resource.namespace().unwrap_or_default();
-    let clusters = Api::<TracingCluster>::namespaced(client.clone(), &namespace)
+    let clusters = Api::<Parsed<TracingCluster>>::namespaced(client.clone(), &namespace)
         .list(&ListParams::default())
         .await?;
     let mut taken = BTreeSet::new();
-    let older = clusters.items.iter().filter(|other| rank(other) < rank(resource));
+    let readable = clusters.into_iter().filter_map(Parsed::readable);
+    let older = readable.filter(|other| rank(other) < rank(resource));
     for other in older {
         // An invalid cluster creates no objects.
-        let Ok(cluster) = validate(other, &Lookups::default(), environment) else {
+        let Ok(cluster) = validate(&other, &Lookups::default(), environment) else {
             continue;
         };
         for (kind, _, name) in initial_objects(&cluster, served)?.intersection(wanted) {

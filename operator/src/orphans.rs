@@ -2,7 +2,8 @@
 //!
 //! Tenants are normally reconciled with their cluster. A separate controller ([`reconcile`]) removes the finalizers of
 //! orphans and reports the missing cluster. **Always holds:** an orphan keeps no finalizer of the operator, whatever
-//! its policy, because no node could delete its spans. A tenant whose cluster exists is not touched here.
+//! its policy, because no node could delete its spans. A tenant whose cluster exists is not touched here, unless it is
+//! unreadable: its cluster then takes it for lost, and the cause is reported from here.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,8 +20,10 @@ use crate::api::publish_event;
 use crate::apply::tenant_finalizer::{self, FinalizerStep};
 use crate::context::Context;
 use crate::observe::lookup::tenants_of;
+use crate::parsed::Parsed;
 use crate::status::status_writer::write_tenant_status;
 use crate::status::tenant_status::{self, ClusterAbsence};
+use crate::status::unreadable;
 
 /// Requeue interval for a terminating tenant, since no watch reports its cluster's deletion. The check usually hits the
 /// cache.
@@ -29,7 +32,12 @@ const REQUEUE_TERMINATING: Duration = Duration::from_secs(15);
 const REQUEUE_IDLE: Duration = Duration::from_secs(300);
 
 /// Reconciles one tenant.
-pub async fn reconcile(tenant: Arc<TracingTenant>, context: Arc<Context>) -> Result<Action, Error> {
+pub async fn reconcile(parsed: Arc<Parsed<TracingTenant>>, context: Arc<Context>) -> Result<Action, Error> {
+    let tenant = &parsed.resource;
+    if let Some(error) = &parsed.error {
+        unreadable::report_tenant(&context, tenant, error).await?;
+        return Ok(Action::requeue(REQUEUE_IDLE));
+    }
     let own = tenant.namespace().unwrap_or_default();
     let reference = &tenant.spec.cluster_ref;
     let namespace = reference.namespace.as_ref().unwrap_or(&own);
@@ -99,7 +107,7 @@ async fn warn_spans_not_deleted(context: &Context, tenant: &TracingTenant) {
     publish_event(&context.recorder, &event, &tenant.object_ref(&())).await;
 }
 
-pub(crate) fn on_error(tenant: Arc<TracingTenant>, error: &Error, _: Arc<Context>) -> Action {
+pub(crate) fn on_error(tenant: Arc<Parsed<TracingTenant>>, error: &Error, _: Arc<Context>) -> Action {
     tracing::warn!(tenant = tenant.name_any(), namespace = tenant.namespace(), %error, "reconciliation of an orphaned tenant failed");
     Action::requeue(REQUEUE_TERMINATING)
 }

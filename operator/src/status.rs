@@ -11,6 +11,7 @@ pub mod events;
 pub mod rollouts;
 pub mod status_writer;
 pub mod tenant_status;
+pub(crate) mod unreadable;
 
 mod conditions;
 mod erasure;
@@ -37,6 +38,10 @@ use conditions::conditions_of;
 pub use numbers::synced;
 use numbers::{certificates, datasources, effective, endpoints, members, number, ring, selector, storage, tenants};
 
+/// The conditions to drop while a spec is not applied. Running nodes are unaffected, so their conditions stay. A previous
+/// `Erased` may refer to other queries than the spec's.
+const OUTDATED_BY_HOLD: [&str; 4] = ["Reconciling", "Stalled", "Paused", erasure::ERASED];
+
 /// The status after the API server refused a request or a Secret was unusable; `cause` is the error message.
 pub fn refused_by_api(resource: &TracingCluster, cause: &str, now: Timestamp) -> TracingClusterStatus {
     let text = format!(
@@ -61,12 +66,7 @@ fn with_hold(
     let mut conditions = Conditions::new(before, generation, now);
     conditions.set("Ready", false, hold.reason, &hold.message);
     conditions.set(hold.condition, true, hold.reason, &hold.message);
-    // Running nodes are unaffected, so their conditions stay. A previous `Erased` may refer to other queries than the
-    // spec's.
-    conditions.keep_others(
-        &status.conditions,
-        &["Reconciling", "Stalled", "Paused", erasure::ERASED],
-    );
+    conditions.keep_others(&status.conditions, &OUTDATED_BY_HOLD);
     status.conditions = conditions.finish();
     status.phase = Some(hold.phase.to_owned());
     status.observed_generation = generation;

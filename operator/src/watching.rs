@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crds::{TracingCluster, TracingTenant};
-use futures::{FutureExt as _, StreamExt as _};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret, Service};
 use kube::api::{Api, PartialObjectMeta};
@@ -20,6 +20,7 @@ use crate::names;
 use crate::objects::DiscoveredKinds;
 use crate::observe::lookup::depends_on;
 use crate::orphans;
+use crate::parsed::Parsed;
 use crate::refusal::tolerate;
 
 /// Discovers which optional third-party kinds the API server serves.
@@ -54,12 +55,13 @@ pub async fn run(
     // Watches end before the server's own timeout, and before load balancers cut idle connections.
     let config = || watcher::Config::default().timeout(200);
     let ours = || config().labels(names::MANAGED_BY_US);
-    let clusters: Api<TracingCluster> = scoped(&client, namespace);
+    let clusters: Api<Parsed<TracingCluster>> = scoped(&client, namespace);
     let selected = labels.map_or_else(config, |labels| config().labels(labels));
     let (reader, writer) = reflector::store();
     context.add_store(reader.clone());
     // Status updates do not trigger a run.
     let changed = watcher(clusters, selected)
+        .map_ok(with_stand_in)
         .default_backoff()
         .reflect(writer)
         .applied_objects()
@@ -73,12 +75,12 @@ pub async fn run(
         let name = pod.labels().get(names::CLUSTER)?;
         Some(ObjectRef::<TracingCluster>::new(name).within(&pod.namespace()?))
     };
-    let of_tenant = |tenant: TracingTenant| {
-        let reference = &tenant.spec.cluster_ref;
+    let of_tenant = |tenant: Parsed<TracingTenant>| {
+        let reference = &tenant.resource.spec.cluster_ref;
         let namespace = reference.namespace.clone().or_else(|| tenant.namespace())?;
         Some(ObjectRef::<TracingCluster>::new(&reference.name).within(&namespace))
     };
-    let tenants = watcher(scoped::<TracingTenant>(&client, namespace), config())
+    let tenants = watcher(scoped::<Parsed<TracingTenant>>(&client, namespace), config())
         .default_backoff()
         .touched_objects()
         .predicate_filter(
@@ -133,7 +135,7 @@ async fn run_tenants(
         () = stop.clone() => return,
     }
     let (reader, writer) = reflector::store();
-    let tenants = scoped::<TracingTenant>(&context.client, namespace);
+    let tenants = scoped::<Parsed<TracingTenant>>(&context.client, namespace);
     let changed = watcher(tenants, watcher::Config::default().timeout(200))
         .default_backoff()
         .reflect(writer)
@@ -145,6 +147,18 @@ async fn run_tenants(
         .run(orphans::reconcile, orphans::on_error, context)
         .for_each(|_| std::future::ready(()))
         .await;
+}
+
+/// The cache may hold stand-ins, because a reconciliation reads its resource again.
+fn with_stand_in<K>(event: watcher::Event<Parsed<K>>) -> watcher::Event<K> {
+    use watcher::Event::{Apply, Delete, Init, InitApply, InitDone};
+    match event {
+        Apply(parsed) => Apply(parsed.resource),
+        Delete(parsed) => Delete(parsed.resource),
+        Init => Init,
+        InitApply(parsed) => InitApply(parsed.resource),
+        InitDone => InitDone,
+    }
 }
 
 fn scoped<K>(client: &Client, namespace: Option<&str>) -> Api<K>

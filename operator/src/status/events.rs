@@ -22,7 +22,7 @@ pub struct NewEvent {
     pub pod: Option<String>,
 }
 
-fn event(is_warning: bool, reason: &str, action: &str, message: &str) -> NewEvent {
+pub(super) fn event(is_warning: bool, reason: &str, action: &str, message: &str) -> NewEvent {
     NewEvent {
         is_warning,
         reason: reason.to_owned(),

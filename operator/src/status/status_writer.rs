@@ -51,7 +51,7 @@ pub(crate) async fn write_status(
 }
 
 /// Publishes an event, best effort.
-async fn publish(context: &Context, event: NewEvent, about: &ObjectReference) {
+pub(super) async fn publish(context: &Context, event: NewEvent, about: &ObjectReference) {
     let pod = event.pod.map(|name| ObjectReference {
         api_version: Some("v1".to_owned()),
         kind: Some("Pod".to_owned()),

@@ -10,7 +10,8 @@ const IMPORTS: &[(&str, &str)] = &[
     // Base modules, which import no step of reconciliation.
     ("leader", ""),
     ("names", ""),
-    ("api", "names"),
+    ("parsed", ""),
+    ("api", "names parsed"),
     ("net", ""),
     ("quantity", ""),
     ("refusal", ""),
@@ -28,16 +29,16 @@ const IMPORTS: &[(&str, &str)] = &[
     // The steps, in the order in which they run.
     ("observe", "admin api cluster context ledger names objects ownership quantity refusal token version x509"),
     ("validate", "cluster names objects quantity version"),
-    ("name_conflicts", "cluster names objects observe ownership refusal validate"),
+    ("name_conflicts", "cluster names objects observe ownership parsed refusal validate"),
     ("plan", "admin cluster ledger names objects observe quantity token version x509"),
     ("apply", "admin api cluster context ledger names objects observe ownership plan quantity refusal x509"),
-    ("status", "admin api apply cluster context ledger names objects observe ownership plan quantity refusal version"),
+    ("status", "admin api apply cluster context ledger names objects observe ownership parsed plan quantity refusal version"),
     // Callers of the steps.
     ("deletion", "api apply cluster names objects observe ownership refusal status validate version"),
-    ("orphans", "api apply context observe status"),
+    ("orphans", "api apply context observe parsed status"),
     ("storage_move", "apply cluster objects observe ownership plan refusal"),
-    ("controller", "api apply cluster context deletion name_conflicts observe orphans ownership plan refusal status storage_move token validate"),
-    ("watching", "context controller names objects observe orphans refusal"),
+    ("controller", "api apply cluster context deletion name_conflicts observe orphans ownership parsed plan refusal status storage_move token validate"),
+    ("watching", "context controller names objects observe orphans parsed refusal"),
     ("plugin", "ledger names objects"),
 ];
 

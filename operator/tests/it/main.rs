@@ -34,6 +34,7 @@ mod status;
 mod teams;
 #[path = "../../src/test_yaml.rs"]
 mod test_yaml;
+mod unreadable;
 mod usage;
 mod volumes;
 mod waits;

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use crds::TracingTenant;
 use serde_json::{Value, json};
 use vivace_operator::orphans;
 
@@ -129,7 +128,7 @@ fn tenant(finalizers: Value) -> Value {
 /// One reconciliation of the tenant controller.
 async fn reconcile_tenant(kubernetes: &Kubernetes) {
     if let Some(tenant) = kubernetes.get(TENANT) {
-        let tenant: TracingTenant = serde_json::from_value(tenant).unwrap();
+        let tenant = serde_json::from_value(tenant).unwrap();
         orphans::reconcile(Arc::new(tenant), kubernetes.shared_context())
             .await
             .unwrap();
