@@ -41,7 +41,12 @@ pub(crate) fn storage_problem_in(message: &str) -> Option<StorageProblem> {
 
 /// Whether a node's error says that another cluster owns the prefix, which proves that the bucket is readable.
 pub(crate) fn names_prefix_owner(message: &str) -> bool {
-    message.contains("of the object store belongs to cluster") || message.contains(PREFIX_IN_USE)
+    let signs = [
+        "of the object store belongs to cluster",
+        PREFIX_IN_USE,
+        OWNER_HIBERNATED,
+    ];
+    signs.iter().any(|sign| message.contains(sign))
 }
 
 /// Why a request to a node failed.

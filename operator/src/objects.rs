@@ -59,6 +59,7 @@ pub(crate) use config_map::FILE as SETTINGS_FILE;
 pub use overlay::Ignored;
 pub(crate) use pod::{client_secret_file, issuer_ca_file, service_account_keys, tls_secret};
 pub(crate) use policy::dns_names;
+pub use policy::{Evictions, disruption_budget};
 
 /// The optional third-party kinds that the API server serves, as `group/version/Kind`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -196,7 +197,7 @@ pub fn build(cluster: &Cluster, given: &ObjectInputs) -> Objects {
             .collect(),
         secrets,
         services: service::build(cluster),
-        disruption_budget: policy::disruption_budget(cluster, given),
+        disruption_budget: disruption_budget(cluster, given, &Evictions::OneAtATime),
         network_policy: policy::network_policy(cluster, given),
         stateful_sets,
         ingress: route::ingress(cluster),

@@ -32,6 +32,8 @@ pub mod autoscale;
 pub mod certificates;
 pub mod client_certificates;
 pub mod deadline;
+pub mod deleted_claims;
+pub mod disruption_budget;
 pub mod growth;
 pub mod jwt;
 pub mod resize;
@@ -100,7 +102,12 @@ pub fn plan<'a>(
     if let Some(settings) = &access.settings {
         cluster.check_access(settings)?;
     }
-    let objects = build(cluster, &object_inputs(cluster, observed, &access));
+    let inputs = object_inputs(cluster, observed, &access);
+    let mut objects = build(cluster, &inputs);
+    let view = ClusterView::new(cluster, observed, &objects.pod_hashes);
+    let decision = decide_on(&view);
+    let evictions = disruption_budget::evictions(&view, &decision);
+    objects.disruption_budget = crate::objects::disruption_budget(cluster, &inputs, &evictions);
     Ok(Plan {
         cluster,
         observed,
@@ -108,7 +115,7 @@ pub fn plan<'a>(
         certificates: certificates::renewal(cluster, &observed.certificate_secrets, observed.now),
         client_certificates: client_certificates::renewal(cluster, observed),
         access,
-        decision: decide(cluster, observed, &objects.pod_hashes),
+        decision,
         objects,
     })
 }
@@ -162,6 +169,13 @@ pub enum PlannedAction {
         set: String,
         uid: String,
         pods: u32,
+    },
+    /// Have a node record the hibernation in the bucket, then scale a StatefulSet to zero.
+    Hibernate {
+        set: String,
+        uid: String,
+        /// The pods to ask in turn; `None` if there is nothing to record.
+        recorders: Option<Vec<String>>,
     },
     /// Delete a StatefulSet and orphan its pods; the next reconciliation recreates it.
     OrphanSet {
@@ -265,8 +279,11 @@ pub(crate) fn founder(cluster: &Cluster) -> String {
 
 /// Chooses the next action and the state to save.
 pub fn decide(cluster: &Cluster, observed: &Observed, hashes: &Hashes) -> Decision {
-    let view = ClusterView::new(cluster, observed, hashes);
-    deadline::enforce(&view, next_decision(&view))
+    decide_on(&ClusterView::new(cluster, observed, hashes))
+}
+
+fn decide_on(view: &ClusterView<'_>) -> Decision {
+    deadline::enforce(view, next_decision(view))
 }
 
 fn next_decision(view: &ClusterView<'_>) -> Decision {

@@ -7,11 +7,13 @@ use crds::TracingCluster;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{Api, DeleteParams, EvictParams, Patch, Preconditions, PropagationPolicy};
+use kube::runtime::events::{Event, EventType};
+use kube::runtime::reflector::ObjectRef;
 use kube::{Error, ResourceExt as _};
 use serde_json::json;
 
-use crate::admin::AdminError;
-use crate::api::patch_params;
+use crate::admin::{AdminError, Command};
+use crate::api::{patch_params, publish_event};
 use crate::apply::ca;
 use crate::context::Context;
 use crate::names;
@@ -67,11 +69,7 @@ pub async fn perform(context: &Context, plan: &Plan<'_>, action: &PlannedAction)
     let manager = patch_params();
     let result = match action {
         PlannedAction::SendCommand { pod, command } => {
-            let found = observed.pods.get(pod);
-            let address = found.and_then(|found| client_address(cluster.locator(), pod, found));
-            let address = address.ok_or_else(|| ActionError::NoAddress(pod.clone()))?;
-            let nodes = Nodes::of(cluster.locator(), context.nodes.clone(), observed);
-            nodes.send_command(&address, command).await?;
+            send_command(context, plan, pod, command).await?;
             return Ok(Outcome::Done);
         }
         PlannedAction::Certificates(step) => {
@@ -116,9 +114,12 @@ pub async fn perform(context: &Context, plan: &Plan<'_>, action: &PlannedAction)
                 .await
                 .map(drop)
         }
-        PlannedAction::ShrinkSet { set, uid, pods } => {
-            let patch = json!({"metadata": {"uid": uid}, "spec": {"replicas": pods}});
-            sets().patch(set, &manager, &Patch::Merge(&patch)).await.map(drop)
+        PlannedAction::ShrinkSet { set, uid, pods } => scale(&sets(), set, uid, *pods).await,
+        PlannedAction::Hibernate { set, uid, recorders } => {
+            if let Some(recorders) = recorders {
+                record_hibernation(context, plan, recorders).await;
+            }
+            scale(&sets(), set, uid, 0).await
         }
         PlannedAction::OrphanSet { set, uid } => {
             let params = DeleteParams {
@@ -134,4 +135,41 @@ pub async fn perform(context: &Context, plan: &Plan<'_>, action: &PlannedAction)
         Err(Error::Api(status)) if status.code == 429 => Ok(Outcome::EvictionRefused(status.message.clone())),
         Err(error) => Err(error.into()),
     }
+}
+
+async fn scale(sets: &Api<StatefulSet>, set: &str, uid: &str, pods: u32) -> Result<(), Error> {
+    let patch = json!({"metadata": {"uid": uid}, "spec": {"replicas": pods}});
+    sets.patch(set, &patch_params(), &Patch::Merge(&patch)).await.map(drop)
+}
+
+async fn send_command(context: &Context, plan: &Plan<'_>, pod: &str, command: &Command) -> Result<(), ActionError> {
+    let cluster = plan.cluster.locator();
+    let found = plan.observed.pods.get(pod);
+    let address = found.and_then(|found| client_address(cluster, pod, found));
+    let address = address.ok_or_else(|| ActionError::NoAddress(pod.to_owned()))?;
+    let nodes = Nodes::of(cluster, context.nodes.clone(), plan.observed);
+    Ok(nodes.send_command(&address, command).await?)
+}
+
+/// A failure only raises a warning, because a broken cluster must be able to stop too.
+async fn record_hibernation(context: &Context, plan: &Plan<'_>, recorders: &[String]) {
+    let mut cause = "no node answers".to_owned();
+    for pod in recorders {
+        match send_command(context, plan, pod, &Command::Hibernate).await {
+            Ok(()) => return,
+            Err(error) => cause = error.message(),
+        }
+    }
+    let event = Event {
+        type_: EventType::Warning,
+        reason: "HibernationNotRecorded".to_owned(),
+        note: Some(format!(
+            "the bucket may not say that this cluster is hibernated, so another site may take its prefix: {cause:.500}"
+        )),
+        action: "Hibernate".to_owned(),
+        secondary: None,
+    };
+    let mut about = ObjectRef::<TracingCluster>::new(&plan.cluster.name).within(&plan.cluster.namespace);
+    about.extra.uid = Some(plan.cluster.uid.clone());
+    publish_event(&context.recorder, &event, &about.into()).await;
 }

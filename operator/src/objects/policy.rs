@@ -10,8 +10,8 @@ use k8s_openapi::api::networking::v1::{
     NetworkPolicySpec,
 };
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::json;
 use settings::receivers::Port;
@@ -64,19 +64,39 @@ fn selected(pairs: impl IntoIterator<Item = (impl Into<String>, impl Into<String
     }
 }
 
-/// Allows one unavailable node across all zones. Clusters of one or two nodes get no budget, because it could never be
-/// met and would block machine drains.
-pub(super) fn disruption_budget(cluster: &Cluster, given: &ObjectInputs) -> Option<PodDisruptionBudget> {
+/// The ready pods that may be evicted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Evictions {
+    /// Any one across all zones. One or two nodes get no such budget, because it would block machine drains for ever.
+    OneAtATime,
+    Only(String),
+    None,
+}
+
+pub fn disruption_budget(
+    cluster: &Cluster,
+    given: &ObjectInputs,
+    evictions: &Evictions,
+) -> Option<PodDisruptionBudget> {
     let pods: u32 = given.pods.iter().sum();
-    (pods > 2).then(|| PodDisruptionBudget {
+    let is_open = *evictions == Evictions::OneAtATime;
+    let mut selector = selected(names::selector(&cluster.name));
+    if let Evictions::Only(pod) = evictions {
+        selector.match_expressions = Some(vec![LabelSelectorRequirement {
+            key: "statefulset.kubernetes.io/pod-name".to_owned(),
+            operator: "NotIn".to_owned(),
+            values: Some(vec![pod.clone()]),
+        }]);
+    }
+    (pods > 2 || !is_open).then(|| PodDisruptionBudget {
         // Kubernetes counts again when a pod or the budget changes, but not when a StatefulSet gives up a pod that never existed.
         metadata: ObjectMeta {
             annotations: Some([(names::PODS.to_owned(), pods.to_string())].into()),
             ..metadata(cluster, &cluster.name)
         },
         spec: Some(PodDisruptionBudgetSpec {
-            max_unavailable: Some(IntOrString::Int(1)),
-            selector: Some(selected(names::selector(&cluster.name))),
+            max_unavailable: Some(IntOrString::Int(is_open.into())),
+            selector: Some(selector),
             // An unhealthy pod may always be evicted, or it would block a machine drain for ever.
             unhealthy_pod_eviction_policy: Some("AlwaysAllow".to_owned()),
             min_available: None,

@@ -1,7 +1,7 @@
 //! The health gate that every disruption of a healthy node must pass.
 
 use super::ClusterView;
-use crate::admin::{Drain, MemberState};
+use crate::admin::{Drain, MemberState, Shards};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Disruption {
@@ -38,14 +38,9 @@ pub(super) fn blocker(view: &ClusterView<'_>, pod: &str, disruption: Disruption)
         return Some(format!("voter {} is not caught up", voter.pod));
     }
     let shards = &ring.shards;
-    // The leader counts against its own replication factor, which may be above the spec's.
-    let worst = shards.worst.first();
-    let has_enough = worst.is_some_and(|shard| {
-        shard.live >= view.cluster.replication_factor && shard.live as usize == shard.owners.len()
-    });
     // A move ends with a flush.
     let can_move = !view.slots().iter().any(awaits_restart);
-    if shards.unavailable > 0 || (shards.under_replicated > 0 && !has_enough) || (shards.moving > 0 && can_move) {
+    if lacks_copies(view, shards) || (shards.moving > 0 && can_move) {
         return Some(format!(
             "of {} shards {} are under-replicated, {} are unavailable, and {} are moving",
             shards.total, shards.under_replicated, shards.unavailable, shards.moving
@@ -71,4 +66,14 @@ pub(super) fn blocker(view: &ClusterView<'_>, pod: &str, disruption: Disruption)
         }
     }
     None
+}
+
+/// Whether a shard has fewer live copies than the spec asks for.
+pub(super) fn lacks_copies(view: &ClusterView<'_>, shards: &Shards) -> bool {
+    // The leader counts against its own replication factor, which may be above the spec's.
+    let worst = shards.worst.first();
+    let has_enough = worst.is_some_and(|shard| {
+        shard.live >= view.cluster.replication_factor && shard.live as usize == shard.owners.len()
+    });
+    shards.unavailable > 0 || (shards.under_replicated > 0 && !has_enough)
 }

@@ -1,9 +1,17 @@
 //! Hibernation: scales a cluster to zero pods. Volumes, bucket and saved state are kept, including a running operation,
-//! which resumes from the observed state on wake-up.
+//! which resumes from the observed state on wake-up. The bucket records it, so that no other site takes the silent
+//! cluster for lost.
 
-use super::{ClusterView, Decision, PlannedAction, REQUEUE_BUSY, REQUEUE_IDLE, SavedState, with_action};
+use crds::cluster::storage::StorageType;
+
+use super::{
+    ClusterView, Decision, PlannedAction, REQUEUE_BUSY, REQUEUE_IDLE, SavedState, deleted_claims, with_action,
+};
 use crate::cluster::Cluster;
 use crate::names;
+
+/// How often nodes are asked to record the hibernation before they are stopped without that.
+const RECORD_ATTEMPTS: usize = 3;
 
 /// The replica count with which a StatefulSet is applied. Applying never scales down (see
 /// [`PlannedAction::ShrinkSet`]), and does not scale up a hibernated cluster.
@@ -18,18 +26,22 @@ pub fn applied_pods(cluster: &Cluster, wanted: u32, seen: Option<u32>) -> u32 {
 
 /// The next step toward hibernation.
 pub(super) fn step(view: &ClusterView<'_>, saved: SavedState) -> Decision {
+    if let Some(stall) = deleted_claims::stall(view) {
+        return Decision {
+            stalled: Some(stall.clone()),
+            ..Decision::new(saved, stall.message, REQUEUE_IDLE)
+        };
+    }
     let cluster = view.cluster;
     let awake = cluster.groups.iter().find_map(|group| {
         let set = names::set(&cluster.name, &group.name);
         let seen = view.observed.sets.get(&set).filter(|seen| seen.replicas > 0)?;
         let uid = seen.uid.clone();
-        Some(PlannedAction::ShrinkSet { set, uid, pods: 0 })
+        let recorders = recorders(view);
+        Some(PlannedAction::Hibernate { set, uid, recorders })
     });
     if let Some(action) = awake {
-        return Decision {
-            message: "the nodes are stopped, and keep their volumes".to_owned(),
-            ..with_action(saved, "Hibernate", action, view.observed)
-        };
+        return with_action(saved, "Hibernate", action, view.observed);
     }
     match view.observed.pods.len() {
         0 => {
@@ -41,4 +53,11 @@ pub(super) fn step(view: &ClusterView<'_>, saved: SavedState) -> Decision {
             ..Decision::new(saved, format!("{left} nodes are stopping"), REQUEUE_BUSY)
         },
     }
+}
+
+fn recorders(view: &ClusterView<'_>) -> Option<Vec<String>> {
+    let owns_prefix = view.observed.saved.bootstrapped && view.cluster.spec.storage.r#type != StorageType::Filesystem;
+    let is_running = |pod: &&String| view.pod(pod).is_some_and(|pod| !pod.is_terminating);
+    let running = view.observed.nodes.keys().filter(is_running);
+    owns_prefix.then(|| running.cycle().take(RECORD_ATTEMPTS).cloned().collect())
 }

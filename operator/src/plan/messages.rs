@@ -33,6 +33,7 @@ pub(super) fn describe_action(action: &PlannedAction) -> String {
             format!("force-remove has nothing left to do for {pod}, and is removed")
         }
         PlannedAction::ShrinkSet { set, pods, .. } => format!("StatefulSet {set} shrinks to {pods} pods"),
+        PlannedAction::Hibernate { .. } => "the nodes are stopped, and keep their volumes".to_owned(),
         PlannedAction::OrphanSet { set, .. } => {
             format!("StatefulSet {set} is deleted without its pods, and recreated if it is needed")
         }

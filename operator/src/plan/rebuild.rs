@@ -2,8 +2,8 @@
 //!
 //! The founder does the rebuild (`cluster.rebuild` in its settings). Without approval it starts empty, finds that the
 //! bucket belongs to a cluster whose nodes do not respond, logs that and exits. A user approves with the uid of the
-//! founder's new volume claim, so that the approval covers this loss and no later one. If the bucket's cluster is alive, only a
-//! forced rebuild goes ahead, and fences it.
+//! founder's new volume claim, so that the approval covers this loss and no later one. If the bucket's cluster is alive or
+//! hibernated, only a forced rebuild goes ahead, and fences it.
 //!
 //! `spec.storage.recovery: Automatic` is a standing approval. **Always holds:** it never forces, never applies while a claim is
 //! left that may hold unflushed spans, and does not take the restart of an owner at another site for its loss. The founder refuses
@@ -16,7 +16,7 @@ use crds::cluster::storage::{Recovery, StorageType};
 use jiff::Timestamp;
 
 use super::{ClusterView, Due, Next, PlannedAction, Stall, founder};
-use crate::admin::{OWNER_NOT_FENCEABLE, PREFIX_IN_USE};
+use crate::admin::{OWNER_HIBERNATED, OWNER_NOT_FENCEABLE, PREFIX_IN_USE};
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::Rebuild;
@@ -109,7 +109,15 @@ fn is_lost(view: &ClusterView<'_>, founder: &str) -> bool {
 }
 
 fn is_in_use(view: &ClusterView<'_>) -> bool {
-    has_logged(view, &founder(view.cluster), PREFIX_IN_USE)
+    use_of_prefix(view).is_some()
+}
+
+/// The founder's words for an owner that is running or hibernated.
+fn use_of_prefix(view: &ClusterView<'_>) -> Option<&'static str> {
+    let founder = founder(view.cluster);
+    [PREFIX_IN_USE, OWNER_HIBERNATED]
+        .into_iter()
+        .find(|words| has_logged(view, &founder, words))
 }
 
 fn is_unfenceable(view: &ClusterView<'_>) -> bool {
@@ -183,11 +191,11 @@ fn catalog_damaged(view: &ClusterView<'_>) -> Stall {
 }
 
 fn stall(view: &ClusterView<'_>) -> Stall {
-    if is_in_use(view) {
+    if let Some(is_in_use) = use_of_prefix(view) {
         return Stall {
             reason: "PrefixInUse",
             message: format!(
-                "{} in the bucket {PREFIX_IN_USE}: give this one another spec.storage.prefix. To take the prefix over, after which \
+                "{} in the bucket {is_in_use}: give this one another spec.storage.prefix. To take the prefix over, after which \
                  the other cluster refuses spans: kubectl tracing restore {} --force",
                 view.cluster.prefix, view.cluster.name
             ),

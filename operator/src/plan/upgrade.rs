@@ -12,7 +12,7 @@ use crds::cluster::upgrade::{Finalize, UpgradeStrategy};
 
 use super::cluster_view::Slot;
 use super::gate::Disruption;
-use super::{ClusterView, Due, Next, PlannedAction, Stall, Target, annotation, gate, window};
+use super::{ClusterView, Due, Next, PlannedAction, Stall, Target, annotation, deleted_claims, gate, window};
 use crate::admin::{Command, Drain, DrainMode, Member, Role};
 use crate::names;
 use crate::observe::state::{ObservedPod, SavedState};
@@ -44,7 +44,8 @@ pub(super) fn refresh(view: &ClusterView<'_>) -> Option<PlannedAction> {
             && pod.credentials.is_some()
             && pod.credentials != view.cluster.credentials_hash;
         let is_old = view.is_current(slot) == Some(false) || has_old_keys;
-        (is_down && is_old).then(|| PlannedAction::DeletePod {
+        let keeps_data = !deleted_claims::forbids_restart(view, &slot.pod);
+        (is_down && is_old && keeps_data).then(|| PlannedAction::DeletePod {
             pod: slot.pod.clone(),
             uid: pod.uid.clone(),
         })
@@ -89,6 +90,9 @@ fn order(view: &ClusterView<'_>, slot: &Slot) -> (bool, u8, usize, u32) {
 }
 
 pub(super) fn due(view: &ClusterView<'_>) -> Due {
+    if let Some(stall) = deleted_claims::stall(view) {
+        return Due::Blocked(stall);
+    }
     let mut outdated: Vec<&Slot> = view.slots().iter().filter(|slot| is_outdated(view, slot)).collect();
     outdated.sort_by_key(|slot| order(view, slot));
     let Some(next) = outdated.first() else {
@@ -189,6 +193,7 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
         return wait(format!("{} is terminating", slot.pod));
     }
     match view.is_current(slot) {
+        Some(false) if deleted_claims::forbids_restart(view, &slot.pod) => Next::done(saved),
         Some(false) => replace(view, saved, slot, &pod.uid),
         _ => wait_until_ready(view, saved, slot, pod),
     }

@@ -18,7 +18,7 @@ use crate::apply::Applied;
 use crate::cluster::Cluster;
 use crate::objects::delivery::Delivery;
 use crate::observe::state::Observed;
-use crate::plan::{ClusterView, Decision};
+use crate::plan::{ClusterView, Decision, deleted_claims};
 
 pub(super) mod access;
 mod certificates;
@@ -157,7 +157,7 @@ pub(super) fn conditions_of(
     applied: &Applied<'_>,
 ) -> &'static str {
     let (cluster, observed) = (view.cluster, view.observed);
-    if hibernation::is_due(cluster, observed) {
+    if hibernation::is_due(cluster, observed) && deleted_claims::first(view).is_none() {
         let phase = hibernation::set_conditions(conditions, cluster, observed, decision);
         certificates_condition(conditions, cluster, observed, applied);
         grafana_condition(conditions, applied);
@@ -176,6 +176,7 @@ pub(super) fn conditions_of(
     health.set_bootstrapped(conditions);
     raft_conditions(conditions, view);
     health.set_storage_ready(conditions);
+    claims_condition(conditions, view);
     volumes::condition(conditions, cluster, observed, applied);
     certificates_condition(conditions, cluster, observed, applied);
     grafana_condition(conditions, applied);
@@ -193,6 +194,17 @@ pub(super) fn conditions_of(
     config_condition(conditions, cluster);
     pod_template_condition(conditions, applied);
     health.phase()
+}
+
+fn claims_condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>) {
+    if let Some(pod) = deleted_claims::first(view) {
+        conditions.set(
+            "ClaimsIntact",
+            false,
+            deleted_claims::REASON,
+            deleted_claims::message(view, pod),
+        );
+    }
 }
 
 fn paused_condition(conditions: &mut Conditions<'_>, cluster: &Cluster) {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use crds::cluster::redaction::RedactRule;
 use crds::cluster::status::{Operation, OperationKind};
-use crds::{TracingClusterStatus, TracingTenantStatus};
+use crds::{TracingClusterSpec, TracingClusterStatus, TracingTenantStatus};
 
 use crate::status::by_type;
 use crate::status::conditions::access::OPEN_TO_OUTSIDE;
@@ -110,6 +111,34 @@ fn members(before: &TracingClusterStatus, after: &TracingClusterStatus) -> Vec<N
     joined.chain(left).collect()
 }
 
+/// The warning that this cluster was rebuilt on a prefix. Only a rebuild gives the owner's id an epoch, after a hyphen.
+fn takeover(before: &TracingClusterStatus, after: &TracingClusterStatus) -> Option<NewEvent> {
+    let owner = after.owner_id.as_ref().filter(|owner| owner.contains('-'))?;
+    let message =
+        format!("this cluster was rebuilt from its bucket, and owns the prefix as {owner}; the former owner is fenced");
+    (before.owner_id != after.owner_id).then(|| event(true, "PrefixTakenOver", "Observe", &message))
+}
+
+fn applied_rules(status: &TracingClusterStatus) -> Vec<RedactRule> {
+    let spec = status
+        .applied_spec
+        .as_deref()
+        .map(serde_json::from_str::<TracingClusterSpec>);
+    spec.and_then(Result::ok)
+        .map(|spec| spec.limits.redact)
+        .unwrap_or_default()
+}
+
+/// The warning that rules of redaction have ended. It does not quote them, because a pattern may spell a secret.
+pub fn redaction_removed(before: &[RedactRule], after: &[RedactRule]) -> Option<NewEvent> {
+    let removed = before.iter().filter(|rule| !after.contains(rule)).count();
+    let message = format!(
+        "{removed} of {} rules in spec.limits.redact were removed or changed; values that only they matched are now stored",
+        before.len()
+    );
+    (removed > 0).then(|| event(true, "RedactionRemoved", "Apply", &message))
+}
+
 /// The events for the transitions between two statuses.
 pub fn between(before: &TracingClusterStatus, after: &TracingClusterStatus) -> Vec<NewEvent> {
     let mut reported = Vec::new();
@@ -135,6 +164,10 @@ pub fn between(before: &TracingClusterStatus, after: &TracingClusterStatus) -> V
         reported.push(event(false, "Autoscaled", &format!("Scale{from}To{to}"), &message));
     }
     reported.extend(members(before, after));
+    reported.extend(takeover(before, after));
+    if before.applied_spec != after.applied_spec {
+        reported.extend(redaction_removed(&applied_rules(before), &applied_rules(after)));
+    }
     let (old, new) = (by_type(&before.conditions), by_type(&after.conditions));
     for (kind, condition) in &new {
         let former = old.get(kind);
@@ -160,7 +193,7 @@ pub fn between(before: &TracingClusterStatus, after: &TracingClusterStatus) -> V
                 (true, reason, "Observe")
             }
             "AccessProtected" if reason == OPEN_TO_OUTSIDE => (true, reason, "Observe"),
-            "WritesAccepted" | "RetentionMet" | "CopiesApart" if is_false => (true, reason, "Observe"),
+            "WritesAccepted" | "RetentionMet" | "CopiesApart" | "ClaimsIntact" if is_false => (true, reason, "Observe"),
             "ScalingLimited" if reason != "SignalsMissing" => (true, reason, "Plan"),
             "Ready" if is_true => (false, "Ready", "Observe"),
             _ => continue,

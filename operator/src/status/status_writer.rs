@@ -164,7 +164,15 @@ pub(crate) async fn write_tenant_status(
     context.counters.writes.fetch_add(1, Ordering::Relaxed);
     let before = tenant.status.as_ref().map_or(&[][..], |status| &status.rollouts);
     publish_failures(&context.recorder, before, &status.rollouts).await;
-    if let Some(event) = events::of_tenant(tenant.status.as_ref(), status) {
+    let former_rules = tenant.status.as_ref().and_then(|status| status.redact.as_deref());
+    let removal = events::redaction_removed(
+        former_rules.unwrap_or_default(),
+        status.redact.as_deref().unwrap_or_default(),
+    );
+    for event in events::of_tenant(tenant.status.as_ref(), status)
+        .into_iter()
+        .chain(removal)
+    {
         publish(context, event, &tenant.object_ref(&())).await;
     }
     Ok(())

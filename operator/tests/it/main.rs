@@ -7,6 +7,7 @@ mod alerts;
 mod api;
 mod certificates;
 mod client_tls;
+mod disruptions;
 mod fake_cluster;
 mod feature_levels;
 mod fixture;

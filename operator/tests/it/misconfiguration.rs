@@ -206,11 +206,17 @@ async fn a_resource_that_was_never_valid_deletes_no_retained_volume() {
 }
 
 #[tokio::test]
-async fn only_a_forced_rebuild_takes_the_prefix_of_a_running_cluster() {
+async fn only_a_forced_rebuild_takes_the_prefix_of_a_running_or_hibernated_cluster() {
+    for last_words in [admin_protocol::PREFIX_IN_USE, admin_protocol::OWNER_HIBERNATED] {
+        Box::pin(assert_rebuild_needs_force(last_words)).await;
+    }
+}
+
+async fn assert_rebuild_needs_force(last_words: &str) {
     let kubernetes = Kubernetes::new().await;
     kubernetes.put(CLUSTER, demo(json!({"storage": bucket()})));
     kubernetes.runs("a", "main", 3).await;
-    let ended = json!({"terminated": {"exitCode": 1, "message": admin_protocol::PREFIX_IN_USE}});
+    let ended = json!({"terminated": {"exitCode": 1, "message": last_words}});
     add_node(
         &kubernetes,
         json!({"containerStatuses": [{"name": "node", "state": ended}]}),
@@ -239,6 +245,67 @@ async fn a_cluster_that_has_lost_its_prefix_or_its_objects_is_not_ready() {
         operator.reconcile().await;
         let ready = operator.condition("Ready");
         assert_eq!((&*ready.status, ready.reason), ("False", format!("{problem:?}")));
+        let is_fenced = problem == StorageProblem::Fenced;
+        assert_eq!(operator.condition("Available").status == "False", is_fenced);
+        assert_eq!(ready.message.contains("restore main --force"), is_fenced);
+    }
+}
+
+#[tokio::test]
+async fn a_takeover_of_the_prefix_raises_one_event() {
+    let mut operator = crate::fixture::Operator::new().await;
+    for (owner, is_raised) in [("ab", false), ("ab-17", true), ("ab-17", false)] {
+        for node in operator.observed.nodes.values_mut() {
+            node.owner_id = Some(owner.to_owned());
+        }
+        let (_, events) = operator.reconcile().await;
+        assert_eq!(events.contains(&"PrefixTakenOver".to_owned()), is_raised, "{owner}");
+    }
+}
+
+#[tokio::test]
+async fn the_removal_of_redaction_rules_raises_one_event() {
+    const TENANT: &str = "tracing.vivace.dev/v1alpha1/a/tracingtenants/shop";
+    let kubernetes = Kubernetes::new().await;
+    kubernetes.put(CLUSTER, demo(json!({"auth": {"mode": "Header"}})));
+    kubernetes.put(TENANT, json!({"spec": {"clusterRef": {"name": "main"}}}));
+    for rules in [json!([{"pattern": "hunter2"}]), json!([])] {
+        for path in [CLUSTER, TENANT] {
+            kubernetes.put(path, json!({"spec": {"limits": {"redact": rules}}}));
+        }
+        kubernetes.runs("a", "main", 4).await;
+    }
+    let mut events = kubernetes.events();
+    events.retain(|event| event["reason"] == "RedactionRemoved");
+    let about: Vec<&Value> = events.iter().map(|event| &event["regarding"]["name"]).collect();
+    assert_eq!(about, ["main", "shop"]);
+    assert!(!json!(events).to_string().contains("hunter2"));
+}
+
+#[tokio::test]
+async fn a_pod_whose_claim_was_deleted_is_neither_restarted_nor_drained() {
+    let kubernetes = Kubernetes::new().await;
+    kubernetes.put(CLUSTER, demo(json!({})));
+    kubernetes.runs("a", "main", 3).await;
+    add_node(&kubernetes, json!({}));
+    kubernetes.put(POD, json!({"spec": {"nodeName": "machine"}}));
+    kubernetes.put(
+        CLAIM,
+        json!({"metadata": {"finalizers": ["kubernetes.io/pvc-protection"]}}),
+    );
+    kubernetes.delete(CLAIM);
+    for change in [
+        json!({"resources": {"requests": {"cpu": "60m"}}}),
+        json!({"hibernated": true}),
+    ] {
+        kubernetes.put(CLUSTER, json!({"spec": change}));
+        kubernetes.runs("a", "main", 3).await;
+        assert!(kubernetes.get(POD).is_some(), "{change}");
+        let spec = |path| kubernetes.get(path).unwrap()["spec"].take();
+        assert_eq!(spec("apps/v1/a/statefulsets/main-node")["replicas"], 1);
+        assert_eq!(spec("policy/v1/a/poddisruptionbudgets/main")["maxUnavailable"], 0);
+        let (_, _, message) = kubernetes.condition("a", "main", "ClaimsIntact");
+        assert!(message.contains("data-main-node-0"), "{message}");
     }
 }
 

@@ -3,7 +3,7 @@
 
 use crds::cluster::status::OperationKind;
 
-use super::storage::{NOT_CHECKED, storage_condition};
+use super::storage::{NOT_CHECKED, fenced, storage_condition};
 use super::{Conditions, UNSEEN, certificates, writes};
 use crate::apply::Applied;
 use crate::observe::state::ObservedClaim;
@@ -37,7 +37,11 @@ impl<'a> Health<'a> {
         let ready_pods = slots().filter(|slot| view.is_pod_ready(&slot.pod)).count();
         let has_all_shards = view.cluster.is_single || view.ring().is_some_and(|ring| ring.shards.unavailable == 0);
         let is_running = has_all_shards && ready_pods > 0;
-        let outage = writes::outage(view).filter(|_| is_running);
+        let fenced = fenced(view);
+        let by_fence = fenced
+            .as_ref()
+            .map(|stall| (stall.reason.to_owned(), "another cluster owns the prefix".to_owned()));
+        let outage = by_fence.or_else(|| writes::outage(view)).filter(|_| is_running);
         let is_available = is_running && outage.is_none();
         let is_current = view.is_settled() || (decision.held.is_some() && view.unsettled().is_none());
         let failed = slots().find_map(|slot| Some((&slot.pod, view.not_running_reason(slot)?)));
@@ -63,7 +67,10 @@ impl<'a> Health<'a> {
             is_available,
             outage,
             unseen: view.ring_unknown_reason().filter(|_| !is_available),
-            stall: name_conflict.or(resize_refused).or_else(|| decision.stalled.clone()),
+            stall: name_conflict
+                .or(fenced)
+                .or(resize_refused)
+                .or_else(|| decision.stalled.clone()),
             storage: storage_condition(view.observed, failed.as_ref().map(|(_, cause)| cause.as_str())),
             certificates: certificates::evaluate(view.cluster, view.observed, applied),
             pod_failure: failed.map(|(pod, cause)| format!("{pod}: {cause}")),

@@ -1,7 +1,9 @@
 //! The storage condition: the bucket's health according to the Secret, the nodes, or a node's termination message.
 
 use crate::admin::{StorageProblem, StorageView, names_prefix_owner, storage_problem_in};
+use crate::names;
 use crate::observe::state::Observed;
+use crate::plan::{ClusterView, Stall};
 
 /// The reason while the bucket's health is unknown; not a storage fault.
 pub(super) const NOT_CHECKED: &str = "WaitingForNodes";
@@ -30,6 +32,30 @@ fn remedy(problem: StorageProblem) -> &'static str {
             "restore the objects, and find the lifecycle rule or the job that deletes them"
         }
     }
+}
+
+/// The stall of a cluster whose prefix has another owner.
+pub(super) fn fenced(view: &ClusterView<'_>) -> Option<Stall> {
+    let is_fenced = |storage: &StorageView| {
+        matches!(
+            storage,
+            StorageView::Unusable {
+                problem: StorageProblem::Fenced,
+                ..
+            }
+        )
+    };
+    let name = &view.cluster.name;
+    view.observed.nodes.values().any(|node| is_fenced(&node.storage)).then(|| Stall {
+        reason: storage_reason(StorageProblem::Fenced),
+        message: format!(
+            "another cluster has taken {} in the bucket, so this one refuses spans. First copy a volume, and save its unflushed \
+             spans with `vivace salvage`. Then delete this cluster, or take the prefix back: kubectl delete pvc,pod -l {}, and \
+             once this condition says PrefixInUse or VolumesLost, kubectl tracing restore {name} --force",
+            view.cluster.prefix,
+            names::nodes_selector(name)
+        ),
+    })
 }
 
 /// Status, reason and message of `StorageReady`.

@@ -86,6 +86,14 @@ impl FakeCluster {
                     self.check_shrink(set, *pods, before, began);
                 }
             }
+            PlannedAction::Hibernate { set, uid, .. } => {
+                let shrink = PlannedAction::ShrinkSet {
+                    set: set.clone(),
+                    uid: uid.clone(),
+                    pods: 0,
+                };
+                self.perform(&shrink, began);
+            }
             PlannedAction::OrphanSet { set, uid } => {
                 if self.sets.get(set).is_some_and(|found| found.uid.to_string() == *uid) {
                     self.sets.remove(set);

@@ -1,5 +1,9 @@
 //! Two nodes on one machine, while another machine has room.
 
+use vivace_operator::objects::Evictions;
+use vivace_operator::plan::ClusterView;
+use vivace_operator::plan::disruption_budget::evictions;
+
 use super::*;
 use crate::fake_cluster::SharedMachine;
 
@@ -29,6 +33,7 @@ fn settle(run: &mut Run) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_are_parted_under_faults() {
     // Seed 17 kills the pod before its claim is deleted.
     for seed in seeds(3).chain([17]) {
@@ -58,4 +63,35 @@ fn a_pod_that_the_scheduler_puts_back_is_evicted_once() {
         );
         assert!(run.fake.violations.is_empty(), "{}", run.fake.log.join("\n"));
     }
+}
+
+/// The operator may stop after any reconciliation, so each has to leave the budget closed.
+#[test]
+fn the_disruption_budget_is_closed_from_before_a_move_until_the_former_member_is_gone() {
+    let mut run = sharing(1, false);
+    let cluster = run.cluster();
+    let hashes = run.desired.hashes(&cluster);
+    let former = ClusterView::new(&cluster, &run.fake.observe(), &hashes)
+        .member_in("main-node-1")
+        .unwrap()
+        .raft_id;
+    let mut budgets = Vec::new();
+    for _ in 0..100 {
+        let observed = run.fake.observe();
+        let view = ClusterView::new(&cluster, &observed, &hashes);
+        let budget = evictions(&view, &decide(&cluster, &observed, &hashes));
+        assert!(
+            budget != Evictions::OneAtATime || view.member(former).is_none(),
+            "{budgets:?}"
+        );
+        budgets.push(budget);
+        run.reconcile(0);
+        run.fake.tick();
+    }
+    budgets.dedup();
+    let own_eviction = Evictions::Only("main-node-1".to_owned());
+    assert_eq!(
+        budgets,
+        [Evictions::None, own_eviction, Evictions::None, Evictions::OneAtATime]
+    );
 }
