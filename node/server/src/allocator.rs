@@ -23,8 +23,15 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// of the machine takes more page faults and memory. Small allocations come from a cache of each thread and take no lock.
 // SAFETY: jemalloc declares this symbol as a weak `const char *` for programs to replace, and only reads it. A reference
 // to an array is a thin pointer, and this array ends with NUL.
+#[cfg(target_os = "linux")]
 #[unsafe(export_name = "_rjem_malloc_conf")]
 static OPTIONS: &[u8; 69] = b"narenas:2,background_thread:true,dirty_decay_ms:500,muzzy_decay_ms:0\0";
+
+/// jemalloc has no background threads on macOS, and fails to initialise if they are asked for.
+// SAFETY: as for the options on Linux.
+#[cfg(not(target_os = "linux"))]
+#[unsafe(export_name = "_rjem_malloc_conf")]
+static OPTIONS: &[u8; 46] = b"narenas:2,dirty_decay_ms:500,muzzy_decay_ms:0\0";
 
 /// From this limit on, the memory outside the budgets has room for the pages of [`ROOMY_DECAY_MILLIS`].
 const ROOMY: ByteSize = ByteSize::gib(2);

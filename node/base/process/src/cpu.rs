@@ -25,7 +25,9 @@ pub struct CpuPool {
 
 /// The niceness of background threads, above that of the process: a third of the weight. It counts against other programs of
 /// the same control group too, and a node that receives at full speed must still answer and merge.
+#[cfg(target_os = "linux")]
 const NICENESS: i32 = 5;
+#[cfg(target_os = "linux")]
 const NICENESS_MAX: i32 = 19;
 
 /// The runtime that answers queries, merges and indexes at a lower priority, so that senders do not wait for that work.

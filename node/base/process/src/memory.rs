@@ -27,7 +27,16 @@ const QUERY_BYTES_MIN: u64 = 1 << 20;
 
 /// The process's memory limit: the smallest limit of its cgroup and that cgroup's ancestors, or the machine's memory.
 pub fn available() -> ByteSize {
-    ByteSize(available_below(Path::new("/")).unwrap_or(ByteSize::gib(1).bytes()))
+    let bytes = available_below(Path::new("/")).or_else(physical_bytes);
+    bytes.map_or(ByteSize::gib(1), ByteSize)
+}
+
+/// The machine's memory according to the C library, for systems without `/proc`, such as macOS.
+#[expect(unsafe_code, reason = "rustix has no sysconf")]
+fn physical_bytes() -> Option<u64> {
+    // SAFETY: the call takes no pointers, and returns -1 for a name that it does not know.
+    let sysconf = |name| u64::try_from(unsafe { libc::sysconf(name) }).ok();
+    sysconf(libc::_SC_PHYS_PAGES)?.checked_mul(sysconf(libc::_SC_PAGESIZE)?)
 }
 
 /// The memory limit according to the system files below `root`; `None` if they give none.
@@ -195,6 +204,12 @@ mod tests {
             ("sys/fs/cgroup/user.slice/memory.max", "max\n"),
         ];
         assert_eq!(detected_limit(&unlimited), Some(16 * GIB));
+    }
+
+    #[test]
+    fn the_machines_memory_is_known_without_proc() {
+        let physical = physical_bytes().unwrap();
+        assert!(physical >= available().bytes() && physical > GIB / 4, "{physical}");
     }
 
     #[test]

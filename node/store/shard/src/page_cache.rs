@@ -120,7 +120,7 @@ impl RangeReader for CachedFileReader {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use futures::FutureExt as _;
 

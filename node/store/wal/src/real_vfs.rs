@@ -150,6 +150,8 @@ impl VfsFile for RealFile {
         self.0.sync_data()
     }
 
+    /// macOS has no `fadvise`, so a scrub there may check the cached copy of a segment.
+    #[cfg(target_os = "linux")]
     fn drop_page_cache(&self) {
         // Only advice: if it is ignored, the next read comes from the page cache.
         let _ = rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed);

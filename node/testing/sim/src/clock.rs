@@ -29,6 +29,7 @@ pub(crate) fn simulate(is_simulated: bool) {
 }
 
 /// The C library's `clock_gettime`, as std calls it.
+#[cfg(target_os = "linux")]
 #[expect(unsafe_code, reason = "replaces the C library's source of time")]
 mod replaced {
     use std::ffi::{c_int, c_long};

@@ -40,6 +40,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "prints how long a run took")]
 
+#[cfg(target_os = "linux")]
 mod aslr;
 mod bucket;
 mod bug_hunt;
@@ -88,6 +89,10 @@ struct Args {
 
 fn main() -> anyhow::Result<()> {
     let args = Args::parse();
+    anyhow::ensure!(
+        cfg!(target_os = "linux"),
+        "the simulation runs only on Linux, where it can replace the clock and the random numbers"
+    );
     if let Some(seeds) = args.seeded_bugs {
         let all_passed = bug_hunt::find_all(args.seeded_bug.as_deref(), seeds, args.jobs)?;
         std::process::exit(i32::from(!all_passed));
@@ -97,6 +102,7 @@ fn main() -> anyhow::Result<()> {
         let all_passed = seed_runner::run(seeds, args.jobs, args.twice)?;
         std::process::exit(i32::from(!all_passed));
     }
+    #[cfg(target_os = "linux")]
     aslr::restart_without_aslr()?;
     if let Some(name) = &args.seeded_bug {
         bug_hunt::enable(name)?;
