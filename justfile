@@ -62,7 +62,7 @@ soak MINUTES="60":
     cargo build --release -p vivace-server
     VIVACE_BIN=target/release/vivace VIVACE_CHAOS_MINUTES={{MINUTES}} cargo test -p vivace-e2e --test e2e cluster::chaos -- --ignored --nocapture
 
-# the check that every change must pass; before a release: just ci full
+# the check that every change must pass; or some suites: just ci browser operator
 ci *ARGS:
     bash .ci/run {{ARGS}}
 

@@ -107,7 +107,7 @@ enum Source {
 }
 
 impl Tool {
-    /// The tools of `.ci/run`: ready builds, which install in about two minutes.
+    /// The usual tools: ready builds, which install in about two minutes.
     pub const DEFAULT: [Self; 16] = [
         Self::Etcd,
         Self::KubeApiserver,
@@ -127,7 +127,7 @@ impl Tool {
         Self::OidcProvider,
     ];
 
-    /// The further tools of `.ci/run full`. The last five are compiled, for minutes each.
+    /// The tools that few suites need. The last five are compiled, for minutes each.
     pub const FULL: [Self; 8] = [
         Self::CargoDeny,
         Self::Moto,

@@ -1,4 +1,4 @@
-//! Installs tools of the end-to-end suite into the cache: those of `.ci/run`, with `full` all, or only those named.
+//! Installs tools of the end-to-end suite into the cache: the usual ones, with `full` all, or only those named.
 //!
 //! Prints one line per tool, which ends with the program's path. Fails if one could not be installed, after trying all.
 

@@ -77,6 +77,7 @@ async fn ten_times_a_limit_is_refused_with_the_limits_name() {
 ///
 /// The slowdown is not asserted, because it depends on the machine's load; the benchmark `neighbours` prints it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn another_tenant_is_served_during_an_overload() {
     let fixture = fixture("abuse::neighbours", noisy_neighbour::settings());
     let (_fixture, node) = start_with_spans(fixture, 60_000).await;
@@ -105,6 +106,7 @@ fn peak_rss(node: &Node) -> u64 {
 /// Sixteen concurrent queries of at most 50 MB each: the process's memory stays within that bound, and a query that
 /// needs more fails with the limit's name.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn memory_of_sixteen_queries_is_bounded() {
     let mut settings = noisy_neighbour::settings();
     settings["limits"]["defaults"]["query_memory_max"] = json!("50MB");

@@ -427,6 +427,7 @@ async fn with_slow_payment(test: &str) -> Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_erase_rule_takes_the_trace_ids_out_of_an_open_incident() {
     let names_trace = async |site: &Site| {
         let tempo = Tempo::new(&site.node.http_url(), None).unwrap();

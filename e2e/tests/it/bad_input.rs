@@ -198,6 +198,7 @@ async fn otlp_requests_are_accepted_or_refused_atomically() {
 
 /// OTLP recommends accepting 64 MiB, which senders without compression need.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn sixty_mebibytes_in_one_request_are_all_stored() {
     let fixture = fixture("bad_input::large", json!({}));
     let node = fixture.start().await;

@@ -40,6 +40,7 @@ const GAP_MAX_SLOW_DETECTION: Duration = Duration::from_secs(10);
 const GAP_SLACK: Duration = Duration::from_secs(15);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn nodes_are_killed_singly_and_together_without_loss() {
     let mut cluster = Cluster::new("cluster::killed");
     let mut load = cluster.three_under_load().await;
@@ -70,6 +71,7 @@ async fn nodes_are_killed_singly_and_together_without_loss() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_cluster_scales_up_and_down_under_load() {
     let mut cluster = Cluster::new("cluster::grows");
     cluster.grow().await;
@@ -144,6 +146,7 @@ async fn the_cluster_scales_up_and_down_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn five_replicas_survive_the_loss_of_two_nodes() {
     let mut cluster = Cluster::new("cluster::five");
     cluster.copies = 5;

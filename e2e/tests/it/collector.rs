@@ -21,7 +21,7 @@ use crate::fixture::{binary, eventually, fixture, read_everything, send, token};
 const TENANT: &str = "single-tenant";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the OpenTelemetry Collector; full tier"]
+#[ignore = "needs the OpenTelemetry Collector"]
 async fn the_collector_forwards_everything() {
     let program = Tool::Collector.obtain().unwrap();
     let fixture = fixture("collector::forwards", json!({}));
@@ -86,7 +86,7 @@ service:
 
 /// Each way of sending a token has its own tenant and token.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the OpenTelemetry Collector; full tier"]
+#[ignore = "needs the OpenTelemetry Collector"]
 async fn the_collectors_credentials_route_spans_to_their_tenants() {
     let program = Tool::Collector.obtain().unwrap();
     let bin = binary();
@@ -195,7 +195,7 @@ service:
 
 /// The node requires a token, which Go's SDK reads from the environment.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs telemetrygen; full tier"]
+#[ignore = "needs telemetrygen"]
 async fn traces_from_telemetrygen_are_found() {
     let program = Tool::Telemetrygen.obtain().unwrap();
     let bin = binary();

@@ -45,6 +45,7 @@ fn tenancy() -> serde_json::Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn crashes_lose_nothing_on_a_local_folder() {
     let fixture = fixture("crash::folder", json!({"tenancy": tenancy()}));
     let run = Run::new(&fixture);
@@ -59,6 +60,7 @@ async fn crashes_lose_nothing_on_a_local_folder() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn crashes_lose_nothing_on_a_failing_object_store() {
     let server = S3Server::start(S3Options {
         seed: seed(),

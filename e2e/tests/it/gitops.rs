@@ -196,7 +196,7 @@ async fn import(scratch: &Scratch, client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root, Kubernetes and kubectl; full tier"]
+#[ignore = "needs root, Kubernetes and kubectl"]
 async fn the_folder_and_the_bucket_bring_everything_back() {
     let [first, second] = ["gitops-lost", "gitops-new"].map(|name| Scratch::new(name).unwrap());
     let kubernetes = start(&first, &['a']).await;

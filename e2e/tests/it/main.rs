@@ -27,8 +27,8 @@
 //! | `alerts` | each alert, on the metrics of its fault | the binary, tools |
 //! | `formats` | blocks read by pyarrow and DuckDB | the binary, tools |
 //!
-//! A test that needs a tool or root is ignored with that reason, and fails if it is run without. `.ci/run` runs it, or
-//! `.ci/run full` if the reason ends in "full tier". The binary is the one that `VIVACE_BIN` names, or the newest build
+//! A test that is slow, or needs a tool or root, is ignored with that reason, and `.config/nextest.toml` names its
+//! suite. It fails if it is run without its tool. The binary is the one that `VIVACE_BIN` names, or the newest build
 //! in the target directory. `cargo run --bin tools` installs the tools.
 
 #![expect(

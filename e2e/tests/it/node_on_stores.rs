@@ -22,19 +22,19 @@ async fn minio() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs moto; full tier"]
+#[ignore = "needs moto"]
 async fn moto() {
     run_on(Kind::Moto).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Azurite; full tier"]
+#[ignore = "needs Azurite"]
 async fn azurite() {
     run_on(Kind::Azurite).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs fake-gcs-server; full tier"]
+#[ignore = "needs fake-gcs-server"]
 async fn fake_gcs_server() {
     run_on(Kind::FakeGcs).await;
 }

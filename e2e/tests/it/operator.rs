@@ -241,7 +241,7 @@ async fn a_multi_node_cluster_follows_its_spec_and_load() {
 
 /// The other tests check an idle cluster briefly; this test leaves it idle for five minutes.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Kubernetes' control plane; full tier"]
+#[ignore = "needs Kubernetes' control plane"]
 async fn an_idle_cluster_is_left_alone() {
     let mut harness = Harness::start("operator::idle").await;
     harness.control.install().await.unwrap();

@@ -249,7 +249,7 @@ async fn remote_write_falls_back_to_v1() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the newest Prometheus; full tier"]
+#[ignore = "needs the newest Prometheus"]
 async fn the_newest_prometheus_shows_the_service_graph() {
     for message in ["v1", "v2"] {
         grafana_finds_everything(&format!("prometheus::newest_{message}"), Tool::Prometheus, message).await;
@@ -257,7 +257,7 @@ async fn the_newest_prometheus_shows_the_service_graph() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the newest Prometheus; full tier"]
+#[ignore = "needs the newest Prometheus"]
 async fn native_histograms_are_one_series() {
     for message in ["v1", "v2"] {
         native(&format!("prometheus::native_{message}"), message).await;

@@ -88,7 +88,7 @@ fn logs(kubernetes: &LocalCluster) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root, Kubernetes and the last release's binary; full tier"]
+#[ignore = "needs root, Kubernetes and the last release's binary"]
 async fn the_operator_upgrades_the_last_release_under_load() {
     let former = Image::of(&full_image_name("vivace", "former"), &former_bin().unwrap()).unwrap();
     let scratch = Scratch::new("real_node-upgrade").unwrap();
@@ -104,7 +104,7 @@ async fn the_operator_upgrades_the_last_release_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root and Kubernetes; full tier"]
+#[ignore = "needs root and Kubernetes"]
 async fn nodes_follow_a_load_that_rises_tenfold_and_falls() {
     let scratch = Scratch::new("real_node-autoscaling").unwrap();
     let kubernetes = start(&scratch, &['a']).await;
@@ -138,7 +138,7 @@ async fn a_manifest_becomes_pods_that_keep_every_span() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root and Kubernetes; full tier"]
+#[ignore = "needs root and Kubernetes"]
 async fn blocks_move_into_a_bucket_and_every_mistake_can_be_reverted() {
     let scratch = Scratch::new("real_node-reverts").unwrap();
     let kubernetes = start(&scratch, &['a']).await;
@@ -148,7 +148,7 @@ async fn blocks_move_into_a_bucket_and_every_mistake_can_be_reverted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root, Kubernetes and kubectl; full tier"]
+#[ignore = "needs root, Kubernetes and kubectl"]
 async fn machines_are_drained_upgraded_cut_off_and_lost() {
     let scratch = Scratch::new("real_node-machines").unwrap();
     let mut kubernetes = start(&scratch, &['a', 'b', 'c']).await;
@@ -161,7 +161,7 @@ async fn machines_are_drained_upgraded_cut_off_and_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root and Kubernetes; full tier"]
+#[ignore = "needs root and Kubernetes"]
 async fn a_node_leaves_a_shared_machine_when_another_comes() {
     let scratch = Scratch::new("real_node-shared").unwrap();
     let mut kubernetes = start(&scratch, &['a', 'b']).await;

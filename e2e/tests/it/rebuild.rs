@@ -107,7 +107,7 @@ async fn fsck_counts_unfinished_uploads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs moto; full tier"]
+#[ignore = "needs moto"]
 async fn fsck_counts_unfinished_uploads_on_moto() {
     let scratch = Scratch::new("rebuild-moto").unwrap();
     let store = start(Kind::Moto, scratch.path()).await.unwrap();
@@ -166,6 +166,7 @@ async fn fsck_finds_a_secret_in_a_folders_unfinished_upload() {
 
 /// After all disks were lost, the founder must not adopt the bucket without approval.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_founder_rebuilds_a_lost_cluster_only_when_configured_to() {
     let settings = json!({
         "listen": {"peer": "127.0.0.1:0"},

@@ -378,6 +378,7 @@ const WRITES: [Op; 7] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_read_only_store_blocks_writes_but_not_queries() {
     let settings = json!({"wal": {"quota_bytes": "64MiB"}});
     let mut fixture = fixture("store_refusals::read_only", settings);

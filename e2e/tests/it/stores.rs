@@ -58,19 +58,19 @@ async fn minio_conforms() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs moto; full tier"]
+#[ignore = "needs moto"]
 async fn moto_conforms() {
     third_party_store_conforms(Kind::Moto, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Azurite; full tier"]
+#[ignore = "needs Azurite"]
 async fn azurite_conforms() {
     third_party_store_conforms(Kind::Azurite, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs fake-gcs-server; full tier"]
+#[ignore = "needs fake-gcs-server"]
 async fn fake_gcs_server_conforms() {
     third_party_store_conforms(Kind::FakeGcs, true).await;
 }

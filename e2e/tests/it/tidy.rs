@@ -339,6 +339,9 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("vivace-e2e", &["image"]),
 ];
 
+/// The README's example of a quick test. It goes without `workspace_hack`, which would bring 200 crates.
+const QUICK_CRATE: &str = "vivace-wal";
+
 /// Vague file names that attract unrelated code.
 const VAGUE_NAMES: &[&str] = &[
     "utils", "util", "common", "helpers", "types", "models", "manager", "misc",
@@ -441,10 +444,11 @@ fn cargo_tree(arguments: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_crate_is_tested_with_the_features_of_the_workspace() {
     let of_workspace = cargo_tree(&["--workspace", "--format", "{p} [{f}]"]);
     let mut problems = BTreeSet::new();
-    for package in crate_dependencies().keys() {
+    for package in crate_dependencies().keys().filter(|name| *name != QUICK_CRATE) {
         let alone = cargo_tree(&["--package", package, "--format", "{p} [{f}]"]);
         for line in alone.lines().filter(|line| !of_workspace.contains(line)) {
             let name = line.split('[').next().unwrap();
@@ -453,6 +457,23 @@ fn one_crate_is_tested_with_the_features_of_the_workspace() {
         }
     }
     assert!(problems.is_empty(), "add the features to workspace_hack: {problems:#?}");
+}
+
+#[test]
+fn the_quick_crate_is_tested_with_few_dependencies() {
+    let tree = cargo_tree(&["--package", QUICK_CRATE]);
+    let crates: BTreeSet<&str> = tree.lines().collect();
+    assert!(crates.len() < 70, "{crates:#?}");
+}
+
+/// A newer Clippy has new warnings, which `.ci/run` denies.
+#[test]
+fn workflows_pin_the_compiler() {
+    let pin = format!("RUSTUP_TOOLCHAIN: \"{}\"", env!("CARGO_PKG_RUST_VERSION"));
+    for name in ["ci.yml", "release.yml"] {
+        let workflow = std::fs::read_to_string(workspace().join(".github/workflows").join(name)).unwrap();
+        assert!(workflow.contains(&pin), "{name} lacks {pin}");
+    }
 }
 
 /// `cargo deny` runs only where advisories can be fetched. This test checks its rule on duplicate crates offline.

@@ -557,8 +557,9 @@ pub(crate) fn seeds(usual: u64) -> std::ops::Range<u64> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_runs_keep_the_invariants_and_converge() {
-    // `.ci/run` asks for 120.
+    // `.ci/run deep` asks for 120.
     for seed in seeds(std::env::var("RANDOM_CASES").map_or(24, |cases| cases.parse().unwrap())) {
         let fake = Run::new(seed, None).run();
         if std::env::var_os("SIM_SEED").is_some() {
@@ -574,6 +575,7 @@ fn random_runs_keep_the_invariants_and_converge() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn seeded_bugs_are_found() {
     // Each search starts near a seed that finds the bug, to keep it short.
     for (bug, expected, near) in [

@@ -228,11 +228,13 @@ async fn check_every_field(path: &str, admission: &Admission) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn no_slip_in_a_tenant_deletes_or_shows_more() {
     check_every_field(TENANT, &ADMISSIONS[1]).await;
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn no_slip_in_a_cluster_deletes_or_shows_more() {
     check_every_field(CLUSTER, &ADMISSIONS[0]).await;
 }
@@ -341,6 +343,7 @@ async fn a_late_token_from_git_is_never_overwritten() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_objects_of_one_commit_may_arrive_in_any_order() {
     let ((_, wanted), own) = (settled().await, Token::random());
     for order in 0..24 {

@@ -55,7 +55,7 @@ struct Harness {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root, strace and iptables; full tier"]
+#[ignore = "needs root, strace and iptables"]
 async fn each_fault_loses_nothing() {
     let mut harness = Harness::start().await;
     match std::env::var("VIVACE_CHAOS") {

@@ -40,12 +40,13 @@ struct Run {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn complete_answers_are_right_while_spans_arrive() {
     run(Cluster::new("cluster::oracle"), Duration::from_secs(15)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root; full tier"]
+#[ignore = "needs root"]
 async fn complete_answers_are_right_under_overlapping_faults() {
     let mut cluster = Cluster::new("cluster::oracle_with_faults");
     cluster.namespaces = Some(Namespaces::create(3));

@@ -20,6 +20,7 @@ const ADVICE: [&str; 5] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_advice_of_recover_restores_spans_after_two_lost_disks() {
     let mut cluster = Cluster::new("cluster::recover");
     let mut flushed = cluster.three_under_load().await;

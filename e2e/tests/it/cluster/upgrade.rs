@@ -24,7 +24,7 @@ pub(crate) const FORMER_LEVEL: u64 = 3;
 pub(crate) const LEVEL: u64 = 3;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the last release's binary; full tier"]
+#[ignore = "needs the last release's binary"]
 async fn the_last_release_is_upgraded_rolled_back_and_finalized_under_load() {
     let former = former_bin().unwrap();
     let mut cluster = Cluster::new("cluster::upgrade");
@@ -76,13 +76,13 @@ async fn the_last_release_is_upgraded_rolled_back_and_finalized_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the last release's binary; full tier"]
+#[ignore = "needs the last release's binary"]
 async fn the_stopped_cluster_of_the_last_release_starts() {
     upgrade_stopped("cluster::stopped", former_bin().unwrap()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the binaries of earlier releases; full tier"]
+#[ignore = "needs the binaries of earlier releases"]
 async fn the_stopped_cluster_of_each_earlier_release_starts() {
     for (number, release) in earlier_bins().unwrap().into_iter().enumerate() {
         upgrade_stopped(&format!("cluster::stopped{number}"), release).await;

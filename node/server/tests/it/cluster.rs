@@ -314,6 +314,7 @@ pub(crate) async fn check(members: &[Member], expected: &HashMap<TraceId, usize>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn one_node_grows_to_three_and_loses_one_and_no_span() {
     let bucket = tempfile::tempdir().unwrap();
     let folder = || tempfile::tempdir().unwrap();
@@ -452,6 +453,7 @@ async fn a_node_without_a_majority_serves_its_replica_as_partial() {
 
 /// With most replicas damaged, each one's intact entries are salvaged, and the generation is abandoned.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_generation_with_most_replicas_damaged_is_salvaged_and_abandoned() {
     let bucket = tempfile::tempdir().unwrap();
     let folder = || tempfile::tempdir().unwrap();
@@ -598,6 +600,7 @@ async fn a_ring_without_a_majority_stops_neither_writes_nor_queries() {
 
 /// Raising `shards.count` splits shards while spans arrive.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn shards_are_split_and_no_span_is_lost_or_counted_twice() {
     let bucket = tempfile::tempdir().unwrap();
     let start = async |(folder, peer): (TempDir, &str), seeds: &[Arc<str>], shards| {

@@ -50,6 +50,7 @@ impl Member {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn distributed_and_local_queries_return_the_same_results() {
     let bucket = tempfile::tempdir().unwrap();
     let start = async |seeds: &[Arc<str>], share_after| {

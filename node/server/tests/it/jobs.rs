@@ -46,6 +46,7 @@ pub(crate) async fn flush_rounds(members: &[Member], rounds: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn no_node_of_six_does_more_than_a_third_of_one_tenants_merges() {
     let bucket = tempfile::tempdir().unwrap();
     let shape = Shape {
@@ -73,6 +74,7 @@ async fn no_node_of_six_does_more_than_a_third_of_one_tenants_merges() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn every_node_rewrites_blocks_for_erasure() {
     let bucket = tempfile::tempdir().unwrap();
     let shape = Shape {

@@ -251,6 +251,7 @@ async fn every_kind_of_query_sends_one_request_to_each_leader_and_copies_no_span
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn erased_traces_are_found_and_hidden_at_every_node_without_copying_spans() {
     let twins = Twins::start(", erase: ['{ resource.service.version = \"3.19.0\" }']").await;
     let (mirrored, scan_bytes) = (twins.count(MIRRORED_BYTES).await, twins.count(SCAN_BYTES).await);

@@ -128,6 +128,7 @@ async fn hashes_are_found_after_their_rule_and_no_erasure_ends_without_their_key
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn vanished_objects_are_reported_long_before_the_next_survey() {
     let folder = tempfile::tempdir().unwrap();
     let node = start(folder.path(), "data", "retention: {interval: 1h}").await;

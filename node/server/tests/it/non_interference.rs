@@ -304,6 +304,7 @@ async fn check(nodes: u32, is_flushed: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn on_one_node() {
     for is_flushed in [false, true] {
         Box::pin(check(1, is_flushed)).await;
@@ -311,6 +312,7 @@ async fn on_one_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn on_three_nodes() {
     for is_flushed in [false, true] {
         Box::pin(check(3, is_flushed)).await;

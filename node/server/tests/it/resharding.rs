@@ -20,6 +20,7 @@ async fn followed(members: &[Member]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn shards_follow_the_nodes_and_no_span_is_lost_or_counted_twice() {
     let bucket = tempfile::tempdir().unwrap();
     let shape = Shape {

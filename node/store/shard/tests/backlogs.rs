@@ -50,6 +50,7 @@ async fn backlogs_stay_flat_at_600_000_spans_a_second_on_twelve_nodes() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn backlogs_stay_flat_at_five_million_spans_a_second_on_a_hundred_nodes() {
     let mut model = Model::new(Cluster {
         spans_per_second: 5_000_000,
@@ -66,6 +67,7 @@ async fn backlogs_stay_flat_at_five_million_spans_a_second_on_a_hundred_nodes() 
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_flushes_of_many_tenants_are_compared_with_filters_that_fit_into_the_cache() {
     let cluster = Cluster { tenants: 10, ..LARGE };
     let mut model = Model::new(cluster);

@@ -1,5 +1,7 @@
 //! Tests of the simulation itself: a seed passes and is deterministic, and each seeded bug is found.
 
+#![cfg(target_os = "linux")]
+
 use std::process::Command;
 
 fn sim(args: &[&str]) -> (bool, String) {
@@ -13,6 +15,7 @@ fn sim(args: &[&str]) -> (bool, String) {
 
 /// Runs one seed that was examined in full. More: `vivace-sim --seeds 0..1000 --twice`.
 #[test]
+#[ignore = "slow"]
 fn a_seed_passes_and_is_deterministic() {
     let (passed, output) = sim(&["--seed", "2", "--twice"]);
     // Where a sandbox forbids disabling ASLR, two runs may differ, but the seed must still pass.
@@ -20,9 +23,15 @@ fn a_seed_passes_and_is_deterministic() {
     assert!(passed || (may_differ && sim(&["--seed", "2"]).0), "{output}");
 }
 
-#[cfg(feature = "seeded-bugs")]
 #[test]
-#[ignore = "takes minutes; `cargo run --release -p vivace-sim --features seeded-bugs -- --seeded-bugs`"]
+#[ignore = "slow"]
+fn forty_seeds_pass() {
+    let (passed, output) = sim(&["--seeds", "0..40"]);
+    assert!(passed, "{output}");
+}
+
+#[test]
+#[ignore = "needs the feature seeded-bugs"]
 fn every_seeded_bug_is_found() {
     let (passed, output) = sim(&["--seeded-bugs", "200"]);
     assert!(passed, "{output}");

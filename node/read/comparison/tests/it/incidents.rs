@@ -24,6 +24,7 @@ fn answers(scenario: Scenario, seed: u64) -> [Changes; 2] {
 }
 
 #[test]
+#[ignore = "slow"]
 fn planted_incidents_are_named_first() {
     let (mut named, mut wrong) = ([0; 2], 0);
     for scenario in PLANTED {
@@ -53,6 +54,7 @@ fn planted_incidents_are_named_first() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn harmless_changes_have_no_cause() {
     let mut alarms = 0;
     for scenario in HARMLESS {

@@ -26,7 +26,7 @@ use crate::random::{any_metrics, any_query, any_spans};
 use crate::spans::{Span, span_id, trace_id};
 use crate::{naive, series};
 
-/// The first of the 120 that `.ci/run` asks for.
+/// The first of the 120 that `.ci/run deep` asks for.
 const CASES: u32 = 24;
 
 /// The step that follows a batch.
