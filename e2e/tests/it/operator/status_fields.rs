@@ -227,7 +227,8 @@ async fn the_autoscaler_is_held_by_its_maximum_and_by_the_bucket(harness: &Harne
 async fn a_rate_limit_is_reported_while_it_lasts(harness: &Harness) {
     let path = format!("{TENANTS}/shop");
     let low = json!({"ingestBytesPerSecond": "1Ki", "ingestBurstBytes": "1Ki"});
-    for (limits, reason) in [(low, "TenantRefused"), (Value::Null, "")] {
+    let lifted = json!({"ingestBytesPerSecond": null, "ingestBurstBytes": null});
+    for (limits, reason) in [(low, "TenantRefused"), (lifted, "")] {
         harness
             .kube
             .merge(&path, json!({"spec": {"limits": limits}}))
