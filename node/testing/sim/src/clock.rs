@@ -10,8 +10,6 @@
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::world::START_UNIX_MILLIS;
-
 static NOW_MILLIS: AtomicU64 = AtomicU64::new(0);
 
 thread_local! {
@@ -34,7 +32,8 @@ pub(crate) fn simulate(is_simulated: bool) {
 mod replaced {
     use std::ffi::{c_int, c_long};
 
-    use super::{IS_SIMULATED, NOW_MILLIS, Ordering, START_UNIX_MILLIS};
+    use super::{IS_SIMULATED, NOW_MILLIS, Ordering};
+    use crate::world::START_UNIX_MILLIS;
 
     #[repr(C)]
     struct Timespec {
