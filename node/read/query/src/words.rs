@@ -3,6 +3,7 @@
 //! Invariant: no false negatives. A value that a matcher accepts has, by [`model::words`], the words that are derived from that
 //! matcher. Negations, ranges and the ends of a substring give none.
 
+use itertools::Itertools as _;
 use model::words::{BOUNDARY, SOUGHT_MAX, Sought, WordFilter, spelling};
 use regex_syntax::hir::{Class, Hir, HirKind, Look};
 
@@ -18,6 +19,8 @@ use crate::view::{FOREIGN_NAME, SERVICE_KEY};
 
 /// Words that are looked up for one value. A list of many values gets one for each.
 const VALUE_WORDS_MAX: usize = 3;
+/// A larger character class stands for any text.
+const CLASS_MEMBERS_MAX: usize = 10;
 /// In the outline of a pattern: any text. No UTF-8 has this byte.
 const UNKNOWN: u8 = 0xff;
 
@@ -107,7 +110,7 @@ fn of_matcher(matcher: &Matcher, words_max: usize) -> WordFilter {
             let pieces = outline.split(|byte| *byte == UNKNOWN);
             WordFilter::and(pieces.map(|piece| WordFilter::containing(&whole_tokens(piece), words_max)))
         };
-        let of_pattern = |pattern| WordFilter::or(outlines(&pattern).iter().map(of_outline));
+        let of_pattern = |pattern| any_of(&Vec::from_iter(outlines(&pattern).iter().map(of_outline)));
         // A pattern sees the smallest integer as `minInt`.
         return regex
             .parsed()
@@ -129,6 +132,22 @@ fn of_matcher(matcher: &Matcher, words_max: usize) -> WordFilter {
     })
 }
 
+/// [`WordFilter::or`] without the choices that imply the first one, whose further words would be looked up in vain.
+fn any_of(choices: &[WordFilter]) -> WordFilter {
+    let Some((first, others)) = choices.split_first() else {
+        return WordFilter::or([]);
+    };
+    let adds_matches = |choice: &&WordFilter| {
+        let is_needed = |word| !choice.holds(&|other| other != word);
+        !first.holds(&is_needed)
+    };
+    WordFilter::or(
+        std::iter::once(first)
+            .chain(others.iter().filter(adds_matches))
+            .cloned(),
+    )
+}
+
 /// A piece without the tokens at its ends, which unknown text may continue.
 fn whole_tokens(piece: &[u8]) -> Vec<u8> {
     let is_between = |byte: &u8| !byte.is_ascii_alphanumeric();
@@ -148,13 +167,22 @@ fn outlines(pattern: &Hir) -> Vec<Vec<u8>> {
         HirKind::Look(Look::Start | Look::End) => one(b' '),
         HirKind::Look(Look::WordAscii) => one(BOUNDARY),
         // Without regard to case, `k` and `s` also match letters beyond ASCII, and so stay unknown.
-        HirKind::Class(Class::Unicode(class)) => match class.ranges() {
-            [upper, lower] if upper.len() + lower.len() == 2 && upper.start().eq_ignore_ascii_case(&lower.start()) => {
-                one(lower.start() as u8)
+        HirKind::Class(Class::Unicode(class)) if class.is_ascii() || class.ranges().len() == 1 => {
+            let members = class
+                .iter()
+                .flat_map(|range| range.start()..=range.end())
+                .take(2 * CLASS_MEMBERS_MAX + 1);
+            let members = Vec::from_iter(
+                members
+                    .map(|member| member.to_ascii_lowercase().to_string().into_bytes())
+                    .unique(),
+            );
+            if (1..=CLASS_MEMBERS_MAX).contains(&members.len()) {
+                members
+            } else {
+                one(UNKNOWN)
             }
-            [range] if range.len() <= 10 => Vec::from_iter((range.start()..=range.end()).map(|c| c.to_string().into())),
-            _ => one(UNKNOWN),
-        },
+        }
         HirKind::Capture(group) => outlines(&group.sub),
         HirKind::Alternation(choices) => choices.iter().flat_map(outlines).collect(),
         HirKind::Concat(parts) => parts
@@ -204,6 +232,28 @@ mod tests {
         ] {
             let sought = crate::TraceSelector::sought(&[crate::TraceSelector::parse(query).unwrap()]);
             assert_eq!(sought.map_or(0, |sought| sought.trace.words().len()), words, "{query}");
+        }
+    }
+
+    #[test]
+    fn a_word_is_found_after_an_escape() {
+        for (id, lookups) in [("ORD-7002", 1), ("7002471", 10)] {
+            let query = crate::whole_word_search(id);
+            let sought = crate::TraceSelector::sought(&[crate::TraceSelector::parse(&query).unwrap()])
+                .unwrap()
+                .trace;
+            assert_eq!(sought.words().len(), lookups);
+            let pattern = crate::matcher::Regex::new(&format!(".*{}{id}", crate::WORD_START)).unwrap();
+            for before in ["/orders/", "next=%2Forders%2F", "1%2c", r"unpaid:\n"] {
+                let text = format!("{before}{id}");
+                let mut words = Vec::new();
+                of_whole_text(text.as_bytes(), |word| words.push(word));
+                assert!(
+                    pattern.is_match(&text) && sought.holds(&|word| words.contains(&word)),
+                    "{text}"
+                );
+            }
+            assert!(!pattern.is_match(&format!("2F{id}")));
         }
     }
 

@@ -25,7 +25,7 @@ use crate::error::Result;
 
 /// Indexes that are read at once, and words in each.
 const INDEXES_IN_FLIGHT: usize = 64;
-const WORDS_IN_FLIGHT: usize = 4;
+const WORDS_IN_FLIGHT: usize = 12;
 /// An index that was named this long before a block entered the catalog is not asked for it.
 const CLOCK_SKEW_MILLIS: u64 = 60_000;
 /// A trace of many hours is followed from block to block, through at most this many bytes and blocks. A scan without indexes
