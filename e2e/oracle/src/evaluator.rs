@@ -8,8 +8,9 @@ use std::ops::Range;
 
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::ResourceSpans;
+use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 
-use crate::workload::{Piece, SPANS_MAX, SpanRef, TRACES_PER_SECOND, Version, number, order_of};
+use crate::workload::{Piece, SPANS_MAX, SpanRef, TRACES_PER_SECOND, Version, kind_of, number, order_of};
 use crate::{Oracle, TENANTS};
 
 /// The spansets that questions ask for. `W` stands for a filter on the traces' numbers.
@@ -25,13 +26,15 @@ enum Spanset {
     EarlyAndLate,
     Running,
     OneEvent,
+    /// Requests and calls.
+    Counted,
     Linked,
     Linking,
     /// A witness is never stored without its linking span, so two snapshots in one answer show.
     LinkingOrWitness,
 }
 
-const SPANSETS: [(Spanset, &str); 13] = [
+const SPANSETS: [(Spanset, &str); 14] = [
     (Spanset::All, "{ }"),
     (Spanset::Filtered, "{ W && span.k = 2 }"),
     (Spanset::Children, "{ W && span.k < 2 } > { }"),
@@ -42,6 +45,7 @@ const SPANSETS: [(Spanset, &str); 13] = [
     (Spanset::EarlyAndLate, "{ W && span.early = 1 && span.late = 1 }"),
     (Spanset::Running, "{ W && span:running = true }"),
     (Spanset::OneEvent, "{ W && event.side = 0 && event.half = 0 }"),
+    (Spanset::Counted, r#"{ W && span:role != "detail" }"#),
     (Spanset::Linked, "{ W } ->> { }"),
     (Spanset::Linking, "{ } <<- { W }"),
     (
@@ -204,6 +208,7 @@ impl Oracle {
                     Spanset::EarlyAndLate => has(Version::Running) && has(Version::Addition),
                     Spanset::Running => is_running(*at),
                     Spanset::OneEvent => span.k < 2 && has(Version::Finished),
+                    Spanset::Counted => self.is_counted(*at, hindering),
                     Spanset::Linked => return target,
                     Spanset::Linking => target.is_some(),
                     Spanset::LinkingOrWitness => target.is_some() || span.is_witness,
@@ -215,6 +220,17 @@ impl Oracle {
             found.retain(|span| helping((*span, Version::Finished)));
         }
         found
+    }
+
+    /// A job counts at its root, a request at its outermost layer, and a message or a call at its innermost.
+    fn is_counted(&self, (trace, at): SpanRef, hindering: Has<'_>) -> bool {
+        let spans = &self.traces[trace].spans;
+        let is_stored = |other: usize| is_there((trace, other), hindering);
+        match kind_of(trace) {
+            SpanKind::Internal => spans[at].parent.is_none(),
+            SpanKind::Server => !spans[at].parent.is_some_and(is_stored),
+            _ => !(0..spans.len()).any(|other| spans[other].parent == Some(at) && is_stored(other)),
+        }
     }
 
     /// The span with this [`number`].

@@ -2,7 +2,7 @@
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
-use opentelemetry_proto::tonic::trace::v1::span::{Event, Link};
+use opentelemetry_proto::tonic::trace::v1::span::{Event, Link, SpanKind};
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span as OtlpSpan};
 use rand::RngExt as _;
 
@@ -75,6 +75,16 @@ pub(crate) fn number((trace, span): SpanRef) -> u64 {
 /// The attribute `order`, which the traces of one second share. It is long enough for the word index.
 pub(crate) fn order_of(trace: usize) -> u64 {
     (4_711_000_000 + trace / TRACES_PER_SECOND) as u64
+}
+
+/// All spans of a trace have one kind, so they are layers of each other: RPC inside HTTP, messages in a batch, a driver in an ORM.
+pub(crate) fn kind_of(trace: usize) -> SpanKind {
+    [
+        SpanKind::Internal,
+        SpanKind::Server,
+        SpanKind::Consumer,
+        SpanKind::Client,
+    ][trace % 4]
 }
 
 impl Oracle {
@@ -216,7 +226,7 @@ impl Oracle {
             } else {
                 format!("trace {trace}")
             },
-            kind: 1,
+            kind: kind_of(trace).into(),
             start_time_unix_nano: millis * 1_000_000,
             end_time_unix_nano: if is_finished { (millis + 20) * 1_000_000 } else { 0 },
             attributes: overridden

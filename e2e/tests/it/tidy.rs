@@ -16,7 +16,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("vivace-workspace-hack", &[]),
     ("vivace-codegen", &[]),
     ("vivace-model", &["conventions"]),
-    ("vivace-settings", &[]),
+    ("vivace-settings", &["conventions"]),
     ("vivace-boxed", &[]),
     ("vivace-self-tracing", &[]),
     ("vivace-admin-protocol", &["settings", "usage"]),
@@ -26,13 +26,14 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     // The WAL is independent of spans.
     ("vivace-wal", &["seeded-bugs"]),
     // `block` and `query` are independent of each other; `search` combines them.
-    ("vivace-block", &["counts", "model", "seeded-bugs"]),
-    ("vivace-query", &["conventions", "counts", "model"]),
+    ("vivace-block", &["classifier", "counts", "model", "seeded-bugs"]),
+    ("vivace-query", &["classifier", "conventions", "counts", "model"]),
     ("vivace-redaction", &["model", "query", "settings"]),
     // Protocols of other tracing systems: pure, without settings or storage.
     ("vivace-compat", &["model", "query", "wire"]),
     ("vivace-conventions", &[]),
-    ("vivace-counts", &["conventions", "model"]),
+    ("vivace-classifier", &["conventions", "model"]),
+    ("vivace-counts", &["classifier", "conventions", "model"]),
     ("vivace-span-metrics", &["conventions", "model", "settings"]),
     ("vivace-catalog", &["model", "seeded-bugs"]),
     // Storage is independent of queries.
@@ -74,7 +75,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &["admin-protocol", "boxed", "compat", "model", "wire"],
     ),
     ("vivace-summaries", &["block", "catalog", "counts", "model", "query"]),
-    ("vivace-comparison", &["conventions", "counts", "model", "query"]),
+    (
+        "vivace-comparison",
+        &["classifier", "conventions", "counts", "model", "query"],
+    ),
     (
         "vivace-lifecycle",
         &[
@@ -165,6 +169,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "vivace-context",
         &[
+            "classifier",
             "access",
             "backend",
             "catalog",

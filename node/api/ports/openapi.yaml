@@ -58,6 +58,7 @@ paths:
         - {name: keep_hierarchy, in: query, description: Also returns the ancestors of the matches., schema: &off {type: boolean, default: false}}
         - {name: match_depth, in: query, description: Levels of descendants of the matches; -1 is all., schema: {type: integer, minimum: -1, default: 0}}
         - {name: ancestor_depth, in: query, description: Levels of ancestors of the matches; -1 is all., schema: {type: integer, minimum: -1, default: -1}}
+        - {name: classify, in: query, description: "Adds the attributes `span:role` and `span:failure` to the spans. Not with `q`.", schema: *off}
         - {name: span_pruning, in: query, description: Folds similar sibling spans into one that summarises them., schema: *off}
         - {name: span_pruning_group_by, in: query, description: "Patterns of attribute keys, with commas, in which folded spans must agree.", schema: *text}
         - {name: span_pruning_min_spans, in: query, description: The smallest group that is folded., schema: &integer {type: integer}}
@@ -272,6 +273,7 @@ paths:
       parameters:
         - {name: by, in: query, description: The subject of a row., schema: {type: string, enum: [service, operation, pod, call], default: service}}
         - {name: service, in: query, description: "Only this service, or the calls from and to it.", schema: *text}
+        - {name: namespace, in: query, description: "Only the services of this namespace, likewise.", schema: *text}
         - {name: env, in: query, description: Only this environment., schema: *text}
         - {name: q, in: query, description: Only the spans that this TraceQL search finds. They are scanned., schema: *text}
         - *start
@@ -310,6 +312,19 @@ paths:
         - &times {name: times, in: query, description: The factor on calls and times that matters., schema: {type: number, default: 2}}
         - *tenant
       responses: *object
+  /metrics/requests:
+    get:
+      tags: [Metrics queries]
+      operationId: scrapeRequests
+      summary: Requests, failures and slow requests in sliding windows, as gauges for Prometheus
+      parameters:
+        - {name: by, in: query, description: The subject of a series., schema: {type: string, enum: [service, operation], default: service}}
+        - {name: service, in: query, description: Only this service., schema: *text}
+        - {name: env, in: query, description: Only this environment., schema: *text}
+        - {name: window, in: query, description: Up to eight durations that end now., schema: {type: string, default: "5m,30m,1h,6h"}}
+        - {name: threshold, in: query, description: Up to eight durations above which a request is slow., schema: {type: string, default: 500ms}}
+        - *tenant
+      responses: *scraped
   /metrics/changes:
     get:
       tags: [Comparisons]

@@ -183,6 +183,7 @@ limits:
     # erase: ['{ span.db.password != nil }'] # traces that are deleted at once, regardless of age
     # redact: [{named: card-numbers}, {attribute: user.email, with: drop}] # applied before a span is stored
     # prices: [{model: 'my-model*', input: 2.5, output: 10, cached_input: 1.25, cache_write: 3}] # of a million tokens, for llm:cost
+    # classification: {health_checks: ['GET /status'], failure_codes: [429]} # overrides of what counts as a request or a failure
     queries_concurrent_max: 20 # per node
     queries_queued_max: 2000
     query_time_max: 1m

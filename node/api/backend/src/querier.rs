@@ -23,6 +23,7 @@ use query::metrics::{MetricsPlan, Series};
 pub use query::reason::{Code, Reason};
 use query::source::TimeRange;
 use query::tags::ValueList;
+pub use search::classified_trace::with_verdicts;
 pub use search::stats::ScanStats;
 use settings::retention_rules::RetentionRules;
 
@@ -186,6 +187,8 @@ pub struct MetricsAnswer {
     pub series: Vec<Series>,
     /// The time that one sample covers, which may be longer than requested.
     pub step_nanos: u64,
+    /// The range that an instant query has covered, if summaries have made it wider than requested.
+    pub widened_to: Option<TimeRange>,
     /// Whether series were dropped because of `series_max`.
     pub is_cut: bool,
     /// In a preview: samples of intervals that begin before this time may still grow. `None`: all samples are final.

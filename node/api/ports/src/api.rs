@@ -40,6 +40,7 @@ mod trace_size;
 mod tracediff;
 mod ui;
 mod usage;
+mod verdicts;
 mod view_roots;
 
 use std::convert::Infallible;
@@ -329,6 +330,7 @@ impl Api {
             Route::Metrics => status::metrics(&self.metrics),
             Route::SpanMetrics => self.span_metrics(headers).await?,
             Route::QueryScrape => self.scrape(headers, query).await?,
+            Route::RequestsScrape => Box::pin(self.scrape_requests(headers, &Params::parse(query)?)).await?,
             Route::ChangesScrape => self.scrape_changes(headers).await?,
             Route::Status => status::overview(self),
             Route::StatusVersion => status::version(self.access.is_authenticated(headers).await),

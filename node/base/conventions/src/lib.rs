@@ -1,12 +1,15 @@
 //! OpenTelemetry's semantic conventions, current and former: the span attributes that name a peer, an error or a route.
 //!
-//! The service graph and comparisons read these lists. The web UI has a copy in `core/conventions.js`, which a test
+//! The classifier, the service graph and comparisons read these lists. The web UI copies some in `core/conventions.js`, which a test
 //! compares with them. In each list the first attribute that is present counts.
 
 pub mod llm;
 pub mod llm_messages;
+mod status_code;
 
 use std::net::IpAddr;
+
+pub use status_code::{StatusCode, status_name};
 
 /// The other end of a call, by its service name or host.
 pub const PEER: [&str; 6] = [
@@ -45,11 +48,21 @@ pub const ROUTE: [&str; 3] = ["http.route", "url.path", "http.target"];
 /// A peer's name without its port. `None` for an IP address, which names only the pod that the caller happens to be
 /// connected to.
 pub fn peer_name(value: &str) -> Option<&str> {
+    let (name, _) = split_port(value);
+    (!name.is_empty() && !is_ip_address(name)).then_some(name)
+}
+
+fn is_ip_address(host: &str) -> bool {
+    host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+}
+
+/// The host of an address, and its port or an empty text.
+pub fn split_port(address: &str) -> (&str, &str) {
     let is_port = |port: &str| !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());
-    let with_port = value.rsplit_once(':').filter(|(_, port)| is_port(port));
-    let name = with_port.map_or(value, |(name, _)| name);
-    let is_address = |text: &str| text.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-    (!name.is_empty() && !is_address(value) && !is_address(name)).then_some(name)
+    let split = address
+        .rsplit_once(':')
+        .filter(|(_, port)| is_port(port) && !is_ip_address(address));
+    split.unwrap_or((address, ""))
 }
 
 /// The host and port of an absolute URL, without credentials.
@@ -69,14 +82,6 @@ pub fn is_generic_name(name: &str) -> bool {
     let is_wildcard = |word: &str| word.ends_with("/*") || word.ends_with("/**") || word == "*";
     let mut words = name.split_whitespace().filter(|word| !METHODS.contains(word));
     words.all(is_wildcard)
-}
-
-/// A value of [`STATUS`], with gRPC's name instead of its number.
-pub fn status_name(status: &str) -> &str {
-    const GRPC: &str = "OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED \
-        RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS UNAUTHENTICATED";
-    let name = status.parse().ok().and_then(|code| GRPC.split(' ').nth(code));
-    name.unwrap_or(status)
 }
 
 /// Whether an error's type and message say that a time limit has passed. The conventions have no attribute for that.
@@ -149,12 +154,8 @@ mod tests {
             include_str!("../../../api/ui/page/agents/conventions.js")
         );
         for (name, keys) in [
-            ("PEER", &PEER[..]),
-            ("URL", &URL),
-            ("STATEMENT", &STATEMENT),
-            ("RPC_SERVICE", &RPC_SERVICE),
+            ("STATEMENT", &STATEMENT[..]),
             ("QUEUE", &QUEUE),
-            ("DATABASE", &DATABASE),
             ("ERROR_MESSAGE", &ERROR_MESSAGE),
             ("LLM_KIND", llm::Field::Kind.keys()),
             ("LLM_MODEL", llm::Field::Model.keys()),

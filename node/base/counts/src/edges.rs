@@ -5,18 +5,42 @@
 
 use std::collections::BTreeMap;
 
+use classifier::Peer;
 use hashbrown::HashMap;
 
-use crate::key::{Key, Peer, Service};
+use crate::key::{Key, Service, Text};
 use crate::table::Table;
+
+/// A call's peer as its span names it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct Address<'a> {
+    peer: Peer,
+    name: &'a str,
+    port: &'a str,
+}
+
+impl<'a> Address<'a> {
+    fn of(call: &'a Key) -> Self {
+        Self {
+            peer: call.peer,
+            name: &call.name,
+            port: if call.peer == Peer::Host { &call.detail } else { "" },
+        }
+    }
+}
+
+/// The number of calls by callee; `None` has the unanswered ones.
+type Answers<'a> = BTreeMap<Option<&'a Service>, u64>;
 
 /// The services that answer at each address.
 #[derive(Debug, Default)]
 pub struct Callees<'a> {
-    /// The number of calls by callee, for each caller and peer.
-    of_callers: HashMap<(&'a Service, Peer, &'a str), BTreeMap<Option<&'a Service>, u64>>,
-    /// The busiest callee by environment and host. A service's own name counts as a host without calls.
-    of_hosts: HashMap<(&'a str, &'a str), (u64, &'a Service)>,
+    by_caller: HashMap<(&'a Service, Address<'a>), Answers<'a>>,
+    by_environment: HashMap<(&'a str, Address<'a>), Answers<'a>>,
+    /// By environment and name: a service's own name counts as its host, on any port.
+    by_name: HashMap<(&'a str, &'a str), Answers<'a>>,
+    /// The producers' name for a queue that a consumer names differently.
+    queues: HashMap<(&'a Service, Address<'a>), &'a Text>,
 }
 
 impl<'a> Callees<'a> {
@@ -24,21 +48,29 @@ impl<'a> Callees<'a> {
     pub fn add(&mut self, calls: &'a Table) {
         for series in calls.series() {
             let key = series.key;
+            let address = Address::of(key);
+            if key.peer == Peer::Consumed {
+                if !key.detail.is_empty() && !key.name.is_empty() {
+                    self.queues.entry((&key.service, address)).or_insert(&key.detail);
+                }
+                continue;
+            }
             if let Some(callee) = &key.other {
-                self.of_hosts
+                self.by_name
                     .entry((callee.environment(), callee.name()))
-                    .or_insert((0, callee));
+                    .or_default()
+                    .insert(Some(callee), 0);
             }
             if matches!(key.peer, Peer::Host | Peer::Unnamed) && !key.name.is_empty() {
-                let callees = self.of_callers.entry((&key.service, key.peer, &key.name)).or_default();
-                let spans = callees.entry(key.other.as_ref()).or_default();
-                *spans = spans.saturating_add(series.total().spans);
-                if let Some(callee) = key.other.as_ref().filter(|_| key.peer == Peer::Host) {
-                    let busiest = self
-                        .of_hosts
-                        .entry((key.service.environment(), &key.name))
-                        .or_insert((0, callee));
-                    *busiest = (*spans, callee).max(*busiest);
+                let added = series.total().spans;
+                let of_caller = self.by_caller.entry((&key.service, address)).or_default();
+                let of_environment = self
+                    .by_environment
+                    .entry((key.service.environment(), address))
+                    .or_default();
+                for answers in [of_caller, of_environment] {
+                    let spans = answers.entry(key.other.as_ref()).or_default();
+                    *spans = spans.saturating_add(added);
                 }
             }
         }
@@ -46,35 +78,58 @@ impl<'a> Callees<'a> {
 
     /// The edge of a call; `None` if nothing tells its peer.
     pub fn edge(&self, call: &Key) -> Option<Key> {
-        match call.other.clone().or_else(|| self.callee_of_unanswered(call)) {
-            other @ Some(_) => Some(Key {
-                service: call.service.clone(),
-                other,
-                ..Key::default()
-            }),
-            None if matches!(call.peer, Peer::Service | Peer::Unnamed) => None,
-            None if call.peer == Peer::Consumed && call.name.is_empty() => None,
-            None => Some(Key {
-                has_links: false,
-                ..call.clone()
-            }),
+        let own = Key {
+            service: call.service.clone(),
+            ..Key::default()
+        };
+        let to = |name: &Text| Key {
+            peer: call.peer,
+            name: Text::clone(name),
+            ..own.clone()
+        };
+        match call.peer {
+            Peer::Consumed if !call.detail.is_empty() => Some(to(&call.detail)),
+            Peer::Consumed | Peer::Produced if call.name.is_empty() => None,
+            Peer::Consumed | Peer::Produced => Some(to(self
+                .queues
+                .get(&(&call.service, Address::of(call)))
+                .copied()
+                .unwrap_or(&call.name))),
+            Peer::Database => Some(call.clone()),
+            Peer::Service | Peer::Host | Peer::Unnamed => {
+                match call.other.clone().or_else(|| self.callee_of_unanswered(call)) {
+                    other @ Some(_) => Some(Key { other, ..own }),
+                    None => (call.peer == Peer::Host).then(|| call.clone()),
+                }
+            }
         }
     }
 
     fn callee_of_unanswered(&self, call: &Key) -> Option<Service> {
-        let callees = self.of_callers.get(&(&call.service, call.peer, &*call.name))?;
-        let answered = || callees.iter().filter_map(|(callee, spans)| Some((*spans, (*callee)?)));
-        let busiest = answered().max();
+        let address = Address::of(call);
+        let environment = call.service.environment();
+        let own = self.by_caller.get(&(&call.service, address))?;
+        let likeliest = |answers| likeliest_callee(answers, &call.service);
         let found = match call.peer {
-            Peer::Host => busiest.or_else(|| self.of_hosts.get(&(call.service.environment(), &*call.name)).copied()),
+            Peer::Host => likeliest(own)
+                .or_else(|| likeliest(self.by_environment.get(&(environment, address))?))
+                .or_else(|| likeliest(self.by_name.get(&(environment, address.name))?)),
             // A span's name is weaker evidence than an address, and one like `GET` may stand for any host.
-            _ => busiest.filter(|(spans, _)| {
-                answered().count() == 1
-                    && (!conventions::is_generic_name(&call.name) || Some(spans) > callees.get(&None))
+            _ => likeliest(own).filter(|callee| {
+                let is_mostly_answered = own.get(&Some(*callee)) > own.get(&None);
+                own.keys().flatten().count() == 1 && (is_mostly_answered || !conventions::is_generic_name(&call.name))
             }),
         };
-        found.map(|(_, callee)| callee.clone())
+        found.cloned()
     }
+}
+
+/// The busiest callee. A short host name resolves in the caller's namespace, so those come first.
+fn likeliest_callee<'a>(answers: &Answers<'a>, caller: &Service) -> Option<&'a Service> {
+    let answered = answers.iter().filter_map(|(callee, spans)| Some(((*callee)?, *spans)));
+    answered
+        .max_by_key(|(callee, spans)| (callee.namespace() == caller.namespace(), *spans))
+        .map(|(callee, _)| callee)
 }
 
 impl Table {
@@ -105,6 +160,28 @@ mod tests {
             };
             (key, 0, Tally::of_many(spans, 1, false, 1))
         }))
+    }
+
+    #[test]
+    fn another_port_of_a_host_is_another_address() {
+        let on_port = |port: &str, to| {
+            table(&[("web", Peer::Host, "apps", to, 1)]).regroup(|key| {
+                Some(Key {
+                    detail: port.into(),
+                    ..key.clone()
+                })
+            })
+        };
+        let answered = on_port("8001", "stock");
+        let refused = [on_port("8001", ""), on_port("8002", "")];
+        let mut callees = Callees::default();
+        callees.add(&answered);
+
+        refused.iter().for_each(|calls| callees.add(calls));
+        let peers = refused
+            .each_ref()
+            .map(|calls| callees.edge(&calls.keys()[0]).unwrap().peer);
+        assert_eq!(peers, [Peer::Service, Peer::Host]);
     }
 
     #[test]

@@ -14,11 +14,12 @@
 
 use std::sync::Arc;
 
+use classifier::Peer;
 use hashbrown::HashMap;
 use model::ByteReader;
 use model::proto::{write_sized, write_varint};
 
-use crate::key::{Key, Peer, Service, Text};
+use crate::key::{Key, Service, Text};
 use crate::table::{Cell, Table};
 
 impl Table {
@@ -52,7 +53,7 @@ impl Table {
             write_varint(&mut keys, number - std::mem::replace(&mut owner, number));
             write_varint(&mut keys, key.other.as_ref().map_or(0, |other| numbers[other] + 1));
             let flags = u8::from(key.is_root) | u8::from(key.has_links) << 1 | u8::from(key.has_failed_callee) << 2;
-            keys.extend([key.kind, flags | (key.peer as u8) << 3]);
+            keys.extend([key.kind, flags | (key.peer as u8) << 3 | u8::from(key.is_orphan) << 7]);
             write_varint(&mut keys, series.packed().len() as u64);
             write_sized(&mut texts, key.name.as_bytes());
             write_sized(&mut texts, key.detail.as_bytes());
@@ -102,9 +103,10 @@ impl Table {
                 detail: text(texts.bytes()?)?,
                 kind,
                 is_root: flags & 1 != 0,
+                is_orphan: flags & 128 != 0,
                 has_links: flags & 2 != 0,
                 has_failed_callee: flags & 4 != 0,
-                peer: *Peer::ALL.get(usize::from(flags >> 3))?,
+                peer: *Peer::ALL.get(usize::from(flags >> 3 & 15))?,
                 other,
             });
         }
@@ -145,16 +147,17 @@ mod tests {
             service(),
             prop::option::of(service()),
             ["é?", "x?"],
-            any::<[bool; 3]>(),
+            any::<[bool; 4]>(),
             0..6_u8,
         );
         let key = key.prop_map(
-            |(service, other, [name, detail], [is_root, has_links, has_failed_callee], kind)| Key {
+            |(service, other, [name, detail], [is_root, is_orphan, has_links, has_failed_callee], kind)| Key {
                 service,
                 name: name.into(),
                 detail: detail.into(),
                 kind,
                 is_root,
+                is_orphan,
                 peer: Peer::ALL[usize::from(kind)],
                 other,
                 has_links,

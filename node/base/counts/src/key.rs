@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use classifier::Peer;
 use model::otlp::{SpanParts, write_span};
 use model::proto::{Malformed, write_bytes};
 use model::{SpanTable, Value};
@@ -77,33 +78,6 @@ fn first(values: &[Option<Text>]) -> &str {
         .map_or("", |value| value)
 }
 
-/// The meaning of a call's [`Key::name`].
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Peer {
-    /// No name: the callee is [`Key::other`].
-    #[default]
-    Service,
-    Host,
-    Database,
-    /// A queue that the service writes to.
-    Produced,
-    /// A queue that it reads. Without a name, only the consumer's links tell its source.
-    Consumed,
-    /// No attribute names the peer, so the span's name stands in.
-    Unnamed,
-}
-
-impl Peer {
-    pub(crate) const ALL: [Self; 6] = [
-        Self::Service,
-        Self::Host,
-        Self::Database,
-        Self::Produced,
-        Self::Consumed,
-        Self::Unnamed,
-    ];
-}
-
 /// The parameters let a counter use numbers for services and texts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key<S = Service, T = Text> {
@@ -111,14 +85,16 @@ pub struct Key<S = Service, T = Text> {
     pub service: S,
     /// The operation, the pod or the peer. Empty if the name is too long, beyond a block's limit, or was thinned away.
     pub name: T,
-    /// A pod's release, or a database's system.
+    /// A pod's release, or [`classifier::Call::detail`].
     pub detail: T,
     /// A request's OTLP `SpanKind`.
     pub kind: u8,
-    /// The request began its trace or, in a view, the reader's part of it. Answers have it only for services.
+    /// [`classifier::Entry::Root`]. Answers have it only for services.
     pub is_root: bool,
+    /// In an answer: [`classifier::Entry::Orphan`]. Operations and pods have it only if they are not incoming.
+    pub is_orphan: bool,
     pub peer: Peer,
-    /// The service that answered a call. In a stored request it is that of the parent, which a view needs to find its roots.
+    /// [`classifier::Call::other`]. In a stored request it is the caller, which a view needs to find its roots.
     pub other: Option<S>,
     /// The consumers have links.
     pub has_links: bool,

@@ -1,7 +1,7 @@
 //! Counts of requests and calls (RED metrics) by minute, with which the web UI and the alert begin. No I/O.
 //!
 //! ```text
-//! spans as trees ─► Counter ─┬► by minute, in each block ─► Plan::add_minutes ─┬► Sum ─► Counts by step
+//!       verdicts ─► Counter ─┬► by minute, in each block ─► Plan::add_minutes ─┬► Sum ─► Counts by step
 //!                            └► by step, in a scan ───────► Plan::add_steps ───┘
 //! ```
 //! Invariants: tables add up in any order; equal tables have equal bytes; the counts of a trace depend on no other trace.
@@ -20,10 +20,11 @@ mod tally;
 
 use std::ops::{Index, IndexMut};
 
-pub use counter::{Attribute, Attributes, Counter, NO_PARENT, Span};
+pub use classifier::{Overrides, Peer, Role, Rules, RulesId, TenantRules, peer_label};
+pub use counter::{Counter, Observation};
 pub use edges::Callees;
 pub use grouping::Grouping;
-pub use key::{Key, Peer, Service, Text};
+pub use key::{Key, Service, Text};
 pub use plan::{ExactSteps, Plan, Visibility};
 pub use table::{Series, Sum, Table};
 pub use tally::{Tally, bucket_nanos};
@@ -68,6 +69,15 @@ pub enum Breakdown {
 
 impl Breakdown {
     pub const ALL: [Self; 4] = [Self::Services, Self::Operations, Self::Pods, Self::Calls];
+
+    /// The part of the verdicts that these tables need.
+    pub fn extent(breakdowns: &[Self]) -> classifier::Extent {
+        if breakdowns.contains(&Self::Calls) {
+            classifier::Extent::All
+        } else {
+            classifier::Extent::Requests
+        }
+    }
 }
 
 /// A table for each [`Breakdown`].
@@ -76,6 +86,8 @@ pub struct Counts {
     pub tables: [Table; 4],
     /// Some spans are counted under a [`Service`] that lacks values of their resource, so that no view can judge them.
     pub is_lossy: bool,
+    /// The rules that classified the spans. `None` in an answer, and before anything was added.
+    pub rules: Option<RulesId>,
 }
 
 impl Index<Breakdown> for Counts {
@@ -96,6 +108,10 @@ impl Counts {
     /// Adds counts by minute, within the limits of one block.
     pub fn add(&mut self, other: Counts) {
         self.is_lossy |= other.is_lossy;
+        self.rules = match (self.rules, other.rules) {
+            (Some(own), Some(added)) if own != added => Some(RulesId::OTHER),
+            (own, added) => own.or(added),
+        };
         for (table, other) in self.tables.iter_mut().zip(other.tables) {
             table.add(other);
             self.is_lossy |= table.limit_keys(table::KEYS_MAX);

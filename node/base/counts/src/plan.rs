@@ -4,9 +4,10 @@
 
 use std::ops::RangeInclusive;
 
+use classifier::{CLIENT, PRODUCER, Peer};
 use hashbrown::HashMap;
 
-use crate::key::{Key, Peer, Service};
+use crate::key::{Key, Service, Text};
 use crate::table::{Sum, Table};
 use crate::{Breakdown, HOUR_MINUTES, MINUTE_NANOS};
 
@@ -22,7 +23,10 @@ pub struct Plan {
     pub breakdowns: Vec<Breakdown>,
     /// Does not narrow the calls, because their callees are known only from all of them.
     pub service: Option<String>,
+    /// Keeps the calls of services without an environment, which may go into this one.
     pub environment: Option<String>,
+    /// Leaves out the steps up to the last block that other rules have counted, so that a change of rules is no change of traffic.
+    pub needs_same_rules: bool,
 }
 
 /// Steps that need not consist of whole minutes. The last may be shorter than the others.
@@ -59,6 +63,7 @@ impl Plan {
             breakdowns: Breakdown::ALL.into(),
             service: None,
             environment: None,
+            needs_same_rules: false,
         }
     }
 
@@ -114,6 +119,12 @@ impl Plan {
         step.try_into().ok().filter(|_| unix_nanos < steps.end_unix_nanos)
     }
 
+    /// The first step that has only later spans.
+    pub fn first_step_after(&self, unix_nanos: u64) -> u32 {
+        self.step_at(unix_nanos.min(*self.unix_nanos().end()))
+            .map_or(0, |step| step + 1)
+    }
+
     pub fn is_at_whole(&self, minutes: u32) -> bool {
         self.start_minute.is_multiple_of(minutes) && self.step_minutes.is_multiple_of(minutes)
     }
@@ -134,6 +145,16 @@ impl Plan {
     /// The service to which a table is narrowed.
     pub fn service_in(&self, breakdown: Breakdown) -> Option<&str> {
         self.service.as_deref().filter(|_| breakdown != Breakdown::Calls)
+    }
+
+    fn selects(&self, breakdown: Breakdown, service: &Service) -> bool {
+        let is_shared_caller = breakdown == Breakdown::Calls && service.environment().is_empty();
+        self.service_in(breakdown).is_none_or(|name| name == service.name())
+            && (is_shared_caller
+                || self
+                    .environment
+                    .as_ref()
+                    .is_none_or(|name| name == service.environment()))
     }
 
     /// Adds the plan's part of a table by minute to the sum of its steps.
@@ -170,32 +191,20 @@ impl Plan {
                 .clone()
         };
         let mut key_of = |key: &Key| {
-            if self
-                .service_in(breakdown)
-                .is_some_and(|name| name != key.service.name())
-                || self
-                    .environment
-                    .as_ref()
-                    .is_some_and(|name| name != key.service.environment())
-            {
+            if !self.selects(breakdown, &key.service) {
                 return None;
             }
-            let (service, other) = (shown(&key.service)?, key.other.as_ref().and_then(&mut shown));
-            let key = Key {
-                service,
-                other,
+            let seen = Key {
+                service: shown(&key.service)?,
+                other: key.other.as_ref().and_then(&mut shown),
                 has_failed_callee: false,
                 ..key.clone()
             };
             if breakdown == Breakdown::Calls {
-                return (key.peer != Peer::Service || key.other.is_some()).then_some(key);
+                return seen_call(seen);
             }
-            let is_root = key.is_root || (visibility.lacks_spans && key.other.is_none());
-            (key.is_incoming() || is_root || key.other.is_some()).then_some(Key {
-                is_root: is_root && breakdown == Breakdown::Services,
-                other: None,
-                ..key
-            })
+            let is_root = key.is_root && key.other.is_some() == seen.other.is_some();
+            seen_request(Key { is_root, ..seen }, breakdown, visibility)
         };
         let fails = |key: &Key| key.has_failed_callee && key.other.as_ref().is_some_and(visibility.shows);
         let failed = table.series().filter(|series| fails(series.key)).flat_map(|series| {
@@ -207,6 +216,36 @@ impl Plan {
         sum.add_mapped(&failed.collect(), &mut key_of, step_of);
         sum.add_mapped(table, |key| key_of(key).filter(|_| !fails(key)), step_of);
     }
+}
+
+/// The key in an answer, for a stored one without the services that the reader may not see.
+fn seen_call(mut call: Key) -> Option<Key> {
+    match call.peer {
+        _ if call.other.is_some() => Some(call),
+        Peer::Service => None,
+        Peer::Consumed => {
+            call.detail = Text::default();
+            (call.has_links || !call.name.is_empty()).then_some(call)
+        }
+        _ => Some(call),
+    }
+}
+
+/// As [`seen_call`].
+fn seen_request(request: Key, breakdown: Breakdown, visibility: Visibility<'_>) -> Option<Key> {
+    let is_by_service = breakdown == Breakdown::Services;
+    let is_orphan = !request.is_root && request.other.is_none();
+    let is_request = match request.kind {
+        // Version 0.3 stored the calls that begin a trace here too.
+        CLIENT | PRODUCER => false,
+        _ => request.is_incoming() || !is_orphan || visibility.lacks_spans,
+    };
+    is_request.then(|| Key {
+        is_root: request.is_root && is_by_service,
+        is_orphan: is_orphan && (is_by_service || !request.is_incoming()),
+        other: None,
+        ..request
+    })
 }
 
 #[cfg(test)]

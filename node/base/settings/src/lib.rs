@@ -15,6 +15,7 @@
 //! defaults. **Not here:** the environment and the command line (`commands` reads both once).
 
 pub mod access;
+pub mod classification;
 pub mod cluster;
 mod file;
 #[doc(hidden)]

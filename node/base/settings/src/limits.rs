@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
+use crate::classification::Classification;
 use crate::prices::{self, ModelPrice};
 use crate::problem::{Problem, Problems};
 use crate::quantity::{ByteSize, Period};
@@ -88,6 +89,9 @@ limits! {
         /// Prices of a million tokens for `llm:cost`, each with `model`, `input`, `output` and optionally `cached_input` and `cache_write`. The
         /// first whose `model` matches counts, and a tenant's list comes before the default one.
         prices: Vec<ModelPrice> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
+        /// Overrides of what counts as a health check or a failure: the lists `health_checks`, `not_health_checks`, `failure_codes`
+        /// and `success_codes`. A tenant's section replaces the default one.
+        classification: Classification = Classification::default() => #[serde(skip_serializing_if = "is_unset")],
         /// Queries of this tenant that run at once on one node; more wait, then 429.
         queries_concurrent_max: u32 = 20,
         /// Queries of this tenant that wait on one node before 429.
@@ -181,6 +185,12 @@ impl LimitSettings {
     pub fn erase_rules(&self, tenant: &str) -> Vec<String> {
         let own = self.tenants.get(tenant).and_then(|patch| patch.erase.as_ref());
         inherit_erase(&self.defaults.erase, own.map_or(&[], Vec::as_slice))
+    }
+
+    /// The tenant's effective `classification`, likewise.
+    pub fn classification(&self, tenant: &str) -> &Classification {
+        let own = self.tenants.get(tenant).and_then(|patch| patch.classification.as_ref());
+        own.unwrap_or(&self.defaults.classification)
     }
 
     /// Each list of `redact` as written, with the path of its section. The default one comes first.
@@ -339,6 +349,7 @@ impl Limits {
             }
         }
         prices::check(&self.prices, problems);
+        self.classification.check(problems);
         problems.at_least("search_range_max", self.search_range_max, Period::minutes(1));
         problems.at_least("metrics_range_max", self.metrics_range_max, Period::minutes(1));
     }

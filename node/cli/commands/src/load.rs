@@ -221,14 +221,19 @@ pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Re
         .agents
         .map(|change| traffic::agents::Agents::new(args.seed, change));
     anyhow::ensure!(
-        (scenario.is_none() && !args.rollout.queues && !args.rollout.company && agents.is_none())
+        (scenario.is_none()
+            && !args.rollout.queues
+            && !args.rollout.frameworks
+            && !args.rollout.company
+            && agents.is_none())
             || (plans.len() == 1 && args.sender.is_none()),
-        "--rollout, --incident, --queues, --agents and --company take one endpoint, and no --sender"
+        "--rollout, --incident, --queues, --frameworks, --agents and --company take one endpoint, and no --sender"
     );
     let reporter = tokio::spawn(report_first_retry(plans.clone(), Arc::clone(&tally)));
     let mut totals = None;
     let report = match scenario {
         Some(scenario) => rollout::run(scenario, &args, plans.remove(0), &tally).await,
+        None if args.rollout.frameworks => rollout::run_frameworks(&args, plans.remove(0), &tally).await,
         None if args.rollout.queues => rollout::run_queues(&args, plans.remove(0), &tally).await,
         None if let Some(agents) = &mut agents => rollout::run_agents(agents, &args, plans.remove(0), &tally).await,
         None if args.rollout.company => {

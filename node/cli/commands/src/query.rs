@@ -258,6 +258,8 @@ fn is_absent(response: &Fetched, is_json: bool) -> bool {
 fn missing(operation: &Operation, response: &Fetched, is_json: bool) -> Option<String> {
     let body = response.body.clone();
     let message = match operation {
+        // A complete total has a message if its range was widened.
+        Operation::Instant(_) if is_json && json_of(response)["status"] != "PARTIAL" => None,
         Operation::Trace(_) | Operation::Range(_) | Operation::Instant(_) if is_json => {
             json_of(response)["message"].as_str().map(str::to_owned)
         }

@@ -7,6 +7,7 @@ mod assortment;
 mod calls;
 pub mod company;
 mod exceptions;
+pub mod frameworks;
 pub mod incidents;
 mod piece;
 pub mod queues;

@@ -22,6 +22,8 @@ pub(crate) struct Span {
     parent: [u8; 8],
     pub(crate) service: &'static str,
     pub(crate) version: Option<&'static str>,
+    /// The name of the instrumentation scope.
+    scope: Option<&'static str>,
     name: &'static str,
     kind: u8,
     /// Nanoseconds after the start of the traffic.
@@ -38,6 +40,7 @@ impl Span {
             parent: [0; 8],
             service,
             version: None,
+            scope: None,
             name,
             kind: kind as u8,
             times,
@@ -60,6 +63,24 @@ impl Span {
         let pair = value::key_value(key.as_bytes(), &value);
         write_bytes(&mut self.fields, span_field::ATTRIBUTES, &pair);
         self
+    }
+
+    pub(crate) fn recorded_by(self, scope: &'static str) -> Self {
+        Self {
+            scope: Some(scope),
+            ..self
+        }
+    }
+
+    pub(crate) fn in_service(self, service: &'static str) -> Self {
+        Self { service, ..self }
+    }
+
+    pub(crate) fn failed_if(self, has_failed: bool) -> Self {
+        Self {
+            status: if has_failed { ERROR } else { 0 },
+            ..self
+        }
     }
 
     pub(crate) fn on_queue(self, queue: &str) -> Self {
@@ -146,6 +167,11 @@ impl Request {
         };
         let [mut message, mut scope, mut resource, mut both] = [const { Vec::new() }; 4];
         write_span(&mut message, &parts, |out| out.extend_from_slice(&span.fields));
+        if let Some(name) = span.scope {
+            let mut named = Vec::new();
+            write_bytes(&mut named, 1, name.as_bytes());
+            write_bytes(&mut scope, 1, &named);
+        }
         write_bytes(&mut scope, 2, &message);
         write_bytes(
             &mut resource,

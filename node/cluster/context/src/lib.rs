@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
+use classifier::{Overrides, Rules, TenantRules};
 use lifecycle::Erasures;
 use model::Clock;
 use settings::memory::Budgets;
@@ -116,4 +117,23 @@ impl NodeContext {
             settings: Arc::new(settings),
         }
     }
+
+    /// The tenants' rules for health checks and failures, which follow reloads of the limits.
+    pub fn classification_rules(&self) -> TenantRules {
+        classification_rules(Arc::clone(&self.limits))
+    }
+}
+
+/// See [`NodeContext::classification_rules`].
+pub fn classification_rules(limits: Arc<ArcSwap<LimitSettings>>) -> TenantRules {
+    TenantRules::new(move |tenant| {
+        let limits = limits.load();
+        let own = limits.classification(tenant.as_str());
+        Rules::new(Overrides {
+            health_checks: &own.health_checks,
+            not_health_checks: &own.not_health_checks,
+            failure_codes: &own.failure_codes,
+            success_codes: &own.success_codes,
+        })
+    })
 }

@@ -55,6 +55,7 @@ impl ReadPath {
             peers: membership.transport(),
             options: shard::shard_state::ShardOptions {
                 spool_dir: storage.spool_dir.clone(),
+                rules: context.classification_rules(),
                 // The budget of all mirrors is checked after each page.
                 live_bytes_max: usize::MAX,
                 wait_for_disk: Arc::new(|| ()),

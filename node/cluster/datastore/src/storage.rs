@@ -80,6 +80,7 @@ impl Storage {
             stored: stored.clone(),
             new_block_id: Arc::clone(&new_block_id),
             spool_dir: spool_dir.clone(),
+            rules: context.classification_rules(),
             heads_max,
             builds: Arc::new(Semaphore::new((threads / 2).max(1))),
         }));

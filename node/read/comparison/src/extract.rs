@@ -1,6 +1,6 @@
 //! Finds the requests in a chunk; [`measure`] then reduces them to facts.
 //!
-//! A request begins with a root, or with a server or consumer span whose parent is in another pod. It consists of that
+//! The classifier says which spans begin a request, and which have failed. A request consists of that
 //! span and its descendants in the same pod, so a trace may pass through both versions. Only the earliest request of
 //! each operation in a trace counts, because retries and calls in a loop are not independent. For a selection, the
 //! whole trace is the request. For "what changed?", [`services`] finds the requests to all services.
@@ -18,17 +18,23 @@ mod targets;
 
 use std::ops::Range;
 
+use classifier::Role;
 use hashbrown::HashMap;
 use model::TraceId;
 use query::budget::Budget;
+use query::classification::Classified;
 use query::source::{Chunk, ColumnRef, Expected, TimeRange, TraceRows};
 use query::trace_reader::{Groups, NONE, TraceReader, TreeNode};
+use query::value::Static;
 use query::{Result, SearchPlan};
 
 use crate::facts::{Operation, Request, Requests, text};
+use crate::is_within;
 use crate::pods::Pod;
 use crate::scan::{Levels, NEW, OLD, OUTSIDE, SELECTED, STRATA_PER_ROOT, Scan, Side, UNMATCHED, Unit, sides_of};
-use crate::{is_incoming, is_within};
+
+/// Bounds the search for a request's sender.
+const WRAPPERS_MAX: usize = 8;
 
 #[derive(Default)]
 pub(crate) struct Extracted {
@@ -67,6 +73,8 @@ struct Extraction<'a> {
     pods: Vec<(u64, Pod)>,
     starts: Vec<u64>,
     kinds: Vec<u64>,
+    /// The verdicts on the traces that are read.
+    classified: Classified,
     /// The spans of all requests, with the first spans of their callees. A parent is a position within its request.
     spans: Vec<TreeNode>,
     /// By request: its part of `spans`.
@@ -111,6 +119,7 @@ pub(crate) fn extract(
         kinds: reader.numbers(&ColumnRef::Kind)?,
         reader,
         spans: Vec::new(),
+        classified: Classified::default(),
         extents: Vec::new(),
         parents: Vec::new(),
         found: Extracted::default(),
@@ -183,18 +192,21 @@ impl Extraction<'_> {
         let matches = matches.collect::<Result<Vec<_>>>()?;
         let mut rows = self.rows_in_window(|resource| is_on_side[resource] != [false; 2]);
         self.reader.retain_finished(&mut rows)?;
-        let names = self.reader.group(&[ColumnRef::Name], &rows)?;
 
         let (levels, mut operations) = (self.levels, HashMap::new());
         let (mut tree, mut members, mut firsts) = (Vec::new(), Members::default(), Vec::new());
-        for ordinal in self.whole_traces(&rows, |id| levels.keeps(OLD, id) || levels.keeps(NEW, id)) {
+        let ordinals = self.whole_traces(&rows, |id| levels.keeps(OLD, id) || levels.keeps(NEW, id));
+        self.classified = self.reader.classify(&ordinals)?;
+        for ordinal in ordinals {
             self.reader.tree(ordinal, &mut tree)?;
             firsts.clear();
             for (at, node) in tree.iter().enumerate() {
-                let (row, parent) = (node.row as usize, tree.get(node.parent as usize));
-                if names.of_row[row] == NONE || !self.begins_request(node, parent)? {
+                let verdict = self.classified.verdict(node.row);
+                if verdict.role != Role::Request || rows.binary_search(&node.row).is_err() {
                     continue;
                 }
+                let row = node.row as usize;
+                let parent = self.sender(&tree, at);
                 let is_on = |side: usize| {
                     is_on_side[self.resources[row] as usize][side]
                         && matches[side].as_ref().is_none_or(|rows| rows[row])
@@ -203,7 +215,7 @@ impl Extraction<'_> {
                     continue;
                 };
                 let key = (
-                    names.of_row[row],
+                    verdict.operation.text,
                     parent.map(|parent| self.resources[parent.row as usize]),
                 );
                 let operation = operations.entry(key).or_insert_with(|| {
@@ -212,7 +224,7 @@ impl Extraction<'_> {
                         .unwrap_or_default();
                     let operation = Operation {
                         service: String::new(),
-                        name: name_at(&names, node.row),
+                        name: self.operation_at(node.row),
                         caller,
                     };
                     self.found.requests.operations.intern(&operation)
@@ -224,18 +236,25 @@ impl Extraction<'_> {
             firsts.retain(|(.., stratum)| levels.keeps(*stratum, &self.traces.ids[ordinal as usize]));
             members.assign(&tree, firsts.iter().map(|(_, _, at, _)| *at), self);
             for ((operation, _, at, stratum), spans) in firsts.iter().zip(&members.spans) {
-                self.add(spans, tree.get(tree[*at].parent as usize), *operation, *stratum);
+                self.add(spans, self.sender(&tree, *at), *operation, *stratum);
             }
         }
         Ok(())
     }
 
-    fn begins_request(&self, node: &TreeNode, parent: Option<&TreeNode>) -> Result<bool> {
-        let is_incoming = is_incoming(self.kinds[node.row as usize]);
-        Ok(match parent {
-            Some(parent) => is_incoming && self.pod(parent.row).0 != self.pod(node.row).0,
-            None => is_incoming || self.reader.is_root(node.row)?,
+    /// The parent of a request, or of the polls and batches around it.
+    fn sender<'t>(&self, tree: &'t [TreeNode], at: usize) -> Option<&'t TreeNode> {
+        let parent_of = |node: &&TreeNode| tree.get(node.parent as usize);
+        let mut above = std::iter::successors(parent_of(&&tree[at]), parent_of).take(WRAPPERS_MAX);
+        above.find(|node| {
+            let is_wrapper =
+                self.classified.verdict(node.row).is_wrapper && !columns::is_call(self.kinds[node.row as usize]);
+            !is_wrapper || self.is_remote(tree[at].row, node.row)
         })
+    }
+
+    fn operation_at(&self, row: u32) -> String {
+        text(&Static::str(self.classified.operation(row)))
     }
 
     fn find_traces(&mut self, search: &SearchPlan, selected: TimeRange, roots: &[Operation]) -> Result<()> {
@@ -253,6 +272,7 @@ impl Extraction<'_> {
             is_match[*ordinal as usize] |= matches;
         }
         let (mut tree, mut operations) = (Vec::new(), HashMap::new());
+        let mut measured = Vec::new();
         for ordinal in self.whole_traces(&rows, |_| true) {
             if roots.is_empty() && !is_match[ordinal as usize] {
                 continue;
@@ -290,7 +310,11 @@ impl Extraction<'_> {
                     .keeps(first_stratum + class, &self.traces.ids[ordinal as usize])
             {
                 self.add(&tree, None, operation, first_stratum + class);
+                measured.push(ordinal);
             }
+        }
+        if !roots.is_empty() {
+            self.classified = self.reader.classify(&measured)?;
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use conventions::is_generic_name;
-use counts::definitions::HTTP_STATUS;
+
 use query::value::Static;
 
 use crate::answer::{Finding, Kind, Sides, rounded};
@@ -206,14 +206,15 @@ impl<'a> Effect<'a> {
             Static::str(name)
         );
         let (kind, filter) = match self.measure {
-            // Such spans may have no status, and the code may be a number or a text.
-            Measure::Error
-                if let Some(Ok(code @ 500..)) = fact.detail().strip_prefix("status ").map(str::parse::<u16>) =>
-            {
-                let answers = HTTP_STATUS.map(|key| format!("span.{key} = {code} || span.{key} = \"{code}\""));
-                (Kind::Errors, format!("{spans} && ({})", answers.join(" || ")))
+            Measure::Failed => {
+                let requests = format!(
+                    "resource.service.name = {} && span:operation = {}",
+                    Static::str(service),
+                    Static::str(name)
+                );
+                (Kind::Errors, format!("{requests} && span:failed = true"))
             }
-            Measure::Failed | Measure::Error => (Kind::Errors, format!("{spans} && status = error")),
+            Measure::Error => (Kind::Errors, format!("{spans} && span:failed = true")),
             Measure::Calls | Measure::Retries | Measure::Awaited | Measure::Missing | Measure::Steps => {
                 (Kind::Calls, spans)
             }

@@ -180,13 +180,14 @@ impl Inventory {
             return Ok(());
         }
         let is_cacheable = filter.is_none() && window.covers(&chunk.start_range());
-        let cached = if is_cacheable { chunk.recall(CACHE_KEY)? } else { None };
+        let cache_key = format!("{CACHE_KEY} {:?}", budget.rules().id());
+        let cached = if is_cacheable { chunk.recall(&cache_key)? } else { None };
         let found = match cached.and_then(|note| note.downcast::<Self>().ok()) {
             Some(cached) => cached,
             None => {
                 let found = Arc::new(Self::read(chunk, window, filter, is_cacheable, budget)?);
                 if is_cacheable {
-                    chunk.remember(CACHE_KEY, Arc::clone(&found) as _, found.pods.len() * POD_BYTES);
+                    chunk.remember(&cache_key, Arc::clone(&found) as _, found.pods.len() * POD_BYTES);
                 }
                 found
             }
@@ -217,7 +218,7 @@ impl Inventory {
         is_cacheable: bool,
         budget: &Budget,
     ) -> query::Result<Self> {
-        let columns = [Pod::columns(), vec![ColumnRef::Start, ColumnRef::Kind]].concat();
+        let columns = [Pod::columns(), vec![ColumnRef::Start, ColumnRef::Kind, ColumnRef::Name]].concat();
         chunk.expect(&Expected {
             columns,
             ..Expected::default()
@@ -227,12 +228,26 @@ impl Inventory {
         let resources = reader.resources(&Pod::keys())?;
         let (starts, kinds) = (reader.numbers(&ColumnRef::Start)?, reader.numbers(&ColumnRef::Kind)?);
         let matches = filter.map(|filter| reader.matches(filter)).transpose()?;
+        let incoming = Vec::from_iter((0..kinds.len() as u32).filter(|row| is_incoming(kinds[*row as usize])));
+        let names = reader.group(&[ColumnRef::Name], &incoming)?;
+        // Names tell most health checks, at a fraction of the cost of classifying every trace.
+        let mut classifier = classifier::Classifier::new(budget.rules());
+        let is_traffic = Vec::from_iter(
+            names
+                .values
+                .iter()
+                .map(|name| !classifier.name(text(&name[0]).as_bytes()).names_health_check()),
+        );
         let mut activities = vec![Activity::NEVER; resources.values.len()];
         for (row, &start) in starts.iter().enumerate() {
             if is_within(window, start) && matches.as_ref().is_none_or(|matches| matches[row]) {
                 activities[resources.of_row[row] as usize].add(Activity {
                     first: start,
-                    first_incoming: if is_incoming(kinds[row]) { start } else { u64::MAX },
+                    first_incoming: if is_traffic.get(names.of_row[row] as usize) == Some(&true) {
+                        start
+                    } else {
+                        u64::MAX
+                    },
                     last: start,
                 });
             }

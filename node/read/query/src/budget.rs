@@ -14,6 +14,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use classifier::{Rules, TenantRules};
 use model::TraceId;
 
 use crate::error::{Error, Result};
@@ -30,6 +31,7 @@ pub struct Budget {
     spent: Arc<Spent>,
     pause: Option<Pause>,
     tenant: Option<model::TenantId>,
+    rules: TenantRules,
 }
 
 #[derive(Debug, Default)]
@@ -214,12 +216,13 @@ impl Budget {
             spent: Arc::new(spent),
             pause: None,
             tenant: None,
+            rules: TenantRules::default(),
         }
     }
 
     /// A budget with the same limits and memory pools, of which nothing is spent.
     pub fn afresh(&self) -> Budget {
-        Budget::sharing(self.limits, self.spent.shared.clone())
+        Budget::sharing(self.limits, self.spent.shared.clone()).with_rules(self.rules.clone())
     }
 
     /// A handle to this budget for one thread, which calls `pause` at every check.
@@ -244,6 +247,16 @@ impl Budget {
             tenant: Some(tenant.clone()),
             ..self.clone()
         }
+    }
+
+    /// A handle to this budget whose queries classify spans by these rules.
+    pub fn with_rules(&self, rules: TenantRules) -> Budget {
+        Budget { rules, ..self.clone() }
+    }
+
+    /// The rules of the tenant of [`Budget::for_tenant`], or else the built-in ones.
+    pub fn rules(&self) -> Arc<Rules> {
+        self.tenant().map_or_else(Arc::default, |tenant| self.rules.of(tenant))
     }
 
     pub(crate) fn tenant(&self) -> Option<&model::TenantId> {

@@ -20,3 +20,4 @@ pub(crate) mod search;
 pub(crate) mod structure;
 pub(crate) mod tree;
 mod vectorized;
+mod verdicts;

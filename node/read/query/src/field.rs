@@ -147,6 +147,18 @@ intrinsics! {
     LlmUser None, Some("llm:user"), Unknown;
     /// The input tokens of a model call that the provider wrote to its cache.
     LlmCacheWriteTokens None, Some("llm:cacheWriteTokens"), Int;
+    /// `request`, `call`, `health_check` or `detail`. This and the next six are verdicts of the classifier.
+    Role None, Some("span:role"), String;
+    Failed None, Some("span:failed"), Bool;
+    /// The reason why the span counts as failed; nil if it does not.
+    Failure None, Some("span:failure"), String;
+    /// The name under which a request is counted.
+    Operation None, Some("span:operation"), String;
+    /// `root` or `orphan` for a request that no other is known to have caused.
+    Entry None, Some("span:entry"), String;
+    /// The other end of the call that is counted at the span.
+    Peer None, Some("span:peer"), String;
+    PeerType None, Some("span:peerType"), String;
 }
 
 impl Intrinsic {
@@ -179,7 +191,12 @@ impl Intrinsic {
 
     /// Whether the intrinsic's scope is `llm:`.
     pub fn is_llm(self) -> bool {
-        self >= Intrinsic::LlmModel
+        (Intrinsic::LlmModel..=Intrinsic::LlmCacheWriteTokens).contains(&self)
+    }
+
+    /// Whether the value is a part of the span's [`classifier::Verdict`].
+    pub(crate) fn is_classified(self) -> bool {
+        (Intrinsic::Role..=Intrinsic::PeerType).contains(&self)
     }
 
     /// Whether a span without a value takes that of its parent.
@@ -197,7 +214,17 @@ impl Intrinsic {
         use Intrinsic::*;
         matches!(
             self,
-            ParentId | Parent | EventName | EventTimeSinceStart | LinkTraceId | LinkSpanId | LinkWait
+            ParentId
+                | Parent
+                | EventName
+                | EventTimeSinceStart
+                | LinkTraceId
+                | LinkSpanId
+                | LinkWait
+                | Failure
+                | Entry
+                | Peer
+                | PeerType
         ) || self.is_llm()
     }
 
@@ -215,6 +242,7 @@ impl Intrinsic {
                 | RootService
                 | TraceDuration
         ) || (self.is_llm() && self != LlmTool)
+            || self.is_classified()
     }
 
     /// Whether search results have a dedicated field for the intrinsic, so that it is not repeated as an attribute.
@@ -305,7 +333,7 @@ impl Field {
     /// Whether nodes of feature level 2 know the field.
     pub fn is_of_level_two(&self) -> bool {
         match self.name {
-            Name::Intrinsic(which, _) => !which.is_llm(),
+            Name::Intrinsic(which, _) => !which.is_llm() && !which.is_classified(),
             Name::Root(..) => false,
             Name::Attribute(..) | Name::Any(_) => true,
         }
@@ -330,6 +358,7 @@ impl Field {
             }
             Name::Intrinsic(which, _) => {
                 which.is_llm()
+                    || which.is_classified()
                     || matches!(
                         which,
                         Status | StatusMessage | EventName | EventTimeSinceStart | LinkTraceId | LinkSpanId

@@ -41,6 +41,7 @@ pub mod answer;
 pub mod ast;
 pub mod budget;
 mod check;
+pub mod classification;
 pub mod codec;
 pub mod counting;
 mod elements;
@@ -118,11 +119,15 @@ pub fn any_value_search(text: &str) -> String {
     search_containing(&escaped(text))
 }
 
+/// A word also begins after the escape of a separator in a URL or in JSON. The index has such a word together with the escape's
+/// letters, so each escape may cost a lookup.
+const WORD_START: &str = r"(\b|%2[02CFcf]|%3[ADad]|%0[Aa]|\\[nt])";
+
 /// The search for spans that have `text` as whole words in any value, which word indexes answer. A UUID, or its 32 digits, is
 /// found in both forms and in either case.
 ///
 /// ```
-/// assert_eq!(query::whole_word_search("ORD-4711"), r#"{ .* =~ ".*\\bORD-4711\\b.*" }"#);
+/// assert_eq!(query::whole_word_search("#4711"), r#"{ .* =~ ".*#4711\\b.*" }"#);
 /// ```
 pub fn whole_word_search(text: &str) -> String {
     let digits = text.replace('-', "");
@@ -131,17 +136,12 @@ pub fn whole_word_search(text: &str) -> String {
             .map(|part| &digits[part])
             .join("-");
         if text == digits || text == uuid {
-            return search_containing(&format!(r"\b(?i:{digits}|{uuid})\b"));
+            return search_containing(&format!(r"{WORD_START}(?i:{digits}|{uuid})\b"));
         }
     }
-    let ends = [text.chars().next(), text.chars().next_back()];
-    let [before, after] = ends.map(|end| {
-        if end.is_some_and(|c| c.is_ascii_alphanumeric()) {
-            r"\b"
-        } else {
-            ""
-        }
-    });
+    let is_in_word = |c: char| c.is_ascii_alphanumeric();
+    let before = if text.starts_with(is_in_word) { WORD_START } else { "" };
+    let after = if text.ends_with(is_in_word) { r"\b" } else { "" };
     search_containing(&format!("{before}{}{after}", escaped(text)))
 }
 

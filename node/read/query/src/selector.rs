@@ -87,6 +87,8 @@ impl TraceSelector {
         if !self.0.may_match(chunk, false) {
             return Ok(Vec::new());
         }
+        // A lost or changed override must not decide what is deleted.
+        let budget = &budget.with_rules(classifier::TenantRules::default());
         let finds = crate::find_traces(&self.0, chunk, is_split, None, budget)?;
         Ok(finds.whole.iter().map(|find| find.place().trace_id()).collect())
     }

@@ -34,8 +34,18 @@ use crate::value::{SpanKind, Static, Status};
 
 /// Intrinsics that are suggested as tag names, in the order clients list them.
 pub fn intrinsic_tags() -> Vec<&'static str> {
-    let (before, after) = INTRINSIC_TAGS.split_at(INTRINSIC_TAGS.partition_point(|tag| *tag < "llm:"));
-    [before, &["llm:cacheWriteTokens"], after].concat()
+    let classified = Intrinsic::ALL
+        .iter()
+        .filter(|which| which.is_classified())
+        .filter_map(|which| which.scoped());
+    let mut tags = Vec::from_iter(
+        INTRINSIC_TAGS
+            .into_iter()
+            .chain(["llm:cacheWriteTokens"])
+            .chain(classified),
+    );
+    tags.sort_unstable();
+    tags
 }
 
 /// The [`intrinsic_tags`] of version 0.2. The length is a part of the public type.

@@ -24,7 +24,7 @@ pub const NONE: u32 = model::tree::NONE;
 
 /// Reads one chunk on one thread. Errors of all methods: as [`crate::search_chunk`].
 pub struct TraceReader<'c> {
-    ctx: Context<'c>,
+    pub(crate) ctx: Context<'c>,
     is_cached: bool,
 }
 

@@ -9,6 +9,7 @@ mod keys;
 
 use std::collections::BTreeMap;
 
+use classifier::Attribute;
 use counts::Breakdown;
 use counts::definitions::{SERVICE_KEYS, resource_keys};
 use model::Scope;
@@ -221,7 +222,11 @@ impl View {
         let mut selecting = self.written.iter().flat_map(|(spans, _)| owner_keys(spans));
         let of_resources =
             resource_keys().filter(|key| SERVICE_KEYS.contains(key) || breakdowns.contains(&Breakdown::Pods));
-        let mut counted = of_resources.chain(counts::Attribute::of(breakdowns).into_iter().map(|one| one.key));
+        let mut counted = of_resources.chain(
+            Attribute::all(Breakdown::extent(breakdowns))
+                .into_iter()
+                .filter_map(Attribute::key),
+        );
         selecting.all(|key| SERVICE_KEYS.contains(&key.as_str())) && !counted.any(|key| self.hides(key))
     }
 

@@ -139,6 +139,7 @@ pub fn shard_snapshot(bytes: &[u8]) {
 fn shard() -> Shard {
     let options = ShardOptions {
         spool_dir: "/nowhere".into(),
+        rules: counts::TenantRules::default(),
         live_bytes_max: usize::MAX,
         clock: Arc::new(ManualClock::at(NOW.unix_nanos)),
         new_block_id: Arc::new(|| BlockId::from_parts(0, 1)),

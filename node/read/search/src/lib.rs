@@ -10,6 +10,7 @@
 mod block_aggregates;
 pub mod caches;
 pub mod chunk;
+pub mod classified_trace;
 pub mod compare;
 pub mod context;
 mod copies;

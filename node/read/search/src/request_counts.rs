@@ -5,6 +5,9 @@
 //! | may hold a hidden trace | counted without names |
 //! | has no tables, or damaged ones | counted by service from its older summary |
 //! | has tables that the view cannot judge | left out |
+//! | was counted by other rules | left out with all earlier steps, for [`Plan::needs_same_rules`] |
+//!
+//! Other plans scan such blocks only in a range with few spans, and otherwise take their tables.
 //!
 //! Invariants: the answer is that of a scan, except for traces that lie in several blocks; it reports each case of the last column.
 
@@ -12,11 +15,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use block::TraceHash;
 use block::summary::{Detail, Grain, StoredCounts, StoredSummary};
 use catalog::BlockRecord;
 use comparison::scan::Stride;
-use counts::{Breakdown, Counts, Plan, Service};
+use counts::{Breakdown, Counts, Peer, Plan, RulesId, Service, Sum};
 use futures::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use query::budget::Budget;
@@ -32,15 +34,15 @@ use crate::remote_plan::RemotePlan;
 use crate::scan_plan::SplitTraceHandling;
 use crate::snapshot::{Snapshot, rfc3339};
 use crate::stats::ScanStats;
-use crate::summary::ErasedServices;
+use crate::summary::{ErasedServices, may_hold_hidden};
 use crate::whole_traces::{Visitor, WholeTraces};
 
 /// The spans of blocks that a query scans in place of their tables; a view that can use no table has five times as many.
 const SCANNED_SPANS_MAX: u64 = 10_000_000;
+/// Up to these spans in its range, any query counts the blocks of other rules again.
+const RECOUNTED_SPANS_MAX: u64 = 2_000_000;
 /// Up to these spans and blocks, a scan for [`Plan::exact`] takes a fraction of a second.
 const EXACT_MAX: (u64, usize) = (500_000, 32);
-/// Trace-id filters that one query reads to find hidden traces. The next query goes on where it has stopped.
-const FILTERS_MAX: usize = 64;
 const CONCURRENT_BLOCKS: usize = 128;
 const CONCURRENT_ROLLUPS: usize = 48;
 
@@ -50,6 +52,14 @@ pub fn may_be_exact(stored: &[Arc<Snapshot>], plan: &Plan) -> bool {
     records.iter().map(|record| record.spans).sum::<u64>() <= EXACT_MAX.0
         && records.len() <= EXACT_MAX.1
         && !records.iter().any(|record| record.extent.is_thinned)
+}
+
+/// Whether the tables of some blocks have counted only pieces of a trace.
+pub fn has_split_traces(stored: &[Arc<Snapshot>], plan: &Plan) -> bool {
+    stored
+        .iter()
+        .flat_map(|snapshot| snapshot.blocks_in(window(plan)))
+        .any(|record| record.lists_traces())
 }
 
 /// See [`summaries::quick_scan`].
@@ -87,6 +97,7 @@ enum Unfit {
     Hidden,
     Absent,
     View,
+    Rules,
 }
 
 type UnfitBlock = (Arc<BlockRecord>, Unfit);
@@ -112,6 +123,10 @@ pub async fn answer(
         plan,
         sums: &sums,
         stats: Mutex::default(),
+        rules: context.budget.for_tenant(&snapshot.tenant).rules().id(),
+        recounts: plan.needs_same_rules
+            || snapshot.blocks_in(window(plan)).map(|record| record.spans).sum::<u64>() <= RECOUNTED_SPANS_MAX,
+        other_rules_until: Mutex::default(),
     };
     let scanned = match plan.exact {
         Some(_) => Arc::clone(snapshot),
@@ -128,12 +143,51 @@ pub async fn answer(
     let scan = WholeTraces::new(window(plan), visitor).with_remote(move || remote_plan.clone(), merge);
     let (mut stats, join) = (reading.stats.into_inner(), SplitTraceHandling::Join);
     stats.add(scan.run(&scanned, join, Stride::NONE, context).await?);
-    Ok((
-        context
-            .compute(&snapshot.tenant, move |budget| sums.finish(budget))
-            .await?,
-        stats,
-    ))
+    let other_rules_until = reading.other_rules_until.into_inner();
+    let first_step = other_rules_until
+        .filter(|_| plan.needs_same_rules)
+        .map(|until| plan.first_step_after(until));
+    let finishing = move |budget: &Budget| {
+        let mut counts = sums.finish(budget)?;
+        for (table, first) in counts.tables.iter_mut().filter_map(|table| Some((table, first_step?))) {
+            let mut later = Sum::default();
+            later.add_mapped(table, |key| Some(key.clone()), |step| (step >= first).then_some(step));
+            *table = later.finish();
+        }
+        Ok(counts)
+    };
+    let counts = context.compute(&snapshot.tenant, finishing).await?;
+    stats.missing.extend(other_rules_until.map(|until| {
+        summarised_before(
+            until,
+            "requests and failures were counted by the rules of an earlier version or setting",
+        )
+    }));
+    let thinned_until = snapshot.thinned_until(window(plan)).filter(|_| lacks_names(&counts));
+    stats.missing.extend(thinned_until.map(|until| {
+        summarised_before(
+            until,
+            "traces are thinned, so a row lacks the hours in which none of its traces was kept",
+        )
+    }));
+    Ok((counts, stats))
+}
+
+fn summarised_before(unix_nanos: u64, reason: &str) -> Reason {
+    Code::Summarised.because(format!("before {} {reason}", rfc3339(unix_nanos)))
+}
+
+/// Whether some requests or calls may have lost their operation, pod or peer.
+fn lacks_names(counts: &Counts) -> bool {
+    let mut requests = counts[Breakdown::Operations]
+        .keys()
+        .iter()
+        .chain(counts[Breakdown::Pods].keys());
+    let mut calls = counts[Breakdown::Calls]
+        .keys()
+        .iter()
+        .filter(|call| call.other.is_none() || call.peer == Peer::Consumed);
+    requests.any(|key| key.name.is_empty()) || calls.any(|key| key.name.is_empty())
 }
 
 struct Reading<'a> {
@@ -142,6 +196,11 @@ struct Reading<'a> {
     plan: &'a Plan,
     sums: &'a Arc<CountSums>,
     stats: Mutex<ScanStats>,
+    rules: RulesId,
+    /// Whether blocks that other rules have counted are scanned.
+    recounts: bool,
+    /// The end of the latest such block that is not.
+    other_rules_until: Mutex<Option<u64>>,
 }
 
 impl Reading<'_> {
@@ -151,7 +210,7 @@ impl Reading<'_> {
         records.sort_by_key(|record| Reverse(record.max_unix_nanos));
         let (mut unfit, mut allowance, view) = (Vec::new(), SCANNED_SPANS_MAX, self.context.view.as_ref());
         if view.is_none_or(|view| view.can_judge_counts(&self.plan.breakdowns)) {
-            let mut may_hold = self.may_hold_hidden(&records).await.into_iter();
+            let mut may_hold = may_hold_hidden(self.snapshot, self.context, &records).await.into_iter();
             let hidden = Vec::from_iter(records.extract_if(.., |_| may_hold.next() == Some(true)));
             unfit = Box::pin(self.add_tables(&records, true)).await?;
             unfit.extend(hidden.into_iter().map(|record| (record, Unfit::Hidden)));
@@ -183,41 +242,27 @@ impl Reading<'_> {
                     adding.try_collect::<()>().await?;
                     "some blocks have an older summary, which counts requests only by service and status"
                 }
+                Unfit::Rules => {
+                    self.note_other_rules(&records);
+                    continue;
+                }
                 Unfit::View => {
                     "spans are not counted: the view selects or hides an attribute that summaries cannot tell apart"
                 }
             };
-            let until = rfc3339(records.iter().map(|record| record.max_unix_nanos).fold(0, u64::max));
-            let reason = Code::Summarised.because(format!("before {until} {reason}"));
-            self.stats.lock().missing.push(reason);
+            let until = records.iter().map(|record| record.max_unix_nanos).fold(0, u64::max);
+            self.stats.lock().missing.push(summarised_before(until, reason));
         }
         Ok(scanned)
     }
 
-    /// For each block: false only if it has no hidden trace.
-    async fn may_hold_hidden(&self, records: &[Arc<BlockRecord>]) -> Vec<bool> {
-        let (Snapshot { hidden, view, .. }, cache) = (self.snapshot, &self.context.caches.blocks_with_hidden);
-        if hidden.is_empty() {
-            return vec![false; records.len()];
-        }
-        let list = hidden.iter().fold(0, |seed, trace| {
-            twox_hash::XxHash3_64::oneshot_with_seed(seed, &trace.0)
-        });
-        let unknown = records.iter().filter(|record| cache.get(&(record.id, list)).is_none());
-        let checking = Vec::from_iter(unknown.take(FILTERS_MAX).map(|record| async move {
-            if let Ok(filter) = self.context.blocks.trace_filter(view, record).await {
-                let may_hold = |trace| record.may_contain(trace) && filter.may_contain(TraceHash::from(trace));
-                cache.insert((record.id, list), hidden.iter().any(may_hold));
-            }
-        }));
-        futures::stream::iter(checking)
-            .buffer_unordered(crate::scan_plan::CONCURRENT_OPENS)
-            .count()
-            .await;
-        records
+    fn note_other_rules(&self, records: &[Arc<BlockRecord>]) {
+        // A sender's wrong clock must not extend the time into the future.
+        let ends = records
             .iter()
-            .map(|record| cache.get(&(record.id, list)) != Some(false))
-            .collect()
+            .map(|record| record.max_unix_nanos.min(record.arrived_unix_nanos()));
+        let mut until = self.other_rules_until.lock();
+        *until = ends.max().max(*until);
     }
 
     /// Adds the tables of these blocks, from rollups as far as possible. Returns the blocks whose tables do not serve.
@@ -248,7 +293,15 @@ impl Reading<'_> {
         match self.context.blocks.counts(&self.snapshot.view, source, self.plan).await {
             Ok(None) => return Ok(Some(Unfit::Absent)),
             Ok(Some(counts)) if counts.is_lossy && self.sums.lacks_spans => return Ok(Some(Unfit::View)),
-            Ok(Some(counts)) => self.add(source, Stored::Tables { counts, shows_names }).await?,
+            Ok(Some(counts)) => {
+                if counts.rules() != self.rules {
+                    if self.recounts && !source.records.iter().any(|record| record.extent.is_thinned) {
+                        return Ok(Some(Unfit::Rules));
+                    }
+                    self.note_other_rules(&source.records);
+                }
+                self.add(source, Stored::Tables { counts, shows_names }).await?;
+            }
             Err(error) if source.is_rollup() || error.kind() == shard::Kind::Corrupt => return Ok(Some(Unfit::Absent)),
             Err(error) => self.stats.lock().note_unavailable([unreadable(record, &error)]),
         }

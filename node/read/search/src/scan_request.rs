@@ -17,7 +17,7 @@ use query::{impl_codec, impl_enum_codec};
 use crate::remote_plan::{Hidden, RemotePlan};
 
 /// Raise it in every release that changes a request, a response or the result of a plan. Versions up to 0.2 used 1 to 4.
-const FORMAT: u8 = 6;
+const FORMAT: u8 = 7;
 
 #[derive(Debug, Clone)]
 pub enum ScanRequest {

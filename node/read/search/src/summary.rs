@@ -12,6 +12,7 @@
 //! reported.
 
 mod erased_services;
+mod hidden_traces;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,6 +31,7 @@ pub use summaries::DaySums;
 use summaries::{Binning, DayKey, DaySum, Decoder, Flaws};
 
 pub use self::erased_services::ErasedServices;
+pub(crate) use self::hidden_traces::may_hold_hidden;
 use crate::chunk::TableChunk;
 use crate::context::QueryContext;
 use crate::error::{Result, unreadable};
@@ -127,6 +129,14 @@ pub async fn answer(
     for snapshot in snapshots {
         let (mut legs, mut stats) = (Vec::new(), ScanStats::default());
         let (mut uncounted, erased) = (0, ErasedServices::new(&snapshot.hidden_by));
+        let needs_names = pipelines.iter().any(|pipeline| pipeline.needs_names);
+        let named = Vec::from_iter(
+            snapshot
+                .blocks_in(plan.intervals().window())
+                .filter(|_| needs_names)
+                .cloned(),
+        );
+        let has_hidden = may_hold_hidden(snapshot, context, &named).await.contains(&true);
         for pipeline in &pipelines {
             let summing = Summing {
                 snapshot,
@@ -136,7 +146,7 @@ pub async fn answer(
                 decoder: Decoder {
                     tenant: snapshot.tenant.clone(),
                     usage: pipeline.usage.clone(),
-                    hides_names: pipeline.needs_names && !snapshot.hidden.is_empty(),
+                    hides_names: pipeline.needs_names && has_hidden,
                     refused: Caveats {
                         // Of thinned blocks, the former counts are the best that is left.
                         has_former_counts: pipeline.usage.is_some() && thinned_until(snapshots, &plan).is_none(),

@@ -7,6 +7,7 @@ mod access;
 mod admin;
 mod agents;
 mod api;
+mod classification;
 mod client_certificates;
 mod clocks;
 mod cluster;

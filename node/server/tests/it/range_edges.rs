@@ -236,3 +236,24 @@ async fn a_running_job_is_exported_once_although_every_hour_finds_it() {
     crate::migration::assert_contains(&crate::migration::vivace(&line).await.unwrap(), "exported 1 traces");
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_total_from_summaries_names_its_wider_range() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start_with(folder.path(), "").await;
+    let total = async |range| {
+        node.json(&format!("/api/metrics/query?q={{}}|count_over_time()&{range}"))
+            .await
+    };
+    let widened = total("start=1767225660&end=1767830460").await;
+    assert!(
+        widened["message"]
+            .as_str()
+            .unwrap()
+            .ends_with("2026-01-01T00:00:00Z to 2026-01-08T00:05:00Z"),
+        "{widened}"
+    );
+    assert_eq!(widened.get("status"), None);
+    assert_eq!(total("start=1767225600&end=1767830400").await.get("message"), None);
+    node.stop().await;
+}

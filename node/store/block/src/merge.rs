@@ -104,7 +104,8 @@ async fn begin<W: Write + Send>(
     }
     let mut stats = BlockStats::default();
     inputs.iter().for_each(|block| block.index().add_stats(&mut stats));
-    let mut writer = BlockWriter::new(sink, schema.unwrap_or_else(|| Schema::choose(&stats)))?;
+    let mut writer =
+        BlockWriter::new(sink, schema.unwrap_or_else(|| Schema::choose(&stats)))?.with_rules(first.rules.clone());
     let mut summary = Summaries::default();
     let counting = if seeded_bugs::is(SeededBug::SummaryOfOneInput) {
         Counting::Inherited

@@ -19,6 +19,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use counts::TenantRules;
 use model::column::{Column, Dict, OwnedValues, Seconds};
 use model::{TenantId, TraceId, Value};
 
@@ -39,6 +40,7 @@ pub struct Block {
     pub(crate) reader: Arc<dyn RangeReader>,
     object: Arc<str>,
     index: Arc<BlockIndex>,
+    pub(crate) rules: TenantRules,
 }
 
 /// The location of a section in its object, as the catalog records it.
@@ -85,7 +87,14 @@ impl Block {
             reader,
             object,
             index: Arc::new(index),
+            rules: TenantRules::default(),
         })
+    }
+
+    /// A merge or rewrite whose first input is this block counts requests and calls by these rules.
+    #[must_use]
+    pub fn with_rules(self, rules: TenantRules) -> Self {
+        Self { rules, ..self }
     }
 
     /// The section's index; callers should cache it.

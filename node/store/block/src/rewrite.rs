@@ -9,6 +9,7 @@
 use std::io::Write;
 use std::ops::Range;
 
+use counts::TenantRules;
 use model::{SpanTable, TenantId, TraceId};
 use seeded_bugs::SeededBug;
 
@@ -60,7 +61,7 @@ async fn rewrite_counting<W: Write + Send>(
     counting: Counting,
 ) -> Result<(W, BlockSummary)> {
     let mut summaries = Summaries::of_block(input, counting).await?;
-    let mut output = CopyingWriter::new(sink, input.index().tenant());
+    let mut output = CopyingWriter::new(sink, input);
     for group in 0..input.index().fences().len() {
         if !input.trace_ids(group).await?.iter().any(keeps) {
             continue;
@@ -85,6 +86,7 @@ async fn rewrite_counting<W: Write + Send>(
 /// because trace ids are random.
 pub(crate) struct CopyingWriter<W: Write + Send> {
     tenant: TenantId,
+    rules: TenantRules,
     /// Moves into `writer` with the first row group.
     sink: Option<W>,
     writer: Option<BlockWriter<W>>,
@@ -93,9 +95,10 @@ pub(crate) struct CopyingWriter<W: Write + Send> {
 }
 
 impl<W: Write + Send> CopyingWriter<W> {
-    pub(crate) fn new(sink: W, tenant: &TenantId) -> Self {
+    pub(crate) fn new(sink: W, input: &Block) -> Self {
         Self {
-            tenant: tenant.clone(),
+            tenant: input.index().tenant().clone(),
+            rules: input.rules.clone(),
             sink: Some(sink),
             writer: None,
             table: SpanTable::new(),
@@ -137,7 +140,7 @@ impl<W: Write + Send> CopyingWriter<W> {
             Some(sink) => {
                 let mut stats = BlockStats::default();
                 stats.add_table(&table);
-                let mut writer = BlockWriter::new(sink, Schema::choose(&stats))?;
+                let mut writer = BlockWriter::new(sink, Schema::choose(&stats))?.with_rules(self.rules.clone());
                 writer.begin(&self.tenant, Summaries::default());
                 writer
             }

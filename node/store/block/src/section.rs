@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use counts::TenantRules;
 use model::table::Interner;
 use model::{ByteReader, TenantId, TraceId, ValueRef};
 
@@ -58,7 +59,13 @@ pub(crate) struct Section {
 }
 
 impl Section {
-    pub(crate) fn new(tenant: &TenantId, schema: &Schema, first_group: usize, summary: Summaries) -> Self {
+    pub(crate) fn new(
+        tenant: &TenantId,
+        schema: &Schema,
+        first_group: usize,
+        summary: Summaries,
+        rules: &TenantRules,
+    ) -> Self {
         Self {
             tenant: tenant.clone(),
             first_group,
@@ -81,7 +88,7 @@ impl Section {
             split_traces: Vec::new(),
             last_trace: None,
             summary,
-            counter: Box::default(),
+            counter: Box::new(RowCounter::new(rules.of(tenant))),
             has_parts: false,
             has_folded_parts: false,
         }

@@ -53,6 +53,9 @@ const CELLS_MAX: usize = 1_000_000;
 /// Maximum memory of the cells of one grain, enforced like [`CELLS_MAX`].
 const BYTES_MAX: usize = 64 << 20;
 
+/// OTLP's `StatusCode`.
+const STATUS_ERROR: u8 = 2;
+
 /// The length of a summary's intervals.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Grain {
@@ -281,7 +284,8 @@ impl Summaries {
 
     async fn of_row_groups(block: &Block, counting: Counting) -> Result<Self> {
         let (mut summaries, mut blobs) = (Self::default(), model::table::Interner::default());
-        let mut counter = (counting == Counting::Inherited).then(RowCounter::default);
+        let mut counter =
+            (counting == Counting::Inherited).then(|| RowCounter::new(block.rules.of(block.index().tenant())));
         for group in 0..block.index().fences().len() {
             let spans = block.read_row_group(group, Columns::All, RowGroup::all_spans).await?;
             let sources = [spans.view()];
@@ -377,7 +381,7 @@ impl Summary {
                 Durations::new(cell.durations).filter(|_| is_root || counts::definitions::is_incoming(*kind))?;
             let weight = details.and_then(|details| details.weight).unwrap_or(model::weight::ONE);
             let spans = durations.map(|(code, spans)| ((model::log_buckets::representative(code) * 1e9) as i64, spans));
-            let tally = Tally::of_durations(spans, counts::definitions::is_failure(*status, None), weight);
+            let tally = Tally::of_durations(spans, *status == STATUS_ERROR, weight);
             let name = if let Service::Named(name) = service {
                 &**name
             } else {

@@ -27,6 +27,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use counts::TenantRules;
 use model::llm::recent::RecentCalls;
 use model::{SpanTable, TenantId, TraceId};
 use parquet::basic::{Compression, Encoding as ParquetEncoding, PageType, ZstdLevel};
@@ -92,6 +93,7 @@ pub struct BlockWriter<W: Write + Send> {
     open: Option<Section>,
     done: Vec<Section>,
     row_groups: usize,
+    rules: TenantRules,
 }
 
 impl<W: Write + Send> BlockWriter<W> {
@@ -115,7 +117,14 @@ impl<W: Write + Send> BlockWriter<W> {
             open: None,
             done: Vec::new(),
             row_groups: 0,
+            rules: TenantRules::default(),
         })
+    }
+
+    /// Counts requests and calls by these rules, instead of the built-in ones.
+    #[must_use]
+    pub fn with_rules(self, rules: TenantRules) -> Self {
+        Self { rules, ..self }
     }
 
     /// Writes the whole section of one tenant: all rows of `tables`, each trace in one piece.
@@ -138,7 +147,13 @@ impl<W: Write + Send> BlockWriter<W> {
     /// Ends the open section, if any, and starts the section of `tenant`.
     pub(crate) fn begin(&mut self, tenant: &TenantId, summary: Summaries) {
         self.end();
-        self.open = Some(Section::new(tenant, &self.schema, self.row_groups, summary));
+        self.open = Some(Section::new(
+            tenant,
+            &self.schema,
+            self.row_groups,
+            summary,
+            &self.rules,
+        ));
     }
 
     /// Replaces the summaries that the open section began with.
@@ -259,7 +274,7 @@ impl<W: Write + Send> BlockWriter<W> {
         }
         for (mut section, bloom) in std::mem::take(&mut self.done).into_iter().zip(blooms) {
             let summary = std::mem::take(&mut section.summary);
-            let of_rows = std::mem::take(&mut section.counter).finish();
+            let of_rows = section.counter.take();
             self.file.write_all(&summary.encode(of_rows, &section.tenant)?)?;
             let start = self.file.bytes_written() as u64;
             let tenant = section.tenant.clone();

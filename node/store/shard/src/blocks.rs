@@ -14,6 +14,7 @@ use block::trace_index::{Place, TraceIndex};
 use block::word_index::WordIndex;
 use block::{Block, BlockIndex, RangeReader, SectionLocation, SectionSummary, TraceFilter};
 use catalog::{BlockRecord, CatalogView, ObjectId, ObjectRecord, TraceIndexRecord};
+use counts::TenantRules;
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TenantId, TraceId};
 use parking_lot::Mutex;
@@ -154,6 +155,7 @@ pub struct Blocks {
     /// Trace-id filters of blocks that are not open.
     trace_filters: Cache<BlockId, Arc<TraceFilter>, FilterByBytes>,
     damaged_filters: AtomicU64,
+    pub(crate) rules: TenantRules,
 }
 
 impl Blocks {
@@ -175,7 +177,14 @@ impl Blocks {
             // 4 bytes per trace. Flushes are compared with up to two hours of their shard: 144 MB at 50,000 spans a second.
             trace_filters: unsharded((cache_bytes / 8 * 3).max(1 << 20), FilterByBytes),
             damaged_filters: AtomicU64::new(0),
+            rules: TenantRules::default(),
         }
+    }
+
+    /// Merges and rewrites count requests and calls by these rules.
+    #[must_use]
+    pub fn with_rules(self, rules: TenantRules) -> Self {
+        Self { rules, ..self }
     }
 
     /// The block, if it is already open.

@@ -84,6 +84,7 @@ mod tests {
         let (shard, generation) = (ShardId(0), Generation(1));
         let options = ShardOptions {
             spool_dir: "/nowhere".into(),
+            rules: counts::TenantRules::default(),
             live_bytes_max: usize::MAX,
             clock: Arc::new(ManualClock::at(1)),
             new_block_id: Arc::new(|| unreachable!("nothing is cut")),

@@ -49,6 +49,8 @@ use crate::spool;
 pub struct ShardOptions {
     /// The directory in which cuts are built into blocks before their upload.
     pub spool_dir: PathBuf,
+    /// The rules by which its blocks count requests and calls.
+    pub rules: counts::TenantRules,
     /// Heap bytes of live spans at which applying waits for a cut. Admission stops earlier.
     pub live_bytes_max: usize,
     pub clock: Arc<dyn Clock>,

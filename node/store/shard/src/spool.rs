@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use block::{BlockStats, BlockSummary, BlockWriter, RangeReader, Schema};
 use bytes::Bytes;
 use catalog::{BlockExtent, LogRange, ObjectId};
+use counts::TenantRules;
 use futures::future::BoxFuture;
 use model::llm::recent::RecentCalls;
 use model::{BlockId, LogIndex, SpanTable, TenantId, TimeCoverage, TraceId};
@@ -187,6 +188,7 @@ pub fn build(
     cut: &Cut,
     object: BlockId,
     counted: &mut CountedCalls,
+    rules: &TenantRules,
 ) -> Result<SpooledBlock> {
     let (from, to) = (cut.from, cut.to);
     // After a failed build or a replay, these rows were counted for a block that does not exist.
@@ -198,7 +200,7 @@ pub fn build(
     for chunk in cut.tenants.iter().flat_map(|(_, chunks)| chunks) {
         stats.add_table(&chunk.table());
     }
-    let mut writer = BlockWriter::new(sink, Schema::choose(&stats))?;
+    let mut writer = BlockWriter::new(sink, Schema::choose(&stats))?.with_rules(rules.clone());
     let mut traces = Vec::with_capacity(cut.tenants.len());
     for (tenant, chunks) in &cut.tenants {
         let guards: Vec<_> = chunks.iter().map(|chunk| chunk.table()).collect();

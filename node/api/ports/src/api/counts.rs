@@ -1,15 +1,22 @@
 //! `/api/counts`: requests by service, operation or pod, and the calls between services, from summaries.
 //!
-//! Rows know a service by its name, as the web UI does: they add up its namespaces, and its environments unless one is chosen.
+//! Rows know a service by its name and namespace. They add up its environments, unless one is chosen.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+mod calls;
+mod gauges;
+mod requests;
+mod rows;
+mod services;
+
+use std::collections::BTreeSet;
 
 use ::http::HeaderMap;
-use counts::{Breakdown, Callees, ExactSteps, HOUR_MINUTES, Key, Peer, Plan, Series, Service, Table, Tally};
-use query::reason::{Code, Reason};
-use serde_json::{Value, json};
+use counts::{Breakdown, ExactSteps, HOUR_MINUTES, Peer, Plan, Table, Tally};
 
+use serde_json::json;
+
+use self::rows::Writer;
+use self::services::Chosen;
 use super::Api;
 use super::answer::{EncodedAnswer, partial};
 use super::params::{Params, parse_counts};
@@ -17,11 +24,6 @@ use super::queries::Timeout;
 use super::query_log::Asked;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::{CountsAnswer, CountsQuery, budget_limits};
-
-const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p95", 0.95), ("p99", 0.99), ("p9999", 0.9999)];
-/// Bounds the memory of an answer: each row counts as its steps and [`ROW_POINTS`].
-const POINTS_MAX: usize = 1_000_000;
-const ROW_POINTS: usize = 15;
 
 impl Api {
     pub(super) async fn counts(&self, headers: &HeaderMap, params: &Params) -> Result<EncodedAnswer, ApiError> {
@@ -73,7 +75,9 @@ impl Api {
         };
         let asked = asked.with_stats(|(answer, _): &mut (CountsAnswer, Option<CountsAnswer>)| &mut answer.stats);
         let (answer, earlier) = self.run_queued(&caller, Timeout::Metrics, asked, running).await?;
-        let encoding = tokio::task::spawn_blocking(move || encode(&answer, earlier.as_ref(), now));
+        let namespace = params.get_even_if_empty("namespace").map(str::to_owned);
+        let encoding =
+            tokio::task::spawn_blocking(move || encode(&answer, earlier.as_ref(), namespace.as_deref(), now));
         encoding
             .await
             .map_err(|_| ApiError::new(Kind::Internal, "the task that encodes counts failed"))
@@ -97,6 +101,7 @@ fn encode(
         ..
     }: &CountsAnswer,
     earlier: Option<&CountsAnswer>,
+    namespace: Option<&str>,
     now: u64,
 ) -> EncodedAnswer {
     let (
@@ -130,13 +135,14 @@ fn encode(
         let [start, end] = [part.start, part.end].map(|nanos| nanos.div_ceil(1_000_000_000));
         writer.head["quickScan"] = json!({ "start": start, "end": end });
     }
+    let chosen = Chosen {
+        name: plan.service.as_deref(),
+        namespace,
+        environment: plan.environment.as_deref(),
+    };
     match breakdown {
-        Breakdown::Calls => writer.calls(
-            table,
-            earlier.map(|earlier| &earlier.counts[breakdown]),
-            plan.service.as_deref(),
-        ),
-        _ => writer.requests(table, breakdown),
+        Breakdown::Calls => writer.calls(table, earlier.map(|earlier| &earlier.counts[breakdown]), chosen),
+        _ => writer.requests(table, breakdown, chosen),
     }
     if !writer.missing.is_empty() {
         (writer.head["status"], writer.head["message"]) = ("PARTIAL".into(), writer.missing.join("; ").into());
@@ -149,199 +155,4 @@ fn encode(
     let mut answer = EncodedAnswer::json(body.into_bytes());
     answer.headers.extend(partial(&writer.missing));
     answer
-}
-
-struct Writer {
-    steps: usize,
-    head: Value,
-    /// Encoded at once, because text takes a tenth of the memory of values.
-    rows: Vec<String>,
-    missing: Vec<Reason>,
-}
-
-impl Writer {
-    fn requests(&mut self, table: &Table, breakdown: Breakdown) {
-        // A service that answers nobody, such as a job, has its other topmost spans as requests.
-        let serving = BTreeSet::from_iter(
-            table
-                .keys()
-                .iter()
-                .filter(|key| key.is_incoming())
-                .map(|key| key.service.name()),
-        );
-        let is_request = |key: &Key| key.is_incoming() || !serving.contains(key.service.name());
-        let rows = table.regroup(|key| {
-            is_request(key).then(|| Key {
-                kind: 0,
-                is_root: false,
-                ..by_names(key)
-            })
-        });
-        let mut namespaces = BTreeMap::new();
-        if breakdown == Breakdown::Services {
-            self.head["all"] = self.curves(&rows.regroup(|_| Some(Key::default())));
-            self.head["roots"] = self.curves(&table.regroup(|key| key.is_root.then(Key::default)));
-            // Keys ascend by the service's name, and then by its namespace.
-            for own in Vec::from_iter(table.series()).chunk_by(|a, b| a.key.service.name() == b.key.service.name()) {
-                let has_several = own[0].key.service.namespace() != own[own.len() - 1].key.service.namespace();
-                let busiest = own
-                    .iter()
-                    .max_by_key(|series| has_several.then(|| series.total().weight));
-                namespaces.extend(busiest.map(|series| (series.key.service.name(), series.key.service.namespace())));
-            }
-        }
-        self.write_rows(&rows, |key, row| {
-            row["isIncoming"] = serving.contains(key.service.name()).into();
-            match breakdown {
-                Breakdown::Operations => row["operation"] = json!(*key.name),
-                Breakdown::Pods => (row["pod"], row["release"]) = (json!(*key.name), json!(*key.detail)),
-                _ => row["namespace"] = namespaces.get(key.service.name()).copied().into(),
-            }
-        });
-    }
-
-    fn calls(&mut self, table: &Table, earlier: Option<&Table>, service: Option<&str>) {
-        let mut callees = Callees::default();
-        std::iter::once(table)
-            .chain(earlier)
-            .for_each(|calls| callees.add(calls));
-        let is_near = |key: &Key| service.is_none_or(|name| key.services().any(|one| one.name() == name));
-        let is_loop = |edge: &Key| edge.other.as_ref() == Some(&edge.service);
-        let edge_of = |call: &Key| {
-            callees
-                .edge(call)
-                .filter(is_near)
-                .map(|edge| by_names(&edge))
-                .filter(|edge| !is_loop(edge))
-        };
-        let (mut unanswered, mut sent, mut linking) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
-        for series in table.series() {
-            let (call, tally) = (series.key, series.total());
-            if call.other.is_none()
-                && tally.failed > 0
-                && let Some(edge) = edge_of(call).filter(|edge| edge.other.is_some())
-            {
-                let most = unanswered.entry(edge).or_insert((0, call));
-                *most = (tally.failed_weight, call).max(*most);
-            }
-            if call.has_links {
-                linking.insert((call.service.name(), &*call.name));
-            }
-            if !matches!(call.peer, Peer::Consumed | Peer::Service)
-                && service.is_none_or(|name| name == call.service.name())
-            {
-                sent.entry(call.service.name())
-                    .or_insert_with(Tally::default)
-                    .add(&tally);
-            }
-        }
-        let sent = sent.iter().map(|(name, tally)| json!({ "service": name, "count": number(tally.weight), "failed": number(tally.failed_weight) }));
-        self.head["callers"] = sent.collect();
-        self.head["linking"] = linking
-            .iter()
-            .map(|(service, queue)| json!({ "service": service, "queue": queue }))
-            .collect();
-        self.write_rows(&table.regroup(edge_of), |edge, row| {
-            row["type"] = type_of(edge.peer).into();
-            row["peer"] = edge.other.as_ref().map_or(&*edge.name, Service::name).into();
-            if edge.peer == Peer::Database {
-                row["system"] = json!(*edge.detail);
-            }
-            if let Some((failed, call)) = unanswered.get(edge) {
-                row["unanswered"] =
-                    json!({ "type": type_of(call.peer), "peer": *call.name, "failed": number(*failed) });
-            }
-        });
-    }
-
-    /// Writes a row for each series, the busiest first.
-    fn write_rows(&mut self, table: &Table, label: impl Fn(&Key, &mut Value)) {
-        let (mut all, rows_max) = (Vec::from_iter(table.series()), POINTS_MAX / (self.steps + ROW_POINTS));
-        if all.len() > rows_max {
-            all.sort_by_cached_key(|series| Reverse(series.total().weight));
-            self.missing.push(Code::Series.because(format!(
-                "the {rows_max} busiest of {} rows are shown: choose a service or a longer step",
-                all.len()
-            )));
-        }
-        let mut rows = Vec::new();
-        for series in all.into_iter().take(rows_max) {
-            let (weight, mut row) = self.numbers(series);
-            row["service"] = series.key.service.name().into();
-            label(series.key, &mut row);
-            rows.push((weight, row.to_string()));
-        }
-        rows.sort_by_key(|(weight, _)| Reverse(*weight));
-        self.rows.extend(rows.into_iter().map(|(_, row)| row));
-    }
-
-    /// The weight of a series, and its row.
-    fn numbers(&self, series: Series<'_>) -> (u64, Value) {
-        let mut counts = vec![number(0); self.steps];
-        let total = series.total_with(|step, weight| {
-            if let Some(count) = counts.get_mut(step as usize) {
-                *count = number(weight);
-            }
-        });
-        let mut row =
-            json!({ "spans": total.spans, "count": number(total.weight), "failed": number(total.failed_weight) });
-        for (name, quantile) in QUANTILES {
-            row[name] = seconds(&total, quantile);
-        }
-        row["counts"] = counts.into();
-        (total.weight, row)
-    }
-
-    /// The numbers of a table's only series, each also by step.
-    fn curves(&self, table: &Table) -> Value {
-        let Some(series) = table.series().next() else {
-            return Value::Null;
-        };
-        let (_, mut row) = self.numbers(series);
-        row["failures"] = self.by_step(series, &0.into(), |tally| number(tally.failed_weight));
-        for (name, quantile) in &QUANTILES[..3] {
-            row[format!("{name}s")] = self.by_step(series, &Value::Null, |tally| seconds(tally, *quantile));
-        }
-        row
-    }
-
-    fn by_step(&self, series: Series<'_>, empty: &Value, value: impl Fn(&Tally) -> Value) -> Value {
-        let mut points = vec![empty.clone(); self.steps];
-        for (step, tally) in series.points().take_while(|(step, _)| (*step as usize) < self.steps) {
-            points[step as usize] = value(&tally);
-        }
-        points.into()
-    }
-}
-
-fn by_names(key: &Key) -> Key {
-    let named = |service: &Service| Service::new("", "", service.name());
-    Key {
-        service: named(&key.service),
-        other: key.other.as_ref().map(named),
-        ..key.clone()
-    }
-}
-
-fn type_of(peer: Peer) -> &'static str {
-    match peer {
-        Peer::Service => "service",
-        Peer::Host => "host",
-        Peer::Database => "database",
-        Peer::Produced => "produces",
-        Peer::Consumed => "consumes",
-        Peer::Unnamed => "operation",
-    }
-}
-
-/// A weight as a number of spans.
-fn number(weight: u64) -> Value {
-    match weight.is_multiple_of(model::weight::ONE) {
-        true => (weight / model::weight::ONE).into(),
-        false => ((weight as f64 / model::weight::ONE as f64 * 100.0).round() / 100.0).into(),
-    }
-}
-
-fn seconds(tally: &Tally, quantile: f64) -> Value {
-    tally.quantile_nanos(quantile).map(|nanos| nanos.round() / 1e9).into()
 }

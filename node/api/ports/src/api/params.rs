@@ -28,11 +28,11 @@ use settings::{Limits, Period};
 use backend::api_error::{ApiError, Kind};
 use backend::querier::TraceSources;
 
-pub(crate) use self::counts::parse_counts;
+pub(crate) use self::counts::{NamedDuration, parse_counts, parse_request_gauges};
 pub(crate) use compare::{parse_changes, parse_compare};
 pub(crate) use ignored::ignored_header;
 pub(crate) use metrics::{Shape, bounds, flag, long_scan_advice, parse_metrics, parse_scrape, window_of};
-pub(crate) use pick::{parse_pick, parse_pruning};
+pub(crate) use pick::{parse_classify, parse_pick, parse_pruning};
 use time::instant;
 pub(crate) use time::{text_of_nanos, unix_nanos, unix_seconds};
 
@@ -173,6 +173,14 @@ impl Params {
                 .collect(),
             tags: None,
         }
+    }
+
+    /// For a parameter whose empty value selects the spans without one.
+    pub(crate) fn get_even_if_empty(&self, name: &str) -> Option<&str> {
+        self.pairs
+            .iter()
+            .find(|(known, _)| known == name)
+            .map(|(_, value)| value.as_str())
     }
 
     /// Adds the tags of a gRPC request, which may hold any text.

@@ -160,6 +160,7 @@ impl Api {
         let pairs = Params::parse(query)?;
         let mut params = params::parse_trace(&pairs, self.clock.unix_nanos())?;
         let mut pruning = None;
+        let classifies = api == TraceApi::V2 && params::parse_classify(&pairs)?;
         if api == TraceApi::V2 {
             params.pick = params::parse_pick(&pairs, &self.rules(&caller))?;
             pruning = params::parse_pruning(&pairs)?;
@@ -171,6 +172,9 @@ impl Api {
                 trace_size::limit_warning(trace_id, &answer.trace, &caller.limits)
                     .map(|text| Code::Refused.because(text)),
             );
+        }
+        if classifies {
+            answer = self.classified(&caller, answer).await?;
         }
         if Audience::of(headers) == Audience::Dashboard {
             let (trace, now) = (std::mem::take(&mut answer.trace), self.clock.unix_nanos());

@@ -46,6 +46,7 @@ pub(crate) enum Route {
     SpanMetrics,
     QueryScrape,
     ChangesScrape,
+    RequestsScrape,
     Status,
     StatusVersion,
     StatusConfig,
@@ -95,6 +96,7 @@ static ROUTES: &[Route] = &[
     Route::SpanMetrics,
     Route::QueryScrape,
     Route::ChangesScrape,
+    Route::RequestsScrape,
     Route::Status,
     Route::StatusVersion,
     Route::StatusConfig,
@@ -241,6 +243,7 @@ impl Route {
             | Self::Export
             | Self::QueryScrape
             | Self::ChangesScrape
+            | Self::RequestsScrape
             | Self::RetentionTrial
             | Self::TraceDiff
             | Self::TraceFile
@@ -314,6 +317,7 @@ impl Route {
             Self::SpanMetrics => "/metrics/spans",
             Self::QueryScrape => "/metrics/query",
             Self::ChangesScrape => "/metrics/changes",
+            Self::RequestsScrape => "/metrics/requests",
             Self::Status => "/status",
             Self::StatusVersion => "/status/version",
             Self::StatusConfig => "/status/config",

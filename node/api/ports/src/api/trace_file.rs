@@ -1,6 +1,6 @@
 //! `POST /api/file`: converts a file of saved traces for the web UI, and stores nothing.
 //!
-//! The response is `{"traces":[…]}`, each as `trace` of `/api/v2/traces`; with the status `PARTIAL` and a message if a part
+//! The response is `{"traces":[…]}`, each as `trace` of `/api/v2/traces?classify=true`; with the status `PARTIAL` and a message if a part
 //! of the file was left out. A node works on one file at a time, which bounds the memory, and on a thread that
 //! no answer waits for. The work ends when the client leaves.
 
@@ -80,7 +80,8 @@ fn convert(mut file: &[u8], abandoned: &CancellationToken) -> Result<Vec<u8>, Ap
     }
     let mut json = br#"{"traces":["#.to_vec();
     for trace in traces {
-        let mut trace = Trace::decode(trace.finish().bytes.as_slice()).map_err(|error| refuse(error.to_string()))?;
+        let classified = backend::querier::with_verdicts(&trace.finish().bytes, &query::budget::Budget::default())?;
+        let mut trace = Trace::decode(classified.as_slice()).map_err(|error| refuse(error.to_string()))?;
         separate_shared_ids(&mut trace);
         json.extend(tempopb::to_json(&trace));
         json.push(b',');

@@ -39,6 +39,9 @@ pub struct RolloutArgs {
     /// Send ten minutes of messages that cross two queues by span links, and of long jobs that are sent in parts
     #[arg(long, conflicts_with_all = ["scenario", "rate", "spans", "dry_run"])]
     pub queues: bool,
+    /// Send ten minutes of spans as real frameworks record them: nested layers, polls, health checks, and failures without a status
+    #[arg(long, conflicts_with_all = ["scenario", "queues", "agents", "company", "rate", "spans", "dry_run"])]
+    pub frameworks: bool,
     /// Send ten minutes of runs of LLM agents, and print their totals; the last four may have a change: release, more-tokens,
     /// more-steps, failing-tool or other-model
     #[arg(long, value_name = "CHANGE", num_args = 0..=1, default_missing_value = "none")]
@@ -70,6 +73,11 @@ pub(super) async fn run(mut scenario: Scenario, args: &LoadArgs, plan: Plan, tal
         (!visits.is_empty()).then(|| rollout.record(&visits, start))
     };
     send_slices(past, record, args, plan, tally).await
+}
+
+pub(super) async fn run_frameworks(args: &LoadArgs, plan: Plan, tally: &Arc<Tally>) -> Report {
+    let record = |start, slice| traffic::frameworks::record(args.seed, start, slice);
+    send_slices(BASELINE_NANOS, record, args, plan, tally).await
 }
 
 pub(super) async fn run_queues(args: &LoadArgs, plan: Plan, tally: &Arc<Tally>) -> Report {

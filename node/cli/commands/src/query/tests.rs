@@ -51,7 +51,7 @@ fn arguments_become_requests() {
         ),
         (
             "order|ORD-4711",
-            r#"/api/search?q={ .* =~ ".*\\border ORD-4711\\b.*" }&limit=20&spss=3&since=1h"#,
+            r#"/api/search?q={ .* =~ ".*(\\b|%2[02CFcf]|%3[ADad]|%0[Aa]|\\\\[nt])order ORD-4711\\b.*" }&limit=20&spss=3&since=1h"#,
         ),
         (
             "123e4567-e89b-12d3-a456-426614174000",

@@ -22,6 +22,7 @@ pub(super) fn finish(
     let mut set = sums.finish(plan, budget)?;
     set.keep_first(series_max);
     Ok(MetricsAnswer {
+        widened_to: None,
         series: set.series,
         step_nanos: plan.intervals().step_nanos(),
         is_cut: is_cut || set.is_cut,

@@ -68,8 +68,9 @@ impl Reader {
             };
             snapshot.filtered_counts(&query.tenants, &filtered, &context).await?
         } else {
-            plan.exact
-                .take_if(|_| !request_counts::may_be_exact(&self.stored_blocks(&query.tenants), &query.plan));
+            let stored = self.stored_blocks(&query.tenants);
+            let is_scan_better = plan.exact.is_some() || request_counts::has_split_traces(&stored, &plan);
+            plan.exact = (is_scan_better && request_counts::may_be_exact(&stored, &plan)).then(|| plan.used_steps());
             snapshot.counts(&query.tenants, &plan, &context).await?
         };
         Ok(CountsAnswer {

@@ -20,19 +20,20 @@ use wire::tempopb::Trace;
 use backend::api_error::{ApiError, Kind};
 
 /// Assembles the spans of all tables into a trace of at most `bytes_max` bytes. Also returns whether `pick` excluded
-/// any span.
+/// any span. Each table has the budget of its tenant.
 pub(super) fn assemble(
     trace: TraceId,
     tables: &[SpanTable],
     pick: Option<&query::SpanPick>,
     bytes_max: usize,
+    budgets: &[Budget],
 ) -> Result<(AssembledTrace, bool), ApiError> {
     let mut assembler = TraceAssembler::for_answer(bytes_max);
     let mut is_picked = false;
     // Computed over the whole trace, so that ids do not depend on which spans are picked.
     let shown = shown_ids(trace, tables);
-    for (spans, shown) in tables.iter().zip(&shown) {
-        is_picked |= push_table(spans, shown, pick, &mut assembler)?;
+    for ((spans, shown), budget) in tables.iter().zip(&shown).zip(budgets) {
+        is_picked |= push_table(spans, shown, pick, budget, &mut assembler)?;
     }
     Ok((assembler.finish(), is_picked))
 }
@@ -82,11 +83,12 @@ fn push_table(
     spans: &SpanTable,
     shown: &[ShownAs],
     pick: Option<&query::SpanPick>,
+    budget: &Budget,
     into: &mut TraceAssembler,
 ) -> Result<bool, ApiError> {
     let mut rows: Vec<u32> = match pick {
         None => (0..u32::try_from(spans.len()).unwrap_or(u32::MAX)).collect(),
-        Some(pick) => query::pick_spans(pick, &TableChunk::new(spans), &Budget::default())?,
+        Some(pick) => query::pick_spans(pick, &TableChunk::new(spans), budget)?,
     };
     // Sorted, so that the output does not depend on the order in which the spans were found.
     rows.sort_by_key(|row| (spans.start_unix_nanos()[*row as usize], spans.span_id()[*row as usize]));

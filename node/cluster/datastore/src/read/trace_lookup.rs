@@ -152,7 +152,9 @@ impl Reader {
         let messages = found.iter().map(|spans| spans.llm_messages().expanded_bytes() as usize);
         let message_bytes = messages.sum::<usize>().min(bytes_max);
         budget.hold(MESSAGES_SIZE_FACTOR * message_bytes)?;
-        let assembling = move || trace_assembly::assemble(query.trace_id, &found, query.pick.as_ref(), bytes_max);
+        let budgets = Vec::from_iter(query.tenants.iter().map(|tenant| budget.for_tenant(tenant)));
+        let assembling =
+            move || trace_assembly::assemble(query.trace_id, &found, query.pick.as_ref(), bytes_max, &budgets);
         let (assembled, is_picked) = self.assemble(assembling).await?;
         answer.is_cut |= assembled.truncated;
         answer.is_picked = is_picked;

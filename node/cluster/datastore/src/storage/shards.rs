@@ -78,6 +78,7 @@ pub(crate) struct ReplicaContext {
     pub(crate) stored: StoredBlocks,
     pub(crate) new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
     pub(crate) spool_dir: PathBuf,
+    pub(crate) rules: counts::TenantRules,
     pub(crate) heads_max: usize,
     pub(crate) builds: Arc<Semaphore>,
 }
@@ -302,6 +303,7 @@ impl Shards {
     fn shard_options(&self) -> ShardOptions {
         ShardOptions {
             spool_dir: self.shared.spool_dir.clone(),
+            rules: self.shared.rules.clone(),
             live_bytes_max: self.live_bytes_max(),
             wait_for_disk: Arc::new(|| std::thread::sleep(WAIT_FOR_DISK)),
             clock: Arc::clone(&self.shared.context.clock),

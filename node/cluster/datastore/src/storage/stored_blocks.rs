@@ -67,12 +67,15 @@ impl StoredBlocks {
             on_disk.clone().map_or(joining, |cache| cache as _),
             stored_max,
         ));
-        let blocks = Arc::new(Blocks::new(
-            store.clone(),
-            Arc::clone(&columns) as _,
-            spool_dir,
-            context.budgets.block_cache.bytes(),
-        ));
+        let blocks = Arc::new(
+            Blocks::new(
+                store.clone(),
+                Arc::clone(&columns) as _,
+                spool_dir,
+                context.budgets.block_cache.bytes(),
+            )
+            .with_rules(context.classification_rules()),
+        );
         Ok(Self {
             store,
             ownership,

@@ -175,7 +175,12 @@ impl Importer {
     /// Returns the number of spans in the new block.
     async fn store_new_spans(&self, tenant: &TenantId, overlap: Overlap) -> Result<u64, ApiError> {
         let owner = tenant.clone();
-        let (block, mut overlap) = self.context.cpu.run(move || (build(&owner, &overlap), overlap)).await?;
+        let rules = self.context.classification_rules();
+        let (block, mut overlap) = self
+            .context
+            .cpu
+            .run(move || (build(&owner, &overlap, rules), overlap))
+            .await?;
         let block = block.map_err(internal)?;
         let object = self.upload(&block).await.map_err(crate::error::of_storage)?;
         let (id, new_spans) = ((self.new_block_id)(), overlap.new_spans());
@@ -272,11 +277,11 @@ fn decode(tenant: &TenantId, body: &[u8], limits: &IngestLimits) -> Result<(Outc
     Ok((outcome, Overlap::new(tenant, folded.unwrap_or(table))))
 }
 
-fn build(tenant: &TenantId, overlap: &Overlap) -> anyhow::Result<BuiltBlock> {
+fn build(tenant: &TenantId, overlap: &Overlap, rules: counts::TenantRules) -> anyhow::Result<BuiltBlock> {
     let table = overlap.new_rows()?;
     let mut stats = BlockStats::default();
     stats.add_table(&table);
-    let mut writer = BlockWriter::new(Vec::new(), Schema::choose(&stats))?;
+    let mut writer = BlockWriter::new(Vec::new(), Schema::choose(&stats))?.with_rules(rules);
     writer.section(tenant, &[&table])?;
     let (bytes, mut summary) = writer.finish()?;
     Ok(BuiltBlock {

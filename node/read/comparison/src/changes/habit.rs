@@ -38,7 +38,7 @@ impl EarlierDays {
             let ahead = if has_lags { 2 * SHIFT } else { HOUR + 2 * SHIFT };
             let [start, end] =
                 [today.start.saturating_sub(2 * HOUR), today.end + ahead].map(|time| time.saturating_sub(age));
-            let day = History::read(store, start..end, services).await.ok();
+            let day = History::earlier(store, start..end, services).await.ok();
             let mut day = day.filter(|day| day.active(0..day.minutes()) * resolution(day) >= KNOWN_MINUTES);
             if let Some(day) = day.as_mut().filter(|_| has_lags) {
                 day.add_lags(store).await.ok();

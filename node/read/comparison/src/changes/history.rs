@@ -67,10 +67,8 @@ impl Scope {
             && self.operation.as_ref().map_or(key.is_incoming(), is_named)
     }
 
-    /// Counts name a request after an inner span if its first one has a generic name.
     pub(super) fn has_sampled(&self, operation: &Operation) -> bool {
-        let is_named =
-            |(_, name): &(u8, String)| *name == operation.name || conventions::is_generic_name(&operation.name);
+        let is_named = |(_, name): &(u8, String)| *name == operation.name;
         operation.service == self.service && self.operation.as_ref().is_none_or(is_named)
     }
 
@@ -115,14 +113,20 @@ pub(super) struct History {
 
 impl History {
     pub(super) async fn recent<S: Store>(store: &S, end: u64) -> Result<Self, S::Error> {
-        Self::read(store, end.saturating_sub(RECENT)..end, &[]).await
+        Self::read(store, end.saturating_sub(RECENT)..end, &[], true).await
+    }
+
+    /// An earlier day can only excuse an anomaly, so the counts of other rules are better than none.
+    pub(super) async fn earlier<S: Store>(store: &S, time: Range<u64>, services: &[String]) -> Result<Self, S::Error> {
+        Self::read(store, time, services, false).await
     }
 
     /// Reads at least these services, or all if none is named.
-    pub(super) async fn read<S: Store>(
+    async fn read<S: Store>(
         store: &S,
         Range { start, end }: Range<u64>,
         services: &[String],
+        needs_same_rules: bool,
     ) -> Result<Self, S::Error> {
         let minutes = (end.div_ceil(60) - start / 60).max(1) as usize;
         let services = match services.len() {
@@ -135,6 +139,7 @@ impl History {
                 store
                     .counts(Plan {
                         service,
+                        needs_same_rules,
                         ..plan(start / 60, 1, minutes)
                     })
                     .await?,
@@ -292,6 +297,7 @@ pub(super) fn plan(start_minute: u64, step_minutes: u64, steps: usize) -> Plan {
         breakdowns: vec![Breakdown::Operations],
         service: None,
         environment: None,
+        needs_same_rules: true,
     }
 }
 

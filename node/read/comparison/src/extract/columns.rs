@@ -10,7 +10,6 @@ pub(super) const SERVER: u64 = 2;
 pub(super) const CLIENT: u64 = 3;
 pub(super) const PRODUCER: u64 = 4;
 pub(super) const CONSUMER: u64 = 5;
-pub(super) const STATUS_ERROR: u64 = 2;
 
 pub(super) fn is_call(kind: u64) -> bool {
     matches!(kind, CLIENT | PRODUCER)

@@ -5,7 +5,7 @@
 //! afterwards, so the error is that of the call.
 
 use conventions::{ERROR_MESSAGE, ERROR_TYPE, STATEMENT, STATUS, has_given_up, is_timeout, status_name};
-use counts::definitions::{HTTP_STATUS, is_failure};
+
 use model::Scope;
 use model::llm::Step;
 use query::Result;
@@ -13,7 +13,7 @@ use query::source::ColumnRef;
 use query::trace_reader::{Groups, TreeNode};
 use query::value::Static;
 
-use super::columns::{STATUS_ERROR, columns, is_call, of_span, statement};
+use super::columns::{columns, is_call, of_span, statement};
 use super::targets::Target;
 use super::{Extraction, Grain};
 use crate::facts::{Fact, NO_ADDRESS, Spans, first_text, text};
@@ -84,29 +84,10 @@ impl SpanError {
 }
 
 impl Extraction<'_> {
-    /// By row: the status, which is that of an error wherever counts see a failure.
-    pub(super) fn statuses(&self, rows: &[u32]) -> Result<Vec<u64>> {
-        let mut statuses = self.reader.numbers(&ColumnRef::Status)?;
-        let groups = self.reader.group(&HTTP_STATUS.map(of_span), rows)?;
-        let answers = Vec::from_iter(groups.values.iter().map(|values| first_text(values).parse().ok()));
-        for row in rows.iter().map(|row| *row as usize) {
-            if is_failure(statuses[row] as u8, answers[groups.of_row[row] as usize]) {
-                statuses[row] = STATUS_ERROR;
-            }
-        }
-        Ok(statuses)
-    }
-
     /// By request: the `Failed` fact, and an `Error` fact for each span where an error originated. `groups` are those of
     /// [`Extraction::group_by_target`].
-    pub(super) fn errors(
-        &mut self,
-        rows: &[u32],
-        statuses: &[u64],
-        groups: &Groups,
-        grain: Grain,
-    ) -> Result<Vec<Vec<u32>>> {
-        let has_failed = |row: u32| statuses[row as usize] == STATUS_ERROR;
+    pub(super) fn errors(&mut self, rows: &[u32], groups: &Groups, grain: Grain) -> Result<Vec<Vec<u32>>> {
+        let has_failed = |row: u32| self.classified.verdict(row).has_own_failure();
         let errors = self.describe_errors(&Vec::from_iter(rows.iter().copied().filter(|row| has_failed(*row))))?;
         let mut by_request = vec![Vec::new(); self.extents.len()];
         if errors.errors.is_empty() {
@@ -118,7 +99,7 @@ impl Extraction<'_> {
                 && errors.of(row).is_some_and(|error| error.has_given_up)
         };
         let steps = self.reader.steps()?;
-        let mut is_abandoned = vec![false; statuses.len()];
+        let mut is_abandoned = vec![false; self.kinds.len()];
         for spans in self.extents.iter().map(|extent| &self.spans[extent.clone()]) {
             for (span, parent) in spans
                 .iter()
@@ -127,7 +108,7 @@ impl Extraction<'_> {
                 is_abandoned[span.row as usize] = is_abandoned[parent.row as usize] || has_given_up(parent.row);
             }
         }
-        let (mut facts, mut has_error_below, mut calls) = (Vec::new(), vec![false; statuses.len()], Vec::new());
+        let (mut facts, mut has_error_below, mut calls) = (Vec::new(), vec![false; self.kinds.len()], Vec::new());
         // Callees follow their callers, so they are visited first.
         for (request, extent) in self.extents.iter().enumerate().rev() {
             let spans = &self.spans[extent.clone()];

@@ -2,11 +2,12 @@
 
 use hashbrown::HashMap;
 use query::Result;
+use query::classification::Classified;
 use query::source::{ColumnRef, Expected};
 use query::trace_reader::{Groups, NONE, TreeNode};
 use query::value::Static;
 
-use super::columns::{CLIENT, PRODUCER, STATUS_ERROR, columns, is_call, millis, of_span, statement};
+use super::columns::{CLIENT, PRODUCER, columns, is_call, millis, of_span, statement};
 use super::layout::Callee;
 use super::span_facts::{Role, SpanFacts};
 use super::targets::{Target, target_columns};
@@ -18,7 +19,7 @@ use crate::facts::{Fact, Sums, text};
 struct Inputs {
     /// By row.
     durations: Vec<u64>,
-    statuses: Vec<u64>,
+
     statements: Vec<Option<u32>>,
     groups: Groups,
     /// By group.
@@ -34,6 +35,7 @@ struct Inputs {
 struct Meter<'a> {
     grain: Grain,
     kinds: &'a [u64],
+    classified: &'a Classified,
     inputs: &'a Inputs,
     facts: SpanFacts<'a>,
     sums: Sums,
@@ -58,6 +60,7 @@ impl Extraction<'_> {
         let mut meter = Meter {
             grain,
             kinds: &self.kinds,
+            classified: &self.classified,
             inputs,
             facts,
             sums: Sums::new(),
@@ -119,17 +122,14 @@ impl Extraction<'_> {
             .map(|(row, _)| row)
             .collect();
         self.chunk.expect(&Expected {
-            columns: target_columns()
-                .chain([ColumnRef::Duration, ColumnRef::Status])
-                .chain(counts::definitions::HTTP_STATUS.map(of_span))
-                .collect(),
+            columns: target_columns().chain([ColumnRef::Duration]).collect(),
             ..Expected::default()
         })?;
         let durations = self.reader.numbers(&ColumnRef::Duration)?;
-        let statuses = self.statuses(&rows)?;
+
         let groups = self.group_by_target(&rows)?;
         let targets = Vec::from_iter(groups.values.iter().map(|group| Target::of(group)));
-        let mut binary = self.errors(&rows, &statuses, &groups, grain)?;
+        let mut binary = self.errors(&rows, &groups, grain)?;
         let is_generic = Vec::from_iter(
             groups
                 .values
@@ -155,7 +155,6 @@ impl Extraction<'_> {
         }
         Ok(Inputs {
             durations,
-            statuses,
             statements,
             groups,
             targets,
@@ -216,13 +215,14 @@ impl Meter<'_> {
         if let Some(statement) = self.inputs.statements.get(row).copied().flatten() {
             *self.sums.of(statement) += own;
         }
-        if is_call && !is_part {
+        if is_call && !is_part && self.classified.verdict(call.row).role == classifier::Role::Call {
             self.add_call(row, resource, time);
         }
     }
 
     fn add_call(&mut self, row: usize, callee: Option<u32>, time: &OnPath) {
-        let (nanos, has_failed) = (self.inputs.durations[row], self.inputs.statuses[row] == STATUS_ERROR);
+        let nanos = self.inputs.durations[row];
+        let has_failed = self.classified.verdict(row as u32).has_own_failure();
         let calls = self.facts.of(Role::Calls, row, callee);
         *self.sums.of(calls) += 1.0;
         match self.grain {

@@ -1,14 +1,16 @@
 //! Finds the requests to all services, for "what changed?".
 //!
-//! A request begins wherever the pod changes. The requests of one operation in a trace are not independent, so they are
+//! Besides requests, a unit begins wherever the pod changes, so that all time has an owner.
+//! The requests of one operation in a trace are not independent, so they are
 //! merged into one row: the mean of those that went to the same pod as the first.
 
+use classifier::{Peer, Role};
 use hashbrown::HashMap;
-use query::source::ColumnRef;
+use query::trace_reader::TreeNode;
 use query::{Result, SearchPlan};
 
-use super::columns::CONSUMER;
-use super::{Extraction, Members, name_at};
+use super::columns::is_call;
+use super::{Extraction, Members};
 use crate::facts::{Measure, Operation, Request, Sums};
 use crate::is_within;
 
@@ -34,38 +36,30 @@ impl Extraction<'_> {
             }
             ordinals.retain(|ordinal| is_match[*ordinal as usize]);
         }
-        let mut is_wanted = vec![false; earliest.len()];
-        ordinals.iter().for_each(|ordinal| is_wanted[*ordinal as usize] = true);
-        let rows = (0..).zip(self.traces.ordinals.iter());
-        let rows = rows.filter(|(_, ordinal)| is_wanted[**ordinal as usize]);
-        let rows: Vec<u32> = rows.map(|(row, _)| row).collect();
-        let names = self.reader.group(&[ColumnRef::Name], &rows)?;
-
+        self.classified = self.reader.classify(&ordinals)?;
         let (mut tree, mut members, mut firsts) = (Vec::new(), Members::default(), Vec::new());
         let mut operations = HashMap::new();
         for ordinal in ordinals {
             self.reader.tree(ordinal, &mut tree)?;
             firsts.clear();
             for (at, node) in tree.iter().enumerate() {
-                let begins = match tree.get(node.parent as usize) {
-                    Some(parent) => self.is_remote(node.row, parent.row) || self.kinds[node.row as usize] == CONSUMER,
-                    None => self.begins_request(node, None)?,
-                };
+                let begins = self.begins_unit(node, tree.get(node.parent as usize))?;
                 firsts.extend(begins.then_some(at));
             }
             members.assign(&tree, firsts.iter().copied(), self);
             for (at, spans) in firsts.iter().zip(&members.spans) {
-                let (row, parent) = (tree[*at].row, tree.get(tree[*at].parent as usize));
+                let row = tree[*at].row;
+                let parent = self.sender(&tree, *at);
                 let resource = |row: u32| self.resources[row as usize];
                 let key = (
-                    names.of_row[row as usize],
+                    self.classified.verdict(row).operation.text,
                     resource(row),
                     parent.map(|parent| resource(parent.row)),
                 );
                 let operation = *operations.entry(key).or_insert_with(|| {
                     let operation = Operation {
                         service: self.pod(row).1.service.clone(),
-                        name: name_at(&names, row),
+                        name: self.operation_at(row),
                         caller: parent.map_or_else(String::new, |parent| self.pod(parent.row).1.service.clone()),
                     };
                     self.found.requests.operations.intern(&operation)
@@ -77,6 +71,21 @@ impl Extraction<'_> {
             }
         }
         Ok(())
+    }
+
+    fn begins_unit(&self, node: &TreeNode, parent: Option<&TreeNode>) -> Result<bool> {
+        let verdict = self.classified.verdict(node.row);
+        let is_call = is_call(self.kinds[node.row as usize]);
+        Ok(match (verdict.role, parent) {
+            (Role::Request, _) => true,
+            (Role::HealthCheck, _) => false,
+            (_, Some(parent)) => self.is_remote(node.row, parent.row) && (is_call || !verdict.is_wrapper),
+            // Only the calls of a browser or a load generator show that the first service is down.
+            (_, None) => {
+                let calls_service = verdict.is_wrapper || verdict.call.is_some_and(|call| call.peer != Peer::Database);
+                is_call && calls_service && self.reader.is_root(node.row)?
+            }
+        })
     }
 
     /// Leaves one row for each operation of a trace, in the order of their first requests.

@@ -8,7 +8,7 @@ use comparison::pods::Pod;
 use comparison::rollout::Thresholds;
 use comparison::scan::{Collector, Sample, Scan};
 use comparison::store::Store;
-use counts::definitions::{ENVIRONMENT, HTTP_STATUS, NAMESPACE, is_failure, is_incoming};
+use counts::definitions::{ENVIRONMENT, NAMESPACE};
 use counts::{Key, Service, Tally};
 use futures::FutureExt as _;
 use model::proto::{write_bytes, write_fixed64, write_varint_field};
@@ -89,7 +89,7 @@ impl Store for Tables<'_> {
         Ok(all)
     }
 
-    /// Roots, server spans and consumer spans are the requests. The attribute `weight` stands for a sampler's.
+    /// The attribute `weight` stands for a sampler's.
     async fn counts(&self, plan: counts::Plan) -> query::Result<counts::Table> {
         let (mut cells, budget, window) = (Vec::new(), Budget::new(Limits::default()), plan.unix_nanos());
         for chunk in self.tables.iter().map(|table| TableChunk::new(table)) {
@@ -99,14 +99,10 @@ impl Store for Tables<'_> {
                 continue;
             }
             let reader = TraceReader::new(&chunk, &budget);
-            let numbers = [
-                ColumnRef::Start,
-                ColumnRef::Duration,
-                ColumnRef::Kind,
-                ColumnRef::Status,
-            ];
-            let [starts, nanos, kinds, statuses] = numbers.map(|column| reader.numbers(&column).unwrap());
-            let is_request = |row: &u32| is_incoming(kinds[*row as usize] as u8) || reader.is_root(*row).unwrap();
+            let numbers = [ColumnRef::Start, ColumnRef::Duration, ColumnRef::Kind];
+            let [starts, nanos, kinds] = numbers.map(|column| reader.numbers(&column).unwrap());
+            let classified = reader.classify(&Vec::from_iter(0..chunk.trace_count()? as u32))?;
+            let is_request = |row: &u32| classified.verdict(*row).role == counts::Role::Request;
             let rows = Vec::from_iter(
                 (0..starts.len() as u32)
                     .filter(|row| window.contains(&starts[*row as usize]))
@@ -114,7 +110,7 @@ impl Store for Tables<'_> {
             );
             let resource = [ENVIRONMENT[0], NAMESPACE[0], "service.name"]
                 .map(|key| ColumnRef::Attribute(Scope::Resource, key.into()));
-            let span = [HTTP_STATUS[0], "weight"].map(|key| ColumnRef::Attribute(Scope::Span, key.into()));
+            let span = [ColumnRef::Attribute(Scope::Span, "weight".into())];
             let groups = reader.group(&[&resource[..], &[ColumnRef::Name], &span].concat(), &rows)?;
             let described = Vec::from_iter(groups.values.iter().map(|values| {
                 let text = |at: usize| {
@@ -129,7 +125,7 @@ impl Store for Tables<'_> {
                     name: text(3).into(),
                     ..Key::default()
                 };
-                (key, text(4).parse().ok(), text(5).parse().unwrap_or(1) * ONE)
+                (key, text(4).parse().unwrap_or(1) * ONE)
             }));
             let mut sums: BTreeMap<_, Tally> = BTreeMap::new();
             for row in rows.into_iter().map(|row| row as usize) {
@@ -137,8 +133,12 @@ impl Store for Tables<'_> {
                     groups.of_row[row] as usize,
                     (starts[row] - window.start()) / (60 * SECOND),
                 );
-                let (_, answer, weight) = described[group];
-                let tally = Tally::of(nanos[row] as i64, is_failure(statuses[row] as u8, answer), weight);
+                let (_, weight) = described[group];
+                let tally = Tally::of(
+                    nanos[row] as i64,
+                    classified.verdict(row as u32).has_own_failure(),
+                    weight,
+                );
                 sums.entry((group, kinds[row] as u8, minute as u32 / plan.step_minutes))
                     .or_default()
                     .add(&tally);

@@ -133,6 +133,11 @@ impl<'c> Reader<'c> {
                 Reader::Inherited(Reader::optional(groups).into(), ancestors)
             }
             Name::Intrinsic(Intrinsic::LlmCost, _) => Reader::Cost(Costs::default()),
+            Name::Intrinsic(which, _) if which.is_classified() => Reader::optional(vec![Group {
+                columns: ctx.verdict_column(*which)?,
+                logical_type: LogicalType::Plain,
+                each: false,
+            }]),
             Name::Intrinsic(which, _) if which.reads_step() => Reader::optional(vec![Group {
                 columns: ctx.step_column(*which)?,
                 logical_type: LogicalType::Plain,

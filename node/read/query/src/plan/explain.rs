@@ -94,6 +94,7 @@ fn access_paths(field: &Field, matcher: Option<&Matcher>) -> String {
         Name::Attribute(scope, key) => attribute_columns(*scope, key),
         Name::Root(..) => return "per trace".to_owned(),
         Name::Intrinsic(which, _) if which.reads_step() => return "index, per step".to_owned(),
+        Name::Intrinsic(which, _) if which.is_classified() => return "per trace, dictionary".to_owned(),
         Name::Any(_) if is_one_text => return "every key: index, bloom, dictionary".to_owned(),
         Name::Any(_) => return "every key: index, dictionary".to_owned(),
         Name::Intrinsic(which, _) => match (intrinsic_column(*which), which) {

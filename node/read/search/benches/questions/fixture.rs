@@ -125,6 +125,7 @@ impl Fixture {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock(Instant::now()));
         let options = ShardOptions {
             spool_dir: spool_dir.clone(),
+            rules: counts::TenantRules::default(),
             live_bytes_max: usize::MAX,
             clock: Arc::clone(&clock),
             new_block_id: Arc::clone(&new_block_id),

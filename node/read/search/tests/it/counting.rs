@@ -38,6 +38,7 @@ fn counted() -> (Shard, Arc<TestCounter>, tempfile::TempDir) {
     let (counter, dir) = (Arc::<TestCounter>::default(), tempfile::tempdir().unwrap());
     let options = ShardOptions {
         spool_dir: dir.path().to_owned(),
+        rules: counts::TenantRules::default(),
         live_bytes_max: usize::MAX,
         clock: Arc::new(ManualClock::at(NOW)),
         new_block_id: ids(),

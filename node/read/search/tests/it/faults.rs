@@ -382,6 +382,7 @@ fn an_unwritable_spool_fails_no_entry_and_pauses_replay_within_bounded_memory() 
     let waits = Arc::new(AtomicUsize::new(0));
     let options = ShardOptions {
         spool_dir: spool.clone(),
+        rules: counts::TenantRules::default(),
         live_bytes_max: 64 << 10,
         clock: Arc::new(ManualClock::at(NOW)),
         new_block_id: ids(),

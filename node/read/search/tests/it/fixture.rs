@@ -106,6 +106,7 @@ impl Fixture {
         });
         let options = ShardOptions {
             spool_dir: spool_dir.clone(),
+            rules: Default::default(),
             live_bytes_max: usize::MAX,
             clock: Arc::new(ManualClock::at(NOW)),
             new_block_id: Arc::clone(&new_block_id),
@@ -147,6 +148,7 @@ impl Fixture {
         let new_block_id = Arc::clone(&self.flusher.new_block_id);
         let options = ShardOptions {
             spool_dir: self.dir.path().join("spool"),
+            rules: Default::default(),
             live_bytes_max: usize::MAX,
             clock: Arc::new(ManualClock::at(NOW)),
             new_block_id: Arc::clone(&new_block_id),

@@ -33,6 +33,7 @@ async fn a_trace_that_is_live_in_two_generations_is_joined() {
     fixture.catalog.edit(|catalog| catalog.open_group(next));
     let options = ShardOptions {
         spool_dir: "/nowhere".into(),
+        rules: counts::TenantRules::default(),
         live_bytes_max: usize::MAX,
         clock: Arc::new(ManualClock::at(NOW)),
         new_block_id: ids(),

@@ -1,10 +1,13 @@
 //! Tests the counts of requests and calls: summaries and scans equal a naive evaluator, with late, resent, running and erased spans.
 
 mod rollups;
+mod rules;
 
 use std::sync::Arc;
 
+use classifier::{Attribute, Classifier, Entry, Extent, NO_PARENT, Role, Source, Verdict};
 use counts::{Breakdown, Counts, Key, MINUTE_NANOS, Peer, Plan, Service, Table, Tally};
+use model::ValueRef;
 use model::weight::ONE;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::trace::v1::{Span, Status};
@@ -25,7 +28,7 @@ use crate::stand_ins::DAY;
 const START: u64 = (NOW / DAY - 8) * DAY;
 const SERVER: u8 = 2;
 const CLIENT: u8 = 3;
-const PRODUCER: u8 = 4;
+
 const CONSUMER: u8 = 5;
 /// Each selects the services 0 and 1. Summaries know the first attribute, and not the second.
 const VIEWS: [&str; 2] = [
@@ -51,7 +54,7 @@ struct Sent {
 
 impl Sent {
     fn body(&self) -> Vec<u8> {
-        let start = START + u64::from(self.minute) * MINUTE_NANOS + u64::from(self.id - 1);
+        let start = self.start();
         let span = Span {
             trace_id: trace_id(self.trace).0.to_vec(),
             span_id: vec![self.id; 8],
@@ -89,12 +92,8 @@ impl Sent {
         Service::new("prod", &format!("n{}", self.service / 2), &format!("s{}", self.service))
     }
 
-    fn has_failed(&self) -> bool {
-        self.is_error || self.attribute == ("http.status_code", "503")
-    }
-
-    fn has_queue(&self, kind: u8) -> bool {
-        self.kind == kind && self.attribute.0 == "messaging.destination"
+    fn start(&self) -> u64 {
+        START + u64::from(self.minute) * MINUTE_NANOS + u64::from(self.id - 1)
     }
 }
 
@@ -107,104 +106,142 @@ fn plan(step_minutes: u32) -> Plan {
     }
 }
 
-/// The definitions, span by span. A client span has one child at most, and no name is generic.
+/// The verdicts on the spans as they were sent, without any storage. The classifier has tests of its own.
+fn classified<'a>(spans: &[&'a Sent], classifier: &mut Classifier) -> Vec<(&'a Sent, Verdict)> {
+    let is_child = |span: &Sent, parent: &Sent| (span.trace, span.parent) == (parent.trace, parent.id);
+    let mut latest_first = spans.to_vec();
+    latest_first.sort_by_key(|span| std::cmp::Reverse(span.start()));
+    let tops = latest_first
+        .iter()
+        .filter(|span| !spans.iter().any(|parent| is_child(span, parent)));
+    let mut waiting = Vec::from_iter(tops.map(|span| (*span, NO_PARENT)));
+    let mut order = Vec::new();
+    let mut inputs = Vec::new();
+    while let Some((sent, parent)) = waiting.pop() {
+        waiting.extend(
+            latest_first
+                .iter()
+                .filter(|span| is_child(span, sent))
+                .map(|span| (*span, order.len() as u32)),
+        );
+        let mut span = classifier::Span {
+            parent,
+            service: sent.service.into(),
+            name: classifier.name(sent.name.as_bytes()),
+            start_unix_nanos: sent.start(),
+            duration_nanos: if sent.is_running {
+                u64::MAX
+            } else {
+                sent.nanos.cast_unsigned()
+            },
+            kind: sent.kind,
+            status: 2 * u8::from(sent.is_error),
+            is_root: sent.parent == 0,
+            ..classifier::Span::default()
+        };
+        for attribute in Attribute::all(Extent::All)
+            .into_iter()
+            .filter(|one| one.source == Source::Span(sent.attribute.0))
+        {
+            classifier.value(&mut span, attribute, ValueRef::String(sent.attribute.1.as_bytes()));
+        }
+        order.push(sent);
+        inputs.push(span);
+    }
+    order.into_iter().zip(classifier.classify(&inputs)).collect()
+}
+
+/// Counts span by span. For a view, the foreign spans were never sent.
 fn naive(spans: &[Sent], step_minutes: u32, has_view: bool) -> Counts {
     let spans = Vec::from_iter(spans.iter().filter(|span| !has_view || span.service < 2));
-    let parent_of = |span: &Sent| {
-        spans
-            .iter()
-            .copied()
-            .find(|other| (other.trace, other.id) == (span.trace, span.parent))
+    let service = |number: u32| {
+        Sent {
+            service: number as u8,
+            ..Sent::default()
+        }
+        .service()
     };
-    let is_call = |span: &Sent| span.kind == CLIENT && span.attribute.0 != "db.system";
+    let mut classifier = Classifier::new(Arc::default());
     let mut cells: [Vec<_>; 4] = Default::default();
-    for span in spans.iter().copied().filter(|span| !span.is_running) {
-        let mut add = |breakdown: Breakdown, key, has_failed_callee: bool| {
-            let tally = Tally::of(
-                span.nanos,
-                span.has_failed() || has_failed_callee,
-                if span.trace == 1 { 4 * ONE } else { ONE },
-            );
+    for (span, verdict) in classified(&spans, &mut classifier)
+        .into_iter()
+        .filter(|(span, _)| !span.is_running)
+    {
+        let mut add = |breakdown: Breakdown, key, has_failed| {
+            let tally = Tally::of(span.nanos, has_failed, if span.trace == 1 { 4 * ONE } else { ONE });
             cells[breakdown as usize].push((key, span.minute / step_minutes, tally));
         };
-        let is_root = span.parent == 0 || (has_view && parent_of(span).is_none());
-        let caller = parent_of(span).filter(|parent| parent.service != span.service);
-        let mut above =
-            std::iter::successors(parent_of(span), |one| parent_of(one)).take_while(|one| one.service == span.service);
-        let is_request = match span.kind {
-            SERVER | CONSUMER => above.find(|one| one.kind > 1).is_none_or(|one| one.kind != span.kind),
-            _ => is_root || caller.is_some(),
-        };
-        let key = |kind, peer, name: &str| Key {
+        let text = |number| Arc::clone(classifier.text(number));
+        let own = Key {
             service: span.service(),
-            kind,
-            peer,
-            name: name.into(),
             ..Key::default()
         };
-        if is_request {
+        let has_failed = verdict.failure.is_some();
+        let is_orphan = verdict.entry == Some(Entry::Orphan);
+        if verdict.role == Role::Request || (has_view && is_orphan) {
+            let kind = if verdict.call.is_some() { CONSUMER } else { span.kind };
+            let request = Key {
+                kind,
+                is_orphan: verdict.role != Role::Request,
+                ..own.clone()
+            };
+            add(
+                Breakdown::Operations,
+                Key {
+                    name: text(verdict.operation.text),
+                    ..request.clone()
+                },
+                has_failed,
+            );
+            add(
+                Breakdown::Pods,
+                Key {
+                    name: format!("pod-{}", span.trace).into(),
+                    ..request.clone()
+                },
+                has_failed,
+            );
             add(
                 Breakdown::Services,
                 Key {
-                    is_root,
-                    ..key(span.kind, Peer::Service, "")
+                    is_root: verdict.entry == Some(Entry::Root),
+                    is_orphan,
+                    ..request
                 },
-                false,
-            );
-            add(Breakdown::Operations, key(span.kind, Peer::Service, span.name), false);
-            add(
-                Breakdown::Pods,
-                key(span.kind, Peer::Service, &format!("pod-{}", span.trace)),
-                false,
+                has_failed,
             );
         }
-        if is_call(span) {
-            let child = spans
-                .iter()
-                .find(|other| (other.trace, other.parent) == (span.trace, span.id));
-            let callee =
-                child.filter(|one| !one.has_queue(CONSUMER) && (one.kind == SERVER || one.service != span.service));
-            let call = match span.attribute.0 {
-                "server.address" | "url.full" => key(0, Peer::Host, "host"),
-                _ => key(0, Peer::Unnamed, span.name),
-            };
+        if let Some(call) = verdict
+            .call
+            .filter(|call| call.peer != Peer::Consumed || call.name != 0 || call.detail != 0)
+        {
             add(
                 Breakdown::Calls,
                 Key {
-                    other: callee.map(|one| one.service()),
-                    ..call
+                    peer: call.peer,
+                    name: text(call.name),
+                    detail: text(call.detail),
+                    other: call.other.map(service),
+                    ..own
                 },
-                callee.is_some_and(|one| one.has_failed()),
+                has_failed,
             );
-        } else if span.kind == CLIENT {
-            add(
-                Breakdown::Calls,
-                Key {
-                    detail: "redis".into(),
-                    ..key(0, Peer::Database, "")
-                },
-                false,
-            );
-        } else if span.has_queue(PRODUCER) {
-            add(Breakdown::Calls, key(0, Peer::Produced, "orders"), false);
         }
-        if span.has_queue(CONSUMER) {
-            add(Breakdown::Calls, key(0, Peer::Consumed, "orders"), false);
-        } else if let Some(caller) = caller.filter(|caller| !is_call(caller)) {
+        if let Some(caller) = verdict.caller.filter(|_| verdict.stands_for_call) {
             add(
                 Breakdown::Calls,
                 Key {
-                    service: caller.service(),
+                    service: service(caller),
                     other: Some(span.service()),
                     ..Key::default()
                 },
-                false,
+                verdict.has_own_failure(),
             );
         }
     }
     Counts {
         tables: cells.map(Table::from_iter),
-        is_lossy: false,
+        ..Counts::default()
     }
 }
 
@@ -217,21 +254,33 @@ fn any_spans() -> impl Strategy<Value = Vec<(Sent, u8)>> {
         ("url.full", "http://me@host/a"),
         ("db.system", "redis"),
         ("messaging.destination", "orders"),
+        ("messaging.destination", "mails"),
+        ("messaging.operation", "receive"),
+        ("messaging.operation", "process"),
+        ("graphql.field.path", "book"),
+        ("component", "proxy"),
     ];
     let labels = (
         select(vec![0, 0, 0, 1, 2]),
         select(vec![1, 2, 2, 3, 3, 4, 5]),
-        select(vec!["a", "b"]),
+        select(vec!["a", "a", "b", "GET", "GET /healthz", "connect"]),
         select(attributes),
     );
-    let one = (0..3_u8, 1..3_u8, labels, 0..10_u8, 0..20_u32, 1..1_i64 << 30, 0..8_u8);
+    let one = (
+        0..3_u8,
+        1..3_u8,
+        labels,
+        0..10_u8,
+        select(vec![0, 0, 0, 0, 0, 1, 7, 19]),
+        1..1_i64 << 30,
+        0..8_u8,
+    );
     prop::collection::vec(one, 1..40).prop_map(|drawn| {
         let mut spans: Vec<(Sent, u8)> = Vec::new();
         for (trace, up, (service, kind, name, attribute), outcome, minute, nanos, batches) in drawn {
             let own = Vec::from_iter(spans.iter().map(|(span, _)| span).filter(|span| span.trace == trace));
             let id = own.len() as u8 + 1;
-            let is_client = own.iter().any(|span| span.id + up == id && span.kind == CLIENT);
-            let parent = id.saturating_sub(if is_client { 1 } else { up });
+            let parent = id.saturating_sub(up);
             let (is_error, is_running) = (outcome < 2, outcome == 2);
             spans.push((
                 Sent {
@@ -310,6 +359,7 @@ proptest! {
             for batch in [1, 2, 4].into_iter().filter(|batch| !sent_in(*batch).is_empty()) {
                 fixture.send_body(&Vec::from_iter(sent_in(batch).iter().flat_map(Sent::body)));
                 check(&mut fixture, &sent_in(2 * batch - 1), &exact).await;
+                check_intrinsics(&fixture, &sent_in(2 * batch - 1)).await;
                 fixture.flush().await;
                 let of_blocks = count(&fixture, plan.clone()).await.0;
                 fixture.roll_up(1).await;
@@ -328,6 +378,31 @@ proptest! {
             fixture.hidden = Arc::default();
             check_traceql(&mut fixture).await;
         }));
+    }
+}
+
+async fn check_intrinsics(fixture: &Fixture, spans: &[Sent]) {
+    let verdicts = classified(&Vec::from_iter(spans), &mut Classifier::new(Arc::default()));
+    let intervals = Intervals::instant(START, START + DAY).unwrap();
+    let by_span =
+        |filter: &str| format!("{{ {filter} }} | count_over_time() by (trace:id, span:id) with (exemplars=false)");
+    for role in [Role::Request, Role::Call] {
+        let matching = verdicts
+            .iter()
+            .filter(|(_, verdict)| verdict.role == role && verdict.failure.is_none());
+        let ids = matching.map(|(span, _)| {
+            format!(
+                r#" || trace:id = "{}" && span:id = "{}""#,
+                trace_id(span.trace),
+                model::SpanId([span.id; 8])
+            )
+        });
+        let listed = by_span(&format!(r#"name = "none"{}"#, String::from_iter(ids)));
+        let selected = by_span(&format!(r#"span:role = "{}" && span:failed = false"#, role.word()));
+        assert_eq!(
+            fixture.measure(&selected, intervals).await.0,
+            fixture.measure(&listed, intervals).await.0
+        );
     }
 }
 
@@ -404,10 +479,8 @@ async fn thinning_keeps_coarser_counts_and_only_the_names_of_kept_spans() {
         let (counts, stats) = count(&fixture, plan(step)).await;
         assert_eq!(names(&counts[Breakdown::Operations]), [("", 1), ("kept", 2)]);
         assert_eq!(names(&counts[Breakdown::Pods]), [("", 2), ("pod-0", 1)]);
-        assert_eq!(
-            (counts.tables.each_ref().map(Table::resolution_minutes), stats.missing),
-            (resolutions, Vec::new())
-        );
+        assert_eq!(counts.tables.each_ref().map(Table::resolution_minutes), resolutions);
+        assert!(stats.missing[0].contains("thinned"));
     }
     fixture.hidden = [trace_id(0)].into();
     let (counts, stats) = count(&fixture, plan(60)).await;

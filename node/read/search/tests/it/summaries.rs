@@ -310,6 +310,9 @@ async fn no_name_is_shown_while_traces_are_hidden() {
     let (set, stats) = long_range_query(&fixture, BY_NAME, month(DAY)).await;
     assert_eq!(totals(&set), [(String::new(), 2)]);
     assert!(stats.missing[0].starts_with("while traces are being erased"));
+    // The rule stays after its trace has left the blocks.
+    fixture.hidden = [model::TraceId(99_u128.to_be_bytes())].into();
+    assert_eq!(long_range_query(&fixture, BY_NAME, month(DAY)).await.0.series.len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -257,6 +257,15 @@ impl Round {
             self.get("/metrics/query", &[("name", "spans"), ("q", &counted), ("since", "2h")]),
             within("/api/counts", &[("step", "7m")]),
             within("/api/counts", &[("by", "call"), filter[0]]),
+            self.get("/metrics/requests", &[("by", "operation"), ("window", "6h")]),
+            self.get("/api/v2/traces/{traceID}", &[("classify", "true")]),
+            within(
+                "/api/metrics/query",
+                &[(
+                    "q",
+                    "{ } | count_over_time() by (span:role, span:failure, span:entry, span:peer)",
+                )],
+            ),
             summarised("service"),
             summarised("operation"),
             summarised("pod"),

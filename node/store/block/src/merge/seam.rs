@@ -71,7 +71,7 @@ pub async fn merge_separating<W: Write + Send>(
             separation,
             staying,
             moved: BTreeSet::new(),
-            writer: CopyingWriter::new(seam, inputs[0].index().tenant()),
+            writer: CopyingWriter::new(seam, &inputs[0]),
             absent_from_main: summary
                 .calling_services()
                 .into_iter()

@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use counts::Grouping;
 use counts::definitions::DEPLOYMENT_KEYS;
+use counts::{Grouping, Rules};
 use hashbrown::{HashMap, HashSet};
 use model::ValueRef;
 use model::cells::{Cell, Histogram, interval_of};
@@ -33,7 +33,7 @@ const UNLISTED: u8 = u8::MAX;
 const IS_ROOT: u8 = 1;
 const HAS_OWN_SERVICE: u8 = 2;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct RowCounter {
     counted: Option<SpanSummaries>,
     spans: SpanCounter,
@@ -42,10 +42,25 @@ pub(crate) struct RowCounter {
 }
 
 impl RowCounter {
+    pub(crate) fn new(rules: Arc<Rules>) -> Self {
+        Self {
+            counted: None,
+            spans: SpanCounter::default(),
+            requests: RequestCounter::new(rules),
+            gathered_rows: 0,
+        }
+    }
+
+    /// Returns the summaries so far, and begins anew.
+    pub(crate) fn take(&mut self) -> SpanSummaries {
+        let empty = Self::new(self.requests.rules());
+        std::mem::replace(self, empty).finish()
+    }
+
     /// Counts the finished spans in `layout`. `ids` number the resources alike in all batches.
     pub(crate) fn add(&mut self, sources: &[RowsView<'_>], layout: &Layout, ids: &OwnerIds) -> Result<()> {
         if self.gathered_rows >= GATHERED_ROWS_MAX || self.requests.text_count() >= 2 * OPERATIONS_MAX {
-            self.counted = Some(std::mem::take(self).finish());
+            self.counted = Some(self.take());
         }
         self.gathered_rows += layout.rows();
         self.spans.add(sources, ids, layout)?;

@@ -1,102 +1,145 @@
 //! Presents the rows of a batch to the [`counts::Counter`], in the order of their layout.
 
+use std::sync::Arc;
+
+use classifier::{Attribute, Classifier, Extent, NO_PARENT, Rules, Source, Span};
 use counts::definitions::resource_keys;
-use counts::{Attribute, Breakdown, Counter, Counts, MINUTE_NANOS, NO_PARENT, Span};
+use counts::{Breakdown, Counter, Counts, MINUTE_NANOS, Observation};
 use hashbrown::HashMap;
 use model::ValueRef;
-use model::otlp::{attributes, span_field};
+use model::otlp::{attributes, members, span_field};
 use model::ownership::resource_message;
+use model::proto::Fields;
+use model::table::read_owner;
 use model::weight::{ONE, of_trace_state};
 
 use crate::error::Result;
 use crate::order::{Layout, bases};
-use crate::rows::RowsView;
+use crate::rows::{RowsView, SparseView};
+
+/// Field numbers of OTLP's `InstrumentationScope` and `Event`.
+const SCOPE_NAME: u32 = 1;
+const EVENT_TIME: u32 = 1;
+const EVENT_NAME: u32 = 2;
+const EVENT_ATTRIBUTES: u32 = 3;
 
 #[derive(Debug)]
 pub(super) struct RequestCounter {
     counter: Counter,
+    attributes: Vec<Attribute>,
+    /// The span attributes among them.
+    by_key: HashMap<&'static [u8], Attribute>,
     resource_keys: Vec<&'static str>,
     /// The counter's numbers by the section's ids of resources, which every batch of a merge brings again.
     resources: HashMap<u32, u32>,
 }
 
-impl Default for RequestCounter {
-    fn default() -> Self {
+impl RequestCounter {
+    pub(super) fn new(rules: Arc<Rules>) -> Self {
+        let attributes = Attribute::all(Extent::All);
+        let with_key = |attribute: &Attribute| match attribute.source {
+            Source::Span(key) => Some((key.as_bytes(), *attribute)),
+            _ => None,
+        };
         Self {
-            counter: Counter::new(&Breakdown::ALL),
+            counter: Counter::new(Classifier::new(rules), &Breakdown::ALL),
+            by_key: attributes.iter().filter_map(with_key).collect(),
+            attributes,
             resource_keys: resource_keys().collect(),
             resources: HashMap::new(),
         }
     }
-}
 
-impl RequestCounter {
     /// `ids`: for each source, the section's ids of the resources that its laid-out rows have.
     pub(super) fn add(&mut self, sources: &[RowsView<'_>], ids: &[Vec<u32>], layout: &Layout) -> Result<()> {
-        let (mut spans, wanted) = (vec![Span::default(); layout.rows()], Attribute::of(&Breakdown::ALL));
+        let mut spans = vec![Span::default(); layout.rows()];
+        let mut observations = vec![Observation::default(); layout.rows()];
         for ((rows, ids), base) in sources.iter().zip(ids).zip(bases(sources)) {
             let positions = &layout.position[base as usize..][..rows.len()];
-            let (mut names, mut resources) = (vec![None; rows.names.len()], vec![None; ids.len()]);
+            let mut names = vec![None; rows.names.len()];
+            let mut libraries = vec![None; rows.scopes.len()];
+            let mut resources = vec![None; ids.len()];
             for (row, &position) in positions.iter().enumerate() {
                 let Some(span) = spans.get_mut(position as usize) else {
                     continue;
                 };
-                let (name, resource) = (rows.name[row] as usize, rows.resource[row] as usize);
+                let name = rows.name[row] as usize;
+                let scope = rows.scope[row] as usize;
+                let owner = rows.resource[row] as usize;
+                let resource = match &mut resources[owner] {
+                    Some(known) => *known,
+                    unknown => *unknown.insert(self.resource(ids[owner], rows.resources.get(owner))?),
+                };
                 let distance = layout.pdelta[position as usize];
+                let has_ended = !rows.completion(row).is_part();
                 *span = Span {
                     parent: if distance == 0 { NO_PARENT } else { position - distance },
-                    resource: match &mut resources[resource] {
-                        Some(known) => *known,
-                        unknown => *unknown.insert(self.resource(ids[resource], rows.resources.get(resource))?),
+                    service: self.counter.service_of(resource),
+                    name: *names[name].get_or_insert_with(|| self.counter.classifier.name(rows.names.get(name))),
+                    library: *libraries[scope]
+                        .get_or_insert_with(|| self.counter.classifier.library(scope_name(rows.scopes.get(scope)))),
+                    start_unix_nanos: rows.start[row],
+                    duration_nanos: if has_ended {
+                        rows.duration[row].max(0).cast_unsigned()
+                    } else {
+                        u64::MAX
                     },
-                    name: *names[name].get_or_insert_with(|| self.counter.text(rows.names.get(name))),
-                    time: (rows.start[row] / MINUTE_NANOS) as u32,
-                    duration_nanos: rows.duration[row],
-                    weight: ONE,
                     kind: rows.kind[row],
                     status: rows.status[row].saturating_sub(1),
                     is_root: distance == 0 && rows.parent_span_id[row] == [0; 8],
-                    is_counted: !rows.completion(row).is_part(),
                     ..Span::default()
                 };
+                let time = has_ended.then_some((rows.start[row] / MINUTE_NANOS) as u32);
+                observations[position as usize] = Observation {
+                    resource,
+                    time,
+                    weight: ONE,
+                };
             }
-            self.add_sparse_columns(rows, positions, &wanted, &mut spans);
+            for (row, weight) in weights(rows) {
+                if let Some(observation) = observations.get_mut(positions[row as usize] as usize) {
+                    observation.weight = weight;
+                }
+            }
+            self.add_attributes(rows, positions, &mut spans);
         }
-        self.counter.count(spans);
+        self.counter.count(&spans, &observations);
         Ok(())
     }
 
-    fn add_sparse_columns(&mut self, rows: &RowsView<'_>, positions: &[u32], wanted: &[Attribute], spans: &mut [Span]) {
-        let position = |row: u32| positions[row as usize] as usize;
-        for (row, weight) in weights(rows) {
-            if let Some(span) = spans.get_mut(position(row)) {
-                span.weight = weight;
-            }
-        }
-        for row in rows.links.rows {
-            if let Some(span) = spans.get_mut(position(*row)) {
-                span.has_links = true;
-            }
-        }
-        for attribute in wanted {
-            for one in rows.attributes.iter().filter(|one| one.key == attribute.key.as_bytes()) {
-                self.counter.column(spans, positions, *attribute, one.column);
-            }
-        }
-        let mut has_initial = [false; 256];
-        for attribute in wanted {
-            has_initial[usize::from(attribute.key.as_bytes()[0])] = true;
-        }
-        for (row, tail) in rows.tail.rows.iter().zip(rows.tail.text.iter()) {
-            let Some(span) = spans.get_mut(position(*row)) else {
-                continue;
-            };
+    fn add_attributes(&mut self, rows: &RowsView<'_>, positions: &[u32], spans: &mut [Span]) {
+        let classifier = &mut self.counter.classifier;
+        for_each_span(rows.links, positions, spans, |span, _| span.has_links = true);
+        for_each_span(rows.tail, positions, spans, |span, tail| {
             for (key, value) in attributes(tail, span_field::ATTRIBUTES).map_while(Result::ok) {
-                if key.first().is_some_and(|initial| has_initial[usize::from(*initial)])
-                    && let Some(attribute) = wanted.iter().find(|attribute| attribute.key.as_bytes() == key)
+                if let Some(attribute) = self.by_key.get(key)
                     && let Ok(value) = ValueRef::from_any_value(value)
                 {
-                    self.counter.value(span, *attribute, value);
+                    classifier.value(span, *attribute, value);
+                }
+            }
+        });
+        for &attribute in &self.attributes {
+            match attribute.source {
+                Source::Span(key) => {
+                    for one in rows.attributes.iter().filter(|one| one.key == key.as_bytes()) {
+                        classifier.column(spans, positions, attribute, one.column);
+                    }
+                }
+                Source::StatusMessage => for_each_span(rows.status_message, positions, spans, |span, message| {
+                    classifier.value(span, attribute, ValueRef::String(message));
+                }),
+                Source::Event(_) | Source::EventName | Source::EventTime => {
+                    for_each_span(rows.events, positions, spans, |span, events| {
+                        if !attribute.matters_to(span) {
+                            return;
+                        }
+                        for event in members(events, span_field::EVENTS).map_while(Result::ok) {
+                            if let Some(value) = event_value(event, attribute.source, span.start_unix_nanos) {
+                                classifier.value(span, attribute, value);
+                            }
+                        }
+                    })
                 }
             }
         }
@@ -118,11 +161,60 @@ impl RequestCounter {
     }
 
     pub(super) fn text_count(&self) -> usize {
-        self.counter.text_count()
+        self.counter.classifier.text_count()
+    }
+
+    pub(super) fn rules(&self) -> Arc<Rules> {
+        Arc::clone(self.counter.classifier.rules())
     }
 
     pub(super) fn finish(self) -> Counts {
         self.counter.finish()
+    }
+}
+
+/// Visits the laid-out spans that have a value in the column.
+fn for_each_span(
+    column: SparseView<'_>,
+    positions: &[u32],
+    spans: &mut [Span],
+    mut visit: impl FnMut(&mut Span, &[u8]),
+) {
+    for (row, value) in column.rows.iter().zip(column.text.iter()) {
+        if let Some(span) = spans.get_mut(positions[*row as usize] as usize) {
+            visit(span, value);
+        }
+    }
+}
+
+fn scope_name(blob: &[u8]) -> &[u8] {
+    let message = read_owner(blob)
+        .ok()
+        .and_then(|(message, _)| message)
+        .unwrap_or_default();
+    members(message, SCOPE_NAME)
+        .map_while(Result::ok)
+        .last()
+        .unwrap_or_default()
+}
+
+fn event_value(event: &[u8], source: Source, start_unix_nanos: u64) -> Option<ValueRef<'_>> {
+    match source {
+        Source::Event(wanted) => {
+            let (_, value) = attributes(event, EVENT_ATTRIBUTES)
+                .map_while(Result::ok)
+                .find(|(key, _)| *key == wanted.as_bytes())?;
+            ValueRef::from_any_value(value).ok()
+        }
+        Source::EventName => members(event, EVENT_NAME).last()?.ok().map(ValueRef::String),
+        Source::EventTime => {
+            let mut fields = Fields::new(event);
+            let time = std::iter::from_fn(|| fields.next_field().ok()?).find(|field| field.number == EVENT_TIME)?;
+            Some(ValueRef::Int(
+                time.fixed64().ok()?.wrapping_sub(start_unix_nanos).cast_signed(),
+            ))
+        }
+        Source::Span(_) | Source::StatusMessage => None,
     }
 }
 

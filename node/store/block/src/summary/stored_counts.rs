@@ -2,17 +2,20 @@
 //!
 //! ```text
 //! parts       before the summary's own; each is a table (`counts::Table::encode`), compressed with zstd
-//! directory   tenant, is lossy:u8; per part: breakdown:u8, minutes, partitions:u8, stored, plain, crc:u32
-//!             length:u32 crc:u32 "VCN1"
+//! directory   rules:u64, tenant, is lossy:u8; per part: breakdown:u8, minutes, partitions:u8, stored, plain, crc:u32
+//!             length:u32 inverted crc:u32 "VCN2"
 //! ```
 //! The directory is a skippable zstd frame that ends the summary's last part. Earlier versions pass over it, and one read of the
 //! summary's end finds it. A large table is also stored at coarser grains, and in partitions by service.
+//!
+//! Format 1 has no rules, a plain CRC and "VCN1". Version 0.3 recognises neither mark of format 2, so it counts such a block by
+//! its own rules and never mixes the two.
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use counts::{Breakdown, Counts, DAY_MINUTES, HOUR_MINUTES, Plan, Table};
+use counts::{Breakdown, Counts, DAY_MINUTES, HOUR_MINUTES, Plan, RulesId, Table};
 use model::proto::{write_sized, write_varint};
 use model::{ByteReader, TenantId};
 
@@ -23,7 +26,8 @@ use crate::format::{PART_BYTES_MAX, ZSTD_LEVEL};
 use crate::page::crc32;
 use crate::range::{RangeReader, read_checked};
 
-const MAGIC: [u8; 4] = *b"VCN1";
+const MAGIC: [u8; 4] = *b"VCN2";
+const FORMER_MAGIC: [u8; 4] = *b"VCN1";
 pub(super) const SKIPPABLE_FRAME: u32 = 0x184d_2a50;
 /// Enough for the summary's tail and a directory of all parts.
 const FIRST_READ_BYTES: u64 = 2 << 10;
@@ -44,6 +48,7 @@ fn partition_of(service: &str, partitions: u8) -> usize {
 pub(super) fn encode(counts: Counts, tenant: &TenantId) -> Result<(Vec<u8>, Vec<u8>)> {
     let (mut parts, mut directory, mut plain) = (Vec::new(), Vec::new(), Vec::new());
     let mut compressor = zstd::bulk::Compressor::new(ZSTD_LEVEL)?;
+    directory.extend(counts.rules.unwrap_or(RulesId::OTHER).0.to_le_bytes());
     write_sized(&mut directory, tenant.as_str().as_bytes());
     directory.push(counts.is_lossy.into());
     for (breakdown, table) in Breakdown::ALL.into_iter().zip(counts.tables) {
@@ -94,7 +99,7 @@ pub(super) fn encode(counts: Counts, tenant: &TenantId) -> Result<(Vec<u8>, Vec<
     }
     let length = directory.len() as u32;
     let [head, tail] =
-        [[SKIPPABLE_FRAME, length + 12], [length, crc32(&directory)]].map(|two| two.map(u32::to_le_bytes));
+        [[SKIPPABLE_FRAME, length + 12], [length, !crc32(&directory)]].map(|two| two.map(u32::to_le_bytes));
     Ok((
         parts,
         [head.as_flattened(), &directory, tail.as_flattened(), &MAGIC].concat(),
@@ -111,10 +116,24 @@ struct Part {
     crc: u32,
 }
 
-/// The tenant, [`Counts::is_lossy`] and the parts, the last of which ends at `end`.
-fn read_directory(bytes: &[u8], mut end: u64) -> Option<(&[u8], bool, Vec<Part>)> {
-    let (mut from, mut parts) = (ByteReader::new(bytes), Vec::new());
-    let (tenant, is_lossy) = (from.bytes()?, from.u8()? != 0);
+struct Directory {
+    tenant: Vec<u8>,
+    rules: RulesId,
+    is_lossy: bool,
+    parts: Vec<Part>,
+}
+
+/// The last part ends at `end`.
+fn read_directory(bytes: &[u8], magic: [u8; 4], mut end: u64) -> Option<Directory> {
+    let mut from = ByteReader::new(bytes);
+    let rules = if magic == MAGIC {
+        RulesId(from.u64()?)
+    } else {
+        RulesId::OTHER
+    };
+    let tenant = from.bytes()?.to_vec();
+    let is_lossy = from.u8()? != 0;
+    let mut parts = Vec::new();
     while let Some(breakdown) = from.u8() {
         let (minutes, partitions) = (from.varint32()?, from.u8()?);
         let [stored, plain] = [(); 2].map(|()| from.varint32().filter(|bytes| *bytes <= PART_BYTES_MAX));
@@ -131,7 +150,12 @@ fn read_directory(bytes: &[u8], mut end: u64) -> Option<(&[u8], bool, Vec<Part>)
         part.range = end.checked_sub(part.range.end)?..end;
         end = part.range.start;
     }
-    Some((tenant, is_lossy, parts))
+    Some(Directory {
+        tenant,
+        rules,
+        is_lossy,
+        parts,
+    })
 }
 
 /// The neighbouring parts that a plan needs of one table: those of the coarsest grain that fits its steps.
@@ -152,6 +176,7 @@ pub struct StoredCounts {
     end: u64,
     /// The stored bytes of each part, and their decompressed length.
     parts: Vec<(Breakdown, Bytes, u32)>,
+    rules: RulesId,
     /// See [`Counts::is_lossy`].
     pub is_lossy: bool,
     pub reads: u64,
@@ -177,13 +202,18 @@ impl StoredCounts {
             };
             let [length, crc] = [0, 1].map(|at| u32::from_le_bytes(tail.as_chunks().0[at]));
             let directory = before.len().checked_sub(length as usize).map(|start| &before[start..]);
-            let directory = directory.filter(|directory| !directory.is_empty() && crc32(directory) == crc);
+            let directory = directory.unwrap_or_default();
             // As in the summary's tail, either the magic or the CRC tells a damaged directory from an absent one.
-            let has_magic = tail.ends_with(&MAGIC);
-            match directory.and_then(|directory| read_directory(directory, first.range.start)) {
-                None if !has_magic => Ok(None),
-                Some((owner, is_lossy, parts)) if has_magic => match owner == tenant.as_str().as_bytes() {
-                    true => Ok(Some((is_lossy, parts, bytes.clone()))),
+            let by_magic = [MAGIC, FORMER_MAGIC].into_iter().find(|magic| tail.ends_with(magic));
+            let by_crc = match crc32(directory) {
+                _ if directory.is_empty() => None,
+                found if found == crc => Some(FORMER_MAGIC),
+                found => (found == !crc).then_some(MAGIC),
+            };
+            match by_crc.and_then(|magic| read_directory(directory, magic, first.range.start)) {
+                None if by_magic.is_none() => Ok(None),
+                Some(directory) if by_magic == by_crc => match directory.tenant == tenant.as_str().as_bytes() {
+                    true => Ok(Some((directory, bytes.clone()))),
                     false => Err(Error::WrongTenant {
                         object: Arc::clone(object),
                         offset: end,
@@ -193,12 +223,12 @@ impl StoredCounts {
             }
         };
         let start = end.saturating_sub(FIRST_READ_BYTES);
-        let Some((is_lossy, parts, last)) = read_checked(reader, object, start..end, with_directory).await? else {
+        let Some((directory, last)) = read_checked(reader, object, start..end, with_directory).await? else {
             return Ok(None);
         };
         let (mut fetched, mut reading) = (Vec::new(), Vec::new());
         for &breakdown in &plan.breakdowns {
-            let chosen = choose(&parts, breakdown, plan);
+            let chosen = choose(&directory.parts, breakdown, plan);
             let Some(range) = chosen
                 .first()
                 .zip(chosen.last())
@@ -231,9 +261,15 @@ impl StoredCounts {
             object: Arc::clone(object),
             end,
             parts: fetched,
-            is_lossy,
+            rules: directory.rules,
+            is_lossy: directory.is_lossy,
             reads,
         }))
+    }
+
+    /// See [`Counts::rules`].
+    pub fn rules(&self) -> RulesId {
+        self.rules
     }
 
     pub fn stored_bytes(&self) -> usize {
@@ -260,6 +296,7 @@ impl StoredCounts {
         Ok(Counts {
             tables: sums.map(counts::Sum::finish),
             is_lossy: self.is_lossy,
+            rules: Some(self.rules),
         })
     }
 }
@@ -270,13 +307,16 @@ pub(crate) fn fuzz(data: &[u8]) {
         service: Some(String::new()),
         ..Plan::everything()
     };
-    if let Some((.., parts)) = read_directory(data, 1 << 20) {
-        choose(&parts, Breakdown::Pods, &plan);
+    for directory in [MAGIC, FORMER_MAGIC]
+        .into_iter()
+        .filter_map(|magic| read_directory(data, magic, 1 << 20))
+    {
+        choose(&directory.parts, Breakdown::Pods, &plan);
     }
     if let Some(table) = Table::decode(&mut ByteReader::new(data)) {
         let mut counts = Counts {
             tables: [table.clone(), table.clone(), table.edges(), table],
-            is_lossy: false,
+            ..Counts::default()
         };
         counts.add(counts.clone());
         encode(counts.thinned(&Counts::default()), &TenantId::single()).expect("encoding to memory does not fail");

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::support::{open, sample_spans, table, tenant, wait, write};
-use block::summary::{Detail, Grain, StoredSummary, Summary};
+use block::summary::{Detail, Grain, StoredCounts, StoredSummary, Summary};
 use block::{BlockSummary, MemoryReader, RangeReader};
 
 fn hours(bytes: &[u8], block: &BlockSummary) -> Summary {
@@ -49,4 +49,23 @@ fn a_rewrite_keeps_the_counts_and_only_the_names_of_kept_spans() {
         );
         assert_eq!([count(&after.cells), count(&after.totals)], [count(&before.cells); 2]);
     }
+}
+
+/// Version 0.3 wrote the block: three requests, of which one failed.
+#[test]
+fn counts_of_format_1_open_as_those_of_other_rules() {
+    let bytes = include_bytes!("../../testdata/v1/counted.block");
+    let end = bytes.windows(4).position(|magic| magic == b"VSUM").unwrap() as u64 + 4;
+    let reader: Arc<dyn RangeReader> = Arc::new(MemoryReader::new(bytes.to_vec().into()));
+    let stored = wait(StoredCounts::read(
+        &reader,
+        &"block".into(),
+        end,
+        &model::TenantId::single(),
+        &counts::Plan::everything(),
+    ));
+    let found = stored.unwrap().unwrap().decode().unwrap();
+    let requests = found[counts::Breakdown::Operations].series().next().unwrap().total();
+    assert_eq!(found.rules, Some(counts::RulesId::OTHER));
+    assert_eq!([requests.spans, requests.failed], [3, 1]);
 }

@@ -233,7 +233,10 @@ impl Merger {
         is_thinned: bool,
         separation: Arc<Separation>,
     ) -> Result<Vec<Merged>> {
-        let inputs: Vec<Block> = inputs.iter().map(|open| open.block().clone()).collect();
+        let inputs: Vec<Block> = inputs
+            .iter()
+            .map(|open| open.block().clone().with_rules(self.blocks.rules.clone()))
+            .collect();
         let (dir, options, new_id) = (self.scratch_dir.clone(), self.options, Arc::clone(&self.new_block_id));
         let writing = async move {
             let mut files = Vec::new();

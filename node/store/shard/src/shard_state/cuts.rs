@@ -83,6 +83,7 @@ impl Shard {
             &cut,
             (self.options.new_block_id)(),
             &mut counted_calls,
+            &self.options.rules,
         ) {
             Ok(block) => {
                 let block = Arc::new(block);

@@ -42,8 +42,11 @@ impl Run {
             for index in 0..spans.count_of(batch) {
                 let (span, trace) = (spans.span(batch, index), Spans::traces_of(batch)[index as usize % 2]);
                 // The workload sends no span's parent.
-                let is_request =
-                    span.parent_span_id.is_empty() || matches!(span.kind(), SpanKind::Server | SpanKind::Consumer);
+                let is_request = match span.kind() {
+                    SpanKind::Server | SpanKind::Consumer => true,
+                    SpanKind::Client | SpanKind::Producer => false,
+                    SpanKind::Internal | SpanKind::Unspecified => span.parent_span_id.is_empty(),
+                };
                 if is_request && !self.clients.erased.contains(&trace) {
                     *requests.entry((Spans::service_of(batch), span.kind as u8)).or_default() += 1;
                 }
@@ -69,6 +72,7 @@ impl Run {
                 breakdowns: vec![Breakdown::Services],
                 service: None,
                 environment: None,
+                needs_same_rules: false,
             },
             filter: None,
         };

@@ -81,7 +81,23 @@ pub(crate) fn range_message(answer: &MetricsAnswer, series_max: u32) -> QueryRan
 }
 
 pub(crate) fn instant_message(answer: &MetricsAnswer, series_max: u32) -> QueryInstantResponse {
-    let (status, message) = completeness(answer, series_max);
+    let (status, reasons) = completeness(answer, series_max);
+    // Nothing is missing, so alert rules and scripts go on taking the answer.
+    let widened = answer.widened_to.map(|range| {
+        let time = |nanos: u64| jiff::Timestamp::from_second((nanos / 1_000_000_000).cast_signed()).unwrap_or_default();
+        format!(
+            "the range was widened to whole intervals of the summaries: {} to {}",
+            time(range.start_unix_nanos),
+            time(range.end_unix_nanos)
+        )
+    });
+    let message = Vec::from_iter(
+        Some(reasons)
+            .filter(|reasons| !reasons.is_empty())
+            .into_iter()
+            .chain(widened),
+    )
+    .join("; ");
     QueryInstantResponse {
         series: answer.series.iter().filter_map(instant_series).collect(),
         metrics: Some(search_metrics(&answer.stats)),

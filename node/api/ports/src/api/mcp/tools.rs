@@ -72,7 +72,16 @@ const CHANGES: &[(&str, bool, &str)] = &[
     ("ago", false, "Compare with the same time this long ago, such as 1d"),
 ];
 
-const TOOLS: [Tool; 11] = [
+/// The arguments of `request-counts`, named like the parameters of `/api/counts`.
+const COUNTS: &[(&str, bool, &str)] = &[
+    ("by", false, "service (the default), operation, pod or call"),
+    ("service", false, "Only this service"),
+    ("env", false, "Only this environment"),
+    START,
+    END,
+];
+
+const TOOLS: [Tool; 12] = [
     (
         "traceql-search",
         "Finds traces by a TraceQL query, newest first (slowest first if it ends in `with(slowest=true)`), and shows the spans that match.",
@@ -119,6 +128,11 @@ const TOOLS: [Tool; 11] = [
         "what-changed",
         "Start here in an incident. Compares a window with the time before it and ranks the services that cause added time or errors, each with since when, its pod or version, and an example trace of each side.",
         CHANGES,
+    ),
+    (
+        "request-counts",
+        "Requests, failures and latency percentiles in seconds, or the calls between services, as the web UI and the alert count them. Their spans have span:role and span:failed.",
+        COUNTS,
     ),
     (
         "get-attribute-names",
@@ -218,6 +232,10 @@ impl Api {
             "trace-diff" => self.tool_diff(headers, &arguments).await,
             "compare-requests" => text(self.compare(headers, &arguments.params(COMPARE), &[]).await?.body, &[]),
             "what-changed" => text(self.changes(headers, &arguments.params(CHANGES)).await?.body, &[]),
+            "request-counts" => text(
+                Box::pin(self.counts(headers, &arguments.params(COUNTS))).await?.body,
+                &[],
+            ),
             "get-attribute-names" => self.tool_names(headers, &arguments).await,
             "get-attribute-values" => self.tool_values(headers, &arguments).await,
             _ => {
@@ -289,6 +307,7 @@ impl Api {
             }
             return Err(refuse(message));
         }
+        let found = self.classified(&caller, found).await?;
         text(llm::trace(&found)?, &found.stats.missing)
     }
 

@@ -1,5 +1,6 @@
-//! Parameters of `/api/counts`.
+//! Parameters of `/api/counts` and `/metrics/requests`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use counts::{Breakdown, ExactSteps, Plan};
@@ -11,13 +12,30 @@ use backend::api_error::ApiError;
 
 const DEFAULT_SINCE_NANOS: u64 = 3_600 * NANOS;
 const STEPS_MAX: u64 = 1_500;
+/// The windows of the usual burn-rate alerts.
+const DEFAULT_WINDOWS: &str = "5m,30m,1h,6h";
+const DEFAULT_THRESHOLDS: &str = "500ms";
+const DURATIONS_MAX: usize = 8;
 
 /// The plan, the steps as they were asked for, and the filter.
 pub(crate) fn parse_counts(
     params: &Params,
     rules: &Rules<'_>,
 ) -> Result<(Plan, ExactSteps, Option<Arc<SearchPlan>>), ApiError> {
-    super::compare::refuse_unknown(params, &["by", "service", "env", "q", "since", "start", "end", "step"])?;
+    super::compare::refuse_unknown(
+        params,
+        &[
+            "by",
+            "service",
+            "namespace",
+            "env",
+            "q",
+            "since",
+            "start",
+            "end",
+            "step",
+        ],
+    )?;
     let breakdown = match params.get("by") {
         None | Some("service") => Breakdown::Services,
         Some("operation") => Breakdown::Operations,
@@ -58,14 +76,76 @@ pub(crate) fn parse_counts(
     };
     let plan = Plan {
         breakdowns: vec![breakdown],
-        // An empty name selects the spans without one.
-        service: params
-            .pairs
-            .iter()
-            .find(|(name, _)| name == "service")
-            .map(|(_, value)| value.clone()),
+
+        service: params.get_even_if_empty("service").map(str::to_owned),
         environment: params.get("env").map(str::to_owned),
         ..Plan::everything()
     };
     Ok((plan.covering(asked, 1), asked, filter))
+}
+
+/// A duration, and its text for a label.
+pub(crate) struct NamedDuration {
+    pub(crate) name: String,
+    pub(crate) nanos: u64,
+}
+
+pub(crate) struct Window {
+    pub(crate) name: String,
+    pub(crate) plan: Plan,
+}
+
+pub(crate) struct RequestGauges {
+    pub(crate) windows: Vec<Window>,
+    pub(crate) thresholds: Vec<NamedDuration>,
+}
+
+pub(crate) fn parse_request_gauges(params: &Params, rules: &Rules<'_>) -> Result<RequestGauges, ApiError> {
+    super::compare::refuse_unknown(params, &["by", "service", "env", "window", "threshold"])?;
+    let breakdown = match params.get("by") {
+        None | Some("service") => Breakdown::Services,
+        Some("operation") => Breakdown::Operations,
+        Some(_) => return Err(refuse("invalid by: service or operation is expected")),
+    };
+    let plan = Plan {
+        breakdowns: vec![breakdown],
+        service: params.get("service").map(str::to_owned),
+        environment: params.get("env").map(str::to_owned),
+        ..Plan::everything()
+    };
+    let window = |NamedDuration { name, nanos }| {
+        let step_nanos = nanos.min(rules.now_unix_nanos);
+        let steps = ExactSteps {
+            start_unix_nanos: rules.now_unix_nanos - step_nanos,
+            end_unix_nanos: rules.now_unix_nanos,
+            step_nanos,
+        };
+        Window {
+            name,
+            plan: plan.clone().covering(steps, 1),
+        }
+    };
+    Ok(RequestGauges {
+        windows: durations(params, "window", DEFAULT_WINDOWS)?
+            .into_iter()
+            .map(window)
+            .collect(),
+        thresholds: durations(params, "threshold", DEFAULT_THRESHOLDS)?,
+    })
+}
+
+/// The distinct values of a comma-separated list.
+fn durations(params: &Params, name: &'static str, default: &str) -> Result<Vec<NamedDuration>, ApiError> {
+    let texts = BTreeSet::from_iter(params.get(name).unwrap_or(default).split(','));
+    if texts.len() > DURATIONS_MAX {
+        return Err(refuse(format!("invalid {name}: at most {DURATIONS_MAX} are allowed")));
+    }
+    let parse = |text: &str| match Params::from_pairs(vec![(name, text.to_owned())]).duration_nanos(name)? {
+        Some(nanos @ 1..) => Ok(NamedDuration {
+            name: text.to_owned(),
+            nanos,
+        }),
+        _ => Err(refuse(format!("invalid {name}: a duration such as 5m is expected"))),
+    };
+    texts.into_iter().map(parse).collect()
 }

@@ -37,7 +37,7 @@ fn ignored(route: &Route, params: &Params) -> Vec<&'static str> {
         // Tempo ends a list early to save work; Vivace's is complete.
         (is_tags, &["maxStaleValues"]),
         (is_trace, &["blockStart", "blockEnd"]),
-        (is_trace && !is_v2, &["q", "span_pruning"]),
+        (is_trace && !is_v2, &["q", "span_pruning", "classify"]),
         (is_trace && !picks, &["keep_hierarchy", "match_depth"]),
         (is_trace && !(picks && is_on("keep_hierarchy")), &["ancestor_depth"]),
         (is_trace && !(is_v2 && is_on("span_pruning")), &PRUNING),

@@ -42,3 +42,12 @@ fn levels(params: &Params, name: &'static str) -> Result<Option<Levels>, ApiErro
         },
     })
 }
+
+/// Parses `classify`, which needs the whole trace.
+pub(crate) fn parse_classify(params: &Params) -> Result<bool, ApiError> {
+    let classifies = flag(params, "classify")?.unwrap_or(false);
+    if classifies && params.get("q").is_some() {
+        return Err(refuse("invalid classify: it cannot be combined with q"));
+    }
+    Ok(classifies)
+}

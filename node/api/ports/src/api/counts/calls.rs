@@ -1,0 +1,152 @@
+//! The rows of calls: one for each edge of the map, with the filter that finds its spans.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use counts::{Callees, Key, Peer, Service, Table, Tally, Text, peer_label};
+use query::value::Static;
+use serde_json::json;
+
+use super::rows::{Writer, number};
+use super::services::{Chosen, Namespaces, in_any_environment};
+
+/// Keeps a filter short enough for a URL, if a service's unanswered calls went to many addresses.
+const ALTERNATIVES_MAX: usize = 20;
+
+/// The calls of one edge.
+#[derive(Default)]
+struct Edge<'a> {
+    /// Conditions on the caller's spans.
+    peers: BTreeSet<String>,
+    /// Whether the callee's spans stand for some calls.
+    lacks_client_spans: bool,
+    /// The failed weight of the unanswered address that has the most.
+    unanswered: Option<(u64, &'a Key)>,
+}
+
+impl<'a> Edge<'a> {
+    fn add(&mut self, call: &'a Key, tally: &Tally) {
+        match &call.other {
+            Some(_) if call.peer == Peer::Service => self.lacks_client_spans = true,
+            Some(callee) if call.peer != Peer::Consumed => {
+                _ = self.peers.insert(peer_is(Peer::Service.word(), callee.name()))
+            }
+            _ if self.peers.len() < ALTERNATIVES_MAX => {
+                self.peers.insert(peer_is(
+                    call.peer.word(),
+                    &peer_label(call.peer, &call.name, &call.detail),
+                ));
+            }
+            _ => {}
+        }
+        if call.other.is_none() && tally.failed > 0 {
+            self.unanswered = self.unanswered.max(Some((tally.failed_weight, call)));
+        }
+    }
+
+    fn filter(&self, edge: &Key, namespaces: &Namespaces<'_>) -> String {
+        let any = |conditions: Vec<String>| match conditions.as_slice() {
+            [only] => only.clone(),
+            _ => format!("({})", conditions.join(" || ")),
+        };
+        let mut sides = Vec::new();
+        if !self.peers.is_empty() {
+            sides.push(format!(
+                "{} && {}",
+                namespaces.condition(&edge.service),
+                any(self.peers.iter().cloned().collect())
+            ));
+        }
+        if let Some(callee) = edge.other.as_ref().filter(|_| self.lacks_client_spans) {
+            sides.push(format!(
+                "{} && {}",
+                namespaces.condition(callee),
+                peer_is("caller", edge.service.name())
+            ));
+        }
+        any(sides)
+    }
+}
+
+fn peer_is(peer_type: &str, peer: &str) -> String {
+    format!(
+        "span:peerType = {} && span:peer = {}",
+        Static::str(peer_type),
+        Static::str(peer)
+    )
+}
+
+/// The row of an edge, which adds up environments and the ports of a host. `None` for a service's calls to itself.
+fn row_of(edge: Key) -> Option<Key> {
+    let service = in_any_environment(&edge.service);
+    let other = edge.other.as_ref().map(in_any_environment);
+    let detail = if edge.peer == Peer::Host {
+        Text::default()
+    } else {
+        edge.detail
+    };
+    (other.as_ref() != Some(&service)).then_some(Key {
+        service,
+        other,
+        detail,
+        ..edge
+    })
+}
+
+impl Writer {
+    /// `earlier` only tells which service answers at an address.
+    pub(super) fn calls(&mut self, table: &Table, earlier: Option<&Table>, chosen: Chosen<'_>) {
+        let mut callees = Callees::default();
+        std::iter::once(table)
+            .chain(earlier)
+            .for_each(|calls| callees.add(calls));
+        let is_chosen = |edge: &Key| {
+            edge.services().any(|one| chosen.has_name(one)) && edge.services().any(|one| chosen.has_environment(one))
+        };
+        let edge_of = |call: &Key| callees.edge(call).filter(is_chosen).and_then(row_of);
+        let mut edges = BTreeMap::<Key, Edge<'_>>::new();
+        let mut sent = BTreeMap::<Service, Tally>::new();
+        let mut linking = BTreeSet::new();
+        for series in table.series() {
+            let call = series.key;
+            let tally = series.total();
+            if let Some(edge) = edge_of(call) {
+                edges.entry(edge).or_default().add(call, &tally);
+            }
+            if call.has_links && chosen.has_environment(&call.service) {
+                linking.insert((call.service.name(), &*call.name));
+            }
+            if !matches!(call.peer, Peer::Consumed | Peer::Service) && chosen.has(&call.service) {
+                sent.entry(in_any_environment(&call.service)).or_default().add(&tally);
+            }
+        }
+        let callers = sent.iter().map(|(service, tally)| {
+            json!({
+                "service": service.name(),
+                "namespace": service.namespace(),
+                "count": number(tally.weight),
+                "failed": number(tally.failed_weight),
+            })
+        });
+        self.head["callers"] = callers.collect();
+        self.head["linking"] = linking
+            .iter()
+            .map(|(service, queue)| json!({ "service": service, "queue": queue }))
+            .collect();
+        let namespaces = Namespaces::of(table);
+        self.write_rows(&table.regroup(edge_of), |edge, row| {
+            row["type"] = edge.peer.word().into();
+            row["peer"] = edge.other.as_ref().map_or(&*edge.name, Service::name).into();
+            row["filter"] = edges[edge].filter(edge, &namespaces).into();
+            if edge.peer == Peer::Database {
+                row["system"] = json!(*edge.detail);
+            }
+            if let Some(callee) = &edge.other {
+                row["peerNamespace"] = callee.namespace().into();
+                if let Some((failed, call)) = edges[edge].unanswered {
+                    row["unanswered"] =
+                        json!({ "type": call.peer.word(), "peer": *call.name, "failed": number(failed) });
+                }
+            }
+        });
+    }
+}

@@ -1,0 +1,125 @@
+//! `/metrics/requests`: the counts of requests in sliding windows, as gauges for SLOs.
+//!
+//! A counter could not take back a span whose role changes when the rest of its trace arrives. A window is counted anew at each
+//! scrape, so it needs no state and equals `/api/counts` on every node.
+//!
+//! Invariant: the scrape fails if spans could not be read.
+
+use ::http::HeaderMap;
+use counts::{Key, Series, bucket_nanos};
+use model::weight::ONE;
+use query::reason::Code;
+use span_metrics::{Labels, Value};
+
+use super::requests::requests_among;
+use crate::api::Api;
+use crate::api::answer::EncodedAnswer;
+use crate::api::params::{NamedDuration, Params, parse_request_gauges, refuse};
+use crate::api::queries::Timeout;
+use crate::api::query_log::Asked;
+use crate::api::span_metrics::page;
+use crate::api::status::open_metrics;
+use backend::api_error::{ApiError, Kind};
+use backend::querier::{CountsAnswer, CountsQuery, budget_limits};
+
+const SERIES_MAX: usize = 100_000;
+
+impl Api {
+    pub(in crate::api) async fn scrape_requests(
+        &self,
+        headers: &HeaderMap,
+        params: &Params,
+    ) -> Result<EncodedAnswer, ApiError> {
+        let caller = self.caller(headers)?;
+        let wanted = parse_request_gauges(params, &self.rules(&caller))?;
+        let mut gauges = Vec::new();
+        for window in wanted.windows {
+            let asked = Asked::new(
+                "counts",
+                window.plan.service.clone(),
+                Some(query::counting::window(&window.plan)),
+            );
+            let asked = asked.with_stats(|answer: &mut CountsAnswer| &mut answer.stats);
+            let counting = self.querier.counts(CountsQuery {
+                view: caller.view.clone(),
+                tenants: caller.tenants.clone(),
+                consistency: caller.consistency,
+                limits: budget_limits(&caller.limits),
+                plan: window.plan,
+                filter: None,
+            });
+            let answer = self.run_queued(&caller, Timeout::Metrics, asked, counting).await?;
+            // An upgrade or an erasure must not stop the alerts.
+            if let Some(reason) = answer
+                .stats
+                .missing
+                .iter()
+                .find(|reason| reason.code != Code::Summarised)
+            {
+                return Err(ApiError::new(
+                    Kind::Unavailable,
+                    format!("the answer would be partial: {reason}"),
+                ));
+            }
+            let requests = requests_among(&answer.counts[answer.plan.breakdowns[0]], |_| true);
+            let rows = requests.regroup(|key| {
+                Some(Key {
+                    service: key.service.clone(),
+                    name: key.name.clone(),
+                    ..Key::default()
+                })
+            });
+            if gauges.len() + rows.keys().len() * (2 + wanted.thresholds.len()) > SERIES_MAX {
+                return Err(refuse(format!(
+                    "the page would have more than {SERIES_MAX} series: choose a service or fewer windows"
+                )));
+            }
+            gauges.extend(
+                rows.series()
+                    .flat_map(|series| gauges_of(series, &window.name, &wanted.thresholds)),
+            );
+        }
+        gauges.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(open_metrics(page::write(&gauges, "")))
+    }
+}
+
+fn gauges_of(series: Series<'_>, window: &str, thresholds: &[NamedDuration]) -> Vec<span_metrics::Series> {
+    let Key { service, name, .. } = series.key;
+    let gauge = |metric: &str, threshold: &str, value| {
+        // Prometheus sets `namespace` to that of the scraped pod.
+        let labels = [
+            ("service", service.name()),
+            ("service_namespace", service.namespace()),
+            ("environment", service.environment()),
+            ("operation", name),
+            ("window", window),
+            ("threshold", threshold),
+        ];
+        let labels = labels.into_iter().filter(|(_, value)| !value.is_empty());
+        span_metrics::Series {
+            name: metric.into(),
+            labels: Labels::new(labels.map(|(label, value)| (label.into(), value.into())).collect()),
+            started_ms: 0,
+            value: Value::Gauge(value),
+        }
+    };
+    let tally = series.total();
+    let mut gauges = vec![
+        gauge("vivace_service_requests", "", tally.weighted()),
+        gauge("vivace_service_failed_requests", "", tally.weighted_failed()),
+    ];
+    for threshold in thresholds {
+        let slow = tally
+            .histogram
+            .iter()
+            .filter(|(bucket, _)| bucket_nanos(*bucket) > threshold.nanos as f64);
+        let weight = slow.fold(0_u64, |sum, (_, weight)| sum.saturating_add(*weight));
+        gauges.push(gauge(
+            "vivace_service_slow_requests",
+            &threshold.name,
+            weight as f64 / ONE as f64,
+        ));
+    }
+    gauges
+}

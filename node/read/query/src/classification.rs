@@ -1,0 +1,221 @@
+//! Presents the traces of a chunk to the [`Classifier`], for counts, comparisons and TraceQL's intrinsics.
+
+use std::sync::Arc;
+
+use classifier::{Attribute, Classifier, Extent, NO_PARENT, Source, Span, Verdict};
+use counts::definitions::SERVICE_KEYS;
+use model::{Scope, ValueRef};
+
+use crate::error::Result;
+use crate::source::{ColumnRef, Expected};
+use crate::trace_reader::{NONE, TraceReader};
+use crate::value::Static;
+
+/// The working memory for each row of a chunk.
+pub(crate) const ROW_BYTES: usize = 256;
+
+/// The verdicts on some traces of a chunk.
+#[derive(Debug)]
+pub struct Classified {
+    pub(crate) classifier: Classifier,
+    verdicts: Vec<Verdict>,
+    /// By row: an index into `verdicts`, or [`NONE`].
+    positions: Vec<u32>,
+}
+
+impl Default for Classified {
+    fn default() -> Self {
+        Self {
+            classifier: Classifier::new(Arc::default()),
+            verdicts: Vec::new(),
+            positions: Vec::new(),
+        }
+    }
+}
+
+impl Classified {
+    /// The default for a row of another trace.
+    #[inline]
+    pub fn verdict(&self, row: u32) -> Verdict {
+        let verdict = self
+            .positions
+            .get(row as usize)
+            .and_then(|position| self.verdicts.get(*position as usize));
+        verdict.copied().unwrap_or_default()
+    }
+
+    /// The name under which the row's request is counted.
+    pub fn operation(&self, row: u32) -> &str {
+        self.classifier.text(self.verdict(row).operation.text)
+    }
+}
+
+/// The classifier's input.
+pub(crate) struct Presented {
+    pub(crate) spans: Vec<Span>,
+    /// By row: an index into `spans`, or [`NONE`].
+    pub(crate) positions: Vec<u32>,
+}
+
+fn column_of(attribute: &Attribute) -> ColumnRef {
+    match attribute.source {
+        Source::Span(key) => ColumnRef::Attribute(Scope::Span, key.into()),
+        Source::Event(key) => ColumnRef::Attribute(Scope::Event, key.into()),
+        Source::StatusMessage => ColumnRef::StatusMessage,
+        Source::EventName => ColumnRef::EventName,
+        Source::EventTime => ColumnRef::EventTimeSinceStart,
+    }
+}
+
+impl TraceReader<'_> {
+    /// Classifies these traces by the budget's rules. Each is taken to be whole.
+    pub fn classify(&self, ordinals: &[u32]) -> Result<Classified> {
+        let mut classifier = Classifier::new(self.ctx.budget.rules());
+        if ordinals.is_empty() {
+            return Ok(Classified {
+                classifier,
+                ..Classified::default()
+            });
+        }
+        let _held = self.ctx.budget.reserve(self.ctx.rows * ROW_BYTES)?;
+        let attributes = self.expect_attributes(Extent::All, Vec::new())?;
+        let resources = self.resources(&SERVICE_KEYS.map(Arc::from))?;
+        let services = Vec::from_iter(
+            resources
+                .values
+                .iter()
+                .map(|values| classifier.service(&values_of(values))),
+        );
+        let service_of_row = Vec::from_iter(resources.of_row.iter().map(|resource| services[*resource as usize]));
+        let Presented { spans, positions } = self.present(&mut classifier, ordinals, &service_of_row, &attributes)?;
+        Ok(Classified {
+            verdicts: classifier.classify(&spans),
+            classifier,
+            positions,
+        })
+    }
+
+    /// The attributes that the chunk may have. Announces the reads of [`TraceReader::present`], together with `columns`.
+    pub(crate) fn expect_attributes(&self, extent: Extent, mut columns: Vec<ColumnRef>) -> Result<Vec<Attribute>> {
+        use ColumnRef::{Duration, InstrumentationName, Kind, Name, Start, Status};
+        // Each absent key would cost a pass over the attributes that have no column.
+        let present = self.ctx.chunk.possible_attribute_keys(Scope::Span)?;
+        let mut attributes = Attribute::all(extent);
+        attributes.retain(|attribute| match attribute.source {
+            Source::Span(wanted) => present.binary_search_by(|key| (**key).cmp(wanted)).is_ok(),
+            _ => true,
+        });
+        columns.extend([Start, Duration, Kind, Status, Name, InstrumentationName]);
+        columns.push(ColumnRef::Attribute(Scope::Resource, SERVICE_KEYS[0].into()));
+        columns.extend(
+            attributes
+                .iter()
+                .filter(|attribute| !attribute.is_rarely_needed())
+                .map(column_of),
+        );
+        self.ctx.chunk.expect(&Expected {
+            columns,
+            traces: true,
+            structure: true,
+            ..Expected::default()
+        })?;
+        Ok(attributes)
+    }
+
+    pub(crate) fn present(
+        &self,
+        classifier: &mut Classifier,
+        ordinals: &[u32],
+        service_of_row: &[u32],
+        attributes: &[Attribute],
+    ) -> Result<Presented> {
+        let Presented { mut spans, positions } = self.trees(ordinals, service_of_row)?;
+        let mut rows = Vec::from_iter((0..self.ctx.rows as u32).filter(|row| positions[*row as usize] != NONE));
+        let position = |row: u32| positions[row as usize] as usize;
+        let mut codes = vec![NONE; spans.len()];
+        let names = self.values(&ColumnRef::Name, &rows, &mut |row, code| codes[position(row)] = code)?;
+        let names = Vec::from_iter(names.iter().map(|name| classifier.name(text_of(name))));
+        for (span, code) in spans.iter_mut().zip(&mut codes) {
+            span.name = names
+                .get(std::mem::replace(code, NONE) as usize)
+                .copied()
+                .unwrap_or_else(|| classifier.name(b""));
+        }
+        let scopes = self.values(&ColumnRef::InstrumentationName, &rows, &mut |row, code| {
+            codes[position(row)] = code
+        })?;
+        let libraries = Vec::from_iter(scopes.iter().map(|scope| classifier.library(text_of(scope))));
+        for (span, code) in spans.iter_mut().zip(codes) {
+            span.library = libraries.get(code as usize).copied().unwrap_or_default();
+        }
+        for attribute in attributes {
+            if spans.iter().any(|span| attribute.matters_to(span)) {
+                for column in self.read(&column_of(attribute))?.iter() {
+                    classifier.column(&mut spans, &positions, *attribute, column.view());
+                }
+            }
+        }
+        rows.retain(|row| spans[position(*row)].is_messaging());
+        if !rows.is_empty() {
+            self.values(&ColumnRef::LinkSpanId, &rows, &mut |row, _| {
+                spans[position(row)].has_links = true
+            })?;
+        }
+        Ok(Presented { spans, positions })
+    }
+
+    /// The spans without their texts and attributes.
+    fn trees(&self, ordinals: &[u32], service_of_row: &[u32]) -> Result<Presented> {
+        let starts = self.numbers(&ColumnRef::Start)?;
+        let durations = self.numbers(&ColumnRef::Duration)?;
+        let kinds = self.numbers(&ColumnRef::Kind)?;
+        let statuses = self.numbers(&ColumnRef::Status)?;
+        let unfinished = self.ctx.unfinished_rows()?;
+        let mut spans = Vec::with_capacity(self.ctx.rows);
+        let mut positions = vec![NONE; self.ctx.rows];
+        let mut nodes = Vec::new();
+        for ordinal in ordinals {
+            self.tree(*ordinal, &mut nodes)?;
+            let first = spans.len() as u32;
+            for node in &nodes {
+                let row = node.row as usize;
+                positions[row] = spans.len() as u32;
+                spans.push(Span {
+                    parent: if node.parent == NONE {
+                        NO_PARENT
+                    } else {
+                        first + node.parent
+                    },
+                    service: service_of_row[row],
+                    start_unix_nanos: starts[row],
+                    duration_nanos: if unfinished.contains(node.row) {
+                        u64::MAX
+                    } else {
+                        durations[row]
+                    },
+                    kind: kinds[row] as u8,
+                    status: statuses[row] as u8,
+                    is_root: node.parent == NONE && self.is_root(node.row)?,
+                    ..Span::default()
+                });
+            }
+        }
+        Ok(Presented { spans, positions })
+    }
+}
+
+pub(crate) fn values_of(values: &[Static]) -> Vec<Option<ValueRef<'_>>> {
+    Vec::from_iter(values.iter().map(|value| match value {
+        Static::Nil => None,
+        Static::Str(text) => Some(ValueRef::String(text.as_bytes())),
+        Static::Int(number) => Some(ValueRef::Int(*number)),
+        _ => Some(ValueRef::Raw(&[])),
+    }))
+}
+
+pub(crate) fn text_of(value: &Static) -> &[u8] {
+    match value {
+        Static::Str(text) => text.as_bytes(),
+        _ => &[],
+    }
+}

@@ -1,0 +1,72 @@
+//! Adds the classifier's verdicts to the spans of one trace, as the attributes that `select()` gives a search result.
+
+use counts::Role;
+use model::otlp::edit::{Edit, edit_fields};
+use model::otlp::{members, span_field};
+use model::proto::{Malformed, write_bytes};
+use model::value::key_value;
+use model::{SpanTable, Value};
+use query::budget::Budget;
+use query::trace_reader::TraceReader;
+
+use crate::chunk::{TableChunk, corrupt};
+
+/// Field numbers. `ResourceSpans` and `ScopeSpans` both have an owner, and then their members.
+const RESOURCE_SPANS: u32 = 1;
+const OWNER: u32 = 1;
+const MEMBERS: u32 = 2;
+
+/// `trace` is OTLP's `TracesData`. A detail gets no `span:role`, and only a failed span gets `span:failure`.
+///
+/// Errors: the trace is malformed; budget errors.
+pub fn with_verdicts(trace: &[u8], budget: &Budget) -> query::Result<Vec<u8>> {
+    let table = table_of(trace).map_err(|error| corrupt("trace", error))?;
+    let chunk = TableChunk::new(&table);
+    let classified = TraceReader::new(&chunk, budget).classify(&Vec::from_iter(0..table.traces().len() as u32))?;
+    let mut row = 0;
+    let mut annotate = |span: &[u8]| {
+        let verdict = classified.verdict(row);
+        row += 1;
+        let role = (verdict.role != Role::Detail).then(|| ("span:role", verdict.role.word().to_owned()));
+        let failure = verdict.failure.map(|failure| ("span:failure", failure.to_string()));
+        let mut span = span.to_vec();
+        for (key, text) in role.into_iter().chain(failure) {
+            write_bytes(
+                &mut span,
+                span_field::ATTRIBUTES,
+                &key_value(key.as_bytes(), &Value::String(text)),
+            );
+        }
+        span
+    };
+    replace_at(trace, &[RESOURCE_SPANS, MEMBERS, MEMBERS], &mut annotate).map_err(|error| corrupt("trace", error))
+}
+
+/// The rows are in the order of the message.
+fn table_of(trace: &[u8]) -> Result<SpanTable, Malformed> {
+    let mut table = SpanTable::new();
+    for of_resource in members(trace, RESOURCE_SPANS) {
+        let of_resource = of_resource?;
+        let resource = table.intern_resource(members(of_resource, OWNER).next().transpose()?, b"");
+        for of_scope in members(of_resource, MEMBERS) {
+            let of_scope = of_scope?;
+            let scope = table.intern_scope(members(of_scope, OWNER).next().transpose()?, b"");
+            for span in members(of_scope, MEMBERS) {
+                table.append(resource, scope, span?)?;
+            }
+        }
+    }
+    Ok(table)
+}
+
+/// Replaces the messages at a path of field numbers.
+fn replace_at(message: &[u8], path: &[u32], replace: &mut dyn FnMut(&[u8]) -> Vec<u8>) -> Result<Vec<u8>, Malformed> {
+    let Some((number, rest)) = path.split_first() else {
+        return Ok(replace(message));
+    };
+    let edited = edit_fields(message, |field| match field.number == *number {
+        true => replace_at(field.bytes()?, rest, replace).map(Edit::Replace),
+        false => Ok(Edit::Keep),
+    })?;
+    Ok(edited.unwrap_or_else(|| message.to_vec()))
+}
