@@ -12,6 +12,7 @@
 
 #[cfg(feature = "admission")]
 pub mod admission;
+pub mod classification;
 pub mod cluster;
 mod definition;
 pub mod protective;

@@ -10,6 +10,7 @@ use kube::core::Rule;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::classification::Classification;
 use crate::cluster::access::{AccessRole, JwtProof, Restriction};
 use crate::cluster::grafana::Correlations;
 use crate::cluster::policy::at_least_an_hour;
@@ -166,6 +167,9 @@ section! {
         #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
         #[serde(skip_serializing_if = "Vec::is_empty")]
         redact: Vec<RedactRule> = Vec::new(),
+        /// What counts as a health check or a failure. Replaces the cluster's overrides. Default: the cluster's. Change: live.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        classification: Option<Classification> = None,
     }
 }
 

@@ -5,6 +5,7 @@
 use kube::core::Rule;
 
 use super::redaction::RedactRule;
+use crate::classification::Classification;
 use crate::quantity::{Period, Size};
 use crate::rule::{INVALID, rule, rules, seconds};
 use crate::section::section;
@@ -122,6 +123,9 @@ section! {
         #[schemars(length(max = 200), extend("x-kubernetes-list-type" = "atomic"))]
         #[serde(skip_serializing_if = "Vec::is_empty")]
         prices: Vec<ModelPrice> = Vec::new(),
+        /// What counts as a health check or a failure. Default: the built-in rules. Change: live.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        classification: Option<Classification> = None,
     }
 }
 

@@ -123,6 +123,7 @@ pub(crate) fn resolve(
         max_live_traces: written.max_live_traces,
         max_search_range: written.max_search_range,
         query_concurrency: written.query_concurrency,
+        classification: written.classification,
         redact: Vec::new(),
     };
     let mut defaults = match limits(&written) {
@@ -402,8 +403,18 @@ fn limits(written: &TenantLimits) -> Result<LimitsPatch, (&'static str, String)>
         live_traces_max: count(written.max_live_traces),
         search_range_max: range.map_err(|message| ("maxSearchRange", message))?,
         queries_concurrent_max: count(written.query_concurrency),
+        classification: written.classification.clone().map(classification),
         ..LimitsPatch::default()
     })
+}
+
+fn classification(written: crds::classification::Classification) -> settings::classification::Classification {
+    let mut overrides = settings::classification::Classification::default();
+    overrides.health_checks = written.health_checks;
+    overrides.not_health_checks = written.not_health_checks;
+    overrides.failure_codes = written.failure_codes;
+    overrides.success_codes = written.success_codes;
+    overrides
 }
 
 /// A size budget. The schema admits sizes beyond 64 bits, which no bucket reaches.
