@@ -19,7 +19,7 @@ test('conditions on spans list spans, and those on traces or services list trace
 
 test('each span of each spanset is a row, whose values keep their types', () => {
   const values = { 'a b': { stringValue: '007' }, 'http.status_code': { intValue: '503' }, id: { intValue: '9007199254740993' } };
-  const attributes = Object.entries(values).map(([key, value]) => ({ key, value }));
+  const attributes = Object.entries({ ...values, 'span:failure': { stringValue: 'HTTP 503' } }).map(([key, value]) => ({ key, value }));
   const rows = spansOf(
     foundOf({ traceID: 'f', spanSets: [{ spans: [{ spanID: '1', name: 'get', attributes }] }, { spans: [{ spanID: '2' }] }] }),
   );

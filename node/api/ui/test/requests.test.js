@@ -6,8 +6,8 @@ import test from 'node:test';
 import './browser.js';
 import { endsOf, quickPart, ratesOf } from '../page/core/counts.js';
 import { inEnvironment } from '../page/core/environment.js';
-import { unhealthyFirst } from '../page/core/requests.js';
-import { callOf } from '../page/map/calls.js';
+import { shortIds, unhealthyFirst } from '../page/core/requests.js';
+import { callOf, serviceAt, servicesIn } from '../page/map/calls.js';
 import { collapsed } from '../page/map/namespaces.js';
 import { releaseOf, rollouts } from '../page/service/pods.js';
 import { groupStatements } from '../page/service/statements.js';
@@ -32,15 +32,15 @@ test('a small service that fails comes before a busy one with a few errors', () 
   );
 });
 
-test('a call leads to the spans that show it', () => {
-  const of = (row) => callOf({ service: 'web', peer: 'a"b', count: 4, failed: 3, ...row }, '{ }');
-  const { from, to, q } = of({ type: 'consumes' });
-  assert.deepEqual(
-    [from, to, q.includes(String.raw`kind = consumer && (span.messaging.destination.name = "a\"b"`)],
-    ['a"b\tqueue', 'web', true],
-  );
-  const isAtClient = (failed) => of({ type: 'service', unanswered: { type: 'host', peer: 'h', failed } }).failed.includes('kind = client');
-  assert.deepEqual([1, 2].map(isAtClient), [false, true]);
+test('a call leads to the spans that the node has counted', () => {
+  const { from, to, failed } = callOf({ service: 'web', type: 'consumes', peer: 'jobs', filter: 'span:peer = "jobs"' }, '{ }');
+  assert.deepEqual([from, to, failed], ['jobs\tqueue', 'web', '{ span:peer = "jobs" && span:failed = true }']);
+});
+
+test('only services that share a name are told apart by their namespaces', () => {
+  const rows = ['api', 'mail'].map((peer) => ({ service: 'api', namespace: 'shop', type: 'service', peer, peerNamespace: 'billing' }));
+  const callees = rows.map((row) => serviceAt(callOf(row, '{ }', shortIds(servicesIn(rows))).to));
+  assert.deepEqual(callees, [{ service: 'api', namespace: 'billing' }, { service: 'mail' }]);
 });
 
 test('services outside the open namespace become their namespace', () => {

@@ -58,7 +58,7 @@ test('TraceQL is kept, and other text is searched in all values', () => {
   ]) {
     assert.equal(queryOf(query), query);
   }
-  assert.equal(queryOf('ORD-1'), '{ .* =~ ".*\\\\bORD-1\\\\b.*" }');
+  assert.equal(queryOf('ORD-1'), String.raw`{ .* =~ ".*(\\b|%2[02CFcf]|%3[ADad]|%0[Aa]|\\\\[nt])ORD-1\\b.*" }`);
   assert.equal(soughtText(queryOf('\\b C:\\b')), '\\b c:\\b');
   assert.equal(asSubstring(queryOf('GET /a.b')), '{ .* =~ ".*GET /a\\\\.b.*" }');
   assert.equal(queryOf('*=ORD-1'), '{ .* = "ORD-1" }');

@@ -34,7 +34,7 @@ export function answer(lines) {
       startTimeUnixNano: from,
       endTimeUnixNano: to,
       ...(parent !== '-' && { parentSpanId: idOf(parent) }),
-      ...(failed && { status: { code: 'STATUS_CODE_ERROR' } }),
+      ...(failed && { attributes: [{ key: 'span:failure', value: { stringValue: 'error status' } }] }),
     });
   }
   const resourceSpans = [...services].map(([service, spans]) => ({

@@ -5,7 +5,7 @@
 import { serviceLabel } from '../components/colour.js';
 import { nearest, nothingIn } from '../components/empty_state.js';
 import { attempt, partialNotice } from '../components/error_view.js';
-import { fetchJson } from '../core/api_client.js';
+import { fetchJson, fetchTrace } from '../core/api_client.js';
 import { el, replace } from '../core/dom.js';
 import { clock, counted, msOf } from '../core/format.js';
 import { loadSettings, settings } from '../core/settings.js';
@@ -51,7 +51,7 @@ export function open(root, state, context) {
     const stepsOf = stepReader();
     let [usage, user] = [totalUsage([]), ''];
     for (const [at, { traceID: trace, startTimeUnixNano }] of traces.entries()) {
-      const answer = await fetchJson(`/api/v2/traces/${trace}`).catch(skipTooLarge);
+      const answer = await fetchTrace(trace).catch(skipTooLarge);
       const rows = toRows(toTrace(answer.trace ?? {}).spans);
       // One trace may serve several conversations.
       const steps = stepsOf(rows.filter((row) => [id, ''].includes(inherited(row, LLM_CONVERSATION))));

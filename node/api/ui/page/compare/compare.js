@@ -7,7 +7,7 @@
 /** @import { Pair } from './span_pairs.js' */
 /** @import { Trace } from '../trace/spans.js' */
 import { go, href } from '../core/url_state.js';
-import { fetchJson } from '../core/api_client.js';
+import { fetchJson, fetchTrace } from '../core/api_client.js';
 import { serviceLabel, spanColour } from '../components/colour.js';
 import { STATEMENT } from '../core/conventions.js';
 import { el, replace } from '../core/dom.js';
@@ -36,7 +36,7 @@ export function open(root, { trace = '', with: other = '', by = '' }, context) {
     // Durations are compared here, so that traces too large for the node's comparison still have a tree.
     const patch = fetchJson('/api/v2/traces/diff', {}, body).catch((error) => error);
     const [a, b] = await Promise.all(
-      [other, trace].map(async (id) => toTrace((await fetchJson(`/api/v2/traces/${encodeURIComponent(id)}`)).trace ?? {})),
+      [other, trace].map(async (id) => toTrace((await fetchTrace(id)).trace ?? {})),
     );
     if (a.spans.length > 0 && b.spans.length > 0) close = shown(root, a, b, await patch, by.split(',').filter(Boolean), context);
     else replace(root, el('p.absent', `No span of trace ${a.spans.length > 0 ? trace : other} is here.`));

@@ -102,6 +102,9 @@ export async function fetchJson(path, params = {}, body) {
   }
 }
 
+/** A whole trace, with the role and the failure of each span. @param {string} id */
+export const fetchTrace = (id) => fetchJson(`/api/v2/traces/${encodeURIComponent(id)}`, { classify: 'true' });
+
 /** @param {string} text @param {Response} response */
 function answerOf(text, { headers, status }) {
   try {

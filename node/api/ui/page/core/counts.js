@@ -11,7 +11,7 @@ import { edges, read } from './url_state.js';
 /** @typedef {{ type: string, peer: string, system?: string }} Peer */
 /**
  * @typedef {Numbers & Peer & Record<'service' | 'namespace' | 'operation' | 'pod' | 'release', string> &
- *   { isIncoming: boolean, unanswered?: Peer & { failed: number } }} Row Has only the labels of its kind.
+ *   { isPresumed?: boolean, peerNamespace?: string, filter: string }} Row Has only the labels of its kind.
  */
 /**
  * @typedef {object} Counts
@@ -20,8 +20,8 @@ import { edges, read } from './url_state.js';
  * @property {number} step
  * @property {Row[]} rows The busiest first
  * @property {Curves | null} all By service: all requests together
- * @property {Curves | null} roots By service: those that began a trace
- * @property {(Share & { service: string })[]} callers By call: the outgoing calls of each service
+ * @property {Curves & { filter: string } | null} roots By service: those that no other request has caused
+ * @property {(Share & { service: string, namespace: string })[]} callers By call: the outgoing calls of each service
  * @property {{ service: string, queue: string }[]} linking By call: the consumers that have links
  * @property {string[]} environments
  * @property {{ start: number, end: number }} [quickScan] The newest part of a range that has too many spans for a scan
@@ -31,7 +31,7 @@ import { edges, read } from './url_state.js';
 /**
  * @param {'service' | 'operation' | 'pod' | 'call'} by
  * @param {Window} range
- * @param {{ steps?: number, service?: string, q?: string, env?: string }} [options] `steps`: the most; one by default
+ * @param {{ steps?: number, service?: string, namespace?: string, q?: string, env?: string }} [options] `steps`: the most; one by default
  * @returns {Promise<Counts>}
  */
 export function loadCounts(by, { params, seconds }, { steps, ...rest } = {}) {
@@ -110,12 +110,12 @@ const FILLED_SECONDS = 300;
 /**
  * The counts by service for charts, and their range.
  * @param {Window} window
- * @param {string | undefined} service
+ * @param {{ service?: string, namespace?: string }} only
  * @param {boolean} mayFit Leaves out the empty time before the first request. The end stays at the present, so that an outage is visible.
  */
-export async function loadServices(window, service, mayFit) {
+export async function loadServices(window, { service, namespace }, mayFit) {
   /** @param {Window} range */
-  const load = async (range) => ({ range, counts: await loadCounts('service', range, { service, steps: stepsIn(range) }) });
+  const load = async (range) => ({ range, counts: await loadCounts('service', range, { service, namespace, steps: stepsIn(range) }) });
   /** @param {Counts} counts */
   const firstIn = ({ start, step, all }) => start + step * Math.max(0, all?.counts.findIndex(Boolean) ?? 0);
   const whole = await load(window);

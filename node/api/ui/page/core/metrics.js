@@ -88,7 +88,7 @@ export const hasTooManySeries = (codes) => codes.includes('series');
 export const total = (series) => series.reduce((sum, { value = 0 }) => sum + value, 0);
 
 /** @param {Series[]} series grouped by status */
-export const failedOf = (series) => series.filter(({ labels }) => labels.status === 'error');
+export const failedOf = (series) => series.filter(({ labels }) => labels.status === 'error' || String(labels['span:failed']) === 'true');
 
 const STEPS = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200, 86400];
 

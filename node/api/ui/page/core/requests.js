@@ -1,38 +1,41 @@
 /** TraceQL for the spans behind the node's counts of requests and failures, and the order of unhealthy items. */
 
 /** @import { Window } from './url_state.js' */
-import { ofSpan } from './conventions.js';
 import { queryMetrics } from './metrics.js';
 import { allowed } from './time_range.js';
-import { FAILED, withFilter } from './traceql.js';
+import { literal, serviceIs, withFilter } from './traceql.js';
 
-export const INCOMING = ['server', 'consumer'];
-export const OUTGOING = ['client', 'producer'];
-/** In a team's view, the node takes its topmost own spans for roots. */
-export const ROOT = 'nestedSetParent < 0';
+export const REQUEST = 'span:role = "request"';
+export const FAILURE = 'span:failed = true';
+/** The field with the reason why a span counts as failed. */
+export const FAILURE_REASON = 'span:failure';
 
-/** @param {string} filter @param {string[]} kinds */
-export const withKinds = (filter, kinds) => withFilter(filter, `(${kinds.map((kind) => `kind = ${kind}`).join(' || ')})`);
+/** @param {string} spans @param {{ isPresumed?: boolean }} [row] Of counts. A view may hide the parents that make spans requests. */
+export const requestsOf = (spans, row) => withFilter(spans, row?.isPresumed ? 'span:entry = "orphan"' : REQUEST);
 
-/** The requests of a service are the spans that it answers or, without any, its topmost ones. @param {string} spans */
-export const requestsOf = (spans, isIncoming = true) =>
-  isIncoming ? withKinds(spans, INCOMING) : withFilter(spans, `(${ROOT} || parent.resource.service.name != resource.service.name)`);
+/** The outgoing calls. @param {string} spans */
+export const callsOf = (spans) => withFilter(spans, 'span:role = "call" && span:peerType != "consumes"');
 
-const HTTP_STATUS_KEYS = ['http.response.status_code', 'http.status_code'];
-export const HTTP_STATUS = ofSpan(HTTP_STATUS_KEYS);
-/** @param {string} [of] `parent.` for the span above */
-const answers5xx = (of = '') => HTTP_STATUS.map((field) => `${of}${field} >= 500`).join(' || ');
-/** Proxies and some frameworks answer 500 and set no status. */
-export const FAILURE = `(${FAILED} || ${answers5xx()})`;
-/** On the span that answers a call: it or its client span has failed. */
-export const CALL_FAILURE = `(${FAILED} || parent.span:status = error || ${answers5xx()} || ${answers5xx('parent.')})`;
+/** @typedef {{ service: string, namespace?: string }} ServiceId Without a namespace, the services of that name in all. */
 
-/** The HTTP status that makes a span a `FAILURE`, if it has one. @param {import('../trace/spans.js').KeyValue[]} [attributes] */
-export const serverError = (attributes = []) =>
-  attributes
-    .filter(({ key }) => HTTP_STATUS_KEYS.includes(key))
-    .map(({ value }) => Number(value?.intValue ?? value?.stringValue ?? value?.doubleValue))
-    .find((code) => code >= 500);
+/** The condition on a service's spans. @param {ServiceId} id */
+export function inService({ service, namespace }) {
+  if (namespace === undefined) return serviceIs(service);
+  const value = namespace ? literal(namespace) : 'nil';
+  const bySecond = `resource.k8s.namespace.name = nil && resource.service.namespace = ${value}`;
+  return `${serviceIs(service)} && ${namespace ? `(resource.k8s.namespace.name = ${value} || ${bySecond})` : bySecond}`;
+}
+
+/**
+ * A function that drops the namespace of a service, unless another of these has the same name.
+ * @param {ServiceId[]} all
+ * @returns {(id: ServiceId) => ServiceId}
+ */
+export function shortIds(all) {
+  const byName = Map.groupBy(all, ({ service }) => service);
+  const shared = new Set(all.filter((id) => id.namespace !== byName.get(id.service)?.[0].namespace).map(({ service }) => service));
+  return ({ service, namespace }) => (shared.has(service) ? { service, namespace } : { service });
+}
 
 /** A service, endpoint, pod or call is unhealthy from this share of failures on. */
 export const ERRORS_BAD = 0.05;

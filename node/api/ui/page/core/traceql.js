@@ -37,9 +37,13 @@ export function queryOf(text) {
   if (QUERY.test(signs) && !JSON_OBJECT.test(typed)) return typed;
   if (CONDITION.test(typed)) return `{ ${typed.replace(PAIR, expandPair)} }`;
   const words = /^"(.+)"$/s.exec(typed)?.[1] ?? typed;
-  const [before, after] = [/^[a-z\d]/i, /[a-z\d]$/i].map((end) => (end.test(words) ? '\\b' : ''));
+  const before = /^[a-z\d]/i.test(words) ? WORD_START : '';
+  const after = /[a-z\d]$/i.test(words) ? '\\b' : '';
   return anyValue(before + escapeRegex(words) + after);
 }
+
+/** A word also begins after the escape of a separator in a URL or in JSON. */
+const WORD_START = String.raw`(\b|%2[02CFcf]|%3[ADad]|%0[Aa]|\\[nt])`;
 
 /** Before its first brace a query has only brackets and arithmetic, or a stage such as `by(name) |`. */
 const QUERY = /^([\d\s().*/+-]*|[\s(]*\w+\(.*\|[\s(]*)\{/s;
@@ -53,14 +57,15 @@ const anyValue = (pattern) => `{ .* =~ ${literal(`.*${pattern}.*`)} }`;
 /** The search for an id as a value, in the forms that `idIn` takes: either case, and with the dashes of a UUID. @param {string} id */
 export function idAsValue(id) {
   const pattern = escapeRegex(id).replace(/^(\w{8})(\w{4})(\w{4})(\w{4})(\w{12})$/, '$&|$1-$2-$3-$4-$5');
-  return anyValue(`\\b${/[a-f|]/i.test(pattern) ? `(?i:${pattern})` : pattern}\\b`);
+  return anyValue(`${WORD_START}${/[a-f|]/i.test(pattern) ? `(?i:${pattern})` : pattern}\\b`);
 }
 
 /** The word boundaries that `queryOf` and `idAsValue` put around a text. */
 const BOUNDARIES = /(?<=\.\* =~ "\.\*)\\\\b|(?<!\\)\\\\b(?=\.\*")/g;
 
 /** A search for whole words as one for a substring; any other query is returned as it is. @param {string} query */
-export const asSubstring = (query) => (query.includes('.* =~ ".*') ? query.replace(BOUNDARIES, '') : query);
+export const asSubstring = (query) =>
+  query.includes('.* =~ ".*') ? query.replaceAll(literal(WORD_START).slice(1, -1), '').replace(BOUNDARIES, '') : query;
 
 /** @param {string} query */
 export const seeksWords = (query) => asSubstring(query) !== query;
@@ -127,7 +132,7 @@ export const slowestFirst = (query) => `${withoutHints(query)} with(slowest=true
 
 /** Conditions on a span's outcome rather than its identity. */
 const SYMPTOM =
-  /^\(?((span:|trace:)?(duration|status|statusMessage)|traceDuration|(span|event)?\.(error\.|exception\.|grpc\.error_)\w+|[\w.]*status_code)\b/;
+  /^\(?((span:|trace:)?(duration|status|statusMessage|failed|failure)|traceDuration|(span|event)?\.(error\.|exception\.|grpc\.error_)\w+|[\w.]*status_code)\b/;
 
 /**
  * Splits a single filter into the spans that it is about, and its conditions on their outcome. Other queries have no symptom.

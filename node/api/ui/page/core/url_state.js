@@ -12,7 +12,7 @@
  * @property {string} [tenant]
  * @property {string} [env] Only this deployment environment
  * @property {string} [service] A service's page; on the map, the service in the middle
- * @property {string} [namespace] On the map, only this namespace
+ * @property {string} [namespace] That of `service`, if its name needs one; on the map without a service, only this namespace
  * @property {string} [incidents]
  * @property {string} [list] Rows of the search, `spans` or `traces`, where the query does not decide
  * @property {string} [q] Search; in a trace, the filter that marks spans

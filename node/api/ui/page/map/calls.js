@@ -3,22 +3,23 @@
  * type with a tab between them. Links cross traces, so the waits and sources of consumers with links take scans, which come later.
  */
 
-/** @import { Counts, Peer, Row } from '../core/counts.js' */
+/** @import { Counts, Row } from '../core/counts.js' */
 /** @import { Series } from '../core/metrics.js' */
+/** @import { ServiceId } from '../core/requests.js' */
 /** @import { Window } from '../core/url_state.js' */
 /** @import { Call } from './layout.js' */
 import { serviceLabel } from '../components/colour.js';
 import { panel } from '../components/panel.js';
 import { pagedTable } from '../components/tables.js';
 import { ApiError } from '../core/api_client.js';
-import { DATABASE, ofSpan, PEER, QUEUE, RPC_SERVICE, URL } from '../core/conventions.js';
+import { ofSpan, QUEUE } from '../core/conventions.js';
 import { loadCounts, quickPart } from '../core/counts.js';
 import { el } from '../core/dom.js';
 import { count, duration, inSeconds, percent } from '../core/format.js';
 import { failedOf, firstLabel, queryMetrics, SERVICE, total, valuesBy } from '../core/metrics.js';
-import { CALL_FAILURE, ERRORS_BAD, FAILURE, unhealthyFirst } from '../core/requests.js';
+import { ERRORS_BAD, FAILURE, shortIds, unhealthyFirst } from '../core/requests.js';
 import { allowed } from '../core/time_range.js';
-import { equals, escapeRegex, FAILED, literal, serviceIs, withFilter } from '../core/traceql.js';
+import { equals, serviceIs, withFilter } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
 
 const NEIGHBOURS = 8;
@@ -26,6 +27,7 @@ const WAIT = 'quantile_over_time(link:wait, 0.95)';
 /** Each consumer that names no queue costs a query, and each of its sources three. */
 const LINKED_MAX = 10;
 const QUEUES = ofSpan(QUEUE);
+const CONSUMED = 'kind = consumer && span:peerType = "consumes"';
 
 /** @param {Series['labels']} labels @param {string[]} names */
 const textsOf = (labels, names) => names.map((name) => (labels[name] === 'nil' ? '' : String(labels[name] ?? '')));
@@ -33,39 +35,56 @@ const textsOf = (labels, names) => names.map((name) => (labels[name] === 'nil' ?
 /** @param {string[]} keys @param {string} test */
 const anyOf = (keys, test) => keys.map((key) => `span.${key} ${test}`).join(' || ');
 
-/** The condition on the spans that call a peer. @param {Peer} peer */
-function toPeer({ type, peer, system = '' }) {
-  if (type === 'operation') return `kind = client && name = ${literal(peer)}`;
-  if (type === 'produces' || type === 'consumes') return `kind = ${type.slice(0, -1)}r && (${anyOf(QUEUE, `= ${literal(peer)}`)})`;
-  const [host, url] = [`${escapeRegex(peer)}(:[0-9]+)?`, `[^/]*//([^/?#]*@)?${escapeRegex(peer)}([:/?#].*)?`].map(literal);
-  const at = peer && `(${anyOf([...PEER, ...RPC_SERVICE, 'rpc.method'], `=~ ${host}`)} || ${anyOf(URL, `=~ ${url}`)})`;
-  return ['kind = client', system && `(${anyOf(DATABASE, `= ${literal(system)}`)})`, at].filter(Boolean).join(' && ');
+/** A service's vertex has an empty type, if it needs a namespace. @param {ServiceId} id */
+export const vertexOf = ({ service, namespace }) => (namespace === undefined ? service : `${service}\t\t${namespace}`);
+
+/** The inverse of `vertexOf`. Any other vertex is the `service` as a whole. @param {string} vertex @returns {ServiceId} */
+export function serviceAt(vertex) {
+  const [service, type, namespace] = vertex.split('\t');
+  return type === '' ? { service, namespace } : { service: vertex };
 }
 
-/** The queries for the spans of a call, and for those that failed. @param {Row} row @param {string} filter */
-function queriesOf(row, filter) {
-  const { service, type, peer, unanswered } = row;
-  const own = withFilter(filter, serviceIs(service));
-  // Calls that never reached a service have only a client span.
-  const called = type !== 'service' ? row : unanswered && 2 * unanswered.failed > row.failed && unanswered;
-  const q = called ? withFilter(own, toPeer(called)) : withFilter(filter, `${serviceIs(peer)} && ${serviceIs(service, `parent.${SERVICE}`)}`);
-  return { q, failed: withFilter(q, called ? FAILURE : CALL_FAILURE) };
+/** Whether a vertex is this service, or one of its name. @param {string} vertex @param {ServiceId} id */
+export function isAt(vertex, { service, namespace }) {
+  const own = serviceAt(vertex);
+  return own.service === service && (namespace === undefined || namespace === (own.namespace ?? namespace));
 }
 
-/** Pure. Of thousands of calls few are shown, so their queries are built on demand. @param {Row} row @param {string} filter @returns {Call} */
-export function callOf(row, filter) {
-  const { service, type, peer, system } = row;
+/** @param {Row} row @returns {ServiceId} */
+const calleeOf = ({ peer, peerNamespace }) => ({ service: peer, namespace: peerNamespace });
+
+/** The calls that a filter counts are its own spans, and those that it answers. @param {Row} row @param {string} filter @param {string} condition */
+function spansOf(row, filter, condition) {
+  const own = withFilter(withFilter(filter, row.filter), condition);
+  if (filter === '{ }' || row.type !== 'service') return own;
+  return `${own} || (${withFilter(filter, 'kind = server')} < ${withFilter(`{ ${row.filter} }`, condition)})`;
+}
+
+/** The services at the ends of some calls. @param {Row[]} rows @returns {ServiceId[]} */
+export const servicesIn = (rows) => [...rows, ...rows.filter(({ type }) => type === 'service').map(calleeOf)];
+
+/**
+ * Pure. Of thousands of calls few are shown, so their queries are built on demand.
+ * @param {Row} row
+ * @param {string} filter
+ * @param {ReturnType<typeof shortIds>} [idOf]
+ * @returns {Call}
+ */
+export function callOf(row, filter, idOf = shortIds([])) {
+  const { type, peer, system } = row;
+  const service = vertexOf(idOf(row));
   const database = peer ? `${peer}\t${system || type}` : `${system}\t${type}`;
-  const vertex = type === 'service' ? peer : type === 'database' ? database : `${peer}\t${type === 'host' ? 'outside' : 'queue'}`;
+  const untraced = type === 'database' ? database : `${peer}\t${type === 'host' ? 'outside' : 'queue'}`;
+  const vertex = type === 'service' ? vertexOf(idOf(calleeOf(row))) : untraced;
   const [from, to] = type === 'consumes' ? [vertex, service] : [service, vertex];
   return {
     from,
     to,
     get q() {
-      return queriesOf(row, filter).q;
+      return spansOf(row, filter, '');
     },
     get failed() {
-      return queriesOf(row, filter).failed;
+      return spansOf(row, filter, FAILURE);
     },
     calls: Math.round(row.count),
     errors: row.failed / row.count,
@@ -74,14 +93,17 @@ export function callOf(row, filter) {
 }
 
 /**
- * @param {{ q?: string, service?: string }} only The spans of a filter, or the calls from and to a service
+ * @param {{ q?: string, service?: string, namespace?: string }} only The spans of a filter, or the calls from and to a service
  * @param {Window} window
  * @param {(calls: Call[], counts: Counts, isComplete: boolean) => void} show Gets the calls, the busiest first
+ * @param {Promise<ServiceId[]>} [others] Further services that vertices must tell apart
  * @returns {Promise<string[]>} The reasons why they are partial
  */
-export async function loadCalls(only, window, show) {
+export async function loadCalls(only, window, show, others = Promise.resolve([])) {
   const answer = await loadCounts('call', window, only);
-  const [counted, lacks] = [answer.rows.map((row) => callOf(row, only.q ?? '{ }')), [answer.lack]];
+  const idOf = shortIds([...servicesIn(answer.rows), ...(await others)]);
+  const counted = answer.rows.map((row) => callOf(row, only.q ?? '{ }', idOf));
+  const lacks = [answer.lack];
   const linking = answer.linking.filter(({ service }) => service === (only.service ?? service));
   const filter = withFilter(only.q ?? '{ }', only.service === undefined ? '' : serviceIs(only.service));
   show(counted, answer, linking.length === 0);
@@ -102,7 +124,7 @@ export async function loadCalls(only, window, show) {
   }
   /** The calls of consumers that name no queue, from the queue that their linked span names, or else from its service. */
   async function callsByLinks() {
-    const unnamed = withFilter(filter, `kind = consumer && nestedSetParent < 0 && link:spanID != "" && !(${anyOf(QUEUE, '!= nil')})`);
+    const unnamed = withFilter(filter, `${CONSUMED} && span:peer = "" && link:spanID != ""`);
     /** @param {Series[]} series */
     const busiest = (series) => {
       if (series.length > LINKED_MAX) lacks.push(`links of consumers that name no queue are shown for the ${LINKED_MAX} busiest`);
@@ -116,8 +138,8 @@ export async function loadCalls(only, window, show) {
       for (const { labels } of busiest(await seriesOf(`${own} ->> { } | count_over_time() by (${by})`))) {
         const [service, kind, ...queues] = textsOf(labels, by);
         const source = `{ ${by.map((name) => equals(name, labels[name])).join(' && ')} }`;
-        const [q, failed] = [own, withFilter(own, FAILED)].map((spans) => `${source} <<- ${spans}`);
-        const stages = ['count_over_time() by (status)', 'quantile_over_time(duration, 0.95)', WAIT];
+        const [q, failed] = [own, withFilter(own, FAILURE)].map((spans) => `${source} <<- ${spans}`);
+        const stages = ['count_over_time() by (span:failed)', 'quantile_over_time(duration, 0.95)', WAIT];
         const [counts, ...quantiles] = await Promise.all(stages.map((stage) => seriesOf(`${q} | ${stage}`)));
         const [p95, wait] = quantiles.map((series) => (series[0]?.value ?? NaN) * 1e9);
         // A linked consumer names the queue that it read, not one that it wrote to.
@@ -171,8 +193,8 @@ export function merged(calls) {
 
 /** @param {string} vertex */
 export function vertexLabel(vertex) {
-  const [name, type] = vertex.split('\t');
-  return type ? [name, el('span.soft', ` ${type}`)] : el('a', { href: href({ service: name }) }, serviceLabel(name));
+  const [name, type, namespace] = vertex.split('\t');
+  return type ? [name, el('span.soft', ` ${type}`)] : el('a', { href: href(serviceAt(vertex)) }, serviceLabel(name, namespace));
 }
 
 /** @param {Call} call */
@@ -200,11 +222,11 @@ export const byHealth = (calls, isUrgent) =>
 
 /**
  * The callers of a service, and its dependencies.
- * @param {string} service
+ * @param {ServiceId} id
  * @param {() => Promise<Window>} rangeOf
  * @param {(callers: Counts['callers']) => void} onCalls
  */
-export function neighboursPanel(service, rangeOf, onCalls) {
+export function neighboursPanel(id, rangeOf, onCalls) {
   const sides = /** @type {const} */ ([
     ['Called by', 'to', 'from'],
     ['Calls', 'from', 'to'],
@@ -212,10 +234,10 @@ export function neighboursPanel(service, rangeOf, onCalls) {
   const content = el('div.two.neighbours', ...sides.map(({ title, element }) => el('section', el('h2', title), element)));
   let isLoaded = false;
   return panel('', content, async () =>
-    loadCalls({ service }, await rangeOf(), (calls, { callers }, isComplete) => {
+    loadCalls(id, await rangeOf(), (calls, { callers }, isComplete) => {
       onCalls(callers);
       for (const { own, other, show } of sides) {
-        const near = byHealth(calls.filter((call) => call[own] === service));
+        const near = byHealth(calls.filter((call) => isAt(call[own], id)));
         const rows = near.map((call) => () => [vertexLabel(call[other]), ...callCells(call)]);
         if (isComplete || (!isLoaded && near.length > 0)) show(rows, { Name: '', ...callColumns(near) });
       }

@@ -19,11 +19,11 @@ import { layout } from './layout.js';
 import { collapsed, namespaceCards, namespaceName } from './namespaces.js';
 import { withProgress } from '../components/panel.js';
 import { pagedTable, refresh } from '../components/tables.js';
-import { ERRORS_BAD } from '../core/requests.js';
+import { ERRORS_BAD, inService, shortIds } from '../core/requests.js';
 import { allowed, rangeNote } from '../core/time_range.js';
-import { byHealth, callCells, callColumns, hasWait, loadCalls, vertexLabel } from './calls.js';
+import { byHealth, callCells, callColumns, hasWait, isAt, loadCalls, serviceAt, servicesIn, vertexLabel, vertexOf } from './calls.js';
 import { attempt, partialNotice } from '../components/error_view.js';
-import { serviceIs, withFilter } from '../core/traceql.js';
+import { withFilter } from '../core/traceql.js';
 
 const WINDOW = '15m';
 /** Only the unhealthy and the busiest calls are drawn; more lines cannot be told apart. A part of a large map fans out more. */
@@ -88,20 +88,29 @@ export function open(root, state, context) {
   async function load() {
     // A filter needs a scan.
     const [only, range] = state.map ? [{ q: filter }, allowed(window)] : [{}, window];
-    const counting = loadCounts('service', range, only).then(({ rows, lack }) => {
-      services = new Map(
-        rows.map(({ service: name, namespace, count, failed }) => [name, { name, namespace, requests: Math.round(count), failed }]),
-      );
-      replace(names, ...[...services.keys()].sort().map((value) => el('option', { value })));
+    /** @type {import('../core/counts.js').Row[]} */
+    let served = [];
+    /** @param {import('../core/requests.js').ServiceId[]} calling */
+    function nameServices(calling) {
+      const idOf = shortIds([...served, ...calling]);
+      const all = served.map((row) => ({ name: vertexOf(idOf(row)), namespace: row.namespace, requests: Math.round(row.count), failed: row.failed }));
+      services = new Map(all.map((service) => [service.name, service]));
       draw();
+    }
+    const counting = loadCounts('service', range, only).then(({ rows, lack }) => {
+      served = rows;
+      replace(names, ...[...new Set(rows.map(({ service }) => service))].sort().map((value) => el('option', { value })));
+      nameServices([]);
       return lack;
     });
-    const calling = loadCalls(only, range, (found) => {
+    /** @type {Parameters<typeof loadCalls>[2]} */
+    const showCalls = (found, { rows }) => {
       calls = found;
       firstCalls.resolve(found);
-      if (services.size > 0) draw();
-    });
-    const lacks = await Promise.all([counting, calling]);
+      nameServices(servicesIn(rows));
+    };
+    const others = Promise.allSettled([counting]).then(() => served);
+    const lacks = await Promise.all([counting, loadCalls(only, range, showCalls, others)]);
     replace(notes, range !== window && rangeNote('Calls', window), partialNotice(...lacks.flat()));
     isLoaded = true;
     draw();
@@ -111,8 +120,9 @@ export function open(root, state, context) {
   function linkOf(vertex, shown) {
     const [name, type] = vertex.split('\t');
     if (type === 'namespace') return { title: namespaceName(name), href: href({ ...whole, namespace: name }) };
-    if (vertex !== read().service) return { title: vertex, href: href({ ...whole, service: vertex }) };
-    const q = type ? shown.map((call) => call.q).join(' || ') : withFilter(filter, serviceIs(vertex));
+    const { service, namespace } = read();
+    if (service === undefined || !isAt(vertex, { service, namespace })) return { title: vertex, href: href({ ...whole, ...serviceAt(vertex) }) };
+    const q = type ? shown.map((call) => call.q).join(' || ') : withFilter(filter, inService(serviceAt(vertex)));
     return { title: `Traces of ${vertex}`, href: href({ q }), 'aria-current': true };
   }
 
@@ -124,7 +134,7 @@ export function open(root, state, context) {
     const { service: chosen, namespace } = read();
     const isWhole = (chosen ?? namespace) === undefined;
     /** @param {string} vertex */
-    const isInside = (vertex) => isWhole || (chosen === undefined ? services.get(vertex)?.namespace === namespace : vertex === chosen);
+    const isInside = (vertex) => isWhole || (chosen === undefined ? services.get(vertex)?.namespace === namespace : isAt(vertex, { service: chosen, namespace }));
     const own = [...services.values()].filter(({ name }) => isInside(name));
     /** @param {Call[]} some */
     const ranked = (some) => byHealth(some, (call) => isOnWay(call, causes));
@@ -145,14 +155,14 @@ export function open(root, state, context) {
     ];
     const text =
       counts.filter(Boolean).join(', ') + (lines.length > shown.length ? `; the ${shown.length} unhealthiest and busiest are drawn` : '');
-    const around = services.get(chosen ?? '')?.namespace;
+    const around = chosen !== undefined && own.length === 1 && own[0].namespace;
     refresh(
       said,
       !isWhole && [el('a', { href: href(whole) }, 'All services'), ' › '],
       around && [el('a', { href: href({ ...whole, namespace: around }) }, around), ' › '],
-      !isWhole && [chosen === undefined ? namespaceName(namespace ?? '') : vertexLabel(chosen), ': '],
+      !isWhole && [chosen === undefined ? namespaceName(namespace ?? '') : vertexLabel(vertexOf({ service: chosen, namespace })), ': '],
       isLoaded || services.size > 0 ? text : 'Counting the calls…',
-      chosen && services.has(chosen) && [' · ', el('a', { href: href({ service: chosen }) }, 'Its page')],
+      chosen && own.length > 0 && [' · ', el('a', { href: href({ service: chosen, namespace }) }, 'Its page')],
     );
     set(body, { 'aria-busy': !isLoaded });
     if (isLoaded) context.announce(text);
@@ -185,7 +195,7 @@ export function open(root, state, context) {
 const isNamed = (vertex, name) => vertex.split('\t')[0] === name;
 
 /** Whether a call lies between the users and a cause. @param {Call} call @param {Cause[]} causes */
-const isOnWay = ({ from, to }, causes) => causes.some(({ path }) => path.some((name, at) => from === name && isNamed(to, path[at + 1])));
+const isOnWay = ({ from, to }, causes) => causes.some(({ path }) => path.some((name, at) => isNamed(from, name) && isNamed(to, path[at + 1])));
 
 /**
  * @param {Call[]} calls
@@ -243,7 +253,7 @@ function drawing(calls, services, causes, room, link) {
   const nodes = vertices.map((name) => {
     const { failed = 0, requests = 0 } = services.get(name) ?? {};
     const [x, y] = at(name);
-    const [label, type = ''] = name.split('\t');
+    const [label, type = '', namespace] = name.split('\t');
     const waits = calls.filter((call) => call.from === name && hasWait(call)).map(({ wait = 0 }) => wait);
     const isCause = causes.some(({ service }) => isNamed(name, service));
     return el(
@@ -251,10 +261,11 @@ function drawing(calls, services, causes, room, link) {
       {
         ...link(name),
         ...lighting(name),
-        style: { width: `${wide}px`, left: `${x}px`, top: `${y - BOX / 2}px`, '--service': type ? '' : colourOf(name) },
+        style: { width: `${wide}px`, left: `${x}px`, top: `${y - BOX / 2}px`, '--service': type ? '' : colourOf(label) },
       },
       failed / requests >= ERRORS_BAD && el('small.error', { title: 'Failed requests' }, `${percent(failed / requests)} `),
       el('span', isCause && el('span.error', { title: 'A cause of the change' }, '! '), label || '(no name)'),
+      !type && namespace && el('small', namespace),
       type && el('small', type, waits.length > 0 && ` · wait ${duration(Math.max(...waits))}`),
     );
   });

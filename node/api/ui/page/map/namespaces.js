@@ -7,7 +7,7 @@ import { el } from '../core/dom.js';
 import { count, counted, percent } from '../core/format.js';
 import { ERRORS_BAD, unhealthyFirst } from '../core/requests.js';
 import { href } from '../core/url_state.js';
-import { merged } from './calls.js';
+import { merged, serviceAt } from './calls.js';
 
 /** @typedef {{ name: string, namespace: string, requests: number, failed: number }} Service */
 
@@ -56,7 +56,7 @@ export function namespaceCards(services, blamed, map, isBrief) {
         el(`span.${isUnhealthy(service) ? 'error' : 'soft'}`, errors),
         el('span.number', { title: 'Requests' }, count(requests)),
       ];
-      return el('li', el('a', { href: href({ ...map, service: name }) }, el('span.cut', serviceLabel(name)), cells));
+      return el('li', el('a', { href: href({ ...map, ...serviceAt(name) }) }, el('span.cut', serviceLabel(serviceAt(name).service)), cells));
     });
     const title = el('a', { href: href({ ...map, namespace }) }, el('b', namespaceName(namespace)));
     return el(

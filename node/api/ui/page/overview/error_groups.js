@@ -3,6 +3,7 @@
  *
  * A failure usually marks every span above it too, so only failed spans without a failed descendant count: each failure appears once,
  * where it began. On a service's page only that service's spans are considered, so its failed outgoing calls appear.
+ * A request that has thrown counts too, unless a request below it has failed: any other error below it may have been handled.
  */
 
 /** @import { Series } from '../core/metrics.js' */
@@ -14,10 +15,11 @@ import { ERROR_MESSAGE, ofSpan } from '../core/conventions.js';
 import { el, replace } from '../core/dom.js';
 import { clock, count, msOf, shortId } from '../core/format.js';
 import { firstLabel, hasTooManySeries, queryMetrics, SERVICE, stepOf, sum, totalOf } from '../core/metrics.js';
-import { FAILURE, HTTP_STATUS } from '../core/requests.js';
+import { FAILURE, REQUEST } from '../core/requests.js';
 import { equals, escapeRegex, literal, withFilter } from '../core/traceql.js';
 import { edges, href } from '../core/url_state.js';
 
+const HTTP_STATUS = ofSpan(['http.response.status_code', 'http.status_code']);
 const REASONS = ofSpan(ERROR_MESSAGE);
 /** In both lists the first field that has a value counts. */
 const MESSAGES = ['event.exception.message', 'statusMessage', ...REASONS];
@@ -59,6 +61,12 @@ function textOf([field, type], message) {
 
 /** The field and text of an error's message. An intrinsic is never absent, so its "nil" is a text. @param {Series['labels']} labels */
 const messageOf = (labels) => (labels.statusMessage === 'nil' ? ['statusMessage', 'nil'] : firstLabel(labels, MESSAGES));
+
+/** The spans of `wanted` at which a failure began. @param {string} failed @param {string} wanted */
+function origins(failed, wanted) {
+  const thrown = withFilter(wanted, `${REQUEST} && event.exception.type != nil`);
+  return `(${failed} !<< ${wanted}) || (${withFilter(failed, REQUEST)} !<< ${thrown})`;
+}
 
 /** @param {string} field */
 const isAbsent = (field) => (field.includes('.') ? `${field} = nil` : `${field} = ""`);
@@ -127,14 +135,14 @@ export async function errorRows(spans, window, isQuick) {
     const links = el('span.links', el('a', { href: href({ q, panel: 'breakdown' }) }, 'For whom?'));
     later(async () => {
       /** @type {{ traces?: any[] }} */
-      const { traces = [] } = await fetchJson('/api/search', { q: `${failed} !<< ${q}`, limit: SEARCHED, spss: 1, ...counted });
+      const { traces = [] } = await fetchJson('/api/search', { q: origins(failed, q), limit: SEARCHED, spss: 1, ...counted });
       const found = traces.map(({ traceID, spanSet }) => ({ trace: traceID, ...spanSet.spans[0] }));
       for (const { trace, spanID: span } of found.slice(0, EXAMPLES))
         links.append(el('a', { href: href({ trace, span }), title: 'Example trace' }, el('code', shortId(trace).slice(0, 6))));
       const starts = found.map(({ startTimeUnixNano }) => msOf(startTimeUnixNano));
       replace(lastCell, clock(Math.max(...starts, last)));
       if (!isOld && !isQuick)
-        replace(firstCell, clock(total <= found.length ? Math.min(...starts) : await firstSeen(`${failed} !<< ${q}`, first / 1000, step)));
+        replace(firstCell, clock(total <= found.length ? Math.min(...starts) : await firstSeen(origins(failed, q), first / 1000, step)));
     });
     return [
       el('a.cut.plain', { href: href({ service: service ?? '' }), title: name }, serviceLabel(service ?? '', name)),
@@ -156,7 +164,7 @@ async function countErrors(failed, params, step) {
   let rest = failed;
   for (const fields of STAGES) {
     /** @param {string[]} by */
-    const countBy = (by) => queryMetrics(`${failed} !<< ${rest} | count_over_time() by (${SERVICE}, name, ${by})`, params, step);
+    const countBy = (by) => queryMetrics(`${origins(failed, rest)} | count_over_time() by (${SERVICE}, name, ${by})`, params, step);
     const detailed = await countBy(fields);
     // If the messages exceed the node's series limit, whole groups would be missing.
     const isCut = hasTooManySeries(detailed.codes);

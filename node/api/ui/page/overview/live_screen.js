@@ -55,7 +55,7 @@ export function liveScreen(root, state, context, spans) {
   async function load() {
     const whole = window();
     isLoading = true;
-    const found = await loadServices(whole, state.service, !state.since && !state.start).finally(() => (isLoading = false));
+    const found = await loadServices(whole, state, !state.since && !state.start).finally(() => (isLoading = false));
     isBusy = !!found.counts.quickScan;
     const toWhole = el('a', { href: href({ ...state, since: '1h' }) }, 'Whole hour');
     refresh(

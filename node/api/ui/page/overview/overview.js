@@ -9,7 +9,7 @@ import { panel } from '../components/panel.js';
 import { refresh } from '../components/tables.js';
 import { loadCounts, together } from '../core/counts.js';
 import { el } from '../core/dom.js';
-import { OUTGOING, requestsOf, ROOT, withKinds } from '../core/requests.js';
+import { callsOf, requestsOf } from '../core/requests.js';
 import { href } from '../core/url_state.js';
 import { requestCharts } from './charts.js';
 import { liveScreen } from './live_screen.js';
@@ -19,19 +19,13 @@ import { listItems, searchTraces } from './trace_lists.js';
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
   const screen = liveScreen(root, state, context, '{ }');
-  const table = requestsTable('Service', ['p95'], (name) => el('a', { href: href({ service: name }) }, serviceLabel(name)));
+  const table = requestsTable('Service', ['p95'], (id) => el('a', { href: href(id) }, serviceLabel(id.service, id.namespace)));
   const charts = requestCharts();
   const requests = panel('', charts.element, async () => {
     const counts = await screen.counts();
-    const served = {
-      curves: counts.all,
-      filter: requestsOf(
-        '{ }',
-        counts.rows.some((row) => row.isIncoming),
-      ),
-    };
+    const served = { curves: counts.all, filter: requestsOf('{ }', counts.rows[0]) };
     // A request counts once, however many services it passes. While no root fails, the errors of the services below are shown.
-    const roots = { curves: counts.roots, filter: `{ ${ROOT} }` };
+    const roots = { curves: counts.roots, filter: `{ ${counts.roots?.filter} }` };
     if (counts.roots) charts.show(counts, roots, counts.roots.failed > 0 ? roots : served);
     else charts.show(counts, served, served, 'Requests to all services');
     table.show(counts);
@@ -41,7 +35,7 @@ export function open(root, state, context) {
     await screen.headStart();
     const { callers, lack } = await loadCounts('call', await screen.range());
     table.showCalls(callers);
-    charts.showCalls(together(callers), withKinds('{ }', OUTGOING));
+    charts.showCalls(together(callers), callsOf('{ }'));
     return [lack];
   });
   const list = el('ol.traces.slowest');

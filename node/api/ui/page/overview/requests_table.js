@@ -1,22 +1,24 @@
 /** The table of services or endpoints, the unhealthy ones first. */
 
 /** @import { Counts, Row } from '../core/counts.js' */
+/** @import { ServiceId } from '../core/requests.js' */
 import { sparkline } from '../components/line_chart.js';
 import { failures, pagedTable } from '../components/tables.js';
 import { ratesOf } from '../core/counts.js';
 import { el } from '../core/dom.js';
 import { inSeconds, perSecond } from '../core/format.js';
-import { OUTGOING, requestsOf, unhealthyFirst, withKinds } from '../core/requests.js';
-import { equals, serviceIs, withFilter } from '../core/traceql.js';
+import { callsOf, inService, requestsOf, shortIds, unhealthyFirst } from '../core/requests.js';
+import { equals, withFilter } from '../core/traceql.js';
 
 const ROWS = 10;
 
 /**
  * @param {'Service' | 'Endpoint'} head
  * @param {('p50' | 'p95' | 'p99')[]} quantiles
- * @param {(name: string, filter: string) => import('../core/dom.js').Child} label
+ * @param {(id: ServiceId, name: string, filter: string) => import('../core/dom.js').Child} label
+ * @param {string} [namespace] The only one that was counted
  */
-export function requestsTable(head, quantiles, label) {
+export function requestsTable(head, quantiles, label, namespace) {
   const isService = head === 'Service';
   const numbers = ['Errors', ...(isService ? ['Failed calls'] : []), ...quantiles];
   const heads = { [head]: '', Rate: 'number', 'Over time': 'wide', ...Object.fromEntries(numbers.map((name) => [name, 'number'])) };
@@ -29,16 +31,16 @@ export function requestsTable(head, quantiles, label) {
   /** @param {Row} row */
   const nameOf = (row) => (isService ? row.service : row.operation);
 
-  /** @param {Counts} counts @param {Row} row */
-  function cells(counts, row) {
-    const spans = `{ ${serviceIs(row.service)} }`;
-    const filter = withFilter(requestsOf(spans, row.isIncoming), isService ? '' : equals('name', row.operation));
+  /** @param {Counts} counts @param {Row} row @param {ServiceId} id */
+  function cells(counts, row, id) {
+    const spans = `{ ${inService({ namespace, ...id })} }`;
+    const filter = withFilter(requestsOf(spans, row), isService ? '' : equals('span:operation', row.operation));
     return [
-      label(nameOf(row), filter),
+      label(id, nameOf(row), filter),
       perSecond(row.count / (counts.end - counts.start)),
       sparkline(ratesOf(counts, row.counts)),
       failures(row, filter),
-      ...(isService ? [failures(sent.get(row.service), withKinds(spans, OUTGOING))] : []),
+      ...(isService ? [failures(sent.get(inService(row)), callsOf(spans))] : []),
       ...quantiles.map((name) => inSeconds(row[name])),
     ];
   }
@@ -48,7 +50,8 @@ export function requestsTable(head, quantiles, label) {
     if (!counts) return;
     find.hidden = counts.rows.length <= ROWS + 1 && !find.value;
     const wanted = counts.rows.filter((row) => nameOf(row).toLowerCase().includes(find.value.trim().toLowerCase()));
-    show(unhealthyFirst(wanted, ({ failed, count }) => [failed, count]).map((row) => () => cells(counts, row)));
+    const idOf = shortIds(counts.rows);
+    show(unhealthyFirst(wanted, ({ failed, count }) => [failed, count]).map((row) => () => cells(counts, row, idOf(row))));
   }
 
   return {
@@ -60,7 +63,7 @@ export function requestsTable(head, quantiles, label) {
     },
     /** @param {Counts['callers']} callers */
     showCalls(callers) {
-      sent = new Map(callers.map((one) => [one.service, one]));
+      sent = new Map(callers.map((one) => [inService(one), one]));
       draw();
     },
   };

@@ -5,7 +5,7 @@ import { fetchJson, hasRoot } from '../core/api_client.js';
 import { el } from '../core/dom.js';
 import { msOf } from '../core/format.js';
 import { SERVICE } from '../core/metrics.js';
-import { HTTP_STATUS, serverError } from '../core/requests.js';
+import { FAILURE_REASON } from '../core/requests.js';
 import { textOf } from '../trace/spans.js';
 import { cellOf, csv, resultKey } from './columns.js';
 
@@ -64,7 +64,7 @@ export function foundOf({
 /** The chosen columns, and the fields that every row of a span needs unless a column has their key. @param {string[]} columns */
 export const spanFields = (columns) => [
   ...columns,
-  ...[SERVICE, 'status', ...HTTP_STATUS].filter((field) => !columns.map(resultKey).includes(resultKey(field))),
+  ...[SERVICE, FAILURE_REASON].filter((field) => !columns.map(resultKey).includes(resultKey(field))),
 ];
 
 /** @param {Found} trace @returns {Found[]} */
@@ -76,7 +76,7 @@ export const spansOf = (trace) =>
     seconds: Number(span.durationNanos ?? 0) / 1e9,
     service: textOf(span.attributes, 'service.name'),
     name: span.name ?? '',
-    errors: Number(textOf(span.attributes, 'status') === 'error' || !!serverError(span.attributes)),
+    errors: Number(!!textOf(span.attributes, FAILURE_REASON)),
     span: span.spanID,
     matched: [span],
   }));

@@ -5,11 +5,12 @@
 
 /** @import { Found } from './results.js' */
 import { between, edges, go, href, read, windowOf } from '../core/url_state.js';
+import { textOf } from '../trace/spans.js';
 import { fetchJson, hasRoot, pause, rethrowAbort } from '../core/api_client.js';
 import { serviceLabel } from '../components/colour.js';
 import { withProgress } from '../components/panel.js';
 import { inEnvironment } from '../core/environment.js';
-import { FAILURE, serverError } from '../core/requests.js';
+import { FAILURE, FAILURE_REASON } from '../core/requests.js';
 import { chooseColumns } from './column_chooser.js';
 import { cellOf, picksSpans, resultKey, splitColumns, withColumns } from './columns.js';
 import { download, foundOf, nameByTopmost, spanFields, spansOf } from './results.js';
@@ -349,7 +350,7 @@ export function open(root, state, context) {
 
   /** @param {Found} row */
   const spanCells = (row) => [
-    row.errors > 0 ? el('span.error', `! ${serverError(row.matched[0].attributes) ?? 'error'}`) : '–',
+    row.errors > 0 ? el('span.error', `! ${textOf(row.matched[0].attributes, FAILURE_REASON)}`) : '–',
     ...columns.map((field) => el('span', { title: cellOf(row, field) }, cellOf(row, field))),
     labelOf(row.trace ?? row),
   ];

@@ -10,8 +10,8 @@ import { endsOf, loadCounts, ratesOf, together } from '../core/counts.js';
 import { el } from '../core/dom.js';
 import { clock, count, inSeconds } from '../core/format.js';
 import { totalOf } from '../core/metrics.js';
-import { requestsOf, unhealthyFirst } from '../core/requests.js';
-import { equals, serviceIs, withFilter } from '../core/traceql.js';
+import { inService, requestsOf, unhealthyFirst } from '../core/requests.js';
+import { equals, withFilter } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
 
 const POD = ['resource.k8s.pod.name', 'resource.host.name', 'resource.service.instance.id'];
@@ -46,16 +46,16 @@ export function rollouts(rows) {
 }
 
 /**
- * @param {string} service
+ * @param {import('../core/requests.js').ServiceId} id
  * @param {() => Promise<Window>} rangeOf
  * @param {(marks: Mark[]) => void} mark
  */
-export function podsPanel(service, rangeOf, mark) {
+export function podsPanel(id, rangeOf, mark) {
   const columns = { Requests: 'number', 'Over time': 'curve', Errors: 'number', 'First seen': '', 'Last seen': '' };
   const pods = pagedTable('pods', { Pod: '', Release: '', p95: 'number', ...columns }, 8, 'Its spans name no pod, host or instance.');
   const releases = pagedTable('releases', { Release: '', Pods: 'number', ...columns }, 4, 'Its spans have no service.version.');
   return panel('', [el('h2', 'Pods'), pods.element, el('h2.later', 'Releases'), releases.element], async () => {
-    const counts = await loadCounts('pod', await rangeOf(), { service, steps: 120 });
+    const counts = await loadCounts('pod', await rangeOf(), { ...id, steps: 120 });
     const { rows, start, step, lack } = counts;
     /** @param {number} at */
     const startOf = (at) => (start + at * step) * 1000;
@@ -66,7 +66,7 @@ export function podsPanel(service, rangeOf, mark) {
       const all = Array.from(Map.groupBy(rows, key), ([name, own]) => {
         const isHash = fields === RELEASE && !own[0].release;
         const condition = isHash ? `${POD[0]} =~ ".*-${name}-.*"` : `(${fields.map((field) => equals(field, name)).join(' || ')})`;
-        const q = withFilter(requestsOf(`{ ${serviceIs(service)} }`, own[0].isIncoming), condition);
+        const q = withFilter(requestsOf(`{ ${inService(id)} }`, own[0]), condition);
         return { name, own, points: sum(own), q, share: together(own) };
       });
       return all.filter(({ name }) => name);
@@ -94,7 +94,7 @@ export function podsPanel(service, rangeOf, mark) {
         el(
           'span.links',
           el('a.cut', { href: href({ q: one.q }) }, one.name),
-          newestFirst.length > 1 && el('a', { href: href({ versions: service, new: one.name }) }, 'Compare'),
+          newestFirst.length > 1 && el('a', { href: href({ versions: id.service, new: one.name }) }, 'Compare'),
         ),
         new Set(one.own.map(({ pod }) => pod).filter(Boolean)).size || '–',
         ...cells(one),

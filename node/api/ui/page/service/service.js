@@ -5,8 +5,7 @@ import { panel } from '../components/panel.js';
 import { refresh } from '../components/tables.js';
 import { loadCounts, together } from '../core/counts.js';
 import { el, set } from '../core/dom.js';
-import { OUTGOING, requestsOf, withKinds } from '../core/requests.js';
-import { serviceIs } from '../core/traceql.js';
+import { callsOf, inService, requestsOf } from '../core/requests.js';
 import { href } from '../core/url_state.js';
 import { neighboursPanel } from '../map/calls.js';
 import { requestCharts } from '../overview/charts.js';
@@ -23,8 +22,9 @@ const BUSY_REQUESTS = 2000;
 
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
-  const { service = '' } = state;
-  const spans = `{ ${serviceIs(service)} }`;
+  const { service = '', namespace } = state;
+  const id = { service, namespace };
+  const spans = `{ ${inService(id)} }`;
   const screen = liveScreen(root, state, context, spans);
   const forWhom = el('a', { href: href({ q: requestsOf(spans), panel: 'breakdown' }) }, 'For whom?');
   context.title(service);
@@ -36,7 +36,7 @@ export function open(root, state, context) {
     const isBusy = counts?.quickScan && row && (row.count * part.seconds) / (counts.end - counts.start) > BUSY_REQUESTS;
     // They are sought above the highest percentiles, if there are too many.
     const thresholds = row ? [isBusy ? row.p95 : 0, row.p99, row.p9999].map((seconds) => 0.97 * seconds) : [0];
-    const { entries, lack } = await slowestSpans(requestsOf(spans, row?.isIncoming), part, thresholds);
+    const { entries, lack } = await slowestSpans(requestsOf(spans, row), part, thresholds);
     refresh(list, listItems(entries));
     return [lack];
   });
@@ -44,30 +44,33 @@ export function open(root, state, context) {
   const charts = requestCharts();
   const requests = panel('', charts.element, async () => {
     const counts = await screen.counts();
-    const served = { curves: counts.all, filter: requestsOf(spans, counts.rows[0]?.isIncoming) };
+    const served = { curves: counts.all, filter: requestsOf(spans, counts.rows[0]) };
     charts.show(counts, served, served);
     set(forWhom, { href: href({ q: served.filter, panel: 'breakdown' }) });
     return [counts.lack];
   });
 
-  const table = requestsTable('Endpoint', ['p50', 'p95', 'p99'], (name, q) =>
-    el('a.cut', { href: href({ q }), title: name }, name || '(no name)'),
+  const table = requestsTable(
+    'Endpoint',
+    ['p50', 'p95', 'p99'],
+    (own, name, q) => el('a.cut', { href: href({ q }), title: name }, name || '(no name)', own.namespace && el('span.soft', ` ${own.namespace}`)),
+    namespace,
   );
   const endpoints = panel('', table.content, async () => {
-    const counts = await loadCounts('operation', await screen.range(), { service, steps: STEPS });
+    const counts = await loadCounts('operation', await screen.range(), { ...id, steps: STEPS });
     table.show(counts);
     return [counts.lack];
   });
 
-  const pods = podsPanel(service, screen.range, charts.mark);
-  const neighbours = neighboursPanel(service, screen.range, (callers) => charts.showCalls(together(callers), withKinds(spans, OUTGOING)));
+  const pods = podsPanel(id, screen.range, charts.mark);
+  const neighbours = neighboursPanel(id, screen.range, (callers) => charts.showCalls(together(callers), callsOf(spans)));
   const statements = statementsPanel(spans, screen.scanning);
   const head = el(
     'div.trace-head',
-    el('h1', serviceLabel(service)),
+    el('h1', serviceLabel(service, namespace)),
     el('a', { href: href({ q: spans }) }, 'Traces'),
     forWhom,
-    el('a', { href: href({ map: '', service, ...(!state.start && { since: state.since ?? '1h' }) }) }, 'Map around it'),
+    el('a', { href: href({ map: '', ...id, ...(!state.start && { since: state.since ?? '1h' }) }) }, 'Map around it'),
     el('a', { href: href({ versions: service }) }, 'Compare versions'),
   );
   screen.start(

@@ -9,8 +9,8 @@ import { ofSpan, STATEMENT } from '../core/conventions.js';
 import { button, el, replace } from '../core/dom.js';
 import { count, inSeconds, percent } from '../core/format.js';
 import { failedOf, firstLabel, total } from '../core/metrics.js';
-import { measure } from '../core/requests.js';
-import { escapeRegex, FAILED, literal, withFilter } from '../core/traceql.js';
+import { FAILURE, measure } from '../core/requests.js';
+import { escapeRegex, literal, withFilter } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
 import { textOf, toTrace } from '../trace/spans.js';
 
@@ -31,7 +31,7 @@ const knownPart = (text) => text.slice(0, new TextEncoder().encodeInto(text, new
 /**
  * The statement with the most time comes first. Pure.
  * @param {Series[]} times Sums of durations
- * @param {Series[]} counts By status
+ * @param {Series[]} counts By `span:failed`
  */
 export function groupStatements(times, counts) {
   const calls = Map.groupBy(counts, shapeOf);
@@ -62,15 +62,16 @@ async function wholeText(q, { params }) {
 export function statementsPanel(spans, scanning) {
   const heads = { Statement: '', 'Total time': 'number', Share: 'number', Calls: 'number', Mean: 'number', Errors: 'number' };
   const { element, show } = pagedTable('statements', heads, 5, 'None in this window.');
-  const filter = withFilter(spans, `(${FIELDS.map((field) => `${field} != nil`).join(' || ')})`);
+  const called = withFilter(spans, 'span:role = "call"');
+  const filter = withFilter(called, `(${FIELDS.map((field) => `${field} != nil`).join(' || ')})`);
   /** The whole texts that the reader has asked for, which outlast a refresh. @type {Map<string, string>} */
   const whole = new Map();
   return scanning('', 'Statements, by total time', element, async (part) => {
-    const stages = [`sum_over_time(duration) by (${FIELDS}) | topk(${STATEMENTS_MAX})`, `count_over_time() by (${FIELDS}, status)`];
+    const stages = [`sum_over_time(duration) by (${FIELDS}) | topk(${STATEMENTS_MAX})`, `count_over_time() by (${FIELDS}, span:failed)`];
     const [times, counts] = await Promise.all(stages.map((stage) => measure(`${filter} | ${stage}`, part)));
     await show(
       groupStatements(times.series, counts.series).map(({ text, isCut, condition, seconds, calls, errors }) => () => {
-        const q = withFilter(spans, condition);
+        const q = withFilter(called, condition);
         const code = el('code.value', whole.get(q) ?? text);
         const readAll = () => attempt(code, async () => replace(code, whole.set(q, await wholeText(q, part)).get(q)));
         if (isCut && !whole.has(q)) code.append('… ', button('Read all', readAll, { class: 'more' }));
@@ -80,7 +81,7 @@ export function statementsPanel(spans, scanning) {
           percent(seconds / total(times.series) || 0),
           el('a', { href: href({ q }), title: 'Their spans' }, count(calls)),
           inSeconds(seconds / calls),
-          shareLink(errors / calls, withFilter(q, FAILED)),
+          shareLink(errors / calls, withFilter(q, FAILURE)),
         ];
       }),
     );

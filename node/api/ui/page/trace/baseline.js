@@ -96,7 +96,7 @@ export function unusualRows(rows, usual) {
  */
 export async function usualTrace(trace, root, median) {
   const [least, most] = [1 - USUAL_PART, 1 + USUAL_PART].map((part) => `${Math.round(median * part)}ns`);
-  const q = `{ nestedSetParent < 0 && ${rootIs(root)} && duration >= ${least} && duration <= ${most} && status != error }`;
+  const q = `{ nestedSetParent < 0 && ${rootIs(root)} && duration >= ${least} && duration <= ${most} && span:failed = false }`;
   const { before, after } = around(trace);
   /** @type {{ traces?: { traceID: string }[] }} */
   const { traces = [] } = await fetchJson('/api/search', { q, limit: 2, spss: 1, start: before, end: after });

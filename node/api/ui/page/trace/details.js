@@ -47,6 +47,13 @@ const section = (title, ...children) => el('section', el('h3', title), children)
 /** @param {number | undefined} number @param {string} what */
 const dropped = (number, what) => !!number && el('p.soft', `${count(number)} more ${what} were dropped by the SDK.`);
 
+/** Why a span counts as failed, or why it does not despite its status. @param {Row['span']} span */
+function outcome({ sent: { status }, isFailed, failure }) {
+  const message = status?.message && shownValue('Status message', status.message);
+  if (isFailed) return [message && el('p.error', '! ', message), el(message ? 'p.soft' : 'p.error', `Counts as failed: ${failure}.`)];
+  return status?.code === 'STATUS_CODE_ERROR' && el('p.soft', 'Its status is error, but its outcome does not count as a failure. ', message);
+}
+
 /** @param {View} view @param {{ select: (row: Row) => void, filter: (condition: string) => void, close: () => void }} on */
 export function details(view, on) {
   const { trace } = view;
@@ -162,6 +169,7 @@ export function details(view, on) {
         'p.facts',
         serviceLabel(span.service),
         el('span', sent.kind?.replace('SPAN_KIND_', '').toLowerCase() ?? 'no kind'),
+        span.role && el('span.soft', `counts as a ${span.role.replace('_', ' ')}`),
         el('b', soFar === undefined ? duration(span.duration) || 'no duration' : runningText(soFar)),
         el(
           'span.soft',
@@ -172,7 +180,7 @@ export function details(view, on) {
       ),
       soFar === undefined && Number.isNaN(span.duration) ? el('p.warning', 'It ends before it starts, or lacks a time.') : usually(row),
       hasNeverEnded(soFar ?? 0) && el('p.warning', 'No end has arrived within a day: its process has died, or the end was lost.'),
-      span.isFailed && el('p.error', '! ', shownValue('Status message', sent.status?.message || 'Failed, without a message')),
+      outcome(span),
       skew > 0 &&
         el('p.warning', `It begins ${duration(skew)} before its parent: the clocks of the two hosts differ by that much or more.`),
       path(row),

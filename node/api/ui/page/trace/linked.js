@@ -6,7 +6,7 @@
 import { spanColour } from '../components/colour.js';
 import { attempt, partialNotice } from '../components/error_view.js';
 import { indented, virtualList } from '../components/virtual_list.js';
-import { fetchJson } from '../core/api_client.js';
+import { fetchJson, fetchTrace } from '../core/api_client.js';
 import { el, replace, svg } from '../core/dom.js';
 import { count, counted, duration, idOf, shortId } from '../core/format.js';
 import { allowed } from '../core/time_range.js';
@@ -53,7 +53,7 @@ async function load(trace) {
   const store = {
     async load(id) {
       // The node refuses an id that no trace can have.
-      const answer = /^(?!0+$)[\da-f]{32}$/.test(id) ? await fetchJson(`/api/v2/traces/${id}`) : {};
+      const answer = /^(?!0+$)[\da-f]{32}$/.test(id) ? await fetchTrace(id) : {};
       lacks.push(answer.lack);
       return toTrace(answer.trace ?? {});
     },

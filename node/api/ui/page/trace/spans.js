@@ -6,7 +6,7 @@
  * the 19 digits of a Unix time.
  */
 
-import { serverError } from '../core/requests.js';
+import { FAILURE_REASON } from '../core/requests.js';
 
 /** @typedef {{key: string, value?: AnyValue}} KeyValue */
 /**
@@ -49,6 +49,8 @@ import { serverError } from '../core/requests.js';
  * @property {string} service "" stands for a resource without `service.name`.
  * @property {string} name
  * @property {boolean} isFailed
+ * @property {string} [failure] The node's reason for `isFailed`.
+ * @property {string} [role] Empty for a detail.
  * @property {boolean} [isForeign] Outside the reader's view: it has only ids, times, kind, service and `isFailed`.
  * @property {number} start Nanoseconds since `base`; -1 if the span has no start.
  * @property {number} duration Nanoseconds; NaN if the span ends before it starts or lacks a time.
@@ -60,17 +62,30 @@ import { serverError } from '../core/requests.js';
 
 /** Running spans are drawn this much beyond all else. Drawn until now, one that began hours ago would leave no room for the others. */
 const RUNNING_MARGIN = 1.1;
+const ROLE = 'span:role';
 
-/** @param {{resourceSpans?: ResourceSpans[]}} trace @returns {Trace} */
+/** @param {{resourceSpans?: ResourceSpans[]}} trace With the node's verdicts, as `fetchTrace` gives it @returns {Trace} */
 export function toTrace({ resourceSpans = [] }) {
   /** @type {Span[]} */
   const spans = resourceSpans.flatMap(({ resource = {}, scopeSpans = [] }) => {
     const service = textOf(resource.attributes, 'service.name');
     return scopeSpans.flatMap(({ scope = {}, spans = [] }) =>
-      spans.map((sent) => {
-        const isFailed = sent.status?.code === 'STATUS_CODE_ERROR' || !!serverError(sent.attributes);
-        const isForeign = scope.name === 'vivace.foreign';
-        return { sent, resource, scope, service, name: sent.name ?? '', isFailed, isForeign, start: -1, duration: NaN, end: -1 };
+      spans.map(({ attributes, ...rest }) => {
+        const failure = textOf(attributes, FAILURE_REASON);
+        return {
+          sent: { ...rest, attributes: attributes?.filter(({ key }) => key !== ROLE && key !== FAILURE_REASON) },
+          resource,
+          scope,
+          service,
+          name: rest.name ?? '',
+          role: textOf(attributes, ROLE),
+          failure,
+          isFailed: !!failure,
+          isForeign: scope.name === 'vivace.foreign',
+          start: -1,
+          duration: NaN,
+          end: -1,
+        };
       }),
     );
   });

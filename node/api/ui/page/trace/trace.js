@@ -8,7 +8,7 @@ import { droppedNotice, runFacts } from '../agents/chat.js';
 import { countedCalls } from '../agents/duplicates.js';
 import { usageOf } from '../agents/model_calls.js';
 import { go, href, read } from '../core/url_state.js';
-import { fetchJson, pause } from '../core/api_client.js';
+import { fetchJson, fetchTrace, pause } from '../core/api_client.js';
 import { loadSettings, settings } from '../core/settings.js';
 import { serviceLabel } from '../components/colour.js';
 import { copyButton } from '../components/clipboard.js';
@@ -42,7 +42,7 @@ export function open(root, state, context) {
       replace(root, el('p.absent', 'Loading the trace…'));
       const asValue = el('p');
       for (let tries = 1; ; tries += 1) {
-        const [answer] = await Promise.all([fetchJson(`/api/v2/traces/${encodeURIComponent(state.trace ?? '')}`), loadSettings()]);
+        const [answer] = await Promise.all([fetchTrace(state.trace ?? ''), loadSettings()]);
         const trace = toTrace(answer.trace ?? {});
         if (trace.spans.length > 0) {
           shown = shownTrace(root, context, trace, answer.lack);

@@ -62,7 +62,7 @@ export function toRows(spans, { isPlain = false } = {}) {
     let steps = 0;
     const alike = Map.groupBy(children, ({ span, children: { length } }) => {
       if (isStep(span)) steps += 1;
-      else if (length === 0 && span.soFar === undefined) return `${steps}\n${span.service}\n${span.name}\n${span.sent.status?.code}`;
+      else if (length === 0 && span.soFar === undefined) return `${steps}\n${span.service}\n${span.name}\n${span.isFailed}`;
       return '';
     });
     const group = new Map(

@@ -4,7 +4,7 @@
 import { colourOf, serviceLabel } from '../components/colour.js';
 import { attempt, partialNotice } from '../components/error_view.js';
 import { indented } from '../components/virtual_list.js';
-import { fetchJson } from '../core/api_client.js';
+import { fetchTrace } from '../core/api_client.js';
 import { fetchComparison, inMillis, outOf } from '../core/comparison.js';
 import { el, replace, table } from '../core/dom.js';
 import { count, counted, duration, percent, short } from '../core/format.js';
@@ -97,7 +97,7 @@ function item(finding, names, open) {
 
 /** The rows of a trace's earliest request to the finding's operation. @param {string | null} id @param {Finding} finding */
 async function requestRows(id, { service, operation }) {
-  const answer = id ? await fetchJson(`/api/v2/traces/${id}`) : {};
+  const answer = id ? await fetchTrace(id) : {};
   const rows = toRows(toTrace(answer.trace ?? {}).spans, { isPlain: true });
   const requests = rows.filter(({ span }) => span.service === service && span.name === operation);
   const first = requests.sort((a, b) => a.span.start - b.span.start)[0] ?? rows[0];
