@@ -462,14 +462,14 @@ async fn a_slow_service_is_named_by_the_same_labels_after_a_restart() {
         .assert_fires(&[Alert::ServiceChanged]);
 }
 
-/// The rules of the manual's page, on a node's counts of a thousand requests that recur every 30 seconds.
+/// The rules of the manual's page, on a node's counts of a thousand requests in each window.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Debian's Prometheus"]
 async fn the_burn_rate_alerts_of_the_manual_fire_at_their_rates() {
     let page = std::fs::read_to_string(repository("docs/operate/slos.md")).unwrap();
     let rules: Value =
         serde_saphyr::from_str(page.split("```yaml\n").nth(1).unwrap().split("```").next().unwrap()).unwrap();
-    let settings = |_: &Path| json!({"span_metrics": {"interval": "1s", "defaults": {"processors": ["span-metrics"]}}});
+    let settings = |_: &Path| json!({});
     for (failed, slow, alerts) in [
         (1, 10, &[][..]),
         (20, 0, &["ErrorBudgetBurnsFast", "ErrorBudgetBurns"]),
@@ -487,26 +487,11 @@ async fn the_burn_rate_alerts_of_the_manual_fire_at_their_rates() {
         let spans = json!({"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": Vec::from_iter((0..1_000).map(span))}]}]});
         let post = reqwest::Client::new().post(format!("{}/v1/traces", site.node.otlp_http_url()));
         assert_eq!(post.json(&spans).send().await.unwrap().status(), 200);
-        let mut counts = Page::new();
-        eventually("the spans are counted", 60, async || {
-            let response = Tempo::new(&site.node.http_url(), None)
-                .unwrap()
-                .get("/metrics/spans", "*/*")
-                .await;
-            let text = response.unwrap().text().await.unwrap();
-            counts = parse(&String::from_iter(
-                text.lines().flat_map(|line| [line.split(" # ").next().unwrap(), "\n"]),
-            ));
-            let calls = counts
-                .iter()
-                .filter(|(series, _)| series.starts_with("traces_spanmetrics_calls_total"));
-            calls.map(|(_, count)| count).sum::<f64>() >= 1_000.0
-        })
-        .await;
+        let counts = site.scrape_at("/metrics/requests").await;
         let mut recording = Recording::default();
         counts
             .iter()
-            .for_each(|(series, count)| recording.add(series, NODE, format!("0+{count}x{SAMPLES}")));
+            .for_each(|(series, count)| recording.add(series, NODE, format!("{count}+0x{SAMPLES}")));
         recording.assert_rules_fire(&rules, alerts);
     }
 }
