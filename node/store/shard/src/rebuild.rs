@@ -7,12 +7,14 @@
 //! ```
 //! This is complete because no object is deleted before the newest root lists it as unneeded
 //! ([`crate::catalog_checkpoint`]). Later merges, retention and replacements can be ignored, since their inputs still
-//! exist. Only later flushes added spans, and their keys contain the generation and log range.
+//! exist. Only later flushes and imports added spans, and their keys say so.
 //!
 //! Invariants:
 //! - Of two objects that hold the same entries only one is kept (a deposed leader may have uploaded one that never
 //!   entered the catalog). The choice maximizes the spans without overlaps. All replicas agree on a committed entry, so
 //!   any such choice is correct.
+//! - The bucket is listed before the root is read, so the result is complete even while its cluster merges and deletes.
+//! - An import that was uploaded but never acknowledged may be recovered too. Of it and an identical retry, one is kept.
 //! - Nothing is written. An object that cannot be read is reported and not announced, so nothing is deleted from the
 //!   store until an operator has checked ([`crate::retention::Safeguard::OlderCopy`]).
 //! - Without a root, the flushed objects alone define the catalog. A cluster merges nothing before its first root, so
@@ -38,9 +40,11 @@ use twox_hash::XxHash3_64;
 use crate::catalog_checkpoint;
 use crate::error::{Error, Result};
 use crate::flush::record_of_section;
-use crate::store::{Store, flushed_range, object_of};
+use crate::store::{IMPORTED_PREFIX, Store, flushed_range, object_of};
 
 const NANOS_PER_MILLI: u64 = 1_000_000;
+/// An imported object that is this much older than a root which lacks it belongs to a failed request.
+const IMPORT_MILLIS_MAX: u64 = 3_600_000;
 
 /// The risks that the caller accepts.
 #[derive(Debug, Clone, Copy, Default)]
@@ -67,7 +71,7 @@ pub struct Report {
     pub root: Option<(u64, u64)>,
     /// Blocks that the root and its manifests name.
     pub blocks_of_root: usize,
-    /// Blocks flushed after the root.
+    /// Blocks flushed or imported after the root.
     pub blocks_since: usize,
     /// Spans in the rebuilt catalog.
     pub spans: u64,
@@ -97,6 +101,8 @@ pub async fn rebuild(
     options: RebuildOptions,
     new_block_id: &(dyn Fn() -> BlockId + Sync),
 ) -> Result<Rebuilt> {
+    let ours = |(key, _): (String, _)| ready(Ok(object_of(&key).map(|object| (key, object))));
+    let mut listed: BTreeMap<String, ObjectId> = store.list_data().try_filter_map(ours).try_collect().await?;
     let newest = match catalog_checkpoint::read_newest(store, cluster).await {
         Err(Error::Checkpoint { .. }) if options.without_root => None,
         newest => newest?,
@@ -110,22 +116,20 @@ pub async fn rebuild(
     }
     let known = newest.map(|newest| newest.catalog).unwrap_or_default();
     let known = known.view();
-    let ours = |(key, _): (String, _)| ready(Ok(object_of(&key).map(|object| (key, object))));
-    let mut listed: BTreeMap<String, ObjectId> = store.list_data().try_filter_map(ours).try_collect().await?;
     let next_generation = next_generation(known, listed.keys());
-    report.lost = known
-        .objects()
-        .filter(|object| !listed.contains_key(&*object.path))
-        .map(|object| Arc::clone(&object.path))
-        .collect();
+    report.lost = lost(store, known, &listed).await?;
     listed.retain(|_, object| !known.knows_object(*object));
 
     let mut flushes: BTreeMap<GroupKey, Vec<Flush>> = BTreeMap::new();
     let mut merged = Vec::new();
+    let mut imported = Vec::new();
+    let root_unix_millis = report.root.map_or(0, |(_, taken)| taken / NANOS_PER_MILLI);
     for (key, object) in &listed {
-        let is_merged = key.starts_with("blocks/");
+        let is_new_import =
+            key.starts_with(IMPORTED_PREFIX) && object.0.unix_millis() + IMPORT_MILLIS_MAX > root_unix_millis;
+        let is_merged_without_root = is_merged(key) && report.root.is_none();
         let range = flushed_range(key).filter(|range| is_beyond(known, range));
-        if range.is_none() && !(is_merged && report.root.is_none()) {
+        if !(range.is_some() || is_new_import || is_merged_without_root) {
             continue;
         }
         let bytes = store.get(key).await?;
@@ -136,6 +140,7 @@ pub async fn rebuild(
                     .entry(range.group)
                     .or_default()
                     .push(Flush { range, object, records }),
+                None if is_new_import => imported.push((object, records)),
                 None => merged.push((object, records)),
             },
         }
@@ -151,6 +156,13 @@ pub async fn rebuild(
     }
     let mut taken = BTreeSet::new();
     let mut parts = merged;
+    let of_root = known.objects().chain(known.pending().map(|pending| &pending.object));
+    let mut checksums: BTreeSet<u64> = of_root.map(|object| object.checksum).collect();
+    parts.extend(
+        imported
+            .into_iter()
+            .filter(|(object, _)| checksums.insert(object.checksum)),
+    );
     for group in flushes.into_values() {
         let spans = |flush: &Flush| flush.records.iter().map(|record| record.spans).sum::<u64>();
         let ranges: Vec<_> = group
@@ -186,6 +198,23 @@ pub async fn rebuild(
         next_generation,
         report,
     })
+}
+
+fn is_merged(key: &str) -> bool {
+    key.starts_with("blocks/") && !key.starts_with(IMPORTED_PREFIX)
+}
+
+/// The keys that the root names and the store lacks. The root may be newer than `listed`, so a miss is listed again.
+async fn lost(store: &Store, known: &CatalogView, listed: &BTreeMap<String, ObjectId>) -> Result<Vec<Arc<str>>> {
+    let keys = known.objects().map(|object| Arc::clone(&object.path));
+    let mut lost: BTreeSet<Arc<str>> = keys.filter(|key| !listed.contains_key(&**key)).collect();
+    let mut again = store.list_data();
+    while !lost.is_empty()
+        && let Some((key, _)) = again.try_next().await?
+    {
+        lost.remove(key.as_str());
+    }
+    Ok(lost.into_iter().collect())
 }
 
 fn next_generation<'a>(known: &CatalogView, keys: impl Iterator<Item = &'a String>) -> Generation {
@@ -251,7 +280,7 @@ async fn read_object(
     let reader: Arc<MemoryReader> = Arc::new(MemoryReader::new(bytes.clone()));
     let mut records = Vec::new();
     let mut footer = 0;
-    let level = u8::from(key.starts_with("blocks/"));
+    let level = u8::from(is_merged(key));
     for section in block::sections(&path, bytes)? {
         let opened = Block::open(reader.clone(), &path, &section.location, &section.tenant).await?;
         footer = footer.max(section.location.index.end);

@@ -6,6 +6,7 @@
 //! <prefix>/cluster.json                                      the operator's marker
 //! <prefix>/l0/<shard>-<generation>/<from>-<to>-<uuid>.parquet   as flushed, all tenants of a cut
 //! <prefix>/blocks/<tenant>/<uuid>.parquet                    merged, one tenant
+//! <prefix>/blocks/imported=<tenant>/<uuid>.parquet           one request of an import
 //! <prefix>/traces/<tenant>/<uuid>.index                      merged trace-id index
 //! <prefix>/catalog/…                                         the catalog itself ([`crate::catalog_checkpoint`])
 //! <prefix>/catalog/policies.json                             the tenants' last retention and redaction
@@ -32,6 +33,9 @@ use crate::incomplete_uploads::{IncompleteUpload, Uploads};
 pub const PART_BYTES: usize = 16 << 20;
 /// Parts of one upload in flight.
 const PARTS_IN_FLIGHT: usize = 2;
+
+/// The start of the keys of imported blocks. No tenant's name has a `=`, and every release takes such a key for a block's.
+pub(crate) const IMPORTED_PREFIX: &str = "blocks/imported=";
 
 /// The object's ETag, if the store returns one.
 pub type Tag = Option<Arc<str>>;
@@ -85,6 +89,11 @@ impl Store {
     /// The key of a merged block's object.
     pub fn merged_key(tenant: &TenantId, object: ObjectId) -> String {
         format!("blocks/{}/{}.parquet", tenant.path_segment(), object.0)
+    }
+
+    /// The key of an imported block's object.
+    pub fn imported_key(tenant: &TenantId, object: ObjectId) -> String {
+        format!("{IMPORTED_PREFIX}{}/{}.parquet", tenant.path_segment(), object.0)
     }
 
     /// The key of a merged trace-id index.

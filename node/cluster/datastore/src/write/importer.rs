@@ -217,7 +217,7 @@ impl Importer {
     async fn upload(&self, block: &BuiltBlock) -> shard::Result<ObjectRecord> {
         let id = ObjectId((self.new_block_id)());
         self.ring.change(Command::Announce { object: id }).await?;
-        let key = Store::merged_key(&block.section.tenant, id);
+        let key = Store::imported_key(&block.section.tenant, id);
         let (bytes, offset) = (block.bytes.len() as u64, block.section.index.end);
         Ok(ObjectRecord {
             id,

@@ -224,3 +224,31 @@ async fn merged_blocks_without_a_root_need_an_explicit_option() {
     let recovered = Fixture::with(&fixture, rebuilt.catalog);
     assert_eq!(fixture.traces(&a).await, recovered.traces(&a).await);
 }
+
+#[tokio::test]
+async fn an_import_since_the_root_is_recovered_once_and_an_old_failed_one_is_not() {
+    let fixture = Fixture::new();
+    let a = tenant("a");
+    let import = async |trace: u8| {
+        let (object, _) = fixture.upload(&[(&a, &[(trace, 1, START)])]).await;
+        let bytes = fixture.store.get(&object.path).await.unwrap();
+        fixture.store.delete(&object.path).await.unwrap();
+        fixture
+            .store
+            .upload(&Store::imported_key(&a, object.id), bytes)
+            .await
+            .unwrap();
+    };
+    import(1).await;
+    fixture.advance(2 * HOUR);
+    fixture.checkpointer().run().await.unwrap();
+    import(2).await;
+    import(2).await;
+
+    let rebuilt = rebuild(&fixture.store, 7, RebuildOptions::default(), &|| fixture.names.next())
+        .await
+        .unwrap();
+    assert_eq!(rebuilt.report.spans, 1);
+    let traces = Fixture::with(&fixture, rebuilt.catalog).traces(&a).await;
+    assert_eq!(Vec::from_iter(traces.into_keys()), [model::TraceId([2; 16])]);
+}
