@@ -349,5 +349,13 @@ log:
   repeats_per_minute: 20 # lines of one kind
   # queries_slower_than: 0s # the query log: a JSON line on stdout for each query that takes this long; absent: none
 
+# backup:                          # incremental copies of blocks and policies in another bucket; absent: none
+#   storage: {type: S3, prefix: main, s3: {bucket: traces-backup}} # in the form of storage, of any provider
+#   interval: 1h                   # time between two snapshots
+#   suspended: false               # true: only `vivace backup` makes snapshots
+#   retention: 1d                  # how long a snapshot is kept after the next was made
+#   age_max: 3h                    # the age from which the newest snapshot is too old; absent: three intervals
+#   restore: latest                # the snapshot with which a new cluster begins; absent: it begins empty
+
 self_tracing:
   # endpoint: http://collector:4318 # OTLP/HTTP, for traces of the node's queries, flushes and jobs; absent: none

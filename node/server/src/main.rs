@@ -49,6 +49,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Salvage(args) => runtime()?.block_on(commands::salvage::command(args, out)),
         Command::Import(args) => runtime()?.block_on(commands::import_export::import(args, out)),
         Command::Export(args) => runtime()?.block_on(commands::import_export::export(args, out)),
+        Command::Backup(args) => runtime()?.block_on(commands::backup::command(args, out)),
         Command::CopyBlocks(args) => runtime()?.block_on(commands::copy_blocks::command(args, out)),
         Command::Redact(args) => runtime()?.block_on(commands::redact::command(args, out)),
         Command::Retention(args) => runtime()?.block_on(commands::retention::command(args, out)),

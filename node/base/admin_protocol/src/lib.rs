@@ -20,7 +20,8 @@ use settings::{LimitSettings, NodeSettings};
 pub use signals::Signals;
 pub use span_metrics::{ReceiverView, SpanMetricsView, TenantMetricsView};
 pub use status::{
-    AccessView, Drain, ErasureView, NodeStatus, Refusal, RefusalReason, RetentionView, StorageProblem, StorageView,
+    AccessView, BackupView, Drain, ErasureView, NodeStatus, Refusal, RefusalReason, RetentionView, StorageProblem,
+    StorageView,
 };
 
 /// `GET` returns a [`NodeStatus`]. With the query `brief`, a follower lists only itself and the leader as members, so

@@ -63,6 +63,9 @@ pub struct NodeStatus {
     /// The node's input to the condition `Erased`; absent in versions that cannot erase.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub erasure: Option<ErasureView>,
+    /// Only the leader of a cluster with backups reports this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupView>,
     #[serde(default, skip_serializing_if = "AccessView::is_unknown")]
     pub access: AccessView,
     /// Hash of the certificates that the node trusts: XXH3-64 of the PEM file.
@@ -74,6 +77,16 @@ pub struct NodeStatus {
     /// Tenants that have spans, on a standalone node of version 0.1, which has no view.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenants: Option<BTreeMap<String, TenantUse>>,
+}
+
+/// The state of the cluster's backup.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct BackupView {
+    /// When the newest snapshot was begun, in seconds.
+    pub last_success_unix: Option<u64>,
+    /// Why the last run has failed.
+    pub problem: Option<String>,
 }
 
 /// A node's progress in erasing the traces that match the `erase` queries of its limits.

@@ -15,6 +15,7 @@
 //! defaults. **Not here:** the environment and the command line (`commands` reads both once).
 
 pub mod access;
+pub mod backup;
 pub mod classification;
 pub mod cluster;
 mod file;
@@ -81,6 +82,9 @@ section! {
         access: Option<AccessSettings> = None,
         /// The object store.
         storage: StorageSettings = StorageSettings::default(),
+        /// Backups. Absent: none.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        backup: Option<backup::BackupSettings> = None,
         /// Limits per tenant.
         limits: LimitSettings = LimitSettings::default(),
         /// Metrics from spans.
@@ -123,6 +127,7 @@ impl NodeSettings {
             tenancy,
             access,
             storage,
+            backup,
             limits,
             span_metrics,
             shards,
@@ -151,6 +156,9 @@ impl NodeSettings {
             });
         }
         problems.at("storage", |problems| storage.check(problems));
+        if let Some(backup) = backup {
+            problems.at("backup", |problems| backup.check(problems, self));
+        }
         limits.check(&mut problems);
         span_metrics.check(&mut problems);
         problems.at("shards", |problems| shards.check(problems));

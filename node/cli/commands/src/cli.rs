@@ -55,6 +55,8 @@ pub enum Command {
     Import(super::import_export::ImportCommand),
     /// Write the traces of a time range to files in OTLP format.
     Export(super::import_export::ExportArgs),
+    /// Make an incremental, consistent copy of a cluster's blocks and policies in another bucket.
+    Backup(super::backup::BackupArgs),
     /// Copy a running single node's blocks from its folder into a bucket, before it restarts on that bucket.
     CopyBlocks(super::copy_blocks::CopyBlocksArgs),
     /// Delete a cluster's objects from the bucket, after the last node was stopped permanently.

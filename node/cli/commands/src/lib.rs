@@ -10,6 +10,7 @@
 
 pub mod admin;
 mod api_client;
+pub mod backup;
 pub mod changes;
 pub mod cli;
 pub mod compare;

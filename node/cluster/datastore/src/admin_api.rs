@@ -44,6 +44,7 @@ use super::storage::Storage;
 use crate::membership::ring::RingClient;
 use crate::read::live_tails::LiveTails;
 use crate::read::reader::Reader;
+use crate::storage::backups::BackupStatus;
 use crate::storage::prefix_owner::OwnedStore;
 use crate::storage::shards::Shards;
 use backend::admin::AdminService;
@@ -60,6 +61,7 @@ pub(super) struct Admin {
     pub(super) tails: Arc<LiveTails>,
     pub(super) reader: Arc<Reader>,
     pub(super) ownership: Arc<OwnedStore>,
+    pub(super) backup: BackupStatus,
     pub(super) reads: Arc<CircuitBreakerReader>,
     pub(super) wal: Wal,
     /// Whether this node is transferring its leaderships before a restart.
@@ -87,6 +89,7 @@ impl Admin {
             tails: Arc::clone(&read.tails),
             reader: Arc::clone(&read.reader),
             ownership: Arc::clone(&storage.stored.ownership),
+            backup: storage.backup.clone(),
             reads: Arc::clone(&storage.stored.reads),
             wal: storage.wal.clone(),
             is_restarting: AtomicBool::new(false),

@@ -27,6 +27,7 @@
 //! | remote write of span metrics ([`remote_write`]), and one task per receiver | series, requests | open; receiver is configured | stop token; receiver is removed from the settings |
 //! | searches for erased traces, wipes of the log, rounds of thinning and erasure ([`retention_rules`]) | their findings | open | stop token |
 //! | checks of the prefix's owner; following, recording and backing up of [`storage::policies`] | nothing | open | stop token |
+//! | the schedule of [`storage::backups`] | one part of each object that it copies | open, with `backup` | stop token |
 //! | merges, retention, orphans | nothing | open | stop token; see [`storage::housekeeping`] |
 //!
 //! Invariants: a write is acknowledged only when every sub-batch of the request is committed, which means synced on a

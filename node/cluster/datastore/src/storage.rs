@@ -1,5 +1,6 @@
 //! The node's storage: replicas of shards, their flushes, and the maintenance of stored blocks.
 
+pub(crate) mod backups;
 pub(crate) mod clock_watch;
 pub(crate) mod disk;
 pub(crate) mod flusher;
@@ -40,6 +41,7 @@ pub(crate) struct Storage {
     pub(crate) wal: Wal,
     pub(crate) damaged_log: Arc<DamagedLog>,
     pub(crate) stored: StoredBlocks,
+    pub(crate) backup: backups::BackupStatus,
     pub(crate) shards: Arc<Shards>,
     /// The memory limit of all heads, in bytes.
     pub(crate) heads_max: usize,
@@ -89,6 +91,7 @@ impl Storage {
         background.spawn(|stop| Arc::clone(&shards).run(stop));
         background.spawn(|stop| Arc::clone(&shards).run_repair(stop));
         Ok(Self {
+            backup: backups::start(context, ring, &stored.store, background),
             wal,
             damaged_log,
             stored,

@@ -6,6 +6,7 @@
 //!       ─► when none is left, record the objects that may still have their bytes ([`crate::shared_objects`])
 //!       ─► rewrite the word indexes that have their words ([`crate::stale_words`])
 //!       ─► move other blocks out of those objects ─► wait until retention and the garbage collector delete the objects
+//!       ─► wait until no backup has a snapshot from before that ([`shard::backup`])
 //! ```
 //! The same moves free the objects in which expired spans lie beside another tenant's.
 
@@ -18,6 +19,7 @@ use model::{BlockId, TenantId, TraceId};
 use parking_lot::Mutex;
 use search::error::chain;
 use seeded_bugs::SeededBug;
+use shard::backup::Registration;
 use shard::compaction::{Claim, Compactor};
 use shard::jobs::{JobRunner, JobSpec, TRACES_MAX};
 
@@ -86,6 +88,8 @@ struct Clean {
     words: StaleWords,
     /// Whether those objects were already deleted a round ago, so that every node has evicted them from its caches.
     were_deleted: bool,
+    /// A revision of the catalog in which those objects hold no block.
+    vacated_at: Option<u64>,
 }
 
 /// The state of one call of [`Eraser::plan`].
@@ -433,11 +437,15 @@ impl Round<'_> {
                 tainted,
                 words: StaleWords::new(Arc::clone(view), now.unix_nanos),
                 were_deleted: false,
+                vacated_at: None,
             });
             return Some("no block holds a match; waiting for live spans and replaced objects".to_owned());
         };
         self.vacated
             .extend(clean.tainted.iter().filter(|object| view.object(**object).is_some()));
+        if clean.tainted.iter().all(|object| view.object(*object).is_none()) {
+            clean.vacated_at.get_or_insert(view.revision());
+        }
         let indexes = match clean.words.remove(self.host, self.runner, view, tenant).await {
             Ok(indexes) => indexes.into_iter().filter(|id| !clean.tainted.contains(id)).count(),
             Err(error) => return Some(format!("a word index cannot be rewritten: {}", chain(&error))),
@@ -457,8 +465,28 @@ impl Round<'_> {
             ))
         } else if !were_deleted || now.unix_nanos < clean.since_unix_nanos + HOUR_NANOS {
             Some("waiting an hour after the last match, for merges that began before it".to_owned())
+        } else if orphans > 0 {
+            Some(format!(
+                "{orphans} failed uploads are deleted after retention.orphan_age"
+            ))
         } else {
-            (orphans > 0).then(|| format!("{orphans} failed uploads are deleted after retention.orphan_age"))
+            wait_for_backups(self.host, clean.vacated_at.unwrap_or(u64::MAX)).await
         }
+    }
+}
+
+/// Returns why a backup may still have objects that had left the catalog by `revision`.
+async fn wait_for_backups(host: &dyn Host, revision: u64) -> Option<String> {
+    let blocks = host.background_context().blocks;
+    match Registration::older_than(blocks.store(), revision).await {
+        Err(error) => Some(format!("the backups cannot be checked: {}", chain(&error))),
+        // The reason reaches tenants, so it does not say where the backup is.
+        Ok(older) => older.map(|backup| {
+            format!(
+                "a backup has older snapshots, which its runs delete after backup.retention. If that backup no longer \
+                 exists, delete its record {} from the cluster's bucket",
+                backup.key()
+            )
+        }),
     }
 }

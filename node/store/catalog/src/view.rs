@@ -224,6 +224,14 @@ impl CatalogView {
         part
     }
 
+    /// The part that holds in a copy of the live objects: the blocks and the tombstones.
+    pub fn for_copy(&self) -> Self {
+        Self {
+            tombstones: Arc::clone(&self.tombstones),
+            ..self.only(self.blocks())
+        }
+    }
+
     /// [`CatalogView::only`] for blocks of one tenant, with its word indexes.
     pub fn only_with_words(&self, records: &[Arc<BlockRecord>]) -> Self {
         let mut part = self.only(records);

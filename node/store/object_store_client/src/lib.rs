@@ -34,9 +34,12 @@ use object_store::aws::AwsCredentialProvider;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as ObjectPath;
 use object_store::{Error as StoreError, ObjectStore, ObjectStoreExt as _, PutMode, PutPayload};
+use settings::backup::BackupSettings;
 use settings::storage::{S3Settings, StorageSettings, StorageType};
 use settings::{NodeSettings, Period};
+use shard::backup::Backup;
 use shard::page_cache::CachedFileReader;
+use shard::store::Store;
 
 use self::advice::Step;
 pub use self::uploads::unfinished;
@@ -75,6 +78,28 @@ pub fn open(settings: &NodeSettings) -> anyhow::Result<Arc<dyn ObjectStore>> {
             let section = storage.azure.as_ref().ok_or_else(|| missing("azure"))?;
             Arc::new(clouds::azure(storage, section)?)
         }
+    })
+}
+
+/// Builds the client of a backup's bucket, as [`open`] does.
+pub fn open_backup(backup: &BackupSettings) -> anyhow::Result<Backup> {
+    let settings = NodeSettings {
+        storage: backup.storage.clone(),
+        ..NodeSettings::default()
+    };
+    let objects = settings::check_secret_files(&settings)
+        .map_err(anyhow::Error::from)
+        .and_then(|()| open(&settings));
+    let StorageSettings { s3, gcs, azure, .. } = &backup.storage;
+    let bucket = match (s3, gcs, azure) {
+        (Some(s3), ..) => format!("{}/{}", s3.endpoint.as_deref().unwrap_or("s3:/"), s3.bucket),
+        (_, Some(gcs), _) => format!("gs://{}", gcs.bucket),
+        (.., Some(azure)) => format!("azure://{}/{}", azure.account, azure.container),
+        _ => folder(&settings).display().to_string(),
+    };
+    Ok(Backup {
+        store: Store::new(objects.context("backup")?, prefix(&settings)),
+        location: format!("{bucket}/{}", backup.storage.prefix),
     })
 }
 

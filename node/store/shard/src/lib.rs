@@ -5,6 +5,7 @@
 //! through [`catalog_client::CatalogClient`]. It is independent of queries too; the `search` crate reads the head and
 //! the blocks.
 
+pub mod backup;
 pub mod blocks;
 pub mod catalog_checkpoint;
 pub mod catalog_client;
@@ -38,6 +39,7 @@ pub mod span_counter;
 pub mod spool;
 pub mod store;
 pub mod trace_index;
+mod transfer;
 pub mod usage;
 pub mod word_index;
 mod writeback;

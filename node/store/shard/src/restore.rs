@@ -1,4 +1,4 @@
-//! Backup restore: copies another cluster's blocks under a new cluster's prefix, so that both can run side by side.
+//! Copies another cluster's blocks under a new cluster's prefix, so that both can run side by side.
 //!
 //! ```text
 //! <source>/catalog, l0/, blocks/ ─► catalog (as [`crate::rebuild`] reads it) ─► copies below <target> ─► catalog of the copies
@@ -12,23 +12,20 @@
 //! reason is not lost: the source's catalog is read again and names its replacement. Out of scope: ownership of the
 //! target (`datastore::storage::prefix_owner`); the caller owns it already.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use catalog::{BlockRecord, Catalog, ObjectRecord};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
 use model::BlockId;
-use object_store::ObjectStoreExt as _;
 
 use crate::error::{Error, Result};
 use crate::rebuild::{RebuildOptions, Rebuilt, rebuild};
 use crate::store::Store;
+use crate::transfer;
 
-/// Concurrent copies. They are server-side, so they cost this node neither memory nor bandwidth.
-const IN_FLIGHT: usize = 16;
 /// The number of attempts, each rereading the source's catalog, before a missing object counts as an error. Another
 /// round is needed only where copying takes longer than the source's `retention.delete_grace`.
-const ROUNDS_MAX: usize = 4;
+pub(crate) const ROUNDS_MAX: usize = 4;
 
 /// Copies the objects that the catalog of `source` names to `target`. `cluster` owns the source; `new_block_id`
 /// generates block ids.
@@ -64,27 +61,19 @@ async fn restore_once(
     let exists = |object: &Arc<ObjectRecord>| !lost.contains(&*object.path);
     let is_intact = |block: &&Arc<BlockRecord>| view.object(block.object).is_some_and(exists);
     let catalog = Catalog::of(view.only(view.blocks().filter(is_intact)));
-    copy(source, target, &catalog).await?;
-    Ok(Rebuilt { catalog, ..rebuilt })
-}
-
-/// Copies the objects of a catalog that are not at the target yet.
-async fn copy(source: &Store, target: &Store, catalog: &Catalog) -> Result<()> {
-    let listed = target.list_data().map_ok(|(key, meta)| (key, meta.size));
-    let existing: BTreeMap<String, u64> = listed.try_collect().await?;
-    let missing: Vec<Arc<ObjectRecord>> = catalog
-        .view()
-        .objects()
-        .filter(|object| existing.get(&*object.path) != Some(&object.bytes))
-        .cloned()
-        .collect();
-    tracing::info!(objects = missing.len(), there = existing.len(), "copying blocks");
-    let copies = stream::iter(missing).map(|object| async move {
-        let (from, to) = (source.path(&object.path), target.path(&object.path));
-        let copied = source.inner().copy(&from, &to).await;
-        copied.map_err(Error::store("copy", &from))
-    });
-    copies.buffer_unordered(IN_FLIGHT).try_collect().await
+    let present = transfer::sizes(target).await?;
+    let transferred = transfer::copy_absent(source, target, catalog.view(), &present).await?;
+    match transferred.unavailable.first() {
+        None => Ok(Rebuilt { catalog, ..rebuilt }),
+        Some(key) => {
+            let path = source.path(key);
+            let cause = object_store::Error::NotFound {
+                path: path.to_string(),
+                source: "it was deleted during the restore".into(),
+            };
+            Err(Error::store("copy", &path)(cause))
+        }
+    }
 }
 
 #[cfg(test)]

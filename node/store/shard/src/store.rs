@@ -9,6 +9,7 @@
 //! <prefix>/blocks/imported=<tenant>/<uuid>.parquet           one request of an import
 //! <prefix>/traces/<tenant>/<uuid>.index                      merged trace-id index
 //! <prefix>/catalog/…                                         the catalog itself ([`crate::catalog_checkpoint`])
+//! <prefix>/catalog/backups/<hash>.json                       a backup of this cluster ([`crate::backup`])
 //! <prefix>/catalog/policies.json                             the tenants' last retention and redaction
 //! ```
 //! Keys of data are never reused and their objects are immutable, so an upload needs no precondition and may be repeated.
@@ -37,6 +38,9 @@ const PARTS_IN_FLIGHT: usize = 2;
 /// The start of the keys of imported blocks. No tenant's name has a `=`, and every release takes such a key for a block's.
 pub(crate) const IMPORTED_PREFIX: &str = "blocks/imported=";
 
+/// The key of the tenants' stored policies.
+pub const POLICIES_KEY: &str = "catalog/policies.json";
+
 /// The object's ETag, if the store returns one.
 pub type Tag = Option<Arc<str>>;
 
@@ -63,6 +67,11 @@ impl Store {
     pub fn with_uploads(mut self, uploads: Option<Arc<dyn Uploads>>) -> Self {
         self.uploads = uploads;
         self
+    }
+
+    /// The objects in one folder below the prefix.
+    pub(crate) fn below(&self, folder: &str) -> Self {
+        Self::new(Arc::clone(&self.inner), self.path(folder))
     }
 
     /// The underlying store, for readers that take a full path.
@@ -234,6 +243,14 @@ impl Store {
         let path = self.path(key);
         let read = async { self.inner.get(&path).await?.bytes().await };
         read.await.map_err(Error::store("read", &path))
+    }
+
+    /// [`Store::get`] for an object that may not exist.
+    pub(crate) async fn get_optional(&self, key: &str) -> Result<Option<Bytes>> {
+        match self.get(key).await {
+            Err(error) if error.missing_object().is_some() => Ok(None),
+            read => read.map(Some),
+        }
     }
 
     /// Deletes an object; succeeds if it does not exist.

@@ -71,6 +71,7 @@ impl Admin {
             signals: Some(self.signals()),
             span_metrics: context.span_counters.is_used().then(|| self.remote_write.status()),
             limits: Some(limits),
+            backup: self.backup.view(),
             erasure: Some(ErasureView {
                 checks_bucket: erasure.checks_bucket,
                 pending: erasure.pending,

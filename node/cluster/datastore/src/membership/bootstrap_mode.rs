@@ -5,8 +5,8 @@
 //! - A rebuild requires an explicit setting (`cluster.rebuild`), a prefix that has an owner, and that no node of that
 //!   owner responds at any join address or to a ping in the object store. It fences the former nodes, but only once the
 //!   catalog has proved readable.
-//! - A new cluster may start with another cluster's blocks (`cluster.restore_from`). It claims its own prefix before it
-//!   copies, and writes nothing below the source prefix.
+//! - A new cluster may start with another cluster's blocks (`cluster.restore_from`), or with a backup (`backup.restore`). It
+//!   claims its own prefix before it copies, and writes nothing below the source prefix.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +14,8 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use object_store::ObjectStore;
 use object_store::path::Path;
+use settings::NodeSettings;
+use settings::backup::BackupSettings;
 use shard::catalog_checkpoint::has_root;
 use shard::rebuild::{RebuildOptions, Rebuilt, rebuild};
 use shard::restore::restore;
@@ -65,7 +67,7 @@ pub(crate) async fn for_empty_disk(
                 true => prefix_owner::of(objects, prefix, name).await.ok(),
                 false => None,
             };
-            match (lost, &cluster.restore_from) {
+            match (lost, RestoreSource::of(settings)) {
                 (Some(lost), _) => lost,
                 (None, None) => {
                     ensure_vacant(context, objects, prefix).await?;
@@ -89,7 +91,7 @@ pub(crate) async fn for_empty_disk(
             // same id.
             let id = identity::founding(&settings.node.data_dir)?;
             if prefix_owner::take(objects, prefix, id, name).await? {
-                return Ok(Some(match &cluster.restore_from {
+                return Ok(Some(match RestoreSource::of(settings) {
                     Some(source) => restore_cluster(context, objects, prefix, source, id).await?,
                     None => NewCluster::new(id),
                 }));
@@ -123,7 +125,7 @@ pub(crate) async fn for_empty_disk(
     );
     let store = Store::new(Arc::clone(objects), prefix.clone());
     // The cluster lost its disks while it was still restoring.
-    if let Some(source) = &cluster.restore_from
+    if let Some(source) = RestoreSource::of(settings)
         && !has_root(&store).await?
     {
         let mut restored = restore_cluster(context, objects, prefix, source, lost).await?;
@@ -206,10 +208,64 @@ fn options(context: &NodeContext) -> RebuildOptions {
     }
 }
 
-/// Copies the blocks below `source` for a new cluster, or for one whose bootstrapping was interrupted.
+/// The origin of a new cluster's first blocks.
+enum RestoreSource<'a> {
+    /// Another prefix of the same bucket.
+    Prefix(&'a str),
+    Backup(&'a BackupSettings),
+}
+
+impl<'a> RestoreSource<'a> {
+    fn of(settings: &'a NodeSettings) -> Option<Self> {
+        let backup = settings.backup.as_ref().filter(|backup| backup.restore.is_some());
+        settings
+            .cluster
+            .restore_from
+            .as_deref()
+            .map(Self::Prefix)
+            .or(backup.map(Self::Backup))
+    }
+}
+
+/// Copies the blocks of `source` for a new cluster, or for one whose bootstrapping was interrupted.
 ///
 /// Errors: the blocks cannot be copied. A retry resumes the restore.
 async fn restore_cluster(
+    context: &NodeContext,
+    objects: &Arc<dyn ObjectStore>,
+    prefix: &Path,
+    source: RestoreSource<'_>,
+    cluster: u128,
+) -> anyhow::Result<NewCluster> {
+    match source {
+        RestoreSource::Prefix(source) => restore_prefix(context, objects, prefix, source, cluster).await,
+        RestoreSource::Backup(backup) => {
+            let target = Store::new(Arc::clone(objects), prefix.clone());
+            restore_backup(context, backup, &target, cluster)
+                .await
+                .context("backup.restore")
+        }
+    }
+}
+
+async fn restore_backup(
+    context: &NodeContext,
+    backup: &BackupSettings,
+    target: &Store,
+    cluster: u128,
+) -> anyhow::Result<NewCluster> {
+    let restored = object_store_client::open_backup(backup)?
+        .restore(backup.restore_number(), target)
+        .await?;
+    tracing::info!(report = ?restored.rebuilt.report, "the backup was restored");
+    Ok(NewCluster {
+        cluster,
+        rebuilt: Some(restored.rebuilt),
+        records: Backup::read(&restored.folder, options(context).without_root).await?,
+    })
+}
+
+async fn restore_prefix(
     context: &NodeContext,
     objects: &Arc<dyn ObjectStore>,
     prefix: &Path,

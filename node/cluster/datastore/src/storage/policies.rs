@@ -39,7 +39,7 @@ use context::NodeContext;
 use context::policies::{Stored, to_store};
 use context::redactors::Hashing;
 
-pub(super) const KEY: &str = "catalog/policies.json";
+pub(super) const KEY: &str = shard::store::POLICIES_KEY;
 const FORMAT: u32 = 1;
 /// Names of records. A tenant's policy has the tenant's id.
 const EPOCH: &str = "(epoch)";

@@ -51,7 +51,7 @@ fn kind_of(key: &str) -> Option<Kind> {
         ["l0" | "blocks", _, name] => name.ends_with(".parquet"),
         ["traces", _, name] => name.ends_with(".index"),
         ["catalog", "manifests", _, name] => !name.contains('.'),
-        ["incidents", name] => name.ends_with(".json") && name != "owner.json",
+        ["incidents", name] | ["catalog", "backups", name] => name.ends_with(".json") && name != "owner.json",
         [name] => name.starts_with("probe-") || [PING, "cluster.json"].contains(&name),
         _ => key == policies::KEY,
     };
