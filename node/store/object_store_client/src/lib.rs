@@ -198,8 +198,14 @@ pub async fn probe(store: &dyn ObjectStore, prefix: &ObjectPath, name: &str) -> 
         deleted.map_err(|error| advice::explain(Step::Delete, &key, &error))?;
         match conditional {
             Err(StoreError::AlreadyExists { .. } | StoreError::Precondition { .. }) => {}
+            // Only the first claim of a prefix depends on the condition.
+            Ok(_) if store.head(&prefix.clone().join("owner.json")).await.is_ok() => {
+                tracing::warn!("the object store ignores If-None-Match, so no new cluster can claim a prefix in it");
+            }
             Ok(_) => bail!(
-                "object store: a conditional write overwrote an existing object: {}",
+                "object store: a conditional write overwrote an existing object: {}. Ceph ignores it in a bucket with \
+                 versioning or Object Lock: enable versioning after the first start, or make sure that no other cluster \
+                 has this prefix and set storage.probe: false",
                 advice::NO_CONDITIONS
             ),
             Err(error) => return Err(advice::explain(Step::ConditionalWrite, &key, &error)),
