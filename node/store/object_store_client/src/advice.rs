@@ -20,6 +20,8 @@ const LIST_DENIED: &str = "the credentials are not allowed to list, which the st
      missing objects: grant s3:ListBucket on the bucket itself, without a condition";
 const WRONG_CREDENTIALS: &str = "the credentials are missing, wrong or expired: correct them";
 const NO_CREDENTIALS: &str = "there are no credentials: name key files, or give this machine a role";
+const ROLE_REFUSED: &str = "the credentials are missing, because STS refuses the role: check its ARN, and that its trust policy \
+                            names this pod's namespace and ServiceAccount";
 const WRONG_CLOCK: &str = "the clock of this machine is wrong";
 const OTHER_REGION: &str = "the bucket is in another region: set storage.s3.region";
 pub(super) const NO_CONDITIONS: &str = "use a store that honours If-None-Match";
@@ -87,7 +89,14 @@ pub(super) fn problem(text: &str) -> StorageProblem {
     let has = |advices: &[&str]| advices.iter().any(|advice| text.contains(advice));
     if has(&[NO_BUCKET]) {
         StorageProblem::BucketNotFound
-    } else if has(&[NOT_ALLOWED, LIST_DENIED, WRONG_CREDENTIALS, NO_CREDENTIALS, WRONG_CLOCK]) {
+    } else if has(&[
+        NOT_ALLOWED,
+        LIST_DENIED,
+        WRONG_CREDENTIALS,
+        NO_CREDENTIALS,
+        ROLE_REFUSED,
+        WRONG_CLOCK,
+    ]) {
         StorageProblem::AccessDenied
     } else {
         StorageProblem::Unreachable
@@ -113,6 +122,10 @@ fn of(error: &(dyn Error + 'static)) -> &'static str {
             return OTHER_REGION;
         }
         if let Some((status, body)) = message.strip_prefix(STATUS_PREFIX).and_then(status_and_body) {
+            // STS has the same code as a bucket, but names its action.
+            if code(body) == "AccessDenied" && body.contains("sts:AssumeRole") {
+                return ROLE_REFUSED;
+            }
             return of_code(code(body)).unwrap_or_else(|| of_status(status, body));
         }
     }

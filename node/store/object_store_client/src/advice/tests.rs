@@ -178,3 +178,11 @@ fn an_unreachable_metadata_service_means_missing_credentials() {
     let text = "Error performing PUT http://s3/b/http://169.254.169.254/ in 1s - error sending request";
     assert_eq!(of(&std::io::Error::other(text)), OTHER);
 }
+
+#[tokio::test]
+async fn a_refusal_by_sts_is_about_the_role() {
+    let body = "<Code>AccessDenied</Code><Message>Not authorized to perform sts:AssumeRoleWithWebIdentity</Message>";
+    let message = write_error(&mock_store("403 Forbidden", body).await, "key").await;
+    assert!(message.contains(ROLE_REFUSED), "{message}");
+    assert_eq!(problem(&message), StorageProblem::AccessDenied);
+}
