@@ -21,7 +21,8 @@ use tokio::runtime::Handle;
 use crate::{OWN_PREFIX, TRACER};
 
 const PATH: &str = "/v1/traces";
-const HEADERS_VARIABLE: &str = "OTEL_EXPORTER_OTLP_HEADERS";
+/// The first that is set counts.
+const HEADERS_VARIABLES: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_HEADERS", "OTEL_EXPORTER_OTLP_HEADERS"];
 /// The default of OTLP exporters.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A receiver that is down delays the end of the process by this much at most.
@@ -38,15 +39,41 @@ impl Drop for Installed {
     }
 }
 
-/// Switches self-tracing on for the process, on the current runtime. Sampler, batches and headers follow the `OTEL_` variables.
+/// The variables of OpenTelemetry that the SDK leaves to its caller.
+#[derive(Debug, PartialEq)]
+struct Environment {
+    service: Option<String>,
+    headers: HeaderMap,
+}
+
+impl Environment {
+    /// `None` if the SDK is disabled. An empty variable counts as unset.
+    fn read(variable: impl Fn(&str) -> Option<String>) -> anyhow::Result<Option<Self>> {
+        let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
+        if variable("OTEL_SDK_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+            return Ok(None);
+        }
+        let headers = HEADERS_VARIABLES.iter().find_map(|name| {
+            let parsed = parse_headers(&variable(name)?);
+            Some(parsed.with_context(|| format!("{name} must have the form name=value,name=value")))
+        });
+        Ok(Some(Self {
+            service: variable("OTEL_SERVICE_NAME"),
+            headers: headers.transpose()?.unwrap_or_default(),
+        }))
+    }
+}
+
+/// Switches self-tracing on for the process, on the current runtime. It follows the `OTEL_` variables, which may disable it.
 ///
 /// Errors: an invalid endpoint or header, or a second call.
-pub fn install(endpoint: &str, service: &'static str, instance: &str) -> anyhow::Result<Installed> {
-    let headers = parse_headers(&std::env::var(HEADERS_VARIABLE).unwrap_or_default());
+pub fn install(endpoint: &str, service: &'static str, instance: &str) -> anyhow::Result<Option<Installed>> {
+    let Some(environment) = Environment::read(|name| std::env::var(name).ok())? else {
+        return Ok(None);
+    };
+    let service = environment.service.unwrap_or_else(|| service.to_owned());
     let client = reqwest::Client::builder()
-        .default_headers(
-            headers.with_context(|| format!("{HEADERS_VARIABLE} must have the form name=value,name=value"))?,
-        )
+        .default_headers(environment.headers)
         // A redirect would take the headers to another host.
         .redirect(reqwest::redirect::Policy::none())
         .timeout(EXPORT_TIMEOUT);
@@ -69,7 +96,7 @@ pub fn install(endpoint: &str, service: &'static str, instance: &str) -> anyhow:
         TRACER.set(provider.tracer("vivace")).is_ok(),
         "self-tracing is on already"
     );
-    Ok(Installed(provider))
+    Ok(Some(Installed(provider)))
 }
 
 pub(crate) fn traces_url(endpoint: &str) -> Option<Url> {
@@ -142,5 +169,34 @@ impl SpanExporter for Exporter {
             tracing::warn!(%error, "self-tracing drops its spans until the endpoint takes them");
         }
         sent.map_err(OTelSdkError::InternalFailure)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_variables_for_traces_win_and_the_sdk_can_be_disabled() {
+        let read = |disabled: &str| {
+            Environment::read(|name| {
+                Some(
+                    match name {
+                        "OTEL_SDK_DISABLED" => disabled,
+                        "OTEL_SERVICE_NAME" => "store",
+                        "OTEL_EXPORTER_OTLP_TRACES_HEADERS" => "key=traces",
+                        _ => "key=all",
+                    }
+                    .to_owned(),
+                )
+            })
+            .unwrap()
+        };
+        assert_eq!(read("TRUE"), None);
+        let expected = Environment {
+            service: Some("store".to_owned()),
+            headers: parse_headers("key=traces").unwrap(),
+        };
+        assert_eq!(read("false"), Some(expected));
     }
 }
