@@ -81,14 +81,14 @@ async fn a_new_cluster_restores_the_scheduled_backup_of_a_deleted_bucket_and_con
         settings(store.path(), &backup)
     };
     let backup = object_store_client::open_backup(&settings::parse(&with_backup("")).unwrap().backup.unwrap()).unwrap();
-    let until_backed_up = async |spans: u64| {
+    let until_backed_up = async |spans: f64| {
         for _ in 0..600 {
             if backup
                 .snapshots()
                 .await
                 .unwrap()
                 .last()
-                .is_some_and(|newest| newest.spans == spans)
+                .is_some_and(|newest| newest.spans as f64 == spans)
             {
                 return;
             }

@@ -191,11 +191,11 @@ mod tests {
     use crate::housekeeping::fixture::{Fixture, GROUP, START, tenant};
     use catalog::{Catalog, Command};
 
-    /// Flushes one trace and records the object's real checksum, which the fixture omits.
+    /// Flushes one trace, and returns its object's key.
     async fn flush(fixture: &Fixture, trace: u8) -> Arc<str> {
         let a = tenant("a");
-        let (mut object, records) = fixture.upload(&[(&a, &[(trace, 1, START), (trace, 2, START)])]).await;
-        object.checksum = XxHash3_64::oneshot(&fixture.store.get(&object.path).await.unwrap());
+        let (object, records) = fixture.upload(&[(&a, &[(trace, 1, START), (trace, 2, START)])]).await;
+
         let path = Arc::clone(&object.path);
         fixture.commit((object, records)).await.unwrap();
         path

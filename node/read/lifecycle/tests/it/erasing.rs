@@ -11,6 +11,7 @@ use proptest::prelude::*;
 use query::budget::Budget;
 use query::source::{Chunk, TimeRange};
 use query::tags::{TagFilter, TagNames, TagValues, collect_tag_names, collect_tag_values};
+use shard::backup::Registration;
 use shard::fsck::absence::{SecretSearch, objects_holding};
 use shard::jobs::{JobOutput, JobRunner as _, JobSpec};
 
@@ -350,5 +351,28 @@ async fn erasure_drops_the_rollups_with_erased_names() {
     node.flush(&harmless(30..40)).await;
     node.configure(ERASE);
     node.run_until(HOUR).await;
+    run_until_erased(&mut node).await;
+}
+
+#[tokio::test]
+async fn an_erasure_waits_until_a_backup_has_no_older_snapshot() {
+    let mut node = node_with_leak().await;
+    let store = node.host.fixture.flusher.store.clone();
+    let record = async |node: &Node| {
+        let oldest_revision = lifecycle::Host::catalog(&node.host).view().revision();
+        Registration {
+            oldest_revision,
+            ..Registration::new("elsewhere")
+        }
+        .write(&store)
+        .await
+        .unwrap();
+    };
+    record(&node).await;
+    node.configure(ERASE);
+    node.run_until(node.elapsed() + 4 * HOUR).await;
+    assert!(!is_in_bucket(&node).await);
+    assert!(node.pending().unwrap().contains("a backup has older snapshots"));
+    record(&node).await;
     run_until_erased(&mut node).await;
 }
