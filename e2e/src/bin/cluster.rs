@@ -36,7 +36,9 @@ async fn main() -> anyhow::Result<()> {
 }
 
 async fn run_with_containers(scratch: &Scratch, node: &Path, operator: &Path) -> anyhow::Result<()> {
-    let mut kubernetes = LocalCluster::start(scratch, &['a', 'b', 'c']).await?;
+    let machines = std::env::var("VIVACE_MACHINES").map_or(Ok(3), |count| count.parse())?;
+    let zones = Vec::from_iter(['a', 'b', 'c'].into_iter().cycle().take(machines));
+    let mut kubernetes = LocalCluster::start(scratch, &zones).await?;
     for (name, program) in [("vivace", node), ("vivace-operator", operator)] {
         let name = format!("docker.io/library/{name}:{VERSION}");
         kubernetes.import(Image::of(&name, program)?).await?;

@@ -98,7 +98,9 @@ impl NodeCounts {
         let replication_factor = spec.replication_factor.map_or(sizes.replication_factor, count);
         // An even number of voters tolerates no more failures than one voter less.
         let odd_replicas = replicas - u32::from(replicas.is_multiple_of(2));
-        let voters = spec.raft.voters.map_or(sizes.voters.min(odd_replicas), count);
+        // A demo cluster that keeps three copies has three voters too.
+        let usual_voters = sizes.voters.max(replication_factor.min(3));
+        let voters = spec.raft.voters.map_or(usual_voters.min(odd_replicas), count);
         // A standalone node could grow only by a restart, at the moment when it is overloaded.
         let scaling = &spec.autoscaling;
         let may_grow =

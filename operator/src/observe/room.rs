@@ -1,6 +1,7 @@
-//! Finds a free machine for a node that shares one: an estimate of the scheduler's choice, by selectors, taints and requests.
+//! Finds a free machine for a node that shares one, or whose volume is on a drained one: an estimate of the scheduler's
+//! choice, by selectors, taints and requests.
 //!
-//! Nothing is read while no machine is shared. Whatever cannot be read is no room.
+//! Nothing is read while every pod has a machine of its own. Whatever cannot be read is no room.
 
 use std::time::Duration;
 
@@ -33,7 +34,18 @@ pub struct Room {
 }
 
 pub(super) async fn find(client: &Client, cluster: &Cluster, observed: &Observed) -> Result<Option<Room>, kube::Error> {
-    let Some(pod) = observed.shared_machine(cluster).and_then(|(_, mut pods)| pods.pop()) else {
+    let has_volume = |pod: &str| {
+        observed
+            .claims
+            .get(&names::claim(pod))
+            .is_some_and(|claim| claim.has_volume)
+    };
+    let pending = observed
+        .pods
+        .iter()
+        .find(|(name, pod)| pod.machine.is_none() && has_volume(name));
+    let sharing = || observed.shared_machine(cluster).and_then(|(_, mut pods)| pods.pop());
+    let Some(pod) = pending.map(|(name, _)| name.as_str()).or_else(sharing) else {
         return Ok(None);
     };
     Ok(tolerate(&[403, 404], for_pod(client, &cluster.namespace, pod, observed).await)?.flatten())
@@ -57,8 +69,11 @@ async fn for_pod(
             .map(|(key, value)| format!("{key}={value}")),
     );
     let selected = ListParams::default().labels(&labels.join(",")).limit(MACHINES_MAX);
-    let mut machines = Api::<Node>::all(client.clone()).list(&selected).await?.items;
-    machines.retain(|machine| is_free(machine, observed) && admits(machine, &pod));
+    let all = Api::<Node>::all(client.clone()).list(&selected).await?.items;
+    let mut machines = Vec::from_iter(
+        all.iter()
+            .filter(|machine| is_free(machine, observed) && admits(machine, &pod)),
+    );
     if machines.is_empty() {
         return Ok(None);
     }
@@ -69,6 +84,9 @@ async fn for_pod(
     };
     let volume = Api::<PersistentVolume>::all(client.clone()).get(&volume).await?;
     let affinity = volume.spec.and_then(|volume| volume.node_affinity?.required);
+    if observed.pods[name].machine.is_none() && !is_drained(&all, affinity.as_ref()) {
+        return Ok(None);
+    }
     let class = match claim.storage_class_name.filter(|class| !class.is_empty()) {
         Some(class) => Api::<StorageClass>::all(client.clone()).get_opt(&class).await?,
         None => None,
@@ -95,6 +113,16 @@ async fn for_pod(
         }
     }
     Ok(None)
+}
+
+/// Whether every machine that can mount a volume with this affinity is cordoned.
+fn is_drained(machines: &[Node], affinity: Option<&NodeSelector>) -> bool {
+    let mut hosts = machines
+        .iter()
+        .filter(|machine| is_selected(machine, affinity))
+        .peekable();
+    let is_cordoned = |machine: &Node| machine.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true);
+    hosts.peek().is_some() && hosts.all(is_cordoned)
 }
 
 /// Whether a machine is ready and runs no node of the cluster.

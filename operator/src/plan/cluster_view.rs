@@ -146,6 +146,12 @@ impl<'a> ClusterView<'a> {
                 .refusal(slot)
                 .or_else(|| super::claims::pending_reason(self, &slot.pod));
         };
+        if self.is_stranded(&slot.pod) {
+            return Some(
+                "its volume is on a cordoned machine; it moves to a free one after spec.persistence.autoReplaceAfter"
+                    .to_owned(),
+            );
+        }
         if self.is_volume_lost(&slot.pod) {
             return Some("its volume is lost, or no machine is left that could mount it".to_owned());
         }
@@ -259,8 +265,23 @@ impl<'a> ClusterView<'a> {
         self.is_current(slot) == Some(false) && self.storage_problem(&slot.pod).is_some()
     }
 
+    /// Whether the pod's volume is gone, or is to be left on a drained machine.
     pub fn is_volume_lost(&self, pod: &str) -> bool {
-        self.pod(pod).is_some_and(|pod| pod.is_volume_lost) || self.claim(pod).is_some_and(|claim| claim.is_lost)
+        let is_gone =
+            self.pod(pod).is_some_and(|pod| pod.is_volume_lost) || self.claim(pod).is_some_and(|claim| claim.is_lost);
+        is_gone || self.is_stranded(pod)
+    }
+
+    /// Whether a replicated node waits for a volume on a drained machine, while another machine has room for it.
+    pub(super) fn is_stranded(&self, pod: &str) -> bool {
+        let has_room = self
+            .observed
+            .external_state
+            .room
+            .as_ref()
+            .is_some_and(|room| room.pod == pod && !room.keeps_volume);
+        let is_replicated = self.cluster.replication_factor >= 3 && self.voters().count() >= 3;
+        has_room && is_replicated && self.pod(pod).is_some_and(|pod| pod.machine.is_none())
     }
 
     /// The saved state, updated with the times at which volumes were lost, the autoscaling recommendation, and the shard

@@ -109,7 +109,7 @@ fn remedy(view: &ClusterView<'_>, saved: &SavedState) -> String {
     let give_up = format!("kubectl annotate trc {name} {}={pod}", names::FORCE_REMOVE);
     let machine = view.pod(pod).and_then(|pod| pod.machine.as_ref());
     match (view.not_running_reason(slot), machine) {
-        _ if view.is_volume_lost(pod) => {
+        _ if view.is_volume_lost(pod) && !view.is_stranded(pod) => {
             format!("{pod} has lost its volume. Bring its machine back, or give the volume up: {give_up}")
         }
         (Some(cause), _) => {

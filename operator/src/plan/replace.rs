@@ -3,6 +3,9 @@
 //! The new disk gets a new id, joins and catches up. Then the operator declares the old id lost; the ring reassigns its
 //! vote and shards, and drops it once no shard refers to it. This is automatic only if no data is lost, that is, if
 //! every shard has a majority elsewhere. Otherwise the status names the annotation that forces it.
+//!
+//! A volume on a drained machine is treated the same way. It still has its data, so it is deleted only while all other
+//! members are complete.
 
 use std::time::Duration;
 
@@ -127,7 +130,15 @@ pub(super) fn is_lost_too_long(view: &ClusterView<'_>, pod: &str) -> bool {
     let down_since = view.pod(pod).and_then(|pod| pod.down_since);
     let is_down = down_since.is_some_and(|since| view.observed.since(since) >= FORCED_AFTER);
     let is_given_up = is_forced(view.cluster, pod) && (view.is_volume_lost(pod) || is_down);
-    view.node(pod).is_none() && (is_given_up || time_left(view, pod) == Some(Duration::ZERO))
+    let is_needed = view.is_stranded(pod) && !are_others_complete(view, pod);
+    let is_overdue = time_left(view, pod) == Some(Duration::ZERO) && !is_needed;
+    view.node(pod).is_none() && (is_given_up || is_overdue)
+}
+
+fn are_others_complete(view: &ClusterView<'_>, pod: &str) -> bool {
+    let mut others = view.members().filter(|member| member.pod != pod);
+    let is_available = view.ring().is_some_and(|ring| ring.shards.unavailable == 0);
+    is_available && others.all(|member| member.is_caught_up() && member.shards_behind == 0 && view.has_disk(member))
 }
 
 /// Gives up the volume of a standalone node on request. There is no ring to confirm that a new pod on a new volume is

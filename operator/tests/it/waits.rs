@@ -5,6 +5,7 @@ use crds::cluster::status::{Operation, OperationKind};
 use jiff::SignedDuration;
 use vivace_operator::admin::{MemberState, Shard};
 use vivace_operator::names;
+use vivace_operator::observe::room::Room;
 use vivace_operator::observe::state::Observed;
 use vivace_operator::plan::{PlannedAction, decide};
 
@@ -246,4 +247,37 @@ fn pods_without_an_ip_are_not_polled_frequently() {
     pod.ip = Some("192.0.2.1".to_owned());
     let with_address = decide(&cluster, &observed, &hashes).requeue_after;
     assert!(with_address < without_address, "{with_address:?}, {without_address:?}");
+}
+
+#[test]
+fn a_node_leaves_its_volume_on_a_drained_machine_only_with_room_and_complete_copies() {
+    for (has_room, shards_behind, minutes, moves) in [
+        (true, 0, 31, true),
+        (true, 0, 29, false),
+        (false, 0, 31, false),
+        (true, 1, 31, false),
+    ] {
+        let (cluster, hashes, mut observed) = converged();
+        let pod = silence_a_machine(&mut observed);
+        observed.pods.get_mut(&pod).unwrap().machine = None;
+        observed.external_state.room = has_room.then(|| Room {
+            pod,
+            machine: "new".to_owned(),
+            keeps_volume: false,
+        });
+        let members = observed
+            .nodes
+            .values_mut()
+            .flat_map(|node| &mut node.view.as_mut().unwrap().members);
+        members.for_each(|member| member.shards_behind = shards_behind);
+        observed.saved = decide(&cluster, &observed, &hashes).saved;
+        observed.now += SignedDuration::from_mins(minutes);
+        observed.saved = decide(&cluster, &observed, &hashes).saved;
+        let action = decide(&cluster, &observed, &hashes).action;
+        assert_eq!(
+            matches!(action, Some(PlannedAction::DeleteClaim { .. })),
+            moves,
+            "{has_room} {shards_behind} {minutes}"
+        );
+    }
 }
