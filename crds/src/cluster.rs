@@ -6,6 +6,7 @@
 
 pub mod access;
 pub mod autoscaling;
+pub mod backup;
 pub mod client_tls;
 pub mod exposure;
 pub mod grafana;
@@ -160,6 +161,9 @@ pub struct TracingClusterSpec {
 
     /// The bucket. Required.
     pub storage: Storage,
+    /// Snapshots in another bucket. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<backup::Backup>,
 
     /// How long spans are kept.
     #[serde(default)]

@@ -36,6 +36,8 @@ pub(crate) const DATA: &str = "/var/lib/vivace";
 /// Mount path of the Secret with the store's credentials.
 pub(crate) const CREDENTIALS: &str = "/etc/vivace/credentials";
 
+/// Mount path of the Secret with the keys of the backup's bucket.
+pub(crate) const BACKUP_CREDENTIALS: &str = "/etc/vivace/backup-credentials";
 /// Mount path of the Secret with the nodes' certificate.
 pub(crate) const TLS: &str = "/etc/vivace/tls";
 /// The folder of the Secret with the key of redaction.
@@ -216,6 +218,19 @@ impl Cluster {
     pub(crate) fn promql_matchers(&self) -> String {
         let groups = self.groups.iter().map(|group| group.name.as_str());
         names::promql_matchers(&self.namespace, &self.name, groups)
+    }
+
+    /// The age from which the newest snapshot is too old; `None` unless the nodes make snapshots.
+    pub(crate) fn backup_age_max(&self) -> Option<std::time::Duration> {
+        let interval = self
+            .settings
+            .backup
+            .as_ref()
+            .filter(|backup| !backup.suspended)?
+            .interval
+            .duration();
+        let written = self.spec.backup.as_ref()?.max_age.as_ref();
+        Some(written.and_then(|age| age.duration().ok()).unwrap_or(interval * 3))
     }
 
     pub fn is_paused(&self) -> bool {

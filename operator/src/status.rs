@@ -13,6 +13,7 @@ pub mod status_writer;
 pub mod tenant_status;
 pub(crate) mod unreadable;
 
+mod backup;
 mod conditions;
 mod erasure;
 mod hibernation;
@@ -123,6 +124,7 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
     let mut conditions = Conditions::new(&before.conditions, Some(cluster.generation), observed.now);
     let phase = conditions_of(&mut conditions, &view, decision, applied);
     status.usage = usage::update(&mut conditions, (cluster, observed), None, before.usage.as_ref());
+    status.backup = backup::update(&mut conditions, cluster, observed, before.backup.as_ref());
     let workloads = &cluster.spec.rollouts.workloads;
     status.rollouts = rollouts::report(&mut conditions, &observed.rollouts, &cluster.uid, workloads);
     status.rollouts.extend(rollouts::of_tenants(&observed.rollouts));

@@ -4,6 +4,7 @@
 //! holds:** the settings in a [`Cluster`] have passed the validation that the node itself runs. Not here: the version skew
 //! policy, which depends on the running version ([`crate::version`]).
 
+mod buckets;
 mod protocols;
 mod settings_of;
 
@@ -28,7 +29,7 @@ use crate::cluster::{
 };
 use crate::names;
 use crate::quantity::{millis, units};
-use crate::version::{has_safeguards, supports_access_control};
+use crate::version::{has_safeguards, supports_access_control, supports_backups};
 
 const MEMORY_BYTES_MIN: u64 = 256 << 20;
 /// The only label by which Kubernetes keeps the traffic of a Service in a zone.
@@ -118,6 +119,10 @@ pub fn validate(
     let folder = folder.filter(|_| spec.storage.r#type != StorageType::Filesystem);
     cluster.settings.storage.move_from = folder.map(|folder| Path::new(DATA).join(folder));
     hold_back_client_tls(&mut cluster, lookups);
+    // All nodes read one settings file, and older ones would refuse it.
+    if !lookups.oldest_version.as_deref().is_none_or(supports_backups) {
+        cluster.settings.backup = None;
+    }
     Ok(cluster)
 }
 

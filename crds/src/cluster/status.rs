@@ -129,6 +129,8 @@ part! {
         tenants: Option<TenantsStatus>,
         /// Metrics from spans, while they are generated.
         span_metrics: Option<SpanMetricsStatus>,
+        /// The backup, with spec.backup.
+        backup: Option<BackupStatus>,
         /// Rollouts of applications in their first hour, and failed ones; the worst first.
         #[schemars(length(max = ROLLOUTS_MAX), extend("x-kubernetes-list-type" = "atomic"))]
         rollouts: Vec<RolloutStatus>,
@@ -482,6 +484,15 @@ part! {
         synced: i32,
         /// Rejected tenants.
         rejected: i32,
+    }
+}
+
+part! {
+    /// The state of the backup.
+    #[non_exhaustive]
+    pub struct BackupStatus {
+        /// When the newest snapshot was begun. It has the spans that had been flushed or imported by then.
+        last_success: Option<Time>,
     }
 }
 

@@ -192,16 +192,20 @@ fn ca_key() -> String {
     "ca.crt".to_owned()
 }
 
-fn storage_rules() -> Vec<Rule> {
-    let mode = value("self", "credentials.mode", "'Static'");
-    let block = |name: &str, kind: &str| {
+/// The rules that tie each store's block of options to its type.
+pub(super) fn option_rules() -> [Rule; 3] {
+    [("s3", "S3"), ("gcs", "GCS"), ("azure", "Azure")].map(|(name, kind)| {
         rule(
             INVALID,
             &format!(".{name}"),
             &format!("{name} goes with type {kind}, and only with it"),
             format!("has(self.{name}) == (self.type == '{kind}')"),
         )
-    };
+    })
+}
+
+fn storage_rules() -> Vec<Rule> {
+    let mode = value("self", "credentials.mode", "'Static'");
     let only_with = |field: &str, condition: String, message: &str| {
         rule(
             FORBIDDEN,
@@ -210,10 +214,11 @@ fn storage_rules() -> Vec<Rule> {
             format!("!has(self.credentials) || !has(self.credentials.{field}) || ({condition})"),
         )
     };
+    let [s3, gcs, azure] = option_rules();
     vec![
-        block("s3", "S3"),
-        block("gcs", "GCS"),
-        block("azure", "Azure"),
+        s3,
+        gcs,
+        azure,
         rule(
             REQUIRED,
             ".credentials",

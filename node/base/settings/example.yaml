@@ -354,7 +354,6 @@ log:
 #   interval: 1h                   # time between two snapshots
 #   suspended: false               # true: only `vivace backup` makes snapshots
 #   retention: 1d                  # how long a snapshot is kept after the next was made
-#   age_max: 3h                    # the age from which the newest snapshot is too old; absent: three intervals
 #   restore: latest                # the snapshot with which a new cluster begins; absent: it begins empty
 
 self_tracing:

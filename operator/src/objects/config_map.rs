@@ -44,6 +44,9 @@ pub(super) fn static_hash(cluster: &Cluster) -> String {
     settings.cluster.rebuild_without_root = false;
     settings.cluster.restore_from = None;
     settings.storage.move_from = None;
+    if let Some(backup) = &mut settings.backup {
+        backup.restore = None;
+    }
     let listen = &mut settings.listen;
     let optional = listen.peer.iter_mut().chain(&mut listen.admin);
     for address in [&mut listen.otlp_grpc, &mut listen.otlp_http, &mut listen.http]

@@ -230,6 +230,17 @@ fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
             action: "The page /status of the leading node and its log say why the checkpoint cannot be written.",
         },
     ];
+    alerts.extend(cluster.backup_age_max().map(|age_max| Alert {
+        name: "VivaceBackupOld",
+        severity: "warning",
+        held: "15m",
+        expression: format!(
+            "time() - max(vivace_backup_last_success_timestamp_seconds{{{of}}}) > {}",
+            age_max.as_secs()
+        ),
+        summary: "The newest snapshot of the backup is too old, or there is none.",
+        action: "Condition BackedUp of the TracingCluster has the error of the last run.",
+    }));
     if cluster.settings.span_metrics.sends() {
         alerts.push(Alert {
             name: "VivaceSpanMetricsLate",

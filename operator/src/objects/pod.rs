@@ -26,7 +26,7 @@ use super::overlay::{self, Ignored};
 use super::{ObjectInputs, account, client_tls, config_map, placement};
 use crate::cluster::locator::Locator;
 use crate::cluster::span_metrics::SECRETS as SPAN_METRICS;
-use crate::cluster::{CREDENTIALS, Cluster, DATA, Group, REDACT_KEY, TLS, ports};
+use crate::cluster::{BACKUP_CREDENTIALS, CREDENTIALS, Cluster, DATA, Group, REDACT_KEY, TLS, ports};
 use crate::names;
 
 /// Group id of the node's process in its image, and the `fsGroup` of its volume and Secrets.
@@ -50,6 +50,8 @@ const SYSTEM_CAS: &str = "/etc/ssl/certs";
 /// Volume with the CAs and client secrets of token issuers, one file for each.
 pub(super) const ISSUER_CA: &str = "issuer-ca";
 const ISSUER_CA_FOLDER: &str = "/etc/vivace/issuer-ca";
+/// Volume with the keys of the backup's bucket.
+const BACKUP_KEYS: &str = "backup-credentials";
 /// Volume with the remote-write credentials.
 const RECEIVERS: &str = "span-metrics";
 const TOKEN: &str = "/var/run/secrets/tracing.vivace.dev/token";
@@ -367,6 +369,7 @@ fn mounts(cluster: &Cluster) -> Vec<VolumeMount> {
     for volume in volumes(cluster) {
         let path = match volume.name.as_str() {
             "credentials" => CREDENTIALS,
+            BACKUP_KEYS => BACKUP_CREDENTIALS,
             PEER_TLS => TLS,
             client_tls::VOLUME => client_tls::FOLDER,
             client_tls::CLIENT_CA => client_tls::CLIENT_CA_FOLDER,
@@ -440,6 +443,13 @@ fn volumes(cluster: &Cluster) -> Vec<Volume> {
     };
     // Always mounted, so that adding the first receiver with a secret restarts no pod.
     volumes.push(optional(secret(RECEIVERS, names::span_metrics(&cluster.name))));
+    // Without this Secret only the backup fails.
+    let backup_keys = cluster
+        .spec
+        .backup
+        .as_ref()
+        .and_then(|backup| backup.storage.credentials.as_ref());
+    volumes.extend(backup_keys.map(|keys| optional(secret(BACKUP_KEYS, keys.secret_ref.name.clone()))));
     // Without this Secret a node still answers queries, and takes the spans that need no hash.
     let key = cluster.spec.limits.redact_key_secret_name.clone();
     volumes.extend(key.map(|name| optional(secret(names::REDACT_KEY_VOLUME, name))));

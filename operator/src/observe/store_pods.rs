@@ -66,7 +66,7 @@ pub(crate) async fn store(client: &Client, cluster: &Cluster) -> Result<StorePod
     }
 }
 
-/// The ports to which nodes send metrics and from which they fetch the keys of issuers, with the pods behind them.
+/// The ports of remote-write receivers, token issuers and the backup's store, with the pods behind them.
 pub(crate) async fn receivers(client: &Client, cluster: &Cluster) -> Result<Vec<(i32, StorePods)>, kube::Error> {
     let issuers = cluster.spec.auth.access.iter().flat_map(|access| &access.issuers);
     let urls = issuers.flat_map(|issuer| {
@@ -74,14 +74,18 @@ pub(crate) async fn receivers(client: &Client, cluster: &Cluster) -> Result<Vec<
         let sign_in = sign_in.flat_map(|sign_in| sign_in.token_url.iter().chain([&issuer.issuer]));
         sign_in.chain([issuer.jwks_url.as_ref().unwrap_or(&issuer.issuer)])
     });
-    let issuers = urls.filter_map(|url| {
+    let backup = cluster.spec.backup.iter().flat_map(|backup| {
+        let of_s3 = backup.storage.s3.iter().flat_map(|s3| &s3.endpoint);
+        of_s3.chain(backup.storage.azure.iter().flat_map(|azure| &azure.endpoint))
+    });
+    let others = urls.chain(backup).filter_map(|url| {
         let url = reqwest::Url::parse(url).ok()?;
         Some((url.host_str()?.to_owned(), url.port_or_known_default()?))
     });
     let endpoints: BTreeSet<(String, u16)> = all_receivers(&cluster.settings.span_metrics)
         .filter_map(|receiver| receiver.host_and_port())
         .map(|(host, port)| (host.to_owned(), port))
-        .chain(issuers)
+        .chain(others)
         .filter(|_| cluster.spec.exposure.network_policy.enabled)
         .collect();
     let mut found = Vec::new();

@@ -75,7 +75,9 @@ fn has_own_time(view: &ClusterView<'_>, saved: &SavedState) -> bool {
     match saved.operation.kind {
         // The startup probe limits a restore.
         OperationKind::Bootstrap => {
-            view.cluster.spec.storage.restore_from.is_some() && is_starting(&founder(view.cluster))
+            let spec = &view.cluster.spec;
+            let restores_backup = spec.backup.as_ref().is_some_and(|backup| backup.restore.is_some());
+            (spec.storage.restore_from.is_some() || restores_backup) && is_starting(&founder(view.cluster))
         }
         OperationKind::ScaleDown
             if view

@@ -8,15 +8,14 @@ use std::path::PathBuf;
 
 use crds::cluster::observability::{LogFormat, LogLevel};
 use crds::cluster::security::{AuthMode, TenancyMode};
-use crds::cluster::storage::{CredentialsMode, StorageType};
+use crds::cluster::storage::StorageType;
 use serde_json::Value;
 use settings::cluster::PeerTlsSettings;
 use settings::memory::Budgets;
-use settings::storage::{AzureSettings, FilesystemSettings, GcsSettings, S3Settings, StorageSettings};
 use settings::{ByteSize, NodeSettings};
 
-use super::protocols;
-use crate::cluster::{CREDENTIALS, Cluster, DATA, Problem, REDACT_KEY, TLS, period, privacy};
+use super::{buckets, protocols};
+use crate::cluster::{Cluster, DATA, Problem, REDACT_KEY, TLS, period, privacy};
 use crate::names;
 use crate::objects::client_tls;
 
@@ -50,6 +49,7 @@ const RESERVED_SETTINGS: &[(&str, &str)] = &[
     ("storage.gcs", "write spec.storage.gcs"),
     ("storage.azure", "write spec.storage.azure"),
     ("storage.filesystem", "write spec.storage"),
+    ("backup", "write spec.backup"),
     ("tenancy", "write spec.auth"),
     ("access", "write spec.auth.access"),
     ("limits.tenants", "make a TracingTenant"),
@@ -90,7 +90,8 @@ pub(super) fn settings_of(cluster: &Cluster, redact_key_waits: bool) -> Result<N
     settings.tenancy.multitenancy_enabled = spec.auth.mode == AuthMode::Header;
     settings.tenancy.tenants_auto = spec.auth.tenancy.mode == TenancyMode::Open;
     settings.tenancy.tenants_auto_max = u32::try_from(spec.auth.tenancy.max_tenants).unwrap_or_default();
-    settings.storage = storage(cluster);
+    settings.storage = buckets::storage(cluster);
+    settings.backup = buckets::backup(cluster, &mut problems);
     settings.cluster.restore_from.clone_from(&spec.storage.restore_from);
     settings.limits.defaults = cluster.tenants.defaults.clone();
     settings.limits.tenants = cluster.tenants.patches.clone();
@@ -217,6 +218,9 @@ fn spec_field(field: &str) -> String {
         ("storage.azure", "spec.storage.azure"),
         ("storage.prefix", "spec.storage.prefix"),
         ("cluster.restore_from", "spec.storage.restoreFrom"),
+        ("backup.restore", "spec.backup.restore"),
+        ("backup.interval", "spec.backup.interval"),
+        ("backup.storage", "spec.backup.storage"),
         ("wal.", "spec.persistence.size"),
         ("cluster.replicas", "spec.replicationFactor"),
         ("cluster.voters", "spec.raft.voters"),
@@ -238,58 +242,6 @@ fn budgets(settings: &mut NodeSettings, cluster: &Cluster) {
     settings.wal.quota_bytes = quota;
     settings.wal.segment_bytes = mib((quota.0 / 8).min(settings.wal.segment_bytes.0));
     settings.flush.tail_bytes = ByteSize(settings.flush.tail_bytes.0.min(quota.0 / 2));
-}
-
-fn storage(cluster: &Cluster) -> StorageSettings {
-    let wanted = &cluster.spec.storage;
-    let credentials = wanted.credentials.clone().unwrap_or_default();
-    let file = |key: &str| {
-        (credentials.mode == CredentialsMode::Static).then(|| PathBuf::from(format!("{CREDENTIALS}/{key}")))
-    };
-    let is_plain = |endpoint: &Option<String>| endpoint.as_deref().is_some_and(|url| url.starts_with("http://"));
-    let mut storage = StorageSettings {
-        prefix: cluster.prefix.clone(),
-        ..StorageSettings::default()
-    };
-    match wanted.r#type {
-        StorageType::Filesystem => {
-            storage.r#type = settings::storage::StorageType::Filesystem;
-            storage.filesystem = Some(FilesystemSettings::default());
-        }
-        StorageType::S3 => {
-            storage.r#type = settings::storage::StorageType::S3;
-            storage.s3 = wanted.s3.as_ref().map(|s3| S3Settings {
-                bucket: s3.bucket.clone(),
-                region: s3.region.clone(),
-                endpoint: s3.endpoint.as_deref().map(|url| url.trim_end_matches('/').to_owned()),
-                allow_http: is_plain(&s3.endpoint),
-                virtual_hosted_style: !s3.force_path_style.unwrap_or(s3.endpoint.is_some()),
-                access_key_id_file: file("access_key_id"),
-                secret_access_key_file: file("access_key_secret"),
-                session_token_file: cluster.has_session_token.then(|| file("session_token")).flatten(),
-                kms_key_id: s3.kms_key_id.clone(),
-            });
-        }
-        StorageType::GCS => {
-            storage.r#type = settings::storage::StorageType::GCS;
-            storage.gcs = wanted.gcs.as_ref().map(|gcs| GcsSettings {
-                bucket: gcs.bucket.clone(),
-                service_account_file: file("key.json"),
-            });
-        }
-        StorageType::Azure => {
-            storage.r#type = settings::storage::StorageType::Azure;
-            storage.azure = wanted.azure.as_ref().map(|azure| AzureSettings {
-                account: azure.account.clone(),
-                container: azure.container.clone(),
-                endpoint: azure.endpoint.clone(),
-                allow_http: is_plain(&azure.endpoint),
-                account_key_file: file("account_key"),
-                client_id: credentials.azure_client_id.clone(),
-            });
-        }
-    }
-    storage
 }
 
 /// The settings with the raw overlay merged in.

@@ -5,6 +5,7 @@
 mod access;
 mod alerts;
 mod api;
+mod backups;
 mod certificates;
 mod client_tls;
 mod disruptions;

@@ -10,8 +10,6 @@ use crate::storage::{StorageSettings, StorageType};
 pub const LATEST: &str = "latest";
 /// The start of a snapshot's name, before its number.
 pub const SNAPSHOT_PREFIX: &str = "snapshot-";
-/// The default of `age_max`, in intervals.
-const INTERVALS_MISSED_MAX: u32 = 3;
 
 section! {
     /// Incremental copies of the blocks and policies in another bucket.
@@ -25,9 +23,6 @@ section! {
         suspended: bool = false,
         /// How long a snapshot is kept after the next was made. An erasure takes this much longer.
         retention: Period = Period::days(1),
-        /// The age from which the newest snapshot is reported as too old. Absent: three intervals.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        age_max: Option<Period> = None,
         /// The snapshot with which a new cluster begins: `latest`, or a name of `vivace backup --list`. Ignored unless the
         /// disk is empty and `storage` has no cluster.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -36,12 +31,6 @@ section! {
 }
 
 impl BackupSettings {
-    /// `age_max`, or its default.
-    pub fn effective_age_max(&self) -> Period {
-        self.age_max
-            .unwrap_or(Period(self.interval.duration().saturating_mul(INTERVALS_MISSED_MAX)))
-    }
-
     /// The number of the snapshot that `restore` names; `None` for the newest.
     pub fn restore_number(&self) -> Option<u64> {
         self.restore.as_ref()?.strip_prefix(SNAPSHOT_PREFIX)?.parse().ok()
@@ -58,7 +47,7 @@ impl BackupSettings {
             problems.add("storage", "must name a bucket, or a folder in filesystem.path");
         }
         problems.between("interval", self.interval, Period::secs(1), Period::days(30));
-        problems.at_least("age_max", self.effective_age_max(), self.interval);
+
         if let Some(snapshot) = &self.restore {
             if snapshot != LATEST && self.restore_number().is_none() {
                 problems.add(
@@ -84,7 +73,7 @@ mod tests {
         for (text, field) in [
             ("backup: {interval: 1h}".to_owned(), "backup.storage"),
             ("backup: {storage: {type: S3}}".to_owned(), "backup.storage.s3"),
-            (format!("backup: {{{folder}, age_max: 5m}}"), "backup.age_max"),
+            (format!("backup: {{{folder}, interval: 0s}}"), "backup.interval"),
             (format!("backup: {{{folder}, restore: newest}}"), "backup.restore"),
             (
                 format!("backup: {{{folder}, restore: latest}}\ncluster: {{restore_from: a}}"),

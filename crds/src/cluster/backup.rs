@@ -1,0 +1,87 @@
+//! Backups: their bucket, schedule and retention, and the restore of a new cluster.
+
+use kube::core::Rule;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::placement::LocalReference;
+use super::storage::{Azure, Gcs, S3, StorageType, option_rules};
+use crate::quantity::Period;
+use crate::rule::{INVALID, rule, rules};
+
+/// Incremental snapshots of blocks and policies in another bucket.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Backup {
+    /// The backup's bucket, of any provider. Required.
+    pub storage: BackupStorage,
+    /// Time between two snapshots. Default: 1h. Change: rolling restart.
+    #[serde(default)]
+    pub interval: Option<Period>,
+    /// How long a snapshot is kept after the next was made; an erasure takes this much longer. Default: 1d. Change: rolling
+    /// restart.
+    #[serde(default)]
+    pub retention: Option<Period>,
+    /// Age of the newest snapshot from which condition BackedUp is false and an alert fires. Default: three intervals.
+    /// Change: live.
+    #[serde(default)]
+    pub max_age: Option<Period>,
+    /// Makes no snapshots, as for a cluster that only restores one. Change: rolling restart.
+    #[serde(default)]
+    pub suspended: bool,
+    /// The snapshot with which this cluster begins: latest, or a name such as snapshot-12. Used only while its own prefix has no
+    /// cluster. Default: none, it begins empty. Change: live.
+    #[serde(default)]
+    #[schemars(length(max = 28), regex(pattern = "^(latest|snapshot-[0-9]+)$"))]
+    pub restore: Option<String>,
+}
+
+/// Where a backup lives.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(extend("x-kubernetes-validations" = rules(storage_rules())))]
+#[non_exhaustive]
+pub struct BackupStorage {
+    /// S3, GCS or Azure; the block of that name holds its options. Required. Change: rolling restart.
+    pub r#type: StorageType,
+    /// Folder in the bucket that belongs to this backup alone. Default: namespace/name. Change: rolling restart.
+    #[serde(default)]
+    #[schemars(
+        length(min = 1, max = 256),
+        regex(pattern = "^[A-Za-z0-9_-][A-Za-z0-9._-]*(/[A-Za-z0-9_-][A-Za-z0-9._-]*)*$")
+    )]
+    pub prefix: Option<String>,
+    /// Options of S3; with type S3 and only then. A backup's bucket may change, which begins a new backup.
+    #[serde(default)]
+    pub s3: Option<S3>,
+    /// Options of Google Cloud Storage; with type GCS and only then.
+    #[serde(default)]
+    pub gcs: Option<Gcs>,
+    /// Options of Azure Blob Storage; with type Azure and only then.
+    #[serde(default)]
+    pub azure: Option<Azure>,
+    /// Keys for this bucket. Default: the keys or the identity of spec.storage, which must then have the same type.
+    #[serde(default)]
+    pub credentials: Option<BackupCredentials>,
+}
+
+/// Keys for a backup's bucket.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct BackupCredentials {
+    /// Secret with the keys. S3: access_key_id and access_key_secret. GCS: key.json. Azure: account_key. Required. Change:
+    /// rolling restart; other keys in the same Secret are reloaded live.
+    pub secret_ref: LocalReference,
+}
+
+fn storage_rules() -> Vec<Rule> {
+    let in_bucket = rule(
+        INVALID,
+        ".type",
+        "a backup needs a bucket: write S3, GCS or Azure",
+        "self.type != 'Filesystem'",
+    );
+    option_rules().into_iter().chain([in_bucket]).collect()
+}

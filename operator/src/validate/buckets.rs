@@ -1,0 +1,124 @@
+//! The nodes' settings for the cluster's bucket and for its backup.
+
+use std::path::PathBuf;
+
+use crds::Period;
+use crds::cluster::storage::{Credentials, CredentialsMode, Storage, StorageType};
+use settings::backup::BackupSettings;
+use settings::storage::{AzureSettings, FilesystemSettings, GcsSettings, S3Settings, StorageSettings};
+
+use crate::cluster::{BACKUP_CREDENTIALS, CREDENTIALS, Cluster, Problem, period};
+use crate::version::supports_backups;
+
+/// The mounted Secret of static credentials.
+struct KeyFiles {
+    folder: &'static str,
+    has_session_token: bool,
+}
+
+impl KeyFiles {
+    fn of(cluster: &Cluster) -> Self {
+        Self {
+            folder: CREDENTIALS,
+            has_session_token: cluster.has_session_token,
+        }
+    }
+}
+
+pub(super) fn storage(cluster: &Cluster) -> StorageSettings {
+    bucket(&cluster.spec.storage, cluster.prefix.clone(), &KeyFiles::of(cluster))
+}
+
+pub(super) fn backup(cluster: &Cluster, problems: &mut Vec<Problem>) -> Option<BackupSettings> {
+    let wanted = cluster.spec.backup.as_ref()?;
+    if !supports_backups(&cluster.version) {
+        problems.push(Problem::new("spec.backup", "needs nodes of version 0.4 or later"));
+    }
+    let target = wanted.storage.clone();
+    let mut storage = Storage {
+        r#type: target.r#type,
+        s3: target.s3,
+        gcs: target.gcs,
+        azure: target.azure,
+        ..cluster.spec.storage.clone()
+    };
+    let mut keys = KeyFiles::of(cluster);
+    if target.credentials.is_some() {
+        storage.credentials = Some(Credentials::default());
+        keys = KeyFiles {
+            folder: BACKUP_CREDENTIALS,
+            has_session_token: false,
+        };
+    } else if target.r#type != cluster.spec.storage.r#type {
+        problems.push(Problem::new(
+            "spec.backup.storage.credentials",
+            "spec.storage is of another type, so name a Secret with the keys",
+        ));
+    }
+    let prefix = target
+        .prefix
+        .unwrap_or_else(|| format!("{}/{}", cluster.namespace, cluster.name));
+    let mut parsed =
+        |field: &str, written: &Option<Period>| Some(settings::Period(period(field, written.as_ref()?, problems)));
+    let mut backup = BackupSettings::default();
+    backup.storage = bucket(&storage, prefix, &keys);
+    backup.interval = parsed("spec.backup.interval", &wanted.interval).unwrap_or(backup.interval);
+    backup.retention = parsed("spec.backup.retention", &wanted.retention).unwrap_or(backup.retention);
+    backup.suspended = wanted.suspended;
+    backup.restore.clone_from(&wanted.restore);
+    if parsed("spec.backup.maxAge", &wanted.max_age).is_some_and(|age| age <= backup.interval) {
+        problems.push(Problem::new("spec.backup.maxAge", "must be longer than the interval"));
+    }
+    Some(backup)
+}
+
+fn bucket(wanted: &Storage, prefix: String, keys: &KeyFiles) -> StorageSettings {
+    let credentials = wanted.credentials.clone().unwrap_or_default();
+    let file = |key: &str| {
+        (credentials.mode == CredentialsMode::Static).then(|| PathBuf::from(format!("{}/{key}", keys.folder)))
+    };
+    let is_plain = |endpoint: &Option<String>| endpoint.as_deref().is_some_and(|url| url.starts_with("http://"));
+    let mut storage = StorageSettings {
+        prefix,
+        ..StorageSettings::default()
+    };
+    match wanted.r#type {
+        StorageType::Filesystem => {
+            storage.r#type = settings::storage::StorageType::Filesystem;
+            storage.filesystem = Some(FilesystemSettings::default());
+        }
+        StorageType::S3 => {
+            storage.r#type = settings::storage::StorageType::S3;
+            storage.s3 = wanted.s3.as_ref().map(|s3| S3Settings {
+                bucket: s3.bucket.clone(),
+                region: s3.region.clone(),
+                endpoint: s3.endpoint.as_deref().map(|url| url.trim_end_matches('/').to_owned()),
+                allow_http: is_plain(&s3.endpoint),
+                virtual_hosted_style: !s3.force_path_style.unwrap_or(s3.endpoint.is_some()),
+                access_key_id_file: file("access_key_id"),
+                secret_access_key_file: file("access_key_secret"),
+                session_token_file: keys.has_session_token.then(|| file("session_token")).flatten(),
+                kms_key_id: s3.kms_key_id.clone(),
+            });
+        }
+        StorageType::GCS => {
+            storage.r#type = settings::storage::StorageType::GCS;
+            storage.gcs = wanted.gcs.as_ref().map(|gcs| GcsSettings {
+                bucket: gcs.bucket.clone(),
+                service_account_file: file("key.json"),
+            });
+        }
+        StorageType::Azure => {
+            storage.r#type = settings::storage::StorageType::Azure;
+            storage.azure = wanted.azure.as_ref().map(|azure| AzureSettings {
+                account: azure.account.clone(),
+                container: azure.container.clone(),
+                endpoint: azure.endpoint.clone(),
+                allow_http: is_plain(&azure.endpoint),
+                account_key_file: file("account_key"),
+                client_id: credentials.azure_client_id.clone(),
+            });
+        }
+    }
+    storage
+}
