@@ -19,6 +19,7 @@ use vivace_operator::names;
 use vivace_operator::objects::client_tls::{CA_KEY, Hosts};
 use vivace_operator::observe::lookup::tenants_of;
 use vivace_operator::plugin::connect::Encryption;
+use vivace_operator::plugin::copy::CopyOptions;
 use vivace_operator::plugin::trial::QueryAccess;
 use vivace_operator::plugin::{self, flush_wait};
 
@@ -128,6 +129,9 @@ enum Command {
         /// The new cluster is for a drill: deleting it also deletes its volumes and its copies in the bucket
         #[arg(long, requires = "beside")]
         drill: bool,
+        /// Begin with a snapshot of the cluster's backup instead of its bucket
+        #[arg(long, requires = "beside", value_name = "SNAPSHOT", num_args = 0..=1, default_missing_value = "latest")]
+        from_backup: Option<String>,
         /// Copy at once, without waiting for the cluster to flush its recent spans to the bucket
         #[arg(long, requires = "beside")]
         no_wait: bool,
@@ -273,9 +277,16 @@ impl Session {
                 cluster,
                 beside: Some(name),
                 drill,
+                from_backup,
                 no_wait,
                 ..
-            } => Box::pin(self.restore_as(&cluster, &name, drill, no_wait)).await?,
+            } => {
+                let options = CopyOptions {
+                    is_drill: drill,
+                    snapshot: from_backup,
+                };
+                Box::pin(self.restore_as(&cluster, &name, &options, no_wait)).await?
+            }
             Command::Restore {
                 cluster,
                 beside: None,
@@ -481,9 +492,17 @@ impl Session {
     }
 
     /// Creates a cluster that starts with copies of the blocks of `source`.
-    async fn restore_as(&self, source: &str, name: &str, is_drill: bool, no_wait: bool) -> anyhow::Result<String> {
+    async fn restore_as(
+        &self,
+        source: &str,
+        name: &str,
+        options: &CopyOptions,
+        no_wait: bool,
+    ) -> anyhow::Result<String> {
         let cluster = self.get(source).await?;
-        let copy = plugin::copy::restored_copy(&cluster, name, is_drill).map_err(anyhow::Error::msg)?;
+        let copy = plugin::copy::restored_copy(&cluster, name, options).map_err(anyhow::Error::msg)?;
+        let notes = plugin::copy::notes(&copy);
+        let wait = format!("kubectl wait trc/{name} --for=condition=Ready --timeout=1h");
         let copy = serde_json::from_value(plugin::copy::written(&copy))?;
         let kind = ApiResource::erase::<TracingCluster>(&());
         let clusters = Api::<DynamicObject>::namespaced_with(self.client.clone(), &self.namespace, &kind);
@@ -493,6 +512,12 @@ impl Session {
             field_manager: Some(FIELD_MANAGER.to_owned()),
         };
         clusters.create(&params(true), &copy).await?;
+        if options.snapshot.is_some() {
+            clusters.create(&params(false), &copy).await?;
+            return Ok(format!(
+                "{name} restores the backup of {source} and starts: {wait}\n{notes}"
+            ));
+        }
 
         let skipped = no_wait.then(|| "--no-wait was given".to_owned());
         let mut problem = flush_wait::obstacle(&cluster).or(skipped);
@@ -505,7 +530,7 @@ impl Session {
         }
         clusters.create(&params(false), &copy).await?;
         Ok(format!(
-            "{name} copies the blocks of {source} and starts: kubectl wait trc/{name} --for=condition=Ready --timeout=1h\n{}",
+            "{name} copies the blocks of {source} and starts: {wait}\n{notes}{}",
             flush_wait::summary(source, problem.as_deref())
         ))
     }
