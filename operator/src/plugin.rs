@@ -5,6 +5,7 @@ pub mod connect;
 pub mod copy;
 pub mod demo;
 pub mod flush_wait;
+pub mod kubeconfig;
 pub mod logs;
 pub mod open;
 pub mod report;

@@ -20,6 +20,7 @@ use vivace_operator::objects::client_tls::{CA_KEY, Hosts};
 use vivace_operator::observe::lookup::tenants_of;
 use vivace_operator::plugin::connect::Encryption;
 use vivace_operator::plugin::copy::CopyOptions;
+use vivace_operator::plugin::kubeconfig::KubeFlags;
 use vivace_operator::plugin::trial::QueryAccess;
 use vivace_operator::plugin::{self, flush_wait};
 
@@ -47,6 +48,8 @@ struct Args {
     /// Namespace [default: that of the context]
     #[arg(short, long, global = true)]
     namespace: Option<String>,
+    #[command(flatten)]
+    kube: KubeFlags,
     /// Output format
     #[arg(short, long, global = true, value_enum, default_value = "table")]
     output: Output,
@@ -167,8 +170,11 @@ enum Command {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let args = Args::parse();
-    let client = Client::try_default()
+    let client = args
+        .kube
+        .config()
         .await
+        .and_then(|config| Ok(Client::try_from(config)?))
         .context("cannot configure the Kubernetes client; check the kubeconfig and its context")?;
     let namespace = args
         .namespace
@@ -179,6 +185,7 @@ async fn main() -> anyhow::Result<()> {
         client,
         namespace,
         output: args.output,
+        kube: args.kube,
     };
     print!("{}", Box::pin(session.run(args.command)).await?);
     Ok(())
@@ -189,6 +196,7 @@ struct Session {
     clusters: Api<TracingCluster>,
     namespace: String,
     output: Output,
+    kube: KubeFlags,
 }
 
 impl Session {
@@ -366,6 +374,7 @@ impl Session {
         };
         let token = token.inspect_err(|error| eprintln!("the browser is not signed in: {error:#}"));
         plugin::open::open(
+            self.kube.kubectl(),
             &namespace,
             &cluster,
             scheme,
@@ -442,6 +451,7 @@ impl Session {
             _ => Encryption::None,
         };
         let access = QueryAccess {
+            kube: self.kube.clone(),
             tenant_id: of_tenant.map(tenant_id),
             authority: authority.and_then(|authority| authority.data?.remove(CA_KEY)),
             is_open,

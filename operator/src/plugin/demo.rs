@@ -171,6 +171,7 @@ mod tests {
             tenant: Some(("team".to_owned(), "shop".to_owned())),
         };
         let access = QueryAccess {
+            kube: Default::default(),
             tenant_id: Some("shop-1".to_owned()),
             authority: None,
             is_open: false,

@@ -15,6 +15,7 @@ use crate::names;
 ///
 /// Errors: kubectl cannot be started, or exits.
 pub fn open(
+    mut kubectl: Command,
     namespace: &str,
     cluster: &str,
     scheme: &str,
@@ -22,7 +23,7 @@ pub fn open(
     wants_browser: bool,
 ) -> anyhow::Result<()> {
     let is_free = TcpListener::bind(format!("127.0.0.1:{}", names::QUERY)).is_ok();
-    let mut kubectl = Command::new("kubectl")
+    let mut kubectl = kubectl
         .args(arguments(namespace, cluster, is_free))
         .stdout(Stdio::piped())
         .spawn()

@@ -4,7 +4,7 @@
 use std::io::{BufRead as _, BufReader};
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use anyhow::{Context as _, ensure};
 use k8s_openapi::api::core::v1::Secret;
@@ -13,6 +13,7 @@ use settings::listen::SINGLE_TENANT;
 use settings::retention_rules::RetentionRules;
 
 use super::connect::Target;
+use super::kubeconfig::KubeFlags;
 use super::open;
 use crate::ledger::READ;
 use crate::objects::token;
@@ -20,6 +21,7 @@ use crate::objects::token;
 /// The parts of a request that a [`Target`] does not name.
 #[derive(Debug)]
 pub struct QueryAccess {
+    pub kube: KubeFlags,
     /// `None` for a single-tenant cluster.
     pub tenant_id: Option<String>,
     /// The cluster's own certificate authority, as PEM.
@@ -61,7 +63,9 @@ pub(super) async fn ask(
     rules: Option<&RetentionRules>,
 ) -> anyhow::Result<String> {
     let tenant = access.tenant_id.as_deref().unwrap_or(SINGLE_TENANT);
-    let mut kubectl = Command::new("kubectl")
+    let mut kubectl = access
+        .kube
+        .kubectl()
         .args(open::arguments(&target.namespace, &target.cluster, false))
         .stdout(Stdio::piped())
         .spawn()
