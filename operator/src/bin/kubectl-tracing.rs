@@ -456,12 +456,14 @@ impl Session {
             authority: authority.and_then(|authority| authority.data?.remove(CA_KEY)),
             is_open,
         };
+        let otlp = spec.map(|spec| spec.receivers.otlp).unwrap_or_default();
         let target = plugin::connect::Target {
             hosts: Hosts::of(cluster, &namespace, mode.unwrap_or_default()),
             encryption,
             cluster: cluster.to_owned(),
             namespace,
-            otlp_http: spec.map_or(names::OTLP_HTTP, |spec| spec.receivers.otlp.http.port),
+            otlp_http: otlp.http.port,
+            only_grpc: (!otlp.http.enabled).then_some(otlp.grpc.port),
             tenant: of_tenant.map(|_| (self.namespace.clone(), name.to_owned())),
         };
         Ok((target, access))

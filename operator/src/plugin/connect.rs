@@ -1,5 +1,5 @@
 //! `kubectl tracing connect`: prints a client's configuration. Pure. It refers to Secrets by name and never shows their
-//! contents.
+//! contents. It takes only the key `token` from a Secret, because a user's own Secret has no other.
 
 use clap::ValueEnum;
 
@@ -28,7 +28,7 @@ pub enum Encryption {
     None,
     /// TLS with a publicly trusted CA.
     Known,
-    /// TLS with a private CA, which is in the token's Secret.
+    /// TLS with a private CA, which is in a ConfigMap beside the token's Secret.
     Own,
 }
 
@@ -41,6 +41,8 @@ pub struct Target {
     pub hosts: Hosts,
     /// Port of OTLP over HTTP.
     pub otlp_http: i32,
+    /// Port of OTLP over gRPC, if the Services offer only that.
+    pub only_grpc: Option<i32>,
     pub encryption: Encryption,
     /// Namespace and name of the TracingTenant; `None` for a single-tenant cluster.
     pub tenant: Option<(String, String)>,
@@ -52,6 +54,14 @@ impl Target {
         match &self.tenant {
             Some((namespace, tenant)) => (namespace, names::tenant_token(tenant, grant)),
             None => (&self.namespace, names::cluster_token(&self.cluster, grant)),
+        }
+    }
+
+    /// Name of the ConfigMap with the private CA.
+    pub(super) fn authority(&self) -> String {
+        match &self.tenant {
+            Some((_, tenant)) => names::tenant_ca(tenant),
+            None => names::cluster_ca(&self.cluster),
         }
     }
 
@@ -79,13 +89,15 @@ pub fn text(target: &Target, client: Client) -> String {
     }
 }
 
-/// The pod spec snippet that mounts a Secret.
-fn mount(secret: &str) -> String {
+/// The pod spec snippet that mounts a token, and the private CA if there is one.
+fn mount(target: &Target, secret: &str, authority: &str) -> String {
+    let authority = format!(", {{configMap: {{name: {authority}}}}}");
     format!(
         "  - volumeMounts: [{{name: vivace, mountPath: {CLIENT_FOLDER}, readOnly: true}}]
 volumes:
-  - {{name: vivace, secret: {{secretName: {secret}}}}}
-"
+  - {{name: vivace, projected: {{sources: [{{secret: {{name: {secret}, items: [{{key: token, path: token}}]}}}}{}]}}}}
+",
+        target.for_authority(&authority)
     )
 }
 
@@ -95,26 +107,30 @@ fn ingest(target: &Target) -> String {
 
 fn sdk(target: &Target) -> String {
     let (namespace, secret) = target.secret(WRITE);
-    if target.encryption != Encryption::Own {
-        return format!(
-            "# In the container of a pod in {namespace}: address, protocol and token for the SDK.
-envFrom:
-  - secretRef: {{name: {secret}}}
-"
-        );
-    }
-    format!(
-        "# In the spec of a pod in {namespace}: address, protocol, token and authority for the SDK.
-containers:
-  - envFrom: [{{secretRef: {{name: {secret}}}}}]
-    env:
-      - {{name: OTEL_EXPORTER_OTLP_ENDPOINT, value: \"{url}\"}}
-      - {{name: OTEL_EXPORTER_OTLP_CERTIFICATE, value: {CLIENT_FOLDER}/{CA_KEY}}}
+    let (protocol, port) = target
+        .only_grpc
+        .map_or(("http/protobuf", target.otlp_http), |port| ("grpc", port));
+    let authority = format!(
+        "      - {{name: OTEL_EXPORTER_OTLP_CERTIFICATE, value: {CLIENT_FOLDER}/{CA_KEY}}}
     volumeMounts: [{{name: vivace, mountPath: {CLIENT_FOLDER}, readOnly: true}}]
 volumes:
-  - {{name: vivace, secret: {{secretName: {secret}}}}}
+  - {{name: vivace, configMap: {{name: {}}}}}
 ",
-        url = ingest(target)
+        target.authority()
+    );
+    format!(
+        "# In the spec of a pod in {namespace}.
+containers:
+  - env:
+      - {{name: VIVACE_TOKEN, valueFrom: {{secretKeyRef: {{name: {secret}, key: token}}}}}}
+      - {{name: OTEL_EXPORTER_OTLP_HEADERS, value: \"Authorization=Bearer%20$(VIVACE_TOKEN)\"}}
+      - {{name: OTEL_EXPORTER_OTLP_ENDPOINT, value: \"{scheme}://{host}:{port}\"}}
+      - {{name: OTEL_EXPORTER_OTLP_PROTOCOL, value: {protocol}}}
+      - {{name: OTEL_DOTNET_EXPERIMENTAL_OTLP_RETRY, value: in_memory}}
+{authority}",
+        scheme = target.scheme(),
+        host = target.hosts.ingest,
+        authority = target.for_authority(&authority)
     )
 }
 
@@ -137,7 +153,7 @@ containers:
 {mount}",
         url = ingest(target),
         authority = target.for_authority(&authority),
-        mount = mount(&secret)
+        mount = mount(target, &secret, &target.authority())
     )
 }
 
@@ -161,9 +177,10 @@ fn grafana(target: &Target) -> String {
             format!("tlsAuthWithCACert: true, {streaming}"),
         ),
     };
+    let map = target.authority();
     let from = format!(
         "    - targetPath: secureJsonData.tlsCACert
-      valueFrom: {{secretKeyRef: {{name: {secret}, key: {CA_KEY}}}}}
+      valueFrom: {{configMapKeyRef: {{name: {map}, key: {CA_KEY}}}}}
 "
     );
     format!(
@@ -219,20 +236,25 @@ scrape_configs:
 containers:
 {mount}",
         port = names::QUERY,
-        mount = mount(&names::cluster_token(cluster, METRICS))
+        mount = mount(
+            target,
+            &names::cluster_token(cluster, METRICS),
+            &names::cluster_ca(cluster)
+        )
     )
 }
 
 fn curl(target: &Target) -> String {
     let Target { cluster, namespace, .. } = target;
     let (read_in, read) = target.secret(READ);
+    let map = target.authority();
     let port = names::QUERY;
     // The certificate is not valid for localhost, so curl keeps the Service's name and uses `--connect-to`.
     let (url, options) = match target.encryption {
         Encryption::None => (format!("http://localhost:{port}"), String::new()),
         Encryption::Known | Encryption::Own => {
             let authority = format!(
-                " --cacert <(kubectl get secret -n {read_in} {read} -o go-template='{{{{index .data \"{CA_KEY}\" | base64decode}}}}')"
+                " --cacert <(kubectl get configmap -n {read_in} {map} -o go-template='{{{{index .data \"{CA_KEY}\"}}}}')"
             );
             let authority = target.for_authority(&authority);
             (
@@ -266,6 +288,7 @@ mod tests {
             namespace: "tracing".to_owned(),
             hosts: Hosts::of("main", "tracing", ClientTlsMode::SelfSigned),
             otlp_http: 4318,
+            only_grpc: None,
             encryption,
             tenant: tenant.map(|(namespace, name)| (namespace.to_owned(), name.to_owned())),
         };
@@ -285,12 +308,14 @@ mod tests {
                 let text = text(&target, client);
                 assert!(text.contains(secret), "{text}");
                 let is_encrypted = target.encryption != Encryption::None;
-                // An SDK takes its endpoint from the Secret, unless it also needs a CA file.
-                let uses_https = text.contains("https:") || text.contains("scheme: https");
+                assert!(!text.contains("envFrom"), "{text}");
                 assert_eq!(
-                    uses_https,
-                    is_encrypted && (client, target.encryption) != (Client::Sdk, Encryption::Known)
+                    text.to_lowercase().contains("configmap"),
+                    target.encryption == Encryption::Own,
+                    "{text}"
                 );
+                let uses_https = text.contains("https:") || text.contains("scheme: https");
+                assert_eq!(uses_https, is_encrypted);
                 assert_eq!(text.contains("ca.crt"), target.encryption == Encryption::Own, "{text}");
                 if client != Client::Curl {
                     for document in text.split("---\n") {

@@ -111,9 +111,7 @@ fn job(target: &Target, access: &QueryAccess, node: &PodSpec, incident: &str) ->
         Encryption::None => {}
         Encryption::Known => args.push("--ca-file=/etc/ssl/certs/ca-certificates.crt".to_owned()),
         Encryption::Own => {
-            let of_tenant = target.tenant.as_ref().map(|(_, tenant)| names::tenant_ca(tenant));
-            let name = of_tenant.unwrap_or_else(|| names::cluster_ca(&target.cluster));
-            sources.push(json!({"configMap": {"name": name}}));
+            sources.push(json!({"configMap": {"name": target.authority()}}));
             args.push(format!("--ca-file=/access/{CA_KEY}"));
         }
     }
@@ -163,6 +161,7 @@ mod tests {
     #[test]
     fn the_job_has_the_nodes_image_and_the_tenants_token_and_authority() {
         let target = Target {
+            only_grpc: None,
             cluster: "main".to_owned(),
             namespace: "tracing".to_owned(),
             hosts: Hosts::of("main", "tracing", ClientTlsMode::SelfSigned),
