@@ -220,8 +220,7 @@ section! {
         /// Whether the data source of the whole tenant is created, if the cluster has one per tenant. Those of its views do not
         /// depend on it. Change: live.
         enabled: bool = true,
-        /// Its name in Grafana. A name of the form namespace/cluster follows the name of the cluster's
-        /// data source. Default: the cluster's data source and the display name. Change: live.
+        /// Its name in Grafana, after that of the cluster's data source. Default: the display name. Change: live.
         #[schemars(length(min = 1, max = 190))]
         name: Option<String> = None,
         /// Data sources that this tenant's spans link to. Default: the cluster's, field by field. Change: live.

@@ -2,8 +2,8 @@
 //!
 //! Grafana's provisioning and grafana-operator overwrite a data source that has the same name, and tenants choose theirs.
 //!
-//! **Always holds:** a cluster's names differ, also for a database that ignores case; no tenant changes the name of the cluster's own
-//! data source, or takes a default name of another cluster. Not here: the other names in Grafana, which the operator does not know.
+//! **Always holds:** a cluster's names differ, also for a database that ignores case; a tenant's name begins with that of
+//! the cluster's data source, so no tenant can take the name of a data source that is not this cluster's.
 
 use std::collections::BTreeMap;
 
@@ -16,20 +16,9 @@ const NAME_MAX: usize = 190;
 pub(super) fn of_tenant(cluster: &str, chosen: Option<&str>, display_name: &str) -> String {
     let prefix = format!("{cluster}: ");
     match chosen {
-        Some(name) if name.starts_with(&prefix) || !has_default_form(name) => name.to_owned(),
+        Some(name) if name.starts_with(&prefix) => name.to_owned(),
         _ => prefix + chosen.unwrap_or(display_name),
     }
-}
-
-/// Whether the name is `namespace/cluster`, alone or before `: tenant` or ` (grant)`.
-fn has_default_form(name: &str) -> bool {
-    let name = cut(name, NAME_MAX);
-    let start = name.split([':', '(']).next().unwrap_or_default().trim();
-    let is_label =
-        |text: &str| !text.is_empty() && text.chars().all(|letter| letter.is_alphanumeric() || letter == '-');
-    start
-        .split_once('/')
-        .is_some_and(|(namespace, cluster)| is_label(namespace) && is_label(cluster))
 }
 
 /// Appends the tenant id to colliding names, and then the uid to those that still collide.
@@ -92,14 +81,13 @@ mod tests {
     }
 
     #[test]
-    fn a_tenant_cannot_take_a_default_name_of_another_cluster() {
+    fn a_tenant_cannot_take_the_name_of_a_foreign_data_source() {
         for (chosen, expected) in [
             ("Ops/other ", "ops/main: Ops/other "),
             ("ops/other: Bank", "ops/main: ops/other: Bank"),
             ("ops/other (team)", "ops/main: ops/other (team)"),
             ("ops/main: Shop", "ops/main: Shop"),
-            ("Shop EU/US", "Shop EU/US"),
-            ("Shop", "Shop"),
+            ("Prometheus", "ops/main: Prometheus"),
         ] {
             assert_eq!(of_tenant("ops/main", Some(chosen), "shop"), expected);
         }
