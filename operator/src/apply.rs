@@ -22,6 +22,7 @@ pub mod datasources;
 pub mod grafana_api;
 pub(crate) mod kept_secrets;
 pub mod objects;
+mod refused_pods;
 pub mod tenant_finalizer;
 pub mod tokens;
 
@@ -131,6 +132,7 @@ pub async fn apply<'a>(context: &Context, plan: &'a Plan<'_>) -> Result<Applied<
     kept_secrets::keep(client, &Owner::from(cluster.locator()), observed).await?;
     applied.growth_refusal = claims::write(client, cluster, observed).await;
     let outcome = objects::apply(client, cluster, &plan.objects, &observed.external_state).await?;
+    refused_pods::retry(client, &cluster.namespace, observed).await;
     for written in &outcome.written {
         tracing::info!(
             cluster = cluster.name,

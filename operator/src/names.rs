@@ -61,6 +61,8 @@ pub const REVOKED_FOR: &str = "tracing.vivace.dev/revoked-for";
 /// A fingerprint of the token that the operator wrote into a Secret. Any other token there is the user's.
 pub const GENERATED: &str = "tracing.vivace.dev/generated";
 pub const BLOCKS_AT: &str = "tracing.vivace.dev/blocks-at";
+/// On a StatefulSet: when the operator last had Kubernetes retry a refused pod.
+pub const RETRIED_AT: &str = "tracing.vivace.dev/retried-at";
 pub const GROWN_AT: &str = "tracing.vivace.dev/grown-at";
 pub const RETIRED: &str = "tracing.vivace.dev/retired";
 pub const RETIRED_AT: &str = "tracing.vivace.dev/retired-at";
