@@ -63,6 +63,8 @@ pub const GENERATED: &str = "tracing.vivace.dev/generated";
 pub const BLOCKS_AT: &str = "tracing.vivace.dev/blocks-at";
 /// On a StatefulSet: when the operator last had Kubernetes retry a refused pod.
 pub const RETRIED_AT: &str = "tracing.vivace.dev/retried-at";
+/// On a volume claim: its uid when it got [`BLOCKS_AT`]. A claim that a backup tool has recreated has another.
+pub const USED_AS: &str = "tracing.vivace.dev/used-as";
 pub const GROWN_AT: &str = "tracing.vivace.dev/grown-at";
 pub const RETIRED: &str = "tracing.vivace.dev/retired";
 pub const RETIRED_AT: &str = "tracing.vivace.dev/retired-at";

@@ -58,6 +58,9 @@ pub(super) async fn write(client: &Client, cluster: &Cluster, observed: &Observe
         if observed.saved.bootstrapped && is_used && claim.blocks_at.as_ref() != Some(&here) {
             annotations.insert(names::BLOCKS_AT.to_owned(), here);
         }
+        if observed.saved.bootstrapped && !observed.nodes.is_empty() && claim.used_as.as_ref() != Some(&claim.uid) {
+            annotations.insert(names::USED_AS.to_owned(), claim.uid.clone());
+        }
         if annotations.is_empty() {
             continue;
         }

@@ -269,6 +269,8 @@ pub struct ObservedClaim {
     pub resizing_since: Option<Timestamp>,
     /// The location of the blocks that the volume's catalog names.
     pub blocks_at: Option<String>,
+    /// The uid under which the claim got that location.
+    pub used_as: Option<String>,
     /// The annotations against pruning that the claim lacks.
     pub missing_annotations: BTreeMap<String, String>,
     pub is_terminating: bool,

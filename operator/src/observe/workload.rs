@@ -239,6 +239,7 @@ fn observed_claim(claim: &PersistentVolumeClaim) -> ObservedClaim {
         missing_annotations: names::missing_unpruned(claim.metadata.annotations.as_ref()),
         is_terminating: claim.metadata.deletion_timestamp.is_some(),
         blocks_at: annotation(names::BLOCKS_AT),
+        used_as: annotation(names::USED_AS),
         retired: annotation(names::RETIRED),
         retired_at: annotation(names::RETIRED_AT).and_then(|at| at.parse().ok()),
     }

@@ -20,7 +20,7 @@ use crate::admin::{OWNER_HIBERNATED, OWNER_NOT_FENCEABLE, PREFIX_IN_USE};
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::Rebuild;
-use crate::observe::state::Observed;
+use crate::observe::state::{Observed, ObservedClaim};
 use crate::version::has_safeguards;
 
 /// The advice in a node's error when the bucket belongs to a cluster that it cannot find
@@ -51,7 +51,7 @@ fn is_declared(cluster: &Cluster) -> bool {
 /// Why `spec.storage.recovery` does not apply.
 fn automatic_blocker(cluster: &Cluster, observed: &Observed) -> Option<String> {
     let mut claims = observed.claims.iter();
-    let used = claims.find(|(_, claim)| claim.blocks_at.is_some() && claim.retired.is_none());
+    let used = claims.find(|(name, claim)| may_hold_spans(cluster, observed, name, claim));
     let wait = cluster
         .spec
         .persistence
@@ -71,6 +71,21 @@ fn automatic_blocker(cluster: &Cluster, observed: &Observed) -> Option<String> {
             .is_some_and(is_recent)
             .then(|| message.to_owned())
     }
+}
+
+/// A backup tool may bring a claim back with its annotations and an empty volume. Such a claim counts only until its pod
+/// runs: a node that finds data on it answers the founder.
+fn may_hold_spans(cluster: &Cluster, observed: &Observed, name: &str, claim: &ObservedClaim) -> bool {
+    let is_recreated = claim.used_as.as_ref().is_some_and(|uid| *uid != claim.uid);
+    // The founder rebuilds only on an empty volume.
+    let is_founders = name == names::claim(&founder(cluster));
+    let is_mounted = || {
+        observed
+            .pods
+            .iter()
+            .any(|(pod, seen)| names::claim(pod) == name && seen.ip.is_some())
+    };
+    claim.blocks_at.is_some() && claim.retired.is_none() && !(is_recreated && (is_founders || is_mounted()))
 }
 
 /// The time to save as the last sight of a running owner.

@@ -63,6 +63,7 @@ impl FakeCluster {
                 version: String::new(),
                 has_volume: true,
                 blocks_at: None,
+                used_as: None,
                 missing_annotations: BTreeMap::new(),
                 pending: None,
                 requested_bytes: claim.bytes,

@@ -107,6 +107,15 @@ fn a_declared_recovery_waits_for_used_claims_and_for_a_restarting_or_old_owner()
             .clone_from(&location);
         assert_eq!(approved_rebuild(&cluster, &observed).is_some(), location.is_none());
     }
+    let mut recreated = observed.clone();
+    for claim in recreated.claims.values_mut() {
+        claim.blocks_at = Some("S3 traces/".to_owned());
+        claim.used_as = Some("former".to_owned());
+    }
+    for ip in [None, Some("10.0.0.1".to_owned())] {
+        recreated.pods.values_mut().for_each(|pod| pod.ip.clone_from(&ip));
+        assert_eq!(approved_rebuild(&cluster, &recreated).is_some(), ip.is_some());
+    }
     for (last_words, seconds, stall) in [
         (PREFIX_IN_USE, 0, Some("PrefixInUse")),
         (PREFIX_IN_USE, 3_600, Some("PrefixInUse")),
