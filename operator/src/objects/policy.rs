@@ -245,8 +245,10 @@ fn egress(cluster: &Cluster, given: &ObjectInputs, own: NetworkPolicyPeer) -> Ve
     let receivers = &cluster.spec.span_metrics.remote_write;
     let signs = receivers.iter().any(|receiver| receiver.sigv4.is_some());
     if signs || credentials.is_some_and(|credentials| credentials.mode != CredentialsMode::Static) {
+        // Pod Identity's agent runs on the machine itself, which no `ipBlock` matches under Cilium.
+        let has_agent = credentials.is_some_and(|credentials| credentials.mode == CredentialsMode::PodIdentity);
         rules.push(NetworkPolicyEgressRule {
-            to: Some(METADATA.map(block).into()),
+            to: (!has_agent).then(|| METADATA.map(block).into()),
             ports: Some(vec![port(80), port(988)]),
         });
     }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use crds::cluster::placement::PodTemplate;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -66,7 +67,7 @@ pub(crate) async fn store(client: &Client, cluster: &Cluster) -> Result<StorePod
     }
 }
 
-/// The ports of remote-write receivers, token issuers and the backup's store, with the pods behind them.
+/// The ports of remote-write receivers, token issuers, proxies and the backup's store, with the pods behind them.
 pub(crate) async fn receivers(client: &Client, cluster: &Cluster) -> Result<Vec<(i32, StorePods)>, kube::Error> {
     let issuers = cluster.spec.auth.access.iter().flat_map(|access| &access.issuers);
     let urls = issuers.flat_map(|issuer| {
@@ -78,7 +79,8 @@ pub(crate) async fn receivers(client: &Client, cluster: &Cluster) -> Result<Vec<
         let of_s3 = backup.storage.s3.iter().flat_map(|s3| &s3.endpoint);
         of_s3.chain(backup.storage.azure.iter().flat_map(|azure| &azure.endpoint))
     });
-    let others = urls.chain(backup).filter_map(|url| {
+    let proxies = proxies(&cluster.spec.pod_template);
+    let others = urls.chain(backup).chain(&proxies).filter_map(|url| {
         let url = reqwest::Url::parse(url).ok()?;
         Some((url.host_str()?.to_owned(), url.port_or_known_default()?))
     });
@@ -95,6 +97,28 @@ pub(crate) async fn receivers(client: &Client, cluster: &Cluster) -> Result<Vec<
         found.push((port, pods));
     }
     Ok(found)
+}
+
+/// The URLs in the proxy variables of the pods' overlay.
+fn proxies(overlay: &PodTemplate) -> Vec<String> {
+    let containers = overlay
+        .spec
+        .get("containers")
+        .and_then(|containers| containers.as_array());
+    let variables = containers
+        .into_iter()
+        .flatten()
+        .filter_map(|container| container["env"].as_array())
+        .flatten();
+    let urls = variables.filter_map(|variable| {
+        let name = variable["name"].as_str()?.to_uppercase();
+        let url = variable["value"].as_str()?;
+        let scheme = if url.contains("://") { "" } else { "http://" };
+        ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"]
+            .contains(&name.as_str())
+            .then(|| format!("{scheme}{url}"))
+    });
+    urls.collect()
 }
 
 async fn pods_behind(client: &Client, cluster: &Cluster, endpoint: &Endpoint) -> Result<StorePods, kube::Error> {
@@ -133,6 +157,13 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+
+    #[test]
+    fn a_proxy_of_the_overlay_is_a_destination() {
+        let overlay =
+            "spec: {containers: [{env: [{name: https_proxy, value: 'squid:3128'}, {name: NO_PROXY, value: a}]}]}";
+        assert_eq!(proxies(&crate::test_yaml::parse(overlay)), ["http://squid:3128"]);
+    }
 
     #[test]
     fn in_cluster_hosts_resolve_to_services() {
