@@ -8,12 +8,13 @@
 use std::time::Duration;
 
 use crds::cluster::status::OperationKind;
+use crds::cluster::storage::CredentialsMode;
 use crds::cluster::upgrade::{Finalize, UpgradeStrategy};
 
 use super::cluster_view::Slot;
 use super::gate::Disruption;
 use super::{ClusterView, Due, Next, PlannedAction, Stall, Target, annotation, deleted_claims, gate, window};
-use crate::admin::{Command, Drain, DrainMode, Member, Role};
+use crate::admin::{Command, Drain, DrainMode, Member, Role, StorageProblem, storage_problem_in};
 use crate::names;
 use crate::observe::state::{ObservedPod, SavedState};
 use crate::version;
@@ -43,13 +44,36 @@ pub(super) fn refresh(view: &ClusterView<'_>) -> Option<PlannedAction> {
         let has_old_keys = pod.failure_message.is_some()
             && pod.credentials.is_some()
             && pod.credentials != view.cluster.credentials_hash;
-        let is_old = view.is_current(slot) == Some(false) || has_old_keys;
+        let is_old = view.is_current(slot) == Some(false) || has_old_keys || may_lack_identity(view, pod);
         let keeps_data = !deleted_claims::forbids_restart(view, &slot.pod);
         (is_down && is_old && keeps_data).then(|| PlannedAction::DeletePod {
             pod: slot.pod.clone(),
             uid: pod.uid.clone(),
         })
     })
+}
+
+/// A webhook gives a pod its cloud identity only when the pod is created. So a pod that is denied the bucket is created again
+/// now and then, in case the identity has been set up since.
+fn may_lack_identity(view: &ClusterView<'_>, pod: &ObservedPod) -> bool {
+    const RETRY_AFTER: std::time::Duration = std::time::Duration::from_secs(120);
+    let mode = view
+        .cluster
+        .spec
+        .storage
+        .credentials
+        .as_ref()
+        .map(|credentials| credentials.mode);
+    let is_injected = matches!(
+        mode,
+        Some(CredentialsMode::PodIdentity | CredentialsMode::WorkloadIdentity)
+    );
+    let is_denied = pod.failure_message.as_deref().and_then(storage_problem_in) == Some(StorageProblem::AccessDenied);
+    is_injected
+        && is_denied
+        && pod
+            .down_since
+            .is_some_and(|since| view.observed.since(since) >= RETRY_AFTER)
 }
 
 fn is_broken(view: &ClusterView<'_>, slot: &Slot) -> bool {

@@ -2,6 +2,7 @@
 
 use crds::cluster::placement::VolumePolicy;
 use crds::cluster::status::{Operation, OperationKind};
+use crds::cluster::storage::CredentialsMode;
 use jiff::SignedDuration;
 use vivace_operator::admin::{MemberState, Shard};
 use vivace_operator::names;
@@ -279,5 +280,23 @@ fn a_node_leaves_its_volume_on_a_drained_machine_only_with_room_and_complete_cop
             moves,
             "{has_room} {shards_behind} {minutes}"
         );
+    }
+}
+
+#[test]
+fn a_pod_without_its_cloud_identity_is_created_again_after_two_minutes() {
+    for (mode, minutes, is_recreated) in [
+        (CredentialsMode::PodIdentity, 2, true),
+        (CredentialsMode::PodIdentity, 1, false),
+        (CredentialsMode::Static, 2, false),
+    ] {
+        let (mut cluster, hashes, mut observed) = converged();
+        cluster.spec.storage.credentials.get_or_insert_default().mode = mode;
+        let pod = silence_a_machine(&mut observed);
+        observed.pods.get_mut(&pod).unwrap().failure_message =
+            Some("object store: cannot write x: there are no credentials".to_owned());
+        observed.now += SignedDuration::from_mins(minutes);
+        let action = decide(&cluster, &observed, &hashes).action;
+        assert_eq!(matches!(action, Some(PlannedAction::DeletePod { .. })), is_recreated);
     }
 }
