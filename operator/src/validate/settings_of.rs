@@ -18,6 +18,7 @@ use super::{buckets, protocols};
 use crate::cluster::{Cluster, DATA, Problem, REDACT_KEY, TLS, period, privacy};
 use crate::names;
 use crate::objects::client_tls;
+use crate::version;
 
 /// Dual-stack wildcard; a node without IPv6 falls back to IPv4.
 pub(super) const EVERY_ADDRESS: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
@@ -135,11 +136,7 @@ pub(super) fn settings_of(cluster: &Cluster, redact_key_waits: bool) -> Result<N
 
     let settings = overlaid(settings, &spec.config, &mut problems);
     protocols::check(&settings, cluster, &mut problems);
-    // Current nodes would compute the same memory budgets, but older versions need them written out.
-    let summaries = settings.memory.summaries;
-    let mut settings = Budgets::of(&settings, ByteSize(cluster.memory_bytes)).written_into(&settings);
-    // Released nodes reject this key, and newer nodes compute the budget themselves.
-    settings.memory.summaries = summaries;
+    let settings = with_memory_budgets(settings, cluster);
     let rules = settings.limits.query_problems(query::TraceSelector::parse);
     problems.extend(rules.into_iter().map(|problem| Problem {
         field: match problem.field.strip_prefix("limits.defaults.") {
@@ -160,6 +157,18 @@ pub(super) fn settings_of(cluster: &Cluster, redact_key_waits: bool) -> Result<N
     } else {
         Err(problems)
     }
+}
+
+/// Current nodes divide the memory limit that their pod really has, which a vertical autoscaler may have changed. Older
+/// versions keep their written budgets, because a change would restart them.
+fn with_memory_budgets(settings: NodeSettings, cluster: &Cluster) -> NodeSettings {
+    if version::order(&cluster.version) >= (0, 4, 0) {
+        return settings;
+    }
+    let mut written = Budgets::of(&settings, ByteSize(cluster.memory_bytes)).written_into(&settings);
+    // Older nodes reject this key.
+    written.memory.summaries = settings.memory.summaries;
+    written
 }
 
 /// The clustering settings. A node's own name, address and zone come from its pod's environment.

@@ -12,12 +12,15 @@ use std::time::Duration;
 use crate::tick_unless_stopped;
 use query::budget::SharedMemory;
 use settings::ByteSize;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// Polling interval; in this time two cores decode some tens of megabytes.
 const POLL: Duration = Duration::from_millis(50);
 /// The interval while no query holds memory and their whole budget would leave half of the limit free.
 const IDLE_POLL: Duration = Duration::from_secs(1);
+/// How often the limit is read again: Kubernetes can resize a running pod.
+const LIMIT_POLL: Duration = Duration::from_secs(10);
 /// Percentage of the memory limit above which the queries' budget shrinks linearly.
 const PRESSURE_PERCENT: u64 = 75;
 /// Percentage at which the queries' budget reaches [`QUERY_BYTES_MIN`].
@@ -140,14 +143,15 @@ fn allowed(budget: u64, taken: u64, available: u64) -> u64 {
 }
 
 /// Shrinks the queries' `budget` while the process is near its memory limit. Runs until stopped.
-pub async fn keep_queries_within(
-    queries: Arc<SharedMemory>,
-    budget: ByteSize,
-    available: ByteSize,
-    stop: CancellationToken,
-) {
+pub async fn keep_queries_within(queries: Arc<SharedMemory>, budget: ByteSize, stop: CancellationToken) {
     let mut is_under_pressure = false;
+    let mut available = available();
+    let mut read_at = Instant::now();
     while let Some(taken) = resident_anonymous_bytes() {
+        if read_at.elapsed() >= LIMIT_POLL {
+            available = self::available();
+            read_at = Instant::now();
+        }
         let allowed = allowed(budget.bytes(), taken, available.bytes());
         queries.set_limit(allowed);
         if (allowed < budget.bytes()) != is_under_pressure {

@@ -150,7 +150,7 @@ impl Node {
                 );
             }
             let (queries, budget) = (Arc::clone(&read.reader.memory), context.budgets.queries);
-            background.spawn(|stop| memory::keep_queries_within(queries, budget, available, stop));
+            background.spawn(|stop| memory::keep_queries_within(queries, budget, stop));
         }
         memory_gauges::register(&context, &storage, &read);
         membership.serve_shards(&storage, &write, &read, &background);
