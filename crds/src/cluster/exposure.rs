@@ -144,6 +144,8 @@ section! {
     pub struct IngressExposure {
         /// Whether the object is created. Change: live.
         enabled: bool = false,
+        /// Whether the query API and the web UI are published too; false publishes only ingestion. Change: live.
+        queries: bool = true,
         /// Ingress class. Default: the cluster's default class. Change: live.
         #[schemars(length(min = 1, max = 253))]
         class_name: Option<String> = None,
@@ -170,6 +172,8 @@ section! {
     pub struct GatewayExposure {
         /// Whether the routes are created. Change: live.
         enabled: bool = false,
+        /// Whether the query API and the web UI are published too; false publishes only ingestion. Change: live.
+        queries: bool = true,
         /// Gateways to attach to. Default: none. Change: live.
         #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "atomic"))]
         parent_refs: Vec<ParentReference> = Vec::new(),

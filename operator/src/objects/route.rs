@@ -43,7 +43,12 @@ pub(super) fn ingress(cluster: &Cluster) -> Option<Ingress> {
     if cluster.spec.receivers.otlp.http.enabled {
         paths.push(path(TRACES, "otlp-http"));
     }
-    paths.push(path("/", "query"));
+    if wanted.queries {
+        paths.push(path("/", "query"));
+    }
+    if paths.is_empty() {
+        return None;
+    }
     let mut metadata = metadata(cluster, &cluster.name);
     let mut annotations = body_limits(cluster);
     annotations.extend(wanted.annotations.clone());
@@ -103,8 +108,10 @@ pub(super) fn gateway(cluster: &Cluster, optional: &mut OptionalObjects<'_>) {
     if otlp.grpc.enabled {
         add_rule(OTLP_SERVICE, &ingest, otlp.grpc.port);
     }
-    add_rule(QUERY_SERVICE, &query, names::QUERY_HTTP2);
-    add_rule("/", &query, names::QUERY);
+    if wanted.queries {
+        add_rule(QUERY_SERVICE, &query, names::QUERY_HTTP2);
+        add_rule("/", &query, names::QUERY);
+    }
     let mut spec = json!({"parentRefs": wanted.parent_refs, "rules": rules});
     if !wanted.hostnames.is_empty() {
         spec["hostnames"] = json!(wanted.hostnames);
