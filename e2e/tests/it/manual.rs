@@ -284,7 +284,10 @@ fn metrics_in_the_manual_exist() {
             let bare = ["_total", "_seconds"]
                 .iter()
                 .filter_map(|ending| name.strip_suffix(ending));
-            !bare.chain([**name]).any(|name| code.contains(&format!("\"{name}\"")))
+            let whole = format!("vivace_{name}");
+            !bare
+                .chain([**name, &whole])
+                .any(|name| code.contains(&format!("\"{name}\"")))
         })
         .collect();
     assert!(

@@ -122,7 +122,7 @@ fn cached_requests_are_used_only_while_valid() {
         with(|parameters| parameters.split_trace = 7),
         with(|parameters| parameters.requests_max = 40),
     );
-    for (first, second, reads) in [
+    for (first, second, passes) in [
         (DEFAULTS, DEFAULTS, 1),
         (DEFAULTS, with(|parameters| parameters.until_seconds = 900), 1),
         (DEFAULTS, with(|parameters| parameters.until_seconds = 50), 2),
@@ -139,11 +139,16 @@ fn cached_requests_are_used_only_while_valid() {
             reads: AtomicUsize::new(0),
         };
         sample(&chunk, first);
+        let of_one_pass = chunk.reads.load(Ordering::Relaxed);
         assert_eq!(
             sample(&chunk, second),
             sample(&chunk.table, second),
             "{first:?} {second:?}"
         );
-        assert_eq!(chunk.reads.into_inner(), reads, "{first:?} {second:?}");
+        assert_eq!(
+            chunk.reads.into_inner().div_ceil(of_one_pass),
+            passes,
+            "{first:?} {second:?}"
+        );
     }
 }

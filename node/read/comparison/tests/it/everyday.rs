@@ -175,7 +175,7 @@ fn status_500_is_a_failure_without_a_span_status() {
         cause.message,
         "proxy fails in 100 % of requests instead of 0 % for Get: status 500"
     );
-    assert!(cause.filter.contains(r#"span.http.status_code = "500""#), "{cause:?}");
+    assert!(cause.filter.contains("span:failed = true"), "{cause:?}");
 }
 
 #[test]

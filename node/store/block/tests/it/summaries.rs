@@ -54,7 +54,7 @@ fn a_rewrite_keeps_the_counts_and_only_the_names_of_kept_spans() {
 /// Version 0.3 wrote the block: three requests, of which one failed.
 #[test]
 fn counts_of_format_1_open_as_those_of_other_rules() {
-    let bytes = include_bytes!("../../testdata/v1/counted.block");
+    let bytes = include_bytes!("../../testdata/v1/counted.parquet");
     let end = bytes.windows(4).position(|magic| magic == b"VSUM").unwrap() as u64 + 4;
     let reader: Arc<dyn RangeReader> = Arc::new(MemoryReader::new(bytes.to_vec().into()));
     let stored = wait(StoredCounts::read(
