@@ -49,6 +49,8 @@ const TEXTS: &[&str] = &[
 
 /// Specs with the sections that no example has.
 const MORE: &[&str] = &[
+    "{backup: {storage: {type: GCS, gcs: {bucket: safe}, credentials: {secretRef: {name: a}}}}}",
+    "{backup: {storage: {type: Azure, azure: {account: safe, container: safe}, credentials: {secretRef: {name: a}}}}}",
     "{replicas: 5, tls: {mode: Secret, secretRef: {name: a}}, clientTls: {mode: Secret, secretRef: {name: a}}, \
      spanMetrics: {remoteWrite: [{name: a, url: 'http://a'}]}}",
     "{clientTls: {mode: CertManager, issuerRef: {name: a}, clientCaRef: {name: a}}, grafana: {api: [{url: 'http://a', tokenSecretRef: {name: a}}]}, \
@@ -60,8 +62,8 @@ const MORE: &[&str] = &[
      access: {grants: [{name: a, roles: [Read], jwt: {issuer: a, claims: {a: a}}}]}}",
 ];
 
-/// This field changes only together with others; the end-to-end suite moves a node into a bucket, and reverts that.
-const NEVER_ALONE: &str = "/spec/storage/type";
+/// A field with this ending changes only together with others; the end-to-end suite moves a node into a bucket, and reverts that.
+const NEVER_ALONE: &str = "/storage/type";
 
 /// Fields whose former value is refused once another one is in effect, with the reason.
 const ONE_WAY: [(&str, &str); 2] = [
@@ -402,7 +404,7 @@ fn every_field_heals(kind: usize, resources: impl Fn(Value) -> Resources) {
                 ),
             }
         }
-        untried.extend((!is_tried && pointer != NEVER_ALONE).then_some(pointer));
+        untried.extend((!is_tried && !pointer.ends_with(NEVER_ALONE)).then_some(pointer));
     }
     assert_eq!(untried, [""; 0]);
 }
