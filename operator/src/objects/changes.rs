@@ -60,7 +60,7 @@ pub(super) fn link(cluster: &Cluster, given: &ObjectInputs) -> String {
     let (ingress, route, gateway) = (&exposure.ingress, &exposure.route, &exposure.gateway);
     let exposed = [
         (
-            ingress.host.as_ref().filter(|_| ingress.enabled),
+            ingress.host.as_ref().filter(|_| ingress.enabled && ingress.queries),
             ingress.tls_secret_name.as_ref().map_or("http", |_| "https"),
         ),
         (route.query_host.as_ref().filter(|_| route.enabled), "https"),
@@ -68,7 +68,7 @@ pub(super) fn link(cluster: &Cluster, given: &ObjectInputs) -> String {
             gateway
                 .hostnames
                 .iter()
-                .find(|host| gateway.enabled && !host.contains('*')),
+                .find(|host| gateway.enabled && gateway.queries && !host.contains('*')),
             "https",
         ),
     ];

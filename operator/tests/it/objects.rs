@@ -434,3 +434,24 @@ fn an_overlay_cannot_break_the_node() {
     let variables = pod.containers[0].env.as_ref().unwrap();
     assert!(variables.iter().any(|variable| variable.name == "RUST_LOG"));
 }
+
+#[test]
+fn an_ingress_and_a_gateway_can_leave_the_queries_out() {
+    let minimal = std::fs::read_to_string(testdata("objects/minimal.yaml")).unwrap();
+    for queries in [true, false] {
+        let mut input = input(&format!(
+            "{minimal}  exposure: {{ingress: {{enabled: true, host: a.example, queries: {queries}}}, \
+             gateway: {{enabled: true, parentRefs: [{{name: a}}], queries: {queries}}}}}\n"
+        ));
+        input.given.served = DiscoveredKinds(DiscoveredKinds::ALL.into());
+        let objects = build(&validated(&input), &input.given);
+        let route = objects
+            .foreign
+            .iter()
+            .find(|object| object.data["spec"]["parentRefs"].is_array());
+        for text in [json!(objects.ingress).to_string(), json!(route).to_string()] {
+            assert!(text.contains("/v1/traces"), "{text}");
+            assert_eq!(text.contains("query"), queries, "{text}");
+        }
+    }
+}
