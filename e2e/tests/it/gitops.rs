@@ -138,7 +138,11 @@ async fn wait(kubernetes: &LocalCluster, what: &str, holds: impl AsyncFnMut() ->
 }
 
 async fn apply(kubernetes: &LocalCluster, folder: &Path, ca: &str) -> Client {
-    kubectl(kubernetes, &format!("apply --server-side -f {}", folder.display())).await;
+    kubectl(
+        kubernetes,
+        &format!("apply --server-side --force-conflicts -f {}", folder.display()),
+    )
+    .await;
     let mut address = String::new();
     wait(kubernetes, "the Service", async || {
         let service = kubernetes
