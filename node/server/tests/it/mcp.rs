@@ -219,6 +219,7 @@ async fn initialization_listings_and_errors_follow_the_protocol() {
             "trace-diff",
             "compare-requests",
             "what-changed",
+            "request-counts",
             "get-attribute-names",
             "get-attribute-values",
             "docs-traceql",
@@ -337,7 +338,7 @@ async fn get_trace_returns_the_compact_format() {
         "startTimeUnixNano": "5000000000",
         "services": {"cart": {"service.name": "cart"}},
         "spans": [{"spanId": "01".repeat(8), "service": "cart", "name": "GET /", "kind": "server",
-            "startMs": 0.0, "durationMs": 1.5}],
+            "startMs": 0.0, "durationMs": 1.5, "attributes": {"span:role": "request"}}],
     });
     let (found, _) = tool(&server, "get-trace", json!({"trace_id": "abc"})).await;
     assert_eq!(serde_json::from_str::<Value>(&found).unwrap(), expected);

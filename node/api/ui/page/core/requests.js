@@ -23,7 +23,7 @@ export function inService({ service, namespace }) {
   if (namespace === undefined) return serviceIs(service);
   const value = namespace ? literal(namespace) : 'nil';
   const bySecond = `resource.k8s.namespace.name = nil && resource.service.namespace = ${value}`;
-  return `${serviceIs(service)} && ${namespace ? `(resource.k8s.namespace.name = ${value} || ${bySecond})` : bySecond}`;
+  return `${serviceIs(service)} && ${namespace ? `(resource.k8s.namespace.name = ${value} || (${bySecond}))` : bySecond}`;
 }
 
 /**

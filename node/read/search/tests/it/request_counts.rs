@@ -392,7 +392,7 @@ async fn check_intrinsics(fixture: &Fixture, spans: &[Sent]) {
             .filter(|(_, verdict)| verdict.role == role && verdict.failure.is_none());
         let ids = matching.map(|(span, _)| {
             format!(
-                r#" || trace:id = "{}" && span:id = "{}""#,
+                r#" || (trace:id = "{}" && span:id = "{}")"#,
                 trace_id(span.trace),
                 model::SpanId([span.id; 8])
             )

@@ -46,7 +46,8 @@ impl<'a> Edge<'a> {
     fn filter(&self, edge: &Key, namespaces: &Namespaces<'_>) -> String {
         let any = |conditions: Vec<String>| match conditions.as_slice() {
             [only] => only.clone(),
-            _ => format!("({})", conditions.join(" || ")),
+            // In TraceQL, `&&` and `||` have the same precedence.
+            _ => format!("(({}))", conditions.join(") || (")),
         };
         let mut sides = Vec::new();
         if !self.peers.is_empty() {

@@ -82,7 +82,7 @@ impl Writer {
             roots["filter"] = match names.join(" || ").as_str() {
                 "" => r#"span:entry = "root""#.into(),
                 names => {
-                    format!(r#"(span:entry = "root" || span:entry = "orphan" && span:role = "request" && ({names}))"#)
+                    format!(r#"(span:entry = "root" || (span:entry = "orphan" && span:role = "request" && ({names})))"#)
                         .into()
                 }
             };

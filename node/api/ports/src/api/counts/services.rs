@@ -74,7 +74,9 @@ impl<'a> Namespaces<'a> {
             }
             Static::Nil => format!("{named} && resource.{first} = nil && resource.{second} = nil"),
             own => {
-                format!("{named} && (resource.{first} = {own} || resource.{first} = nil && resource.{second} = {own})")
+                format!(
+                    "{named} && (resource.{first} = {own} || (resource.{first} = nil && resource.{second} = {own}))"
+                )
             }
         }
     }
