@@ -136,7 +136,9 @@ pub fn whole_word_search(text: &str) -> String {
             .map(|part| &digits[part])
             .join("-");
         if text == digits || text == uuid {
-            return search_containing(&format!(r"{WORD_START}(?i:{digits}|{uuid})\b"));
+            // The dashes mark a UUID whatever precedes it, which saves the lookups for escapes.
+            let start = if text == digits { WORD_START } else { r"\b" };
+            return search_containing(&format!(r"(?i:{start}{digits}|{uuid})\b"));
         }
     }
     let is_in_word = |c: char| c.is_ascii_alphanumeric();

@@ -57,7 +57,7 @@ const anyValue = (pattern) => `{ .* =~ ${literal(`.*${pattern}.*`)} }`;
 /** The search for an id as a value, in the forms that `idIn` takes: either case, and with the dashes of a UUID. @param {string} id */
 export function idAsValue(id) {
   const pattern = escapeRegex(id).replace(/^(\w{8})(\w{4})(\w{4})(\w{4})(\w{12})$/, '$&|$1-$2-$3-$4-$5');
-  return anyValue(`${WORD_START}${/[a-f|]/i.test(pattern) ? `(?i:${pattern})` : pattern}\\b`);
+  return anyValue(`${/[a-f|]/i.test(pattern) ? `(?i:${WORD_START}${pattern})` : WORD_START + pattern}\\b`);
 }
 
 /** The word boundaries that `queryOf` and `idAsValue` put around a text. */

@@ -225,10 +225,7 @@ async fn a_word_costs_one_row_group_and_an_absent_one_two_reads() {
     for trace in 0..22 {
         let reads = count_reads(&mut fixture);
         let found = fixture
-            .search(
-                &query::whole_word_search(&format!("t{trace}s7n{trace}")),
-                TimeRange::ALWAYS,
-            )
+            .search(&format!(r"{{ .* =~ `.*\bt{trace}s7n{trace}\b.*` }}"), TimeRange::ALWAYS)
             .await;
         let traces = Vec::from_iter(found.traces.iter().map(|found| found.trace_id));
         assert_eq!(traces, Vec::from_iter((trace < 20).then(|| trace_id(trace))));
