@@ -38,6 +38,7 @@ macro_rules! alerts {
 
 alerts!(
     AccessStale,
+    BackupOld,
     BlocksWaiting,
     BudgetWaiting,
     CatalogCopyOld,
@@ -109,6 +110,7 @@ impl Recording {
                 (_, true) if name.ends_with("_total") => (seconds / every) as f64,
                 (_, true) if name.ends_with("_seconds") => seconds as f64 + 1.0,
                 // The test's clock begins at 0.
+                (BACKED_UP, false) => value.min(1.0),
                 ("vivace_catalog_copied_timestamp_seconds", false) => value.min(1.0),
                 _ => *value,
             };
@@ -280,6 +282,7 @@ impl Site {
     }
 }
 
+const BACKED_UP: &str = "vivace_backup_last_success_timestamp_seconds";
 const CHANGES: &str = "/metrics/changes";
 const COPIED: &str = "vivace_catalog_copied_timestamp_seconds";
 const REFUSED: &str = "vivace_receiver_refused_requests_total";
@@ -293,9 +296,28 @@ const MERGE_RETRY: u64 = 3_600;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Debian's Prometheus"]
 async fn a_healthy_cluster_raises_no_alert() {
-    let mut site = Site::start("healthy", |_| json!({})).await;
+    let mut site = Site::start("healthy", with_backup).await;
     site.until_rises(COPIED, &Page::new(), 0).await;
-    site.record(COPIED, RETRY, 0).await.assert_fires(&[]);
+    let first = site.scrape().await;
+    site.until_rises(BACKED_UP, &first, 0).await;
+    let second = site.until_rises(COPIED, &first, 0).await;
+    site.finish((&first, &second), RETRY).await.assert_fires(&[]);
+}
+
+fn with_backup(folder: &Path) -> Value {
+    json!({"backup": {"storage": {"filesystem": {"path": folder.join("backup")}}, "interval": "1s"}})
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Debian's Prometheus"]
+async fn a_backup_that_fails_becomes_too_old() {
+    let mut site = Site::start("backup", with_backup).await;
+    site.until_rises(BACKED_UP, &Page::new(), 0).await;
+    site.refuse(&[Op::List], "");
+    let page = site.until_rises("vivace_backup_failing", &Page::new(), 0).await;
+    site.finish((&page, &page), RETRY)
+        .await
+        .assert_fires(&[Alert::BackupOld]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -29,7 +29,7 @@ fn objects_of_kind(kind: &str) -> Vec<Value> {
     let minimal = std::fs::read_to_string(testdata("objects/minimal.yaml")).unwrap();
     // Enable every feature that adds alerts.
     let more = "  auth: {access: {mode: Required}}\n  spanMetrics: {remoteWrite: [{name: main, url: 'http://a/w'}]}\n";
-    let backup = "  backup: {storage: {type: S3, s3: {bucket: safe}}}\n";
+    let backup = "  backup: {storage: {type: S3, s3: {bucket: safe}}, maxAge: 2h}\n";
     let input = input(&format!("{minimal}{more}{backup}"));
     let mut given = input.given.clone();
     given.served = vivace_operator::objects::DiscoveredKinds(vivace_operator::objects::DiscoveredKinds::ALL.into());
