@@ -163,7 +163,7 @@ pub struct TracingClusterSpec {
     pub storage: Storage,
     /// Snapshots in another bucket. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub backup: Option<backup::Backup>,
+    pub backup: Option<Box<backup::Backup>>,
 
     /// How long spans are kept.
     #[serde(default)]

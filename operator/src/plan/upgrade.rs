@@ -56,7 +56,7 @@ pub(super) fn refresh(view: &ClusterView<'_>) -> Option<PlannedAction> {
 /// A webhook gives a pod its cloud identity only when the pod is created. So a pod that is denied the bucket is created again
 /// now and then, in case the identity has been set up since.
 fn may_lack_identity(view: &ClusterView<'_>, pod: &ObservedPod) -> bool {
-    const RETRY_AFTER: std::time::Duration = std::time::Duration::from_secs(120);
+    const RETRY_AFTER: Duration = Duration::from_secs(120);
     let mode = view
         .cluster
         .spec

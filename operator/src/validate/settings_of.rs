@@ -92,7 +92,7 @@ pub(super) fn settings_of(cluster: &Cluster, redact_key_waits: bool) -> Result<N
     settings.tenancy.tenants_auto = spec.auth.tenancy.mode == TenancyMode::Open;
     settings.tenancy.tenants_auto_max = u32::try_from(spec.auth.tenancy.max_tenants).unwrap_or_default();
     settings.storage = buckets::storage(cluster);
-    settings.backup = buckets::backup(cluster, &mut problems);
+    settings.backup = buckets::backup(cluster, &mut problems).map(Box::new);
     settings.cluster.restore_from.clone_from(&spec.storage.restore_from);
     settings.limits.defaults = cluster.tenants.defaults.clone();
     settings.limits.tenants = cluster.tenants.patches.clone();

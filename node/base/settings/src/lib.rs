@@ -84,7 +84,7 @@ section! {
         storage: StorageSettings = StorageSettings::default(),
         /// Backups. Absent: none.
         #[serde(skip_serializing_if = "Option::is_none")]
-        backup: Option<backup::BackupSettings> = None,
+        backup: Option<Box<backup::BackupSettings>> = None,
         /// Limits per tenant.
         limits: LimitSettings = LimitSettings::default(),
         /// Metrics from spans.

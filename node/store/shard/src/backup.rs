@@ -128,7 +128,6 @@ impl Backup {
     /// Makes a snapshot of everything that the source had flushed or imported when the run began.
     ///
     /// Errors, cancel: the kept snapshots are intact, and the next run reuses the copies.
-    #[boxed::future]
     pub async fn run(&self, run: Run<'_>, new_block_id: &(dyn Fn() -> BlockId + Sync)) -> Result<Completed> {
         if self.store.get_optional("owner.json").await?.is_some() {
             return Err(BackupError::PrefixOfCluster);
@@ -137,7 +136,7 @@ impl Backup {
         loop {
             // An object that a merge has just replaced is no loss, so only the last round accepts any.
             let accepts_missing = run.accepts_loss && round == ROUNDS_MAX;
-            match self.run_once(run, accepts_missing, new_block_id).await {
+            match Box::pin(self.run_once(run, accepts_missing, new_block_id)).await {
                 Err(error) if error.is_transient() && round < ROUNDS_MAX => round += 1,
                 outcome => return outcome,
             }

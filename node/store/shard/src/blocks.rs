@@ -159,10 +159,6 @@ pub struct Blocks {
 }
 
 impl Blocks {
-    pub fn store(&self) -> &Store {
-        &self.store
-    }
-
     /// A cache for the blocks in `store` and in the spool directory, with at most `cache_bytes` of indexes and filters.
     pub fn new(store: Store, reader: Arc<dyn RangeReader>, spool_dir: &FilePath, cache_bytes: u64) -> Self {
         Self {

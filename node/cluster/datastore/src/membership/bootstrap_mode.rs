@@ -217,7 +217,7 @@ enum RestoreSource<'a> {
 
 impl<'a> RestoreSource<'a> {
     fn of(settings: &'a NodeSettings) -> Option<Self> {
-        let backup = settings.backup.as_ref().filter(|backup| backup.restore.is_some());
+        let backup = settings.backup.as_deref().filter(|backup| backup.restore.is_some());
         settings
             .cluster
             .restore_from

@@ -64,7 +64,7 @@ pub(super) fn start(
     background: &Background,
 ) -> BackupStatus {
     let status = BackupStatus::default();
-    if let Some(settings) = context.settings.backup.clone() {
+    if let Some(settings) = context.settings.backup.as_deref().cloned() {
         context
             .metrics
             .register(|registry| registry.register_collector(Box::new(status.clone())));
