@@ -574,6 +574,158 @@ spec:
                     defaults
                   reason: FieldValueRequired
                   rule: "!has(self.mode) || self.mode != 'Operator' || !has(self.targets) || has(self.targets.ingestBytesPerSecond) || has(self.targets.cpuUtilization) || has(self.targets.memoryUtilization) || has(self.targets.diskUtilization) || has(self.targets.queryQueueDepth)"
+              backup:
+                description: "Snapshots in another bucket. Default: none."
+                properties:
+                  interval:
+                    description: "Time between two snapshots. Default: 1h. Change: rolling restart."
+                    maxLength: 7
+                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    type: string
+                  maxAge:
+                    description: "Age of the newest snapshot from which condition BackedUp is false and an alert fires. Default: three intervals. Change: live."
+                    maxLength: 7
+                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    type: string
+                  restore:
+                    description: "The snapshot with which this cluster begins: latest, or a name such as snapshot-12. Used only while its own prefix has no cluster. Default: none, it begins empty. Change: live."
+                    maxLength: 28
+                    pattern: ^(latest|snapshot-[0-9]+)$
+                    type: string
+                  retention:
+                    description: "How long a snapshot is kept after the next was made; an erasure takes this much longer. Default: 1d. Change: rolling restart."
+                    maxLength: 7
+                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    type: string
+                  storage:
+                    description: The backup's bucket, of any provider. Required.
+                    properties:
+                      azure:
+                        description: Options of Azure Blob Storage; with type Azure and only then.
+                        properties:
+                          account:
+                            description: "Storage account. Required. Change: immutable."
+                            maxLength: 24
+                            minLength: 3
+                            pattern: ^[a-z0-9]+$
+                            type: string
+                          container:
+                            description: "Container. Required. Change: immutable."
+                            maxLength: 63
+                            minLength: 3
+                            pattern: ^[a-z0-9][a-z0-9-]*[a-z0-9]$
+                            type: string
+                          endpoint:
+                            description: "URL of a store that is not Azure's, with the account in its path. Default: Azure's. Change: rolling restart."
+                            maxLength: 512
+                            pattern: ^https?://
+                            type: string
+                        required:
+                        - account
+                        - container
+                        type: object
+                      credentials:
+                        description: "Keys for this bucket. Default: the keys or the identity of spec.storage, which must then have the same type."
+                        properties:
+                          secretRef:
+                            description: "Secret with the keys. S3: access_key_id and access_key_secret. GCS: key.json. Azure: account_key. Required. Change: rolling restart; other keys in the same Secret are reloaded live."
+                            properties:
+                              name:
+                                description: Name of the object.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                        required:
+                        - secretRef
+                        type: object
+                      gcs:
+                        description: Options of Google Cloud Storage; with type GCS and only then.
+                        properties:
+                          bucket:
+                            description: "Name of the bucket. Required. Change: immutable."
+                            maxLength: 222
+                            minLength: 3
+                            pattern: ^[a-z0-9][a-z0-9._-]*[a-z0-9]$
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      prefix:
+                        description: "Folder in the bucket that belongs to this backup alone. Default: namespace/name. Change: rolling restart."
+                        maxLength: 256
+                        minLength: 1
+                        pattern: ^[A-Za-z0-9_-][A-Za-z0-9._-]*(/[A-Za-z0-9_-][A-Za-z0-9._-]*)*$
+                        type: string
+                      s3:
+                        description: >-
+                          Options of S3; with type S3 and only then. A backup's bucket may change, which
+                          begins a new backup.
+                        properties:
+                          bucket:
+                            description: "Name of the bucket. Required. Change: immutable."
+                            maxLength: 63
+                            minLength: 3
+                            pattern: ^[a-z0-9][a-z0-9.-]*[a-z0-9]$
+                            type: string
+                          endpoint:
+                            description: "URL of a store that is not Amazon's. Default: Amazon's for the region. Change: rolling restart."
+                            maxLength: 512
+                            pattern: ^https?://[^/]+/?$
+                            type: string
+                          forcePathStyle:
+                            description: "Use URLs of the form endpoint/bucket/key instead of bucket.endpoint/key. Default: true with an endpoint, false without. Change: rolling restart."
+                            type: boolean
+                          kmsKeyId:
+                            description: "KMS key with which the store encrypts objects. Default: the bucket's own setting. Change: rolling restart."
+                            maxLength: 2048
+                            minLength: 1
+                            type: string
+                          region:
+                            description: "Region. Default: us-east-1, which most other S3-compatible stores accept too. Change: rolling restart."
+                            maxLength: 64
+                            minLength: 1
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      type:
+                        description: "S3, GCS or Azure; the block of that name holds its options. Required. Change: rolling restart."
+                        enum:
+                        - S3
+                        - GCS
+                        - Azure
+                        - Filesystem
+                        type: string
+                    required:
+                    - type
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .s3
+                      message: s3 goes with type S3, and only with it
+                      reason: FieldValueInvalid
+                      rule: has(self.s3) == (self.type == 'S3')
+                    - fieldPath: .gcs
+                      message: gcs goes with type GCS, and only with it
+                      reason: FieldValueInvalid
+                      rule: has(self.gcs) == (self.type == 'GCS')
+                    - fieldPath: .azure
+                      message: azure goes with type Azure, and only with it
+                      reason: FieldValueInvalid
+                      rule: has(self.azure) == (self.type == 'Azure')
+                    - fieldPath: .type
+                      message: "a backup needs a bucket: write S3, GCS or Azure"
+                      reason: FieldValueInvalid
+                      rule: self.type != 'Filesystem'
+                  suspended:
+                    default: false
+                    description: "Makes no snapshots, as for a cluster that only restores one. Default: false. Change: rolling restart."
+                    type: boolean
+                required:
+                - storage
+                type: object
               clientTls:
                 description: TLS between clients and nodes.
                 properties:
@@ -731,6 +883,10 @@ spec:
                         maxItems: 8
                         type: array
                         x-kubernetes-list-type: atomic
+                      queries:
+                        default: true
+                        description: "Whether the query API and the web UI are published too; false publishes only ingestion. Default: true. Change: live."
+                        type: boolean
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .parentRefs
@@ -761,6 +917,10 @@ spec:
                         maxLength: 253
                         minLength: 1
                         type: string
+                      queries:
+                        default: true
+                        description: "Whether the query API and the web UI are published too; false publishes only ingestion. Default: true. Change: live."
+                        type: boolean
                       tlsSecretName:
                         description: "Secret with the certificate of the host. Default: none, plain HTTP. Change: live."
                         maxLength: 253
@@ -1834,6 +1994,46 @@ spec:
                 description: Default limits of a tenant; a TracingTenant overrides them.
                 nullable: true
                 properties:
+                  classification:
+                    description: "What counts as a health check or a failure. Default: the built-in rules. Change: live."
+                    properties:
+                      failureCodes:
+                        description: "Status codes that are always failures, such as \"429\" or NOT_FOUND. Default: none. Change: live."
+                        items:
+                          maxLength: 32
+                          pattern: ^([1-5][0-9][0-9]|[A-Z_]+)$
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      healthChecks:
+                        description: "Operations that are health checks, besides the built-in ones. Default: none. Change: live."
+                        items:
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      notHealthChecks:
+                        description: "Operations that are requests, although they look like health checks. Default: none. Change: live."
+                        items:
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      successCodes:
+                        description: "Status codes that are never failures. Default: none. Change: live."
+                        items:
+                          maxLength: 32
+                          pattern: ^([1-5][0-9][0-9]|[A-Z_]+)$
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    type: object
                   ingestBurstBytes:
                     description: "Bytes that may arrive at once above the rate, at each node; a single request larger than this is refused without retry. Default: the larger of 64Mi and ingestBytesPerSecond. Change: live."
                     maxLength: 14
@@ -1986,10 +2186,10 @@ spec:
                 x-kubernetes-validations:
                 - message: "redact has no value: write one, or remove the key"
                   rule: >-
-                    size(dyn(self)) == size([has(self.ingestBurstBytes),
-                    has(self.ingestBytesPerSecond), has(self.maxLiveTraces), has(self.maxSearchRange), has(self.maxTraceBytes),
-                    has(self.maximum), has(self.prices), has(self.queryConcurrency),
-                    has(self.redact), has(self.redactKeySecretName)].filter(isSet, isSet))
+                    size(dyn(self)) == size([has(self.classification), has(self.ingestBurstBytes),
+                    has(self.ingestBytesPerSecond), has(self.maxLiveTraces),
+                    has(self.maxSearchRange), has(self.maxTraceBytes), has(self.maximum), has(self.prices),
+                    has(self.queryConcurrency), has(self.redact), has(self.redactKeySecretName)].filter(isSet, isSet))
               observability:
                 description: Monitoring and logging of the store itself.
                 properties:
@@ -2110,7 +2310,7 @@ spec:
                     x-kubernetes-list-type: atomic
                   autoReplaceAfter:
                     default: 30m
-                    description: "How long a node may be without its volume before the operator replaces it; 0s never. It does so only while everything the node held has another copy. Default: 30m. Change: live."
+                    description: "How long a node may be without its volume, or wait for one on a drained machine, before the operator replaces it; 0s never. It does so only while everything the node held has another copy. Default: 30m. Change: live."
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
@@ -3139,13 +3339,13 @@ spec:
             - message: "auth or limits or retention has no value: write one, or remove the key"
               rule: >-
                 size(dyn(self)) == size([has(self.auth), has(self.autoscaling),
-                has(self.clientTls), has(self.config), has(self.deletionPolicy), has(self.exposure),
-                has(self.grafana), has(self.hibernated), has(self.image), has(self.limits),
-                has(self.observability), has(self.paused), has(self.persistence), has(self.podTemplate),
-                has(self.query), has(self.raft), has(self.receivers), has(self.replicas),
-                has(self.replicationFactor), has(self.resources), has(self.retention), has(self.rollouts),
-                has(self.serviceAccount), has(self.size), has(self.spanMetrics), has(self.storage),
-                has(self.tls), has(self.topology), has(self.upgrade),
+                has(self.backup), has(self.clientTls), has(self.config), has(self.deletionPolicy),
+                has(self.exposure), has(self.grafana), has(self.hibernated), has(self.image),
+                has(self.limits), has(self.observability), has(self.paused), has(self.persistence),
+                has(self.podTemplate), has(self.query), has(self.raft), has(self.receivers),
+                has(self.replicas), has(self.replicationFactor), has(self.resources), has(self.retention),
+                has(self.rollouts), has(self.serviceAccount), has(self.size), has(self.spanMetrics),
+                has(self.storage), has(self.tls), has(self.topology), has(self.upgrade),
                 has(self.version)].filter(isSet, isSet))
           status:
             default:
@@ -3231,6 +3431,16 @@ spec:
                     x-kubernetes-list-map-keys:
                     - name
                     x-kubernetes-list-type: map
+                type: object
+              backup:
+                description: The backup, with spec.backup.
+                properties:
+                  lastSuccess:
+                    description: >-
+                      When the newest snapshot was begun. It has the spans that had been flushed or
+                      imported by then.
+                    format: date-time
+                    type: string
                 type: object
               bootstrapped:
                 description: "Whether the ring has been bootstrapped; it is bootstrapped again only on request. Default: false."

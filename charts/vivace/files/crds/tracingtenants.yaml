@@ -278,7 +278,7 @@ spec:
                     description: "Whether the data source of the whole tenant is created, if the cluster has one per tenant. Those of its views do not depend on it. Default: true. Change: live."
                     type: boolean
                   name:
-                    description: "Its name in Grafana. A name of the form namespace/cluster follows the name of the cluster's data source. Default: the cluster's data source and the display name. Change: live."
+                    description: "Its name in Grafana, after that of the cluster's data source. Default: the display name. Change: live."
                     maxLength: 190
                     minLength: 1
                     type: string
@@ -287,6 +287,46 @@ spec:
                 description: This tenant's limits; unset fields default to the cluster's.
                 nullable: true
                 properties:
+                  classification:
+                    description: "What counts as a health check or a failure. Replaces the cluster's overrides. Default: the cluster's. Change: live."
+                    properties:
+                      failureCodes:
+                        description: "Status codes that are always failures, such as \"429\" or NOT_FOUND. Default: none. Change: live."
+                        items:
+                          maxLength: 32
+                          pattern: ^([1-5][0-9][0-9]|[A-Z_]+)$
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      healthChecks:
+                        description: "Operations that are health checks, besides the built-in ones. Default: none. Change: live."
+                        items:
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      notHealthChecks:
+                        description: "Operations that are requests, although they look like health checks. Default: none. Change: live."
+                        items:
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      successCodes:
+                        description: "Status codes that are never failures. Default: none. Change: live."
+                        items:
+                          maxLength: 32
+                          pattern: ^([1-5][0-9][0-9]|[A-Z_]+)$
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    type: object
                   ingestBurstBytes:
                     description: "Bytes that may arrive at once above the rate, at each node. Default: the cluster's. Change: live."
                     maxLength: 14
@@ -360,9 +400,10 @@ spec:
                 x-kubernetes-validations:
                 - message: "redact has no value: write one, or remove the key"
                   rule: >-
-                    size(dyn(self)) == size([has(self.ingestBurstBytes),
-                    has(self.ingestBytesPerSecond), has(self.maxLiveTraces), has(self.maxSearchRange), has(self.maxTraceBytes),
-                    has(self.queryConcurrency), has(self.redact)].filter(isSet, isSet))
+                    size(dyn(self)) == size([has(self.classification), has(self.ingestBurstBytes),
+                    has(self.ingestBytesPerSecond), has(self.maxLiveTraces),
+                    has(self.maxSearchRange), has(self.maxTraceBytes), has(self.queryConcurrency),
+                    has(self.redact)].filter(isSet, isSet))
               retention:
                 description: How long spans are kept.
                 nullable: true
