@@ -264,8 +264,12 @@ function drawing(calls, services, causes, room, link) {
         style: { width: `${wide}px`, left: `${x}px`, top: `${y - BOX / 2}px`, '--service': type ? '' : colourOf(label) },
       },
       failed / requests >= ERRORS_BAD && el('small.error', { title: 'Failed requests' }, `${percent(failed / requests)} `),
-      el('span', isCause && el('span.error', { title: 'A cause of the change' }, '! '), label || '(no name)'),
-      !type && namespace && el('small', namespace),
+      el(
+        'span',
+        isCause && el('span.error', { title: 'A cause of the change' }, '! '),
+        label || '(no name)',
+        !type && namespace && el('span.soft', ` ${namespace}`),
+      ),
       type && el('small', type, waits.length > 0 && ` · wait ${duration(Math.max(...waits))}`),
     );
   });
