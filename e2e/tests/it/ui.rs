@@ -108,16 +108,16 @@ async fn the_peak_of_the_errors_leads_to_failed_traces() {
     browser.open(&format!("{}/?since=15m", node.http_url())).await.unwrap();
     click_peak(&browser, ".card .line.failed").await;
     browser
-        .until("location.search.includes('status+%3D+error')")
+        .until("location.search.includes('span:failed+%3D+true')")
         .await
         .unwrap();
     browser
-        .until("document.activeElement.matches('.rows') && document.querySelector('.row .errors .error')")
+        .until("document.activeElement.matches('.rows') && document.querySelector('.row.found .error')")
         .await
         .unwrap();
     let all_failed = browser
         .run(
-            "return [...document.querySelectorAll('.row .errors')].every((cell) => cell.innerText.includes('!'))",
+            "return [...document.querySelectorAll('.row.found')].every((row) => row.innerText.includes('!'))",
             &[],
         )
         .await

@@ -470,7 +470,7 @@ async fn answers_of_500_in_one_environment_lead_to_their_spans() {
     browser.open(address.as_str().unwrap()).await.unwrap();
     text_of(&browser, ".row .origin", "web Buy").await;
     let row = text_of(&browser, ".row.found", "").await;
-    assert!(row.ends_with("! 500 /<b>7</b> web Buy"), "{row}");
+    assert!(row.ends_with("! HTTP 500 /<b>7</b> web Buy"), "{row}");
     browser.end().await.unwrap();
 }
 

@@ -149,7 +149,8 @@ export function splitSymptom(query) {
  * @param {string} query without hints
  */
 export function durationsOf(query) {
-  if (onlyFilter(query)?.some((part) => /^\(?(span:)?(name|kind)\s*=(?!~)/.test(part))) return { spans: query, field: 'duration' };
+  const namesSpans = /^\(*(span:)?(name|kind|role|operation|entry|peer)\s*=(?!~)/;
+  if (onlyFilter(query)?.some((part) => namesSpans.test(part))) return { spans: query, field: 'duration' };
   const roots = '{ nestedSetParent < 0 }';
   return { spans: `(${query}) && ${roots} | ${roots}`, field: 'trace:duration' };
 }
