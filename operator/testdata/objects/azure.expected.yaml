@@ -36,8 +36,6 @@ data:
         certificate_file: /etc/vivace/tls/tls.crt
         key_file: /etc/vivace/tls/tls.key
         peer_name: peers.main-peers.tracing.svc
-    compaction:
-      job_memory: 128MiB
     limits:
       defaults:
         trace_bytes_max: 10MiB
@@ -51,14 +49,6 @@ data:
       peer: "[::]:7946"
     log:
       level: debug
-    memory:
-      block_cache: 119MiB
-      column_cache: 158MiB
-      heads: 495MiB
-      in_flight: 79MiB
-      in_flight_per_shard: 32MiB
-      queries: 277MiB
-      span_metrics: 59MiB
     node:
       cluster: main
       data_dir: /var/lib/vivace

@@ -22,9 +22,6 @@ metadata:
 apiVersion: v1
 data:
   node.yaml: |
-    compaction:
-      job_memory: 124MiB
-      jobs_max: 1
     limits:
       defaults:
         trace_bytes_max: 10MiB
@@ -34,14 +31,6 @@ data:
       otlp_http: "[::]:4318"
     log:
       format: json
-    memory:
-      block_cache: 57MiB
-      column_cache: 76MiB
-      heads: 239MiB
-      in_flight: 38MiB
-      in_flight_per_shard: 19MiB
-      queries: 134MiB
-      span_metrics: 28MiB
     node:
       cluster: demo
       data_dir: /var/lib/vivace

@@ -36,8 +36,6 @@ data:
         certificate_file: /etc/vivace/tls/tls.crt
         key_file: /etc/vivace/tls/tls.key
         peer_name: peers.main-peers.tracing.svc
-    compaction:
-      job_memory: 262MiB
     limits:
       defaults:
         ingest_burst: 100MiB
@@ -59,14 +57,6 @@ data:
       peer: "[::]:7946"
     log:
       format: json
-    memory:
-      block_cache: 241MiB
-      column_cache: 322MiB
-      heads: 1007MiB
-      in_flight: 161MiB
-      in_flight_per_shard: 32MiB
-      queries: 564MiB
-      span_metrics: 120MiB
     node:
       cluster: main
       data_dir: /var/lib/vivace
