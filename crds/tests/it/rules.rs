@@ -41,6 +41,26 @@ const fn changed(rule: &'static str, old: &'static str, good: &'static str, bad:
 
 /// Each spec here is combined with [`S3`] unless it has a storage of its own.
 const CLUSTER: &[Case] = &[
+    created(
+        "spec.backup.storage.s3: s3 goes",
+        "{backup: {storage: {type: S3, s3: {bucket: safe}}}}",
+        "{backup: {storage: {type: S3}}}",
+    ),
+    created(
+        "spec.backup.storage.gcs: gcs goes",
+        "{backup: {storage: {type: S3, s3: {bucket: safe}}}}",
+        "{backup: {storage: {type: GCS}}}",
+    ),
+    created(
+        "spec.backup.storage.azure: azure goes",
+        "{backup: {storage: {type: S3, s3: {bucket: safe}}}}",
+        "{backup: {storage: {type: Azure}}}",
+    ),
+    created(
+        "spec.backup.storage.type: a backup needs",
+        "{backup: {storage: {type: S3, s3: {bucket: safe}}}}",
+        "{backup: {storage: {type: Filesystem}}}",
+    ),
     changed(
         "spec.limits.redact: omitting the rules",
         "{limits: {redact: [{attribute: password}]}}",

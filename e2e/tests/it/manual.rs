@@ -13,6 +13,8 @@ use crate::tidy::{files, relative_path, rust_files, workspace};
 const INTERNAL: &[&str] = &[
     "applied",
     "blocks-at",
+    "retried-at",
+    "used-as",
     "cleanup",
     "cluster",
     "generated",

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use object_store::ObjectStoreExt as _;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value as AttributeValue;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
@@ -182,6 +183,37 @@ async fn a_store_without_conditional_writes_is_refused() {
         let left = server.memory().objects(server.bucket(), "");
         assert!(left.is_empty(), "{left:?}");
     }
+}
+
+/// Ceph ignores conditions once versioning is on.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_cluster_is_rebuilt_from_a_store_that_ignores_conditions() {
+    let mut fixture = fixture("store_refusals::owned", json!({"cluster": {"rebuild": true}}));
+    let rules = Rules {
+        conditions: Conditions::Ignored,
+        ..Rules::default()
+    };
+    let server = S3Server::start(S3Options {
+        rules,
+        ..S3Options::default()
+    })
+    .await
+    .unwrap();
+    let settings = Settings::of(&server);
+    settings
+        .client()
+        .unwrap()
+        .put(
+            &"p/owner.json".into(),
+            r#"{"cluster": "00000000000000000000000000000001"}"#.into(),
+        )
+        .await
+        .unwrap();
+    let mut storage = settings.for_node(&fixture.scratch.path().join("secrets")).unwrap();
+    storage["prefix"] = json!("p");
+    fixture.options.settings["storage"] = storage;
+    fixture.start().await.stop().await.unwrap();
 }
 
 /// Some S3-compatible stores lack `DeleteObjects`.

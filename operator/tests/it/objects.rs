@@ -455,3 +455,12 @@ fn an_ingress_and_a_gateway_can_leave_the_queries_out() {
         }
     }
 }
+
+#[test]
+fn a_demo_cluster_with_three_copies_has_the_voters_that_a_move_needs() {
+    let minimal = std::fs::read_to_string(testdata("objects/minimal.yaml")).unwrap();
+    let input = input(&format!(
+        "{minimal}  size: demo\n  replicas: 3\n  replicationFactor: 3\n"
+    ));
+    assert_eq!(validated(&input).voters, 3);
+}

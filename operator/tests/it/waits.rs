@@ -258,7 +258,8 @@ fn a_node_leaves_its_volume_on_a_drained_machine_only_with_room_and_complete_cop
         (false, 0, 31, false),
         (true, 1, 31, false),
     ] {
-        let (cluster, hashes, mut observed) = converged();
+        let (mut cluster, hashes, mut observed) = converged();
+        cluster.spec.persistence.auto_replace_after = crds::Period::new("30m");
         let pod = silence_a_machine(&mut observed);
         observed.pods.get_mut(&pod).unwrap().machine = None;
         observed.external_state.room = has_room.then(|| Room {

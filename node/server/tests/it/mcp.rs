@@ -344,7 +344,10 @@ async fn get_trace_returns_the_compact_format() {
     assert_eq!(serde_json::from_str::<Value>(&found).unwrap(), expected);
     // The same format is available over HTTP by content negotiation.
     let response = server
-        .get("/api/v2/traces/abc", &[("accept", "application/vnd.grafana.llm")])
+        .get(
+            "/api/v2/traces/abc?classify=true",
+            &[("accept", "application/vnd.grafana.llm")],
+        )
         .await;
     assert_eq!(response.headers()["content-type"], "application/vnd.grafana.llm+json");
     assert_eq!(response.json::<Value>().await.unwrap(), expected);

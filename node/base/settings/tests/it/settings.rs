@@ -496,3 +496,14 @@ fn a_file_that_cannot_be_read_is_named() {
         "{error}"
     );
 }
+
+#[test]
+fn a_classification_refuses_an_unknown_status_code() {
+    let with_code = |code: &str| {
+        problems(&format!(
+            "limits: {{defaults: {{classification: {{failure_codes: ['{code}']}}}}}}"
+        ))
+    };
+    assert_eq!(with_code("404"), "valid");
+    assert!(with_code("teapot").contains("classification.failure_codes"));
+}

@@ -194,7 +194,12 @@ fn the_settings_page_lists_every_setting() {
         )
         .unwrap();
         let (file, fields) = declarations
-            .section(kind.trim_start_matches("Option<").trim_end_matches('>'), root)
+            .section(
+                kind.trim_start_matches("Option<")
+                    .trim_start_matches("Box<")
+                    .trim_end_matches('>'),
+                root,
+            )
             .unwrap();
         declarations.section_rows(name, &fields, file, &printed[name], &mut page);
     }
