@@ -334,6 +334,7 @@ impl Round {
             within("traceql-metrics-instant", "query", &self.metrics),
             within("traceql-metrics-range", "query", &self.metrics),
             within("compare-requests", "q", &self.filter),
+            within("request-counts", "by", "service"),
             Ask::tool(
                 "what-changed",
                 json!({"start": (self.end + 60 - SLOW_SINCE).to_string(), "end": end}),

@@ -194,12 +194,7 @@ fn the_settings_page_lists_every_setting() {
         )
         .unwrap();
         let (file, fields) = declarations
-            .section(
-                kind.trim_start_matches("Option<")
-                    .trim_start_matches("Box<")
-                    .trim_end_matches('>'),
-                root,
-            )
+            .section(kind.trim_end_matches('>').rsplit(['<', ':']).next().unwrap(), root)
             .unwrap();
         declarations.section_rows(name, &fields, file, &printed[name], &mut page);
     }
