@@ -247,6 +247,7 @@ async fn check(nodes: u32, is_flushed: bool) {
         "/api/status/ingest",
         "/api/usage",
         "/metrics/changes",
+        "/metrics/requests",
         "/metrics/spans",
     ];
     assert_eq!(Vec::from_iter(asked.difference(&answered)), refused);
