@@ -26,7 +26,7 @@ const MAY_BE_ZERO: [&str; 4] = [
     "tracingclusters.ring.worst.id",
 ];
 /// These need nodes of the last release, or real volumes: `scenarios::upgrade` and `scenarios::reverts` check them.
-const SET_ELSEWHERE: [&str; 6] = [
+const SET_ELSEWHERE: [&str; 7] = [
     "tracingclusters.shards",
     "tracingclusters.storage.folder",
     "tracingclusters.storage.copiedAt",
@@ -34,6 +34,8 @@ const SET_ELSEWHERE: [&str; 6] = [
     "tracingclusters.lastMove.at",
     "tracingclusters.lastMove.pod",
     "tracingclusters.ownerSeenAt",
+    // This needs a second bucket. The operator's tests in `backups` depend on it.
+    "tracingclusters.backup.lastSuccess",
 ];
 /// Kubernetes' own type, copied from the spec.
 const OPAQUE: &str = "tracingclusters.effective.resources";
