@@ -2742,7 +2742,7 @@ spec:
                 nullable: true
                 properties:
                   classification:
-                    description: 'What counts as a health check or a failure. Default:
+                    description: 'Custom rules of health checks and failures. Default:
                       the built-in rules. Change: live.'
                     properties:
                       failureCodes:
@@ -5774,7 +5774,7 @@ spec:
                 nullable: true
                 properties:
                   classification:
-                    description: 'What counts as a health check or a failure. Replaces
+                    description: 'Custom rules of health checks and failures. Replaces
                       the cluster''s overrides. Default: the cluster''s. Change: live.'
                     properties:
                       failureCodes:

@@ -167,7 +167,7 @@ section! {
         #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
         #[serde(skip_serializing_if = "Vec::is_empty")]
         redact: Vec<RedactRule> = Vec::new(),
-        /// What counts as a health check or a failure. Replaces the cluster's overrides. Default: the cluster's. Change: live.
+        /// Custom rules of health checks and failures. Replaces the cluster's overrides. Default: the cluster's. Change: live.
         #[serde(skip_serializing_if = "Option::is_none")]
         classification: Option<Classification> = None,
     }

@@ -126,7 +126,7 @@ fn make_drill(spec: &mut TracingClusterSpec) {
     }
 }
 
-/// What a user has to know about the access to a copy, and about its access to the bucket.
+/// Hints on a copy's read token and on its ServiceAccount's bucket permissions.
 pub fn notes(copy: &TracingCluster) -> String {
     let name = copy.name_any();
     let mut notes = String::new();

@@ -1995,7 +1995,7 @@ spec:
                 nullable: true
                 properties:
                   classification:
-                    description: "What counts as a health check or a failure. Default: the built-in rules. Change: live."
+                    description: "Custom rules of health checks and failures. Default: the built-in rules. Change: live."
                     properties:
                       failureCodes:
                         description: "Status codes that are always failures, such as \"429\" or NOT_FOUND. Default: none. Change: live."

@@ -288,7 +288,7 @@ spec:
                 nullable: true
                 properties:
                   classification:
-                    description: "What counts as a health check or a failure. Replaces the cluster's overrides. Default: the cluster's. Change: live."
+                    description: "Custom rules of health checks and failures. Replaces the cluster's overrides. Default: the cluster's. Change: live."
                     properties:
                       failureCodes:
                         description: "Status codes that are always failures, such as \"429\" or NOT_FOUND. Default: none. Change: live."

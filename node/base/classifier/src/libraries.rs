@@ -1,4 +1,4 @@
-//! What single libraries do beyond the semantic conventions, as tables. Their attributes are rows of `attributes`.
+//! Libraries' deviations from the semantic conventions, as tables. Their attributes are rows of `attributes`.
 //!
 //! A pattern may begin or end with `*`. The first row that matches counts.
 
@@ -19,7 +19,7 @@ pub(crate) enum ScopeQuirk {
     Steps,
     /// Its `receive` span covers the message's handler.
     ProcessesInReceive,
-    /// It leaves the status `OK` if a handler throws, and records that exception twice.
+    /// The library leaves the status `OK` if a handler throws, and records that exception twice.
     RecordsEscapeTwice,
 }
 

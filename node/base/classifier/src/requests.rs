@@ -12,7 +12,7 @@ use crate::span::Route;
 use crate::trees::{Layers, Links, Trees};
 use crate::verdict::{Call, Entry, Failure, Peer, Role};
 
-/// What lies above a span in its segment.
+/// A span's ancestry within its segment.
 #[derive(Clone, Copy)]
 struct Origin {
     top: u32,

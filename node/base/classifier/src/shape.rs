@@ -1,4 +1,4 @@
-//! What a span is by itself, before its relatives are considered.
+//! A span's type by its own kind and attributes, before its relatives are considered.
 
 use crate::attributes::{Mark, Messaging};
 use crate::libraries::{NameQuirk, ScopeQuirk};

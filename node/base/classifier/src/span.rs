@@ -60,7 +60,7 @@ pub struct Name {
     pub(crate) is_health_check: Option<bool>,
 }
 
-/// What a name says about a request's endpoint.
+/// The kind of endpoint that a request's name indicates.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Route {
     /// The name stands for many endpoints, like `GET`.

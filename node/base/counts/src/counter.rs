@@ -14,7 +14,7 @@ use crate::table::{Cells, Table};
 use crate::tally::{Accumulator, bucket_of};
 use crate::{Breakdown, Counts, Grouping};
 
-/// What counting needs of a span, beyond what the classifier does.
+/// A span's resource, time step and sampling weight.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Observation {
     /// From [`Counter::resource`].

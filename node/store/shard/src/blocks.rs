@@ -367,11 +367,11 @@ impl Blocks {
         self.damaged_word_indexes.lock().retain(is_listed);
     }
 
-    /// Bytes of indexes and filters in memory.
     pub fn store(&self) -> &Store {
         &self.store
     }
 
+    /// Bytes of indexes and filters in memory.
     pub fn cached_bytes(&self) -> u64 {
         self.open.weight() + self.indexes.weight() + self.word_indexes.weight() + self.trace_filters.weight()
     }
