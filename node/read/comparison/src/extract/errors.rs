@@ -108,7 +108,9 @@ impl Extraction<'_> {
                 is_abandoned[span.row as usize] = is_abandoned[parent.row as usize] || has_given_up(parent.row);
             }
         }
-        let (mut facts, mut has_error_below, mut calls) = (Vec::new(), vec![false; self.kinds.len()], Vec::new());
+        let mut facts = Vec::new();
+        let mut has_error_below = vec![false; self.kinds.len()];
+        let mut calls = Vec::new();
         // Callees follow their callers, so they are visited first.
         for (request, extent) in self.extents.iter().enumerate().rev() {
             let spans = &self.spans[extent.clone()];

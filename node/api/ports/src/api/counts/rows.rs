@@ -22,7 +22,8 @@ pub(super) struct Writer {
 impl Writer {
     /// Writes a row for each series, the busiest first.
     pub(super) fn write_rows(&mut self, table: &Table, label: impl Fn(&Key, &mut Value)) {
-        let (mut all, rows_max) = (Vec::from_iter(table.series()), POINTS_MAX / (self.steps + ROW_POINTS));
+        let mut all = Vec::from_iter(table.series());
+        let rows_max = POINTS_MAX / (self.steps + ROW_POINTS);
         if all.len() > rows_max {
             all.sort_by_cached_key(|series| Reverse(series.total().weight));
             self.missing.push(Code::Series.because(format!(
