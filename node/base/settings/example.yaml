@@ -290,6 +290,7 @@ compaction:
   enabled: true
   jobs_max: 2 # merges, indexes and rewrites on each node; fewer where memory is short
   # job_memory: 512MiB # of one merge; absent: a share of the memory, as below
+  # row_group_spans: 65536 # in blocks that are clustered by service; absent: by job_memory
   input_blocks_max: 100
   block_bytes_max: 1GiB
   window: 1h

@@ -9,10 +9,12 @@ pub const SCALE_OUT: u32 = 2;
 pub const PINNED_SNAPSHOTS: u32 = 3;
 /// A forwarded write says whether its request is small, so that the leader may hold it for others.
 pub const SMALL_WRITES: u32 = PINNED_SNAPSHOTS;
+/// Large merges write clustered blocks, of format 2.
+pub const CLUSTERED_BLOCKS: u32 = 4;
 /// The level that a peer's program must know, whatever the level of the cluster and of its stored data.
 pub const OLDEST_PEER: u32 = SCALE_OUT;
 /// The newest level that this program knows.
-pub const NEWEST: u32 = PINNED_SNAPSHOTS;
+pub const NEWEST: u32 = CLUSTERED_BLOCKS;
 
 #[cfg(test)]
 mod tests {

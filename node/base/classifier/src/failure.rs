@@ -6,6 +6,18 @@ use crate::rules::Rules;
 use crate::span::{CLIENT, ERROR, PRODUCER, SERVER, Span};
 use crate::verdict::Failure;
 
+impl Span {
+    /// False only if the span has no sign of a failure, not even one that is excused: a view may hide the excuse. A trace without
+    /// such signs has no failed span.
+    #[inline]
+    pub fn may_fail(&self, rules: &Rules) -> bool {
+        let has_mark = [Mark::ErrorType, Mark::Escaped]
+            .into_iter()
+            .any(|mark| self.facts.has(mark));
+        self.status == ERROR || has_mark || self.facts.exceptions > 0 || own_failure(self, rules).is_some()
+    }
+}
+
 pub(crate) fn own_failure(span: &Span, rules: &Rules) -> Option<Failure> {
     let code = span.facts.code();
     if let Some(code) = code.filter(|code| rules.is_failure(*code).unwrap_or_else(|| code.is_server_error())) {

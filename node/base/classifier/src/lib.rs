@@ -36,7 +36,7 @@ use model::ValueRef;
 
 pub use attributes::{Attribute, Extent, Facts, Source};
 pub use rules::{Overrides, Rules, RulesId, TenantRules};
-pub use span::{CLIENT, CONSUMER, INTERNAL, Library, NO_PARENT, Name, PRODUCER, SERVER, Span};
+pub use span::{CLIENT, CONSUMER, ERROR, INTERNAL, Library, NO_PARENT, Name, PRODUCER, SERVER, Span};
 pub use verdict::{Call, Entry, Failure, Peer, Role, Verdict, peer_label};
 
 use texts::{Numbered, Texts};

@@ -16,7 +16,7 @@ pub const CONSUMER: u8 = 5;
 
 /// OTLP's `StatusCode`s.
 pub(crate) const UNSET: u8 = 0;
-pub(crate) const ERROR: u8 = 2;
+pub const ERROR: u8 = 2;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Span {

@@ -28,6 +28,11 @@ section! {
         /// Memory of one merge. Absent: a share of the memory that the process may have ([`crate::memory`]).
         #[serde(skip_serializing_if = "Option::is_none")]
         job_memory: Option<ByteSize> = None,
+        /// Spans in a row group of a block that is clustered by service; a merge clusters from eight times as many. With fewer, a
+        /// query about one service reads fewer bytes, and a query about all makes more requests. Absent: as many as `job_memory`
+        /// allows, up to 131,072.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        row_group_spans: Option<u32> = None,
         /// Blocks that one merge reads.
         input_blocks_max: u32 = 100,
         /// Size of an object that is not merged further.
@@ -80,6 +85,9 @@ impl CompactionSettings {
     pub(crate) fn check(&self, problems: &mut Problems) {
         if self.jobs_max == 0 {
             problems.add("jobs_max", "must be at least 1; to stop merging set enabled: false");
+        }
+        if let Some(spans) = self.row_group_spans {
+            problems.at_least_one("row_group_spans", spans);
         }
         if self.input_blocks_max < 2 {
             problems.add("input_blocks_max", "must be at least 2");

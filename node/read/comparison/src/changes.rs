@@ -46,7 +46,7 @@ use crate::answer::{Kind, Outcome, Sides, Verdict, rounded};
 use crate::differences::{Rules, Subject, Thresholds, differences};
 use crate::facts::{Request, Requests};
 use crate::findings::effects;
-use crate::scan::{Scan, Stride, Unit};
+use crate::scan::{Density, Scan, Stride, Unit};
 use crate::table::{Period, Table, tables};
 use crate::{MINUTE, SECOND, between, is_within, shapes};
 
@@ -67,6 +67,7 @@ const OPERATIONS_MAX: usize = 1_000;
 /// A verdict of `same` needs this many traces on each side, and this share of the window's requests compared.
 const TRACES_MIN: usize = 20;
 const COMPARED_MIN: f64 = 0.5;
+const NO_BASELINE: &str = "there are no traces of the time before to compare with; choose a later start, or ago";
 
 #[derive(Debug, Clone)]
 pub struct Question {
@@ -89,6 +90,20 @@ struct Observed {
     releases: releases::Releases,
     /// By stratum: the traces that each sampled one stands for.
     weights: Vec<f64>,
+    densities: Vec<Density>,
+}
+
+impl Observed {
+    /// The requests that a sampled one stands for.
+    fn weight_of(&self, request: &Request) -> f64 {
+        // Late spans extend a block into the time of those before it.
+        let around = self
+            .densities
+            .iter()
+            .filter(|density| is_within(density.window, request.start_unix_nanos));
+        let density = around.min_by_key(|density| density.window.end_unix_nanos);
+        self.weights[usize::from(request.stratum)] / density.map_or(1.0, |density| density.factor)
+    }
 }
 
 impl Question {
@@ -327,7 +342,7 @@ fn without_cause(Sides { old, new }: Sides<usize>, compared: f64) -> (Verdict, S
     let reason = if new == 0 {
         "no traces start in this time".to_owned()
     } else if old == 0 {
-        "there are no traces of the time before to compare with; choose a later start, or ago".to_owned()
+        NO_BASELINE.to_owned()
     } else if old.min(new) < TRACES_MIN {
         format!("too few traces: {new} in this time and {old} before it, and each side needs {TRACES_MIN}")
     } else if compared < COMPARED_MIN {

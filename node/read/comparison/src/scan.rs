@@ -2,17 +2,17 @@
 //!
 //! A stratum at level `n` keeps the traces whose hashed id begins with `n` zero bits. Its level rises while it holds
 //! too many requests, so the final sample does not depend on the order of the chunks. A scan of many
-//! millions of spans also skips chunks ([`Stride`]). Blocks are sorted by trace id, so a row group is a sample by
-//! trace id too.
+//! millions of spans also skips chunks ([`Stride`]). The store chooses those that stand for their blocks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::TraceId;
+use model::{Scope, TraceId};
 use parking_lot::Mutex;
 use query::SearchPlan;
 use query::budget::Budget;
-use query::source::{Chunk, TimeRange};
+use query::source::{Chunk, ColumnRef, TimeRange};
+use query::value::Static;
 use twox_hash::XxHash3_64;
 
 use crate::cache::cached_or_extracted;
@@ -71,6 +71,13 @@ impl Stride {
         }
         self.steps != before
     }
+}
+
+/// A period in which the store has read `factor` times as many traces as the stride asked for.
+#[derive(Debug, Clone, Copy)]
+pub struct Density {
+    pub window: TimeRange,
+    pub factor: f64,
 }
 
 /// One pass over the traces of a window.
@@ -161,6 +168,32 @@ impl Scan {
         }
     }
 
+    pub fn is_for_details(&self) -> bool {
+        self.details_of.is_some()
+    }
+
+    /// False only if the chunk's metadata shows that none of its whole traces counts.
+    pub fn may_match(&self, chunk: &dyn Chunk) -> bool {
+        match (&self.unit, &self.service) {
+            (
+                Unit::Services {
+                    search: Some(search), ..
+                },
+                _,
+            ) => search.may_match(chunk, false),
+            // Any other name may stand for an absent value, or for one that is no string.
+            (Unit::Requests(_), Some(service))
+                if service.starts_with(char::is_alphabetic) && service.parse::<bool>().is_err() =>
+            {
+                chunk.may_contain(
+                    &ColumnRef::Attribute(Scope::Resource, "service.name".into()),
+                    &Static::str(service),
+                )
+            }
+            _ => true,
+        }
+    }
+
     pub(crate) fn skip_split_traces(&mut self) {
         if let Unit::Services { joins, .. } = &mut self.unit {
             *joins = false;
@@ -203,6 +236,7 @@ pub struct Sample {
     pub(crate) skipped_keys: BTreeSet<String>,
     /// Whether a scan had a stride.
     pub(crate) skips_chunks: bool,
+    pub(crate) densities: Vec<Density>,
     counts: [usize; STRATA],
     held_bytes: usize,
 }
@@ -286,6 +320,10 @@ impl Collector {
         let collector = Self::new(sampling.requests_max);
         collector.sample.lock().levels = sampling.levels;
         collector
+    }
+
+    pub fn add_densities(&self, densities: Vec<Density>) {
+        self.sample.lock().densities.extend(densities);
     }
 
     pub fn sampling(&self) -> Sampling {

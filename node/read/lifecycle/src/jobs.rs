@@ -122,7 +122,7 @@ pub(crate) async fn held_traces(
     let open = blocks.open(view, record).await?;
     let groups: BTreeSet<usize> = candidates
         .iter()
-        .flat_map(|trace| open.index().groups_of_trace(trace))
+        .flat_map(|trace| open.groups_of_trace(trace))
         .collect();
     let mut held = Vec::new();
     for group in groups {
@@ -132,6 +132,7 @@ pub(crate) async fn held_traces(
             return Ok(candidates);
         }
     }
+    held.sort_unstable();
     held.dedup();
     Ok(held)
 }

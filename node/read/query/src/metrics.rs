@@ -570,6 +570,14 @@ impl MetricsPlan {
         if has_split && self.may_gain_from(chunk) {
             return true;
         }
+        let lacks_selection = |leg: &Leg| {
+            leg.selection
+                .as_ref()
+                .is_some_and(|selection| !selection.may_match(chunk))
+        };
+        if self.only_side == Some(attributes::Side::Selection) && !has_split && self.legs.iter().all(lacks_selection) {
+            return false;
+        }
         let lacks_links = || !chunk.may_contain(&ColumnRef::Links, &Static::Nil);
         // Every counted span starts inside the window, so a chunk outside has nothing to count, and a trace that has to
         // be joined is reported by a chunk inside.

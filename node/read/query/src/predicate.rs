@@ -134,6 +134,32 @@ impl Predicate {
         }
     }
 
+    /// Whether a chunk that [lists its resources](Chunk::lists_resources) probably has a match, given that it may.
+    pub(crate) fn is_decided_by_resources(&self) -> bool {
+        let is_on_resource = |part: &Predicate| {
+            matches!(
+                part,
+                Predicate::Match(
+                    Field {
+                        name: Name::Attribute(Some(Scope::Resource), _),
+                        ..
+                    },
+                    _
+                )
+            )
+        };
+        let is_common = |part: &Predicate| match part {
+            Predicate::Match(field, _) => *field == Field::intrinsic(Intrinsic::Kind),
+            other => matches!(other, Predicate::Exists(_)),
+        };
+        match self {
+            Predicate::And(parts) => {
+                parts.iter().any(is_on_resource) && parts.iter().all(|part| is_on_resource(part) || is_common(part))
+            }
+            other => matches!(other, Predicate::All) || is_on_resource(other),
+        }
+    }
+
     /// False only if no part of a span in the chunk can make the predicate true for a span that it is folded into.
     pub(crate) fn may_gain_from(&self, chunk: &dyn Chunk) -> bool {
         match self {
@@ -231,10 +257,14 @@ pub(crate) fn may_match_field(field: &Field, matcher: &Matcher, chunk: &dyn Chun
     if is_running(field) {
         return matcher.accepts_bool(false) || chunk.may_contain(&ColumnRef::Unfinished, &Static::Bool(true));
     }
-    if let Name::Intrinsic(Intrinsic::Duration | Intrinsic::TraceDuration, _) = field.name
-        && !field.of_parent
-        && let Some(longest) = chunk.longest_trace_nanos()
-    {
+    let longest = match field.name {
+        _ if field.of_parent => None,
+        Name::Intrinsic(Intrinsic::Duration, _) => chunk.longest_span_nanos(),
+        Name::Intrinsic(Intrinsic::TraceDuration, _) => chunk.longest_trace_nanos(),
+        Name::Intrinsic(Intrinsic::Failed, _) => return matcher.accepts_bool(false) || chunk.may_have_failures(),
+        _ => None,
+    };
+    if let Some(longest) = longest {
         return matcher.accepts_range(0, i64::try_from(longest).unwrap_or(i64::MAX)) != model::column::Verdict::No;
     }
     match (matcher.wanted(field.ty() == Type::Unknown), probed_columns(field)) {
@@ -286,6 +316,7 @@ fn probed_columns(field: &Field) -> Option<Vec<ColumnRef>> {
         Name::Any(_) => return None,
         Name::Intrinsic(which, _) => match which {
             Intrinsic::Name => vec![ColumnRef::Name],
+            Intrinsic::Status => vec![ColumnRef::Status],
             Intrinsic::StatusMessage => vec![ColumnRef::StatusMessage],
             Intrinsic::SpanId => vec![ColumnRef::SpanId],
             Intrinsic::TraceId => vec![ColumnRef::TraceId],

@@ -187,6 +187,21 @@ pub trait Chunk: Send + Sync {
         None
     }
 
+    /// An upper bound on the duration of the chunk's spans. Must be cheap.
+    fn longest_span_nanos(&self) -> Option<u64> {
+        self.longest_trace_nanos()
+    }
+
+    /// False only if no span of the chunk's whole traces counts as failed. Must be cheap.
+    fn may_have_failures(&self) -> bool {
+        true
+    }
+
+    /// Whether [`Chunk::may_contain`] knows the chunk's own resources, so that a filter on them that passes will match.
+    fn lists_resources(&self) -> bool {
+        false
+    }
+
     /// By trace ordinal: the earliest start of the trace's spans in this chunk or, for a split trace, possibly an
     /// earlier one from another chunk. `None` if storage does not know; the engine then computes it from the starts.
     fn trace_starts(&self) -> Result<Option<Cow<'_, [u64]>>> {

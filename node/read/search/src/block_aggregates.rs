@@ -125,7 +125,7 @@ impl BlockAggregates {
         let (mut hits, mut cost) = (BTreeSet::new(), ScanStats::default());
         for (id, (block, groups)) in groups {
             budget.check()?;
-            let Some(recording) = self.recording(block, &groups, stage) else {
+            let Some(recording) = self.recording(id, block, &groups, stage) else {
                 continue;
             };
             let entry = match self.context.caches.decoded.get(&recording.key).map(|item| item.decoded) {
@@ -149,9 +149,12 @@ impl BlockAggregates {
     }
 
     /// An empty recording; `None` if the block's aggregates cannot be cached.
-    fn recording(&self, block: &OpenBlock, groups: &BTreeSet<usize>, stage: &Stage) -> Option<Recording> {
+    fn recording(&self, id: BlockId, block: &OpenBlock, groups: &BTreeSet<usize>, stage: &Stage) -> Option<Recording> {
         let fences = block.index().fences();
-        let split = [&*stage.split.listed, &*stage.split.claimed, &stage.split.tail];
+        let split = match stage.split.isolated.contains(&id) {
+            true => Vec::new(),
+            false => vec![&*stage.split.listed, &*stage.split.claimed, &stage.split.tail],
+        };
         let probes = split.iter().map(|traces| traces.len()).sum::<usize>();
         let rows: usize = groups.iter().map(|group| fences[*group].rows as usize).sum();
         if probes > FREE_PROBES + rows / ROWS_PER_PROBE {

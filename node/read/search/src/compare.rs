@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use comparison::pods::Inventory;
-use comparison::scan::{Collector, Sample, Scan, Stride};
+use comparison::scan::{Collector, Sample, Scan};
 use query::SearchPlan;
 use query::source::TimeRange;
 
@@ -11,6 +11,7 @@ use crate::context::QueryContext;
 use crate::error::Result;
 use crate::operator::Pool;
 use crate::remote_plan::RemotePlan;
+use crate::sampling::StrideSampler;
 use crate::scan_plan::SplitTraceHandling;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
@@ -33,9 +34,15 @@ impl Pool<Inventory> {
     }
 }
 
-pub(crate) fn request_visitor(scan: &Scan, collector: &Arc<Collector>) -> Visitor {
-    let (scan, collector) = (scan.clone(), Arc::clone(collector));
-    Box::new(move |chunk, is_split, budget| collector.add_chunk(&scan, chunk, is_split, budget))
+pub(crate) fn request_scan(scan: &Scan, collector: &Arc<Collector>) -> WholeTraces {
+    let visited = scan.clone();
+    let pruned = scan.clone();
+    let collector = Arc::clone(collector);
+    WholeTraces::new(
+        scan.window,
+        Box::new(move |chunk, is_split, budget| collector.add_chunk(&visited, chunk, is_split, budget)),
+    )
+    .with_pruning(move |chunk| pruned.may_match(chunk))
 }
 
 /// The pods with spans in `window` that match `filter`. Leaders must have scanned for [`RemotePlan::Pods`].
@@ -54,13 +61,11 @@ pub async fn pods(
         move || plan.clone(),
         move |found: Inventory, budget| into.with(|part| part.merge_within(&found, budget)),
     );
-    let stats = scan
-        .run(snapshot, SplitTraceHandling::Ignore, Stride::NONE, context)
-        .await?;
+    let stats = scan.run(snapshot, SplitTraceHandling::Ignore, None, context).await?;
     Ok((parts.finish(), stats))
 }
 
-/// The step of a [`Stride`] at which a scan of `window` reads about `spans_max` spans of these blocks.
+/// The step of a [`comparison::scan::Stride`] at which a scan of `window` reads about `spans_max` spans of these blocks.
 pub fn step(stored: &[Arc<Snapshot>], window: TimeRange, spans_max: u64) -> usize {
     let records = stored.iter().flat_map(|snapshot| snapshot.blocks_in(window));
     let spans: u64 = records.map(|record| record.spans).sum();
@@ -78,11 +83,19 @@ pub async fn requests(
     context: &QueryContext,
 ) -> Result<ScanStats> {
     let (planned, of, into) = (scan.clone(), Arc::clone(collector), Arc::clone(collector));
-    let whole = WholeTraces::new(scan.window, request_visitor(scan, collector)).with_remote(
+    let whole = request_scan(scan, collector).with_remote(
         move || RemotePlan::Requests(planned.clone(), of.sampling()),
         move |found: Sample, budget| into.merge(&found, budget),
     );
-    whole
-        .run(snapshot, SplitTraceHandling::Join, scan.stride, context)
-        .await
+    let mut sampler = StrideSampler::new(scan);
+    let stats = whole
+        .run(
+            snapshot,
+            SplitTraceHandling::Join,
+            scan.stride.skips_chunks().then_some(&mut sampler),
+            context,
+        )
+        .await?;
+    collector.add_densities(sampler.densities);
+    Ok(stats)
 }

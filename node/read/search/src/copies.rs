@@ -204,7 +204,7 @@ impl<'a> CopyFinder<'a> {
         for (record, open) in open_blocks(&self.snapshot, &context.blocks, holders, &mut missing).await {
             let Shared { listed, unlisted } = &shared[&Some(record.id)];
             let mut is_wanted = vec![!unlisted.is_empty(); open.index().fences().len()];
-            let groups = listed.iter().flat_map(|trace| open.index().groups_of_trace(trace));
+            let groups = listed.iter().flat_map(|trace| open.groups_of_trace(trace));
             groups.for_each(|group| is_wanted[group] = true);
             jobs.extend(row_group_jobs(
                 &open,

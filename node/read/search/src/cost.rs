@@ -9,8 +9,10 @@ use query::metrics::MetricsPlan;
 use shard::word_index::Pruning;
 
 use crate::context::QueryContext;
+use crate::estimate::chunk_test;
 use crate::job::row_group_jobs;
 use crate::metrics_query::measure_sample;
+use crate::sampling::matching_groups;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
 
@@ -60,11 +62,12 @@ pub async fn check(
     // The cost of the spans around one position. A row group that fails counts as free, and the scan reports it.
     let around = |at: u64| async move {
         let position = (2 * at + 1) * spans / (2 * PILOT_ROW_GROUPS);
-        let (end, snapshot, record) = blocks.get(blocks.partition_point(|(end, ..)| *end <= position))?;
-        let block = context.blocks.open(&snapshot.view, record).await.ok()?;
-        let fences = block.index().fences();
-        let group = ((end - 1 - position) * fences.len() as u64 / record.spans) as usize;
-        let rows = u64::from(fences.get(group)?.rows).max(1);
+        let (_, snapshot, record) = blocks.get(blocks.partition_point(|(end, ..)| *end <= position))?;
+        let block = context.blocks.open_for_scan(&snapshot.view, record).await.ok()?;
+        // Only the row groups that may match cost anything, and in a clustered block they are few.
+        let matching = matching_groups(&block, &chunk_test(plan), context).await.ok()?;
+        let group = *matching.get((2 * at + 1) as usize * matching.len() / (2 * PILOT_ROW_GROUPS as usize))?;
+        let rows = (record.spans / matching.len() as u64).max(1);
         let context = QueryContext {
             budget: context.budget.afresh(),
             scanners: None,

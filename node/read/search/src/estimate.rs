@@ -1,11 +1,11 @@
 //! Estimates a metrics query over a long range from a stratified sample of row groups, if it has the hint `sample=true`.
 //!
 //! ```text
-//! blocks in the window ─► strata: those inside one step ─► evenly spaced blocks ─► evenly spaced row groups ─► weighted ─┬► sum
+//! blocks in the window ─► strata: those inside one step ─► evenly spaced blocks ─► a sample of row groups   ─► weighted ─┬► sum
 //! live and spooled spans ─► scanned in full ─────────────────────────────────────────────────────────────────────────────┘
 //! ```
-//! A block's rows are ordered by trace id, so a row group is a random sample of its block's traces over the block's whole
-//! time. A block that reaches into two steps is a stratum by itself, because no other block divides its spans in the same way.
+//! [`crate::sampling`] chooses the row groups. A block that reaches into two steps is a stratum by itself, because no other block
+//! divides its spans in the same way.
 //!
 //! A `compare()` reads every column, so it is sampled at any range and without the hint. If one side has few spans in the
 //! sample, that side alone is read again from more row groups, as far as the limits allow: a rare error keeps its culprit.
@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use catalog::BlockRecord;
+use model::BlockId;
 use model::weight::ONE;
 use query::budget::{Budget, Limits};
 use query::metrics::attributes::Side;
@@ -28,8 +29,9 @@ use query::reason::Code;
 use crate::block_aggregates::BlockAggregates;
 use crate::context::QueryContext;
 use crate::error::{Result, unreadable};
-use crate::job::row_group_jobs;
+use crate::job::{Job, row_group_jobs};
 use crate::metrics_query::{MetricsAnswer, measure_live, measure_sample};
+use crate::sampling::{ChunkTest, Draw, evenly, matching_groups, rows_of};
 use crate::scan_plan::CONCURRENT_OPENS;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
@@ -95,11 +97,6 @@ struct Pick {
     weight: f64,
 }
 
-/// `count` of the numbers below `all`, evenly spaced. `phase` shifts them, within `0.0..1.0`.
-fn evenly(count: usize, all: usize, phase: f64) -> impl Iterator<Item = usize> {
-    (0..count).map(move |at| (((at as f64 + phase) * all as f64 / count as f64) as usize).min(all - 1))
-}
-
 fn pick_blocks(snapshot: &Snapshot, plan: &MetricsPlan, share: f64) -> Vec<Pick> {
     let intervals = plan.intervals();
     let are_few = snapshot
@@ -156,7 +153,12 @@ pub async fn answer(
         answer.stats.block_bytes += record.bytes;
         spans += record.spans;
     }
-    let (mut sum, sampled) = sample(snapshot, plan, share, context, &mut answer.stats).await?;
+    let Sample {
+        mut sum,
+        spans: sampled,
+        weight_max,
+        is_random,
+    } = sample(snapshot, plan, share, context, &mut answer.stats).await?;
     let mut note = format!("{NOTE} {sampled} of {spans} stored spans");
     for (side, name) in [(Side::Selection, "selection"), (Side::Baseline, "baseline")] {
         let Some(leg) = sum.legs.first_mut().filter(|_| plan.is_comparison() && sampled < spans) else {
@@ -169,16 +171,16 @@ pub async fn answer(
         if larger > share {
             let of_side = Arc::new(plan.of_side(side));
             leg.comparison.clear(side);
-            let (again, sampled) = sample(snapshot, &of_side, larger, context, &mut answer.stats).await?;
-            sum.merge(again, budget.limits().series_max);
-            note = format!("{note}, and the {name} from {sampled}");
+            let again = sample(snapshot, &of_side, larger, context, &mut answer.stats).await?;
+            sum.merge(again.sum, budget.limits().series_max);
+            note = format!("{note}, and the {name} from {}", again.spans);
         }
     }
     answer.partial.merge(sum, budget.limits().series_max);
     crate::exemplars::identify(&mut answer.partial, snapshot, context, &mut answer.stats).await;
     if sampled < spans || plan.needs_whole_trace() {
-        if (1..spans).contains(&sampled) && !plan.is_comparison() {
-            let traces = (TRACES_FOR_A_TENTH * (spans - sampled)).div_ceil(sampled);
+        if is_random && (1..spans).contains(&sampled) && !plan.is_comparison() {
+            let traces = (TRACES_FOR_A_TENTH as f64 * (weight_max - 1.0)).ceil();
             note = format!("{note}, so a count of {traces} traces is within about 10 %");
         }
         // The numbers include foreign spans.
@@ -199,46 +201,89 @@ pub async fn answer(
     Ok(answer)
 }
 
-/// The weighted aggregates of about `share` of the stored spans, and the number of those spans.
+struct Sample {
+    /// The weighted aggregates.
+    sum: MetricsPartial,
+    /// The stored spans that were drawn.
+    spans: u64,
+    /// The most spans that a drawn one stands for, which bounds the error.
+    weight_max: f64,
+    /// See [`Draw::is_random`].
+    is_random: bool,
+}
+
+/// The draws that are scanned together: at most one of each block, because weights are by block.
+#[derive(Default)]
+struct Round {
+    jobs: Vec<Job>,
+    weights: BTreeMap<BlockId, u64>,
+}
+
+/// Samples about `share` of the stored spans.
 async fn sample(
     snapshot: &Arc<Snapshot>,
     plan: &Arc<MetricsPlan>,
     share: f64,
     context: &QueryContext,
     stats: &mut ScanStats,
-) -> Result<(MetricsPartial, u64)> {
-    let (budget, cache) = (&context.budget, BlockAggregates::new(snapshot, plan, context));
-    let (mut sum, mut held, mut sampled) = (MetricsPartial::new(plan), 0, 0);
+) -> Result<Sample> {
+    let budget = &context.budget;
+    let cache = BlockAggregates::new(snapshot, plan, context);
+    let test = chunk_test(plan);
+    let mut sample = Sample {
+        sum: MetricsPartial::new(plan),
+        spans: 0,
+        weight_max: 1.0,
+        is_random: true,
+    };
+    let mut held = 0;
     for picks in pick_blocks(snapshot, plan, share).chunks(CONCURRENT_OPENS) {
-        let opening: Vec<_> = picks
-            .iter()
-            .map(|pick| context.blocks.open(&snapshot.view, &pick.record))
-            .collect();
-        let (mut jobs, mut weights) = (Vec::new(), BTreeMap::new());
+        let opening = Vec::from_iter(
+            picks
+                .iter()
+                .map(|pick| context.blocks.open_for_scan(&snapshot.view, &pick.record)),
+        );
+        let mut rounds = BTreeMap::<usize, Round>::new();
         for (Pick { record, weight }, opened) in picks.iter().zip(futures::future::join_all(opening).await) {
-            let block = match opened {
-                Ok(block) => block,
-                Err(error) => {
-                    stats.note_unavailable([unreadable(record, &error)]);
-                    continue;
-                }
+            let Ok(block) = opened.map_err(|error| stats.note_unavailable([unreadable(record, &error)])) else {
+                continue;
             };
-            let fences = block.index().fences();
-            let count = ((fences.len() as f64 * share * weight).round() as usize)
-                .max(1)
-                .min(fences.len());
-            // Blocks differ in their phase, because some senders begin their trace ids with the time.
-            let groups = Vec::from_iter(evenly(count, fences.len(), (record.id.0 % 64) as f64 / 64.0));
-            let rows: u64 = groups.iter().map(|group| u64::from(fences[*group].rows)).sum();
-            let weight = weight * record.spans as f64 / rows.max(1) as f64;
-            weights.insert(record.id, (weight * ONE as f64).round() as u64);
-            jobs.extend(row_group_jobs(&block, Some(record.id), groups));
-            sampled += rows;
+            let index = block.index();
+            let draws = match index.is_clustered() {
+                true => vec![Draw::of_clustered(
+                    index,
+                    &matching_groups(&block, &test, context).await?,
+                    share * weight,
+                )],
+                false => Draw::of_sorted(
+                    index,
+                    &plan.intervals(),
+                    share * weight,
+                    (record.id.0 % 64) as f64 / 64.0,
+                ),
+            };
+            for (number, draw) in draws.into_iter().enumerate() {
+                sample.spans += rows_of(index, &draw.groups);
+                sample.weight_max = sample.weight_max.max(weight * draw.weight);
+                sample.is_random &= draw.is_random;
+                let round = rounds.entry(number).or_default();
+                round
+                    .weights
+                    .insert(record.id, (weight * draw.weight * ONE as f64).round() as u64);
+                round.jobs.extend(row_group_jobs(&block, Some(record.id), draw.groups));
+            }
         }
-        let partial = measure_sample(snapshot, plan, (jobs, weights), (context, cache.clone()), stats).await?;
-        sum.merge(partial, budget.limits().series_max);
-        budget.release(std::mem::replace(&mut held, sum.held_bytes()));
-        budget.hold(held)?;
+        for Round { jobs, weights } in rounds.into_values() {
+            let partial = measure_sample(snapshot, plan, (jobs, weights), (context, cache.clone()), stats).await?;
+            sample.sum.merge(partial, budget.limits().series_max);
+            budget.release(std::mem::replace(&mut held, sample.sum.held_bytes()));
+            budget.hold(held)?;
+        }
     }
-    Ok((sum, sampled))
+    Ok(sample)
+}
+
+pub(crate) fn chunk_test(plan: &Arc<MetricsPlan>) -> ChunkTest {
+    let plan = Arc::clone(plan);
+    Arc::new(move |chunk| plan.may_match(chunk, false))
 }

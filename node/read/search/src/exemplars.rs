@@ -1,11 +1,11 @@
 //! Late materialization of exemplars: a scan keeps only their rows, and the few that remain are looked up at its end.
 //!
-//! A block's rows are ordered by trace id. With random ids its first row groups are a random sample of it, so they get the smallest
-//! hashes, and the lookups of a block go to few row groups.
+//! The first row groups of a block that is clustered, or sorted by random ids, are a random sample of it. They get the smallest
+//! hashes, so that the lookups of a block go to few row groups.
 
 use std::collections::BTreeMap;
 
-use block::{Fence, PAGE_ROWS};
+use block::{BlockIndex, Fence, PAGE_ROWS};
 use futures::StreamExt as _;
 use model::BlockId;
 use query::metrics::MetricsPartial;
@@ -17,14 +17,15 @@ use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
 
 /// `None` for a row group of one page, whose ids cost less than a later request.
-pub(crate) fn origin(block: BlockId, fences: &[Fence], group: usize) -> Option<Origin> {
+pub(crate) fn origin(block: BlockId, index: &BlockIndex, group: usize) -> Option<Origin> {
+    let fences = index.fences();
     let fence = fences.get(group).filter(|fence| fence.rows > PAGE_ROWS)?;
     let rows = |fences: &[Fence]| fences.iter().map(|fence| u64::from(fence.rows)).sum::<u64>();
     let bound = |group: usize| u64::MAX / rows(fences) * rows(&fences[..group]);
     Some(Origin {
         block,
         group: group as u32,
-        hashes: if has_random_ids(fences) {
+        hashes: if index.is_clustered() || has_random_ids(fences) {
             bound(group)..=bound(group + 1)
         } else {
             0..=u64::MAX
@@ -34,7 +35,7 @@ pub(crate) fn origin(block: BlockId, fences: &[Fence], group: usize) -> Option<O
 }
 
 /// False if trace ids follow the time, as X-Ray's do, or if some senders' ids are shorter than others'.
-fn has_random_ids(fences: &[Fence]) -> bool {
+pub(crate) fn has_random_ids(fences: &[Fence]) -> bool {
     let [first, .., last] = fences else { return false };
     let traces: f64 = fences.iter().map(|fence| f64::from(fence.traces)).sum();
     let share_of_ids = first.last_trace.to_u128() as f64 / last.last_trace.to_u128() as f64;
@@ -59,7 +60,7 @@ pub(crate) async fn identify(
             .view
             .block(block)
             .filter(|record| record.tenant == snapshot.tenant)?;
-        let open = context.blocks.open(&snapshot.view, record).await.ok()?;
+        let open = context.blocks.open_for_scan(&snapshot.view, record).await.ok()?;
         let (found, bytes) = open.block().identify(group as usize, &rows).await.ok()?;
         Some((
             rows.into_iter()

@@ -137,7 +137,7 @@ impl OutsideParts {
             return (0..block.index().fences().len()).collect();
         }
         let traces = self.live.iter().chain(&self.listed);
-        let groups: BTreeSet<usize> = traces.flat_map(|trace| block.index().groups_of_trace(trace)).collect();
+        let groups: BTreeSet<usize> = traces.flat_map(|trace| block.groups_of_trace(trace)).collect();
         groups.into_iter().collect()
     }
 
@@ -151,7 +151,7 @@ impl OutsideParts {
             }
             let blocks = self.inside.iter().enumerate();
             for (at, block) in blocks.filter(|(_, block)| block.may_contain_trace(trace)) {
-                for group in block.index().groups_of_trace(trace) {
+                for group in block.groups_of_trace(trace) {
                     let open = || RowGroupChunk::new(Arc::clone(block), group, fetch_context.clone());
                     let inside = groups.entry((at, group)).or_insert_with(open);
                     if inside.traces()?.ids.binary_search(trace).is_ok() {

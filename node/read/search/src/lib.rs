@@ -36,6 +36,7 @@ pub mod remote_plan;
 pub mod remote_scan;
 pub mod remote_worker;
 pub mod request_counts;
+mod sampling;
 pub mod scan;
 mod scan_plan;
 pub mod scan_request;

@@ -276,7 +276,7 @@ impl ScanOperator for MetricsScan {
                 group,
                 id: Some(id),
                 ..
-            } if self.defers_exemplars && !chunk.is_subset() => exemplars::origin(*id, block.index().fences(), *group),
+            } if self.defers_exemplars && !chunk.is_subset() => exemplars::origin(*id, block.index(), *group),
             _ => None,
         };
         let is_recorded = |block| self.cache.as_ref().is_some_and(|cache| cache.records(block));

@@ -83,7 +83,7 @@ pub(crate) fn with_parts<'a>(
             if let Some(has_parts) = known.get(&record.id) {
                 return has_parts.then_some(record.id);
             }
-            let opened = context.blocks.open(&snapshot.view, &record).await;
+            let opened = context.blocks.open_for_scan(&snapshot.view, &record).await;
             let has_parts = opened.ok()?.index().may_add_to_spans();
             known.insert(record.id, has_parts);
             has_parts.then_some(record.id)

@@ -8,7 +8,7 @@ use comparison::scan::Collector;
 use model::TraceId;
 use query::codec::encode;
 
-use crate::compare::request_visitor;
+use crate::compare::request_scan;
 use crate::context::QueryContext;
 use crate::driver::Driver;
 use crate::error::Result;
@@ -17,7 +17,7 @@ use crate::operator::Pool;
 use crate::remote_plan::RemotePlan;
 use crate::remote_scan::RemoteScanResponse;
 use crate::request_counts::sums;
-use crate::scan_plan::open_blocks;
+use crate::scan_plan::open_for_scan;
 use crate::scan_request::{RowGroups, ScanQuery};
 use crate::snapshot::Snapshot;
 use crate::split_set::SplitSet;
@@ -40,8 +40,14 @@ pub async fn run(
     });
     let records = source.groups.iter().filter_map(|(id, _)| snapshot.view.block(*id));
     let records = Vec::from_iter(records.filter(|record| record.tenant == query.tenant).cloned());
+    let names_traces = !source.split.is_empty() || !snapshot.hidden.is_empty();
+    let isolated = records
+        .iter()
+        .filter(|_| !names_traces)
+        .map(|record| record.id)
+        .collect();
     // The coordinating node retries a block that cannot be opened here.
-    let opened = open_blocks(&snapshot, &context.blocks, records, &mut Vec::new()).await;
+    let opened = open_for_scan(&snapshot, &context.blocks, records, &isolated, &mut Vec::new()).await;
     let (mut jobs, mut unknown_blocks) = (Vec::new(), Vec::new());
     for (id, groups) in source.groups {
         match opened.iter().find(|(record, _)| record.id == id) {
@@ -74,8 +80,8 @@ pub async fn run(
         }
         RemotePlan::Requests(scan, sampling) => {
             let collector = Arc::new(Collector::for_part(*sampling));
-            let visitor = request_visitor(scan, &collector);
-            let (joins, stats) = visit(WholeTraces::new(scan.window, visitor), assignment).await?;
+
+            let (joins, stats) = visit(request_scan(scan, &collector), assignment).await?;
             let encoding = context.compute(&snapshot.tenant, move |_| Ok(encode(&collector.finish())));
             (encoding.await?, joins, stats)
         }

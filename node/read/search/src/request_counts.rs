@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use block::summary::{Detail, Grain, StoredCounts, StoredSummary};
 use catalog::BlockRecord;
-use comparison::scan::Stride;
+
 use counts::{Breakdown, Counts, Peer, Plan, RulesId, Service, Sum};
 use futures::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
@@ -142,7 +142,7 @@ pub async fn answer(
     let merge = move |found: Counts, budget: &Budget| into.merge(&found, budget);
     let scan = WholeTraces::new(window(plan), visitor).with_remote(move || remote_plan.clone(), merge);
     let (mut stats, join) = (reading.stats.into_inner(), SplitTraceHandling::Join);
-    stats.add(scan.run(&scanned, join, Stride::NONE, context).await?);
+    stats.add(scan.run(&scanned, join, None, context).await?);
     let other_rules_until = reading.other_rules_until.into_inner();
     let first_step = other_rules_until
         .filter(|_| plan.needs_same_rules)

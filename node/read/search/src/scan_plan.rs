@@ -125,11 +125,13 @@ impl<'a> ScanPlanner<'a> {
             return None;
         }
         let mut missing = Vec::new();
-        let inside = open_blocks(self.snapshot, self.blocks, records, &mut missing).await;
+        let isolated = self.isolated(&records);
+        let mut inside = open_for_scan(self.snapshot, self.blocks, records, &isolated, &mut missing).await;
         let mut jobs: Vec<Job> = Vec::new();
         for (record, block) in &inside {
             jobs.extend(row_group_jobs(block, Some(record.id), 0..block.index().fences().len()));
         }
+        inside.retain(|(record, _)| !isolated.contains(&record.id));
         let mut stage = Stage {
             later: self.inside.get(self.taken).map(|record| latest(record, self.window)),
             ..Stage::default()
@@ -170,10 +172,43 @@ impl<'a> ScanPlanner<'a> {
                 stage.places = Arc::new(JoinedPlaces { records, spooled });
             }
         }
+        stage.split.isolated = isolated;
         report(missing, stats);
         self.prune_jobs(&mut jobs, &stage.split, stats).await;
         self.stages += 1;
         Some((newest_jobs_first(jobs), stage))
+    }
+
+    /// Those of `records` in which the scan looks for no trace by its id, so that it needs no filter. Merges leave most blocks so.
+    fn isolated(&self, records: &[Arc<BlockRecord>]) -> HashSet<BlockId> {
+        let snapshot = self.snapshot;
+        let names_traces =
+            !snapshot.hidden.is_empty() || snapshot.only_in_blocks.is_some() || !snapshot.scanned.claimed.is_empty();
+        if names_traces || self.checks_all_neighbours {
+            return HashSet::new();
+        }
+        let joins_any = match &self.split_handling {
+            SplitTraceHandling::Join => true,
+            SplitTraceHandling::JoinOnly(traces) => !traces.is_empty(),
+            SplitTraceHandling::Ignore => false,
+        };
+        let mut live = TimeCoverage::default();
+        tail_parts(snapshot).for_each(|(_, part)| live.add_all(&part.times()));
+        let listing = Vec::from_iter(
+            snapshot
+                .blocks_in(self.window.widened(JOINED_WITHIN_NANOS))
+                .filter(|record| record.lists_traces()),
+        );
+        let may_share = |record: &BlockRecord| {
+            record.lists_traces()
+                || record.is_joined_with(&live)
+                || listing.iter().any(|other| other.may_share_traces(record))
+        };
+        records
+            .iter()
+            .filter(|record| !joins_any || !may_share(record))
+            .map(|record| record.id)
+            .collect()
     }
 
     /// A stage of the tails alone, before all others, so that a search with enough live matches opens no block. `None`
@@ -444,8 +479,22 @@ pub(crate) async fn open_blocks(
     records: Vec<Arc<BlockRecord>>,
     missing: &mut Vec<String>,
 ) -> Vec<Opened> {
+    open_for_scan(snapshot, blocks, records, &HashSet::new(), missing).await
+}
+
+/// [`open_blocks`] without the filters of the `isolated` ones.
+pub(crate) async fn open_for_scan(
+    snapshot: &Snapshot,
+    blocks: &Blocks,
+    records: Vec<Arc<BlockRecord>>,
+    isolated: &HashSet<BlockId>,
+    missing: &mut Vec<String>,
+) -> Vec<Opened> {
     let opening = futures::stream::iter(records).map(|record| async move {
-        let opened = blocks.open(&snapshot.view, &record).await;
+        let opened = match isolated.contains(&record.id) {
+            true => blocks.open_for_scan(&snapshot.view, &record).await,
+            false => blocks.open(&snapshot.view, &record).await,
+        };
         (record, opened)
     });
     readable(opening.buffered(CONCURRENT_OPENS).collect().await, missing).collect()
@@ -511,7 +560,7 @@ fn latest(record: &BlockRecord, window: TimeRange) -> u64 {
 fn filtered((record, open): &Opened) -> FilteredBlock {
     FilteredBlock {
         record: Arc::clone(record),
-        filter: Arc::clone(open.trace_filter()),
+        filter: open.trace_filter().cloned().unwrap_or_default(),
     }
 }
 

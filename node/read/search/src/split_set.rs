@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TraceId};
+use parking_lot::Mutex;
 use shard::blocks::OpenBlock;
 
 use crate::caches::shared_traces::FilteredBlock;
@@ -31,6 +32,10 @@ pub struct SplitSet {
     pub(crate) unlisted: HashMap<BlockId, Vec<FilteredBlock>>,
     /// The blocks that are scanned, for [`SplitSet::listed_for`].
     pub(crate) scanned: HashMap<BlockId, FilteredBlock>,
+    /// The scanned blocks that share no trace with any other chunk. They are not in `scanned`.
+    pub(crate) isolated: HashSet<BlockId>,
+    /// By clustered block: the row groups that may hold any of `sorted`.
+    pub(crate) groups: Arc<Mutex<HashMap<BlockId, HashSet<usize>>>>,
     /// `listed`, `claimed` and `tail` together, ascending.
     pub(crate) sorted: OnceLock<Vec<TraceId>>,
 }
@@ -86,6 +91,15 @@ impl SplitSet {
             all.sort_unstable_by_key(|trace| trace.to_u128());
             all
         });
-        id.is_some_and(|id| self.unlisted.contains_key(&id)) || !traces_in_row_group(sorted, block, group).is_empty()
+        match id {
+            Some(id) if self.isolated.contains(&id) => false,
+            Some(id) if self.unlisted.contains_key(&id) => true,
+            // Every row group spans all ids, so each trace is located once for the block.
+            Some(id) if block.index().is_clustered() => {
+                let locate = || sorted.iter().flat_map(|trace| block.groups_of_trace(trace)).collect();
+                self.groups.lock().entry(id).or_insert_with(locate).contains(&group)
+            }
+            _ => !traces_in_row_group(sorted, block, group).is_empty(),
+        }
     }
 }

@@ -143,24 +143,16 @@ impl Joiner<'_> {
     fn candidates(&self, trace: &TraceId) -> Vec<Group> {
         let blocks = self.blocks.iter().enumerate();
         blocks
-            .filter(|(_, block)| block.may_contain_trace(trace))
-            .flat_map(|(number, block)| block.index().groups_of_trace(trace).map(move |group| (number, group)))
+            .flat_map(|(number, block)| block.groups_of_trace(trace).map(move |group| (number, group)))
             .collect()
     }
 
     /// Orders the ascending `traces` by the row groups that hold them. It compares trace ids, because the false
     /// positives of many Bloom filters would bring unrelated row groups into every batch.
     fn locate(&self, traces: &[TraceId], groups: &mut Groups) -> query::Result<Vec<(Vec<Group>, TraceId)>> {
-        let mut candidates = Vec::new();
-        for (number, block) in self.blocks.iter().enumerate() {
-            for (group, fence) in block.index().fences().iter().enumerate() {
-                let from = traces.partition_point(|trace| *trace < fence.first_trace);
-                let mut within = traces[from..].iter().take_while(|trace| **trace <= fence.last_trace);
-                if within.any(|trace| block.may_contain_trace(trace)) {
-                    candidates.push((number, group));
-                }
-            }
-        }
+        let candidates = Vec::from_iter(BTreeSet::from_iter(
+            traces.iter().flat_map(|trace| self.candidates(trace)),
+        ));
         let mut located: Vec<_> = traces.iter().map(|trace| (Vec::new(), *trace)).collect();
         for some in candidates.chunks(LOCATE_BATCH) {
             groups.open_only(&some.iter().copied().collect(), self);

@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 
-use comparison::scan::Stride;
 use model::{BlockId, TraceId};
 use query::answer::Place;
 use query::budget::Budget;
@@ -16,9 +15,9 @@ use query::source::{Chunk, TimeRange};
 use crate::context::QueryContext;
 use crate::driver::Driver;
 use crate::error::Result;
-use crate::job::Job;
 use crate::operator::{ChunkOutcome, ScanOperator, Site};
 use crate::remote_plan::RemotePlan;
+use crate::sampling::{ChunkTest, StrideSampler};
 use crate::scan_plan::SplitTraceHandling;
 use crate::snapshot::Snapshot;
 use crate::stage::Piece;
@@ -34,6 +33,7 @@ type Merge = Box<dyn Fn(&[u8], &Budget) -> query::Result<bool> + Send + Sync>;
 
 pub(crate) struct WholeTraces {
     visitor: Visitor,
+    may_match: ChunkTest,
     remote: Option<(Box<dyn Fn() -> RemotePlan + Send + Sync>, Merge)>,
     window: TimeRange,
 }
@@ -48,7 +48,7 @@ pub async fn scan(
     visitor: Visitor,
 ) -> Result<ScanStats> {
     let (scan, join) = (WholeTraces::new(window, visitor), SplitTraceHandling::Join);
-    scan.run(snapshot, join, Stride::NONE, context).await
+    scan.run(snapshot, join, None, context).await
 }
 
 impl WholeTraces {
@@ -56,7 +56,16 @@ impl WholeTraces {
         Self {
             visitor,
             remote: None,
+            may_match: Arc::new(|_| true),
             window,
+        }
+    }
+
+    /// Skips the chunks without split traces that `may_match` rules out.
+    pub(crate) fn with_pruning(self, may_match: impl Fn(&dyn Chunk) -> bool + Send + Sync + 'static) -> Self {
+        Self {
+            may_match: Arc::new(may_match),
+            ..self
         }
     }
 
@@ -73,13 +82,12 @@ impl WholeTraces {
         self
     }
 
-    /// See [`scan`]. With [`SplitTraceHandling::Ignore`] no trace counts as split. A stride visits chunks evenly over time, and none
-    /// outside the window.
+    /// See [`scan`]. With [`SplitTraceHandling::Ignore`] no trace counts as split.
     pub(crate) async fn run(
         self,
         snapshot: &Arc<Snapshot>,
         split_handling: SplitTraceHandling,
-        stride: Stride,
+        mut sampler: Option<&mut StrideSampler<'_>>,
         context: &QueryContext,
     ) -> Result<ScanStats> {
         let (window, mut driver) = (self.window, Driver::new(snapshot, context, self));
@@ -90,24 +98,21 @@ impl WholeTraces {
             driver.merge_live().await?;
         }
         driver.plan(window, split_handling);
-        let mut seen = [0; 2];
-        let mut is_in_stride = |job: &Job| {
-            let part = stride.part_of(job.latest_start());
-            job.outside().is_none() && job.may_start_in(window) && {
-                seen[part] += 1;
-                (seen[part] - 1) % stride.steps[part].max(1) == 0
+        while let Some(mut jobs) = driver.next().await? {
+            if let Some(sampler) = &mut sampler {
+                jobs = sampler.select(jobs, &driver.operator.may_match, context).await?;
             }
-        };
-        driver
-            .run_planned(|job| !stride.skips_chunks() || job.is_whole() || is_in_stride(job))
-            .await?;
+            driver.run(jobs).await?;
+        }
         Ok(driver.stats)
     }
 }
 
 impl ScanOperator for WholeTraces {
-    fn may_match(&self, _: &Site<'_>, chunk: &dyn Chunk) -> bool {
-        chunk.row_count() > 0 && chunk.time_range().overlaps(&self.window)
+    fn may_match(&self, site: &Site<'_>, chunk: &dyn Chunk) -> bool {
+        chunk.row_count() > 0
+            && chunk.time_range().overlaps(&self.window)
+            && (site.has_split || (self.may_match)(chunk))
     }
 
     fn scan_chunk(&self, site: &Site<'_>, chunk: &dyn Chunk, budget: &Budget) -> query::Result<ChunkOutcome> {

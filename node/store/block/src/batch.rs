@@ -16,6 +16,7 @@ use crate::encode::{Chunker, EncodedChunk, EncodedColumn, Heat};
 use crate::error::Result;
 use crate::format::{duration, second};
 use crate::gather::{Reordered, dense};
+use crate::index::GroupContents;
 use crate::nested::Nested;
 use crate::order::{Group, Layout, NONE, TraceSlot, bases, locate};
 use crate::owner_ids::{OwnerIds, owner_ids};
@@ -40,6 +41,7 @@ pub(crate) struct GroupStats {
     pub longest_trace: u64,
     pub tail_keys: Vec<u32>,
     pub tail_is_open: bool,
+    pub contents: GroupContents,
 }
 
 struct Batch<'a> {
@@ -104,6 +106,15 @@ impl<'a> Batch<'a> {
     /// Whether the layout has this row of the source that begins at `base`.
     fn is_written(&self, base: u32, row: u32) -> bool {
         self.layout.position[(base + row) as usize] != NONE
+    }
+
+    /// Adds the values of a column, by position, to the statistics of their row groups.
+    fn record<T: Copy>(&mut self, values: &[T], add: impl Fn(&mut GroupContents, T)) {
+        for (group, stats) in self.layout.groups.iter().zip(&mut self.group_stats) {
+            values[group.positions()]
+                .iter()
+                .for_each(|value| add(&mut stats.contents, *value));
+        }
     }
 
     /// Encodes a column: one chunk per row group.
@@ -224,6 +235,9 @@ impl<'a> Batch<'a> {
                 group_stats.longest_trace = group_stats.longest_trace.max(last - slot.min_start);
             }
         }
+        self.record(&durations, |contents, nanos| {
+            contents.longest_span_nanos = contents.longest_span_nanos.max(nanos.max(0).cast_unsigned())
+        });
         self.per_trace(Field::TraceStart, |slot| slot.min_start.to_le_bytes())?;
         self.field(Field::Start, |batch, group| {
             batch.numbers.clear();
@@ -250,6 +264,9 @@ impl<'a> Batch<'a> {
         let kinds = dense(self.sources, self.layout, |s| s.kind, |_, v| v);
         self.required(Field::Kind, |at| kinds[at].into())?;
         let statuses = dense(self.sources, self.layout, |s| s.status, |_, v| v);
+        self.record(&statuses, |contents, status| {
+            contents.has_error_status |= status == classifier::ERROR + 1
+        });
         self.required(Field::Status, |at| (i64::from(statuses[at]) - 1).cast_unsigned())?;
         let flags = dense(self.sources, self.layout, |s| s.flags, |_, v| v);
         self.required(Field::Flags, |at| flags[at].into())
@@ -270,6 +287,7 @@ impl<'a> Batch<'a> {
             |s| s.resource,
             |s, id| resource_ids[s][id as usize],
         );
+        self.record(&resources, GroupContents::add_resource);
         let services: Vec<u32> = resources.iter().map(|r| self.section.service_of[*r as usize]).collect();
         let service_values = self.section.services.clone();
         let service_values: Vec<&[u8]> = interned(&service_values).iter().collect();

@@ -49,10 +49,10 @@ pub(crate) fn bytes_for(keys: usize, bits_per_key: f64) -> usize {
 }
 
 /// Builds the bytes of a filter over distinct `hashes`, `size` bytes long (a multiple of 32).
-pub(crate) fn build(hashes: &[u64], size: usize) -> Vec<u8> {
+pub(crate) fn build(hashes: impl Iterator<Item = u64>, size: usize) -> Vec<u8> {
     let blocks = size / BLOCK_BYTES;
     let mut words = vec![[0u32; 8]; blocks];
-    for &h in hashes {
+    for h in hashes {
         for (word, mask) in words[block_of(h, blocks)].iter_mut().zip(masks(h)) {
             *word |= mask;
         }
@@ -82,7 +82,7 @@ mod tests {
     fn no_false_negatives_and_few_false_positives() {
         for (rate, bits) in [(0.01, 10.5), (0.001, TRACE_FILTER_BITS)] {
             let keys: Vec<u64> = (0..20_000u64).map(|i| hash(7, &i.to_le_bytes())).collect();
-            let filter = build(&keys, bytes_for(keys.len(), bits));
+            let filter = build(keys.iter().copied(), bytes_for(keys.len(), bits));
             assert!(keys.iter().all(|k| may_contain(&filter, *k)));
             let false_positives = (0..200_000u64)
                 .filter(|i| may_contain(&filter, hash(8, &i.to_le_bytes())))
@@ -97,6 +97,6 @@ mod tests {
     #[test]
     fn an_empty_filter_rules_out_nothing() {
         assert!(may_contain(&[], 5));
-        assert!(!may_contain(&build(&[], 32), 5));
+        assert!(!may_contain(&build([].iter().copied(), 32), 5));
     }
 }

@@ -11,10 +11,12 @@ use crate::bloom;
 use crate::error::{Error, Result};
 use crate::format::TRACE_FILTER_BITS;
 use crate::index::BlockIndex;
+use crate::locator::{self, ANY_RUN};
 use crate::range::{RangeReader, read_checked};
 use crate::schema::AttributeKey;
 use crate::section::{
-    DIRECTORY_BYTES_MAX, TAIL_SEED, TRACE_CHECK_SEED, TRACE_SEED, read_directory, read_filters, trace_check,
+    DIRECTORY_BYTES_MAX, LOCATOR_SEED, TAIL_SEED, TRACE_CHECK_SEED, TRACE_SEED, read_directory, read_filters,
+    trace_check,
 };
 
 /// A trace id hashed once, for probing the filters of many blocks.
@@ -32,28 +34,30 @@ impl From<&TraceId> for TraceHash {
     }
 }
 
-/// The trace-id filters of a section. They can be read without its attribute filters.
-#[derive(Debug, Clone)]
+/// The trace-id filters of a section. They can be read without its attribute filters. The default accepts every trace.
+#[derive(Debug, Clone, Default)]
 pub struct TraceFilter {
     ids: Bytes,
     checks: Bytes,
+    locator: Bytes,
 }
 
 impl TraceFilter {
     /// Reads the start of a bloom section with about `traces` traces: one request, rarely two.
     pub async fn read(reader: &Arc<dyn RangeReader>, object: &str, section: Range<u64>, traces: u64) -> Result<Self> {
         let object: Arc<str> = object.into();
-        let traces = usize::try_from(traces).unwrap_or(usize::MAX / 64);
-        let expected = DIRECTORY_BYTES_MAX + 2 * bloom::bytes_for(traces, TRACE_FILTER_BITS);
+
+        let expected = DIRECTORY_BYTES_MAX + Self::bytes_for(traces);
         let front = section.start..section.end.min(section.start.saturating_add(expected as u64));
         let corrupt = || Error::corrupt(&object, section.start, "bloom section");
         // `None`: the trace filters extend beyond these bytes.
         let open = |bytes: Bytes| {
-            let (mut ids, mut checks) = (Bytes::new(), Bytes::new());
+            let mut opened = Self::default();
             for place in read_directory(&bytes).ok_or_else(corrupt)? {
                 let filter = match place.seed {
-                    TRACE_SEED => &mut ids,
-                    TRACE_CHECK_SEED => &mut checks,
+                    TRACE_SEED => &mut opened.ids,
+                    TRACE_CHECK_SEED => &mut opened.checks,
+                    LOCATOR_SEED => &mut opened.locator,
                     _ => continue,
                 };
                 if place.range.end > bytes.len() {
@@ -61,7 +65,7 @@ impl TraceFilter {
                 }
                 *filter = bytes.slice_ref(place.of(&bytes).ok_or_else(corrupt)?);
             }
-            Ok(Some(Self { ids, checks }))
+            Ok(Some(opened))
         };
         if let Some(opened) = read_checked(reader, &object, front, open).await? {
             return Ok(opened);
@@ -72,12 +76,34 @@ impl TraceFilter {
 
     /// False only if the trace is not in the section.
     pub fn may_contain(&self, trace: TraceHash) -> bool {
-        bloom::may_contain(&self.ids, trace.id) && bloom::may_contain(&self.checks, trace.check)
+        bloom::may_contain(&self.ids, trace.id)
+            && bloom::may_contain(&self.checks, trace.check)
+            && locator::run_of(&self.locator, trace.id).is_some()
+    }
+
+    /// The row groups that may hold a trace: none, one, or several adjacent ones for a split trace.
+    pub fn groups_of_trace(&self, index: &BlockIndex, trace: &TraceId) -> Range<usize> {
+        let hash = TraceHash::from(trace);
+        if !self.may_contain(hash) {
+            return 0..0;
+        }
+        match locator::run_of(&self.locator, hash.id) {
+            Some(ANY_RUN) | None => index.groups_of_trace(trace),
+            Some(run) => index.groups_in_run(run.into(), trace),
+        }
+    }
+
+    /// About the most bytes that the filters of so many traces take.
+    pub fn bytes_for(traces: u64) -> usize {
+        bloom::bytes_for(
+            usize::try_from(traces).unwrap_or(usize::MAX / 64),
+            TRACE_FILTER_BITS + locator::BITS_PER_KEY,
+        )
     }
 
     /// The size of the filters. They share their memory with [`Filters`] if they were taken from one.
     pub fn memory_bytes(&self) -> usize {
-        self.ids.len() + self.checks.len()
+        self.ids.len() + self.checks.len() + self.locator.len()
     }
 }
 
@@ -132,6 +158,7 @@ impl Filters {
         TraceFilter {
             ids: part(TRACE_SEED),
             checks: part(TRACE_CHECK_SEED),
+            locator: part(LOCATOR_SEED),
         }
     }
 
@@ -142,9 +169,7 @@ impl Filters {
 
     /// False only if the trace is not in the section.
     pub fn may_contain_trace(&self, trace: &TraceId) -> bool {
-        let TraceHash { id, check } = trace.into();
-        let may_hold = |seed, hash| self.filter(seed).is_none_or(|filter| bloom::may_contain(filter, hash));
-        may_hold(TRACE_SEED, id) && may_hold(TRACE_CHECK_SEED, check)
+        self.of_traces().may_contain(trace.into())
     }
 
     /// False only if no span of the section has `attribute` with the string `value`. Uses the filter of the attribute's

@@ -19,7 +19,8 @@
 //!                │ part 3 chunks     per row group and column: where the pages lie and how to decode them
 //!                │ if flag 1 is set: { stored:u32 plain:u32 crc:u32 } and the keys of events' and links' attributes
 //!                │ if flag 8 is set: the same head, and the keys of spans' attributes that do not fit in part 2
-//!                └ if flag 512 is set: the same head, and per row group the nanoseconds of its longest trace
+//!                │ if flag 512 is set: the same head, and per row group the nanoseconds of its longest trace
+//!                └ if flag 1024 is set: the same head, and per row group its resources and errors, see `index::contents`
 //!
 //! bloom section ── "VBLM" version:u16 count:u16 { seed:u64 offset:u32 length:u32 crc:u32 } x count, crc:u32, filters
 //! ```
@@ -33,12 +34,20 @@
 //! whose id they share (all zeros if they had no parent id). A trace longer than [`TRACE_ROWS_MAX`] rows is split into
 //! several row groups; a row whose parent is in an earlier piece becomes an orphan.
 //!
+//! Order: in version 1, trace ids ascend through the whole section. A section of version 2 is *clustered*: it consists of several
+//! sorted runs of row groups, each trace is in one of them, and its second filter is the `locator`, which tells in which.
+//!
 //! Compatibility: a reader accepts every version up to [`VERSION`]; files of every released version are kept under
 //! `testdata/` and must stay readable. A new version is needed if an old reader would return a wrong result. New
 //! columns, keys and parts after the known ones need none.
 
-/// The format version this code writes, and the newest it reads.
-pub const VERSION: u16 = 1;
+/// The newest format version, which clustered sections have.
+pub const VERSION: u16 = 2;
+/// The version of a section that is sorted by trace id, which every release reads.
+pub(crate) const SORTED_VERSION: u16 = 1;
+/// One in this many traces of a clustered section is in its [sample](crate::BlockIndex::sample_groups). Every query reads those
+/// row groups, so a larger sample would outweigh the 6 % of them that hold a typical service.
+pub const SAMPLE_DIVISOR: u64 = 64;
 
 /// Maximum rows of a row group in a flushed or rewritten block, unless a single trace is longer. 64k spans are about
 /// 3 MB, which a trace lookup reads in one request.
@@ -178,6 +187,8 @@ pub(crate) const COPIES_ARE_FOLDED: u16 = 128;
 pub(crate) const HAS_FOLDED_PARTS: u16 = 256;
 /// A flag of an index section: a part has the duration of each row group's longest trace.
 pub(crate) const HAS_LONGEST_TRACES: u16 = 512;
+/// A flag of an index section: a part has the [`crate::GroupContents`] of each row group.
+pub(crate) const HAS_GROUP_CONTENTS: u16 = 1_024;
 /// The magic bytes of a bloom section.
 pub(crate) const BLOOM_MAGIC: [u8; 4] = *b"VBLM";
 /// Bytes of an index section's head.

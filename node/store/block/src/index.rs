@@ -4,9 +4,10 @@
 //! bytes that are decoded on demand (about 0.15 bytes per span). The caller should cache it
 //! ([`BlockIndex::memory_bytes`]). [`crate::format`] shows the byte layout.
 //!
-//! Invariants after [`BlockIndex::open`]: fences ascend by trace id and by offset and lie inside the row-group range;
+//! Invariants after [`BlockIndex::open`]: fences ascend by offset, and in version 1 by trace id;
 //! every page list is bounds-checked when it is looked up.
 
+mod contents;
 mod owners;
 mod parts;
 mod stats;
@@ -17,14 +18,17 @@ use std::sync::{Arc, OnceLock};
 
 use model::{ByteReader, TenantId, TraceId, ValueType};
 
+pub use self::contents::GroupContents;
+pub(crate) use self::contents::{Contents, sorted_runs, trace_range};
 use self::owners::{LazyOwners, read_resources};
-pub(crate) use self::parts::{IndexParts, put_chunks, put_list};
+pub(crate) use self::parts::{IndexParts, put_attribute, put_chunks, put_list};
 use self::stats::StoredStats;
 use crate::error::{Error, Result};
 use crate::format::{
-    CATALOGUE_KEYS_MAX, CATALOGUE_VALUES_MAX, COLUMNS_MAX, COPIES_ARE_FOLDED, HAS_FOLDED_PARTS, HAS_LONGEST_TRACES,
-    HAS_NESTED_KEYS, HAS_OTHER_KEYS, HAS_PARTS, HAS_SUMMARY, INDEX_HEAD_BYTES, INDEX_MAGIC, PARTS_ARE_FOLDED,
-    ROW_GROUPS_MAX, SECONDS_ARE_ROUNDED_UP, SERVERS_STAND_BELOW_CLIENTS, TRACE_ROWS_MAX, VERSION, part_is_sane,
+    CATALOGUE_KEYS_MAX, CATALOGUE_VALUES_MAX, COLUMNS_MAX, COPIES_ARE_FOLDED, HAS_FOLDED_PARTS, HAS_GROUP_CONTENTS,
+    HAS_LONGEST_TRACES, HAS_NESTED_KEYS, HAS_OTHER_KEYS, HAS_PARTS, HAS_SUMMARY, INDEX_HEAD_BYTES, INDEX_MAGIC,
+    PARTS_ARE_FOLDED, ROW_GROUPS_MAX, SECONDS_ARE_ROUNDED_UP, SERVERS_STAND_BELOW_CLIENTS, SORTED_VERSION,
+    TRACE_ROWS_MAX, VERSION, part_is_sane,
 };
 use crate::nested::{self, Nested};
 use crate::page::{ChunkMeta, Encoding, PageMeta, crc32};
@@ -96,6 +100,9 @@ pub struct BlockIndex {
     fences: Vec<Fence>,
     /// Empty for blocks of earlier releases.
     longest_traces: Vec<u64>,
+    contents: Contents,
+    /// See [`sorted_runs`].
+    runs: Vec<Range<usize>>,
     owners: LazyOwners,
     pub(crate) nested_span_keys: OnceLock<Vec<Vec<u8>>>,
     pub(crate) non_string_resource_keys: OnceLock<Vec<Vec<u8>>>,
@@ -252,6 +259,13 @@ impl BlockIndex {
             let longest: Option<_> = index.fences.iter().map(|_| c.varint()).collect();
             index.longest_traces = longest.ok_or_else(|| malformed(what))?;
         }
+        if flags & HAS_GROUP_CONTENTS != 0 {
+            let what = "index row group contents";
+            index.contents = Contents::decode(&read_next(what)?, index.fences.len()).ok_or_else(|| malformed(what))?;
+        }
+        if version == SORTED_VERSION && index.is_clustered() {
+            return Err(malformed(names[0]));
+        }
         Ok(index)
     }
 
@@ -281,10 +295,9 @@ impl BlockIndex {
             .collect::<Option<Vec<_>>>()?;
         let groups = c.count(ROW_GROUPS_MAX)?;
         let fences = (0..groups).map(|_| read_fence(&mut c)).collect::<Option<Vec<_>>>()?;
-        let ascending = fences.windows(2).all(|w| {
-            w[0].last_trace <= w[1].first_trace
-                && w[0].offset.checked_add(w[0].length).is_some_and(|e| e <= w[1].offset)
-        });
+        let ascending = fences
+            .windows(2)
+            .all(|w| w[0].offset.checked_add(w[0].length).is_some_and(|e| e <= w[1].offset));
         let sane = fences.iter().all(|f| f.first_trace <= f.last_trace && f.rows > 0);
         if !ascending || !sane || !c.is_empty() {
             return None;
@@ -299,8 +312,10 @@ impl BlockIndex {
             totals,
             schema: Schema::of(attributes),
             columns,
+            runs: sorted_runs(&fences),
             fences,
             longest_traces: Vec::new(),
+            contents: Contents::new(classifier::RulesId::OTHER),
             owners: LazyOwners::default(),
             nested_span_keys: OnceLock::new(),
             non_string_resource_keys: OnceLock::new(),
@@ -461,7 +476,7 @@ impl BlockIndex {
 
     /// False only if no span has an attribute with this key.
     pub fn may_have_key(&self, key: &[u8]) -> bool {
-        !self.catalogue_is_whole || self.attribute_stats.has_key(key)
+        self.attribute_stats.has_key(key) || !self.lacks_key(key)
     }
 
     /// Whether the index proves that no span has this key, given that the statistics lack it.
@@ -567,16 +582,6 @@ impl BlockIndex {
         }
     }
 
-    /// The row groups that can hold a trace: one, or several adjacent ones for a split trace.
-    pub fn groups_of_trace(&self, trace: &TraceId) -> Range<usize> {
-        let start = self.fences.partition_point(|f| f.last_trace < *trace);
-        let mut end = start;
-        while self.fences.get(end).is_some_and(|f| f.first_trace <= *trace) {
-            end += 1;
-        }
-        start..end
-    }
-
     /// Adds this section's attributes to the statistics of a block it will be merged into.
     pub fn add_stats(&self, stats: &mut BlockStats) {
         stats.spans += self.totals.spans;
@@ -606,6 +611,7 @@ impl BlockIndex {
             + self.names.as_deref().map_or(0, list)
             + self.nested.iter().flatten().map(|keys| list(keys)).sum::<usize>()
             + self.owners.memory_bytes()
+            + self.contents.memory_bytes()
     }
 }
 
@@ -647,7 +653,7 @@ fn read_fence(c: &mut ByteReader<'_>) -> Option<Fence> {
     })
 }
 
-fn read_attribute(c: &mut ByteReader<'_>) -> Option<AttributeKey> {
+pub(crate) fn read_attribute(c: &mut ByteReader<'_>) -> Option<AttributeKey> {
     let value_type = read_value_type(c)?;
     Some(AttributeKey::new(c.bytes()?, value_type))
 }
@@ -670,7 +676,7 @@ pub(crate) fn read_list(c: &mut ByteReader<'_>) -> Option<Vec<Box<[u8]>>> {
 
 /// Runs the decoders of the parts without their checksums, for the fuzzer.
 pub(crate) fn fuzz_parts(bytes: &[u8]) {
-    let _ = (read_resources(bytes), nested::read(bytes));
+    let _ = (read_resources(bytes), nested::read(bytes), Contents::decode(bytes, 2));
     let Some((cut, rest)) = bytes.split_first() else { return };
     let (core, others) = rest.split_at(usize::from(*cut).min(rest.len()));
     if let Some(mut index) = BlockIndex::read_core(core) {

@@ -5,11 +5,16 @@
 //! different inputs are joined, so subtrees and parent distances are recomputed. The copies and parts of a span are
 //! folded into one row.
 //!
+//! A large merge instead [clusters](clustering) its traces.
+//!
 //! Memory: the compressed bytes of one row group per input (3 to 6 MB each), and for each row of a batch
 //! ([`MergeOptions::batch_rows`]) about 350 bytes decoded and 100 read ahead, regardless of the size of the inputs.
 //! LLM messages are deduplicated as they are decoded, and a batch in which they take as much again gets fewer rows.
 //! A merge is CPU-bound and may run for seconds without yielding, so run it on a blocking thread.
 
+pub(crate) mod clustering;
+mod partitions;
+mod piece;
 pub(crate) mod seam;
 
 use std::collections::VecDeque;
@@ -20,6 +25,7 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use model::TraceId;
 use seeded_bugs::SeededBug;
 
+use self::clustering::Clustering;
 use self::seam::Seam;
 use crate::error::{Error, Result, check_limit};
 use crate::format::MERGED_ROW_GROUP_ROWS;
@@ -28,7 +34,7 @@ use crate::owner_ids::OwnerIds;
 use crate::parts::Folded;
 use crate::reader::{Block, Columns, RowGroup};
 use crate::rows::{RowsView, SpanRows};
-use crate::schema::{BlockStats, Schema};
+use crate::schema::{AttributeDef, BlockStats, Schema};
 use crate::summary::{Counting, Summaries};
 use crate::writer::{BlockSummary, BlockWriter};
 
@@ -60,7 +66,7 @@ impl Default for MergeOptions {
 /// Errors: `Corrupt` ([`Error::WrongTenant`]) if the tenants differ, `Rejected` if there are too many inputs, and read
 /// and write errors. After an error the output is unusable. Cancel: the sink holds a partial block without a footer.
 pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOptions) -> Result<(W, BlockSummary)> {
-    merge_counting(inputs, sink, options, Counting::Inherited).await
+    Merge::new(inputs, options).adding_summaries(sink).await
 }
 
 /// [`merge()`] for blocks that are not thinned. The summary counts the merged rows, and so each span once.
@@ -69,19 +75,65 @@ pub async fn merge_recounting<W: Write + Send>(
     sink: W,
     options: MergeOptions,
 ) -> Result<(W, BlockSummary)> {
-    merge_counting(inputs, sink, options, Counting::Rows).await
+    Merge::new(inputs, options).recounting(sink).await
 }
 
-async fn merge_counting<W: Write + Send>(
-    inputs: &[Block],
-    sink: W,
+/// A merge that may cluster its result.
+#[derive(Debug)]
+pub struct Merge<'a> {
+    inputs: &'a [Block],
     options: MergeOptions,
-    counting: Counting,
-) -> Result<(W, BlockSummary)> {
-    let (mut writer, summary) = begin(inputs, sink, None, counting).await?;
-    write_rows(inputs, &mut writer, None, options).await?;
-    writer.set_summaries(summary);
-    writer.finish()
+    clustering: Option<Clustering>,
+}
+
+impl<'a> Merge<'a> {
+    /// The result is sorted by trace id, unless an input is clustered. Such a merge needs [`Merge::with_clustering`] to bound its memory.
+    pub fn new(inputs: &'a [Block], options: MergeOptions) -> Self {
+        let has_clustered = inputs.iter().any(|input| input.index().is_clustered());
+        let clustering = has_clustered.then(|| Clustering::new(options.batch_rows, std::io::Cursor::new(Vec::new())));
+        Self {
+            inputs,
+            options,
+            clustering,
+        }
+    }
+
+    /// Clusters the result if it is large enough. Version 0.3 cannot read it then.
+    #[must_use]
+    pub fn with_clustering(mut self, clustering: Clustering) -> Self {
+        if self.clustering.is_some() || clustering.pays_for(self.inputs) {
+            self.clustering = Some(clustering);
+        }
+        self
+    }
+
+    /// See [`merge()`].
+    pub async fn adding_summaries<W: Write + Send>(self, sink: W) -> Result<(W, BlockSummary)> {
+        self.run(sink, Counting::Inherited).await
+    }
+
+    /// See [`merge_recounting`].
+    pub async fn recounting<W: Write + Send>(self, sink: W) -> Result<(W, BlockSummary)> {
+        self.run(sink, Counting::Rows).await
+    }
+
+    async fn run<W: Write + Send>(mut self, sink: W, counting: Counting) -> Result<(W, BlockSummary)> {
+        let (mut writer, summary) = begin(self.inputs, sink, None, counting).await?;
+        self.write_rows(&mut writer, None).await?;
+        writer.set_summaries(summary);
+        writer.finish()
+    }
+
+    async fn write_rows<W: Write + Send>(
+        &mut self,
+        writer: &mut BlockWriter<W>,
+        seam: Option<&mut Seam<'_, W>>,
+    ) -> Result<()> {
+        match &mut self.clustering {
+            Some(clustering) => clustering.write_rows(self.inputs, writer, seam).await,
+            None => write_sorted(self.inputs, writer, seam, self.options).await,
+        }
+    }
 }
 
 /// A writer with an open section, and the sum of the inputs' summaries.
@@ -128,7 +180,7 @@ async fn begin<W: Write + Send>(
     Ok((writer, summary))
 }
 
-async fn write_rows<W: Write + Send>(
+async fn write_sorted<W: Write + Send>(
     inputs: &[Block],
     writer: &mut BlockWriter<W>,
     mut seam: Option<&mut Seam<'_, W>>,
@@ -259,17 +311,26 @@ fn pieces<'i>(inputs: &'i [Input<'_>], bound: Bound) -> impl Iterator<Item = (us
         .filter(|(.., rows)| !rows.is_empty())
 }
 
-/// Decodes the rows below `bound`, and returns the memory of their LLM messages. Stops once that is over `bytes_max`.
-fn decode_batch(schema: &Schema, inputs: &[Input<'_>], bound: Bound, bytes_max: u64) -> Result<(Vec<SpanRows>, u64)> {
-    let wanted: hashbrown::HashSet<(&[u8], model::ValueType)> = schema
+/// Decodes rows, with a column for each attribute that has one in `schema`.
+fn decode_for(schema: &Schema, group: &RowGroup, rows: Range<u32>) -> Result<SpanRows> {
+    let columns = schema
         .attributes()
         .iter()
-        .map(|d| (&*d.attribute.key, d.attribute.value_type))
-        .collect();
+        .map(|def| (&*def.attribute.key, def.attribute.value_type));
+    let wanted: hashbrown::HashSet<_> = columns.collect();
+    let mut spans = group.spans(rows)?;
+    let is_in_tail = |def: &AttributeDef| group.index().tail_may_hold(group.number(), &def.attribute);
+    if schema.attributes().iter().any(is_in_tail) {
+        spans.expand_tail(&|key, value_type| wanted.contains(&(key, value_type)))?;
+    }
+    Ok(spans)
+}
+
+/// Decodes the rows below `bound`, and returns the memory of their LLM messages. Stops once that is over `bytes_max`.
+fn decode_batch(schema: &Schema, inputs: &[Input<'_>], bound: Bound, bytes_max: u64) -> Result<(Vec<SpanRows>, u64)> {
     let (mut decoded, mut message_bytes) = (Vec::new(), 0);
     for (_, group, rows) in pieces(inputs, bound) {
-        let mut spans = group.spans(rows)?;
-        spans.expand_tail(&|key, value_type| wanted.contains(&(key, value_type)))?;
+        let spans = decode_for(schema, group, rows)?;
         message_bytes += spans.llm_messages.heap_bytes() as u64;
         decoded.push(spans);
         if message_bytes > bytes_max {

@@ -209,11 +209,14 @@ impl Block {
     }
 
     /// All spans of a trace, in preorder; empty if the block does not hold it. Takes one request per row group of the
-    /// trace. Check [`Block::filters`] first.
+    /// trace. Check [`Block::filters`] first. Of a clustered section it reads all trace ids, which
+    /// [`crate::TraceFilter::groups_of_trace`] and [`Block::trace_in`] avoid.
     pub async fn trace(&self, trace: &TraceId) -> Result<Vec<SpanRows>> {
         let mut found = Vec::new();
         for group in self.index.groups_of_trace(trace) {
-            found.extend(self.trace_in(group, trace).await?);
+            if !self.index.is_clustered() || self.trace_ids(group).await?.binary_search(trace).is_ok() {
+                found.extend(self.trace_in(group, trace).await?);
+            }
         }
         Ok(found)
     }
@@ -513,13 +516,13 @@ impl RowGroup {
     }
 
     /// A required integer column, with any dictionary expanded.
-    fn numbers(&self, field: Field, rows: &Range<u32>) -> Result<Vec<u64>> {
+    pub(crate) fn numbers(&self, field: Field, rows: &Range<u32>) -> Result<Vec<u64>> {
         let decoded = self.decode_rows(field.ordinal(), rows)?;
         let complete = decoded.values.into_numbers().filter(|n| n.len() == rows.len());
         complete.ok_or_else(|| self.corrupt_field(field, "numbers"))
     }
 
-    fn numbers32(&self, field: Field, rows: &Range<u32>) -> Result<Vec<u32>> {
+    pub(crate) fn numbers32(&self, field: Field, rows: &Range<u32>) -> Result<Vec<u32>> {
         let decoded = self.decode_rows(field.ordinal(), rows)?;
         let complete = decoded.values.into_numbers32().filter(|n| n.len() == rows.len());
         complete.ok_or_else(|| self.corrupt_field(field, "numbers"))

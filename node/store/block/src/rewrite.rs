@@ -63,6 +63,9 @@ async fn rewrite_counting<W: Write + Send>(
     let mut summaries = Summaries::of_block(input, counting).await?;
     let mut output = CopyingWriter::new(sink, input);
     for group in 0..input.index().fences().len() {
+        if group == input.index().sample_groups().end {
+            output.end_sample()?;
+        }
         if !input.trace_ids(group).await?.iter().any(keeps) {
             continue;
         }
@@ -83,7 +86,7 @@ async fn rewrite_counting<W: Write + Send>(
 }
 
 /// Writes a section of spans that are copied one by one. It chooses the columns from the first row group, which is a fair sample,
-/// because trace ids are random.
+/// whether the input is clustered or sorted by random ids.
 pub(crate) struct CopyingWriter<W: Write + Send> {
     tenant: TenantId,
     rules: TenantRules,
@@ -106,7 +109,7 @@ impl<W: Write + Send> CopyingWriter<W> {
         }
     }
 
-    /// Copies runs of rows, each with its trace and the position of its source. Traces ascend, also from call to call.
+    /// Copies runs of rows, each with its trace and the position of its source. The runs of a trace follow each other.
     pub(crate) fn append(
         &mut self,
         sources: &[SpanRows],
@@ -126,6 +129,16 @@ impl<W: Write + Send> CopyingWriter<W> {
             waiting[source].extend(rows);
         }
         self.copy(sources, &mut waiting)
+    }
+
+    /// See [`BlockWriter::end_sample`].
+    fn end_sample(&mut self) -> Result<()> {
+        if !self.table.is_empty() {
+            let mut writer = self.write_table()?;
+            writer.end_sample();
+            self.writer = Some(writer);
+        }
+        Ok(())
     }
 
     fn copy(&mut self, sources: &[SpanRows], rows: &mut [Vec<u32>]) -> Result<()> {

@@ -9,8 +9,9 @@ use model::{ByteReader, TenantId, TraceId, ValueRef};
 use crate::attribute_stats::{AttributeStats, DistinctTexts};
 use crate::bloom;
 use crate::error::Result;
-use crate::format::{BLOOM_MAGIC, CATALOGUE_VALUE_BYTES_MAX, TRACE_FILTER_BITS, VERSION};
-use crate::index::{Fence, IndexParts, LISTED_NAMES_MAX, Totals};
+use crate::format::{BLOOM_MAGIC, CATALOGUE_VALUE_BYTES_MAX, SORTED_VERSION, TRACE_FILTER_BITS, VERSION};
+use crate::index::{Contents, Fence, IndexParts, LISTED_NAMES_MAX, Totals};
+use crate::locator::{self, Located};
 use crate::nested::NestedKeys;
 use crate::order::NONE;
 use crate::page::crc32;
@@ -23,6 +24,8 @@ pub(crate) const TRACE_SEED: u64 = 0;
 /// The seed of a second trace-id filter, over the first one's hashes. Together they give one false positive in a
 /// million. Blocks of earlier releases have only the first.
 pub(crate) const TRACE_CHECK_SEED: u64 = 2;
+/// Names the [`locator`], which a clustered section has in place of the second filter.
+pub(crate) const LOCATOR_SEED: u64 = 3;
 /// The seed of the filter of all strings in the tail, in blocks up to version 0.2.
 pub(crate) const TAIL_SEED: u64 = 1;
 
@@ -46,7 +49,10 @@ pub(crate) struct Section {
     pub names: Option<DistinctTexts>,
     pub attribute_stats: AttributeStats,
     pub nested: NestedKeys,
-    pub trace_hashes: Vec<u64>,
+    pub contents: Contents,
+    pub traces: Vec<Located>,
+    /// The number of the sorted run that is being written.
+    pub run: usize,
     /// Traces that were split over several row groups.
     pub split_traces: Vec<TraceId>,
     pub last_trace: Option<TraceId>,
@@ -66,6 +72,7 @@ impl Section {
         summary: Summaries,
         rules: &TenantRules,
     ) -> Self {
+        let rules = rules.of(tenant);
         Self {
             tenant: tenant.clone(),
             first_group,
@@ -84,11 +91,13 @@ impl Section {
             names: Some(DistinctTexts::default()),
             attribute_stats: AttributeStats::default(),
             nested: NestedKeys::default(),
-            trace_hashes: Vec::new(),
+            contents: Contents::new(rules.id()),
+            traces: Vec::new(),
+            run: 0,
             split_traces: Vec::new(),
             last_trace: None,
             summary,
-            counter: Box::new(RowCounter::new(rules.of(tenant))),
+            counter: Box::new(RowCounter::new(rules)),
             has_parts: false,
             has_folded_parts: false,
         }
@@ -115,18 +124,24 @@ impl Section {
 
     /// The bloom section's bytes.
     pub(crate) fn blooms(&mut self) -> Vec<u8> {
-        self.trace_hashes.sort_unstable();
-        self.trace_hashes.dedup();
-        let size = bloom::bytes_for(self.trace_hashes.len(), TRACE_FILTER_BITS);
-        let checks: Vec<u64> = self.trace_hashes.iter().map(|hash| trace_check(*hash)).collect();
-        encode_filters(&[
-            (TRACE_SEED, bloom::build(&self.trace_hashes, size)),
-            (TRACE_CHECK_SEED, bloom::build(&checks, size)),
-        ])
+        locator::deduplicate(&mut self.traces);
+        let size = bloom::bytes_for(self.traces.len(), TRACE_FILTER_BITS);
+        let hashes = || self.traces.iter().map(|trace| trace.hash());
+        let second = match self.version() {
+            SORTED_VERSION => (TRACE_CHECK_SEED, bloom::build(hashes().map(trace_check), size)),
+            _ => (LOCATOR_SEED, locator::build(&self.traces, self.run + 1)),
+        };
+        encode_filters(&[(TRACE_SEED, bloom::build(hashes(), size)), second])
+    }
+
+    /// The oldest format version that can hold the section.
+    pub(crate) fn version(&self) -> u16 {
+        if self.run == 0 { SORTED_VERSION } else { VERSION }
     }
 
     /// The index section's bytes, the totals and the split traces.
     pub(crate) fn finish(self, schema: &Schema) -> Result<(Vec<u8>, Totals, Vec<TraceId>)> {
+        let version = self.version();
         let owners = Owners {
             resources: Text::of(&self.resources),
             scopes: Text::of(&self.scopes),
@@ -139,6 +154,8 @@ impl Section {
             totals.min_start = 0;
         }
         let parts = IndexParts {
+            version,
+            contents: &self.contents,
             tenant: &self.tenant,
             totals: totals.clone(),
             schema,
@@ -188,7 +205,7 @@ pub(crate) fn trace_check(hash: u64) -> u64 {
 fn encode_filters(filters: &[(u64, Vec<u8>)]) -> Vec<u8> {
     let mut out = Vec::new();
     out.extend_from_slice(&BLOOM_MAGIC);
-    out.extend_from_slice(&VERSION.to_le_bytes());
+    out.extend_from_slice(&SORTED_VERSION.to_le_bytes());
     out.extend_from_slice(&(filters.len() as u16).to_le_bytes());
     let mut offset = (8 + filters.len() * 20 + 4) as u32;
     for (seed, filter) in filters {

@@ -42,8 +42,9 @@ use crate::batch::{EncodedBatch, GroupStats, encode_batch};
 use crate::bloom;
 use crate::encode::{Chunker, EncodedChunk};
 use crate::error::{Error, Result, check_limit};
-use crate::format::{FOOTER_KEY, PAGE_ROWS, ROW_GROUP_ROWS, ROW_GROUPS_MAX, VERSION, ZSTD_LEVEL};
-use crate::index::{Fence, Totals, put_chunks};
+use crate::format::{FOOTER_KEY, PAGE_ROWS, ROW_GROUP_ROWS, ROW_GROUPS_MAX, SORTED_VERSION, ZSTD_LEVEL};
+use crate::index::{Fence, Totals, put_chunks, trace_range};
+use crate::locator::Located;
 use crate::order::{self, Group, Layout};
 use crate::owner_ids::{OwnerIds, owner_ids, resources};
 use crate::page::{Compress, Encoding};
@@ -170,7 +171,7 @@ impl<W: Write + Send> BlockWriter<W> {
         }
     }
 
-    /// Appends rows to the open section. Every trace must sort after those appended before.
+    /// Appends rows to the open section. It is clustered unless every trace sorts after those appended before.
     pub(crate) fn append(&mut self, sources: &[RowsView<'_>]) -> Result<()> {
         let folded = Folded::of(sources)?;
         self.note_folded_parts(folded.has_parts);
@@ -208,8 +209,19 @@ impl<W: Write + Send> BlockWriter<W> {
         let batch = encode_batch(sources, layout, &ids, &self.schema, section, &mut self.chunker)?;
         self.write_groups(layout, batch)?;
         let section = self.open.as_mut().expect("a section is begun before rows are appended");
-        section.counter.add(sources, layout, &ids)?;
+        let may_have_failures = section.counter.add(sources, layout, &ids)?;
+        let written = &mut section.contents.groups[groups - layout.groups.len()..];
+        for (contents, may_have_failures) in written.iter_mut().zip(may_have_failures) {
+            contents.may_have_failures = may_have_failures;
+        }
         Ok(ids)
+    }
+
+    /// Declares the row groups so far to be the open section's [sample](crate::BlockIndex::sample_groups).
+    pub(crate) fn end_sample(&mut self) {
+        if let Some(section) = &mut self.open {
+            section.contents.sample_groups = section.fences.len();
+        }
     }
 
     /// The columns of the block.
@@ -265,6 +277,7 @@ impl<W: Write + Send> BlockWriter<W> {
     /// Writes the sections and the footer.
     pub fn finish(mut self) -> Result<(W, BlockSummary)> {
         self.end();
+        let version = self.done.iter().map(Section::version).max().unwrap_or(SORTED_VERSION);
         let mut sections = Vec::with_capacity(self.done.len());
         let mut blooms = Vec::with_capacity(self.done.len());
         for section in &mut self.done {
@@ -284,11 +297,7 @@ impl<W: Write + Send> BlockWriter<W> {
                 (Some(a), Some(b)) => a.offset..b.offset + b.length,
                 _ => 0..0,
             };
-            let traces = section
-                .fences
-                .first()
-                .zip(section.fences.last())
-                .map(|(a, b)| (a.first_trace, b.last_trace));
+            let traces = trace_range(&section.fences);
             let (bytes, totals, split_traces) = section.finish(&self.schema)?;
             self.file.write_all(&bytes)?;
             let index = start..self.file.bytes_written() as u64;
@@ -303,7 +312,7 @@ impl<W: Write + Send> BlockWriter<W> {
                 split_traces,
             });
         }
-        let footer = KeyValue::new(FOOTER_KEY.to_owned(), footer_text(&sections));
+        let footer = KeyValue::new(FOOTER_KEY.to_owned(), footer_text(version, &sections));
         self.file.append_key_value_metadata(footer);
         // Writes the footer too.
         let CountingWriter { sink, bytes } = self.file.into_inner()?;
@@ -347,9 +356,12 @@ fn record_group(
             }
             continue;
         }
+        section.run += usize::from(section.last_trace > Some(slot.id));
         section.last_trace = Some(slot.id);
         section.totals.traces += 1;
-        section.trace_hashes.push(bloom::hash(TRACE_SEED, &slot.id.0));
+        section
+            .traces
+            .push(Located::new(bloom::hash(TRACE_SEED, &slot.id.0), section.run));
     }
     let totals = &mut section.totals;
     totals.spans += u64::from(group.rows());
@@ -357,6 +369,7 @@ fn record_group(
     totals.max_start = totals.max_start.max(group_stats.max_start);
     totals.max_end = totals.max_end.max(group_stats.max_end);
     section.longest_traces.push(group_stats.longest_trace);
+    section.contents.groups.push(group_stats.contents);
     section.fences.push(Fence {
         first_trace: slots.first().map_or(TraceId::default(), |s| s.id),
         last_trace: slots.last().map_or(TraceId::default(), |s| s.id),
@@ -441,8 +454,8 @@ fn close_result(
 
 /// The footer's description of the sections: the version, then per section
 /// `tenant first_group end_group index_start index_end bloom_start bloom_end`, separated by line feeds.
-fn footer_text(sections: &[SectionSummary]) -> String {
-    let mut text = VERSION.to_string();
+fn footer_text(version: u16, sections: &[SectionSummary]) -> String {
+    let mut text = version.to_string();
     for s in sections {
         text.push_str(&format!(
             "\n{} {} {} {} {} {} {}",

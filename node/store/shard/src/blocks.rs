@@ -30,7 +30,10 @@ use crate::store::Store;
 #[derive(Debug)]
 pub struct OpenBlock {
     block: Block,
-    trace_filter: Arc<TraceFilter>,
+    /// Empty after [`Blocks::open_for_scan`], until a reader needs it.
+    trace_filter: tokio::sync::OnceCell<Arc<TraceFilter>>,
+    location: SectionLocation,
+    reader: Arc<dyn RangeReader>,
     attachment: OnceLock<Box<dyn Any + Send + Sync>>,
     /// Keeps the file of a spooled block from being deleted.
     spooled: Option<Arc<SpooledBlock>>,
@@ -45,9 +48,28 @@ impl OpenBlock {
         self.block.index()
     }
 
-    /// The Bloom filter of trace ids.
-    pub fn trace_filter(&self) -> &Arc<TraceFilter> {
-        &self.trace_filter
+    /// The Bloom filter of trace ids, if it has been read.
+    pub fn trace_filter(&self) -> Option<&Arc<TraceFilter>> {
+        self.trace_filter.get()
+    }
+
+    /// Reads the Bloom filter of trace ids, once.
+    pub async fn load_trace_filter(&self) -> Result<&Arc<TraceFilter>> {
+        let read = || async {
+            let traces = self.index().totals().traces;
+            Ok(Arc::new(
+                TraceFilter::read(&self.reader, self.block.object(), self.location.bloom.clone(), traces).await?,
+            ))
+        };
+        self.trace_filter.get_or_try_init(read).await
+    }
+
+    /// The row groups that may hold a trace. Without the filter, that may be all of them.
+    pub fn groups_of_trace(&self, trace: &TraceId) -> std::ops::Range<usize> {
+        match self.trace_filter() {
+            Some(filter) => filter.groups_of_trace(self.index(), trace),
+            None => self.index().groups_of_trace(trace),
+        }
     }
 
     /// Whether the block is still in the spool; after its upload it is read under another name.
@@ -65,7 +87,7 @@ impl OpenBlock {
 
     /// Whether the block may contain the trace.
     pub fn may_contain_trace(&self, trace: &TraceId) -> bool {
-        !self.index().groups_of_trace(trace).is_empty() && self.trace_filter.may_contain(trace.into())
+        !self.groups_of_trace(trace).is_empty()
     }
 }
 
@@ -76,7 +98,7 @@ impl Weighter<BlockId, Arc<OpenBlock>> for ByBytes {
     fn weight(&self, _: &BlockId, block: &Arc<OpenBlock>) -> u64 {
         // The index's own estimate leaves out its fixed part and its attribute columns, each of which it names twice.
         let columns = block.index().schema().attributes().len() * 160;
-        let filters = block.trace_filter.memory_bytes();
+        let filters = TraceFilter::bytes_for(block.index().totals().traces);
         (block.index().memory_bytes() + filters + columns + 2048) as u64
     }
 }
@@ -187,9 +209,9 @@ impl Blocks {
         Self { rules, ..self }
     }
 
-    /// The block, if it is already open.
+    /// The block, if it is already open with its filter.
     pub fn cached(&self, id: BlockId) -> Option<Arc<OpenBlock>> {
-        self.open.get(&id)
+        self.open.get(&id).filter(|open| open.trace_filter().is_some())
     }
 
     /// Opens a trace-id index from the catalog: one read, or none if it is cached.
@@ -258,12 +280,29 @@ impl Blocks {
 
     /// Opens a block from the catalog: two small concurrent reads, or none if it is cached.
     pub async fn open(&self, view: &CatalogView, record: &BlockRecord) -> Result<Arc<OpenBlock>> {
+        let open = self.open_record(view, record, true).await?;
+        open.load_trace_filter().await?;
+        Ok(open)
+    }
+
+    /// [`Blocks::open`] for a reader that may not need the filter of trace ids, which has several times the bytes of the index.
+    pub async fn open_for_scan(&self, view: &CatalogView, record: &BlockRecord) -> Result<Arc<OpenBlock>> {
+        self.open_record(view, record, false).await
+    }
+
+    async fn open_record(
+        &self,
+        view: &CatalogView,
+        record: &BlockRecord,
+        needs_filter: bool,
+    ) -> Result<Arc<OpenBlock>> {
         let load = async {
             let path = self.path_of(view, record)?;
+            let filtered_traces = needs_filter.then_some(record.traces);
             self.open_at(
                 &self.reader,
                 path.as_ref(),
-                (&location_of(record), record.traces),
+                (&location_of(record), filtered_traces),
                 &record.tenant,
                 None,
             )
@@ -289,27 +328,31 @@ impl Blocks {
         self.open_at(
             &self.spool,
             spooled.file_name(),
-            (&location, section.totals.traces),
+            (&location, Some(section.totals.traces)),
             &section.tenant,
             Some(Arc::clone(spooled)),
         )
         .await
     }
 
+    /// Reads the filter too if its number of `traces` is given.
     async fn open_at(
         &self,
         reader: &Arc<dyn RangeReader>,
         path: &str,
-        (location, traces): (&SectionLocation, u64),
+        (location, traces): (&SectionLocation, Option<u64>),
         tenant: &TenantId,
         spooled: Option<Arc<SpooledBlock>>,
     ) -> Result<Arc<OpenBlock>> {
         let block = Block::open(Arc::clone(reader), path, location, tenant);
-        let filters = TraceFilter::read(reader, path, location.bloom.clone(), traces);
+        let reading = traces.map(|traces| TraceFilter::read(reader, path, location.bloom.clone(), traces));
+        let filters = async { futures::future::OptionFuture::from(reading).await.transpose() };
         let (block, trace_filter) = futures::try_join!(block, filters)?;
         Ok(Arc::new(OpenBlock {
             block,
-            trace_filter: Arc::new(trace_filter),
+            trace_filter: tokio::sync::OnceCell::new_with(trace_filter.map(Arc::new)),
+            location: location.clone(),
+            reader: Arc::clone(reader),
             attachment: OnceLock::new(),
             spooled,
         }))
@@ -318,8 +361,8 @@ impl Blocks {
     /// A block's Bloom filter of trace ids: one read, or none if cached. Does not open the block, whose index and other
     /// filters can take megabytes.
     pub async fn trace_filter(&self, view: &CatalogView, record: &BlockRecord) -> Result<Arc<TraceFilter>> {
-        if let Some(open) = self.open.get(&record.id) {
-            return Ok(Arc::clone(&open.trace_filter));
+        if let Some(filter) = self.cached(record.id).and_then(|open| open.trace_filter().cloned()) {
+            return Ok(filter);
         }
         let load = async {
             let path = self.path_of(view, record)?;
@@ -331,7 +374,7 @@ impl Blocks {
 
     /// Whether [`Blocks::trace_filter`] would be served from the cache.
     pub(crate) fn has_trace_filter(&self, id: BlockId) -> bool {
-        self.open.peek(&id).is_some() || self.trace_filters.peek(&id).is_some()
+        self.open.peek(&id).is_some_and(|open| open.trace_filter().is_some()) || self.trace_filters.peek(&id).is_some()
     }
 
     /// Caches the filter of a block that this node has just uploaded, reading it from the spooled copy.

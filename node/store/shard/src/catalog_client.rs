@@ -43,6 +43,11 @@ pub trait CatalogClient: Send + Sync + 'static {
     fn is_scaled_out(&self) -> bool {
         false
     }
+
+    /// Whether every node reads the blocks of feature level 4.
+    fn allows_clustered_blocks(&self) -> bool {
+        false
+    }
 }
 
 /// An in-memory catalog for a single process.
@@ -97,6 +102,10 @@ impl CatalogClient for LocalCatalog {
     }
 
     fn is_scaled_out(&self) -> bool {
+        true
+    }
+
+    fn allows_clustered_blocks(&self) -> bool {
         true
     }
 }

@@ -295,7 +295,7 @@ async fn read_object(
             index: section.location.index,
             bloom: section.location.bloom,
             totals: index.totals().clone(),
-            traces: Some((first.first_trace, last.last_trace)),
+            traces: index.trace_range(),
             split_traces: Vec::new(),
         };
         // The list of split traces was only in the lost catalog.

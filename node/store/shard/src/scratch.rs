@@ -3,7 +3,7 @@
 
 use std::fs::{self, File};
 use std::hash::Hasher as _;
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use twox_hash::XxHash3_64;
@@ -37,6 +37,53 @@ impl Write for Sink {
 
     fn flush(&mut self) -> io::Result<()> {
         self.inner.flush()
+    }
+}
+
+/// A scratch file for the partitions of a merge. It is written back early, so that it does not delay the log's syncs.
+#[derive(Debug)]
+pub(crate) struct SpillFile {
+    file: File,
+    dirty_bytes: usize,
+    _removal: ScratchFile,
+}
+
+impl SpillFile {
+    pub(crate) fn create(path: PathBuf) -> Result<Self> {
+        let (removal, file) = ScratchFile::create_readable(path)?;
+        Ok(Self {
+            file,
+            dirty_bytes: 0,
+            _removal: removal,
+        })
+    }
+}
+
+impl Write for SpillFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.file.write(bytes)?;
+        self.dirty_bytes += written;
+        if self.dirty_bytes >= DIRTY_BYTES_MAX {
+            self.dirty_bytes = 0;
+            crate::writeback::start(&self.file);
+        }
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+impl Read for SpillFile {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        self.file.read(bytes)
+    }
+}
+
+impl Seek for SpillFile {
+    fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
+        self.file.seek(position)
     }
 }
 

@@ -134,7 +134,7 @@ shards: {{count: {}, follow_nodes: {}}}
 flush: {{tail_age: {}ms}}
 wal: {{segment_bytes: 8MiB, quota_bytes: 512MiB}}
 memory: {{heads: 64MiB, column_cache: 8MiB, block_cache: 8MiB}}
-compaction: {{interval: {merges}}}
+compaction: {{interval: {merges}, row_group_spans: 8}}
 retention: {{interval: {collects}, orphan_age: 1h}}
 query: {{threads: 1, share_after: 0s}}
 span_metrics: {{defaults: {{processors: [span-metrics, service-graphs]}}}}

@@ -263,6 +263,10 @@ impl CatalogClient for RingClient {
         self.view.borrow().state.clock.now()
     }
 
+    fn allows_clustered_blocks(&self) -> bool {
+        self.view.borrow().state.feature_level >= feature_level::CLUSTERED_BLOCKS
+    }
+
     fn is_scaled_out(&self) -> bool {
         self.view.borrow().state.feature_level >= feature_level::SCALE_OUT
     }

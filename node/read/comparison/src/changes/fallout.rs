@@ -115,7 +115,7 @@ pub(super) fn is_queueing(observed: &Observed, effect: &Effect<'_>, windows: Win
         for row in of_service {
             let [duration, count] =
                 [Measure::Duration, Measure::Weight].map(|measure| all.value_of(row, measure).unwrap_or(0.0));
-            millis += f64::from(duration * count.max(1.0)) * observed.weights[usize::from(row.stratum)];
+            millis += f64::from(duration * count.max(1.0)) * observed.weight_of(row);
             (first, last) = (first.min(row.start_unix_nanos), last.max(row.start_unix_nanos));
         }
         millis / last.saturating_sub(first).max(SECOND) as f64

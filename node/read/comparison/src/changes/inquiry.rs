@@ -32,7 +32,7 @@ use super::history::History;
 use super::releases::Releases;
 use super::traffic::{STEP, Traffic};
 use super::watch::Purpose;
-use super::{Observed, Question, REQUESTS_MAX, TRACES_MIN, Watch, grouping, peers};
+use super::{NO_BASELINE, Observed, Question, REQUESTS_MAX, TRACES_MIN, Watch, Windows, grouping, peers};
 use crate::answer::{Outcome, Verdict, rounded};
 use crate::details::{CLUES_MAX, Clue};
 use crate::differences::Thresholds;
@@ -173,6 +173,13 @@ impl Question {
     /// The differences in a uniform sample.
     async fn survey<S: Store>(&self, store: &S, thresholds: &Thresholds, depth: Depth) -> Result<Changes, S::Error> {
         let mut scans = self.strided(store, depth.spans);
+        if let Some(windows) = self
+            .windows()
+            .filter(|_| scans[0].stride.skips_chunks() && !scans[1].stride.skips_chunks())
+            && store.sample(&scans[1..]).await?.requests.rows.is_empty()
+        {
+            return Ok(Changes::without_baseline(windows));
+        }
         let sample = if depth == BRIEF {
             store.sample(&scans).await?
         } else {
@@ -301,6 +308,7 @@ pub(super) async fn observe<S: Store>(store: &S, sample: Sample, scans: &[Scan])
             peers,
             releases,
             weights,
+            densities: sample.densities,
         }
     });
     resolving.await
@@ -357,6 +365,19 @@ pub(super) async fn count<S: Store>(
 }
 
 impl Changes {
+    /// The answer for a large window, which is not read because nothing lies before it.
+    fn without_baseline(windows: Windows) -> Self {
+        Self {
+            result: Outcome {
+                verdict: Verdict::Inconclusive,
+                message: NO_BASELINE.to_owned(),
+            },
+            start: windows.new.start_unix_nanos / SECOND,
+            end: windows.new.end_unix_nanos.div_ceil(SECOND),
+            ..Self::default()
+        }
+    }
+
     fn add_notes(&mut self, notes: impl Iterator<Item = Note>) {
         for note in notes {
             if !self.notes.iter().any(|known| known.is_like(&note)) {

@@ -88,10 +88,7 @@ impl Traffic {
         let mut counts = vec![Vec::new(); all.operations.entries.len()];
         for row in &all.rows {
             if let Some(at) = self.step_of(row.start_unix_nanos) {
-                let (counts, weight) = (
-                    &mut counts[row.operation as usize],
-                    observed.weights[usize::from(row.stratum)],
-                );
+                let (counts, weight) = (&mut counts[row.operation as usize], observed.weight_of(row));
                 counts.resize(self.starts.len(), 0.0);
                 counts[at] += weight;
                 // Steps without a request take the weight of the one before.

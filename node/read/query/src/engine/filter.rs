@@ -157,7 +157,15 @@ fn match_field(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &Row
     if let Some(found) = match_distinct_values(ctx, field, matcher, within)? {
         return Ok(found);
     }
-    match_stored_values(ctx, field, matcher, within, within.few(FEW_ROWS).as_deref())
+    // A verdict costs far more than a stored value.
+    let is_classified = matches!(field.name, Name::Intrinsic(which, _) if which.is_classified());
+    match_stored_values(
+        ctx,
+        field,
+        matcher,
+        within,
+        within.few(if is_classified { 4 } else { FEW_ROWS }).as_deref(),
+    )
 }
 
 /// Evaluates the matcher on the distinct values, if storage can classify its rows by them.

@@ -134,7 +134,7 @@ impl<'c> Reader<'c> {
             }
             Name::Intrinsic(Intrinsic::LlmCost, _) => Reader::Cost(Costs::default()),
             Name::Intrinsic(which, _) if which.is_classified() => Reader::optional(vec![Group {
-                columns: ctx.verdict_column(*which)?,
+                columns: ctx.verdict_column(*which, rows)?,
                 logical_type: LogicalType::Plain,
                 each: false,
             }]),

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use classifier::{Call, Classifier, Entry, Failure, Peer, Role, Verdict, peer_label};
 use hashbrown::HashMap;
 use model::Value;
-use model::column::{Column, ColumnCow, Dict, OwnedValues};
+use model::column::{Column, ColumnCow, Dict, NULL_ID, OwnedValues};
 
 use super::context::Context;
 use super::physical::Physical;
 use crate::error::Result;
 use crate::field::Intrinsic;
+use crate::rowset::RowSet;
 use crate::trace_reader::TraceReader;
 
 /// The `span:peerType` of a span that stands for the call to its service.
@@ -35,6 +36,8 @@ pub(super) struct VerdictTable {
     classifier: Classifier,
     distinct: Vec<Shown>,
     of_row: Vec<u32>,
+    /// The rows that have a verdict.
+    classified: RowSet,
 }
 
 impl Shown {
@@ -78,8 +81,9 @@ impl Shown {
 }
 
 impl<'c> Context<'c> {
-    pub(crate) fn verdict_column(&self, which: Intrinsic) -> Result<Physical<'c>> {
-        let table = self.verdict_table()?;
+    /// The values are right for `rows`, or else for all.
+    pub(crate) fn verdict_column(&self, which: Intrinsic, rows: Option<&[u32]>) -> Result<Physical<'c>> {
+        let table = self.verdict_table(rows)?;
         let dict = Dict::Values(
             table
                 .distinct
@@ -94,19 +98,24 @@ impl<'c> Context<'c> {
         Ok(vec![ColumnCow::Owned(Arc::new(Column { rows: None, values }))].into())
     }
 
-    fn verdict_table(&self) -> Result<&VerdictTable> {
-        if let Some(known) = self.verdicts.get() {
+    fn verdict_table(&self, rows: Option<&[u32]>) -> Result<Arc<VerdictTable>> {
+        let covers = |table: &Arc<VerdictTable>| match rows {
+            Some(rows) => rows.iter().all(|row| table.classified.contains(*row)),
+            None => table.classified.len() == self.rows,
+        };
+        if let Some(known) = self.verdicts.borrow().clone().filter(covers) {
             return Ok(known);
         }
         let cache_name = |rules: &classifier::Rules| format!("verdicts {:?}", rules.id());
-        let table = match self
+        let cached = self
             .chunk
             .recall(&cache_name(&self.budget.rules()))?
-            .and_then(|note| note.downcast().ok())
-        {
+            .and_then(|note| note.downcast().ok());
+        let table = match cached.filter(covers) {
             Some(cached) => cached,
             None => {
-                let table = Arc::new(self.classify()?);
+                // After one miss all traces are classified, so that many conditions do not each classify some.
+                let table = Arc::new(self.classify(rows.filter(|_| self.verdicts.borrow().is_none()))?);
                 let bytes =
                     size_of_val(&*table.of_row) + ENTRY_BYTES * (table.distinct.len() + table.classifier.text_count());
                 self.chunk
@@ -114,27 +123,41 @@ impl<'c> Context<'c> {
                 table
             }
         };
-        Ok(self.verdicts.get_or_init(|| table))
+        self.verdicts.replace(Some(Arc::clone(&table)));
+        Ok(table)
     }
 
-    fn classify(&self) -> Result<VerdictTable> {
-        let ordinals = Vec::from_iter(0..self.traces()?.ids.len() as u32);
+    /// Classifies the traces of `rows`, or else all.
+    fn classify(&self, rows: Option<&[u32]>) -> Result<VerdictTable> {
+        let traces = self.traces()?;
+        let mut wanted = if rows.is_some() {
+            RowSet::empty(traces.ids.len())
+        } else {
+            RowSet::full(traces.ids.len())
+        };
+        rows.into_iter()
+            .flatten()
+            .for_each(|row| wanted.insert(traces.ordinals[*row as usize]));
         let classified = TraceReader::new(self.chunk, self.budget)
             .uncached()
-            .classify(&ordinals)?;
+            .classify(&Vec::from_iter(wanted.iter()))?;
+        let classified_rows = self.rows_of_traces(&wanted)?;
         let mut distinct = Vec::new();
         let mut ids = HashMap::new();
-        let of_row = Vec::from_iter((0..self.rows as u32).map(|row| {
-            *ids.entry(Shown::of(&classified.verdict(row)))
+        let mut of_row = vec![NULL_ID; self.rows];
+        for row in classified_rows.iter() {
+            of_row[row as usize] = *ids
+                .entry(Shown::of(&classified.verdict(row)))
                 .or_insert_with_key(|shown| {
                     distinct.push(*shown);
                     distinct.len() as u32 - 1
-                })
-        }));
+                });
+        }
         Ok(VerdictTable {
             classifier: classified.classifier,
             distinct,
             of_row,
+            classified: classified_rows,
         })
     }
 }

@@ -230,6 +230,11 @@ fn expected_first(ctx: &Context<'_>, plan: &MetricsPlan, traces: bool, origin: O
                 expected.structure |= leg.spans.needs_relations();
                 let filters = leg.spans.first_filters().iter();
                 filters.for_each(|filter| expected.filter(filter));
+                if ctx.chunk.lists_resources()
+                    && leg.spans.first_filters().iter().all(Predicate::is_decided_by_resources)
+                {
+                    expected.add(expected_of(ctx, plan, leg, origin));
+                }
             }
         }
     }

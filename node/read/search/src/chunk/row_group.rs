@@ -594,7 +594,25 @@ impl Chunk for RowGroupChunk {
     }
 
     fn may_hold_any(&self, traces: &[model::TraceId]) -> bool {
-        !traces_in_row_group(traces, &self.block, self.group).is_empty()
+        self.may_hold_traces(traces)
+    }
+
+    fn may_have_failures(&self) -> bool {
+        self.block
+            .index()
+            .may_have_failures(self.group, self.fetch_context.budget.rules().id())
+    }
+
+    fn longest_span_nanos(&self) -> Option<u64> {
+        let of_traces = self.longest_trace_nanos()?;
+        Some(
+            self.contents()
+                .map_or(of_traces, |contents| contents.longest_span_nanos),
+        )
+    }
+
+    fn lists_resources(&self) -> bool {
+        self.contents().is_some()
     }
 
     fn is_subset(&self) -> bool {

@@ -9,6 +9,10 @@ use query::budget::Budget;
 const INITIAL_THREADS_PER_CPU: usize = 4;
 /// Further threads need this many times the expected peak of memory to be free.
 const MEMORY_MARGIN: u64 = 3;
+/// A scan that skips most row groups reads too few for a slow start, and gets a thread for every so many skipped ones.
+const SKIPPED_PER_THREAD: usize = 4;
+/// Such a thread needs this many times the stored bytes of a row group to be free.
+const UNREAD_MEMORY_FACTOR: u64 = 3;
 
 #[derive(Debug)]
 pub(super) struct ThreadLimit {
@@ -18,6 +22,7 @@ pub(super) struct ThreadLimit {
     largest: u64,
     largest_read: u64,
     groups_read: usize,
+    groups_skipped: usize,
 }
 
 impl ThreadLimit {
@@ -28,6 +33,7 @@ impl ThreadLimit {
             largest,
             largest_read: 0,
             groups_read: 0,
+            groups_skipped: 0,
         }
     }
 
@@ -42,10 +48,20 @@ impl ThreadLimit {
         self.groups_read += 1;
     }
 
+    /// Counts a row group that its metadata has ruled out.
+    pub(super) fn count_skipped(&mut self) {
+        self.groups_skipped += 1;
+    }
+
     pub(super) fn current(&self, budget: &Budget) -> usize {
+        let affordable = (budget.memory_free() / (self.largest * UNREAD_MEMORY_FACTOR).max(1)) as usize;
+        let selective = (self.groups_skipped / SKIPPED_PER_THREAD).min(affordable);
+        if self.groups_read == 0 && selective > 0 {
+            return self.max.min(self.initial + selective);
+        }
         let peak = budget.held_most().saturating_mul(self.largest) / self.largest_read.max(1);
         match peak.saturating_mul(MEMORY_MARGIN) <= budget.memory_free() {
-            true => self.max.min(self.initial + self.groups_read),
+            true => self.max.min(self.initial + self.groups_read + selective),
             false => self.initial,
         }
     }

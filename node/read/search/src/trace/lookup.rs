@@ -216,7 +216,7 @@ impl<'a> Lookup<'a> {
         if !open.may_contain_trace(&self.trace) {
             return Ok(piece);
         }
-        let reading = open.index().groups_of_trace(&self.trace).map(|group| async move {
+        let reading = open.groups_of_trace(&self.trace).map(|group| async move {
             let bytes = open.index().fences().get(group).map_or(0, |fence| fence.length);
             let rows = self.read_group(open, group).await?;
             // Decoding a row group takes milliseconds; cached row groups would otherwise be decoded without ever

@@ -9,6 +9,7 @@ extern crate vivace_search as search;
 mod against_naive;
 mod block_aggregates;
 mod charges;
+mod clustered;
 mod cold_search;
 mod corpus;
 mod counted;

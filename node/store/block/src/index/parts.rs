@@ -5,12 +5,12 @@
 use model::TenantId;
 use model::proto::{write_sized, write_varint};
 
-use super::{AttributeSummary, Fence, Totals};
+use super::{AttributeSummary, Contents, Fence, Totals};
 use crate::error::{Result, check_limit};
 use crate::format::{
-    COPIES_ARE_FOLDED, HAS_FOLDED_PARTS, HAS_LONGEST_TRACES, HAS_NESTED_KEYS, HAS_OTHER_KEYS, HAS_PARTS, HAS_SUMMARY,
-    INDEX_HEAD_BYTES, INDEX_MAGIC, PART_BYTES_MAX, PARTS_ARE_FOLDED, SECONDS_ARE_ROUNDED_UP,
-    SERVERS_STAND_BELOW_CLIENTS, VERSION, ZSTD_LEVEL, part_stored_min,
+    COPIES_ARE_FOLDED, HAS_FOLDED_PARTS, HAS_GROUP_CONTENTS, HAS_LONGEST_TRACES, HAS_NESTED_KEYS, HAS_OTHER_KEYS,
+    HAS_PARTS, HAS_SUMMARY, INDEX_HEAD_BYTES, INDEX_MAGIC, PART_BYTES_MAX, PARTS_ARE_FOLDED, SECONDS_ARE_ROUNDED_UP,
+    SERVERS_STAND_BELOW_CLIENTS, ZSTD_LEVEL, part_stored_min,
 };
 use crate::nested::NestedKeys;
 use crate::page::{ChunkMeta, Encoding, crc32, pad};
@@ -20,11 +20,13 @@ use crate::schema::{AttributeKey, Field, Schema};
 /// The writer's input for an index section.
 #[derive(Debug)]
 pub(crate) struct IndexParts<'a> {
+    pub version: u16,
     pub tenant: &'a TenantId,
     pub totals: Totals,
     pub schema: &'a Schema,
     pub fences: &'a [Fence],
     pub longest_traces: &'a [u64],
+    pub contents: &'a Contents,
     pub owners: &'a Owners,
     pub services: Vec<&'a [u8]>,
     /// `None` when there were too many to list.
@@ -52,12 +54,16 @@ impl IndexParts<'_> {
         ];
         let mut head = Vec::with_capacity(INDEX_HEAD_BYTES);
         head.extend_from_slice(&INDEX_MAGIC);
-        head.extend_from_slice(&VERSION.to_le_bytes());
+        head.extend_from_slice(&self.version.to_le_bytes());
         let other_keys = self.other_keys.as_ref().filter(|_| !self.catalogue_is_whole);
         let mut flags = HAS_NESTED_KEYS | HAS_SUMMARY | SECONDS_ARE_ROUNDED_UP | SERVERS_STAND_BELOW_CLIENTS;
         flags |= PARTS_ARE_FOLDED | if self.has_parts { HAS_PARTS } else { 0 };
         flags |= COPIES_ARE_FOLDED | if self.has_folded_parts { HAS_FOLDED_PARTS } else { 0 };
         flags |= HAS_LONGEST_TRACES;
+        let contents = (self.fences.len() > 1).then(|| self.contents.encode());
+        if contents.is_some() {
+            flags |= HAS_GROUP_CONTENTS;
+        }
         if other_keys.is_some() {
             flags |= HAS_OTHER_KEYS;
         }
@@ -80,7 +86,7 @@ impl IndexParts<'_> {
         self.longest_traces
             .iter()
             .for_each(|nanos| write_varint(&mut longest, *nanos));
-        for plain in [Some(self.nested.encode()), other_keys, Some(longest)]
+        for plain in [Some(self.nested.encode()), other_keys, Some(longest), contents]
             .into_iter()
             .flatten()
         {
@@ -198,7 +204,7 @@ fn put_u32s<const N: usize>(out: &mut Vec<u8>, numbers: [usize; N]) {
     }
 }
 
-fn put_attribute(out: &mut Vec<u8>, attribute: &AttributeKey) {
+pub(crate) fn put_attribute(out: &mut Vec<u8>, attribute: &AttributeKey) {
     out.push(attribute.value_type as u8);
     write_sized(out, &attribute.key);
 }

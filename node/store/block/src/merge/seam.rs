@@ -13,7 +13,7 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 use model::TraceId;
 
-use super::{MergeOptions, begin, write_rows};
+use super::{Merge, MergeOptions, begin};
 use crate::error::Result;
 use crate::order::{Layout, NONE, bases};
 use crate::reader::Block;
@@ -59,42 +59,55 @@ pub(super) struct Seam<'a, W: Write + Send> {
 /// The merge is repeated with new sinks if a service with model calls or a whole column has left the main block.
 pub async fn merge_separating<W: Write + Send>(
     inputs: &[Block],
-    mut sinks: impl FnMut() -> std::io::Result<[W; 2]>,
+    sinks: impl FnMut() -> std::io::Result<[W; 2]>,
     separation: &Separation,
     options: MergeOptions,
 ) -> Result<[Separated<W>; 2]> {
-    let (mut schema, mut staying): (Option<Schema>, _) = (None, BTreeSet::new());
-    loop {
-        let [main, seam] = sinks()?;
-        let (mut main, summary) = begin(inputs, main, schema, Counting::Rows).await?;
-        let mut seam = Seam {
-            separation,
-            staying,
-            moved: BTreeSet::new(),
-            writer: CopyingWriter::new(seam, &inputs[0]),
-            absent_from_main: summary
-                .calling_services()
-                .into_iter()
-                .map(|name| (name, None))
-                .collect(),
-            has_main_rows: false,
-        };
-        write_rows(inputs, &mut main, Some(&mut seam), options).await?;
-        let witnesses = Vec::from_iter(seam.absent_from_main.into_values().flatten());
-        schema = main.narrower_schema();
-        if seam.has_main_rows && (schema.is_some() || !witnesses.is_empty()) {
-            staying = seam.staying;
-            staying.extend(witnesses);
-            continue;
+    Merge::new(inputs, options).separating(sinks, separation).await
+}
+
+impl Merge<'_> {
+    /// See [`merge_separating`].
+    pub async fn separating<W: Write + Send>(
+        mut self,
+        mut sinks: impl FnMut() -> std::io::Result<[W; 2]>,
+        separation: &Separation,
+    ) -> Result<[Separated<W>; 2]> {
+        let inputs = self.inputs;
+        let mut schema: Option<Schema> = None;
+        let mut staying = BTreeSet::new();
+        loop {
+            let [main, seam] = sinks()?;
+            let (mut main, summary) = begin(inputs, main, schema, Counting::Rows).await?;
+            let mut seam = Seam {
+                separation,
+                staying,
+                moved: BTreeSet::new(),
+                writer: CopyingWriter::new(seam, &inputs[0]),
+                absent_from_main: summary
+                    .calling_services()
+                    .into_iter()
+                    .map(|name| (name, None))
+                    .collect(),
+                has_main_rows: false,
+            };
+            self.write_rows(&mut main, Some(&mut seam)).await?;
+            let witnesses = Vec::from_iter(seam.absent_from_main.into_values().flatten());
+            schema = main.narrower_schema();
+            if seam.has_main_rows && (schema.is_some() || !witnesses.is_empty()) {
+                staying = seam.staying;
+                staying.extend(witnesses);
+                continue;
+            }
+            let mut writer = seam.writer.into_writer()?;
+            writer.note_folded_parts(inputs.iter().any(|input| input.index().has_folded_parts()));
+            match seam.has_main_rows || inputs.iter().all(|input| input.index().totals().spans == 0) {
+                true => main.set_summaries(summary),
+                false => writer.set_summaries(summary),
+            }
+            let results = [(main.finish()?, seam.staying), (writer.finish()?, seam.moved)];
+            return Ok(results.map(|((sink, summary), traces)| Separated { sink, summary, traces }));
         }
-        let mut writer = seam.writer.into_writer()?;
-        writer.note_folded_parts(inputs.iter().any(|input| input.index().has_folded_parts()));
-        match seam.has_main_rows || inputs.iter().all(|input| input.index().totals().spans == 0) {
-            true => main.set_summaries(summary),
-            false => writer.set_summaries(summary),
-        }
-        let results = [(main.finish()?, seam.staying), (writer.finish()?, seam.moved)];
-        return Ok(results.map(|((sink, summary), traces)| Separated { sink, summary, traces }));
     }
 }
 

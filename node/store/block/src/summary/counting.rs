@@ -57,8 +57,9 @@ impl RowCounter {
         std::mem::replace(self, empty).finish()
     }
 
-    /// Counts the finished spans in `layout`. `ids` number the resources alike in all batches.
-    pub(crate) fn add(&mut self, sources: &[RowsView<'_>], layout: &Layout, ids: &OwnerIds) -> Result<()> {
+    /// Counts the finished spans in `layout`. `ids` number the resources alike in all batches. Returns for each row group
+    /// whether a span [may have failed](classifier::Span::may_fail).
+    pub(crate) fn add(&mut self, sources: &[RowsView<'_>], layout: &Layout, ids: &OwnerIds) -> Result<Vec<bool>> {
         if self.gathered_rows >= GATHERED_ROWS_MAX || self.requests.text_count() >= 2 * OPERATIONS_MAX {
             self.counted = Some(self.take());
         }

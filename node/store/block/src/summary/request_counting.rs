@@ -51,7 +51,7 @@ impl RequestCounter {
     }
 
     /// `ids`: for each source, the section's ids of the resources that its laid-out rows have.
-    pub(super) fn add(&mut self, sources: &[RowsView<'_>], ids: &[Vec<u32>], layout: &Layout) -> Result<()> {
+    pub(super) fn add(&mut self, sources: &[RowsView<'_>], ids: &[Vec<u32>], layout: &Layout) -> Result<Vec<bool>> {
         let mut spans = vec![Span::default(); layout.rows()];
         let mut observations = vec![Observation::default(); layout.rows()];
         for ((rows, ids), base) in sources.iter().zip(ids).zip(bases(sources)) {
@@ -104,7 +104,12 @@ impl RequestCounter {
             self.add_attributes(rows, positions, &mut spans);
         }
         self.counter.count(&spans, &observations);
-        Ok(())
+        let may_fail = |span: &Span| span.may_fail(self.counter.classifier.rules());
+        Ok(layout
+            .groups
+            .iter()
+            .map(|group| spans[group.positions()].iter().any(may_fail))
+            .collect())
     }
 
     fn add_attributes(&mut self, rows: &RowsView<'_>, positions: &[u32], spans: &mut [Span]) {

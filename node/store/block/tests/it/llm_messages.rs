@@ -136,5 +136,6 @@ proptest! {
         let merged = wait(merge(&inputs, Vec::new(), MergeOptions::default())).unwrap();
         let rewritten = wait(rewrite(&open(&merged.0, &merged.1, 0).unwrap(), &|_| true, Vec::new())).unwrap();
         prop_assert!(holds(&merged, &spans) && holds(&rewritten, &spans));
+        prop_assert!(holds(&clustered(&inputs, 1), &spans));
     }
 }

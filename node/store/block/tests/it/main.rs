@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test panics on any error")]
 
 mod bounds;
+mod clustering;
 mod corpus;
 mod corruption;
 mod foreign;

@@ -66,7 +66,7 @@ fn check(path: &Path) {
                 .unwrap()
                 .1
                 .iter()
-                .for_each(|id| assert!(filters.may_contain_trace(id)));
+                .for_each(|id| assert!(filters.of_traces().groups_of_trace(opened.index(), id).contains(&group.number())));
             spans.extend(spans_of_rows(&group.all_spans().unwrap()));
         }
         spans.sort();
@@ -74,7 +74,7 @@ fn check(path: &Path) {
         let read: Vec<String> = spans.iter().map(|s| digest(s)).collect();
         assert_eq!(read, wanted, "{}, section {section}", path.display());
         let stored = summarised_spans(bytes.clone(), location.index.start, &owner);
-        let has_summary = path.ends_with("summarised.block") || path.ends_with("copies.block");
+        let has_summary = path.ends_with("summarised.block") || path.ends_with("copies.block") || path.ends_with("clustered.block");
         let finished = spans.iter().filter(|span| is_finished(span)).count();
         let counts_parts = path.starts_with(testdata().join("v1"));
         let summarised = if counts_parts { spans.len() } else { finished };
@@ -129,12 +129,11 @@ fn summarised_spans(object: Bytes, end: u64, owner: &model::TenantId) -> Option<
 #[test]
 fn freeze_a_block_of_this_version() {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("v{}", block::format::VERSION));
-    let path = folder.join("summarised.block");
+    let path = folder.join("clustered.block");
     let mut runner = TestRunner::deterministic();
     let odd = table(&owned_spans(60).new_tree(&mut runner).unwrap().current());
     let plain = table(&sample_spans(100));
-    let (alice, bob) = (tenant("alice"), tenant("bob"));
-    let (bytes, block) = write(&[(&alice, &[&odd]), (&bob, &[&plain])]);
+    let (bytes, block) = write(&[(&tenant("alice"), &[&odd, &plain])]); let (bytes, block) = clustered(&[open(&bytes, &block, 0).unwrap()], 12);
     let mut text = String::new();
     for s in &block.sections {
         text.push_str(&format!(
@@ -142,12 +141,8 @@ fn freeze_a_block_of_this_version() {
             s.tenant, s.index.start, s.index.end, s.bloom.start, s.bloom.end
         ));
     }
-    for (section, table) in [&odd, &plain].into_iter().enumerate() {
-        text.push_str(&format!("--{section}\n"));
-        spans_of_table(table)
-            .iter()
-            .for_each(|span| text.push_str(&(digest(span) + "\n")));
-    }
+    let mut spans = [&odd, &plain].map(spans_of_table).concat(); spans.sort();
+text.push_str("--0\n"); spans.iter().for_each(|span| text.push_str(&(digest(span) + "\n")));
     std::fs::create_dir_all(&folder).unwrap();
     std::fs::write(&path, bytes).unwrap();
     std::fs::write(path.with_extension("txt"), text).unwrap();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use block::{Block, BlockSummary, MERGE_READS_IN_FLIGHT, MergeOptions, Separated, Separation};
+use block::{Block, BlockSummary, Clustering, MERGE_READS_IN_FLIGHT, Merge, MergeOptions, Separated, Separation};
 use catalog::{BlockExtent, BlockRecord, CatalogView, Command, DeleteReason, ObjectId, ObjectRecord, Settlement};
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -21,7 +21,7 @@ use crate::error::{Error, Result};
 use crate::flush::record_of_section;
 use crate::housekeeping::{HousekeepingMetrics, count};
 use crate::jobs::{JobFailure, JobOutput, JobRunner, JobSpec, JobThreads};
-use crate::scratch::ScratchFile;
+use crate::scratch::{ScratchFile, SpillFile};
 use crate::store::Store;
 
 /// Selects the traces that a rewrite keeps.
@@ -61,6 +61,7 @@ pub struct Merger {
     metrics: Arc<HousekeepingMetrics>,
     threads: JobThreads,
     options: MergeOptions,
+    row_group_spans: u32,
 }
 
 impl std::fmt::Debug for Merger {
@@ -94,7 +95,7 @@ impl JobRunner for Merger {
 
 impl Merger {
     pub(super) fn new(options: &CompactorOptions) -> Self {
-        let batch_rows = options.settings.job_memory_bytes() / 4 / ROW_BYTES;
+        let batch_rows = u32::try_from(options.settings.job_memory_bytes() / 4 / ROW_BYTES).unwrap_or(u32::MAX);
         Self {
             scratch_dir: options.scratch_dir.clone(),
             store: options.store.clone(),
@@ -104,10 +105,9 @@ impl Merger {
             metrics: Arc::clone(&options.metrics),
             threads: options.threads.clone(),
             options: MergeOptions {
-                batch_rows: MergeOptions::default()
-                    .batch_rows
-                    .min(u32::try_from(batch_rows).unwrap_or(u32::MAX)),
+                batch_rows: MergeOptions::default().batch_rows.min(batch_rows),
             },
+            row_group_spans: batch_rows.min(options.settings.row_group_spans.unwrap_or(u32::MAX)),
         }
     }
 
@@ -238,7 +238,16 @@ impl Merger {
             .map(|open| open.block().clone().with_rules(self.blocks.rules.clone()))
             .collect();
         let (dir, options, new_id) = (self.scratch_dir.clone(), self.options, Arc::clone(&self.new_block_id));
+        // A clustered input proves the feature level, which this node's view of the ring may not show yet.
+        let may_cluster =
+            self.catalog.allows_clustered_blocks() || inputs.iter().any(|input| input.index().is_clustered());
+        let row_group_spans = self.row_group_spans;
         let writing = async move {
+            let mut merge = Merge::new(&inputs, options);
+            if may_cluster && rewrite.is_none() {
+                let spill = SpillFile::create(dir.join(format!("{}.spill", new_id())))?;
+                merge = merge.with_clustering(Clustering::new(row_group_spans, spill));
+            }
             let mut files = Vec::new();
             let mut create = || {
                 let object = ObjectId(new_id());
@@ -265,19 +274,15 @@ impl Merger {
                 Some(Rewrite::Erase { keeps, forgets }) => {
                     alone(block::rewrite_forgetting(&inputs[0], &*keeps, &*forgets, create()?).await?)
                 }
-                None if is_thinned => alone(block::merge(&inputs, create()?, options).await?),
-                None if separation.traces.is_empty() => {
-                    alone(block::merge_recounting(&inputs, create()?, options).await?)
-                }
+                None if is_thinned => alone(merge.adding_summaries(create()?).await?),
+                None if separation.traces.is_empty() => alone(merge.recounting(create()?).await?),
                 None => {
                     let sinks = || {
                         create()
                             .and_then(|main| Ok([main, create()?]))
                             .map_err(std::io::Error::other)
                     };
-                    block::merge_separating(&inputs, sinks, &separation, options)
-                        .await?
-                        .into()
+                    merge.separating(sinks, &separation).await?.into()
                 }
             };
             let finished =

@@ -82,12 +82,15 @@ async fn held_by(
     record: &BlockRecord,
     traces: &[TraceId],
 ) -> Result<Vec<TraceId>> {
-    let (block, mut held) = (blocks.open_without_filters(view, record).await?, Vec::new());
+    let block = blocks.open_without_filters(view, record).await?;
+    let filter = blocks.trace_filter(view, record).await?;
+    let mut held = Vec::new();
     for trace in traces {
-        if let Some(group) = block.index().groups_of_trace(trace).next()
-            && block.trace_ids(group).await?.binary_search(trace).is_ok()
-        {
-            held.push(*trace);
+        for group in filter.groups_of_trace(block.index(), trace) {
+            if block.trace_ids(group).await?.binary_search(trace).is_ok() {
+                held.push(*trace);
+                break;
+            }
         }
     }
     Ok(held)

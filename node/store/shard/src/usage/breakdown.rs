@@ -198,7 +198,14 @@ impl Sampler {
             Some(nth) => {
                 // Steps of the golden ratio keep the draws of one block apart.
                 let position = (uniform(record.id, 1) + nth as f64 * 0.618_033_988_75).fract();
-                let offset = fences.first().map_or(0, |first| first.offset) + (position * record.bytes as f64) as u64;
+                // The other row groups of a clustered block have only a few services each.
+                let sample = &fences[block.index().sample_groups()];
+                let bytes = if sample.is_empty() {
+                    record.bytes
+                } else {
+                    sample.iter().map(|fence| fence.length).sum()
+                };
+                let offset = fences.first().map_or(0, |first| first.offset) + (position * bytes as f64) as u64;
                 let group = fences.partition_point(|fence| fence.offset <= offset).saturating_sub(1);
                 group..group + 1
             }

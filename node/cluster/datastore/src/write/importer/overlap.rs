@@ -192,10 +192,7 @@ impl Overlap {
             return Ok(found);
         }
         let open = blocks.open(view, record).await?;
-        let groups: BTreeSet<usize> = candidates
-            .into_iter()
-            .flat_map(|id| open.index().groups_of_trace(id))
-            .collect();
+        let groups: BTreeSet<usize> = candidates.into_iter().flat_map(|id| open.groups_of_trace(id)).collect();
         for group in groups {
             let columns = RowGroup::member_columns(open.index(), group);
             let compare = |rows: &RowGroup| {

@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use block::{AttributeKey, RowGroup};
-use model::column::Dict;
+use block::{AttributeKey, GroupContents, RowGroup};
+use model::column::{Dict, DictView};
 use model::{Scope, TraceId, Value, ValueType};
 use query::source::{ColumnRef, Distinct};
-use query::value::Static;
+use query::value::{Static, Status};
 use shard::blocks::OpenBlock;
 
 use super::RowGroupChunk;
@@ -20,14 +20,37 @@ pub(crate) fn traces_in_row_group<'h>(traces: &'h [TraceId], block: &OpenBlock, 
     let traces = &traces[traces.partition_point(|trace| *trace < fence.first_trace)..];
     let traces = &traces[..traces.partition_point(|trace| *trace <= fence.last_trace)];
     // With more traces than rows, reading the row group's trace ids is cheaper than probing the filter.
-    let may_overlap = traces.len() > fence.rows as usize
-        || traces
-            .iter()
-            .any(|trace| block.trace_filter().may_contain(trace.into()));
+    let may_overlap =
+        traces.len() > fence.rows as usize || traces.iter().any(|trace| block.groups_of_trace(trace).contains(&group));
     if may_overlap { traces } else { &[] }
 }
 
 impl RowGroupChunk {
+    /// Reads the block's filter if the scan has not needed it so far. An unreadable one rules nothing out.
+    pub(super) fn may_hold_traces(&self, traces: &[TraceId]) -> bool {
+        self.fetch_context.wait(self.block.load_trace_filter()).is_err()
+            || !traces_in_row_group(traces, &self.block, self.group).is_empty()
+    }
+
+    pub(super) fn contents(&self) -> Option<&GroupContents> {
+        self.block.index().contents(self.group)
+    }
+
+    /// Whether `accepts` takes a value that the row group's resources, or the block's scopes, have under `key`.
+    fn owners_allow(&self, scope: Scope, key: &Arc<str>, accepts: impl Fn(&[Option<Value>]) -> bool) -> bool {
+        let owners = match self.owner_values(scope, key) {
+            Ok(Some(owners)) => owners,
+            Ok(None) => return false,
+            // The scan reports the error.
+            Err(_) => return true,
+        };
+        let Dict::Values(values) = &*owners else { return true };
+        match self.contents().filter(|_| scope == Scope::Resource) {
+            Some(contents) => contents.resources().any(|id| values.get(id..=id).is_none_or(&accepts)),
+            None => accepts(values),
+        }
+    }
+
     /// See [`query::source::Chunk::may_contain`].
     pub(super) fn may_hold(&self, column: &ColumnRef, value: &Static) -> bool {
         let index = self.block.index();
@@ -41,9 +64,9 @@ impl RowGroupChunk {
             {
                 false
             }
-            (ColumnRef::TraceId, Static::Str(text)) => TraceId::parse_hex(text).is_none_or(|trace| {
-                index.groups_of_trace(&trace).contains(&self.group) && self.block.may_contain_trace(&trace)
-            }),
+            (ColumnRef::TraceId, Static::Str(text)) => {
+                TraceId::parse_hex(text).is_none_or(|trace| self.may_hold_traces(&[trace]))
+            }
             (ColumnRef::Attribute(Scope::Span, key), Static::Str(text)) => {
                 let attribute = AttributeKey::new(key.as_bytes(), ValueType::String);
                 let raw = AttributeKey::new(key.as_bytes(), ValueType::Raw);
@@ -63,14 +86,12 @@ impl RowGroupChunk {
                 };
                 !index.catalogue_is_whole() || types.iter().any(holds)
             }
-            (ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key), value) => {
-                let Ok(values) = self.owner_values(*scope, key) else {
-                    return true;
-                };
-                values.is_some_and(|dict| match &*dict {
-                    Dict::Values(values) => values.iter().flatten().any(|stored| may_equal(stored, value)),
-                    Dict::Bytes { .. } => true,
-                })
+            (ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key), value) => self
+                .owners_allow(*scope, key, |values| {
+                    values.iter().flatten().any(|stored| may_equal(stored, value))
+                }),
+            (ColumnRef::Status, Static::Status(Status::Error)) => {
+                self.contents().is_none_or(|contents| contents.has_error_status)
             }
             (ColumnRef::Name, Static::Str(text)) => index
                 .names()
@@ -90,11 +111,9 @@ impl RowGroupChunk {
             ColumnRef::Name => accepts_listed(),
             ColumnRef::Attribute(scope @ (Scope::Event | Scope::Link), key) => !self.lacks_nested(*scope, key),
             ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key) => {
-                match self.owner_values(*scope, key) {
-                    Ok(values) => values.is_some_and(|values| accepts(Distinct::Values(values.view()))),
-                    // The scan reports the error.
-                    Err(_) => true,
-                }
+                self.owners_allow(*scope, key, |values| {
+                    accepts(Distinct::Values(DictView::Values(values)))
+                })
             }
             ColumnRef::Attribute(Scope::Span, key) if !index.may_have_key(key.as_bytes()) => false,
             ColumnRef::Attribute(Scope::Span, key) => {

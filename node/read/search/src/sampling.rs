@@ -1,0 +1,193 @@
+//! Chooses the row groups that stand for a block. That depends on its order:
+//!
+//! | the block is | a fair sample is |
+//! |---|---|
+//! | sorted by random ids | any of its row groups |
+//! | sorted by other ids, such as X-Ray's, which begin with the time | some row groups of each period |
+//! | clustered | its sample groups, or all the row groups that may match |
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use block::BlockIndex;
+use comparison::scan::{Density, Scan};
+use query::metrics::Intervals;
+use query::source::{Chunk, TimeRange};
+use shard::blocks::OpenBlock;
+
+use crate::chunk::row_group::{FetchContext, RowGroupChunk};
+use crate::context::QueryContext;
+use crate::exemplars::has_random_ids;
+use crate::job::Job;
+
+/// The matching row groups of a clustered block are read if they are at most this many times as many as were asked for.
+const SLACK: f64 = 2.0;
+
+/// False only if a chunk's metadata rules it out.
+pub(crate) type ChunkTest = Arc<dyn Fn(&dyn Chunk) -> bool + Send + Sync>;
+
+/// Row groups of one block that stand for a stratum of its rows.
+#[derive(Debug)]
+pub(crate) struct Draw {
+    pub(crate) groups: Vec<usize>,
+    /// The stratum's rows for each row of `groups`.
+    pub(crate) weight: f64,
+    /// Whether traces were drawn independently of each other, so that the error of a count is known.
+    pub(crate) is_random: bool,
+}
+
+impl Draw {
+    /// About `rows` rows of the `candidates`, which stand for `stratum_rows`.
+    fn evenly(index: &BlockIndex, candidates: &[usize], rows: f64, stratum_rows: u64, phase: f64) -> Self {
+        let count = (candidates.len() as f64 * rows / rows_of(index, candidates) as f64).round() as usize;
+        let groups = Vec::from_iter(
+            evenly(count.max(1).min(candidates.len()), candidates.len(), phase).map(|at| candidates[at]),
+        );
+        Self {
+            weight: stratum_rows as f64 / rows_of(index, &groups).max(1) as f64,
+            groups,
+            is_random: true,
+        }
+    }
+
+    /// About `share` of a clustered block, of whose row groups only the `matching` ones matter.
+    pub(crate) fn of_clustered(index: &BlockIndex, matching: &[usize], share: f64) -> Self {
+        let sample = Vec::from_iter(index.sample_groups());
+        let rows = share * index.totals().spans as f64;
+        if sample.is_empty() || rows_of(index, matching) as f64 <= SLACK * rows {
+            return Self {
+                groups: Vec::from_iter(0..index.fences().len()),
+                weight: 1.0,
+                is_random: true,
+            };
+        }
+        Self::evenly(index, &sample, rows, index.totals().spans, 0.0)
+    }
+
+    /// About `share` of a sorted block, in one draw for each stratum.
+    pub(crate) fn of_sorted(index: &BlockIndex, intervals: &Intervals, share: f64, phase: f64) -> Vec<Self> {
+        let has_random_ids = has_random_ids(index.fences());
+        let step_of = |time: u64| intervals.index(time).ok_or(time > intervals.window().end_unix_nanos);
+        let mut strata = BTreeMap::<_, Vec<usize>>::new();
+        for (group, fence) in index.fences().iter().enumerate() {
+            let period = (!has_random_ids).then(|| [fence.min_start, fence.max_start].map(step_of));
+            strata.entry(period).or_default().push(group);
+        }
+        let draws = strata.values().map(|stratum| {
+            let rows = rows_of(index, stratum);
+            let draw = Self::evenly(index, stratum, share * rows as f64, rows, phase);
+            Self {
+                is_random: has_random_ids || draw.groups == *stratum,
+                ..draw
+            }
+        });
+        draws.collect()
+    }
+}
+
+/// `count` of the numbers below `all`, evenly spaced. `phase` shifts them, within `0.0..1.0`.
+pub(crate) fn evenly(count: usize, all: usize, phase: f64) -> impl Iterator<Item = usize> {
+    (0..count).map(move |at| (((at as f64 + phase) * all as f64 / count as f64) as usize).min(all - 1))
+}
+
+pub(crate) fn rows_of(index: &BlockIndex, groups: &[usize]) -> u64 {
+    groups.iter().map(|group| u64::from(index.fences()[*group].rows)).sum()
+}
+
+/// The row groups that pass `test`. Under a view the test is the view's own, so that a sample depends on no hidden value.
+pub(crate) async fn matching_groups(
+    block: &Arc<OpenBlock>,
+    test: &ChunkTest,
+    context: &QueryContext,
+) -> query::Result<Vec<usize>> {
+    let test: ChunkTest = match context.view.clone() {
+        Some(view) => Arc::new(move |chunk| view.may_show(chunk)),
+        None => Arc::clone(test),
+    };
+    let fetch_context = FetchContext {
+        runtime: tokio::runtime::Handle::current(),
+        slot: context.scheduler.of(block.index().tenant()),
+        budget: context.budget.for_tenant(block.index().tenant()),
+        caches: Arc::clone(&context.caches),
+    };
+    let block = Arc::clone(block);
+    let testing = context.scheduler.spawn(move || {
+        fetch_context.slot.take();
+        let passes = |group: &usize| test(&RowGroupChunk::new(Arc::clone(&block), *group, fetch_context.clone()));
+        (0..block.index().fences().len()).filter(passes).collect()
+    });
+    testing.await.or(Err(query::Error::Cancelled))
+}
+
+/// Applies the stride of a comparison's scan: takes chunks evenly over time, and none outside the window.
+pub(crate) struct StrideSampler<'a> {
+    scan: &'a Scan,
+    /// The chunks so far, in each part of the stride.
+    seen: [usize; 2],
+    /// The clustered blocks, whose samples have sizes of their own.
+    pub(crate) densities: Vec<Density>,
+}
+
+impl<'a> StrideSampler<'a> {
+    pub(crate) fn new(scan: &'a Scan) -> Self {
+        Self {
+            scan,
+            seen: [0; 2],
+            densities: Vec::new(),
+        }
+    }
+
+    pub(crate) async fn select(
+        &mut self,
+        mut jobs: Vec<Job>,
+        test: &ChunkTest,
+        context: &QueryContext,
+    ) -> query::Result<Vec<Job>> {
+        jobs.retain(|job| job.is_whole() || (job.outside().is_none() && job.may_start_in(self.scan.window)));
+        let clustered = BTreeMap::from_iter(jobs.iter().filter_map(|job| match job {
+            Job::RowGroup { block, id, .. } if block.index().is_clustered() => Some((*id, block)),
+            _ => None,
+        }));
+        let mut draws = BTreeMap::new();
+        for (id, block) in clustered {
+            draws.insert(
+                id,
+                self.draw(block.index(), &matching_groups(block, test, context).await?),
+            );
+        }
+        jobs.retain(|job| match job {
+            Job::RowGroup { id, group, .. } if let Some(draw) = draws.get(id) => draw.groups.contains(group),
+            _ => job.is_whole() || self.is_due(job),
+        });
+        Ok(jobs)
+    }
+
+    fn step_at(&self, latest_start: u64) -> usize {
+        self.scan.stride.steps[self.scan.stride.part_of(latest_start)].max(1)
+    }
+
+    fn draw(&mut self, index: &BlockIndex, matching: &[usize]) -> Draw {
+        let totals = index.totals();
+        // Filters find the few traces whose details are read, wherever they are.
+        let step = if self.scan.is_for_details() {
+            1
+        } else {
+            self.step_at(totals.max_start)
+        };
+        let draw = Draw::of_clustered(index, matching, 1.0 / step as f64);
+        self.densities.push(Density {
+            window: TimeRange {
+                start_unix_nanos: totals.min_start.max(self.scan.window.start_unix_nanos),
+                end_unix_nanos: totals.max_start.min(self.scan.window.end_unix_nanos),
+            },
+            factor: step as f64 / draw.weight,
+        });
+        draw
+    }
+
+    fn is_due(&mut self, job: &Job) -> bool {
+        let part = self.scan.stride.part_of(job.latest_start());
+        self.seen[part] += 1;
+        (self.seen[part] - 1).is_multiple_of(self.step_at(job.latest_start()))
+    }
+}

@@ -1,0 +1,74 @@
+//! Tests clustered blocks: they hold every span, find every trace, and can be merged and rewritten again.
+
+use block::{Block, BlockSummary, MergeOptions, SectionLocation};
+use opentelemetry_proto::tonic::trace::v1::span::Event;
+use proptest::prelude::*;
+
+use crate::support::*;
+
+fn flushed(spans: &[Owned]) -> Block {
+    opened(&write(&[(&tenant("t"), &[&table(spans)])]))
+}
+
+/// Checks that the filter names exactly the row group of each trace.
+fn opened((bytes, summary): &(Vec<u8>, BlockSummary)) -> Block {
+    let block = open(bytes, summary, 0).unwrap();
+    let filter = wait(block.filters(&SectionLocation::from(&summary.sections[0]))).unwrap().of_traces();
+    for group in 0..block.index().fences().len() {
+        for trace in wait(block.trace_ids(group)).unwrap() {
+            assert_eq!(filter.groups_of_trace(block.index(), &trace), group..group + 1);
+            assert!(summary.sections[0].traces.is_some_and(|(first, last)| (first..=last).contains(&trace)));
+        }
+    }
+    block
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn a_clustered_merge_is_the_union(spans in owned_spans(100), rows in 1u32..6) {
+        let expected = spans_of_table(&table(&spans));
+        let inputs = Vec::from_iter(spans.chunks(30).chain([&spans[..0]]).map(flushed));
+        let once = clustered(&inputs, rows);
+        let with_copies = wait(block::merge(&[opened(&once), flushed(&spans)], Vec::new(), MergeOptions::default())).unwrap();
+        let rewritten = wait(block::rewrite(&opened(&once), &|_| true, Vec::new())).unwrap();
+        for (bytes, summary) in [once, with_copies, rewritten] {
+            prop_assert_eq!(&spans_of_block(&bytes, &summary, 0).unwrap(), &expected);
+        }
+    }
+}
+
+#[test]
+fn only_a_clustered_block_has_the_new_version() {
+    let inputs = [flushed(&sample_spans(800))];
+    for (rows, version) in [(101, 1), (100, 2)] {
+        let (bytes, summary) = clustered(&inputs, rows);
+        assert_eq!(bytes[summary.sections[0].index.start as usize + 4], version);
+    }
+}
+
+#[test]
+fn a_rewrite_keeps_the_sample() {
+    let sample_of = |block: &Block| Vec::from_iter(block.index().sample_groups().flat_map(|group| wait(block.trace_ids(group)).unwrap()));
+    let block = opened(&clustered(&[flushed(&sample_spans(12_800))], 1_000));
+    let mut sample = sample_of(&block);
+    assert!((8..40).contains(&sample.len()), "{}", sample.len());
+    let erased = sample.remove(3);
+    let rewritten = opened(&wait(block::rewrite(&block, &|trace| *trace != erased, Vec::new())).unwrap());
+    assert_eq!(sample_of(&rewritten), sample);
+    assert_eq!(wait(rewritten.trace(&sample[0])).unwrap()[0].len(), 10);
+}
+
+#[test]
+fn long_values_of_one_service_are_decoded_in_parts() {
+    let mut spans = sample_spans(8_000);
+    for owned in &mut spans[..500] {
+        owned.resource = 0;
+        owned.span.events.push(Event { name: "x".repeat(20_000), ..Event::default() });
+    }
+    let block = opened(&clustered(&[flushed(&spans)], 1_000));
+    let groups = block.index().fences().len();
+    assert!(groups >= 16, "ten megabytes take ten parts: {groups}");
+    assert_eq!(block.index().totals().spans, 8_000);
+}
