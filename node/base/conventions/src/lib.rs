@@ -5,10 +5,12 @@
 
 pub mod llm;
 pub mod llm_messages;
+mod name_pattern;
 mod status_code;
 
 use std::net::IpAddr;
 
+pub use name_pattern::name_pattern;
 pub use status_code::{StatusCode, status_name};
 
 /// The other end of a call, by its service name or host.

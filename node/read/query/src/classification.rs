@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use classifier::{Attribute, Classifier, Extent, NO_PARENT, Source, Span, Verdict};
+use classifier::{Attribute, Call, Classifier, Extent, NO_PARENT, Peer, Source, Span, Verdict, peer_label};
 use counts::definitions::SERVICE_KEYS;
 use model::{Scope, ValueRef};
 
@@ -42,6 +42,21 @@ impl Classified {
             .get(row as usize)
             .and_then(|position| self.verdicts.get(*position as usize));
         verdict.copied().unwrap_or_default()
+    }
+
+    /// The service, host, database or queue that the row calls; empty if it names none.
+    pub fn peer(&self, row: u32) -> String {
+        match self.verdict(row).call.filter(|call| call.peer != Peer::Consumed) {
+            Some(Call {
+                other: Some(service), ..
+            }) => self.classifier.service_name(service).to_owned(),
+            Some(call) if call.peer != Peer::Unnamed => peer_label(
+                call.peer,
+                self.classifier.text(call.name),
+                self.classifier.text(call.detail),
+            ),
+            _ => String::new(),
+        }
     }
 
     /// The name under which the row's request is counted.

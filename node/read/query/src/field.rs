@@ -147,7 +147,7 @@ intrinsics! {
     LlmUser None, Some("llm:user"), Unknown;
     /// The input tokens of a model call that the provider wrote to its cache.
     LlmCacheWriteTokens None, Some("llm:cacheWriteTokens"), Int;
-    /// `request`, `call`, `health_check` or `detail`. This and the next six are verdicts of the classifier.
+    /// `request`, `call`, `health_check` or `detail`. This and the next seven are verdicts of the classifier.
     Role None, Some("span:role"), String;
     Failed None, Some("span:failed"), Bool;
     /// The reason why the span counts as failed; nil if it does not.
@@ -159,6 +159,14 @@ intrinsics! {
     /// The other end of the call that is counted at the span.
     Peer None, Some("span:peer"), String;
     PeerType None, Some("span:peerType"), String;
+    /// `trace` if a failure began at the span; `service` if it came from a callee and its service saw it here first.
+    ErrorOrigin None, Some("span:errorOrigin"), String;
+    /// The type and message of an error, without numbers and ids.
+    Error None, Some("span:error"), String;
+    /// A database statement without its literals.
+    Statement None, Some("span:statement"), String;
+    /// A hash of that, 16 hex digits.
+    StatementId None, Some("span:statementID"), String;
 }
 
 impl Intrinsic {
@@ -196,7 +204,12 @@ impl Intrinsic {
 
     /// Whether the value is a part of the span's [`classifier::Verdict`].
     pub(crate) fn is_classified(self) -> bool {
-        (Intrinsic::Role..=Intrinsic::PeerType).contains(&self)
+        (Intrinsic::Role..=Intrinsic::ErrorOrigin).contains(&self)
+    }
+
+    /// Whether the value is made by [`crate::templates`].
+    pub(crate) fn is_templated(self) -> bool {
+        (Intrinsic::Error..=Intrinsic::StatementId).contains(&self)
     }
 
     /// Whether a span without a value takes that of its parent.
@@ -225,7 +238,9 @@ impl Intrinsic {
                 | Entry
                 | Peer
                 | PeerType
+                | ErrorOrigin
         ) || self.is_llm()
+            || self.is_templated()
     }
 
     /// Whether a span's value depends on other spans of its trace.
@@ -333,7 +348,7 @@ impl Field {
     /// Whether nodes of feature level 2 know the field.
     pub fn is_of_level_two(&self) -> bool {
         match self.name {
-            Name::Intrinsic(which, _) => !which.is_llm() && !which.is_classified(),
+            Name::Intrinsic(which, _) => !which.is_llm() && !which.is_classified() && !which.is_templated(),
             Name::Root(..) => false,
             Name::Attribute(..) | Name::Any(_) => true,
         }
@@ -359,6 +374,7 @@ impl Field {
             Name::Intrinsic(which, _) => {
                 which.is_llm()
                     || which.is_classified()
+                    || which.is_templated()
                     || matches!(
                         which,
                         Status | StatusMessage | EventName | EventTimeSinceStart | LinkTraceId | LinkSpanId

@@ -186,8 +186,10 @@ impl Predicate {
                 Predicate::Or(parts) => parts.iter().map(|part| list(part, conditions)).max().unwrap_or(0),
                 Predicate::SameElement(same) => list(&same.independent, conditions),
                 _ => {
-                    let is_single =
-                        fields.len() == 1 && !fields[0].reads_step() && !matches!(predicate, Predicate::PerSpan(_));
+                    let is_single = fields.len() == 1
+                        && !fields[0].reads_step()
+                        && fields[0] != Field::intrinsic(Intrinsic::Error)
+                        && !matches!(predicate, Predicate::PerSpan(_));
                     conditions.push(if is_single { predicate.relaxed() } else { Predicate::All });
                     if is_single { 1 } else { 2 }
                 }

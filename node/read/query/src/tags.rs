@@ -36,7 +36,7 @@ use crate::value::{SpanKind, Static, Status};
 pub fn intrinsic_tags() -> Vec<&'static str> {
     let classified = Intrinsic::ALL
         .iter()
-        .filter(|which| which.is_classified())
+        .filter(|which| which.is_classified() || which.is_templated())
         .filter_map(|which| which.scoped());
     let mut tags = Vec::from_iter(
         INTRINSIC_TAGS

@@ -86,6 +86,10 @@ impl<'c> TraceReader<'c> {
         self.ctx.steps().cloned()
     }
 
+    pub fn span_id(&self, row: u32) -> Result<model::SpanId> {
+        self.ctx.span_id(row).map(model::SpanId)
+    }
+
     /// Whether a span is a root. An orphan, whose parent id is set, is not.
     pub fn is_root(&self, row: u32) -> Result<bool> {
         Ok(self.ctx.roots()?.contains(row))

@@ -7,6 +7,7 @@
 use super::context::service_column;
 use super::llm::source_columns;
 use super::read::intrinsic_column;
+use super::templated::inputs_of;
 use crate::field::{Field, Intrinsic, Name};
 use crate::predicate::{Predicate, attribute_columns};
 use crate::source::{ColumnRef, Expected};
@@ -39,6 +40,7 @@ impl Expected {
                     self.columns.extend(attribute_columns(*scope, key))
                 }
                 Name::Intrinsic(which, _) if which.is_inherited() => self.columns.extend(source_columns(*which)),
+                Name::Intrinsic(which, _) if which.is_templated() => self.fields(&inputs_of(*which).concat()),
                 Name::Any(_) | Name::Intrinsic(Intrinsic::LinkWait, _) => {}
                 Name::Intrinsic(which, _) => self
                     .columns

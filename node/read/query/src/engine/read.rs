@@ -7,6 +7,7 @@ use super::elements::Chosen;
 use super::llm::{Ancestors, Costs, source_columns};
 use super::physical::{LogicalType, Physical, row_values, span_id_value};
 use super::row_expr::{Cell, Program, is_true};
+use super::templated::Templated;
 use super::tree::{NONE, Tree};
 use crate::elements::Choices;
 use crate::error::{Error, Result};
@@ -33,6 +34,7 @@ pub(crate) enum Reader<'c> {
     /// From the span's own row, or else from its nearest ancestor's that has a value.
     Inherited(Box<Reader<'c>>, Ancestors),
     Cost(Costs),
+    Templated(Templated<'c>),
 }
 
 /// The physical columns of one attribute scope or intrinsic.
@@ -132,6 +134,7 @@ impl<'c> Reader<'c> {
                 let ancestors = Ancestors::new(ctx.rows, &groups);
                 Reader::Inherited(Reader::optional(groups).into(), ancestors)
             }
+            Name::Intrinsic(which, _) if which.is_templated() => Reader::Templated(Templated::new(ctx, *which, rows)?),
             Name::Intrinsic(Intrinsic::LlmCost, _) => Reader::Cost(Costs::default()),
             Name::Intrinsic(which, _) if which.is_classified() => Reader::optional(vec![Group {
                 columns: ctx.verdict_column(*which, rows)?,
@@ -184,6 +187,7 @@ impl<'c> Reader<'c> {
             }
             Reader::Chosen(chosen) => chosen.read(ctx, row),
             Reader::Computed(which) => computed(ctx, *which, row).map(Cell::new),
+            Reader::Templated(templated) => templated.read(ctx, row).map(Cell::new),
             Reader::Cost(costs) => costs.read(ctx, row).map(Cell::new),
             Reader::OfRoot(own) => own.read_at(ctx, ctx.summary(ctx.traces()?.ordinals[row as usize])?.root),
             Reader::Inherited(own, ancestors) => own.read_at(ctx, ancestors.nearest(ctx, row)?),

@@ -8,6 +8,7 @@ use model::Value;
 use model::column::{Column, ColumnCow, Dict, NULL_ID, OwnedValues};
 
 use super::context::Context;
+use super::error_origin::{self, Failed};
 use super::physical::Physical;
 use crate::error::Result;
 use crate::field::Intrinsic;
@@ -38,6 +39,20 @@ pub(super) struct VerdictTable {
     of_row: Vec<u32>,
     /// The rows that have a verdict.
     classified: RowSet,
+}
+
+impl VerdictTable {
+    fn failed(&self, row: u32) -> Failed {
+        match self
+            .distinct
+            .get(self.of_row[row as usize] as usize)
+            .filter(|shown| shown.failure.is_some())
+        {
+            Some(shown) if shown.role == Role::Request => Failed::Request,
+            Some(_) => Failed::Step,
+            None => Failed::Nothing,
+        }
+    }
 }
 
 impl Shown {
@@ -84,6 +99,9 @@ impl<'c> Context<'c> {
     /// The values are right for `rows`, or else for all.
     pub(crate) fn verdict_column(&self, which: Intrinsic, rows: Option<&[u32]>) -> Result<Physical<'c>> {
         let table = self.verdict_table(rows)?;
+        if which == Intrinsic::ErrorOrigin {
+            return error_origin::column(self, |row| table.failed(row));
+        }
         let dict = Dict::Values(
             table
                 .distinct

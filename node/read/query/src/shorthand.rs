@@ -1,0 +1,98 @@
+//! Reads the text that people type instead of TraceQL: trace ids as logs print them, and `key=value` pairs.
+//!
+//! The web UI's query box decides this before it asks a node. `testdata/shorthand.txt` holds both to the same answers.
+
+use std::sync::LazyLock;
+
+use model::TraceId;
+use regex::{Captures, Regex};
+
+use crate::value::Static;
+
+fn regex(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("a valid pattern")
+}
+
+/// The id in hexadecimal digits, a UUID, a field such as `trace_id=…`, or a header of W3C, X-Ray, Jaeger or B3.
+pub fn trace_id_in(text: &str) -> Option<TraceId> {
+    static FORMS: LazyLock<Regex> = LazyLock::new(|| {
+        regex(
+            r"(?x-u) ^ (?:[\w.-]*(?:trace[_.-]?id|traceparent|b3)[=:])? (?:
+                [\da-f]{2}-([\da-f]{32})-[\da-f]{16}-[\da-f]{2}
+              | (?:[\w=;-]*root=)?1-([\da-f]{8}-[\da-f]{24})(?:;[\w=;:-]*)?
+              | ([\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12})
+              | ([\da-f]{8,32})(?::[\da-f]+){3}
+              | ([\da-f]{16,32})-[\da-f]{16}(?:-[01d](?:-[\da-f]{16})?)?
+              | (?:0x)?([\da-f]{1,32})
+            ),?$",
+        )
+    });
+    let plain = text
+        .trim()
+        .replace(['"', '\''], "")
+        .replace(": ", ":")
+        .to_ascii_lowercase();
+    let digits = FORMS.captures(&plain)?.iter().skip(1).flatten().next()?;
+    TraceId::parse_hex(&digits.as_str().replace('-', ""))
+}
+
+/// The filter for pairs such as `service:checkout error=true duration>1s`; `None` for any other text.
+pub fn filter_of(text: &str) -> Option<String> {
+    static PAIR: LazyLock<Regex> = LazyLock::new(|| {
+        regex(
+            r#"^(?:(?<alias>service|operation|error|status|kind):|(?<key>[\w.:-]+)\s*(?<operator>[=!]~|[!<>]?=|[<>])\s*)(?<value>"(?:\\.|[^"\\])*"|[^\s=][^\s]*)\s*(?:(?i:and)\s+|&&\s*)?"#,
+        )
+    });
+    let mut rest = text.trim();
+    let mut conditions = Vec::new();
+    while !rest.is_empty() {
+        let pair = PAIR.captures(rest)?;
+        conditions.push(condition(&pair)?);
+        rest = &rest[pair[0].len()..];
+    }
+    Some(format!("{{ {} }}", conditions.join(" && "))).filter(|filter| crate::parse(filter).is_ok())
+}
+
+fn condition(pair: &Captures<'_>) -> Option<String> {
+    static LITERAL: LazyLock<Regex> = LazyLock::new(|| regex(r#"^(".*|true|false|nil|-?\d+(\.\d+)?([nuµm]?s|m|h)?)$"#));
+    let key = pair.name("alias").or(pair.name("key"))?.as_str();
+    let operator = pair.name("operator").map_or("=", |operator| operator.as_str());
+    let value = &pair["value"];
+    let field = match key {
+        "service" => "resource.service.name".to_owned(),
+        "operation" => "name".to_owned(),
+        "error" if matches!(value, "true" | "false") => "span:failed".to_owned(),
+        _ if crate::parse(&format!("{{ }} | select({key})")).is_ok() => key.to_owned(),
+        _ => format!(".{key}"),
+    };
+    let is_literal = matches!(field.trim_start_matches("span:"), "status" | "kind") || LITERAL.is_match(value);
+    Some(format!(
+        "{field} {operator} {}",
+        if is_literal {
+            value.to_owned()
+        } else {
+            Static::str(value).to_string()
+        }
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shorthand_is_an_id_a_filter_or_text() {
+        for line in include_str!("../testdata/shorthand.txt").lines() {
+            let (typed, expected) = line.split_once(" => ").unwrap();
+            let read = trace_id_in(typed).map(|id| id.to_string()).or_else(|| filter_of(typed));
+            assert_eq!(read.as_deref().unwrap_or("text"), expected, "{typed}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn a_value_stays_one_string(value in "[a-z][!-~]{5,20}") {
+            proptest::prop_assert_eq!(filter_of(&format!("service:{value}")), Some(format!("{{ resource.service.name = {} }}", Static::str(&value))));
+        }
+    }
+}
