@@ -312,6 +312,27 @@ paths:
         - &times {name: times, in: query, description: The factor on calls and times that matters., schema: {type: number, default: 2}}
         - *tenant
       responses: *object
+  /api/calltree:
+    get:
+      tags: [Comparisons]
+      operationId: mergeRequests
+      summary: The requests of an endpoint as one call tree, with each span's time on the critical path
+      parameters: &surveyed
+        - {name: service, in: query, description: Only this service., schema: *text}
+        - {name: operation, in: query, description: Only this endpoint., schema: *text}
+        - {name: q, in: query, description: "A TraceQL filter, instead of `service` and `operation`.", schema: *text}
+        - *start
+        - *end
+        - *since
+        - *tenant
+      responses: *object
+  /api/instrumentation:
+    get:
+      tags: [Comparisons]
+      operationId: checkInstrumentation
+      summary: Mistakes in the spans that services send, each with an example and the fix
+      parameters: *surveyed
+      responses: *object
   /metrics/requests:
     get:
       tags: [Metrics queries]

@@ -242,6 +242,22 @@ pub struct CompareQuery<C = Compared> {
 /// A comparison of a window with the time before it.
 pub type ChangesQuery = CompareQuery<comparison::changes::Question>;
 
+/// A query for a call tree or an instrumentation check.
+#[derive(Debug, Clone)]
+pub struct SurveyQuery {
+    pub tenants: Tenants,
+    pub view: OptionalView,
+    pub consistency: Consistency,
+    pub limits: Limits,
+    pub survey: comparison::survey::Survey,
+}
+
+#[derive(Debug)]
+pub struct SurveyAnswer {
+    pub found: comparison::survey::Answer,
+    pub stats: ScanStats,
+}
+
 /// A query for attribute names (tags).
 #[derive(Debug, Clone, PartialEq)]
 pub struct TagsQuery {
@@ -344,6 +360,16 @@ pub trait Querier: Send + Sync + 'static {
                 counts,
                 stats,
                 held,
+            })
+        })
+    }
+    /// The default is that of an empty store.
+    fn survey(&self, query: SurveyQuery) -> BoxFuture<'_, Result<SurveyAnswer, ApiError>> {
+        let found = comparison::survey::Surveyor::new(query.survey).answer();
+        Box::pin(async {
+            Ok(SurveyAnswer {
+                found,
+                stats: ScanStats::default(),
             })
         })
     }

@@ -35,6 +35,7 @@ mod scrape;
 mod span_metrics;
 mod status;
 pub(crate) mod streaming;
+mod survey;
 mod trace_file;
 mod trace_size;
 mod tracediff;
@@ -52,6 +53,7 @@ use ::http::header::{ALLOW, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, LOCAT
 use ::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, request};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use comparison::survey::Subject;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Frame;
@@ -361,6 +363,8 @@ impl Api {
             Route::MetricsInstant => self.metrics(Shape::Instant, headers, query, format).await?,
             Route::Compare => self.compare(headers, &Params::parse(query)?, &[]).await?,
             Route::Counts => Box::pin(self.counts(headers, &Params::parse(query)?)).await?,
+            Route::CallTree => self.survey(Subject::CallTree, headers, query).await?,
+            Route::Instrumentation => self.survey(Subject::Instrumentation, headers, query).await?,
             Route::Changes => self.changes(headers, &Params::parse(query)?).await?,
             Route::TraceDiff | Route::TraceFile | Route::Mcp | Route::RetentionTrial | Route::SignInToken => {
                 return Err(ApiError::new(Kind::WrongMethod, "use POST"));

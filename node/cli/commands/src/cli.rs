@@ -40,6 +40,10 @@ pub enum Command {
     Query(super::query::QueryArgs),
     /// Name the causes of what changed: in the last hour, or in a window.
     Changes(super::changes::ChangesArgs),
+    /// Show where the time of a service or endpoint goes, as a call tree.
+    Calltree(super::survey::SurveyArgs),
+    /// Check spans for common mistakes of instrumentation.
+    Instrumentation(super::survey::SurveyArgs),
     /// Judge the newest version of a service by its traces.
     Compare(super::compare::CompareArgs),
     /// Administer a cluster through a node's admin API: members, drains, shard health.

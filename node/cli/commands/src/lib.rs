@@ -28,6 +28,7 @@ pub mod redact;
 pub mod retention;
 pub mod salvage;
 mod server_verifier;
+pub mod survey;
 mod time_arg;
 pub mod token;
 pub mod usage;

@@ -17,18 +17,19 @@ use model::TraceId;
 use prost::Message;
 use query::answer::Order;
 use query::ast::{Body, Hint};
+use query::shorthand::trace_id_in;
 use query::value::Static;
 use settings::Period;
 use wire::tempopb;
 
-use self::text::{find_text, mentions};
+use self::text::{find_pairs_or_text, find_text, mentions};
 use super::api_client::{ApiClient, Fetched, escape};
 use crate::connect::ConnectArgs;
 use crate::time_arg;
 
 #[derive(Debug, Clone, Args)]
 pub struct QueryArgs {
-    /// A trace id; a TraceQL query; text to find in any attribute; or `explain QUERY`, `tags [SCOPE]`, `values TAG`
+    /// A trace id; a TraceQL query; pairs such as `service:cart error=true`; text to find in any attribute; or `explain QUERY`, `tags [SCOPE]`, `values TAG`
     #[arg(required = true, value_name = "WHAT")]
     pub words: Vec<String>,
     /// Address of the query API
@@ -146,14 +147,6 @@ impl Operation {
     }
 }
 
-/// A trace id in hexadecimal digits, or with the dashes of a UUID.
-fn trace_id_in(text: &str) -> Option<TraceId> {
-    match text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) {
-        true => TraceId::parse_hex(&text.replace('-', "")),
-        false => TraceId::parse_hex(text),
-    }
-}
-
 /// Whether this is neither TraceQL nor a mistaken attempt at it, which the node should explain.
 fn is_text(typed: &str) -> bool {
     let start = typed.trim_start_matches(|c: char| c == '(' || c.is_whitespace());
@@ -194,14 +187,14 @@ pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::R
     };
     let mut response;
     if let Operation::Words(text) = operation {
-        (operation, response) = find_text(&node, text, &args, accept).await?;
+        (operation, response) = find_pairs_or_text(&node, text, &args, accept).await?;
     } else {
         let (path, parameters) = request(&operation, &args);
         response = node.get(&path, &parameters, accept).await?;
     }
     // An order number reads as a trace id without its leading zeros. In JSON, only a UUID is also taken as a value.
     let typed = args.words.concat();
-    let is_uuid = typed.contains('-');
+    let is_uuid = typed.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
     if matches!(operation, Operation::Trace(_)) && (is_uuid || !is_json) && is_absent(&response, is_json) {
         match find_text(&node, typed.clone(), &args, accept).await {
             Ok(found) if is_uuid || has_traces(&found.1, is_json) => (operation, response) = found,
@@ -287,7 +280,7 @@ fn escape_c1(json: &str) -> String {
 }
 
 /// Pretty-prints JSON; other text is returned unchanged.
-fn indented(body: &[u8]) -> String {
+pub(super) fn indented(body: &[u8]) -> String {
     match serde_json::from_slice::<serde_json::Value>(body) {
         Ok(json) => escape_c1(&format!("{json:#}\n")),
         Err(_) => String::from_utf8_lossy(body).into_owned(),
@@ -364,7 +357,10 @@ fn request(operation: &Operation, args: &QueryArgs) -> (String, Vec<(&'static st
     let measure = |query: &str| with(std::iter::once(("q", query.to_owned())).chain(step.clone()).collect());
     match operation {
         // No time range: searching all blocks for an id is cheap, and users rarely know a trace's time.
-        Operation::Trace(id) => (format!("/api/v2/traces/{id}"), Vec::new()),
+        Operation::Trace(id) => {
+            let verdicts = (args.output == Output::Text).then(|| ("classify", "true".to_owned()));
+            (format!("/api/v2/traces/{id}"), Vec::from_iter(verdicts))
+        }
         Operation::Search(query) => ("/api/search".to_owned(), search(query)),
         Operation::Words(text) => ("/api/search".to_owned(), search(&query::whole_word_search(text))),
         Operation::Text(text) => ("/api/search".to_owned(), search(&query::any_value_search(text))),

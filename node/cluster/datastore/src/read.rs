@@ -17,6 +17,7 @@ mod rule_host;
 mod scan_peers;
 mod scan_service;
 mod snapshots;
+mod survey;
 mod tags;
 mod trace_assembly;
 mod trace_lookup;

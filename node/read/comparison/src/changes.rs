@@ -96,13 +96,7 @@ struct Observed {
 impl Observed {
     /// The requests that a sampled one stands for.
     fn weight_of(&self, request: &Request) -> f64 {
-        // Late spans extend a block into the time of those before it.
-        let around = self
-            .densities
-            .iter()
-            .filter(|density| is_within(density.window, request.start_unix_nanos));
-        let density = around.min_by_key(|density| density.window.end_unix_nanos);
-        self.weights[usize::from(request.stratum)] / density.map_or(1.0, |density| density.factor)
+        self.weights[usize::from(request.stratum)] / Density::factor_at(&self.densities, request.start_unix_nanos)
     }
 }
 

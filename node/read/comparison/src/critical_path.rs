@@ -8,12 +8,35 @@
 //! descendants.
 
 use std::cmp::Reverse;
+use std::ops::Range;
 
-use query::trace_reader::NONE;
+use classifier::{CLIENT, CONSUMER, PRODUCER, SERVER};
+use query::trace_reader::{NONE, TreeNode};
 
 /// A child that outlasts its parent by up to its duration divided by this still counts as awaited. Asynchronous code
 /// ends spans in any order.
 const TOLERANCE: u64 = 10;
+
+/// A span as it was recorded.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Timing {
+    pub(crate) start: u64,
+    pub(crate) duration: u64,
+    pub(crate) kind: u64,
+    /// Spans of one pod share a clock.
+    pub(crate) pod: u64,
+}
+
+impl Timing {
+    pub(crate) fn end(&self) -> u64 {
+        self.start.saturating_add(self.duration)
+    }
+
+    /// Whether the span handles a message, for which its parent does not wait.
+    pub(crate) fn is_detached_from(&self, parent: &Self) -> bool {
+        self.kind as u8 == CONSUMER || (parent.kind as u8 == PRODUCER && self.pod != parent.pod)
+    }
+}
 
 /// A span in a list in which parents precede their children and siblings are ordered by start. Every span without a
 /// parent begins a path.
@@ -63,6 +86,24 @@ pub(crate) struct CriticalPath {
 }
 
 impl CriticalPath {
+    /// Replaces `spans`. With `detaches`, the handler of a message begins a path of its own.
+    pub(crate) fn load(&mut self, spans: &[TreeNode], timing_of: impl Fn(u32) -> Timing, detaches: bool) {
+        self.spans.clear();
+        self.spans.extend(spans.iter().map(|span| {
+            let own = timing_of(span.row);
+            let parent = spans.get(span.parent as usize).map(|parent| timing_of(parent.row));
+            let begins_path = detaches && parent.is_some_and(|parent| own.is_detached_from(&parent));
+            Interval {
+                parent: if begins_path { NONE } else { span.parent },
+                start: own.start,
+                end: own.end(),
+                // Without names of pods, a server span may be of another host too.
+                is_remote: parent.is_some_and(|parent| own.pod != parent.pod || own.kind as u8 == SERVER),
+                is_call: matches!(own.kind as u8, CLIENT | PRODUCER),
+            }
+        }));
+    }
+
     /// The times of each of `spans`, which are changed.
     pub(crate) fn times(&mut self) -> &[OnPath] {
         self.correct_clock_skew();
@@ -103,6 +144,52 @@ impl CriticalPath {
             }
         }
         times
+    }
+
+    /// After [`Self::times`]: each span's own parts of the path of `root`, ascending from its start; `None` off that path.
+    pub(crate) fn segments(&self, root: usize) -> Vec<Option<Vec<Range<u64>>>> {
+        let window = |at: usize| self.times[at].start..self.times[at].start + self.times[at].whole;
+        let mut segments: Vec<Option<Vec<Range<u64>>>> = vec![None; self.spans.len()];
+        let on_path = std::iter::once(root)
+            .chain(self.order.iter().map(|at| *at as usize))
+            .filter(|at| self.times.get(*at).is_some_and(|time| time.whole > 0));
+        for at in on_path {
+            // Children come latest first, so each cuts its parent's earliest part in two.
+            if let Some(Some(parts)) = segments.get_mut(self.spans[at].parent as usize)
+                && let Some(earliest) = parts.pop()
+            {
+                parts.extend([window(at).end..earliest.end, earliest.start..window(at).start]);
+            } else if at != root {
+                continue;
+            }
+            segments[at] = Some(vec![window(at)]);
+        }
+        let relative = |parts: Vec<Range<u64>>, start: u64| {
+            parts
+                .iter()
+                .rev()
+                .filter(|part| !part.is_empty())
+                .map(|part| part.start - start..part.end - start)
+                .collect()
+        };
+        segments
+            .into_iter()
+            .zip(&self.spans)
+            .map(|(parts, span)| Some(relative(parts?, span.start)))
+            .collect()
+    }
+
+    /// After [`Self::times`]: each span's nanoseconds in which none of its children ran.
+    pub(crate) fn self_times(&self) -> Vec<u64> {
+        let mut nanos = Vec::from_iter(self.spans.iter().map(Interval::length));
+        let mut covered_from = Vec::from_iter(self.spans.iter().map(|span| span.end));
+        for child in self.order.iter().map(|at| self.spans[*at as usize]) {
+            let parent = child.parent as usize;
+            let start = child.start.max(self.spans[parent].start);
+            nanos[parent] -= child.end.min(covered_from[parent]).saturating_sub(start);
+            covered_from[parent] = covered_from[parent].min(start);
+        }
+        nanos
     }
 
     fn correct_clock_skew(&mut self) {
@@ -172,6 +259,28 @@ mod tests {
                 is_call: kind == 'c',
             }));
         path.times().iter().map(|time| time.own).collect()
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn segments_add_up_to_the_root(drawn in proptest::collection::vec((0..99_u32, 0..99_u64, 1..99_u64, 1..6_u64), 1..12)) {
+            let parent_of = |row: u32| drawn[row as usize].0.checked_rem(row).unwrap_or(NONE);
+            let spans = Vec::from_iter((0..drawn.len() as u32).map(|row| TreeNode { row, parent: parent_of(row) }));
+            let timing_of = |row: u32| {
+                let (_, start, duration, kind) = drawn[row as usize];
+                Timing { start, duration, kind, pod: u64::from(row % 3) }
+            };
+            let mut path = CriticalPath::default();
+            path.load(&spans, timing_of, true);
+            path.times();
+            let parts = path.segments(0).into_iter().flatten().flatten();
+            proptest::prop_assert_eq!(parts.map(|part| part.end - part.start).sum::<u64>(), timing_of(0).duration);
+            for (at, nanos) in (0..).zip(path.self_times()) {
+                let is_free = |time: &u64| !path.spans.iter().any(|child| child.parent == at && (child.start..child.end).contains(time));
+                let span = path.spans[at as usize];
+                proptest::prop_assert_eq!((span.start..span.end).filter(is_free).count() as u64, nanos);
+            }
+        }
     }
 
     #[test]

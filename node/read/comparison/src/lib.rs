@@ -34,8 +34,10 @@ pub mod selection;
 mod shapes;
 mod statistics;
 pub mod store;
+pub mod survey;
 mod table;
 mod templates;
+pub mod timings;
 
 use query::source::TimeRange;
 

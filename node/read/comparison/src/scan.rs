@@ -80,6 +80,18 @@ pub struct Density {
     pub factor: f64,
 }
 
+impl Density {
+    pub(crate) fn factor_at(densities: &[Self], unix_nanos: u64) -> f64 {
+        // Late spans extend a block into the time of those before it.
+        let around = densities
+            .iter()
+            .filter(|density| crate::is_within(density.window, unix_nanos));
+        around
+            .min_by_key(|density| density.window.end_unix_nanos)
+            .map_or(1.0, |density| density.factor)
+    }
+}
+
 /// One pass over the traces of a window.
 #[derive(Debug, Clone)]
 pub struct Scan {

@@ -1,5 +1,6 @@
-//! Adds the classifier's verdicts to the spans of one trace, as the attributes that `select()` gives a search result.
+//! Adds the classifier's verdicts and the critical path to the spans of one trace, as attributes.
 
+use comparison::timings::{SpanTimes, span_times};
 use counts::Role;
 use model::otlp::edit::{Edit, edit_fields};
 use model::otlp::{members, span_field};
@@ -17,25 +18,53 @@ const OWNER: u32 = 1;
 const MEMBERS: u32 = 2;
 
 /// `trace` is OTLP's `TracesData`. A detail gets no `span:role`, and only a failed span gets `span:failure`.
+/// `span:selfTime` and `span:criticalPath` are those of [`SpanTimes`]; the latter lists the start and end of each part.
 ///
 /// Errors: the trace is malformed; budget errors.
 pub fn with_verdicts(trace: &[u8], budget: &Budget) -> query::Result<Vec<u8>> {
     let table = table_of(trace).map_err(|error| corrupt("trace", error))?;
     let chunk = TableChunk::new(&table);
-    let classified = TraceReader::new(&chunk, budget).classify(&Vec::from_iter(0..table.traces().len() as u32))?;
-    let mut row = 0;
+    let reader = TraceReader::new(&chunk, budget);
+    let classified = reader.classify(&Vec::from_iter(0..table.traces().len() as u32))?;
+    let mut rows = (0..).zip(span_times(&chunk, &reader)?);
     let mut annotate = |span: &[u8]| {
+        let (
+            row,
+            SpanTimes {
+                self_nanos,
+                critical_path,
+            },
+        ) = rows.next().unwrap_or_default();
         let verdict = classified.verdict(row);
-        row += 1;
-        let role = (verdict.role != Role::Detail).then(|| ("span:role", verdict.role.word().to_owned()));
-        let failure = verdict.failure.map(|failure| ("span:failure", failure.to_string()));
+        let number = |nanos: u64| Value::Int(nanos.cast_signed());
+        let attributes = [
+            (
+                "span:role",
+                (verdict.role != Role::Detail).then(|| Value::String(verdict.role.word().to_owned())),
+            ),
+            (
+                "span:failure",
+                verdict.failure.map(|failure| Value::String(failure.to_string())),
+            ),
+            ("span:selfTime", self_nanos.map(number)),
+            (
+                "span:criticalPath",
+                critical_path.map(|parts| {
+                    Value::Array(
+                        parts
+                            .iter()
+                            .flat_map(|part| [part.start, part.end])
+                            .map(number)
+                            .collect(),
+                    )
+                }),
+            ),
+        ];
         let mut span = span.to_vec();
-        for (key, text) in role.into_iter().chain(failure) {
-            write_bytes(
-                &mut span,
-                span_field::ATTRIBUTES,
-                &key_value(key.as_bytes(), &Value::String(text)),
-            );
+        for (key, value) in attributes {
+            if let Some(value) = value {
+                write_bytes(&mut span, span_field::ATTRIBUTES, &key_value(key.as_bytes(), &value));
+            }
         }
         span
     };

@@ -87,7 +87,8 @@ pub async fn requests(
         move || RemotePlan::Requests(planned.clone(), of.sampling()),
         move |found: Sample, budget| into.merge(&found, budget),
     );
-    let mut sampler = StrideSampler::new(scan);
+    let mut sampler = StrideSampler::new(scan.window, scan.stride);
+    sampler.is_lookup = scan.is_for_details();
     let stats = whole
         .run(
             snapshot,

@@ -48,6 +48,7 @@ mod split_traces;
 mod stage;
 pub mod stats;
 pub mod summary;
+pub mod survey;
 pub mod tags;
 mod tail_parts;
 pub mod trace;

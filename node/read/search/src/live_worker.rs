@@ -8,6 +8,7 @@ mod shared_traces;
 use std::sync::Arc;
 
 use comparison::scan::Collector;
+use comparison::survey::Surveyor;
 use model::TraceId;
 use query::codec::{WithComparisons, encode};
 use query::source::TimeRange;
@@ -24,7 +25,7 @@ use crate::scan_plan::{SplitTraceHandling, report};
 use crate::select::Target;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
-use crate::{compare, metrics_query, request_counts, search, select, tags, trace};
+use crate::{compare, metrics_query, request_counts, search, select, survey, tags, trace};
 
 /// Evaluates `plan` for the traces in the snapshot's tails.
 ///
@@ -97,6 +98,7 @@ fn joined_window(plan: &RemotePlan, split_handling: &SplitTraceHandling) -> Opti
         _ if matches!(split_handling, SplitTraceHandling::JoinOnly(traces) if traces.is_empty()) => None,
         RemotePlan::Search(_) | RemotePlan::Metrics(_) => Some(plan.window()),
         RemotePlan::Requests(scan, _) => Some(scan.window),
+        RemotePlan::Survey(survey) => Some(survey.window),
         RemotePlan::Counts(counts) => counts.plan.exact.map(|_| plan.window()),
         RemotePlan::Select(rules, blocks) => rules.joins().then_some(blocks.unwrap_or(TimeRange::ALWAYS)),
         RemotePlan::LiveMetrics(_)
@@ -178,6 +180,11 @@ async fn evaluate(
             let mut stats = ScanStats::default();
             stats.note_unavailable(std::mem::take(&mut selected.missing));
             (context.encode(tenant, selected).await?, stats)
+        }
+        RemotePlan::Survey(plan) => {
+            let surveyor = Arc::new(Surveyor::new(plan.clone()));
+            let stats = survey::scan(snapshot, &surveyor, context).await?;
+            (context.encode(tenant, surveyor.take()).await?, stats)
         }
         RemotePlan::Counts(plan) => {
             let (counts, stats) = Box::pin(request_counts::answer(snapshot, plan, context)).await?;

@@ -37,6 +37,7 @@ pub enum RemotePlan {
     Requests(Scan, Sampling),
     /// Counts of requests and calls.
     Counts(query::counting::CountsPlan),
+    Survey(comparison::survey::Survey),
 }
 
 /// The spans from which tag names or values are collected.
@@ -144,6 +145,7 @@ impl_enum_codec! {
         8: Pods(window, filter),
         9: Requests(scan, sampling),
         10: Counts(plan),
+        11: Survey(survey),
     }
     Hidden { 0: Listed(traces), 1: FoundBy(rules) }
 }

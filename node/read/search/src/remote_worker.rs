@@ -5,6 +5,7 @@ use std::sync::Arc;
 use catalog::CatalogView;
 use comparison::pods::Inventory;
 use comparison::scan::Collector;
+use comparison::survey::Surveyor;
 use model::TraceId;
 use query::codec::encode;
 
@@ -22,7 +23,7 @@ use crate::scan_request::{RowGroups, ScanQuery};
 use crate::snapshot::Snapshot;
 use crate::split_set::SplitSet;
 use crate::whole_traces::WholeTraces;
-use crate::{metrics_query, search};
+use crate::{metrics_query, search, survey};
 
 /// Scans the row groups of a request. `hidden` are the traces that its [`ScanQuery::hidden`] stands for.
 ///
@@ -84,6 +85,11 @@ pub async fn run(
             let (joins, stats) = visit(request_scan(scan, &collector), assignment).await?;
             let encoding = context.compute(&snapshot.tenant, move |_| Ok(encode(&collector.finish())));
             (encoding.await?, joins, stats)
+        }
+        RemotePlan::Survey(plan) => {
+            let surveyor = Arc::new(Surveyor::new(plan.clone()));
+            let (joins, stats) = visit(survey::local_scan(&surveyor), assignment).await?;
+            (context.encode(&query.tenant, surveyor.take()).await?, joins, stats)
         }
         RemotePlan::Counts(plan) => {
             let ((sums, visitor), window) = (sums(plan, &snapshot, context), query.plan.window());

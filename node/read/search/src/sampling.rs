@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use block::BlockIndex;
-use comparison::scan::{Density, Scan};
+use comparison::scan::{Density, Stride};
 use query::metrics::Intervals;
 use query::source::{Chunk, TimeRange};
 use shard::blocks::OpenBlock;
@@ -119,19 +119,24 @@ pub(crate) async fn matching_groups(
     testing.await.or(Err(query::Error::Cancelled))
 }
 
-/// Applies the stride of a comparison's scan: takes chunks evenly over time, and none outside the window.
-pub(crate) struct StrideSampler<'a> {
-    scan: &'a Scan,
+/// Applies the stride of a scan: takes chunks evenly over time, and none outside the window.
+pub(crate) struct StrideSampler {
+    window: TimeRange,
+    stride: Stride,
+    /// Whether the scan is about a few known traces, which filters find wherever they are in a clustered block.
+    pub(crate) is_lookup: bool,
     /// The chunks so far, in each part of the stride.
     seen: [usize; 2],
     /// The clustered blocks, whose samples have sizes of their own.
     pub(crate) densities: Vec<Density>,
 }
 
-impl<'a> StrideSampler<'a> {
-    pub(crate) fn new(scan: &'a Scan) -> Self {
+impl StrideSampler {
+    pub(crate) fn new(window: TimeRange, stride: Stride) -> Self {
         Self {
-            scan,
+            window,
+            stride,
+            is_lookup: false,
             seen: [0; 2],
             densities: Vec::new(),
         }
@@ -143,7 +148,7 @@ impl<'a> StrideSampler<'a> {
         test: &ChunkTest,
         context: &QueryContext,
     ) -> query::Result<Vec<Job>> {
-        jobs.retain(|job| job.is_whole() || (job.outside().is_none() && job.may_start_in(self.scan.window)));
+        jobs.retain(|job| job.is_whole() || (job.outside().is_none() && job.may_start_in(self.window)));
         let clustered = BTreeMap::from_iter(jobs.iter().filter_map(|job| match job {
             Job::RowGroup { block, id, .. } if block.index().is_clustered() => Some((*id, block)),
             _ => None,
@@ -163,13 +168,12 @@ impl<'a> StrideSampler<'a> {
     }
 
     fn step_at(&self, latest_start: u64) -> usize {
-        self.scan.stride.steps[self.scan.stride.part_of(latest_start)].max(1)
+        self.stride.steps[self.stride.part_of(latest_start)].max(1)
     }
 
     fn draw(&mut self, index: &BlockIndex, matching: &[usize]) -> Draw {
         let totals = index.totals();
-        // Filters find the few traces whose details are read, wherever they are.
-        let step = if self.scan.is_for_details() {
+        let step = if self.is_lookup {
             1
         } else {
             self.step_at(totals.max_start)
@@ -177,8 +181,8 @@ impl<'a> StrideSampler<'a> {
         let draw = Draw::of_clustered(index, matching, 1.0 / step as f64);
         self.densities.push(Density {
             window: TimeRange {
-                start_unix_nanos: totals.min_start.max(self.scan.window.start_unix_nanos),
-                end_unix_nanos: totals.max_start.min(self.scan.window.end_unix_nanos),
+                start_unix_nanos: totals.min_start.max(self.window.start_unix_nanos),
+                end_unix_nanos: totals.max_start.min(self.window.end_unix_nanos),
             },
             factor: step as f64 / draw.weight,
         });
@@ -186,7 +190,7 @@ impl<'a> StrideSampler<'a> {
     }
 
     fn is_due(&mut self, job: &Job) -> bool {
-        let part = self.scan.stride.part_of(job.latest_start());
+        let part = self.stride.part_of(job.latest_start());
         self.seen[part] += 1;
         (self.seen[part] - 1).is_multiple_of(self.step_at(job.latest_start()))
     }

@@ -87,7 +87,7 @@ impl WholeTraces {
         self,
         snapshot: &Arc<Snapshot>,
         split_handling: SplitTraceHandling,
-        mut sampler: Option<&mut StrideSampler<'_>>,
+        mut sampler: Option<&mut StrideSampler>,
         context: &QueryContext,
     ) -> Result<ScanStats> {
         let (window, mut driver) = (self.window, Driver::new(snapshot, context, self));

@@ -220,6 +220,8 @@ async fn initialization_listings_and_errors_follow_the_protocol() {
             "compare-requests",
             "what-changed",
             "request-counts",
+            "call-tree",
+            "check-instrumentation",
             "get-attribute-names",
             "get-attribute-values",
             "docs-traceql",

@@ -10,6 +10,7 @@
 
 pub(super) mod origin;
 mod revision;
+mod size;
 mod tools;
 
 use ::http::{HeaderMap, StatusCode, Uri};
@@ -150,7 +151,7 @@ impl Api {
         let arguments = tools::Arguments::of(name, &params["arguments"])
             .ok_or_else(|| Failure(INVALID_PARAMS, format!("no tool {}", excerpt(name))))?;
         let (text, is_error) = match self.run_tool(headers, arguments).await {
-            Ok(text) => (text, false),
+            Ok(text) => (size::fit_text(text), false),
             Err(refusal) => (refusal.message.into_owned(), true),
         };
         Ok(json!({"content": [{"type": "text", "text": text}], "isError": is_error}))

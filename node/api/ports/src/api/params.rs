@@ -13,6 +13,7 @@ mod counts;
 mod ignored;
 mod metrics;
 mod pick;
+mod survey;
 mod time;
 
 use std::sync::Arc;
@@ -33,6 +34,7 @@ pub(crate) use compare::{parse_changes, parse_compare};
 pub(crate) use ignored::ignored_header;
 pub(crate) use metrics::{Shape, bounds, flag, long_scan_advice, parse_metrics, parse_scrape, window_of};
 pub(crate) use pick::{parse_classify, parse_pick, parse_pruning};
+pub(crate) use survey::parse_survey;
 use time::instant;
 pub(crate) use time::{text_of_nanos, unix_nanos, unix_seconds};
 

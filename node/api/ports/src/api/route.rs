@@ -34,6 +34,8 @@ pub(crate) enum Route {
     Counts,
     Compare,
     Changes,
+    CallTree,
+    Instrumentation,
     Export,
     TraceDiff,
     TraceFile,
@@ -84,6 +86,8 @@ static ROUTES: &[Route] = &[
     Route::Counts,
     Route::Compare,
     Route::Changes,
+    Route::CallTree,
+    Route::Instrumentation,
     Route::Export,
     Route::TraceDiff,
     Route::TraceFile,
@@ -240,6 +244,8 @@ impl Route {
             | Self::Counts
             | Self::Compare
             | Self::Changes
+            | Self::CallTree
+            | Self::Instrumentation
             | Self::Export
             | Self::QueryScrape
             | Self::ChangesScrape
@@ -266,6 +272,8 @@ impl Route {
             | Self::Counts
             | Self::Compare
             | Self::Changes
+            | Self::CallTree
+            | Self::Instrumentation
             | Self::Export
             | Self::QueryScrape
             | Self::TraceDiff
@@ -305,6 +313,8 @@ impl Route {
             Self::MetricsInstant => "/api/metrics/query",
             Self::Compare => "/api/compare",
             Self::Changes => "/api/changes",
+            Self::CallTree => "/api/calltree",
+            Self::Instrumentation => "/api/instrumentation",
             Self::Export => "/api/export",
             Self::TraceDiff => "/api/v2/traces/diff",
             Self::TraceFile => "/api/file",

@@ -40,7 +40,7 @@ fn request_line(words: &str) -> String {
 #[test]
 fn arguments_become_requests() {
     for (words, expected) in [
-        ("0af7", "/api/v2/traces/00000000000000000000000000000af7?"),
+        ("0af7", "/api/v2/traces/00000000000000000000000000000af7?classify=true"),
         (
             "{ status = error }",
             "/api/search?q={ status = error }&limit=20&spss=3&since=1h",
@@ -55,7 +55,7 @@ fn arguments_become_requests() {
         ),
         (
             "123e4567-e89b-12d3-a456-426614174000",
-            "/api/v2/traces/123e4567e89b12d3a456426614174000?",
+            "/api/v2/traces/123e4567e89b12d3a456426614174000?classify=true",
         ),
         ("({ a", "/api/search?q=({ a&limit=20&spss=3&since=1h"),
         ("{", "/api/search?q={&limit=20&spss=3&since=1h"),

@@ -19,6 +19,25 @@ const FIRST_SLICE: SignedDuration = SignedDuration::from_hours(1);
 /// After a slice that took less, the next is twice as long.
 const QUICK_SECONDS: u64 = 3;
 
+/// Takes `key=value` pairs as a filter. If that finds nothing they may be a part of a value, such as a URL's query.
+pub(super) async fn find_pairs_or_text(
+    node: &ApiClient,
+    text: String,
+    args: &QueryArgs,
+    accept: &str,
+) -> anyhow::Result<(Operation, Fetched)> {
+    if let Some(filter) = query::shorthand::filter_of(&text).filter(|_| !args.substring) {
+        let search = Operation::Search(filter.clone());
+        let (path, parameters) = request(&search, args);
+        let found = node.get(&path, &parameters, accept).await?;
+        if found.missing.is_some() || has_traces(&found, args.output == Output::Json) {
+            return Ok((search, found));
+        }
+        eprintln!("no span matches {filter}; looking for the text in all values");
+    }
+    find_text(node, text, args, accept).await
+}
+
 /// Looks a text up as whole words. If that finds nothing, scans for it as a substring.
 pub(super) async fn find_text(
     node: &ApiClient,

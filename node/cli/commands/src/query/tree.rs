@@ -25,6 +25,7 @@ struct Line<'a> {
     branch: String,
     span: &'a Span,
     is_orphan: bool,
+    has_failed: bool,
 }
 
 pub(super) fn print(trace: &Trace, screen: Screen) -> String {
@@ -65,8 +66,7 @@ pub(super) fn print(trace: &Trace, screen: Screen) -> String {
     let bar_width = screen.width.saturating_sub(used).clamp(BAR_MIN, BAR_MAX);
     for ((line, name), took) in lines.iter().zip(&names).zip(&took) {
         let bar = bar(line.span, start, end, bar_width);
-        let is_error = line.span.status.as_ref().is_some_and(|status| status.code == 2);
-        let (name, bar) = if is_error {
+        let (name, bar) = if line.has_failed {
             (screen.red(&fit(name, name_width)), screen.red(&bar))
         } else {
             (fit(name, name_width), bar)
@@ -110,6 +110,11 @@ fn lines<'a>(spans: &[(&'a str, &'a Span)]) -> Vec<Line<'a>> {
     for siblings in children.values_mut() {
         siblings.sort_by_key(|at| (spans[*at].1.start_time_unix_nano, &spans[*at].1.span_id));
     }
+    let has_attribute = |span: &Span, key| span.attributes.iter().any(|pair| pair.key == key);
+    // Nodes of earlier versions add no verdicts.
+    let is_classified = spans
+        .iter()
+        .any(|(_, span)| has_attribute(span, "span:role") || has_attribute(span, "span:failure"));
     let mut lines = Vec::with_capacity(spans.len());
     let mut seen = vec![false; spans.len()];
     let tops = children.get(&None).cloned().unwrap_or_default();
@@ -131,6 +136,10 @@ fn lines<'a>(spans: &[(&'a str, &'a Span)]) -> Vec<Line<'a>> {
                 branch,
                 span,
                 is_orphan: depth == 0 && !span.parent_span_id.is_empty(),
+                has_failed: match is_classified {
+                    true => has_attribute(span, "span:failure"),
+                    false => span.status.as_ref().is_some_and(|status| status.code == 2),
+                },
             });
             let deeper = match depth {
                 0 => String::new(),
@@ -148,6 +157,9 @@ fn lines<'a>(spans: &[(&'a str, &'a Span)]) -> Vec<Line<'a>> {
 
 fn name(line: &Line<'_>) -> String {
     let mut name = clip(&line.span.name, NAME_MAX);
+    if line.has_failed {
+        name.push_str(" (failed)");
+    }
     if line.is_orphan {
         name.push_str(" (parent missing)");
     }

@@ -42,8 +42,8 @@ use backend::api_error::{ApiError, Kind};
 use backend::progress::OnProgress;
 use backend::querier::{
     ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, CountsAnswer, CountsQuery, ExportQuery, Incident,
-    MetricsAnswer, MetricsQuery, OptionalView, Querier, ScanStats, SearchAnswer, SearchQuery, TagsAnswer, TagsQuery,
-    TraceAnswer, TraceQuery, UsageQuery, ValuesAnswer, ValuesQuery,
+    MetricsAnswer, MetricsQuery, OptionalView, Querier, ScanStats, SearchAnswer, SearchQuery, SurveyAnswer,
+    SurveyQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, UsageQuery, ValuesAnswer, ValuesQuery,
 };
 use context::NodeContext;
 use peer::PeerTransport;
@@ -387,6 +387,13 @@ impl Querier for Reader {
                 Some(plan) => self.measure(&MetricsQuery { plan, ..query }, None).await,
                 None => outcome,
             }
+        })
+    }
+
+    fn survey(&self, query: SurveyQuery) -> BoxFuture<'_, Result<SurveyAnswer, ApiError>> {
+        Box::pin(async move {
+            let run = |snapshot| self.run_survey(snapshot, &query);
+            self.on_one_snapshot(query.consistency, Steps::Several, run).await
         })
     }
 

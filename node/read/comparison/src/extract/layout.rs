@@ -1,10 +1,10 @@
 //! The layout of one request: the critical path through its spans, and the call and callee that each span belongs to.
 
-use query::trace_reader::{NONE, TreeNode};
+use query::trace_reader::TreeNode;
 
-use super::columns::{CLIENT, CONSUMER, PRODUCER, SERVER, is_call};
+use super::columns::{CLIENT, SERVER};
 use super::{Extraction, Grain};
-use crate::critical_path::{CriticalPath, Interval, OnPath};
+use crate::critical_path::{CriticalPath, OnPath, Timing};
 
 /// The part of a span in another pod's work.
 #[derive(Clone, Copy, Default)]
@@ -37,7 +37,16 @@ impl Extraction<'_> {
 
     /// Whether a span handles a message, for which its parent does not wait.
     pub(super) fn is_detached(&self, row: u32, parent: u32) -> bool {
-        self.kinds[row as usize] == CONSUMER || (self.kinds[parent as usize] == PRODUCER && self.is_remote(row, parent))
+        self.timing(row, 0).is_detached_from(&self.timing(parent, 0))
+    }
+
+    fn timing(&self, row: u32, duration: u64) -> Timing {
+        Timing {
+            start: self.starts[row as usize],
+            duration,
+            kind: self.kinds[row as usize],
+            pod: self.pod(row).0,
+        }
     }
 
     pub(super) fn critical_path<'p>(
@@ -47,21 +56,11 @@ impl Extraction<'_> {
         grain: Grain,
         path: &'p mut CriticalPath,
     ) -> &'p [OnPath] {
-        path.spans.clear();
-        path.spans.extend(spans.iter().map(|span| {
-            let (row, parent) = (span.row as usize, spans.get(span.parent as usize));
-            let begins_path =
-                grain == Grain::Trace && parent.is_some_and(|parent| self.is_detached(span.row, parent.row));
-            // Without names of pods, a server span may be of another host too.
-            let is_remote = |parent: &TreeNode| self.is_remote(span.row, parent.row) || self.kinds[row] == SERVER;
-            Interval {
-                parent: if begins_path { NONE } else { span.parent },
-                start: self.starts[row],
-                end: self.starts[row].saturating_add(durations[row]),
-                is_remote: parent.is_some_and(is_remote),
-                is_call: is_call(self.kinds[row]),
-            }
-        }));
+        path.load(
+            spans,
+            |row| self.timing(row, durations[row as usize]),
+            grain == Grain::Trace,
+        );
         path.times()
     }
 

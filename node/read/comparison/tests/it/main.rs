@@ -14,5 +14,6 @@ mod misleading;
 mod planning;
 mod requests;
 mod selections;
+mod surveys;
 mod verdicts;
 mod watching;

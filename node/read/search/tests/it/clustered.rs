@@ -22,24 +22,41 @@ const SECONDS: u64 = 100;
 /// Traces of one span, whose ids ascend with their time. Each service has half the traces of the one before, and one in 101 fails.
 fn send(fixture: &mut Fixture, numbers: std::ops::Range<u64>, all: u64) {
     let of_service = |service: u32| {
-        let spans = numbers.clone().filter(|number| number.trailing_ones() == service).map(|number| {
-            let start = NOW + 1 + number * SECONDS * SECOND / all;
-            Span {
-                trace_id: u128::from((1 << 40) + number).to_be_bytes().to_vec(),
-                kind: 2,
-                start_time_unix_nano: start,
-                end_time_unix_nano: start + u64::from(service),
-                ..span(0, 0, 0, 0, u8::from(number % 101 > 0))
-            }
-        });
-        let attributes = vec![text("service.name", format!("s{service}")), text("team", format!("t{}", service / 4))];
+        let spans = numbers
+            .clone()
+            .filter(|number| number.trailing_ones() == service)
+            .map(|number| {
+                let start = NOW + 1 + number * SECONDS * SECOND / all;
+                Span {
+                    trace_id: u128::from((1 << 40) + number).to_be_bytes().to_vec(),
+                    kind: 2,
+                    start_time_unix_nano: start,
+                    end_time_unix_nano: start + u64::from(service),
+                    ..span(0, 0, 0, 0, u8::from(number % 101 > 0))
+                }
+            });
+        let attributes = vec![
+            text("service.name", format!("s{service}")),
+            text("team", format!("t{}", service / 4)),
+        ];
         ResourceSpans {
-            resource: Some(Resource { attributes, ..Resource::default() }),
-            scope_spans: vec![ScopeSpans { spans: spans.collect(), ..ScopeSpans::default() }],
+            resource: Some(Resource {
+                attributes,
+                ..Resource::default()
+            }),
+            scope_spans: vec![ScopeSpans {
+                spans: spans.collect(),
+                ..ScopeSpans::default()
+            }],
             schema_url: String::new(),
         }
     };
-    fixture.send_body(&ExportTraceServiceRequest { resource_spans: (0..20).map(of_service).collect() }.encode_to_vec());
+    fixture.send_body(
+        &ExportTraceServiceRequest {
+            resource_spans: (0..20).map(of_service).collect(),
+        }
+        .encode_to_vec(),
+    );
 }
 
 /// One block of about 33 row groups.
@@ -50,7 +67,10 @@ async fn clustered() -> Fixture {
         send(&mut fixture, half, TRACES);
         fixture.flush().await;
     }
-    fixture.catalog.set_now(RingTime { unix_nanos: NOW + 30 * DAY, is_trusted: true });
+    fixture.catalog.set_now(RingTime {
+        unix_nanos: NOW + 30 * DAY,
+        is_trusted: true,
+    });
     assert!(fixture.merge().await);
     fixture.close_blocks();
     fixture
@@ -61,15 +81,27 @@ fn steps(count: u64) -> Intervals {
 }
 
 fn values(found: &SeriesSet) -> Vec<f64> {
-    found.series.iter().flat_map(|series| &series.samples).map(|sample| sample.value).filter(|value| *value > 0.0).collect()
+    found
+        .series
+        .iter()
+        .flat_map(|series| &series.samples)
+        .map(|sample| sample.value)
+        .filter(|value| *value > 0.0)
+        .collect()
 }
 
 /// The counts of an estimate from a twentieth of the spans, and its note.
 async fn estimate(fixture: &Fixture, filter: &str, intervals: Intervals) -> (Vec<f64>, String) {
-    let plan = Arc::new(metrics_plan(&format!("{filter} | count_over_time() with(sample=true)"), intervals).into_long_range());
+    let plan =
+        Arc::new(metrics_plan(&format!("{filter} | count_over_time() with(sample=true)"), intervals).into_long_range());
     let context = fixture.context(Budget::default());
-    let answer = search::estimate::answer(&fixture.snapshot().await, &plan, 0.05, &context).await.unwrap();
-    (values(&answer.partial.finish(&plan, &context.budget).unwrap()), answer.stats.missing.join(";"))
+    let answer = search::estimate::answer(&fixture.snapshot().await, &plan, 0.05, &context)
+        .await
+        .unwrap();
+    (
+        values(&answer.partial.finish(&plan, &context.budget).unwrap()),
+        answer.stats.missing.join(";"),
+    )
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,32 +115,72 @@ async fn a_query_reads_only_the_row_groups_of_its_resources_or_errors() {
         ("{ span:failed = false }", 63_366.0, 40),
         ("{ duration >= 7ns }", 500.0, 3),
     ] {
-        let (found, answer) = fixture.measure(&format!("{filter} | count_over_time()"), steps(1)).await;
+        let (found, answer) = fixture
+            .measure(&format!("{filter} | count_over_time()"), steps(1))
+            .await;
         assert_eq!(values(&found), [spans], "{filter}");
-        assert!(answer.stats.row_groups <= row_groups_max, "{filter}: {:?}", answer.stats);
+        assert!(
+            answer.stats.row_groups <= row_groups_max,
+            "{filter}: {:?}",
+            answer.stats
+        );
     }
     let view = fixture.catalog.view();
-    assert!(view.blocks_of(&fixture.tenant).all(|record| fixture.blocks.cached(record.id).is_none()), "no filter was read");
+    assert!(
+        view.blocks_of(&fixture.tenant)
+            .all(|record| fixture.blocks.cached(record.id).is_none()),
+        "no filter was read"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn samples_of_a_clustered_block_have_each_service_in_proportion() {
     let fixture = clustered().await;
     let (counts, note) = estimate(&fixture, r#"{ resource.service.name = "s0" }"#, steps(1)).await;
-    let stated: f64 = note.split("a count of ").nth(1).unwrap().split(' ').next().unwrap().parse().unwrap();
-    assert!(stated < 32_000.0 && (counts[0] / 32_000.0 - 1.0).abs() < 0.1, "{counts:?} {note}");
+    let stated: f64 = note
+        .split("a count of ")
+        .nth(1)
+        .unwrap()
+        .split(' ')
+        .next()
+        .unwrap()
+        .parse()
+        .unwrap();
+    assert!(
+        stated < 32_000.0 && (counts[0] / 32_000.0 - 1.0).abs() < 0.1,
+        "{counts:?} {note}"
+    );
     let of_rare = estimate(&fixture, r#"{ resource.service.name = "s8" }"#, steps(1)).await;
     assert_eq!(of_rare, (vec![125.0], String::new()), "its few row groups are read");
 
-    let question = Question { search: None, start_unix_nanos: Some(NOW), end_unix_nanos: NOW + DAY, ago: None };
+    let question = Question {
+        search: None,
+        start_unix_nanos: Some(NOW),
+        end_unix_nanos: NOW + DAY,
+        ago: None,
+    };
     let mut scan = question.scans().remove(0);
     scan.stride = Stride::every(16);
     let collector = Arc::new(Collector::new(usize::MAX));
-    search::compare::requests(&fixture.snapshot().await, &scan, &collector, &fixture.context(Budget::default())).await.unwrap();
+    search::compare::requests(
+        &fixture.snapshot().await,
+        &scan,
+        &collector,
+        &fixture.context(Budget::default()),
+    )
+    .await
+    .unwrap();
     let requests = collector.finish().requests.rows;
     for (service, share) in [(0, 0.5), (1, 0.25), (2, 0.125)] {
-        let own = requests.iter().filter(|request| request.trace.to_u128().trailing_ones() == service).count();
-        assert!((own as f64 / requests.len() as f64 - share).abs() < 0.05, "{own} of {}", requests.len());
+        let own = requests
+            .iter()
+            .filter(|request| request.trace.to_u128().trailing_ones() == service)
+            .count();
+        assert!(
+            (own as f64 / requests.len() as f64 - share).abs() < 0.05,
+            "{own} of {}",
+            requests.len()
+        );
     }
 }
 

@@ -76,7 +76,8 @@ pub(crate) struct Fixture {
     /// Traces that every snapshot hides.
     pub(crate) hidden: Arc<[model::TraceId]>,
     /// `None`: small stores are clustered, into row groups of single traces.
-pub(crate) row_group_spans: Option<u32>, log: Vec<Bytes>,
+    pub(crate) row_group_spans: Option<u32>,
+    log: Vec<Bytes>,
     dir: tempfile::TempDir,
 }
 
@@ -137,7 +138,8 @@ impl Fixture {
             view: None,
             day_sums: DaySums::new(128 << 20),
             hidden: Arc::default(),
-            row_group_spans: None, log: Vec::new(),
+            row_group_spans: None,
+            log: Vec::new(),
             dir,
         }
     }
@@ -270,10 +272,17 @@ impl Fixture {
     }
 
     /// A compactor that merges two blocks at a time, in windows of a week.
-    pub(crate) fn compactor(&self) -> Compactor { let spans: u64 = self.catalog.view().blocks_of(&self.tenant).map(|record| record.spans).sum();
+    pub(crate) fn compactor(&self) -> Compactor {
+        let spans: u64 = self
+            .catalog
+            .view()
+            .blocks_of(&self.tenant)
+            .map(|record| record.spans)
+            .sum();
         Compactor::new(CompactorOptions {
             settings: settings::CompactionSettings {
-                input_blocks_max: 2, row_group_spans: self.row_group_spans.or((spans < 100).then_some(1)),
+                input_blocks_max: 2,
+                row_group_spans: self.row_group_spans.or((spans < 100).then_some(1)),
                 ..Default::default()
             },
             scratch_dir: self.dir.path().join("merge"),

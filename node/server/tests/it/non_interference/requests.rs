@@ -271,6 +271,15 @@ impl Round {
             summarised("pod"),
             summarised("call"),
             within("/api/export", &filter),
+            within("/api/calltree", &filter),
+            within("/api/instrumentation", &[]),
+            within(
+                "/api/metrics/query",
+                &[(
+                    "q",
+                    "{ } | count_over_time() by (span:errorOrigin, span:error, span:statementID)",
+                )],
+            ),
             within("/api/compare", &filter),
             within("/api/compare", &[("service", self.service), ("new", "2"), ("old", "1")]),
             self.get("/api/changes", &[filter[0], ("start", &slow), ("end", &end)]),
@@ -335,6 +344,8 @@ impl Round {
             within("traceql-metrics-range", "query", &self.metrics),
             within("compare-requests", "q", &self.filter),
             within("request-counts", "by", "service"),
+            within("call-tree", "service", self.service),
+            within("check-instrumentation", "q", &self.filter),
             Ask::tool(
                 "what-changed",
                 json!({"start": (self.end + 60 - SLOW_SINCE).to_string(), "end": end}),

@@ -13,11 +13,17 @@ fn flushed(spans: &[Owned]) -> Block {
 /// Checks that the filter names exactly the row group of each trace.
 fn opened((bytes, summary): &(Vec<u8>, BlockSummary)) -> Block {
     let block = open(bytes, summary, 0).unwrap();
-    let filter = wait(block.filters(&SectionLocation::from(&summary.sections[0]))).unwrap().of_traces();
+    let filter = wait(block.filters(&SectionLocation::from(&summary.sections[0])))
+        .unwrap()
+        .of_traces();
     for group in 0..block.index().fences().len() {
         for trace in wait(block.trace_ids(group)).unwrap() {
             assert_eq!(filter.groups_of_trace(block.index(), &trace), group..group + 1);
-            assert!(summary.sections[0].traces.is_some_and(|(first, last)| (first..=last).contains(&trace)));
+            assert!(
+                summary.sections[0]
+                    .traces
+                    .is_some_and(|(first, last)| (first..=last).contains(&trace))
+            );
         }
     }
     block
@@ -50,7 +56,14 @@ fn only_a_clustered_block_has_the_new_version() {
 
 #[test]
 fn a_rewrite_keeps_the_sample() {
-    let sample_of = |block: &Block| Vec::from_iter(block.index().sample_groups().flat_map(|group| wait(block.trace_ids(group)).unwrap()));
+    let sample_of = |block: &Block| {
+        Vec::from_iter(
+            block
+                .index()
+                .sample_groups()
+                .flat_map(|group| wait(block.trace_ids(group)).unwrap()),
+        )
+    };
     let block = opened(&clustered(&[flushed(&sample_spans(12_800))], 1_000));
     let mut sample = sample_of(&block);
     assert!((8..40).contains(&sample.len()), "{}", sample.len());
@@ -65,7 +78,10 @@ fn long_values_of_one_service_are_decoded_in_parts() {
     let mut spans = sample_spans(8_000);
     for owned in &mut spans[..500] {
         owned.resource = 0;
-        owned.span.events.push(Event { name: "x".repeat(20_000), ..Event::default() });
+        owned.span.events.push(Event {
+            name: "x".repeat(20_000),
+            ..Event::default()
+        });
     }
     let block = opened(&clustered(&[flushed(&spans)], 1_000));
     let groups = block.index().fences().len();

@@ -61,12 +61,14 @@ fn check(path: &Path) {
             let seconds = group.start_seconds().unwrap();
             let is_first = path.ends_with("v1/shop.block");
             assert!(!is_first || seconds.is_none(), "the first blocks rounded down");
-            group
-                .traces()
-                .unwrap()
-                .1
-                .iter()
-                .for_each(|id| assert!(filters.of_traces().groups_of_trace(opened.index(), id).contains(&group.number())));
+            group.traces().unwrap().1.iter().for_each(|id| {
+                assert!(
+                    filters
+                        .of_traces()
+                        .groups_of_trace(opened.index(), id)
+                        .contains(&group.number())
+                )
+            });
             spans.extend(spans_of_rows(&group.all_spans().unwrap()));
         }
         spans.sort();
@@ -74,7 +76,8 @@ fn check(path: &Path) {
         let read: Vec<String> = spans.iter().map(|s| digest(s)).collect();
         assert_eq!(read, wanted, "{}, section {section}", path.display());
         let stored = summarised_spans(bytes.clone(), location.index.start, &owner);
-        let has_summary = path.ends_with("summarised.block") || path.ends_with("copies.block") || path.ends_with("clustered.block");
+        let has_summary =
+            path.ends_with("summarised.block") || path.ends_with("copies.block") || path.ends_with("clustered.block");
         let finished = spans.iter().filter(|span| is_finished(span)).count();
         let counts_parts = path.starts_with(testdata().join("v1"));
         let summarised = if counts_parts { spans.len() } else { finished };
@@ -133,7 +136,8 @@ fn freeze_a_block_of_this_version() {
     let mut runner = TestRunner::deterministic();
     let odd = table(&owned_spans(60).new_tree(&mut runner).unwrap().current());
     let plain = table(&sample_spans(100));
-    let (bytes, block) = write(&[(&tenant("alice"), &[&odd, &plain])]); let (bytes, block) = clustered(&[open(&bytes, &block, 0).unwrap()], 12);
+    let (bytes, block) = write(&[(&tenant("alice"), &[&odd, &plain])]);
+    let (bytes, block) = clustered(&[open(&bytes, &block, 0).unwrap()], 12);
     let mut text = String::new();
     for s in &block.sections {
         text.push_str(&format!(
@@ -141,8 +145,10 @@ fn freeze_a_block_of_this_version() {
             s.tenant, s.index.start, s.index.end, s.bloom.start, s.bloom.end
         ));
     }
-    let mut spans = [&odd, &plain].map(spans_of_table).concat(); spans.sort();
-text.push_str("--0\n"); spans.iter().for_each(|span| text.push_str(&(digest(span) + "\n")));
+    let mut spans = [&odd, &plain].map(spans_of_table).concat();
+    spans.sort();
+    text.push_str("--0\n");
+    spans.iter().for_each(|span| text.push_str(&(digest(span) + "\n")));
     std::fs::create_dir_all(&folder).unwrap();
     std::fs::write(&path, bytes).unwrap();
     std::fs::write(path.with_extension("txt"), text).unwrap();

@@ -1,13 +1,13 @@
 //! The MCP tools. Names and arguments match Tempo's MCP server, so that its clients work unchanged.
 
 use ::http::HeaderMap;
-use model::TraceId;
+use comparison::survey::{Answer, Subject};
 use query::ast::Body;
 use query::reason::Reason;
 use serde_json::{Map, Value, json};
 use wire::tempopb::to_json;
 
-use super::page;
+use super::{page, size};
 use crate::api::answer::{self, ResponseFormat, llm, series};
 use crate::api::params::{self, Params, Shape, refuse};
 use crate::api::{Api, field_v2, ids};
@@ -81,7 +81,16 @@ const COUNTS: &[(&str, bool, &str)] = &[
     END,
 ];
 
-const TOOLS: [Tool; 12] = [
+/// The arguments of `call-tree` and `check-instrumentation`, named like the parameters of `/api/calltree`.
+const SURVEY: &[(&str, bool, &str)] = &[
+    ("service", false, "A service's name"),
+    ("operation", false, "One of its endpoints, as request-counts names it"),
+    ("q", false, "Instead of both, a TraceQL filter"),
+    START,
+    END,
+];
+
+const TOOLS: [Tool; 14] = [
     (
         "traceql-search",
         "Finds traces by a TraceQL query, newest first (slowest first if it ends in `with(slowest=true)`), and shows the spans that match.",
@@ -95,7 +104,16 @@ const TOOLS: [Tool; 12] = [
     (
         "traceql-metrics-range",
         "Series over time by a TraceQL metrics query.",
-        &[("query", true, "TraceQL that ends in a metrics function"), START, END],
+        &[
+            ("query", true, "TraceQL that ends in a metrics function"),
+            START,
+            END,
+            (
+                "step",
+                false,
+                "Time between points, such as 1m. About 24 points if not given.",
+            ),
+        ],
     ),
     (
         "get-trace",
@@ -133,6 +151,16 @@ const TOOLS: [Tool; 12] = [
         "request-counts",
         "Requests, failures and latency percentiles in seconds, or the calls between services, as the web UI and the alert count them. Their spans have span:role and span:failed.",
         COUNTS,
+    ),
+    (
+        "call-tree",
+        "Explains the latency of a service or endpoint: its requests merged into one tree, with each span's share of the critical path, calls per request and errors. Compares typical with slow requests, and releases. Marks N+1 queries.",
+        SURVEY,
+    ),
+    (
+        "check-instrumentation",
+        "Lists missing parents, unnamed services, ids in span names, endpoints without a route and duplicate spans, each with an example trace and the fix.",
+        SURVEY,
     ),
     (
         "get-attribute-names",
@@ -236,6 +264,8 @@ impl Api {
                 Box::pin(self.counts(headers, &arguments.params(COUNTS))).await?.body,
                 &[],
             ),
+            "call-tree" => self.tool_survey(Subject::CallTree, headers, &arguments).await,
+            "check-instrumentation" => self.tool_survey(Subject::Instrumentation, headers, &arguments).await,
             "get-attribute-names" => self.tool_names(headers, &arguments).await,
             "get-attribute-values" => self.tool_values(headers, &arguments).await,
             _ => {
@@ -279,20 +309,51 @@ impl Api {
         pairs.extend(arguments.get("start").map(|start| ("start", start)));
         pairs.extend(arguments.get("end").map(|end| ("end", end)));
         let caller = self.caller(headers)?;
-        let params = params::parse_metrics(&Params::from_pairs(pairs), shape, &self.rules(&caller))?;
-        let plan = params.plan()?;
+        let parse = |pairs| params::parse_metrics(&Params::from_pairs(pairs), shape, &self.rules(&caller));
+        pairs.push(("exemplars", "false".to_owned()));
+        if shape == Shape::Range {
+            let window = parse(pairs.clone())?.request.intervals.window();
+            let seconds = ((window.end_unix_nanos - window.start_unix_nanos) / size::STEPS).div_ceil(1_000_000_000);
+            // Summaries answer steps of whole minutes.
+            let seconds = if seconds > 30 {
+                seconds.next_multiple_of(60)
+            } else {
+                seconds
+            };
+            pairs.push(("step", arguments.get("step").unwrap_or(format!("{seconds}s"))));
+        }
+        let params = parse(pairs)?;
         let series_max = params.series_max;
-        let found = self.run_metrics(&caller, plan, series_max, None).await?;
-        let body = match shape {
-            Shape::Range => to_json(&series::range_message(&found, series_max)),
-            Shape::Instant => to_json(&series::instant_message(&found, series_max)),
+        let mut found = self.run_metrics(&caller, params.plan()?, series_max, None).await?;
+        let (body, note) = size::fit_series(std::mem::take(&mut found.series), |kept| {
+            found.series = kept.to_vec();
+            match shape {
+                Shape::Range => to_json(&series::range_message(&found, series_max)),
+                Shape::Instant => to_json(&series::instant_message(&found, series_max)),
+            }
+        });
+        text(body, note.as_slice())
+    }
+
+    async fn tool_survey(
+        &self,
+        subject: Subject,
+        headers: &HeaderMap,
+        arguments: &Arguments<'_>,
+    ) -> Result<String, ApiError> {
+        let answer = self.run_survey(subject, headers, &arguments.params(SURVEY)).await?;
+        let lines = match answer.found {
+            Answer::CallTree(tree) => tree.lines(),
+            Answer::Instrumentation(report) => report.lines(),
         };
-        text(body, &[])
+        let lines = Vec::from_iter(lines.iter().map(|line| line.replace(char::is_control, " ")));
+        text(lines.join("\n").into_bytes(), &answer.stats.missing)
     }
 
     async fn tool_trace(&self, headers: &HeaderMap, arguments: &Arguments<'_>) -> Result<String, ApiError> {
         let id = arguments.required("trace_id")?;
-        let trace_id = TraceId::parse_hex(&id).ok_or_else(|| refuse("trace_id: up to 32 hexadecimal digits"))?;
+        let trace_id =
+            query::shorthand::trace_id_in(&id).ok_or_else(|| refuse("trace_id: up to 32 hexadecimal digits"))?;
         let caller = self.caller(headers)?;
         let found = self
             .run_trace(&caller, trace_id, params::TraceParams::anywhere())

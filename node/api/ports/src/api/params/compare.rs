@@ -136,7 +136,7 @@ fn question(
     Ok(question)
 }
 
-fn window(params: &Params, rules: &Rules<'_>) -> Result<TimeRange, ApiError> {
+pub(super) fn window(params: &Params, rules: &Rules<'_>) -> Result<TimeRange, ApiError> {
     let range_max = rules.limits.metrics_range_max;
     let nanos_max = nanos(range_max);
     let since = params

@@ -297,8 +297,14 @@ pub fn spans_of_block(bytes: &[u8], block: &BlockSummary, section: usize) -> blo
 
 /// A merge into row groups of `rows` rows.
 pub fn clustered(inputs: &[Block], rows: u32) -> (Vec<u8>, BlockSummary) {
-let clustering = block::Clustering::new(rows, std::io::Cursor::new(Vec::new()));
-wait(block::Merge::new(inputs, Default::default()).with_clustering(clustering).recounting(Vec::new())).unwrap() }
+    let clustering = block::Clustering::new(rows, std::io::Cursor::new(Vec::new()));
+    wait(
+        block::Merge::new(inputs, Default::default())
+            .with_clustering(clustering)
+            .recounting(Vec::new()),
+    )
+    .unwrap()
+}
 
 pub fn wait<T>(future: impl Future<Output = T>) -> T {
     futures::executor::block_on(future)

@@ -1,0 +1,97 @@
+//! `vivace calltree` and `vivace instrumentation`.
+
+use std::io::Write;
+
+use clap::Args;
+use comparison::survey::call_tree::CallTree;
+use comparison::survey::instrumentation::Report;
+use settings::Period;
+
+use super::api_client::ApiClient;
+use super::query::{Output, indented};
+use crate::connect::ConnectArgs;
+use crate::time_arg;
+
+#[derive(Debug, Clone, Args)]
+pub struct SurveyArgs {
+    /// A service's service.name, or a TraceQL filter
+    pub service: Option<String>,
+    /// One endpoint of the service, such as 'GET /cart'
+    pub operation: Option<String>,
+    /// Read this much time before now
+    #[arg(long, conflicts_with = "start", value_name = "TIME", value_parser = time_arg::age, default_value = "1h")]
+    pub since: Period,
+    /// Start of the range: RFC 3339, unix seconds, or an age such as 7d
+    #[arg(long, value_name = "TIME", value_parser = time_arg::instant)]
+    pub start: Option<jiff::Timestamp>,
+    /// End of the range [default: now]
+    #[arg(long, visible_alias = "until", value_name = "TIME", value_parser = time_arg::instant)]
+    pub end: Option<jiff::Timestamp>,
+    /// Address of the query API
+    #[arg(long, env = "VIVACE_QUERY_URL", default_value = "http://127.0.0.1:3200")]
+    pub url: String,
+    #[command(flatten)]
+    pub connect: ConnectArgs,
+    /// Tenant, sent as X-Scope-OrgID
+    #[arg(long, env = "VIVACE_TENANT")]
+    pub tenant: Option<String>,
+    /// Output format
+    #[arg(short, long, value_enum, default_value_t = Output::Text)]
+    pub output: Output,
+}
+
+/// Errors: the node's message; the answer is incomplete.
+#[boxed::future(?Send)]
+pub async fn call_tree(args: SurveyArgs, out: &mut dyn Write) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        args.service.is_some(),
+        "name a service, and optionally an endpoint: vivace calltree checkout 'POST /pay'"
+    );
+    run("/api/calltree", args, out, |body| {
+        Ok(serde_json::from_slice::<CallTree>(body)?.lines())
+    })
+    .await
+}
+
+/// Errors: as [`call_tree`].
+#[boxed::future(?Send)]
+pub async fn instrumentation(args: SurveyArgs, out: &mut dyn Write) -> anyhow::Result<()> {
+    run("/api/instrumentation", args, out, |body| {
+        Ok(serde_json::from_slice::<Report>(body)?.lines())
+    })
+    .await
+}
+
+async fn run(
+    path: &str,
+    args: SurveyArgs,
+    out: &mut dyn Write,
+    lines: fn(&[u8]) -> anyhow::Result<Vec<String>>,
+) -> anyhow::Result<()> {
+    let node = ApiClient::new(&args.url, args.tenant, &args.connect)?;
+    let is_filter = args
+        .service
+        .as_ref()
+        .is_some_and(|text| text.trim_start().starts_with('{'));
+    let given = [
+        (if is_filter { "q" } else { "service" }, args.service),
+        ("operation", args.operation),
+        ("since", Some(args.since.to_string())),
+        ("start", args.start.map(|start| start.to_string())),
+        ("end", args.end.map(|end| end.to_string())),
+    ];
+    let parameters = Vec::from_iter(given.into_iter().filter_map(|(name, value)| Some((name, value?))));
+    let fetched = node.get(path, &parameters, "application/json").await?;
+    match args.output {
+        Output::Json => out.write_all(indented(&fetched.body).as_bytes())?,
+        Output::Text => {
+            for line in lines(&fetched.body)? {
+                // Names and statements come from spans, so control characters must not reach the terminal.
+                writeln!(out, "{}", line.replace(char::is_control, " "))?;
+            }
+        }
+    }
+    fetched
+        .missing
+        .map_or(Ok(()), |missing| anyhow::bail!("the answer is incomplete: {missing}"))
+}

@@ -1,0 +1,54 @@
+//! Runs a survey: scans a part of the window's chunks, and more if that finds too little.
+
+use std::sync::Arc;
+
+use backend::api_error::ApiError;
+use backend::querier::{ScanStats, SurveyAnswer, SurveyQuery};
+use comparison::scan::Stride;
+use comparison::survey::{SPANS_PER_SCAN, Surveyor};
+use search::remote_plan::RemotePlan;
+
+use super::query_snapshot::QuerySnapshot;
+use super::reader::Reader;
+
+/// Each scan reads eight times as much as the one before it.
+const SCANS_MAX: usize = 3;
+
+impl Reader {
+    pub(super) async fn run_survey(
+        &self,
+        snapshot: Arc<QuerySnapshot<'_>>,
+        query: &SurveyQuery,
+    ) -> Result<SurveyAnswer, ApiError> {
+        let (context, _cancel) = self.shared_context(
+            &query.tenants,
+            query.view.as_ref().map(|view| Arc::new(view.with_outlines())),
+            query.limits,
+        );
+        let mut survey = query.survey.clone();
+        survey.stride = Stride::every(search::compare::step(
+            &self.stored_blocks(&query.tenants),
+            survey.window,
+            SPANS_PER_SCAN,
+        ));
+        let mut scans = 0;
+        loop {
+            let surveyor = Arc::new(Surveyor::new(survey.clone()));
+            let mut stats = ScanStats::default();
+            for spans in snapshot
+                .steps(&query.tenants, RemotePlan::Survey(survey.clone()), &context)
+                .await?
+            {
+                stats.add(search::survey::scan(&spans, &surveyor, &context).await?);
+            }
+            scans += 1;
+            if surveyor.has_enough() || scans == SCANS_MAX || !survey.stride.widen([true; 2]) {
+                let tenant = query.tenants.first().ok_or(query::Error::Cancelled)?;
+                return Ok(SurveyAnswer {
+                    found: context.compute(tenant, move |_| Ok(surveyor.answer())).await?,
+                    stats,
+                });
+            }
+        }
+    }
+}

@@ -1,0 +1,303 @@
+//! A bottom-k sample of requests, each reduced to a tree in which equal siblings are one branch.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use classifier::Role;
+use hashbrown::HashMap;
+use model::weight::{ONE, of_trace_state};
+use model::{Scope, SpanId, TraceId};
+use query::classification::Classified;
+use query::source::{Chunk, ColumnRef, Expected};
+use query::trace_reader::{NONE, TraceReader, TreeNode};
+use query::value::Static;
+use query::{Result, impl_codec};
+use twox_hash::XxHash3_64;
+
+use super::Matches;
+use crate::critical_path::CriticalPath;
+use crate::facts::text;
+use crate::templates::without_literals;
+use crate::timings::Timings;
+
+const REQUESTS_MAX: usize = 1000;
+/// The time of a request's further branches counts for their parents.
+const BRANCHES_MAX: usize = 256;
+
+/// Spans with the same label below the same branch are merged.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Label {
+    pub(super) service: String,
+    pub(super) name: String,
+    pub(super) statement: String,
+    pub(super) peer: String,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Branch {
+    /// An earlier branch, or [`NONE`].
+    pub(super) parent: u32,
+    pub(super) label: Arc<Label>,
+    pub(super) is_call: bool,
+    pub(super) spans: u32,
+    pub(super) failures: u32,
+    /// The spans that began after the one before them had ended.
+    pub(super) in_sequence: u32,
+    /// Self time on the critical path.
+    pub(super) own_nanos: u64,
+    pub(super) duration_nanos: u64,
+    /// A failed span, if there is one.
+    pub(super) example: SpanId,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Request {
+    rank: u64,
+    pub(super) trace: TraceId,
+    pub(super) start_unix_nanos: u64,
+    pub(super) duration_nanos: u64,
+    pub(super) release: String,
+    /// The requests that it stands for.
+    pub(super) weight: f64,
+    pub(super) branches: Vec<Branch>,
+}
+
+/// The requests with the lowest ranks, ascending.
+#[derive(Debug, Default)]
+pub(super) struct RequestSample {
+    pub(super) requests: Vec<Request>,
+}
+
+impl_codec! {
+    Label { service, name, statement, peer }
+    Branch { parent, label, is_call, spans, failures, in_sequence, own_nanos, duration_nanos, example }
+    Request { rank, trace, start_unix_nanos, duration_nanos, release, weight, branches }
+    RequestSample { requests }
+}
+
+/// A matching span without a matching ancestor, with the descendants that it may have waited for.
+struct Subtree {
+    rank: u64,
+    ordinal: u32,
+    spans: Vec<TreeNode>,
+}
+
+impl RequestSample {
+    pub(super) fn of(chunk: &dyn Chunk, matches: &Matches<'_>, rank_max: u64) -> Result<Self> {
+        let reader = &matches.reader;
+        let timings = Timings::read(chunk, reader)?;
+        let mut subtrees = Vec::new();
+        for ordinal in &matches.ordinals {
+            subtrees.extend(subtrees_of(*ordinal, matches, &timings, rank_max)?);
+        }
+        subtrees.sort_by_key(|subtree| subtree.rank);
+        subtrees.truncate(REQUESTS_MAX);
+        if subtrees.is_empty() {
+            return Ok(Self::default());
+        }
+        let mut reducer = Reducer::new(chunk, reader, timings, &subtrees)?;
+        Ok(Self {
+            requests: subtrees
+                .iter()
+                .map(|subtree| reducer.request(subtree))
+                .collect::<Result<_>>()?,
+        })
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.requests.len() >= REQUESTS_MAX
+    }
+
+    /// No request with a higher rank can enter the sample.
+    pub(super) fn rank_max(&self) -> u64 {
+        self.requests.get(REQUESTS_MAX - 1).map_or(u64::MAX, |last| last.rank)
+    }
+
+    pub(super) fn merge(&mut self, other: Self) {
+        self.requests.extend(other.requests);
+        self.requests
+            .sort_by_key(|request| (request.rank, request.duration_nanos));
+        self.requests.truncate(REQUESTS_MAX);
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.requests
+            .iter()
+            .map(|request| request.branches.len() * (size_of::<Branch>() + size_of::<Label>()))
+            .sum()
+    }
+}
+
+fn subtrees_of(ordinal: u32, matches: &Matches<'_>, timings: &Timings, rank_max: u64) -> Result<Vec<Subtree>> {
+    #[derive(Clone, Copy)]
+    struct Place {
+        subtree: usize,
+        position: u32,
+    }
+    let trace = matches.reader.traces()?.ids[ordinal as usize];
+    let mut spans = Vec::new();
+    matches.reader.tree(ordinal, &mut spans)?;
+    let mut subtrees: Vec<Subtree> = Vec::new();
+    let mut places: Vec<Option<Place>> = Vec::with_capacity(spans.len());
+    for span in &spans {
+        let timing = timings.of(span.row);
+        let awaiting = spans
+            .get(span.parent as usize)
+            .filter(|parent| !timing.is_detached_from(&timings.of(parent.row)));
+        let above = awaiting.and_then(|_| places[span.parent as usize]).or_else(|| {
+            matches.is_match[span.row as usize].then(|| {
+                subtrees.push(Subtree {
+                    rank: XxHash3_64::oneshot_with_seed(timing.start, &trace.0),
+                    ordinal,
+                    spans: Vec::new(),
+                });
+                Place {
+                    subtree: subtrees.len() - 1,
+                    position: NONE,
+                }
+            })
+        });
+        places.push(above.map(|Place { subtree, position }| {
+            let members = &mut subtrees[subtree].spans;
+            members.push(TreeNode {
+                row: span.row,
+                parent: position,
+            });
+            Place {
+                subtree,
+                position: members.len() as u32 - 1,
+            }
+        }));
+    }
+    subtrees.retain(|subtree| subtree.rank <= rank_max);
+    Ok(subtrees)
+}
+
+/// Reduces the subtrees of one chunk to requests.
+struct Reducer<'a, 'c> {
+    reader: &'a TraceReader<'c>,
+    timings: Timings,
+    classified: Classified,
+    /// By row.
+    labels: HashMap<u32, Arc<Label>>,
+    weights: HashMap<u32, u64>,
+    path: CriticalPath,
+}
+
+impl<'a, 'c> Reducer<'a, 'c> {
+    fn new(chunk: &dyn Chunk, reader: &'a TraceReader<'c>, timings: Timings, subtrees: &[Subtree]) -> Result<Self> {
+        let statement_columns = conventions::STATEMENT.map(|key| ColumnRef::Attribute(Scope::Span, key.into()));
+        chunk.expect(&Expected {
+            columns: [&statement_columns[..], &[ColumnRef::TraceState, ColumnRef::SpanId]].concat(),
+            ..Expected::default()
+        })?;
+        let classified = reader.classify(&Vec::from_iter(BTreeSet::from_iter(
+            subtrees.iter().map(|subtree| subtree.ordinal),
+        )))?;
+        let mut rows = Vec::from_iter(subtrees.iter().flat_map(|subtree| &subtree.spans).map(|span| span.row));
+        rows.sort_unstable();
+
+        let statements = reader.group(&statement_columns, &rows)?;
+        let mut distinct = HashMap::new();
+        let labels = rows.iter().map(|row| {
+            let service = &timings.pod(*row).service;
+            let name = classified.operation(*row);
+            let group = statements.of_row[*row as usize];
+            let label = distinct
+                .entry((service, name, group, classified.verdict(*row).call))
+                .or_insert_with(|| {
+                    let statement = statements.values[group as usize]
+                        .iter()
+                        .find(|value| matches!(value, Static::Str(_)));
+                    Arc::new(Label {
+                        service: service.clone(),
+                        name: conventions::name_pattern(name).unwrap_or_else(|| name.to_owned()),
+                        statement: statement
+                            .map(|statement| without_literals(&statement.display()))
+                            .unwrap_or_default(),
+                        peer: classified.peer(*row),
+                    })
+                });
+            (*row, Arc::clone(label))
+        });
+        let labels = labels.collect();
+        drop(distinct);
+
+        let states = reader.group(&[ColumnRef::TraceState], &rows)?;
+        let weight_of =
+            |row: u32| of_trace_state(text(&states.values[states.of_row[row as usize] as usize][0]).as_bytes());
+        let weights = subtrees
+            .iter()
+            .map(|subtree| subtree.spans[0].row)
+            .map(|row| (row, weight_of(row).unwrap_or(ONE)))
+            .collect();
+        Ok(Self {
+            reader,
+            timings,
+            classified,
+            labels,
+            weights,
+            path: CriticalPath::default(),
+        })
+    }
+
+    fn request(&mut self, subtree: &Subtree) -> Result<Request> {
+        let first = subtree.spans[0].row;
+        Ok(Request {
+            rank: subtree.rank,
+            trace: self.reader.traces()?.ids[subtree.ordinal as usize],
+            start_unix_nanos: self.timings.of(first).start,
+            duration_nanos: self.timings.of(first).duration,
+            release: self.timings.pod(first).label().to_owned(),
+            weight: self.weights[&first] as f64 / ONE as f64,
+            branches: self.branches(&subtree.spans)?,
+        })
+    }
+
+    fn branches(&mut self, spans: &[TreeNode]) -> Result<Vec<Branch>> {
+        self.path.load(spans, |row| self.timings.of(row), false);
+        let mut branches: Vec<Branch> = Vec::new();
+        let mut latest_ends = Vec::new();
+        let mut numbers = HashMap::new();
+        let mut branch_of_span: Vec<u32> = Vec::with_capacity(spans.len());
+        for (span, time) in spans.iter().zip(self.path.times()) {
+            let parent = branch_of_span.get(span.parent as usize).copied().unwrap_or(NONE);
+            let label = &self.labels[&span.row];
+            let verdict = self.classified.verdict(span.row);
+            let timing = self.timings.of(span.row);
+            let number = *numbers.entry((parent, label)).or_insert(branches.len());
+            if number == BRANCHES_MAX {
+                branches[parent as usize].own_nanos += time.own;
+                branch_of_span.push(parent);
+                continue;
+            }
+            if number == branches.len() {
+                branches.push(Branch {
+                    parent,
+                    label: Arc::clone(label),
+                    is_call: verdict.role == Role::Call,
+                    spans: 0,
+                    failures: 0,
+                    in_sequence: 0,
+                    own_nanos: 0,
+                    duration_nanos: 0,
+                    example: self.reader.span_id(span.row)?,
+                });
+                latest_ends.push(0);
+            }
+            let branch = &mut branches[number];
+            branch.spans += 1;
+            branch.own_nanos += time.own;
+            branch.duration_nanos = branch.duration_nanos.saturating_add(timing.duration);
+            // Some SDKs round starts to milliseconds, so calls in sequence may seem to overlap a little.
+            let middle = timing.start.saturating_add(timing.duration / 2);
+            branch.in_sequence += u32::from(middle >= std::mem::replace(&mut latest_ends[number], timing.end()));
+            if verdict.failure.is_some() {
+                branch.failures += 1;
+                branch.example = self.reader.span_id(span.row)?;
+            }
+            branch_of_span.push(number as u32);
+        }
+        Ok(branches)
+    }
+}

@@ -1,0 +1,153 @@
+//! Tests of call trees against planted delays, and of the instrumentation check.
+
+use comparison::scan::Stride;
+use comparison::survey::call_tree::CallTree;
+use comparison::survey::instrumentation::Mistake;
+use comparison::survey::{Answer, Subject, Survey, Surveyor};
+use model::SpanTable;
+use query::budget::Budget;
+use query::codec::{decode, encode};
+use query::source::TimeRange;
+use search::chunk::TableChunk;
+
+use crate::fixture::{each_second, search};
+
+/// Each table is scanned by another node.
+fn answer(subject: Subject, query: &str, tables: &[SpanTable]) -> Answer {
+    let survey = Survey {
+        subject,
+        search: search(query),
+        window: TimeRange::ALWAYS,
+        stride: Stride::NONE,
+        now_unix_nanos: u64::MAX,
+    };
+    let budget = Budget::default();
+    let whole = Surveyor::new(survey.clone());
+    for table in tables {
+        let part = Surveyor::new(decode(&encode(&survey)).unwrap());
+        part.add_chunk(&TableChunk::new(table), &|_| false, &budget).unwrap();
+        whole.merge(decode(&encode(&part.take())).unwrap(), &budget).unwrap();
+    }
+    whole.answer()
+}
+
+fn call_tree(tables: &[SpanTable]) -> CallTree {
+    let Answer::CallTree(tree) = answer(Subject::CallTree, r#"{ resource.service.name = "web" }"#, tables) else {
+        unreachable!()
+    };
+    for (at, group) in tree.groups.iter().enumerate() {
+        let sum: f64 = tree.nodes.iter().map(|node| node.groups[at].self_ms).sum();
+        assert!((sum - group.duration_ms).abs() < 1e-6, "{group:?} has {sum}");
+    }
+    tree
+}
+
+fn self_times(tree: &CallTree, name: &str) -> Vec<u64> {
+    let node = tree.nodes.iter().find(|node| node.name == name).unwrap();
+    node.groups.iter().map(|group| group.self_ms.round() as u64).collect()
+}
+
+#[test]
+fn a_planted_delay_is_found_behind_a_skewed_clock_and_beside_a_parallel_call() {
+    let tree = call_tree(&[each_second(0..200, |at| {
+        let delay = if at % 10 == 0 { 400 } else { 0 };
+        let skew = at % 7 * 30;
+        format!(
+            "1 0 web server buy 0 {}
+             2 1 web client call 10 {}
+             3 2 cart server serve {} {}
+             4 3 cart client SELECT {} {} db.system=mysql
+             5 1 web client ads 10 60 no ad
+             6 1 web producer send 1 2
+             7 6 mail consumer take 5 9000",
+            100 + delay,
+            90 + delay,
+            12 + skew,
+            88 + delay + skew,
+            20 + skew,
+            80 + delay + skew,
+        )
+    })]);
+    assert_eq!(self_times(&tree, "SELECT"), [100, 60, 460]);
+    assert_eq!(self_times(&tree, "ads"), [0, 0, 0]);
+    assert_eq!(
+        Vec::from_iter(tree.nodes.iter().map(|node| &*node.name)),
+        ["buy", "call", "serve", "SELECT", "send", "ads"]
+    );
+    assert!(tree.nodes[5].failed_example.is_some() && !tree.is_sample);
+}
+
+#[test]
+fn a_release_with_a_loop_of_queries_has_an_n_plus_one_but_a_fan_out_has_none() {
+    let tree = call_tree(&[each_second(0..100, |at| {
+        let release = 1 + at / 50;
+        let calls = (0..1 + at / 50 * 7).map(|n| {
+            format!("1{n} 1 web/{release} client SELECT {} {} db.system=mysql db.statement=get·{at}{n}\n2{n} 1 web/{release} client fan 90 99\n", 10 * n, 10 * n + 9)
+        });
+        format!("1 0 web/{release} server list 0 100\n{}", String::from_iter(calls))
+    })]);
+    assert_eq!(
+        Vec::from_iter(
+            tree.nodes
+                .iter()
+                .filter(|node| node.is_n_plus_one)
+                .map(|node| &*node.statement)
+        ),
+        ["get ?"]
+    );
+    assert_eq!(self_times(&tree, "SELECT")[3..], [9, 72]);
+}
+
+#[test]
+fn the_sample_is_bounded_and_the_same_however_it_is_divided() {
+    let table = |seconds| {
+        each_second(seconds, |at| {
+            format!(
+                "1 0 web server get 0 {}\n2 1 web internal step{}x{} 0 1",
+                at + 1,
+                at % 30,
+                "y".repeat(at as usize % 31)
+            )
+        })
+    };
+    let tree = call_tree(&[table(0..1500)]);
+    assert_eq!(
+        (tree.is_sample, tree.groups[0].requests, tree.nodes.len()),
+        (true, 1000, 300)
+    );
+    assert_eq!(tree.lines(), call_tree(&[table(700..1500), table(0..700)]).lines());
+}
+
+#[test]
+fn each_mistake_is_found_and_sound_spans_have_none() {
+    let table = each_second(0..10, |at| {
+        format!(
+            "1 0 web server /api/2/cart 0 50
+             2 1 web client GET 1 9
+             3 2 unknown_service:node server list 2 8
+             4 99 lost server work 0 5
+             5 1 users server /users/{at} 10 20
+             6 1 bare server GET 20 30
+             7 1 twice server /pay 30 40
+             8 7 twice server /pay 31 39"
+        )
+    });
+    let Answer::Instrumentation(report) = answer(Subject::Instrumentation, "{ }", &[table]) else {
+        unreachable!()
+    };
+    assert_eq!(
+        Vec::from_iter(
+            report
+                .findings
+                .iter()
+                .map(|one| (one.mistake, &*one.service, one.spans))
+        ),
+        [
+            (Mistake::UnknownService, "unknown_service:node", 10),
+            (Mistake::MissingParent, "lost", 10),
+            (Mistake::IdInName, "users", 10),
+            (Mistake::GenericName, "bare", 10),
+            (Mistake::Duplicate, "twice", 10)
+        ]
+    );
+}
