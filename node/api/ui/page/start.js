@@ -5,10 +5,11 @@
  * query or window) and notified of every other URL change by `update`.
  */
 
-import { between, edges, go, href, parse, read, windowOf } from './core/url_state.js';
-import { endRequests, fetchJson } from './core/api_client.js';
+import { between, edges, go, href, LEAD_SECONDS, parse, read, windowOf } from './core/url_state.js';
+import { endRequests } from './core/api_client.js';
 import { acceptedReader, loadSettings, settings } from './core/settings.js';
-import { allowed, newestOf, searchWindow } from './core/time_range.js';
+import { allowed, searchWindow, SUMMARY_STEP } from './core/time_range.js';
+import { queryMetrics, totalOf } from './core/metrics.js';
 import { loadThinning } from './core/thinning.js';
 import { finishSignIn, takeTokenFromUrl } from './core/sign_in.js';
 import { claimsOf, sessionToken, shareToken, signOut } from './core/token.js';
@@ -43,6 +44,9 @@ import { MODEL_CALLS } from './agents/model_calls.js';
 const MODULES = {
   home: () => import('./overview/overview.js'),
   'service-page': () => import('./service/service.js'),
+  endpoint: () => import('./endpoint/endpoint.js'),
+  peer: () => import('./peer/peer.js'),
+  instrumentation: () => import('./instrumentation/instrumentation.js'),
   incidents: () => import('./incidents/incidents.js'),
   search: () => import('./search/search.js'),
   trace: () => import('./trace/trace.js'),
@@ -84,7 +88,10 @@ function screenOf(state) {
   if (state.incidents !== undefined) return ['incidents', since, start, end];
   if (map !== undefined) return ['map', map, since, start, end];
   if (q !== undefined) return ['search', q, state.list, since, start, end];
-  return [service === undefined ? 'home' : 'service-page', service, since, start, end];
+  if (state.instrumentation !== undefined) return ['instrumentation', service, state.namespace, since, start, end];
+  if (state.peer !== undefined) return ['peer', state.peer, state.type, since, start, end];
+  if (state.endpoint !== undefined) return ['endpoint', service, state.namespace, state.endpoint, since, start, end];
+  return [service === undefined ? 'home' : 'service-page', service, state.namespace, since, start, end];
 }
 
 /** @type {(id: string) => any} */
@@ -169,9 +176,9 @@ function frame({ trace, q = '', tenant, start, end, since }, name) {
   /** @type {NodeListOf<HTMLAnchorElement>} */
   const links = document.querySelectorAll('[data-screen]');
   for (const link of links) {
-    const { q, map, incidents, agents, status, usage } = parse(link.search);
+    const { q, map, incidents, agents, instrumentation, status, usage } = parse(link.search);
     // An open incident may have begun before the current window.
-    const own = incidents === undefined ? { q, map, agents, status, usage } : { incidents, since: null };
+    const own = incidents === undefined ? { q, map, agents, instrumentation, status, usage } : { incidents, since: null };
     set(link, { href: href(own), 'aria-current': link.dataset.screen === name ? 'page' : null });
   }
   queryBox.set(trace ?? q);
@@ -180,9 +187,9 @@ function frame({ trace, q = '', tenant, start, end, since }, name) {
   byId('window').hidden = name === 'usage' || name === 'file';
   byId('tenant').hidden = tenant === undefined;
   byId('tenant').value = tenant ?? '';
-  const fixed = start && (end ? `${clock(Number(start) * 1000)} – ${clock(Number(end) * 1000)}` : `Since before ${clock(Number(start) * 1000)}`);
+  const fixed = start && (end ? `${clock(Number(start) * 1000)} – ${clock(Number(end) * 1000)}` : `${clock((Number(start) - LEAD_SECONDS) * 1000)} – now`);
   const chosen = fixed || (since ?? defaultWindow(name));
-  const options = { ...WINDOWS, [chosen]: WINDOWS[chosen] ?? chosen, choose: 'From – to …' };
+  const options = { ...WINDOWS, [chosen]: WINDOWS[chosen] ?? chosen, choose: 'Custom range…' };
   replace(
     byId('window'),
     Object.entries(options).map(([value, text]) => el('option', { value, selected: value === chosen }, text)),
@@ -208,19 +215,18 @@ const withAgents = new Set();
 /** The reader, window and minute of the last search for model calls. */
 let probed = '';
 
-/** Shows the link to the screen of agents once a window has had a model call. A failure is ignored, and the next screen asks again. @param {Promise<void>} counting */
+/** Shows the link to the screen of agents once the summaries of a window have a model call. A failure is ignored, and the next screen asks again. @param {Promise<void>} counting */
 async function showAgentsLink(counting) {
   const show = () => document.querySelector('[data-screen=agents]')?.toggleAttribute('hidden', !withAgents.has(acceptedReader()));
   show();
   await counting;
   const reader = acceptedReader();
-  // The search opens every block of its window.
-  const { params } = newestOf(allowed(allowed(windowOf(read())), 'search'), environments.isBusy() === false ? Infinity : 3600);
+  const { params } = allowed(windowOf(read()));
   const probe = JSON.stringify([reader, params, Math.floor(Date.now() / AGENTS_PROBE_MS)]);
   if (!reader || withAgents.has(reader) || probe === probed) return;
-  const answer = await fetchJson('/api/search', { q: MODEL_CALLS, limit: 1, spss: 1, ...params }).catch(() => undefined);
+  const answer = await queryMetrics(`${MODEL_CALLS} | count_over_time()`, params, SUMMARY_STEP).catch(() => undefined);
   if (answer) probed = probe;
-  if (answer?.traces?.length) withAgents.add(reader);
+  if (answer?.series.some(totalOf)) withAgents.add(reader);
   show();
 }
 

@@ -44,6 +44,7 @@ files![
     "components/clipboard.js",
     "components/colour.js",
     "components/dialog.js",
+    "components/download.js",
     "components/empty_state.js",
     "components/environment_picker.js",
     "components/error_view.js",
@@ -51,8 +52,10 @@ files![
     "components/panel.js",
     "components/plot.js",
     "components/query_input.js",
+    "components/scan_panel.js",
     "components/sign_in_form.js",
     "components/tables.js",
+    "components/ticks.js",
     "components/virtual_list.js",
     "core/api_client.js",
     "core/comparison.js",
@@ -71,8 +74,11 @@ files![
     "core/token.js",
     "core/traceql.js",
     "core/url_state.js",
+    "endpoint/call_tree.js",
+    "endpoint/endpoint.js",
     "icon.svg",
     "incidents/incidents.js",
+    "instrumentation/instrumentation.js",
     "map/calls.js",
     "map/layout.js",
     "map/map.js",
@@ -83,17 +89,23 @@ files![
     "overview/overview.js",
     "overview/requests_table.js",
     "overview/running_now.js",
+    "overview/schedule.js",
+    "overview/screen_counts.js",
     "overview/trace_lists.js",
     "page.css",
+    "peer/peer.js",
     "search/breakdown.js",
     "search/column_chooser.js",
     "search/columns.js",
     "search/differences.js",
+    "search/facets.js",
+    "search/filters.js",
     "search/matched.js",
     "search/results.js",
     "search/scatter_plot.js",
     "search/search.js",
     "search/series.js",
+    "search/slowest_spans.js",
     "service/pods.js",
     "service/service.js",
     "service/statements.js",
@@ -108,6 +120,7 @@ files![
     "trace/file.js",
     "trace/find.js",
     "trace/flame.js",
+    "trace/late_spans.js",
     "trace/linked.js",
     "trace/linked_traces.js",
     "trace/logs_link.js",
@@ -264,7 +277,7 @@ mod tests {
     use super::*;
 
     /// All files as they are sent; compressed a third of it.
-    const BYTES_MAX: usize = 355_000;
+    const BYTES_MAX: usize = 450_000;
 
     fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
         FILES.iter().copied().chain([("index.html", DOCUMENT)])

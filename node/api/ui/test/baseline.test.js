@@ -4,7 +4,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { operation, unusualRows, usualDurations } from '../page/trace/baseline.js';
+import { latestNormal, operation, unusualRows, usualDurations } from '../page/trace/baseline.js';
 import { load, rowOf } from './traces.js';
 
 const MILLI = 1e6;
@@ -39,4 +39,9 @@ test('percentiles are distinguished by their label', () => {
     { labels: { ...labels, p: 0.95 }, value: 0.02, points: [] },
   ];
   assert.deepEqual(usualDurations(series), new Map([[operation({ service: 'db', name: 'INSERT' }), { p50: 1e7, p95: 2e7 }]]));
+});
+
+test('half an hour of an incident is not its baseline', () => {
+  const periods = [900, 900, 900, 12, 10, 1].map((p95) => new Map([['a', { p50: p95 / 2, p95 }]]));
+  assert.equal(latestNormal(periods).get('a').p95, 12);
 });

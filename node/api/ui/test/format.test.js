@@ -55,5 +55,5 @@ test('a service whose colour is taken gets the next free one', () => {
 });
 
 test('a curve keeps its gaps, and an isolated point is a dot', () => {
-  assert.equal(pathOf([1, 2, undefined, 2], 2), 'M125 50L375 3M875 3h0');
+  assert.equal(pathOf([1, 2, undefined, 2], { min: 0, max: 2 }), 'M125 50L375 3M875 3h0');
 });

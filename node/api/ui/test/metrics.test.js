@@ -5,11 +5,13 @@ import test from 'node:test';
 
 import './browser.js';
 import { FAILURE } from '../page/core/requests.js';
-import { splitSymptom } from '../page/core/traceql.js';
+import { equals, splitSymptom } from '../page/core/traceql.js';
 import { merged } from '../page/map/calls.js';
-import { groupErrors } from '../page/overview/error_groups.js';
+import { ORIGIN_IN_TRACE } from '../page/overview/error_groups.js';
 import { proposedAttributes } from '../page/search/breakdown.js';
 import { finished, measured, stepOf } from '../page/core/metrics.js';
+import { roundValues, timeTicks } from '../page/components/ticks.js';
+import { formatOf } from '../page/search/series.js';
 
 /** @param {Record<string, string | number>} labels @param {number} value */
 const series = (labels, value) => ({ labels, value, points: [] });
@@ -37,33 +39,6 @@ test('partial intervals are dropped', () => {
   assert.equal(stepOf(3600), 120);
 });
 
-test('messages that differ in ids and numbers are one error group', () => {
-  const of = (statusMessage, ...points) => ({ labels: { 'resource.service.name': 'db', name: 'get', statusMessage }, points });
-  const groups = groupErrors([of('timed out', 1, 1), of('no row (17)', 0, 1), of('no row (a9-f3)', undefined, 2)]);
-  const failed = `{ resource.service.name = "db" && name = "get" && ${FAILURE} && statusMessage`;
-  assert.deepEqual(
-    groups.map(({ text, points, q }) => [text, points, q]),
-    [
-      ['no row (…)', [0, 3], String.raw`${failed} =~ "(?s)no row \\(.+\\)" }`],
-      ['timed out', [1, 1], `${failed} = "timed out" }`],
-    ],
-  );
-});
-
-test('an error without a status message is grouped by the attribute that has its reason', () => {
-  const labels = { 'resource.service.name': 'web', name: 'get', 'span.error.message': 'nil', 'span.grpc.error_message': 'no such host' };
-  const [{ text, q }] = groupErrors([{ labels, points: [1] }]);
-  assert.equal(text, 'no such host');
-  assert.ok(q.endsWith('span.grpc.error_message = "no such host" }'), q);
-});
-
-test('an exception names its group, and is a symptom of the operation', () => {
-  const labels = { 'resource.service.name': 'db', name: 'get', 'event.exception.type': 'S3Timeout' };
-  const [{ text, q }] = groupErrors([1, 2].map((id) => ({ labels: { ...labels, 'event.exception.message': `no ${id}` }, points: [1] })));
-  assert.equal(text, 'S3Timeout: no …');
-  assert.equal(splitSymptom(q).population, '{ resource.service.name = "db" && name = "get" }');
-});
-
 test('the calls between two vertices are one edge', () => {
   const call = (to, calls, errors, p95) => ({ from: 'web', to, q: `${calls}`, failed: `${calls}`, calls, errors, p95 });
   assert.deepEqual(merged([call('pay', 25, 1, 9), call('db', 80, 0, 1), call('pay', 75, 0, 5)]), [
@@ -72,9 +47,21 @@ test('the calls between two vertices are one edge', () => {
   ]);
 });
 
-test('errors of spans without a service have a valid query', () => {
-  const [{ q }] = groupErrors([{ labels: { name: 'get', statusMessage: 'nil' }, points: [1] }]);
-  assert.equal(q, `{ !(resource.service.name != nil) && name = "get" && ${FAILURE} && statusMessage = "nil" }`);
+test('the labels of an error group make a valid query, whose symptom is the error', () => {
+  const q = `{ ${equals('resource.service.name')} && ${FAILURE} && ${ORIGIN_IN_TRACE} && ${equals('span:error', 'nil')} }`;
+  assert.deepEqual(splitSymptom(q), {
+    population: '{ !(resource.service.name != nil) }',
+    symptom: `${FAILURE} && ${ORIGIN_IN_TRACE} && span:error = nil`,
+  });
+});
+
+test('values have the unit of their query, and axes have round ones', () => {
+  const shown = (stage) => formatOf(`{ } | ${stage}`)(2);
+  assert.deepEqual(['rate()', 'max_over_time(duration)', 'histogram_over_time(duration)', 'rate() * 60'].map(shown), ['2 /s', '2 s', '2', '2']);
+  assert.deepEqual(roundValues(3, 130), [0, 50, 100, 150]);
+  assert.deepEqual(roundValues(-3, 4), [-4, -2, 0, 2, 4]);
+  assert.deepEqual(roundValues(0, 3000, 1024), [0, 1024, 2048, 3072]);
+  assert.deepEqual(timeTicks(30_000, 150_000, 2).map(({ at }) => at), [0.25, 0.75]);
 });
 
 test('the attribute that separates affected spans is proposed first, and rare values are not', () => {

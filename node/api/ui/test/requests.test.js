@@ -1,4 +1,4 @@
-/** Tests of failures, environments, namespaces, releases and statements, built from the node's answers. */
+/** Tests of failures, environments, namespaces, releases and flame graphs, built from the node's answers. */
 
 import assert from 'node:assert/strict';
 import test from 'node:test';
@@ -10,7 +10,7 @@ import { shortIds, unhealthyFirst } from '../page/core/requests.js';
 import { callOf, serviceAt, servicesIn } from '../page/map/calls.js';
 import { collapsed } from '../page/map/namespaces.js';
 import { releaseOf, rollouts } from '../page/service/pods.js';
-import { groupStatements } from '../page/service/statements.js';
+import { frameStarts } from '../page/endpoint/call_tree.js';
 
 test('the environment narrows every filter, and its name stays a value', () => {
   const is = String.raw`(resource.deployment.environment.name = "a\"}" || resource.deployment.environment = "a\"}")`;
@@ -63,17 +63,9 @@ test('a rollout and a rollback are marked, but no pause and no rare canary', () 
   assert.equal(releaseOf({ pod: 'pay-5d8f7c9b6-x2k4q' }), '5d8f7c9b6');
 });
 
-test('statements that differ in literals are one, by total time', () => {
-  const of = (text, value) => ({ labels: { 'span.db.statement': text }, value });
-  const series = [of('get t1 limit 1', 3), of("put 7, 'it''s'", 2), of("put 8, ''", 2), of('é'.repeat(1024), 1)];
-  assert.deepEqual(
-    groupStatements(series, series).map(({ text, seconds, isCut }) => [text, seconds, isCut]),
-    [
-      ['put ?, ?', 4, false],
-      ['get t1 limit 1', 3, false],
-      ['é'.repeat(1000), 1, true],
-    ],
-  );
+test('the frames of a flame graph stand side by side below their parent', () => {
+  const nodes = [[0, 10], [1, 6], [2, 2], [1, 3], [2, 1]].map(([depth, total_ms]) => ({ depth, groups: [{ total_ms }] }));
+  assert.deepEqual(frameStarts(nodes, 0), [0, 0, 0, 6, 6]);
 });
 
 test('a busy window is scanned at its end, or where its failures subsided', () => {

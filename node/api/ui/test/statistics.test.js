@@ -12,6 +12,8 @@ test('parallel spans add up in the total, but not on the critical path', () => {
     1 - web GET 0-100
     2 1 web SELECT 10-90
     3 1 web SELECT 20-70 !`);
+  rows[0].span.critical = [0, 10e6, 90e6, 100e6];
+  rows[1].span.critical = [0, 80e6];
   const found = byOperation({ rows, path: criticalPath(rows) });
   assert.deepEqual(
     found.map(({ longest, spans, errors, total, critical }) => [longest.span.name, spans, errors, total / 1e6, critical / 1e6]),

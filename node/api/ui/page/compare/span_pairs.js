@@ -16,8 +16,11 @@ import { topOf } from '../trace/tree.js';
  * @property {Pair} [parent]
  * @property {number} depth
  * @property {number} more How much longer the span took in B.
- * @property {number} own `more` minus that of the children.
+ * @property {number} own The same for its self time.
  */
+
+/** @param {Row} [row] */
+const selfTime = (row) => row?.span.selfTime ?? (row?.span.duration || 0);
 
 /** The key by which spans are paired. @param {Row} [row] */
 const identity = (row) => row && `${row.span.service}\n${row.span.name}\n${row.span.sent.kind}`;
@@ -42,7 +45,7 @@ export function pairs(a, b) {
   /** @param {Pair | undefined} parent @param {Row | undefined} a @param {Row} [b] @returns {any} */
   const pairOf = (parent, a, b) => {
     const more = (b?.span.duration || 0) - (a?.span.duration || 0);
-    return { a, b, span: (b ?? a)?.span, parent, depth: parent ? parent.depth + 1 : 0, more, own: more };
+    return { a, b, span: (b ?? a)?.span, parent, depth: parent ? parent.depth + 1 : 0, more, own: selfTime(b) - selfTime(a) };
   };
 
   /**
@@ -73,7 +76,6 @@ export function pairs(a, b) {
   const stack = merged(topOf(a), topOf(b)).reverse();
   for (let next = stack.pop(); next; next = stack.pop()) {
     all.push(next);
-    if (next.parent) next.parent.own -= next.more;
     stack.push(...merged(next.a?.children ?? [], next.b?.children ?? [], next).reverse());
   }
   return all;

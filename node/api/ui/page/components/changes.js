@@ -6,8 +6,9 @@ import { fetchJson } from '../core/api_client.js';
 import { el } from '../core/dom.js';
 import { counted, moment } from '../core/format.js';
 import { allowed } from '../core/time_range.js';
-import { href, LEAD_SECONDS, read } from '../core/url_state.js';
-import { withProgress } from './panel.js';
+import { href, LEAD_SECONDS, read, windowOf } from '../core/url_state.js';
+import { panel, withProgress } from './panel.js';
+import { refresh } from './tables.js';
 
 /**
  * @typedef {object} Cause
@@ -34,6 +35,8 @@ import { withProgress } from './panel.js';
  */
 
 const CAUSES_MAX = 3;
+/** A verdict is renewed at most this often. */
+const VERDICT_MS = 30_000;
 
 /**
  * A fixed window is compared with the time before it. In one that ends now, or that begins before the first span, the node finds the
@@ -50,7 +53,7 @@ export async function loadChanges(window, filter) {
   const { params } = allowed(window);
   /** @type {Changes} */
   const changes = await fetchJson('/api/changes', { q, ...params });
-  if (changes.traces.old > 0 || changes.traces.new === 0) return changes;
+  if (changes.traces.old > 0) return changes;
   /** @type {Changes} */
   const found = await fetchJson('/api/changes', { q, end: params.end });
   return found.causes.length > 0 ? found : changes;
@@ -76,7 +79,7 @@ function notesView({ notes }) {
 function causesView({ result, causes }, isBrief) {
   if (causes.length === 0) {
     const text = result.verdict === 'same' ? result.message.replace(/^n/, 'N') : `What changed is unknown: ${result.message}`;
-    return el('p.soft', `${text}. `, !isBrief && el('a', { href: href({ incidents: '', since: null }) }, 'Incidents that began earlier'));
+    return el('p.soft', `${text}. `, !isBrief && el('a', { href: href({ incidents: '', since: null }) }, 'Past incidents'));
   }
   return causes.slice(0, isBrief ? 1 : CAUSES_MAX).map((cause) => causeView(cause, isBrief));
 }
@@ -92,11 +95,11 @@ export function causeView(cause, isBrief, window) {
     el(
       'p.links',
       traces.new
-        ? el('a', { href: href(both) }, 'An affected trace beside a usual one')
-        : traces.old && el('a', { href: href({ trace: traces.old }) }, 'One of the last traces'),
-      el('a', { href: href({ q: `{ ${filter} }`, ...window }) }, 'Its spans'),
-      !isBrief && el('a', { href: href({ map: '', ...window }) }, 'On the map'),
-      !isBrief && !window && el('a', { href: href({ ...read(), since: null, start: cause.since, end: null }) }, 'From before it began'),
+        ? el('a', { href: href(both) }, 'Compare with a normal trace')
+        : traces.old && el('a', { href: href({ trace: traces.old }) }, 'Example trace'),
+      el('a', { href: href({ q: `{ ${filter} }`, ...window }) }, 'Show spans'),
+      !isBrief && el('a', { href: href({ map: '', ...window }) }, 'Service map'),
+      !isBrief && !window && el('a', { href: href({ ...read(), since: null, start: cause.since, end: null }) }, 'Zoom to incident'),
       el('span.soft', [path.length > 1 ? path.join(' → ') : service, ...places.filter((place) => !message.includes(place))].join(', ')),
     ),
     !isBrief &&
@@ -119,6 +122,23 @@ export function changesLine(loading) {
     (error) => place.replaceChildren(unknown(error)),
   );
   return place;
+}
+
+/** @param {import('../core/url_state.js').State} state @param {string} spans @param {(services: string[]) => void} [onCauses] */
+export function changesPanel(state, spans, onCauses) {
+  const place = el('div', el('p.soft', 'Looking for changes…'));
+  let dueAtMs = 0;
+  /** @param {Changes} changes */
+  function show(changes) {
+    refresh(place, changesView(changes));
+    onCauses?.(changes.causes.map(({ service }) => service));
+    // A new node has its verdict with the next refresh.
+    if (changes.result.verdict !== 'inconclusive') dueAtMs = Date.now() + VERDICT_MS;
+  }
+  return panel('changes', place, async () => {
+    if (Date.now() >= dueAtMs) await loadChanges(windowOf(state), spans).then(show, (error) => place.replaceChildren(unknown(error)));
+    return [];
+  });
 }
 
 /** @param {Error} error */

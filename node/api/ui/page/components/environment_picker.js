@@ -13,7 +13,7 @@ const LISTED_MS = 60_000;
 
 /** @param {HTMLSelectElement} select */
 export function environmentPicker(select) {
-  /** @type {{ reader?: string, key?: string, names: string[], isBusy?: boolean }} */
+  /** @type {{ reader?: string, key?: string, names: string[] }} */
   let known = { names: [] };
   select.addEventListener('change', () => go({ ...read(), env: select.value || null }));
 
@@ -33,9 +33,9 @@ export function environmentPicker(select) {
     const key = JSON.stringify([reader, range.params, Math.floor(Date.now() / LISTED_MS)]);
     if (!reader || key === known.key || !hasEnvironment(read())) return;
     const counts = await headerCounts(range).catch(() => undefined);
-    if (counts) known = { reader, key, names: counts.environments.slice(0, NAMES_MAX), isBusy: !!counts.quickScan };
+    if (counts) known = { reader, key, names: counts.environments.slice(0, NAMES_MAX) };
     draw();
   }
 
-  return { draw, load, isBusy: () => known.isBusy };
+  return { draw, load };
 }

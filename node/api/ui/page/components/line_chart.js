@@ -1,15 +1,19 @@
 /**
- * A line chart. Dragging selects a window, a click an interval; with the keyboard, left and right move through the intervals and Enter chooses
- * one.
+ * The line chart of all screens. Its legend shows one line alone, or all again. Dragging selects a window, a click an interval;
+ * with the keyboard, left and right move through the intervals and Enter chooses one.
  */
 
 import { between, go, read } from '../core/url_state.js';
-import { el, replace, set, svg } from '../core/dom.js';
-import { clock } from '../core/format.js';
+import { button, el, replace, set, svg } from '../core/dom.js';
+import { clock, size } from '../core/format.js';
 import { drawing, plot, trackPointer } from './plot.js';
+import { refresh } from './tables.js';
+import { roundValues } from './ticks.js';
 
 /** @typedef {{ name: string, points: (number | undefined)[], class?: string, colour?: string }} Line */
 /** @typedef {{ ms: number, text: string, class?: string }} Mark A moment, such as that of a release */
+
+const TOOLTIP_LINES_MAX = 10;
 
 /**
  * @param {string} label
@@ -24,7 +28,13 @@ export function lineChart(label, format, click, drag = (from, to) => go({ ...rea
   let lines = [];
   /** @type {number[]} */
   let ends = [];
-  let [max, start, step, current] = [1, 0, 0, -1];
+  let range = { min: 0, max: 1 };
+  let start = 0;
+  let step = 0;
+  let current = -1;
+  /** The name of the line that is shown alone. @type {string | undefined} */
+  let alone;
+  const visible = () => lines.filter(({ name }) => name === (alone ?? name));
 
   /** @param {number} part */
   const timeAt = (part) => start + part * step * ends.length;
@@ -32,28 +42,31 @@ export function lineChart(label, format, click, drag = (from, to) => go({ ...rea
   const indexAt = (part) => Math.min(ends.length - 1, Math.floor(part * ends.length));
 
   /** @param {number} index */
-  function textOf(index) {
+  function tooltipOf(index) {
     current = index;
-    const values = lines.map(
-      ({ name, points }) => `${lines.length > 1 ? name : ''} ${points[index] === undefined ? '–' : format(points[index])}`,
-    );
-    const text = ends.length > 0 ? `${clock(ends[index] - step)} ${values.join(' ')}` : '';
-    set(area, { 'aria-valuenow': index, 'aria-valuetext': text });
-    return text;
+    if (ends.length === 0) return undefined;
+    const highest = visible().toSorted((a, b) => (b.points[index] ?? 0) - (a.points[index] ?? 0));
+    const rows = highest.slice(0, TOOLTIP_LINES_MAX).map((line) => {
+      const value = line.points[index];
+      return el('p', swatch(line), el('span.cut', `${line.name} `), el('b', value === undefined ? '–' : format(value)));
+    });
+    const content = [el('time', clock(ends[index] - step)), ...rows];
+    set(area, { 'aria-valuenow': index, 'aria-valuetext': content.map(({ textContent }) => textContent).join(' ') });
+    return content;
   }
 
   /** @param {number} index The interval chosen with the keyboard */
   function point(index) {
     current = Math.min(ends.length - 1, Math.max(0, index));
     pointer.show([current / ends.length, 0], [(current + 1) / ends.length, 1]);
-    pointer.tell(textOf(current));
+    pointer.tell(tooltipOf(current), (current + 0.5) / ends.length);
   }
 
   /** @param {number} index @param {number} [height] */
   function choose(index, height = 1) {
     /** @param {number} value */
-    const distance = (value) => Math.abs(value - height * max);
-    const values = lines.flatMap(({ points }) => points[index] ?? []).sort((a, b) => distance(a) - distance(b));
+    const distance = (value) => Math.abs(value - range.min - height * (range.max - range.min));
+    const values = visible().flatMap(({ points }) => points[index] ?? []).sort((a, b) => distance(a) - distance(b));
     if (ends.length > 0) click(ends[index] - step, ends[index], values[0]);
   }
 
@@ -72,9 +85,10 @@ export function lineChart(label, format, click, drag = (from, to) => go({ ...rea
       event.preventDefault();
     },
   });
-  const top = el('span.plot-top');
+  const legend = el('div.legend');
   const flags = el('div');
-  area.append(top, flags);
+  area.append(flags);
+  element.append(legend);
   /** @type {Mark[]} */
   let marks = [];
 
@@ -86,8 +100,25 @@ export function lineChart(label, format, click, drag = (from, to) => go({ ...rea
     });
     replace(flags, drawn);
   }
+
+  /** @param {string} name */
+  function toggle(name) {
+    alone = alone === name ? undefined : name;
+    drawLines();
+  }
+
+  function drawLines() {
+    const points = visible().flatMap((line) => line.points.filter(Number.isFinite).map(Number));
+    const values = roundValues(Math.min(...points), Math.max(...points), format === size ? 1024 : 1000);
+    range = { min: values[0], max: values[values.length - 1] };
+    const ticks = values.map((value) => ({ at: heightOf(value, range) / 100, text: format(value) }));
+    draw(visible().map((line) => lineOf(line, range)), start, ends.at(-1) ?? 0, ticks);
+    const named = lines.filter(({ name }) => name);
+    refresh(legend, ...named.map((line) => button([swatch(line), el('span.cut', line.name)], () => toggle(line.name), { 'aria-pressed': alone === line.name })));
+  }
+
   const pointer = trackPointer(area, {
-    say: ([x]) => textOf(indexAt(x)),
+    say: ([x]) => tooltipOf(indexAt(x)),
     drag: ([from], [to]) => drag(timeAt(from), timeAt(to)),
     click: ([x, y]) => choose(indexAt(x), 1 - y),
   });
@@ -99,45 +130,46 @@ export function lineChart(label, format, click, drag = (from, to) => go({ ...rea
       drawMarks();
     },
     show(shown, at) {
-      [lines, ends] = [shown, at];
+      lines = shown;
+      ends = at;
       step = (ends[1] ?? 0) - (ends[0] ?? 0);
       start = (ends[0] ?? 0) - step;
-      const most = highest(lines);
-      max = most || 1;
-      top.textContent = most > 0 ? format(most) : '';
-      draw(
-        lines.map((line) => lineOf(line, max)),
-        start,
-        ends.at(-1) ?? 0,
-      );
+      if (visible().length === 0) alone = undefined;
+      drawLines();
       drawMarks();
       set(area, { 'aria-valuemax': Math.max(0, ends.length - 1) });
     },
   };
 }
 
-/** @param {Pick<Line, 'points'>[]} lines */
-const highest = (lines) => Math.max(0, ...lines.flatMap(({ points }) => points.map((point) => point ?? 0)));
+/** @typedef {{ min: number, max: number }} Range */
+
+/** From the top of a box of 100, with room for the line's width. @param {number} value @param {Range} range */
+const heightOf = (value, { min, max }) => 97 - ((value - min) / (max - min)) * 94;
+
+/** @param {Line} line */
+const swatch = ({ class: name = '', colour = '' }) => el(`span.swatch.${name}`, { style: { color: colour } });
 
 /**
  * Points in a box of 1000 by 100, each in the middle of its interval; gaps are not bridged, and an isolated point is a dot.
  * @param {(number | undefined)[]} points
- * @param {number} max
+ * @param {Range} range
  * @returns {string}
  */
-export function pathOf(points, max) {
+export function pathOf(points, range) {
   const parts = points.map((value, at) => {
     if (value === undefined) return '';
-    const [x, y] = [((at + 0.5) / points.length) * 1000, 97 - (value / max) * 94].map((each) => Number(each.toFixed(1)));
+    const [x, y] = [((at + 0.5) / points.length) * 1000, heightOf(value, range)].map((each) => Number(each.toFixed(1)));
     const isFirst = points[at - 1] === undefined;
     return `${isFirst ? 'M' : 'L'}${x} ${y}${isFirst && points[at + 1] === undefined ? 'h0' : ''}`;
   });
   return parts.join('');
 }
 
-/** @param {Line} line @param {number} max */
-const lineOf = ({ points, class: name = '', colour = '' }, max) =>
-  svg(`path.line.${name}`, { d: pathOf(points, max), style: { stroke: colour } });
+/** @param {Line} line @param {Range} range */
+const lineOf = ({ points, class: name = '', colour = '' }, range) =>
+  svg(`path.line.${name}`, { d: pathOf(points, range), style: { stroke: colour } });
 
 /** A small curve without axes, for rows of tables. @param {(number | undefined)[]} points @param {string} [kind] class of the line */
-export const sparkline = (points, kind) => el('div.spark', drawing(lineOf({ name: '', points, class: kind }, highest([{ points }]) || 1)));
+export const sparkline = (points, kind) =>
+  el('div.spark', drawing(lineOf({ name: '', points, class: kind }, { min: 0, max: Math.max(0, ...points.map((point) => point ?? 0)) || 1 })));

@@ -1,22 +1,25 @@
 /**
- * A plot over time: paths of SVG in a box of 1000 by 100, with a tooltip and drag selection.
+ * A plot over time: paths of SVG in a box of 1000 by 100, with axes, a grid, a tooltip and drag selection.
  */
 
 import { el, replace, set, svg } from '../core/dom.js';
-import { clock } from '../core/format.js';
 import { thinnedBeforeMs } from '../core/thinning.js';
+import { timeTicks } from './ticks.js';
 
 /** @typedef {[x: number, y: number]} Place Parts of the width and of the height, from the upper left */
 
 /**
  * @typedef {object} PlotEvents
- * @property {(at: Place, from?: Place) => string} [say] The tooltip for a point or a dragged range
+ * @property {(at: Place, from?: Place) => import('../core/dom.js').Child} [say] The tooltip for a point or a dragged range
  * @property {(from: Place, to: Place) => void} drag `from` is left of `to`
  * @property {(at: Place) => void} [click]
  */
 
 /** A drag of fewer pixels counts as a click. */
 const DRAG_MIN = 5;
+/** The room for one label of the time axis, and the width that a plot is taken to have before it is on the page. */
+const LABEL_PX = 64;
+const NARROW_PX = 320;
 /** @param {number} part */
 const clamped = (part) => Math.min(1, Math.max(0, part));
 
@@ -50,10 +53,9 @@ export function trackPointer(element, { say, drag, click }, isWhole = true) {
     set(mark, { hidden: false, style: { left, top: y, width, height } });
   }
 
-  /** @param {string} [text] */
-  function tell(text = '') {
-    said.textContent = text;
-    said.hidden = !text;
+  /** The tooltip stands beside `x`, on the side with more room. @param {import('../core/dom.js').Child} [content] @param {number} [x] */
+  function tell(content, x = 0) {
+    replace(set(said, { hidden: !content, style: { left: `${x * 100}%`, translate: x > 0.5 ? 'calc(-100% - 12px)' : '12px' } }), content);
   }
 
   function leave() {
@@ -70,7 +72,8 @@ export function trackPointer(element, { say, drag, click }, isWhole = true) {
     },
     onpointermove(event) {
       if (pressed) show(pressed, at(event));
-      tell(say?.(at(event), pressed));
+      else if (say && isWhole) show(at(event), at(event));
+      tell(say?.(at(event), pressed), at(event)[0]);
     },
     onpointerup(event) {
       if (!pressed) return;
@@ -93,19 +96,25 @@ export function trackPointer(element, { say, drag, click }, isWhole = true) {
 /** Paths in a box of 1000 by 100 that fills its parent. @param {...Node} paths */
 export const drawing = (...paths) => svg('svg', { viewBox: '0 0 1000 100', preserveAspectRatio: 'none', 'aria-hidden': true }, paths);
 
-/** A plot with times below it. @param {import('../core/dom.js').Props} props of the interactive area */
+/** @param {import('../core/dom.js').Props} props of the interactive area */
 export function plot(props) {
   const paths = drawing();
-  const area = el('div.plot', props, paths);
+  const scale = el('div.scale', { 'aria-hidden': true });
+  const area = el('div.plot', props, paths, scale);
   const axis = el('div.plot-axis', { 'aria-hidden': true });
+  const element = el('div.chart', area, axis);
   return {
-    element: el('div', area, axis),
+    element,
     area,
-    /** @param {Node[]} drawn @param {number} fromMs @param {number} toMs */
-    draw(drawn, fromMs, toMs) {
+    /** @param {Node[]} drawn @param {number} fromMs @param {number} toMs @param {import('./ticks.js').Tick[]} values */
+    draw(drawn, fromMs, toMs, values) {
       const thinned = toMs > fromMs ? clamped((thinnedBeforeMs - fromMs) / (toMs - fromMs)) : 0;
-      replace(paths, thinned > 0 && svg('rect.thinned', { width: thinned * 1000, height: 100 }), drawn);
-      replace(axis, toMs > 1 && [fromMs, toMs].map((ms) => el('span', clock(ms).replace(/:00$/, ''))));
+      const times = timeTicks(fromMs, toMs, Math.min(12, (area.clientWidth || NARROW_PX) / LABEL_PX));
+      const grid = [...times.map(({ at }) => `M${at * 1000} 0V100`), ...values.map(({ at }) => `M0 ${at * 100}H1000`)];
+      replace(paths, svg('path.grid', { d: grid.join('') }), thinned > 0 && svg('rect.thinned', { width: thinned * 1000, height: 100 }), drawn);
+      replace(axis, ...times.map(({ at, text }) => el('span', { style: { left: `${at * 100}%` } }, text)));
+      replace(scale, ...values.map(({ at, text }) => el('span', { style: { top: `${at * 100}%` } }, text)));
+      set(element, { style: { '--label-chars': Math.max(4, ...values.map(({ text }) => text.length)) } });
     },
   };
 }

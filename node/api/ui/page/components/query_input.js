@@ -93,7 +93,7 @@ const recentSearches = () => stored(recentKey())?.split('\n') ?? [];
 
 /** @param {string} text */
 export function rememberSearch(text) {
-  if (text) store(recentKey(), [...new Set([text, ...recentSearches()])].slice(0, RECENT_MAX).join('\n'));
+  if (text) store(recentKey(), [...new Set([text.replaceAll('\n', ' '), ...recentSearches()])].slice(0, RECENT_MAX).join('\n'));
 }
 
 let boxes = 0;
@@ -103,8 +103,9 @@ export function queryInput(label, submit, offersRecent = false) {
   boxes += 1;
   const id = `proposals${boxes}`;
   const list = el('ul.proposals', { id, role: 'listbox', 'aria-label': 'Proposals', hidden: true });
-  /** @type {HTMLInputElement} */
-  const input = el('input.box', {
+  /** @type {HTMLTextAreaElement} */
+  const input = el('textarea.box', {
+    rows: 1,
     role: 'combobox',
     'aria-label': label,
     placeholder: label,

@@ -1,8 +1,8 @@
-/** Tables of metrics: paging, the cell of failures, and redrawing without losing the focus. */
+/** Tables of metrics: paging, sorting, the cell of failures, and redrawing without losing the focus. */
 
 /** @import { Child } from '../core/dom.js' */
 /** @import { Series } from '../core/metrics.js' */
-import { button, el, replace, table } from '../core/dom.js';
+import { button, el, replace, set, table } from '../core/dom.js';
 import { percent } from '../core/format.js';
 import { failedOf, total } from '../core/metrics.js';
 import { ERRORS_BAD, FAILURE } from '../core/requests.js';
@@ -31,8 +31,9 @@ export const failures = (share, filter) => shareLink(share ? share.failed / shar
  * @param {Record<string, string>} heads
  * @param {number} limit
  * @param {string} empty Shown without rows
+ * @param {(table: HTMLElement) => HTMLElement} [decorate]
  */
-export function pagedTable(name, heads, limit, empty) {
+export function pagedTable(name, heads, limit, empty, decorate = (plain) => plain) {
   const element = el('div');
   /**
    * @param {Row[]} rows
@@ -43,15 +44,19 @@ export function pagedTable(name, heads, limit, empty) {
     const details = [];
     // One more row takes no more space than the button.
     const cells = (rows.length > limit + 1 ? rows.slice(0, limit) : rows).map((row) => row((load) => details.push(load)));
-    const more = () => {
-      limit *= 3;
+    const more = (/** @type {number} */ wanted) => () => {
+      limit = wanted;
       attempt(element, () => show(rows, columns));
     };
+    const buttons = [
+      rows.length > 3 * limit && button('Show more', more(3 * limit), { class: 'link' }),
+      button(`Show all ${rows.length}`, more(Infinity), { class: 'link' }),
+    ];
     const draw = () =>
       refresh(
         element,
-        rows.length > 0 ? table(name, columns, cells) : el('p.soft', empty),
-        rows.length > cells.length && el('p.soft', `${cells.length} of ${rows.length}, `, button('more', more, { class: 'link' })),
+        rows.length > 0 ? decorate(table(name, columns, cells)) : el('p.soft', empty),
+        rows.length > cells.length && el('p.links', buttons),
       );
     // Rows that are on screen stay until the new ones are complete.
     const isEarly = details.length === 0 || cells.length !== element.querySelectorAll('tbody tr').length;
@@ -66,8 +71,40 @@ export function pagedTable(name, heads, limit, empty) {
 }
 
 /**
+ * The order of a table, which a click on a head changes: numbers descend first, and names ascend.
+ * @template T
+ * @param {Record<string, (item: T) => string | number>} keys By head
+ * @param {() => void} redraw
+ */
+export function sorter(keys, redraw) {
+  let by = '';
+  let isDown = true;
+  /** @param {string} head @param {boolean} isNumber */
+  function choose(head, isNumber) {
+    isDown = head === by ? !isDown : isNumber;
+    by = head;
+    redraw();
+  }
+  /** @param {T} a @param {T} b */
+  const ascending = (a, b) => Number(keys[by](a) > keys[by](b)) - Number(keys[by](a) < keys[by](b));
+  return {
+    /** @param {T[]} items */
+    sorted: (items) => (by ? items.toSorted((a, b) => (isDown ? ascending(b, a) : ascending(a, b))) : items),
+    /** @param {HTMLElement} element */
+    decorate(element) {
+      for (const cell of element.querySelectorAll('thead th')) {
+        const head = cell.textContent;
+        if (head in keys) replace(cell, button(head, () => choose(head, cell.matches('.number')), { class: 'link' }));
+        if (head === by) set(cell, { 'aria-sort': isDown ? 'descending' : 'ascending' });
+      }
+      return element;
+    },
+  };
+}
+
+/**
  * Redraws a part and restores the keyboard focus in it.
- * @param {HTMLElement} part with one button at most
+ * @param {HTMLElement} part
  * @param {...Child} children
  */
 export function refresh(part, ...children) {
@@ -76,5 +113,6 @@ export function refresh(part, ...children) {
   const active = document.activeElement;
   const at = controls().indexOf(active);
   replace(part, children);
-  if (at >= 0) (controls().find((each) => each.getAttribute('href') === active?.getAttribute('href')) ?? controls()[at])?.focus();
+  const identity = (/** @type {Element | null} */ control) => control?.getAttribute('href') ?? control?.textContent;
+  if (at >= 0) (controls().find((each) => identity(each) === identity(active)) ?? controls()[at])?.focus();
 }

@@ -22,7 +22,7 @@ export const hasRoot = (service) => !!service && service !== ROOTLESS;
 const TRIES_MAX = 4;
 
 /** The routes whose answers the environment narrows. */
-const QUERIES = /^\/api\/(search|metrics|changes|compare)/;
+const QUERIES = /^\/api\/(search|metrics|changes|compare|calltree|instrumentation)/;
 
 let screen = new AbortController();
 
@@ -102,7 +102,7 @@ export async function fetchJson(path, params = {}, body) {
   }
 }
 
-/** A whole trace, with the role and the failure of each span. @param {string} id */
+/** A whole trace, with the role, the failure and the critical path of each span. @param {string} id */
 export const fetchTrace = (id) => fetchJson(`/api/v2/traces/${encodeURIComponent(id)}`, { classify: 'true' });
 
 /** @param {string} text @param {Response} response */

@@ -13,6 +13,12 @@ export const FAILURE_REASON = 'span:failure';
 /** @param {string} spans @param {{ isPresumed?: boolean }} [row] Of counts. A view may hide the parents that make spans requests. */
 export const requestsOf = (spans, row) => withFilter(spans, row?.isPresumed ? 'span:entry = "orphan"' : REQUEST);
 
+/** The condition on an endpoint's requests. The node counts excess names under patterns with `{id}`. @param {string} name */
+export function operationIs(name) {
+  if (!name.includes('{id}')) return `span:operation = ${literal(name)}`;
+  return `span:operationPattern = ${literal(name)}`;
+}
+
 /** The outgoing calls. @param {string} spans */
 export const callsOf = (spans) => withFilter(spans, 'span:role = "call" && span:peerType != "consumes"');
 
@@ -54,5 +60,11 @@ export function unhealthyFirst(items, countsOf) {
   return ranked.sort((a, b) => b.harm - a.harm || b.all - a.all).map(({ item }) => item);
 }
 
-/** Over a long range the node may estimate what summaries do not answer. @param {string} q @param {Window} range @param {number} [step] */
-export const measure = (q, range, step) => queryMetrics(allowed(range) === range ? q : `${q} with(sample=true)`, range.params, step);
+/**
+ * A metrics query with the sampling weights that the node's counts have too. Over a long range the node may estimate it.
+ * @param {string} q
+ * @param {Window} range
+ * @param {number} [step]
+ */
+export const measure = (q, range, step) =>
+  queryMetrics(`${q} with(extrapolate=true${allowed(range) === range ? '' : ', sample=true'})`, range.params, step);

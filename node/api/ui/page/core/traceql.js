@@ -3,8 +3,17 @@
  * node parses queries in full.
  */
 
+const ID_FIELD = /^[\w.-]*(trace[_.-]?id|b3)[=:]/;
+/** X-Ray, Jaeger, B3, and plain digits. */
+const LOGGED_IDS = [
+  /^(?:[\w=;-]*root=)?1-([\da-f]{8}-[\da-f]{24})(?:;[\w=;:-]*)?$/,
+  /^([\da-f]{8,32}):(?:([\da-f]{16})|[\da-f]+)(?::[\da-f]+){2}$/,
+  /^([\da-f]{16,32})-([\da-f]{16})(?:-[01d](?:-[\da-f]{16})?)?$/,
+  /^(?:0x)?([\da-f]{16,32})$/,
+];
+
 /**
- * The trace that a text names: 1 to 32 hexadecimal digits, a UUID, a `traceparent`, or a link that holds one; quotes and spaces
+ * The trace that a text names: 1 to 32 hexadecimal digits, a UUID, a header or log field, or a link that holds one; quotes and spaces
  * are dropped. A short word without digits is not treated as an id.
  * @param {string} text
  * @returns {{ trace: string, span?: string, uuid?: '' } | undefined}
@@ -15,6 +24,8 @@ export function idIn(text) {
   if (parent?.[1] && parent[2]) return { trace: parent[1], span: parent[2] };
   if (/^\{?[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}\}?$/.test(plain)) return { trace: plain.replace(/[{}-]/g, ''), uuid: '' };
   if (/^[\da-f]{1,32}$/.test(plain) && (/\d/.test(plain) || plain.length >= 16)) return { trace: plain };
+  const logged = LOGGED_IDS.map((form) => form.exec(plain.replace(ID_FIELD, '').replace(/,$/, ''))).find(Boolean);
+  if (logged) return { trace: logged[1].replaceAll('-', ''), ...(logged[2] && { span: logged[2] }) };
   if (!/^(https?:\/\/|[?/])/.test(plain)) return undefined;
   // The digits of a percent escape, as in `%22`, do not belong to an id.
   const link = plain.replace(/%[\da-f]{2}/g, ' ');
@@ -35,7 +46,8 @@ export function queryOf(text) {
   if (typed === '') return '{ }';
   const signs = typed.replace(/"(?:\\.|[^"\\])*"/g, '');
   if (QUERY.test(signs) && !JSON_OBJECT.test(typed)) return typed;
-  if (CONDITION.test(typed)) return `{ ${typed.replace(PAIR, expandPair)} }`;
+  const pairs = typed.replace(COLON_PAIR, (quoted, key) => (key ? `${key}=` : quoted));
+  if (CONDITION.test(pairs)) return `{ ${pairs.replace(PAIR, expandPair)} }`;
   const words = /^"(.+)"$/s.exec(typed)?.[1] ?? typed;
   const before = /^[a-z\d]/i.test(words) ? WORD_START : '';
   const after = /[a-z\d]$/i.test(words) ? '\\b' : '';
@@ -88,6 +100,8 @@ export function soughtText(query) {
   return escapeRegex(text) === pattern ? text.toLowerCase() : '';
 }
 
+/** Only these keys take a colon, because any other text with one may be a value, such as the key of a cache. */
+const COLON_PAIR = /"(?:\\.|[^"\\])*"|(?<!\S)(service|operation|error|status|kind):(?=\S)/g;
 /** Key, operator, value, and the space or `and` before another pair. */
 const PAIR = /([\w.:*-]+)\s*([=!]~|[!<>]?=|[<>])\s*("(?:\\.|[^"\\])*"|[^\s()&|]+)(\s+(?:and\s+)?(?=[\w.(*]))?/gi;
 const ALIASES = new Map([
@@ -101,7 +115,8 @@ const ENUMS = /^(span:)?(status|kind)$/;
 
 /** @type {(whole: string, key: string, operator: string, value: string, gap?: string) => string} */
 function expandPair(_, key, operator, value, gap) {
-  const field = ALIASES.get(key) ?? (QUALIFIED.test(key) ? key : `.${key}`);
+  const alias = key === 'error' && /^(true|false)$/.test(value) ? 'span:failed' : ALIASES.get(key);
+  const field = alias ?? (QUALIFIED.test(key) ? key : `.${key}`);
   const isLiteral = ENUMS.test(field) || /^(".*|true|false|nil|-?\d+(\.\d+)?([nuµm]?s|m|h)?)$/.test(value);
   return `${field} ${operator} ${isLiteral ? value : literal(value)}${gap ? ' && ' : ''}`;
 }
@@ -113,8 +128,8 @@ export const FAILED = 'status = error';
 
 /** The condition for a label of a series, which is absent or "nil" without a value. @param {string} field @param {unknown} value */
 export function equals(field, value = 'nil') {
-  // TraceQL refuses `= nil` for the service name, and for intrinsics, which have no dot.
-  if (value === 'nil' && field.includes('.')) return field.endsWith('service.name') ? `!(${field} != nil)` : `${field} = nil`;
+  // TraceQL refuses `= nil` for the service name, and for intrinsics that every span has.
+  if (value === 'nil' && /\.|^llm:|^span:(error|statement|failure|entry|peer)/.test(field)) return field.endsWith('service.name') ? `!(${field} != nil)` : `${field} = nil`;
   return `${field} = ${typeof value === 'string' && !ENUMS.test(field) ? literal(value) : value}`;
 }
 
@@ -132,7 +147,7 @@ export const slowestFirst = (query) => `${withoutHints(query)} with(slowest=true
 
 /** Conditions on a span's outcome rather than its identity. */
 const SYMPTOM =
-  /^\(?((span:|trace:)?(duration|status|statusMessage|failed|failure)|traceDuration|(span|event)?\.(error\.|exception\.|grpc\.error_)\w+|[\w.]*status_code)\b/;
+  /^\(?((span:|trace:)?(duration|status|statusMessage|failed|failure|error|errorOrigin)|traceDuration|(span|event)?\.(error\.|exception\.|grpc\.error_)\w+|[\w.]*status_code)\b/;
 
 /**
  * Splits a single filter into the spans that it is about, and its conditions on their outcome. Other queries have no symptom.

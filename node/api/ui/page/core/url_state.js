@@ -13,6 +13,10 @@
  * @property {string} [env] Only this deployment environment
  * @property {string} [service] A service's page; on the map, the service in the middle
  * @property {string} [namespace] That of `service`, if its name needs one; on the map without a service, only this namespace
+ * @property {string} [endpoint] The page of this operation of `service`
+ * @property {string} [peer] The page of a database, queue or external host
+ * @property {string} [type] That of `peer`: `queue`, `outside`, or a database's system
+ * @property {string} [instrumentation]
  * @property {string} [incidents]
  * @property {string} [list] Rows of the search, `spans` or `traces`, where the query does not decide
  * @property {string} [q] Search; in a trace, the filter that marks spans
@@ -56,8 +60,12 @@ const FIELDS = [
   'conversation',
   'status',
   'usage',
+  'instrumentation',
   'namespace',
   'service',
+  'endpoint',
+  'peer',
+  'type',
   'versions',
   'old',
   'new',

@@ -16,8 +16,8 @@ import { ofSpan, QUEUE } from '../core/conventions.js';
 import { loadCounts, quickPart } from '../core/counts.js';
 import { el } from '../core/dom.js';
 import { count, duration, inSeconds, percent } from '../core/format.js';
-import { failedOf, firstLabel, queryMetrics, SERVICE, total, valuesBy } from '../core/metrics.js';
-import { ERRORS_BAD, FAILURE, shortIds, unhealthyFirst } from '../core/requests.js';
+import { failedOf, firstLabel, SERVICE, total, valuesBy } from '../core/metrics.js';
+import { ERRORS_BAD, FAILURE, measure, shortIds, unhealthyFirst } from '../core/requests.js';
 import { allowed } from '../core/time_range.js';
 import { equals, serviceIs, withFilter } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
@@ -112,7 +112,7 @@ export async function loadCalls(only, window, show, others = Promise.resolve([])
   const part = quickPart(allowed(window), answer);
   /** @param {string} q */
   async function seriesOf(q) {
-    const { series, lack } = await queryMetrics(q, part.params);
+    const { series, lack } = await measure(q, part);
     lacks.push(lack);
     return series;
   }
@@ -194,7 +194,10 @@ export function merged(calls) {
 /** @param {string} vertex */
 export function vertexLabel(vertex) {
   const [name, type, namespace] = vertex.split('\t');
-  return type ? [name, el('span.soft', ` ${type}`)] : el('a', { href: href(serviceAt(vertex)) }, serviceLabel(name, namespace));
+  if (type === 'namespace') return [name, el('span.soft', ` ${type}`)];
+  return type
+    ? [el('a', { href: href({ peer: name, type }) }, name), el('span.soft', ` ${type}`)]
+    : el('a', { href: href(serviceAt(vertex)) }, serviceLabel(name, namespace));
 }
 
 /** @param {Call} call */
@@ -205,12 +208,12 @@ export const callColumns = (calls) => ({
   Calls: 'number',
   Errors: 'number',
   p95: 'number',
-  ...(calls.some(hasWait) && { [calls[0].isRecentWait ? 'Waited lately, p95' : 'Waited, p95']: 'number' }),
+  ...(calls.some(hasWait) && { [calls[0].isRecentWait ? 'Recent wait p95' : 'Wait p95']: 'number' }),
 });
 
 /** @param {Call} call */
 export const callCells = ({ q, failed, calls, errors, p95, wait = NaN }) => [
-  el('a', { href: href({ q }), title: 'Their traces' }, count(calls)),
+  el('a.count', { href: href({ q }), title: 'Show spans' }, count(calls)),
   errors > 0 ? el(`a.${errors >= ERRORS_BAD ? 'error' : ''}`, { href: href({ q: failed }) }, percent(errors)) : '–',
   duration(p95),
   ...(wait >= 0 ? [duration(wait)] : []),

@@ -116,13 +116,14 @@ export function open(root, state, context) {
     draw();
   }
 
-  /** The first click on a service shows its neighbours, the second its traces. @param {string} vertex @param {Call[]} shown */
-  function linkOf(vertex, shown) {
+  /** The first click on a service shows its neighbours, the second its traces. @param {string} vertex */
+  function linkOf(vertex) {
     const [name, type] = vertex.split('\t');
     if (type === 'namespace') return { title: namespaceName(name), href: href({ ...whole, namespace: name }) };
     const { service, namespace } = read();
     if (service === undefined || !isAt(vertex, { service, namespace })) return { title: vertex, href: href({ ...whole, ...serviceAt(vertex) }) };
-    const q = type ? shown.map((call) => call.q).join(' || ') : withFilter(filter, inService(serviceAt(vertex)));
+    if (type) return { title: `Details of ${name}`, href: href({ peer: name, type }), 'aria-current': true };
+    const q = withFilter(filter, inService(serviceAt(vertex)));
     return { title: `Traces of ${vertex}`, href: href({ q }), 'aria-current': true };
   }
 
@@ -174,7 +175,7 @@ export function open(root, state, context) {
     refresh(
       place,
       hasCards && namespaceCards(own, blamed, whole, isWhole),
-      shown.length > 0 && drawing(shown, services, causes, place.clientWidth - GAP_MIN, (vertex) => linkOf(vertex, shown)),
+      shown.length > 0 && drawing(shown, services, causes, place.clientWidth - GAP_MIN, linkOf),
       isEmpty && el('div.absent', el('h1', 'No calls between services'), el('p', 'No call matches in this window.')),
     );
     const rows = wanted.map((call) => () => [vertexLabel(call.from), vertexLabel(call.to), ...callCells(call)]);

@@ -25,13 +25,13 @@ function card(label, format, condition) {
 
 /** @typedef {{ curves: Curves | null, filter: string }} Requests */
 
-export function requestCharts() {
+export function requestCharts({ hasCalls = true } = {}) {
   const rate = card('Requests', perSecond, () => '');
   const errors = card('Errors', perSecond, () => FAILURE);
   const times = card('Percentiles', inSeconds, (value) => (value === undefined ? '' : atLeast('duration', value)));
 
   const [failedRequests, failedCalls] = [el('strong'), el('strong')];
-  replace(errors.head, 'Errors ', failedRequests, '  Failed calls ', failedCalls);
+  replace(errors.head, 'Errors ', failedRequests, hasCalls && ['  Failed calls ', failedCalls]);
 
   /** @param {Counts} counts @param {Requests} requests @param {Requests} judged The requests whose errors are drawn */
   function show(counts, { curves, filter }, judged, title = 'Requests') {
@@ -43,8 +43,8 @@ export function requestCharts() {
       times.head,
       PERCENTILES.map((name) => [el(`span.${name}`, name), ' ', el('strong', curves ? inSeconds(curves[name]) : '–'), '  ']),
     );
-    rate.show([{ name: '', points: ratesOf(counts, curves?.counts ?? []), class: 'accent' }], ends);
-    errors.show([{ name: '', points: ratesOf(counts, judged.curves?.failures ?? []), class: 'failed' }], ends);
+    rate.show([{ name: 'Requests', points: ratesOf(counts, curves?.counts ?? []), class: 'accent' }], ends);
+    errors.show([{ name: 'Failed requests', points: ratesOf(counts, judged.curves?.failures ?? []), class: 'failed' }], ends);
     // The few requests of a step that has just begun would look like a recovery.
     const [before = 0, last = before] = curves?.counts.slice(-2) ?? [];
     const shown = ends.length - Number(last < before / 4 && ends.length - (counts.end - counts.start) / counts.step > 0.75);

@@ -79,7 +79,7 @@ export function listItems(entries) {
         { href: href({ trace, span }) },
         !!startMs && el('time', clock(startMs)),
         el('span.cut', serviceLabel(service, name)),
-        el('span.soft', `${count(group.length)} of ${count(entries.length)}`),
+        group.length > 1 && el('span.soft', `+${count(group.length - 1)} similar`),
         el('span.number', seconds > 0 ? inSeconds(seconds) : '< 1 ms'),
       ),
     );

@@ -1,5 +1,5 @@
 /**
- * "For whom?": rate, errors and percentiles of a selection by the values of one attribute.
+ * "Group by": rate, errors and percentiles of a selection by the values of one attribute.
  *
  * A selection such as "failed charges" is split into a population (charges) and a symptom (failed), so that each value shows how
  * many of its spans are affected. These are plain counts; only the node's comparison (`differences.js`) rules out chance.
@@ -14,10 +14,11 @@ import { fetchJson } from '../core/api_client.js';
 import { button, el, replace, set, table } from '../core/dom.js';
 import { count, inSeconds, percent, perSecond } from '../core/format.js';
 import { queryMetrics, total } from '../core/metrics.js';
-import { FAILURE } from '../core/requests.js';
-import { atLeast, equals, onlyFilter, splitSymptom, withFilter } from '../core/traceql.js';
+import { FAILURE, measure } from '../core/requests.js';
+import { atLeast, equals, splitSymptom } from '../core/traceql.js';
 import { go, href, read } from '../core/url_state.js';
 import { resultKey } from './columns.js';
+import { inSameSpan } from './filters.js';
 
 /** Values taken from the selection, and as many from the population. */
 const VALUES_MAX = 10;
@@ -148,9 +149,9 @@ async function breakdownTable(query, by, window, level = 0) {
   const { population, symptom } = splitSymptom(query);
   const [selected, all] = [query, population].map((q) => (operator ? `(${q}) ${operator} { ${by} != nil } | { ${by} != nil }` : q));
   /** @param {string[]} queries */
-  const run = (...queries) => Promise.all(queries.map((q) => queryMetrics(q, window.params)));
+  const run = (...queries) => Promise.all(queries.map((q) => measure(q, window)));
   /** The node may normalise the label's spelling. @param {Series} series */
-  const valueOf = ({ labels }) => labels[by] ?? labels[Object.keys(labels).find((key) => key !== 'status' && key !== 'p') ?? ''] ?? 'nil';
+  const valueOf = ({ labels }) => labels[by] ?? labels[Object.keys(labels).find((key) => key !== 'p') ?? ''] ?? 'nil';
   const top = await run(...[...new Set([selected, all])].map((q) => `${q} | count_over_time() by (${by}) | topk(${VALUES_MAX})`));
   const values = [...new Set(top.flatMap(({ series }) => series.map(valueOf)))].filter((value) => !Number.isNaN(value));
   if (values.every((value) => value === 'nil'))
@@ -173,25 +174,22 @@ async function breakdownTable(query, by, window, level = 0) {
   groups.sort((a, b) => b.affected - a.affected || b.spans - a.spans);
   const rows = groups.map(({ value, affected, spans, errors, durations }) => {
     const is = equals(by, value);
-    const q = operator
-      ? `{ ${is} } ${operator.replace('<<', '>>')} (${query})`
-      : onlyFilter(query)
-        ? withFilter(query, is)
-        : `${query} | { ${is} }`;
+    const q = operator ? `{ ${is} } ${operator.replace('<<', '>>')} (${query})` : inSameSpan(query, is);
     return [
       el('a.cut', { href: href({ q }), title: value }, value === 'nil' ? '(none)' : String(value)),
-      symptom ? `${count(affected)} of ${count(spans)}` : count(spans),
+      count(affected),
+      ...(symptom ? [count(spans)] : []),
       perSecond(spans / window.seconds),
       el(`span.${errors > 0 ? 'error' : ''}`, percent(errors / spans || 0)),
       ...[0.5, 0.95].map((p) => inSeconds(durations.find(({ labels }) => Number(labels.p) === p)?.value ?? NaN)),
     ];
   });
-  const heads = { Value: '', [symptom ? 'Selected' : 'Spans']: 'number', Rate: 'number', Errors: 'number', p50: 'number', p95: 'number' };
+  const heads = { Value: '', ...(symptom && { Matching: 'number' }), Spans: 'number', Rate: 'number', Errors: 'number', p50: 'number', p95: 'number' };
   return [
     el('h3', by, title),
     partialNotice(...[...top, ...answers].map(({ lack }) => lack)),
     table('breakdown', heads, rows),
     el('p.soft', isCut && 'The most frequent values. ', 'Rate, errors and percentiles are of ', el('code', all)),
-    el('p.soft', 'These are plain counts; “What is different here?” rules out chance.'),
+    el('p.soft', 'These are plain counts. “Correlations” tests whether a difference is significant.'),
   ];
 }

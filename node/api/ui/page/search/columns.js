@@ -47,13 +47,25 @@ const OWN = [
   [/^(rootServiceName|trace:rootService)$/, ({ trace }) => trace?.service],
 ];
 
+/** The values of intrinsics whose keys an attribute may have too. */
+const KEYWORDS = new Map([
+  ['status', /^(unset|ok|error)$/],
+  ['kind', /^(unspecified|internal|server|client|producer|consumer)$/],
+]);
+
+/** Tells an intrinsic from an attribute of its name. @param {string} field @param {(import('../trace/spans.js').AnyValue | undefined)[]} values */
+function ownValues(field, values) {
+  const intrinsic = values.find((value) => KEYWORDS.get(resultKey(field))?.test(plainText(value)));
+  return intrinsic && values.length > 1 ? values.filter((value) => (value === intrinsic) !== field.includes('.')) : values;
+}
+
 /** A number only if it was sent as one and stays exact. @param {Found} row Of a span @param {string} field */
 export function cellOf(row, field) {
   const own = OWN.find(([pattern]) => pattern.test(field));
   if (own) return own[1](row) ?? '';
   const wanted = resultKey(field);
   // Fields of two scopes may share a key; the cell then has both values.
-  const values = (row.matched[0].attributes ?? []).filter(({ key }) => key === wanted).map(({ value }) => value);
+  const values = ownValues(field, (row.matched[0].attributes ?? []).filter(({ key }) => key === wanted).map(({ value }) => value));
   const text = values.map(plainText).join(', ');
   return (values[0]?.intValue ?? values[0]?.doubleValue) !== undefined && Math.abs(Number(text)) < 1e15 ? Number(text) : text;
 }

@@ -1,11 +1,11 @@
 /** The rows of a search: its traces or their matching spans, the names of traces without a root, and the rows as a file. */
 
 /** @import { MatchedSpan } from './matched.js' */
+import { saveFile } from '../components/download.js';
 import { fetchJson, hasRoot } from '../core/api_client.js';
-import { el } from '../core/dom.js';
 import { msOf } from '../core/format.js';
 import { SERVICE } from '../core/metrics.js';
-import { FAILURE_REASON } from '../core/requests.js';
+import { FAILURE, FAILURE_REASON } from '../core/requests.js';
 import { textOf } from '../trace/spans.js';
 import { cellOf, csv, resultKey } from './columns.js';
 
@@ -81,23 +81,38 @@ export const spansOf = (trace) =>
     matched: [span],
   }));
 
-/** Names the traces without a root by their earliest topmost span. @param {Found[]} traces @returns {Promise<boolean>} Whether there are any */
-export async function nameByTopmost(traces) {
-  const rootless = traces.filter(({ service }) => !hasRoot(service));
-  for (let at = 0; at < rootless.length; at += IDS_MAX) {
-    const some = rootless.slice(at, at + IDS_MAX);
+/** Those of the traces that have a matching span, by id. @param {Found[]} traces @param {string} condition */
+async function searchAmong(traces, condition) {
+  /** @type {Map<string, Found>} */
+  const found = new Map();
+  for (let at = 0; at < traces.length; at += IDS_MAX) {
+    const some = traces.slice(at, at + IDS_MAX);
     /** @type {{ traces?: any[] }} */
     const answer = await fetchJson('/api/search', {
-      q: `{ trace:id =~ "${some.map(({ id }) => id.padStart(32, '0')).join('|')}" && parent = nil } | select(${SERVICE})`,
+      q: `{ trace:id =~ "${some.map(({ id }) => id.padStart(32, '0')).join('|')}" && ${condition} } | select(${SERVICE})`,
       limit: some.length,
       spss: 1,
       start: Math.floor(Math.min(...some.map(({ startMs }) => startMs / 1000))),
       end: Math.ceil(Math.max(...some.map(({ startMs, seconds }) => startMs / 1000 + Math.min(seconds, 60)))),
     });
-    for (const { id, service, name } of (answer.traces ?? []).map(foundOf).flatMap(spansOf))
-      Object.assign(some.find((trace) => trace.id === id) ?? {}, { service, name });
+    for (const trace of (answer.traces ?? []).map(foundOf)) found.set(trace.id, trace);
   }
-  return rootless.length > 0;
+  return found;
+}
+
+/** Names the traces without a root by their earliest topmost span. @param {Found[]} traces */
+export async function nameByTopmost(traces) {
+  const topmost = await searchAmong(traces.filter(({ service }) => !hasRoot(service)), 'parent = nil');
+  for (const trace of traces) {
+    const found = topmost.get(trace.id);
+    for (const { service, name } of found ? spansOf(found) : []) Object.assign(trace, { service, name });
+  }
+}
+
+/** A search counts the spans with the status error. This counts the failed ones instead, as all other screens do. @param {Found[]} traces */
+export async function countFailures(traces) {
+  const failed = await searchAmong(traces, FAILURE);
+  for (const trace of traces) trace.errors = failed.get(trace.id)?.matches ?? 0;
 }
 
 /** Has the browser save the rows. @param {Found[]} rows @param {string[]} [columns] Only rows of spans have them */
@@ -109,10 +124,6 @@ export function download(rows, columns) {
     return [new Date(startMs).toISOString(), service, name, Number((seconds * 1000).toFixed(6)), id, ...more];
   });
   // The byte order mark makes spreadsheets read UTF-8.
-  const file = new Blob(['\uFEFF', csv([['start', 'service', 'name', 'duration_ms', 'trace_id', ...heads], ...lines])], {
-    type: 'text/csv',
-  });
-  const href = URL.createObjectURL(file);
-  Object.assign(el('a'), { href, download: columns ? 'spans.csv' : 'traces.csv' }).click();
-  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+  const text = `\uFEFF${csv([['start', 'service', 'name', 'duration_ms', 'trace_id', ...heads], ...lines])}`;
+  saveFile(columns ? 'spans.csv' : 'traces.csv', 'text/csv', text);
 }

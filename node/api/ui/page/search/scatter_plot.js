@@ -3,7 +3,7 @@
  * traces. Drag chooses a window and a range of durations at once.
  */
 
-import { el, replace, svg } from '../core/dom.js';
+import { svg } from '../core/dom.js';
 import { clock, inSeconds, moment } from '../core/format.js';
 import { ordered, plot, trackPointer } from '../components/plot.js';
 
@@ -39,9 +39,7 @@ export function scatterPlot(drag, click) {
   };
 
   const { element, area, draw } = plot({ role: 'img', 'aria-label': 'Durations over time. The list below says the same.' });
-  const scale = el('div.scale', { 'aria-hidden': true });
   element.classList.add('dots');
-  area.append(scale);
 
   /** @param {import('../components/plot.js').Place} place */
   function near([x, y]) {
@@ -98,10 +96,9 @@ export function scatterPlot(drag, click) {
         const some = dots.filter(({ errors }) => name === (errors === undefined ? 'sampled' : errors > 0 ? 'failed' : 'accent'));
         return svg(`path.line.dot.${name}`, { d: some.map((dot) => `M${x(dot.startMs)} ${y(dot.seconds)}h0`).join('') });
       });
-      draw([...grey, ...points], from, to);
       const ticks = [];
-      for (let tick = low; tick < high; tick *= 10) ticks.push(el('span', { style: { top: `${yOf(tick) * 100}%` } }, inSeconds(tick)));
-      replace(scale, ticks);
+      for (let tick = low; tick < high; tick *= 10) ticks.push({ at: yOf(tick), text: inSeconds(tick) });
+      draw([...grey, ...points], from, to, ticks);
     },
   };
 }

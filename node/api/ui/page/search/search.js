@@ -13,11 +13,14 @@ import { inEnvironment } from '../core/environment.js';
 import { FAILURE, FAILURE_REASON } from '../core/requests.js';
 import { chooseColumns } from './column_chooser.js';
 import { cellOf, picksSpans, resultKey, splitColumns, withColumns } from './columns.js';
-import { download, foundOf, nameByTopmost, spanFields, spansOf } from './results.js';
+import { countFailures, download, foundOf, nameByTopmost, spanFields, spansOf } from './results.js';
 import { thinningNote } from '../core/thinning.js';
 import { allowed, fitted, rangeNote, searchWindow } from '../core/time_range.js';
 import { showBreakdown } from './breakdown.js';
 import { showDifferences } from './differences.js';
+import { chips, facets, matchesText } from './facets.js';
+import { chipsOf, inSameSpan, inSameTrace, namesSpans } from './filters.js';
+import { searchSlowestSpans } from './slowest_spans.js';
 import { matchedValues, runningSpan } from './matched.js';
 import { RUNNING } from '../core/running.js';
 import { scatterPlot } from './scatter_plot.js';
@@ -64,7 +67,7 @@ const EXTRA_DOTS = 100;
 const ASKED_MAX = 6;
 
 /** Side panels by their name in the URL. @type {Record<string, [title: string, show: typeof showBreakdown]>} */
-const PANELS = { differences: ['What is different here?', showDifferences], breakdown: ['For whom?', showBreakdown] };
+const PANELS = { differences: ['Correlations', showDifferences], breakdown: ['Group by', showBreakdown] };
 
 /** The last selected row, which is selected again after navigating back. */
 let chosen = '';
@@ -80,7 +83,7 @@ const labelOf = ({ service, name, services, trace }) =>
 const ORDERS = {
   started: ['Started', ({ startMs }) => startMs],
   root: ['Trace', ({ service, name }) => `${service} ${name}`],
-  took: ['Took', ({ seconds }) => seconds],
+  took: ['Duration', ({ seconds }) => seconds],
   spans: ['Spans', ({ spans }) => spans],
   errors: ['Errors', ({ errors }) => errors],
   services: ['Services', ({ services }) => services.length],
@@ -159,7 +162,7 @@ export function open(root, state, context) {
   /** Another query with the same columns. @param {string} q @param {import('../core/url_state.js').Changes} [changes] */
   const ask = (q, changes) => go({ ...read(), q: withColumns(q, columns), ...changes });
   /** @param {string} condition */
-  const filter = (condition) => ask(withFilter(query, condition));
+  const filterTraces = (condition) => ask(inSameTrace(query, condition), { list: 'traces' });
   // A query with several filters cannot mark spans within one trace, so its matched span is selected instead.
   /** @param {{ id: string, span?: string }} one */
   const addressOf = ({ id, span }) => ({
@@ -201,7 +204,7 @@ export function open(root, state, context) {
   /** @type {HTMLSelectElement} */
   const services = el(
     'select',
-    { 'aria-label': 'Only with a span of this service', onchange: () => filter(serviceIs(services.value)) },
+    { 'aria-label': 'Only with a span of this service', onchange: () => filterTraces(serviceIs(services.value)) },
     el('option', 'Service'),
   );
   const panel = el('aside.details.panel', { hidden: true });
@@ -217,17 +220,25 @@ export function open(root, state, context) {
     const scan = href({ ...state, q: asSubstring(typed), ...(!state.start && wanted.params) });
     note.prepend('Whole words only. ', el('a', { href: scan }, 'Scan for the text inside words too'), '. ');
   }
-  const failure = [FAILURE, FAILED].find((condition) => hasFilter(query, condition));
+  const failure = chipsOf(query).flat().find(({ condition }) => [FAILURE, FAILED].includes(condition));
+  function toggleErrors() {
+    if (failure) ask(failure.without);
+    else if (namesSpans(query)) ask(inSameSpan(query, FAILURE));
+    else filterTraces(FAILURE);
+  }
+  const chosenFilters = chips(query, ask);
+  const matches = el('span.matches');
+  const sidebar = el('aside.facets', { 'aria-label': 'Facets' });
   const tools = el(
     'div.tools',
-    button('Errors', () => ask(failure ? withoutFilter(query, failure) : withFilter(query, FAILURE)), { 'aria-pressed': !!failure }),
+    button('Errors', toggleErrors, { 'aria-pressed': !!failure }),
     button('Running', () => ask((isRunning ? withoutFilter : withFilter)(query, RUNNING), { sort: null }), { 'aria-pressed': isRunning }),
     button('Slower than p95', () =>
       attempt(problems, async () => {
         const { spans, field } = durationsOf(query);
         const { series } = await queryMetrics(`${spans} | quantile_over_time(${field}, 0.95)`, allowed(window).params);
         const slow = atLeast(field, series[0]?.value ?? 0);
-        if (series[0]?.value) ask(conditions ? withFilter(query, slow) : `${query} | { ${slow} }`);
+        if (series[0]?.value) ask(inSameSpan(query, slow));
         else replace(problems, el('p.partial', { role: 'status' }, 'There is no percentile: no match in this window has a root span.'));
       }),
     ),
@@ -250,6 +261,7 @@ export function open(root, state, context) {
       chooseColumns(columns, { q: query, ...range.params }, (fields) => go({ ...read(), q: withColumns(query, fields), list: 'spans' })),
     ),
     button('CSV', () => attempt(problems, () => withProgress(root, save)), { title: `Save up to ${count(FILE_ROWS)} rows` }),
+    matches,
     said,
   );
   // Times of other days begin with their date.
@@ -257,10 +269,11 @@ export function open(root, state, context) {
   const body = el(
     `div.trace-body.${listsSpans ? 'of-spans' : showsMatches ? 'with-matches' : ''}`,
     { style },
+    sidebar,
     el('div.view', list.element),
     panel,
   );
-  replace(root, note, plot.element, !!state.start && changesLine(loadChanges(wanted)), tools, listTools, problems, body);
+  replace(root, note, chosenFilters, plot.element, !!state.start && changesLine(loadChanges(wanted)), tools, listTools, problems, body);
 
   /** @param {import('../core/url_state.js').Changes} changes */
   const change = (changes) => go({ ...read(), ...changes }, { push: false });
@@ -320,6 +333,7 @@ export function open(root, state, context) {
     };
     replace(
       said,
+      'Showing ',
       listsSpans && `${counted(sorted.length, 'span')} in `,
       `${counted(found.size, 'trace')}${cursor ? ', more on scrolling' : ''}`,
       !!cursor && !(isSlowest && !listsSpans) && !(order === 'started' && isDown) && ', sorted among these',
@@ -378,7 +392,7 @@ export function open(root, state, context) {
   async function add({ traces = [], cursor: next, lack }) {
     if (lack) replace(problems, partialNotice(...(lacks = [...lacks, lack])));
     cursor = next;
-    if (!body.isConnected) replace(root, note, plot.element, tools, listTools, problems, body);
+    if (!body.isConnected) replace(root, note, chosenFilters, plot.element, tools, listTools, problems, body);
     const added = traces.map(foundOf);
     for (const trace of added) found.set(trace.id, trace);
     sort();
@@ -389,7 +403,9 @@ export function open(root, state, context) {
       el('option', { value: '' }, 'Service'),
       [...names].sort().map((name) => el('option', { value: name }, name.slice(0, 80))),
     );
-    if (await nameByTopmost(added).catch(rethrowAbort)) sort();
+    await Promise.all([nameByTopmost(added), !listsSpans && countFailures(added)]).catch(rethrowAbort);
+    sort();
+    drawPlot();
   }
 
   function drawPlot() {
@@ -425,9 +441,9 @@ export function open(root, state, context) {
     drawPlot();
   }
 
-  /** @param {Record<string, string | number>} when */
-  function search(when) {
-    const q = withColumns(query, listsSpans ? spanFields(columns) : []);
+  /** @param {Record<string, string | number>} when @param {string} [narrowed] */
+  function search(when, narrowed = query) {
+    const q = withColumns(narrowed, listsSpans ? spanFields(columns) : []);
     return fetchJson('/api/search', { q: isSlowest ? slowestFirst(q) : q, limit: PAGE, spss, ...when }).catch(async (error) => {
       // A syntax error is told of the query as it was typed, without the added fields.
       if (error.column) await fetchJson('/api/search', { q: withColumns(query, columns), limit: 1, ...when });
@@ -449,7 +465,8 @@ export function open(root, state, context) {
       onProgress(sorted.length, FILE_ROWS);
       await more();
     }
-    if (await nameByTopmost([...found.values()])) sort();
+    await nameByTopmost([...found.values()]);
+    sort();
     download(sorted, listsSpans ? columns : undefined);
     if (cursor) replace(problems, partialNotice(...lacks, `the file has the first ${count(sorted.length)} rows`));
   }
@@ -476,21 +493,31 @@ export function open(root, state, context) {
   async function load() {
     const mine = (loads += 1);
     cursor = '';
-    const [answer, fit] = await Promise.all([search(window.params), fitted(state)]);
+    const searching =
+      isSlowest && listsSpans && !isRunning
+        ? searchSlowestSpans(query, allowed(window), PAGE, (q) => search({ ...allowed(window).params, spss: SPANS_MAX }, q))
+        : search(window.params);
+    const [answer, fit] = await Promise.all([searching, fitted(state)]);
     if (mine !== loads) return;
     [range, lacks] = [fit ?? range, []];
     const { length } = answer.traces ?? [];
     context.announce(`${counted(length, 'trace')} found`);
     replace(problems, partialNotice(answer.lack));
     if (length === 0) {
-      replace(root, note, tools, problems, await nothing());
+      replace(root, note, chosenFilters, tools, problems, await nothing());
       return;
     }
     found.clear();
     list.element.scrollTop = 0;
     attempt(problems, () => add(answer));
     showPanel(read().panel ?? '');
-    attempt(problems, () => withProgress(root, loadPlot));
+    attempt(problems, async () => {
+      await withProgress(root, loadPlot);
+      // Metrics leave running spans out.
+      if (isRunning) return;
+      replace(matches, await matchesText(query, allowed(window)));
+      replace(sidebar, facets(query, allowed(window), ask));
+    });
     if (document.activeElement !== document.body) return;
     // Enter opens the first trace, or the one that the user has just come back from.
     const last = sorted.findIndex((row) => rowId(row) === chosen);
@@ -502,10 +529,13 @@ export function open(root, state, context) {
   async function nothing() {
     const alone = conditions && conditions.length > 1 ? conditions.slice(0, ASKED_MAX) : [];
     const [last, ...others] = await Promise.all([query, ...alone.map((one) => `{ ${one} }`)].map(nearest));
+    const apart = (conditions ?? []).reduce(inSameTrace, '{ }');
+    const matchesApart = alone.length > 0 && others.every(Boolean) && (await nearest(apart));
     return el(
       'div.nothing',
       nothingIn(window),
       el('p', last ? ['The last match is from ', last] : (!window.isLive || window.seconds < 604_800) && 'Nothing matches in the last 7 days either.'),
+      matchesApart && el('p', 'No single span meets all conditions. ', el('a', { href: href({ q: apart, list: 'traces' }) }, 'Match them anywhere in a trace')),
       alone.map((one, at) => !others[at] && el('p', el('code', one), ' finds nothing by itself.')),
     );
   }

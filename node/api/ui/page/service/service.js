@@ -2,6 +2,7 @@
 
 import { serviceLabel } from '../components/colour.js';
 import { panel } from '../components/panel.js';
+import { scanPanel } from '../components/scan_panel.js';
 import { refresh } from '../components/tables.js';
 import { loadCounts, together } from '../core/counts.js';
 import { el, set } from '../core/dom.js';
@@ -9,7 +10,8 @@ import { callsOf, inService, requestsOf } from '../core/requests.js';
 import { href } from '../core/url_state.js';
 import { neighboursPanel } from '../map/calls.js';
 import { requestCharts } from '../overview/charts.js';
-import { liveScreen } from '../overview/live_screen.js';
+import { errorsPanel, ORIGIN_IN_SERVICE } from '../overview/error_groups.js';
+import { LiveScreen } from '../overview/live_screen.js';
 import { requestsTable } from '../overview/requests_table.js';
 import { listItems, slowestSpans } from '../overview/trace_lists.js';
 import { podsPanel } from './pods.js';
@@ -25,13 +27,13 @@ export function open(root, state, context) {
   const { service = '', namespace } = state;
   const id = { service, namespace };
   const spans = `{ ${inService(id)} }`;
-  const screen = liveScreen(root, state, context, spans);
-  const forWhom = el('a', { href: href({ q: requestsOf(spans), panel: 'breakdown' }) }, 'For whom?');
+  const screen = new LiveScreen(root, state, context, spans);
+  const groupBy = el('a', { href: href({ q: requestsOf(spans), panel: 'breakdown' }) }, 'Group by');
   context.title(service);
 
   const list = el('ol.traces.slowest');
-  const slowest = screen.scanning('', 'Slowest requests', list, async (part) => {
-    const counts = (await screen.latest())?.counts;
+  const slowest = scanPanel('', 'Slowest requests', list, screen.counts.scope, async (part) => {
+    const counts = (await screen.counts.latest())?.counts;
     const row = counts?.rows[0];
     const isBusy = counts?.quickScan && row && (row.count * part.seconds) / (counts.end - counts.start) > BUSY_REQUESTS;
     // They are sought above the highest percentiles, if there are too many.
@@ -43,44 +45,45 @@ export function open(root, state, context) {
 
   const charts = requestCharts();
   const requests = panel('', charts.element, async () => {
-    const counts = await screen.counts();
+    const counts = await screen.counts.load();
     const served = { curves: counts.all, filter: requestsOf(spans, counts.rows[0]) };
     charts.show(counts, served, served);
-    set(forWhom, { href: href({ q: served.filter, panel: 'breakdown' }) });
+    set(groupBy, { href: href({ q: served.filter, panel: 'breakdown' }) });
     return [counts.lack];
   });
 
   const table = requestsTable(
     'Endpoint',
     ['p50', 'p95', 'p99'],
-    (own, name, q) => el('a.cut', { href: href({ q }), title: name }, name || '(no name)', own.namespace && el('span.soft', ` ${own.namespace}`)),
+    (own, name) =>
+      el('a.cut', { href: href({ ...id, ...own, endpoint: name }), title: name }, name || '(no name)', own.namespace && el('span.soft', ` ${own.namespace}`)),
     namespace,
   );
   const endpoints = panel('', table.content, async () => {
-    const counts = await loadCounts('operation', await screen.range(), { ...id, steps: STEPS });
+    const counts = await loadCounts('operation', await screen.counts.range(), { ...id, steps: STEPS });
     table.show(counts);
     return [counts.lack];
   });
 
-  const pods = podsPanel(id, screen.range, charts.mark);
-  const neighbours = neighboursPanel(id, screen.range, (callers) => charts.showCalls(together(callers), callsOf(spans)));
-  const statements = statementsPanel(spans, screen.scanning);
+  const pods = podsPanel(id, screen.counts.range, charts.mark);
+  const neighbours = neighboursPanel(id, screen.counts.range, (callers) => charts.showCalls(together(callers), callsOf(spans)));
+  const statements = statementsPanel(spans, screen.counts.scope);
+  const errors = errorsPanel('Errors', spans, ORIGIN_IN_SERVICE, screen.counts.failureScope);
   const head = el(
     'div.trace-head',
     el('h1', serviceLabel(service, namespace)),
     el('a', { href: href({ q: spans }) }, 'Traces'),
-    forWhom,
-    el('a', { href: href({ map: '', ...id, ...(!state.start && { since: state.since ?? '1h' }) }) }, 'Map around it'),
+    groupBy,
+    el('a', { href: href({ map: '', ...id, ...(!state.start && { since: state.since ?? '1h' }) }) }, 'Service map'),
     el('a', { href: href({ versions: service }) }, 'Compare versions'),
+    el('a', { href: href({ instrumentation: '', ...id }) }, 'Check instrumentation'),
   );
   screen.start(
     [
-      [head, screen.changes, requests.element, endpoints.element, screen.errors],
+      [head, screen.changes.element, requests.element, endpoints.element, errors.element],
       [neighbours, statements, pods].map(({ element }) => element),
       [screen.unfinished, el('div.two', screen.newest, slowest.element)],
     ],
-    [requests, endpoints, neighbours, pods],
-    [slowest],
-    [statements],
+    { counted: [requests, endpoints, neighbours, pods], scanned: [errors, slowest], costly: [statements] },
   );
 }

@@ -19,7 +19,10 @@ import { SPAN } from './tree.js';
 /** @typedef {{p50: number, p95: number}} Usual Nanoseconds. */
 /** @typedef {{ service: string, name: string }} Operation */
 
-/** The baseline is the hour before the trace; incoming links are searched in the hour after it. */
+/** The baseline is one of these periods of ten minutes before the trace. */
+const PERIOD = 600;
+const PERIODS_AGO = [0, 1, 2, 3, 4, 5, 12, 24];
+/** A usual trace and incoming links are searched within this time. */
 const HOUR = 3600;
 const FACTOR_MIN = 2;
 /** A usual trace took as long as the median, give or take this fraction. */
@@ -51,17 +54,33 @@ export function usualDurations(series) {
 }
 
 /**
- * How long the operations of such traces took in the hour before.
+ * For each operation, the durations of the latest period in which it was not much slower than at its best. An incident thus does
+ * not become its own baseline. Pure.
+ * @param {Map<string, Usual>[]} periods Latest first
+ * @returns {Map<string, Usual>}
+ */
+export function latestNormal(periods) {
+  const names = new Set(periods.flatMap((period) => [...period.keys()]));
+  return new Map(
+    Array.from(names, (name) => {
+      const all = periods.flatMap((period) => period.get(name) ?? []);
+      // The very best of many periods may have had a single lucky request.
+      const best = all.toSorted((a, b) => a.p95 - b.p95)[Number(all.length > 5)];
+      return [name, all.find(({ p95 }) => p95 <= FACTOR_MIN * best.p95) ?? best];
+    }),
+  );
+}
+
+/**
+ * How long the operations of such traces normally take.
  * @param {Trace} trace
  * @param {Operation} root
  */
 export async function usualOf(trace, root) {
-  const { before, start } = around(trace);
-  const { series } = await queryMetrics(`{ ${rootIs(root)} } | quantile_over_time(duration, 0.5, 0.95) ${BY_OPERATION}`, {
-    start: before,
-    end: start,
-  });
-  return usualDurations(series);
+  const q = `{ ${rootIs(root)} } | quantile_over_time(duration, 0.5, 0.95) ${BY_OPERATION} with(extrapolate=true)`;
+  const ends = PERIODS_AGO.map((ago) => around(trace).start - ago * PERIOD).filter((end) => end > PERIOD);
+  const answers = await Promise.all(ends.map((end) => queryMetrics(q, { start: end - PERIOD, end })));
+  return latestNormal(answers.map(({ series }) => usualDurations(series)));
 }
 
 /**

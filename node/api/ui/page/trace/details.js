@@ -9,7 +9,7 @@
 /** @import { KeyValue, Sent, Source } from './spans.js' */
 /** @import { Row } from './tree.js' */
 /** @import { View } from './view_state.js' */
-import { href, read } from '../core/url_state.js';
+import { between, edges, href, read, windowOf } from '../core/url_state.js';
 import { pause } from '../core/api_client.js';
 import { serviceLabel } from '../components/colour.js';
 import { copyButton } from '../components/clipboard.js';
@@ -156,6 +156,13 @@ export function details(view, on) {
     );
   }
 
+  /** The page of a span's service, in a window that has the trace. @param {Row['span']} span */
+  function serviceHref({ service }) {
+    const startMs = msOf(trace.base);
+    const [fromMs, toMs] = edges(windowOf(read()));
+    return href({ service, ...((startMs < fromMs || startMs > toMs) && between(startMs - 1_800_000, startMs + 1_800_000)) });
+  }
+
   /** @param {Row} row */
   function spanOf(row) {
     const { span } = row;
@@ -167,10 +174,11 @@ export function details(view, on) {
     return [
       el(
         'p.facts',
-        serviceLabel(span.service),
+        span.isForeign || 'file' in read() ? serviceLabel(span.service) : el('a.to-service', { href: serviceHref(span) }, serviceLabel(span.service)),
         el('span', sent.kind?.replace('SPAN_KIND_', '').toLowerCase() ?? 'no kind'),
         span.role && el('span.soft', `counts as a ${span.role.replace('_', ' ')}`),
         el('b', soFar === undefined ? duration(span.duration) || 'no duration' : runningText(soFar)),
+        span.selfTime !== undefined && el('span.soft', `self ${duration(span.selfTime)}`),
         el(
           'span.soft',
           { title: start < 0 ? '' : moment(msOf(trace.base) + start / 1e6) },

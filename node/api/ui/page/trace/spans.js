@@ -51,6 +51,8 @@ import { FAILURE_REASON } from '../core/requests.js';
  * @property {boolean} isFailed
  * @property {string} [failure] The node's reason for `isFailed`.
  * @property {string} [role] Empty for a detail.
+ * @property {number[]} [critical] From, to, from, to… since its start: its own parts of the critical path.
+ * @property {number} [selfTime] The time in which no child ran, if that is less than its duration.
  * @property {boolean} [isForeign] Outside the reader's view: it has only ids, times, kind, service and `isFailed`.
  * @property {number} start Nanoseconds since `base`; -1 if the span has no start.
  * @property {number} duration Nanoseconds; NaN if the span ends before it starts or lacks a time.
@@ -63,6 +65,9 @@ import { FAILURE_REASON } from '../core/requests.js';
 /** Running spans are drawn this much beyond all else. Drawn until now, one that began hours ago would leave no room for the others. */
 const RUNNING_MARGIN = 1.1;
 const ROLE = 'span:role';
+const CRITICAL_PATH = 'span:criticalPath';
+const SELF_TIME = 'span:selfTime';
+const ADDED = [ROLE, FAILURE_REASON, CRITICAL_PATH, SELF_TIME];
 
 /** @param {{resourceSpans?: ResourceSpans[]}} trace With the node's verdicts, as `fetchTrace` gives it @returns {Trace} */
 export function toTrace({ resourceSpans = [] }) {
@@ -72,14 +77,18 @@ export function toTrace({ resourceSpans = [] }) {
     return scopeSpans.flatMap(({ scope = {}, spans = [] }) =>
       spans.map(({ attributes, ...rest }) => {
         const failure = textOf(attributes, FAILURE_REASON);
+        const path = attributes?.findLast(({ key }) => key === CRITICAL_PATH)?.value?.arrayValue;
+        const selfTime = attributes?.findLast(({ key }) => key === SELF_TIME)?.value;
         return {
-          sent: { ...rest, attributes: attributes?.filter(({ key }) => key !== ROLE && key !== FAILURE_REASON) },
+          sent: { ...rest, attributes: attributes?.filter(({ key }) => !ADDED.includes(key)) },
           resource,
           scope,
           service,
           name: rest.name ?? '',
           role: textOf(attributes, ROLE),
           failure,
+          critical: path && (path.values ?? []).map(({ intValue = 0 }) => Number(intValue)),
+          selfTime: selfTime && Number(selfTime.intValue ?? 0),
           isFailed: !!failure,
           isForeign: scope.name === 'vivace.foreign',
           start: -1,

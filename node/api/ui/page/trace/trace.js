@@ -12,10 +12,12 @@ import { fetchJson, fetchTrace, pause } from '../core/api_client.js';
 import { loadSettings, settings } from '../core/settings.js';
 import { serviceLabel } from '../components/colour.js';
 import { copyButton } from '../components/clipboard.js';
+import { saveFile } from '../components/download.js';
 import { dialog } from '../components/dialog.js';
 import { button, el, replace, set } from '../core/dom.js';
 import { firstFailure } from './find.js';
 import { counted, duration, idOf, moment, msOf, zoneName } from '../core/format.js';
+import { offerLateSpans } from './late_spans.js';
 import { neighboursText } from './linked.js';
 import { criticalPath } from './critical_path.js';
 import { attempt } from '../components/error_view.js';
@@ -45,7 +47,11 @@ export function open(root, state, context) {
         const [answer] = await Promise.all([fetchTrace(state.trace ?? ''), loadSettings()]);
         const trace = toTrace(answer.trace ?? {});
         if (trace.spans.length > 0) {
+          shown?.close();
           shown = shownTrace(root, context, trace, answer.lack);
+          const news = el('span', { role: 'status' });
+          root.firstElementChild?.append(news);
+          attempt(news, () => offerLateSpans(state.trace ?? '', trace, news, load));
           if ('uuid' in state) offerMentions(state.trace ?? '', root);
           return;
         }
@@ -69,6 +75,12 @@ export function open(root, state, context) {
 
   load();
   return { update: () => shown?.update(), close: () => shown?.close() };
+}
+
+/** Saves the spans as they were sent, in a form that this page, `vivace import file` and Grafana open. @param {string} id */
+async function download(id) {
+  const { batches } = await fetchJson(`/api/traces/${id}`);
+  saveFile(`trace-${id}.json`, 'application/json', JSON.stringify({ batches }));
 }
 
 /** @param {string} id */
@@ -137,6 +149,7 @@ export function shownTrace(root, { announce, keys, title }, trace, lack, origin)
   }, 'Copy link');
   const neighbours = button('', () => viewer.change({ view: 'linked' }), { class: 'link', hidden: true });
   const path = pathButton(viewer);
+  const id = idOf(top.span.sent.traceId);
 
   title(`${top.span.service} ${top.span.name}`.slice(0, 100));
   replace(
@@ -152,7 +165,7 @@ export function shownTrace(root, { announce, keys, title }, trace, lack, origin)
       path,
       view.failed.length > 0 && button('Next error', () => viewer.step(view.failed, 1)),
       el('span.choice', { role: 'group', 'aria-label': 'View' }, viewer.buttons),
-      origin ?? [compare, button('Keep', () => showKeepRule(idOf(top.span.sent.traceId))), copies],
+      origin ?? [compare, button('Keep', () => showKeepRule(id)), button('Download', () => attempt(problems, () => download(id))), copies],
     ),
     problems,
     viewer.body,

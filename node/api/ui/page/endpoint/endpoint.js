@@ -1,0 +1,86 @@
+/** An endpoint's page: its numbers and charts, the call tree that explains its latency, and its errors. */
+
+/** @import { CallTree } from './call_tree.js' */
+import { serviceLabel } from '../components/colour.js';
+import { attempt, partialNotice } from '../components/error_view.js';
+import { panel } from '../components/panel.js';
+import { scanPanel } from '../components/scan_panel.js';
+import { refresh } from '../components/tables.js';
+import { fetchJson } from '../core/api_client.js';
+import { loadCounts, stepsIn, together } from '../core/counts.js';
+import { button, el, replace } from '../core/dom.js';
+import { counted } from '../core/format.js';
+import { inService, operationIs, requestsOf } from '../core/requests.js';
+import { allowed, rangeNote } from '../core/time_range.js';
+import { withFilter } from '../core/traceql.js';
+import { go, href, read, windowOf } from '../core/url_state.js';
+import { requestCharts } from '../overview/charts.js';
+import { errorsPanel } from '../overview/error_groups.js';
+import { callTreeView } from './call_tree.js';
+
+/** The views of a tree: each release is compared with the one before it. @param {CallTree} tree */
+function choicesOf({ groups }) {
+  const releases = groups.flatMap(({ name }, at) =>
+    groups[at - 1]?.is_release ? [{ view: `release-${name}`, title: `${groups[at - 1].name} vs ${name}`, shown: [at - 1, at] }] : [],
+  );
+  return [{ view: undefined, title: 'All requests', shown: [0] }, { view: 'slow', title: 'Typical vs slow', shown: [1, 2] }, ...releases];
+}
+
+/** @param {CallTree} tree */
+function breakdownView(tree) {
+  if (tree.groups.length === 0) return el('p.soft', 'No trace of this endpoint is in this window.');
+  const choices = choicesOf(tree);
+  const chosen = choices.find(({ view }) => view === read().view) ?? choices[0];
+  const buttons = choices.map((one) => button(one.title, () => go({ ...read(), view: one.view }, { push: false }), { 'aria-pressed': one === chosen }));
+  return [el('div.tools', el('h2', 'Latency breakdown'), el('span.choice', buttons)), callTreeView(tree, chosen.shown)];
+}
+
+/** @type {import('../start.js').Module['open']} */
+export function open(root, state, context) {
+  const { service = '', namespace, endpoint = '' } = state;
+  const id = { service, namespace };
+  const whole = windowOf(state);
+  const spans = withFilter(`{ ${inService(id)} }`, operationIs(endpoint));
+  const breakdown = el('div.latency', el('p.soft', 'Merging requests…'));
+  /** @type {CallTree | undefined} */
+  let tree;
+  const update = () => tree && refresh(breakdown, breakdownView(tree));
+  context.title(`${service} ${endpoint}`);
+
+  attempt(root, async () => {
+    const counts = await loadCounts('operation', whole, id);
+    const rows = counts.rows.filter(({ operation }) => operation === endpoint);
+    const { count, failed } = together(rows);
+    const q = requestsOf(spans, rows[0]);
+    const head = el(
+      'div.trace-head',
+      el('h1', el('a', { href: href(id) }, serviceLabel(service, namespace)), ` ${endpoint}`),
+      el('a.count', { href: href({ q }) }, counted(count, 'request')),
+      el('a', { href: href({ q, sort: 'took' }) }, 'Slowest requests'),
+      el('a', { href: href({ q, panel: 'breakdown' }) }, 'Group by'),
+    );
+    const latency = panel('', breakdown, async () => {
+      // The tree has the outlines of other teams' spans, so its requests are known under a view too.
+      tree = await fetchJson('/api/calltree', { q: requestsOf(spans), ...allowed(whole).params });
+      update();
+      return [tree?.lack ?? '', rangeNote('Latency breakdown', whole)];
+    });
+    const charts = requestCharts({ hasCalls: false });
+    const curves = scanPanel('', 'Over time', charts.element, async () => ({ whole, counts, selected: count }), async (part) => {
+      const own = await loadCounts('service', part, { ...id, q, steps: stepsIn(part) });
+      const served = { curves: own.all, filter: q };
+      charts.show(own, served, served);
+      return [own.lack];
+    });
+    const errors = errorsPanel('Errors', q, '', async () => ({ whole, counts, selected: failed }));
+    const notices = el('div.notices');
+    const content = el('div.overview', { 'aria-busy': true }, head, curves.element, latency.element, errors.element);
+    replace(root, notices, content);
+    await latency.load();
+    if (!root.isConnected) return;
+    await Promise.all([curves.load(), errors.load()]);
+    replace(notices, partialNotice(counts.lack, ...[latency, curves, errors].flatMap(({ lacks }) => lacks)));
+    content.ariaBusy = 'false';
+  });
+  return { update };
+}

@@ -1,0 +1,110 @@
+/** The page of a database, a queue or an external host: the services that use it, its statements or wait times, and its errors. */
+
+/** @import { Counts, Row } from '../core/counts.js' */
+/** @import { Window } from '../core/url_state.js' */
+/** @import { Call } from '../map/layout.js' */
+import { colourOf } from '../components/colour.js';
+import { nothingIn } from '../components/empty_state.js';
+import { attempt, partialNotice } from '../components/error_view.js';
+import { lineChart } from '../components/line_chart.js';
+import { panel } from '../components/panel.js';
+import { pagedTable } from '../components/tables.js';
+import { endsOf, loadCounts, ratesOf, together } from '../core/counts.js';
+import { el, replace } from '../core/dom.js';
+import { perSecond } from '../core/format.js';
+import { shortIds } from '../core/requests.js';
+import { escapeRegex, literal, serviceIs, withFilter } from '../core/traceql.js';
+import { between, go, href, windowOf } from '../core/url_state.js';
+import { byHealth, callCells, callColumns, callOf, loadCalls, servicesIn, vertexLabel } from '../map/calls.js';
+import { errorsPanel } from '../overview/error_groups.js';
+import { statementsPanel } from '../service/statements.js';
+
+const STEPS = 30;
+const CURVES_MAX = 8;
+const ROWS = 10;
+/** Naming the callers lets a scan skip the traces of other services. More would make the URL too long. */
+const NAMED_MAX = 20;
+/** @type {Record<string, string>} */
+const KINDS = { outside: 'External host', queue: 'Queue', database: 'Database' };
+
+/** The spans of all calls to one peer. Pure. @param {Row[]} rows */
+export function peerFilter(rows) {
+  const [{ type, peer, system }] = rows;
+  const services = [...new Set(rows.map(({ service }) => serviceIs(service)))];
+  const condition =
+    {
+      database: `span:peerType = "database" && span:peer = ${literal([system, peer].filter(Boolean).join('://'))}`,
+      host: `span:peerType = "host" && span:peer =~ ${literal(`${escapeRegex(peer)}(:\\d+)?`)}`,
+    }[type] ?? `span:peerType =~ "produces|consumes" && span:peer = ${literal(peer)}`;
+  return withFilter(services.length <= NAMED_MAX ? `{ ${services.join(' || ')} }` : '{ }', condition);
+}
+
+/** @param {string} title @param {Call[]} calls @param {'from' | 'to'} side */
+function callsTable(title, calls, side) {
+  const { element, show } = pagedTable('calls', {}, ROWS, 'None in this window.');
+  /** @param {Call[]} shown */
+  const draw = (shown) => show(byHealth(shown).map((call) => () => [vertexLabel(call[side]), ...callCells(call)]), { Service: '', ...callColumns(shown) });
+  draw(calls);
+  return { element: el('section', el('h2', title), element), draw };
+}
+
+/** The consumers of a queue. Their waits take a scan each, and come later. @param {Call[]} calls @param {Counts} counts @param {string} queue @param {Window} window */
+function consumersPanel(calls, { linking }, queue, window) {
+  const { element, draw } = callsTable('Consumers', calls, 'to');
+  const services = linking.filter((one) => one.queue === queue).slice(0, ROWS);
+  const note = calls.length > 0 && services.length === 0 && el('p.soft', 'Wait times need a span link from the consumer to the producer.');
+  return panel('', [element, note], async () => {
+    /** @param {Call[]} found */
+    function addWaits(found) {
+      for (const call of calls) Object.assign(call, found.filter(({ from, to }) => from === call.from && to === call.to).map(({ wait, isRecentWait }) => ({ wait, isRecentWait }))[0]);
+      draw(calls);
+    }
+    return (await Promise.all(services.map(({ service }) => loadCalls({ service }, window, addWaits)))).flat();
+  });
+}
+
+/** @param {Counts} counts @param {Row[]} rows @param {string} q */
+function rateChart(counts, rows, q) {
+  const chart = lineChart('Calls over time', perSecond, (from, to) => go({ q, ...between(from, to) }));
+  const lines = rows.slice(0, CURVES_MAX).map(({ service, type, counts: points }) => ({
+    name: ['produces', 'consumes'].includes(type) ? `${service} ${type}` : service,
+    points: ratesOf(counts, points),
+    colour: colourOf(service),
+  }));
+  chart.show(lines, endsOf(counts, rows[0].counts));
+  return el('section.card', el('h2', 'Calls by service'), chart.element);
+}
+
+/** @type {import('../start.js').Module['open']} */
+export function open(root, state, context) {
+  const { peer = '', type = '' } = state;
+  const vertex = `${peer}\t${type}`;
+  const whole = windowOf(state);
+  context.title(peer);
+  attempt(root, async () => {
+    const counts = await loadCounts('call', whole, { steps: STEPS });
+    const idOf = shortIds(servicesIn(counts.rows));
+    const rows = counts.rows.filter((row) => callOf(row, '{ }')[row.type === 'consumes' ? 'from' : 'to'] === vertex);
+    const head = el('div.trace-head', el('h1', peer), el('span.soft', KINDS[type] ?? `Database (${type})`));
+    if (rows.length === 0) return void replace(root, head, el('div.nothing', nothingIn(whole)));
+
+    const q = peerFilter(rows);
+    head.append(el('a', { href: href({ q }) }, 'Show spans'), el('a', { href: href({ q, panel: 'breakdown', by: 'name' }) }, 'Group by'));
+    const calls = rows.map((row) => callOf(row, '{ }', idOf));
+    const callers = callsTable(type === 'queue' ? 'Producers' : 'Callers', calls.filter(({ to }) => to === vertex), 'from');
+    const { count, failed } = together(rows);
+    const consumers = type === 'queue' ? [consumersPanel(calls.filter(({ from }) => from === vertex), counts, peer, whole)] : [];
+    const scans = [
+      ...(rows[0].type === 'database' ? [statementsPanel(q, async () => ({ whole, counts, selected: count }))] : []),
+      errorsPanel('Errors', q, '', async () => ({ whole, counts, selected: failed })),
+    ];
+    const notices = el('div.notices');
+    const users = el('div.two.neighbours', callers.element, consumers[0]?.element);
+    const content = el('div.overview', { 'aria-busy': true }, head, rateChart(counts, rows, q), users, ...scans.map(({ element }) => element));
+    replace(root, notices, content);
+    const panels = [...consumers, ...scans];
+    await Promise.all(panels.map(({ load }) => load()));
+    replace(notices, partialNotice(counts.lack, ...panels.flatMap(({ lacks }) => lacks)));
+    content.ariaBusy = 'false';
+  });
+}
