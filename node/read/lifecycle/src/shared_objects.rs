@@ -1,6 +1,6 @@
 //! Objects with bytes that no block holds any more.
 //!
-//! A flush puts all tenants into one object, which stays as long as any of its blocks does. The catalog does not record
+//! A flush or a batch of merges puts several tenants into one object, which stays as long as any of its blocks does. The catalog does not record
 //! the tenant of a removed section, so every such object may hold spans that were erased, thinned away or expired.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +39,7 @@ pub(crate) fn overdue(view: &CatalogView, limits: &LimitSettings, now_unix_nanos
     let of_tenants = limits.tenants.keys().map(|tenant| kept(&limits.of(tenant)));
     let shortest = of_tenants.fold(kept(&limits.defaults).min(SHARED_FOR_MAX), Duration::min);
     let (objects, cutoff) = (partly_used(view), now_unix_nanos.saturating_sub(nanos(shortest)));
-    let old = view.blocks().filter(|record| record.created_unix_nanos <= cutoff);
+    let old = view.blocks().filter(|record| record.arrived_unix_nanos() <= cutoff);
     let old = old.map(|record| record.object);
     old.filter(|object| objects.contains(object)).collect()
 }

@@ -66,7 +66,9 @@ pub use format::PAGE_ROWS;
 pub use index::{AttributeSummary, BlockIndex, Fence, GroupContents, Totals};
 pub use merge::clustering::{Clustering, SpillFile};
 pub use merge::seam::{Separated, Separation, merge_separating};
-pub use merge::{MERGE_INPUTS_MAX, MERGE_READS_IN_FLIGHT, Merge, MergeOptions, merge, merge_recounting};
+pub use merge::{
+    MERGE_INPUTS_MAX, MERGE_READS_IN_FLIGHT, Merge, MergeOptions, merge, merge_by_tenant, merge_recounting,
+};
 pub use range::{GAP_BYTES_MAX, JoiningReader, MemoryReader, RangeReader, StoreReader};
 pub use reader::sizes::{OperationSize, RowGroupSizes, SpanPart};
 pub use reader::{Block, Columns, RowGroup, SectionLocation};

@@ -78,6 +78,21 @@ pub async fn merge_recounting<W: Write + Send>(
     Merge::new(inputs, options).recounting(sink).await
 }
 
+/// [`merge_recounting`] for small blocks that are ordered by tenant: the result has a section for each tenant.
+pub async fn merge_by_tenant<W: Write + Send>(
+    inputs: &[Block],
+    sink: W,
+    options: MergeOptions,
+) -> Result<(W, BlockSummary)> {
+    let mut writer = writer_for(inputs, sink, None)?;
+    for inputs in Vec::from_iter(inputs.chunk_by(|a, b| a.index().tenant() == b.index().tenant())) {
+        let summary = begin_section(inputs, &mut writer, Counting::Rows).await?;
+        Merge::new(inputs, options).write_rows(&mut writer, None).await?;
+        writer.set_summaries(summary);
+    }
+    writer.finish()
+}
+
 /// A merge that may cluster its result.
 #[derive(Debug)]
 pub struct Merge<'a> {
@@ -143,6 +158,23 @@ async fn begin<W: Write + Send>(
     schema: Option<Schema>,
     counting: Counting,
 ) -> Result<(BlockWriter<W>, Summaries)> {
+    let mut writer = writer_for(inputs, sink, schema)?;
+    let summary = begin_section(inputs, &mut writer, counting).await?;
+    Ok((writer, summary))
+}
+
+fn writer_for<W: Write + Send>(inputs: &[Block], sink: W, schema: Option<Schema>) -> Result<BlockWriter<W>> {
+    let mut stats = BlockStats::default();
+    inputs.iter().for_each(|block| block.index().add_stats(&mut stats));
+    let rules = inputs.first().map(|first| first.rules.clone()).unwrap_or_default();
+    Ok(BlockWriter::new(sink, schema.unwrap_or_else(|| Schema::choose(&stats)))?.with_rules(rules))
+}
+
+async fn begin_section<W: Write + Send>(
+    inputs: &[Block],
+    writer: &mut BlockWriter<W>,
+    counting: Counting,
+) -> Result<Summaries> {
     let Some(first) = inputs.first() else {
         return Err(Error::no_such("input of a merge", 0));
     };
@@ -154,10 +186,6 @@ async fn begin<W: Write + Send>(
             offset: 0,
         });
     }
-    let mut stats = BlockStats::default();
-    inputs.iter().for_each(|block| block.index().add_stats(&mut stats));
-    let mut writer =
-        BlockWriter::new(sink, schema.unwrap_or_else(|| Schema::choose(&stats)))?.with_rules(first.rules.clone());
     let mut summary = Summaries::default();
     let counting = if seeded_bugs::is(SeededBug::SummaryOfOneInput) {
         Counting::Inherited
@@ -177,7 +205,7 @@ async fn begin<W: Write + Send>(
     }
     writer.begin(&tenant, Summaries::default());
     writer.note_folded_parts(inputs.iter().any(|input| input.index().has_folded_parts()));
-    Ok((writer, summary))
+    Ok(summary)
 }
 
 async fn write_sorted<W: Write + Send>(

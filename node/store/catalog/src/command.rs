@@ -23,11 +23,11 @@ pub enum Command {
     },
     /// A compaction: the new blocks hold the spans of the old ones.
     Replace {
-        /// The blocks to replace; all must be in the catalog and belong to one tenant.
+        /// The blocks to replace; all must be in the catalog. Those of several tenants need feature level 4.
         old: Vec<BlockId>,
         /// The uploaded objects.
         objects: Vec<ObjectRecord>,
-        /// The new blocks, of the same tenant as the old ones.
+        /// The new blocks, of the same tenants as the old ones.
         records: Vec<BlockRecord>,
     },
     /// An import: a block whose spans were in no log. Needs feature level 1.
@@ -128,7 +128,7 @@ pub enum CatalogError {
     #[error("nothing to replace")]
     NothingToReplace,
     /// A replacement that would move spans between tenants.
-    #[error("blocks of several tenants in one replacement")]
+    #[error("the old and the new blocks of a replacement have different tenants")]
     MixedTenants,
     /// A block id is already in the catalog, or occurs twice in the command.
     #[error("block id is in use")]

@@ -41,7 +41,7 @@ pub use self::record::{
 pub use self::tombstones::{Cause, TOMBSTONES_MAX, TOMBSTONES_PER_COMMAND, Tombstones};
 pub use self::view::{CatalogView, PendingObject, TenantBlocks};
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -200,13 +200,16 @@ impl Catalog {
             let added = insert(self.edit(), objects, records, now, None);
             return Ok(Change { added, removed: 0 });
         }
-        let mut tenants = old
+        let tenants = old
             .iter()
             .map(|id| self.view.tenant_of.get(id).ok_or(CatalogError::NoSuchBlock { id: *id }));
-        let tenant = tenants.next().ok_or(CatalogError::NothingToReplace)??.clone();
-        if tenants.any(|other| other != Ok(&tenant)) || records.iter().any(|record| record.tenant != tenant) {
-            let missing = old.iter().find(|id| !self.view.tenant_of.contains_key(id));
-            return Err(missing.map_or(CatalogError::MixedTenants, |id| CatalogError::NoSuchBlock { id: *id }));
+        let tenants: BTreeSet<_> = tenants.collect::<Result<_, _>>()?;
+        if tenants.is_empty() {
+            return Err(CatalogError::NothingToReplace);
+        }
+        let is_deletion = records.is_empty() && tenants.len() == 1;
+        if !is_deletion && tenants != records.iter().map(|record| &record.tenant).collect() {
+            return Err(CatalogError::MixedTenants);
         }
         let mut distinct = old.to_vec();
         distinct.sort_unstable();
@@ -356,7 +359,7 @@ impl Catalog {
                 return Err(CatalogError::DuplicateObject { object: object.id });
             }
         }
-        let mut ids = std::collections::BTreeSet::new();
+        let mut ids = BTreeSet::new();
         for record in records {
             if view.tenant_of.contains_key(&record.id) || !ids.insert(record.id) {
                 return Err(CatalogError::DuplicateBlock);

@@ -361,12 +361,21 @@ impl Blocks {
     /// A block's Bloom filter of trace ids: one read, or none if cached. Does not open the block, whose index and other
     /// filters can take megabytes.
     pub async fn trace_filter(&self, view: &CatalogView, record: &BlockRecord) -> Result<Arc<TraceFilter>> {
+        self.trace_filter_by(&self.reader, view, record).await
+    }
+
+    async fn trace_filter_by(
+        &self,
+        reader: &Arc<dyn RangeReader>,
+        view: &CatalogView,
+        record: &BlockRecord,
+    ) -> Result<Arc<TraceFilter>> {
         if let Some(filter) = self.cached(record.id).and_then(|open| open.trace_filter().cloned()) {
             return Ok(filter);
         }
         let load = async {
             let path = self.path_of(view, record)?;
-            let filter = TraceFilter::read(&self.reader, path.as_ref(), record.bloom.range(), record.traces).await?;
+            let filter = TraceFilter::read(reader, path.as_ref(), record.bloom.range(), record.traces).await?;
             Ok(Arc::new(filter))
         };
         self.trace_filters.get_or_insert_async(&record.id, load).await

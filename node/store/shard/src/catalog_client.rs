@@ -44,7 +44,7 @@ pub trait CatalogClient: Send + Sync + 'static {
         false
     }
 
-    /// Whether every node reads the blocks of feature level 4.
+    /// Whether every node has feature level 4: it reads clustered blocks, and merges those of several tenants at once.
     fn allows_clustered_blocks(&self) -> bool {
         false
     }

@@ -23,6 +23,7 @@
 //! Out of scope: how blocks are merged ([`block::merge()`]), when and on which node compaction runs (`datastore`).
 
 mod backoff;
+mod batching;
 mod compactor;
 mod merger;
 mod picker;

@@ -19,7 +19,7 @@ use model::{BlockId, LogIndex, TimeCoverage};
 use seeded_bugs::SeededBug;
 
 use crate::blocks::Blocks;
-use crate::blocks::shared_traces::neighbours;
+use crate::blocks::shared_traces::{FILTERS_READ_MAX, neighbours};
 use crate::catalog_client::CatalogClient;
 use crate::circuit_breaker::CircuitBreakerReader;
 use crate::error::{Error, Result};
@@ -152,6 +152,16 @@ impl Flusher {
 
     async fn records(&self, block: &SpooledBlock, object: ObjectId) -> Result<Vec<BlockRecord>> {
         let view = self.catalog.view();
+        let sections = &block.summary().sections;
+        if sections.len() > 1 {
+            let near = sections.iter().enumerate().filter_map(|(position, section)| {
+                let traces = block.section_traces(position)?;
+                Some(neighbours(&view, &section.tenant, &traces.joined_times, traces.hashes))
+                    .filter(|near| near.len() <= FILTERS_READ_MAX)
+            });
+            let near = near.flatten().collect();
+            self.blocks.prefetch_trace_filters(&view, near).await;
+        }
         let mut records = Vec::new();
         for (position, section) in block.summary().sections.iter().enumerate() {
             let Some(traces) = block.section_traces(position).filter(|_| section.traces.is_some()) else {

@@ -29,6 +29,7 @@ pub mod jobs;
 pub mod page_cache;
 pub mod permissions;
 pub mod range_cache;
+mod read_ahead;
 pub mod rebuild;
 pub mod restore;
 pub mod retention;

@@ -6,6 +6,7 @@
 //! <prefix>/cluster.json                                      the operator's marker
 //! <prefix>/l0/<shard>-<generation>/<from>-<to>-<uuid>.parquet   as flushed, all tenants of a cut
 //! <prefix>/blocks/<tenant>/<uuid>.parquet                    merged, one tenant
+//! <prefix>/blocks/tenants=several/<uuid>.parquet             merged, a block for each of some small tenants
 //! <prefix>/blocks/imported=<tenant>/<uuid>.parquet           one request of an import
 //! <prefix>/traces/<tenant>/<uuid>.index                      merged trace-id index
 //! <prefix>/catalog/…                                         the catalog itself ([`crate::catalog_checkpoint`])
@@ -98,6 +99,11 @@ impl Store {
     /// The key of a merged block's object.
     pub fn merged_key(tenant: &TenantId, object: ObjectId) -> String {
         format!("blocks/{}/{}.parquet", tenant.path_segment(), object.0)
+    }
+
+    /// The key of an object with the merged blocks of several tenants.
+    pub(crate) fn batch_key(object: ObjectId) -> String {
+        format!("blocks/tenants=several/{}.parquet", object.0)
     }
 
     /// The key of an imported block's object.
@@ -246,7 +252,7 @@ impl Store {
     }
 
     /// [`Store::get`] for an object that may not exist.
-    pub(crate) async fn get_optional(&self, key: &str) -> Result<Option<Bytes>> {
+    pub async fn get_optional(&self, key: &str) -> Result<Option<Bytes>> {
         match self.get(key).await {
             Err(error) if error.missing_object().is_some() => Ok(None),
             read => read.map(Some),

@@ -13,13 +13,14 @@ use std::sync::Arc;
 
 use block::TraceHash;
 use catalog::{BlockExtent, BlockRecord, CatalogView, SplitTraces};
-use futures::stream::{self, StreamExt};
+use futures::stream::{self, StreamExt, TryStreamExt as _};
 use hashbrown::HashSet;
 use model::times::JOINED_WITHIN_NANOS;
 use model::{TenantId, TimeCoverage, TraceId};
 
 use super::Blocks;
 use crate::error::Result;
+use crate::read_ahead::ReadAhead;
 
 /// Maximum number of trace ids that a catalog record lists (256 KiB). With more, every trace of the block counts as
 /// split.
@@ -30,6 +31,8 @@ pub const SPLIT_TRACES_MAX: usize = 16 * 1024;
 pub const COMPARED_MAX: usize = 1024;
 /// Maximum number of filters read for one new block. The filters of this node's own flushes are in memory.
 pub const FILTERS_READ_MAX: usize = 128;
+/// Larger filters are read only when their tenant needs them.
+const PREFETCHED_BYTES_MAX: u64 = 64 << 10;
 /// Concurrent filter reads.
 const READS_IN_FLIGHT: usize = 16;
 
@@ -76,6 +79,29 @@ impl FoundShared {
 }
 
 impl Blocks {
+    /// Caches the trace filters of many tenants' small blocks at once, with few reads of each object that they share. Errors are left
+    /// to [`Blocks::find_shared`].
+    pub(crate) async fn prefetch_trace_filters(&self, view: &CatalogView, mut records: Vec<Arc<BlockRecord>>) {
+        records.retain(|record| record.bloom.length <= PREFETCHED_BYTES_MAX && !self.has_trace_filter(record.id));
+        records.sort_by_key(|record| (record.object, record.bloom.offset));
+        let read_ahead = &ReadAhead::shared(self.store(), view);
+        let reading = Vec::from_iter(
+            records
+                .chunk_by(|a, b| a.object == b.object)
+                .map(|of_object| async move {
+                    let reader = if of_object.len() > 1 { read_ahead } else { &self.reader };
+                    for record in of_object {
+                        self.trace_filter_by(reader, view, record).await?;
+                    }
+                    Ok::<_, crate::Error>(())
+                }),
+        );
+        let _ = stream::iter(reading)
+            .buffer_unordered(2 * READS_IN_FLIGHT)
+            .try_collect::<()>()
+            .await;
+    }
+
     /// Finds the `traces` that may also be in the blocks `others`. Reads at most the trace-id filter of each block.
     ///
     /// A damaged block is assumed to hold every trace in its id range, so that no flush waits for its repair. Errors:

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use settings::CompactionSettings;
 
 use super::backoff::{self, Backoff};
+use super::batching::batches;
 use super::merger::Merger;
 use super::picker::{Job, Rules, due_except};
 use crate::blocks::Blocks;
@@ -66,6 +67,8 @@ struct State {
     planned: VecDeque<Job>,
     busy: HashSet<BlockId>,
     backoff: Backoff,
+    /// The inputs of failed batches, which are merged by tenant so that one bad block holds up no other tenant.
+    unbatched: HashSet<BlockId>,
     /// For round-robin over tenants.
     last_tenant: Option<TenantId>,
     /// The ring's time at the last plan, and the monotonic time of the first plan that saw it.
@@ -144,6 +147,8 @@ impl Compactor {
         let (view, ring_now) = (catalog.view(), state.now(catalog.now().unix_nanos, now));
         state.backoff.retain(|id| view.block(id).is_some());
         taken.extend(state.backoff.waiting(now));
+        state.unbatched.retain(|id| view.block(*id).is_some());
+        let unbatched = state.unbatched.clone();
         drop(state);
 
         let mut tenants = self.rules.by_tenant(&view, &*self.options.retention_of, ring_now);
@@ -156,6 +161,18 @@ impl Compactor {
                     .into_iter()
                     .enumerate(),
             );
+        }
+        if catalog.allows_clustered_blocks() {
+            let small = jobs.extract_if(.., |(_, job)| {
+                job.may_join_batch() && !job.inputs.iter().any(|input| unbatched.contains(&input.id))
+            });
+            let small = Vec::from_iter(small);
+            let (batches, single): (Vec<_>, Vec<_>) = batches(small.iter().map(|(_, job)| job.clone()).collect())
+                .into_iter()
+                .partition(Job::is_batch);
+            let single: HashSet<BlockId> = single.iter().map(|job| job.inputs[0].id).collect();
+            jobs.extend(small.into_iter().filter(|(_, job)| single.contains(&job.inputs[0].id)));
+            jobs.extend(batches.into_iter().map(|batch| (0, batch)));
         }
         jobs.sort_by_key(|(turn, _)| *turn);
         let backlog = jobs.iter().map(|(_, job)| job.inputs.len()).sum::<usize>() + taken.len();
@@ -310,6 +327,9 @@ impl Compactor {
             damaged_path.is_some_and(|damaged_path| path(record).is_some_and(|path| path.as_ref() == damaged_path))
         };
         let mut state = self.state.lock();
+        if job.is_batch() && error.kind() != Kind::Unavailable {
+            return state.unbatched.extend(job.inputs.iter().map(|input| input.id));
+        }
         if let Some(damaged) = job.inputs.iter().find(|record| is_damaged(record)) {
             state.backoff.add_damaged(damaged.id, now);
             return;

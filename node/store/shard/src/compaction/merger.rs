@@ -21,6 +21,7 @@ use crate::error::{Error, Result};
 use crate::flush::record_of_section;
 use crate::housekeeping::{HousekeepingMetrics, count};
 use crate::jobs::{JobFailure, JobOutput, JobRunner, JobSpec, JobThreads};
+use crate::read_ahead::ReadAhead;
 use crate::scratch::{ScratchFile, SpillFile};
 use crate::store::Store;
 
@@ -111,20 +112,32 @@ impl Merger {
         }
     }
 
-    /// Merges blocks of one tenant; see [`Job::settles`].
+    /// See [`Job::settles`].
     async fn merge(&self, inputs: &[BlockId], settles: bool) -> Result<JobOutput> {
         let view = self.catalog.view();
         let Some(job) = job_of(&view, inputs).map(|job| Job { settles, ..job }) else {
             return Ok(JobOutput::Obsolete);
         };
-        let results = self.write(&view, &job, None).await?;
+        let results = match job.is_batch() {
+            true => vec![Box::pin(self.write_batch(&view, &job)).await?],
+            false => Vec::from_iter(
+                self.write(&view, &job, None)
+                    .await?
+                    .into_iter()
+                    .map(|(record, merged)| (vec![record], merged)),
+            ),
+        };
         if results.is_empty() {
             return Err(Error::Ring("a merge of blocks with spans has none".to_owned()));
         }
         count(&self.metrics.merged_bytes_in, job.bytes());
         count(
             &self.metrics.merged_bytes_out,
-            results.iter().map(|(record, _)| record.bytes).sum(),
+            results
+                .iter()
+                .flat_map(|(records, _)| records)
+                .map(|record| record.bytes)
+                .sum(),
         );
         self.upload(inputs, results).await
     }
@@ -148,7 +161,7 @@ impl Merger {
         };
         record.extent.is_thinned |= thins;
         record.extent.settlement.clone_from(&job.inputs[0].extent.settlement);
-        self.upload(&[block], vec![(record, merged)]).await
+        self.upload(&[block], vec![(vec![record], merged)]).await
     }
 
     /// Writes the results into scratch files: the main block and the seam, as far as the catalog needs and can record them.
@@ -158,9 +171,7 @@ impl Merger {
         job: &Job,
         rewrite: Option<Rewrite>,
     ) -> Result<Vec<(BlockRecord, Merged)>> {
-        let opening: Vec<_> = job.inputs.iter().map(|record| self.blocks.open(view, record)).collect();
-        let opening = stream::iter(opening).buffered(MERGE_READS_IN_FLIGHT);
-        let inputs: Vec<_> = opening.try_collect().await?;
+        let inputs = open_inputs(&self.blocks, view, job).await?;
         let shared = splits::find(&self.blocks, view, job, &inputs).await?;
         let separation = Arc::new(splits::separation(job, &shared));
         let is_thinned = job.inputs.iter().any(|input| input.extent.is_thinned);
@@ -195,8 +206,56 @@ impl Merger {
         Ok(results)
     }
 
-    async fn upload(&self, inputs: &[BlockId], results: Vec<(BlockRecord, Merged)>) -> Result<JobOutput> {
-        let ids: Vec<_> = results.iter().map(|(record, _)| record.object).collect();
+    /// Writes a block for each tenant of a batch into one scratch file.
+    async fn write_batch(&self, view: &CatalogView, batch: &Job) -> Result<(Vec<BlockRecord>, Merged)> {
+        let blocks = Blocks::new(
+            self.store.clone(),
+            ReadAhead::shared(&self.store, view),
+            &self.scratch_dir,
+            0,
+        );
+        let jobs = batch.by_tenant();
+        let mut inputs = Vec::new();
+        let mut shared = Vec::new();
+        for job in &jobs {
+            let opened = open_inputs(&blocks, view, job).await?;
+            shared.push(splits::find(&blocks, view, job, &opened).await?);
+            inputs.extend(
+                opened
+                    .iter()
+                    .map(|open| open.block().clone().with_rules(self.blocks.rules.clone())),
+            );
+            // The reads are mostly served from memory, and would never yield.
+            tokio::task::yield_now().await;
+        }
+        let object = ObjectId((self.new_block_id)());
+        let path = self.scratch_dir.join(format!("{}.parquet", object.0));
+        let options = self.options;
+        let merged = self
+            .on_job_thread(async move {
+                let (file, sink) = ScratchFile::create(path)?;
+                let (sink, summary) = block::merge_by_tenant(&inputs, sink, options).await?;
+                Ok(Merged {
+                    object,
+                    checksum: file.finish(sink)?,
+                    file,
+                    summary,
+                    traces: BTreeSet::new(),
+                })
+            })
+            .await?;
+        let records = jobs
+            .iter()
+            .zip(shared)
+            .map(|(job, shared)| self.record(job, &merged, shared, Role::Main));
+        Ok((
+            records.collect::<Option<_>>().ok_or_else(JobFailure::unexpected)?,
+            merged,
+        ))
+    }
+
+    async fn upload(&self, inputs: &[BlockId], results: Vec<(Vec<BlockRecord>, Merged)>) -> Result<JobOutput> {
+        let ids: Vec<_> = results.iter().map(|(_, merged)| merged.object).collect();
         for &object in &ids {
             self.catalog.change(Command::Announce { object }).await?;
         }
@@ -207,19 +266,25 @@ impl Merger {
             return Ok(JobOutput::Obsolete);
         }
         let (mut objects, mut records) = (Vec::new(), Vec::new());
-        for (record, merged) in results {
-            let (key, bytes) = (Store::merged_key(&record.tenant, record.object), merged.summary.bytes);
+        for (blocks, merged) in results {
+            let record = blocks.last().ok_or_else(JobFailure::unexpected)?;
+            let key = if blocks.len() > 1 {
+                Store::batch_key(record.object)
+            } else {
+                Store::merged_key(&record.tenant, record.object)
+            };
+            let bytes = merged.summary.bytes;
             let etag = self.store.upload_file(&key, merged.file.path(), bytes).await?;
             objects.push(ObjectRecord {
                 id: record.object,
                 path: Arc::from(key),
                 bytes,
-                // The footer follows the index section to the end of the object.
+                // The footer follows the last index section to the end of the object.
                 footer: (record.index.range().end..bytes).into(),
                 checksum: merged.checksum,
                 etag,
             });
-            records.push(record);
+            records.extend(blocks);
         }
         let old = inputs.to_vec();
         Ok(JobOutput::change(Command::Replace { old, objects, records }))
@@ -301,6 +366,13 @@ impl Merger {
                     });
             finished.collect::<Result<Vec<_>>>()
         };
+        self.on_job_thread(writing).await
+    }
+
+    async fn on_job_thread<T: Send + 'static>(
+        &self,
+        writing: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Result<T> {
         // Dropping this future drops `cancel_guard`, which cancels the thread.
         let (cancel_guard, mut cancelled) = watch::channel(());
         let writing = self_tracing::Span::child("write").run(Box::pin(writing));
@@ -317,7 +389,12 @@ impl Merger {
     }
 
     fn record(&self, job: &Job, merged: &Merged, mut shared: FoundShared, role: Role) -> Option<BlockRecord> {
-        let mut section = merged.summary.sections.first()?.clone();
+        let mut section = merged
+            .summary
+            .sections
+            .iter()
+            .find(|section| section.tenant == job.tenant)?
+            .clone();
         if section.traces.is_none() {
             (section.traces, section.totals.min_start) = (Some(Default::default()), u64::MAX);
         }
@@ -361,6 +438,14 @@ enum Role {
     Main,
     Seam,
     SeamWithSummary,
+}
+
+async fn open_inputs(blocks: &Blocks, view: &CatalogView, job: &Job) -> Result<Vec<Arc<OpenBlock>>> {
+    let opening = Vec::from_iter(job.inputs.iter().map(|record| blocks.open(view, record)));
+    stream::iter(opening)
+        .buffered(MERGE_READS_IN_FLIGHT)
+        .try_collect()
+        .await
 }
 
 /// The job of these blocks; `None` if one has left the catalog.

@@ -93,7 +93,7 @@ pub struct Rules {
     pub sending_nanos: u64,
 }
 
-/// Blocks of one tenant to be merged: those of one window, or seams.
+/// Blocks of one tenant to be merged: those of one window, or seams. A [batch](super::batching) also has those of further tenants.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Job {
     pub tenant: TenantId,

@@ -62,6 +62,37 @@ fn set_split(fixture: &Fixture, id: BlockId, split_traces: SplitTraces) {
 }
 
 #[tokio::test]
+async fn small_tenants_get_their_own_blocks_from_one_job_in_one_object() {
+    let fixture = Fixture::new();
+    let tenants = Vec::from_iter((10..40).map(|number| tenant(&format!("t{number}"))));
+    for flush in 1..=8 {
+        let spans = Vec::from_iter((1..=30).map(|span| (flush, span, START)));
+        fixture
+            .flush(&Vec::from_iter(
+                tenants.iter().zip(1..).map(|(tenant, count)| (tenant, &spans[..count])),
+            ))
+            .await;
+    }
+    assert_eq!(
+        merge_all(&fixture.compactor(CompactionSettings::default(), "batch"))
+            .await
+            .len(),
+        1
+    );
+    let view = fixture.view();
+    assert_eq!(view.objects().count(), 1);
+    for (tenant, count) in tenants.iter().zip(1..) {
+        let [record] = Vec::from_iter(view.blocks_of(tenant))[..] else {
+            panic!("{tenant} has several blocks")
+        };
+        assert_eq!(
+            fixture.blocks.open(&view, record).await.unwrap().index().totals().spans,
+            8 * count
+        );
+    }
+}
+
+#[tokio::test]
 async fn merged_blocks_leave_the_block_cache() {
     let (fixture, a) = (Fixture::new(), tenant("a"));
     for trace in 1..=4 {
