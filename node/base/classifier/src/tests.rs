@@ -41,7 +41,7 @@ fn span_of(classifier: &mut Classifier, line: &str, attributes: &[Attribute]) ->
         start_unix_nanos: nanos("start", 0),
         duration_nanos: nanos("lasts", 100),
         kind: KINDS.iter().position(|known| *known == kind).unwrap() as u8,
-        status: if has("ERROR") { span::ERROR } else { has("OK").into() },
+        status: if has("ERROR") { ERROR } else { has("OK").into() },
         is_root: !line.starts_with(' ') && !has("ORPHAN"),
         has_links: has("LINKS"),
         facts: Facts::default(),

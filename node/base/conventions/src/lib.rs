@@ -5,12 +5,14 @@
 
 pub mod llm;
 pub mod llm_messages;
+mod name_limit;
 mod name_pattern;
 mod status_code;
 
 use std::net::IpAddr;
 
-pub use name_pattern::name_pattern;
+pub use name_limit::{NAMES_MAX, OTHER, VARIANTS_MAX, VariantCounter, folded_names, is_named_by, may_fold};
+pub use name_pattern::{ID, name_pattern};
 pub use status_code::{StatusCode, status_name};
 
 /// The other end of a call, by its service name or host.

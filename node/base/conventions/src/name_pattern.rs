@@ -1,8 +1,8 @@
 //! Finds the ids in a span's name or an attribute's key, which should have none.
 
-const ID: &str = "{id}";
+pub const ID: &str = "{id}";
 
-/// The name with `{id}` for its ids and without a URL's query, such as `GET /users/{id}`. `None` if it has neither.
+/// The name with `{id}` for its ids and for a URL's query, such as `GET /users/{id}`. `None` if it has neither.
 pub fn name_pattern(name: &str) -> Option<String> {
     let has_query = |(path, query): &(&str, &str)| path.contains('/') && query.contains('=');
     let path = name.split_once('?').filter(has_query).map_or(name, |(path, _)| path);
@@ -23,6 +23,9 @@ pub fn name_pattern(name: &str) -> Option<String> {
             }
         }
         pattern.push_str(separator);
+    }
+    if path != name {
+        pattern.extend(["?", ID]);
     }
     (pattern != name).then_some(pattern)
 }
@@ -60,7 +63,7 @@ mod tests {
                 "GET /v2/users/{id}/orders/{id}.json",
             ),
             ("GET /carts/fdeacbab-58cc-4372-a567-0e02b2c3d479", "GET /carts/{id}"),
-            ("GET /search?q=shoes", "GET /search"),
+            ("GET /search?q=shoes", "GET /search?{id}"),
             ("mail ann.lee@example.com", "mail {id}"),
             ("process_order_4711", "process_order_{id}"),
         ] {

@@ -114,9 +114,18 @@ impl Counts {
         };
         for (table, other) in self.tables.iter_mut().zip(other.tables) {
             table.add(other);
+        }
+        self.fold_names();
+        for table in &mut self.tables {
             self.is_lossy |= table.limit_keys(table::KEYS_MAX);
             table.limit_bytes(table::BYTES_MAX);
         }
+    }
+
+    /// See [`conventions::folded_names`].
+    pub fn fold_names(&mut self) {
+        self[Breakdown::Operations].fold_names(|_| true);
+        self[Breakdown::Calls].fold_names(|call| call.peer == Peer::Unnamed);
     }
 
     /// The counts that outlive their spans: services by five minutes, and the rest by the hour. They keep only the names that the
@@ -127,12 +136,17 @@ impl Counts {
         for breakdown in [Breakdown::Operations, Breakdown::Pods, Breakdown::Calls] {
             let keys = remaining[breakdown].keys().iter();
             let texts = keys.flat_map(|key| [&key.name, &key.detail].map(|text| (&key.service, text)));
-            let known: hashbrown::HashSet<_> = texts.collect();
+            let mut known = hashbrown::HashSet::new();
+            for (service, text) in texts {
+                known.insert((service, Text::clone(text)));
+                known.extend(conventions::name_pattern(text).map(|pattern| (service, pattern.into())));
+            }
             self[breakdown] = self[breakdown].coarsened(HOUR_MINUTES).regroup(|key| {
-                let [name, detail] = [&key.name, &key.detail].map(|text| match known.contains(&(&key.service, text)) {
-                    true => Text::clone(text),
-                    false => Text::default(),
-                });
+                let [name, detail] =
+                    [&key.name, &key.detail].map(|text| match known.contains(&(&key.service, Text::clone(text))) {
+                        true => Text::clone(text),
+                        false => Text::default(),
+                    });
                 Some(Key {
                     name,
                     detail,

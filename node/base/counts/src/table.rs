@@ -3,12 +3,13 @@
 //! A cell's time is its first unix minute in a stored table, and the number of its step in an answer.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use hashbrown::{HashMap, HashSet};
 
 use crate::HOUR_MINUTES;
-use crate::key::{Key, Service};
+use crate::key::{Key, Service, Text};
 use crate::tally::{Accumulator, Tally};
 
 /// Maximum keys with names in one table of a block; those with the most spans are chosen.
@@ -216,6 +217,40 @@ impl Table {
             *self = Self::sorted(numbered.collect(), cells, resolution);
         }
         self.resolution = resolution;
+    }
+
+    /// Folds each service's excess of span names into patterns. `has_span_name` tells which keys have one.
+    pub(crate) fn fold_names(&mut self, has_span_name: impl Fn(&Key) -> bool) {
+        let named = Vec::from_iter(self.series().filter(|series| has_span_name(series.key)));
+        let mut patterns = HashMap::new();
+        for of_service in named.chunk_by(|a, b| a.key.service == b.key.service) {
+            if !conventions::may_fold(of_service.iter().map(|series| &*series.key.name)) {
+                continue;
+            }
+            let mut spans = BTreeMap::<&str, u64>::new();
+            for series in of_service {
+                let sum = spans.entry(&series.key.name).or_default();
+                *sum = sum.saturating_add(series.total().spans);
+            }
+            let folded = conventions::folded_names(&spans);
+            patterns.extend(
+                of_service
+                    .iter()
+                    .filter_map(|series| Some((series.key, Text::from(&**folded.get(&*series.key.name)?)))),
+            );
+        }
+        let folded = (!patterns.is_empty()).then(|| {
+            self.regroup(|key| {
+                Some(Key {
+                    name: Text::clone(patterns.get(key).unwrap_or(&key.name)),
+                    ..key.clone()
+                })
+            })
+        });
+        drop(patterns);
+        if let Some(folded) = folded {
+            *self = folded;
+        }
     }
 
     /// Counts the rarest keys without their names and, if there are still too many, without their services. Returns whether it came

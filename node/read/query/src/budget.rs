@@ -32,6 +32,7 @@ pub struct Budget {
     pause: Option<Pause>,
     tenant: Option<model::TenantId>,
     rules: TenantRules,
+    counts_bytes: bool,
 }
 
 #[derive(Debug, Default)]
@@ -217,6 +218,7 @@ impl Budget {
             pause: None,
             tenant: None,
             rules: TenantRules::default(),
+            counts_bytes: true,
         }
     }
 
@@ -229,6 +231,14 @@ impl Budget {
     pub fn pausing(&self, pause: Arc<dyn Fn() + Send + Sync>) -> Budget {
         Budget {
             pause: Some(Pause(pause)),
+            ..self.clone()
+        }
+    }
+
+    /// A handle to this budget for reads that fill a cache for all queries, and do not count towards this one's bytes.
+    pub fn unmetered(&self) -> Budget {
+        Budget {
+            counts_bytes: false,
             ..self.clone()
         }
     }
@@ -300,7 +310,7 @@ impl Budget {
         self.check()?;
         spend(
             &self.spent.bytes,
-            count as u64,
+            if self.counts_bytes { count as u64 } else { 0 },
             self.limits.bytes_max,
             "bytes read",
             "query_bytes_max",

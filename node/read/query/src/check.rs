@@ -330,7 +330,11 @@ fn check_compare(expr: &Expr, op: CompareOp, lhs: &Expr, rhs: &Expr) -> Result<T
         return Ok(Type::Bool);
     }
     if !comparable(left, right) {
-        return refuse(format!("both sides must be of one type: {expr}"));
+        let remedy = match (left, right) {
+            (Type::Status | Type::Kind | Type::Duration, Type::String) => "write the value without quotes; ",
+            _ => "",
+        };
+        return refuse(format!("{remedy}both sides must be of one type: {expr}"));
     }
     let ordered = !matches!(op, CompareOp::Eq | CompareOp::Ne);
     let unordered_type = |ty: Type| matches!(ty, Type::Status | Type::Kind | Type::Bool);

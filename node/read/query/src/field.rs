@@ -147,13 +147,15 @@ intrinsics! {
     LlmUser None, Some("llm:user"), Unknown;
     /// The input tokens of a model call that the provider wrote to its cache.
     LlmCacheWriteTokens None, Some("llm:cacheWriteTokens"), Int;
-    /// `request`, `call`, `health_check` or `detail`. This and the next seven are verdicts of the classifier.
+    /// `request`, `call`, `health_check` or `detail`. This and the next eight are verdicts of the classifier.
     Role None, Some("span:role"), String;
     Failed None, Some("span:failed"), Bool;
     /// The reason why the span counts as failed; nil if it does not.
     Failure None, Some("span:failure"), String;
     /// The name under which a request is counted.
     Operation None, Some("span:operation"), String;
+    /// The same with `{id}` for its ids.
+    OperationPattern None, Some("span:operationPattern"), String;
     /// `root` or `orphan` for a request that no other is known to have caused.
     Entry None, Some("span:entry"), String;
     /// The other end of the call that is counted at the span.

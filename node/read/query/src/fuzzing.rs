@@ -7,10 +7,14 @@ use crate::limits;
 use crate::source::TimeRange;
 use crate::{SearchPlan, SearchRequest};
 
-/// Parses a query and a field. A parsed query must round-trip through printing, and be planned or rejected.
+/// Reads a query, a field, shorthand and a statement. A parsed query must round-trip through printing, and be planned or rejected.
 pub fn traceql_parse(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     let _ = crate::parse_field(text);
+    let _ = crate::shorthand::trace_id_in(text);
+    let _ = crate::shorthand::filter_of(text);
+    let _ = crate::templates::without_literals(text);
+    let _ = crate::templates::without_numbers(text, 100);
     let Ok(query) = crate::parse_unchecked(text) else {
         return;
     };

@@ -245,6 +245,18 @@ fn is_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
+/// The first words of OpenTelemetry's resource attributes.
+const RESOURCE_PREFIXES: [&str; 9] = [
+    "service",
+    "deployment",
+    "k8s",
+    "host",
+    "container",
+    "cloud",
+    "process",
+    "os",
+    "telemetry",
+];
 /// Prefixes that make `prefix:word` a scoped intrinsic.
 const INTRINSIC_SCOPES: [&str; 6] = ["trace", "span", "event", "link", "instrumentation", "resource"];
 
@@ -317,6 +329,10 @@ impl<'a> Lexer<'a> {
                 self.at += text.len();
                 Ok(Tok::Sym(*sym))
             }
+            None if first == '\'' => self.error(
+                start,
+                format!("unexpected character {first:?}, expected text in double quotes"),
+            ),
             None => self.error(start, format!("unexpected character {first:?}")),
         }
     }
@@ -348,10 +364,10 @@ impl<'a> Lexer<'a> {
                 let len = self.rest().find(ends_name).unwrap_or(self.rest().len());
                 self.at += len;
                 let found = self.text.get(start..self.at).unwrap_or_default();
-                self.error(
-                    start,
-                    format!("unknown identifier: {found}, expected a scope before the name, such as .{found} or span.{found}"),
-                )
+                let is_of_resource = RESOURCE_PREFIXES.contains(&word);
+                let scope = if is_of_resource { "resource" } else { "span" };
+                let message = format!("unknown identifier: {found}, expected a scope before the name");
+                self.error(start, format!("{message}, such as {scope}.{found} or .{found}"))
             }
             _ => Ok(Tok::Word(word)),
         }

@@ -165,10 +165,30 @@ impl<'t, 'a> Parser<'t, 'a> {
         if let Tok::Word(word) = self.tok()
             && !is_known_word(word)
         {
-            let near = nearest_word(word).map_or(String::new(), |near| format!(", did you mean {near}?"));
+            let meant = match word.to_ascii_lowercase().as_str() {
+                "and" => Some("&&"),
+                "or" => Some("||"),
+                _ => nearest_word(word),
+            };
+            let near = match meant {
+                Some(meant) => format!(", did you mean {meant}?"),
+                None if expected.ends_with("a value") => {
+                    format!(", expected \"{word}\" for text or .{word} for an attribute")
+                }
+                None => format!(", expected {expected}"),
+            };
             return self.fail(format!("unknown identifier: {word}{near}"));
         }
-        self.fail(format!("syntax error: unexpected {}, expected {expected}", self.tok()))
+        let is_double_equals = matches!(self.tok(), Tok::Sym(Sym::Eq)) && self.text.contains("==");
+        let remedy = if is_double_equals {
+            "; write = instead of =="
+        } else {
+            ""
+        };
+        self.fail(format!(
+            "syntax error: unexpected {}, expected {expected}{remedy}",
+            self.tok()
+        ))
     }
 
     fn expect(&mut self, sym: Sym) -> Result<()> {

@@ -2,28 +2,30 @@
 //!
 //! These are only suggestions, so a superset is fine: conditions that need whole traces are treated as true. A full
 //! collection keeps its smallest entries, so that it does not depend on the order of chunks, and reports that it was
-//! truncated.
+//! truncated. Attribute names and span names with ids in them give way to the others.
 
 mod codec;
 mod entry;
 mod list;
 mod merge;
+mod names;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use entry::Entry;
 pub use list::ValueList;
 use merge::Merge;
-use model::Scope;
+pub use names::{TagNames, collect_tag_names};
+
 use model::column::{DictView, Rows, Values, slice_at};
 
 use crate::ast::Expr;
 use crate::budget::{BATCH, Budget};
 use crate::engine::context::{Context, service_column};
-use crate::engine::filter::{filter, present_rows};
+use crate::engine::filter::filter;
 use crate::engine::physical::{LogicalType, Physical, dict_value, value_at};
-use crate::engine::read::{Group, intrinsic_column};
+use crate::engine::read::intrinsic_column;
 use crate::error::Result;
 use crate::field::{Field, Intrinsic, Name};
 use crate::limits;
@@ -127,172 +129,6 @@ impl TagFilter {
     }
 }
 
-/// Attribute names by scope.
-///
-/// Thousands of chunks usually have the same names: adding the same list as last time costs nothing, and a list without
-/// new names costs one linear pass.
-#[derive(Clone, Debug, Default)]
-pub struct TagNames {
-    /// Ascending, without duplicates.
-    scopes: BTreeMap<Scope, Vec<Arc<str>>>,
-    /// The list that was added last.
-    last: BTreeMap<Scope, Arc<[Arc<str>]>>,
-    /// Maximum number of names per scope; 0: only bounded by [`limits::TAG_NAMES_MAX`].
-    limit: usize,
-    is_cut: bool,
-}
-
-impl PartialEq for TagNames {
-    fn eq(&self, other: &TagNames) -> bool {
-        (&self.scopes, self.limit, self.is_cut) == (&other.scopes, other.limit, other.is_cut)
-    }
-}
-
-impl Eq for TagNames {}
-
-impl TagNames {
-    /// Keeps at most `limit` names per scope (0: [`limits::TAG_NAMES_MAX`]).
-    pub fn new(limit: usize) -> TagNames {
-        TagNames {
-            limit,
-            ..TagNames::default()
-        }
-    }
-
-    /// The names of a scope, ascending.
-    pub fn names(&self, scope: Scope) -> impl Iterator<Item = &str> {
-        self.scopes.get(&scope).into_iter().flatten().map(|name| &**name)
-    }
-
-    /// Whether the limit truncated the names.
-    pub fn is_cut(&self) -> bool {
-        self.is_cut
-    }
-
-    fn limit(&self) -> usize {
-        if self.limit == 0 {
-            limits::TAG_NAMES_MAX
-        } else {
-            self.limit.min(limits::TAG_NAMES_MAX)
-        }
-    }
-
-    /// Whether adding this name would change nothing: it is present, or it does not fit and the list is already marked as cut.
-    fn is_redundant(&self, scope: Scope, name: &str) -> bool {
-        self.scopes.get(&scope).is_some_and(|names| {
-            let place = names.binary_search_by(|known| (**known).cmp(name));
-            place.map_or_else(|place| self.is_cut && place >= self.limit(), |_| true)
-        })
-    }
-
-    pub fn add(&mut self, scope: Scope, name: &Arc<str>) {
-        self.add_ascending(scope, std::slice::from_ref(name));
-    }
-
-    /// Adds names that are sorted ascending.
-    fn add_ascending(&mut self, scope: Scope, new: &[Arc<str>]) {
-        let limit = self.limit();
-        let names = self.scopes.entry(scope).or_default();
-        if names.last() < new.first() {
-            names.extend_from_slice(new);
-        } else {
-            let missing = missing(names, new);
-            if missing.is_empty() {
-                return;
-            }
-            // The vector now holds two sorted runs, so sorting it is a single merge.
-            names.extend(missing);
-            names.sort();
-        }
-        if names.len() > limit {
-            names.truncate(limit);
-            self.is_cut = true;
-        }
-    }
-
-    /// Adds all names of a chunk.
-    fn add_list(&mut self, scope: Scope, list: &Arc<[Arc<str>]>) {
-        if self.last.get(&scope).is_some_and(|last| Arc::ptr_eq(last, list)) {
-            return;
-        }
-        self.add_ascending(scope, list);
-        self.last.insert(scope, Arc::clone(list));
-    }
-
-    /// Merges another collection into this one.
-    pub fn merge(&mut self, other: TagNames) {
-        self.is_cut |= other.is_cut;
-        for (scope, names) in other.scopes {
-            self.add_ascending(scope, &names);
-        }
-    }
-}
-
-/// The names of `new` that are not in `known`; both are sorted ascending.
-fn missing(known: &[Arc<str>], new: &[Arc<str>]) -> Vec<Arc<str>> {
-    let mut rest = known;
-    let is_missing = |name: &&Arc<str>| loop {
-        match rest.split_first() {
-            // Equal names usually share one allocation.
-            Some((first, _)) if Arc::ptr_eq(first, name) => return false,
-            Some((first, others)) => match first.cmp(name) {
-                std::cmp::Ordering::Less => rest = others,
-                std::cmp::Ordering::Equal => return false,
-                std::cmp::Ordering::Greater => return true,
-            },
-            None => return true,
-        }
-    };
-    new.iter().filter(is_missing).map(Arc::clone).collect()
-}
-
-/// Collects the attribute names of the matching spans of one chunk.
-///
-/// Only `scopes` are collected. With a filter, every column of these scopes may be read.
-pub fn collect_tag_names(
-    wanted: &TagFilter,
-    scopes: &[Scope],
-    chunk: &dyn Chunk,
-    into: &mut TagNames,
-    budget: &Budget,
-) -> Result<()> {
-    let ctx = Context::new(chunk, budget);
-    if ctx.rows == 0 || !wanted.may_match(chunk) {
-        return Ok(());
-    }
-    let rows = wanted.rows(&ctx)?;
-    if rows.as_ref().is_some_and(RowSet::is_empty) {
-        return Ok(());
-    }
-    for scope in scopes {
-        budget.check()?;
-        let keys = chunk.attribute_key_list(*scope)?;
-        let Some(rows) = &rows else {
-            into.add_list(*scope, &keys);
-            continue;
-        };
-        for key in keys.iter() {
-            budget.check()?;
-            if into.is_redundant(*scope, key) {
-                continue;
-            }
-            // Bypasses the context, which would keep every column of the chunk in memory at once.
-            let columns = chunk.columns(&ColumnRef::Attribute(*scope, key.clone()))?;
-            let group = Group {
-                columns: columns.into(),
-                logical_type: LogicalType::Plain,
-                each: false,
-            };
-            let mut present = present_rows(ctx.rows, &group);
-            present.intersect_with(rows);
-            if !present.is_empty() {
-                into.add(*scope, key);
-            }
-        }
-    }
-    Ok(())
-}
-
 /// A suggested value with its type as Tempo names it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TagValue {
@@ -321,6 +157,8 @@ pub struct TagValues {
     others_bytes: usize,
     limit: usize,
     is_cut: bool,
+    /// Whether the values are span names, of which a pattern has at most [`conventions::NAMES_MAX`].
+    limits_variants: bool,
     /// The smallest value that did not fit.
     ceiling: Option<(u8, Box<[u8]>)>,
 }
@@ -432,6 +270,7 @@ impl TagValues {
         }
         entry::sort(&mut entries, bytes);
         let mut sorted = TagValues::new(self.limit);
+        sorted.limits_variants = self.limits_variants;
         let values = entries.iter().map(|entry| (*entry, entry.text(bytes)));
         sorted.take_smallest(values, entries.len(), bytes.len());
         self.merge_sorted(Arc::new(sorted));
@@ -453,6 +292,7 @@ impl TagValues {
             return;
         }
         self.others_bytes += size_of::<TagValues>() + other.heap_bytes();
+        self.limits_variants |= other.limits_variants;
         self.others.push(other);
         if self.others_bytes > OTHERS_BYTES_MAX {
             self.sort();
@@ -509,6 +349,7 @@ impl TagValues {
         let mut kept = Vec::with_capacity(count);
         let mut texts = Vec::with_capacity(bytes.min(limits::TAG_VALUES_BYTES_MAX));
         let mut last: Option<(u8, &[u8])> = None;
+        let mut variants = conventions::VariantCounter::default();
         for (entry, text) in values {
             let kind = entry.kind();
             if last == Some((kind, text)) {
@@ -518,7 +359,9 @@ impl TagValues {
             if self.is_beyond(kind, text) {
                 break;
             }
-            if text.len() > limits::TAG_VALUES_BYTES_MAX {
+            let is_excess =
+                self.limits_variants && variants.add(&String::from_utf8_lossy(text)) > conventions::NAMES_MAX;
+            if is_excess || text.len() > limits::TAG_VALUES_BYTES_MAX {
                 self.is_cut = true;
                 continue;
             }
@@ -563,6 +406,7 @@ pub fn collect_tag_values(
     if field.of_parent || ctx.rows == 0 || !wanted.may_match(chunk) {
         return Ok(());
     }
+    into.limits_variants = matches!(field.name, Name::Intrinsic(Intrinsic::Name | Intrinsic::RootName, _));
     let columns = match &field.name {
         Name::Attribute(scope, key) => attribute_columns(*scope, key),
         Name::Root(scope, key) => {
@@ -604,6 +448,7 @@ pub fn collect_tag_values(
         return Ok(());
     }
     let mut own = TagValues::new(0);
+    own.limits_variants = into.limits_variants;
     for column in &columns {
         match chunk.listed_values(column) {
             Some(values) => values.iter().for_each(|value| own.add_static(value)),

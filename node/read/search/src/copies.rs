@@ -6,7 +6,7 @@
 //! blocks that overlap in time, tails ─► the traces that they share ─► those traces' span ids ─► ids that repeat
 //! ```
 //! Invariant: the comparison depends on no query. It reads every row of the shared traces, hidden or not, so its result for
-//! two blocks holds for ever and is cached.
+//! two blocks holds for ever and is cached. Only the first query would pay for it, so none is charged its bytes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -219,11 +219,19 @@ impl<'a> CopyFinder<'a> {
         let mut homes = Vec::from_iter(shared);
         homes.sort_by_key(|(home, _)| *home);
         let rows = Mutex::default();
-        let mut driver = Driver::new(&self.snapshot, context, SpanIds { homes, rows });
+        let unmetered = QueryContext {
+            budget: context.budget.unmetered(),
+            ..context.clone()
+        };
+        let mut driver = Driver::new(&self.snapshot, &unmetered, SpanIds { homes, rows });
         driver.run(jobs).await?;
         let (ids, cost) = (driver.operator, driver.stats);
         // The query's own scan counts these row groups.
-        stats.add(ScanStats { row_groups: 0, ..cost });
+        stats.add(ScanStats {
+            row_groups: 0,
+            bytes: 0,
+            ..cost
+        });
         Ok(context
             .compute(&self.snapshot.tenant, move |budget| Ok(ids.repeated(budget)))
             .await?)

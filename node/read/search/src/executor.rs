@@ -109,7 +109,7 @@ pub(crate) async fn run(
         threads: Mutex::new(Threads {
             running: Vec::new(),
             active: 0,
-            limit: ThreadLimit::new(context.scheduler.at_once(), count, largest),
+            limit: ThreadLimit::new(count, largest),
         }),
     });
     let start = || (0..context.scheduler.at_once().min(count)).for_each(|_| shared.start_thread());
@@ -171,11 +171,11 @@ impl Shared {
         }
     }
 
-    /// Whether a thread should exit because memory has become short. It has just `read` a row group.
-    fn is_above_limit(&self, read: Option<&block::Fence>) -> bool {
+    /// Whether a thread should exit because memory has become short. It has just read a chunk of this stored size.
+    fn is_above_limit(&self, read_bytes: Option<u64>) -> bool {
         let mut threads = self.threads.lock();
-        if let Some(fence) = read {
-            threads.limit.count_read(fence.length);
+        if let Some(bytes) = read_bytes {
+            threads.limit.count_read(bytes);
         }
         threads.active > threads.limit.current(&self.context.budget)
     }
@@ -208,8 +208,16 @@ impl Shared {
                 self.threads.lock().limit.count_skipped();
             }
             let has_read = outcome.as_ref().is_ok_and(|cost| cost.row_groups > 0);
-            if !self.end_job(at, outcome) || self.is_above_limit(job.fence().filter(|_| has_read)) {
+            let read_bytes = match job {
+                Job::Live(_) => Some(0),
+                _ => job.fence().filter(|_| has_read).map(|fence| fence.length),
+            };
+            if !self.end_job(at, outcome) || self.is_above_limit(read_bytes) {
                 break;
+            }
+            // The limit has grown, and a machine with many cores may have idle ones.
+            if self.threads.lock().active < self.context.scheduler.at_once() {
+                self.start_thread();
             }
             if self.operator.wants_progress() {
                 self.run_deferred(fetch_context)?;

@@ -18,14 +18,17 @@ use crate::stats::ScanStats;
 
 /// `None` for a row group of one page, whose ids cost less than a later request.
 pub(crate) fn origin(block: BlockId, index: &BlockIndex, group: usize) -> Option<Origin> {
-    let fences = index.fences();
+    origin_among(block, index.fences(), index.is_clustered(), group)
+}
+
+fn origin_among(block: BlockId, fences: &[Fence], is_clustered: bool, group: usize) -> Option<Origin> {
     let fence = fences.get(group).filter(|fence| fence.rows > PAGE_ROWS)?;
     let rows = |fences: &[Fence]| fences.iter().map(|fence| u64::from(fence.rows)).sum::<u64>();
     let bound = |group: usize| u64::MAX / rows(fences) * rows(&fences[..group]);
     Some(Origin {
         block,
         group: group as u32,
-        hashes: if index.is_clustered() || has_random_ids(fences) {
+        hashes: if is_clustered || has_random_ids(fences) {
             bound(group)..=bound(group + 1)
         } else {
             0..=u64::MAX
@@ -106,7 +109,7 @@ mod tests {
             tail_is_open: false,
         };
         let fences: Vec<_> = (1..=4).map(of).map(fence).collect();
-        let ranges = (0..4).map(|group| origin(BlockId(1), &fences, group).unwrap().hashes);
+        let ranges = (0..4).map(|group| origin_among(BlockId(1), &fences, false, group).unwrap().hashes);
         ranges
             .map(|range| [range.start(), range.end()].map(|hash| hash.div_ceil(1 << 62)))
             .collect()

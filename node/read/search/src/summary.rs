@@ -316,7 +316,8 @@ impl Summing<'_> {
         let unnamed = note(|flaws| flaws.lacks_names, &|some, _| match self.decoder.hides_names {
             true => "while traces are being erased, the spans of blocks are counted without their names".to_owned(),
             false => format!(
-                "{some} count some spans together, without a name: they list {OPERATIONS_MAX} operations at most, and none \
+                "{some} count some spans together, without a name or under a pattern: they list {OPERATIONS_MAX} operations at most, \
+                 fold the excess names of a service, and list none \
                  whose spans were all removed"
             ),
         });

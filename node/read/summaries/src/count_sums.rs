@@ -107,6 +107,7 @@ impl CountSums {
                 .zip(part)
                 .for_each(|(table, sum)| table.add(sum.finish()));
         }
+        counts.fold_names();
         budget.hold(counts.tables.iter().map(Table::heap_bytes).sum())?;
         Ok(counts)
     }

@@ -23,7 +23,7 @@ fn newest(mut blocks: Vec<(u64, u64)>) -> Option<Range<u64>> {
     blocks.sort_unstable_by_key(|block| Reverse(*block));
     let (end, all) = (blocks.first()?.0, blocks.iter().map(|(_, spans)| spans).sum::<u64>());
     let mut newer = 0;
-    // A block is sorted by trace, so a part of its time costs as much as all of it.
+    // A block is not sorted by time, so a part of its time costs as much as all of it.
     let (start, _) = blocks.into_iter().find(|(_, spans)| {
         newer += spans;
         newer - spans >= SPANS

@@ -11,6 +11,7 @@
 //! Out of scope: which queries summaries answer (`query::metrics::summary`).
 
 mod counting;
+mod folding;
 pub mod model_usage;
 mod request_counting;
 pub mod rollup;
@@ -424,6 +425,7 @@ impl Summary {
     fn add(&mut self, other: &Self) {
         let grain = self.grain.zip(other.grain).map(|(own, other)| own.max(other));
         *self = Self::sum(&[self, other], grain);
+        self.fold_names();
         if self.is_too_large(CELLS_MAX) || self.groups.len() > 4 * OPERATIONS_MAX {
             self.shrink(CELLS_MAX);
         }
@@ -471,12 +473,9 @@ impl Summary {
         if self.groups.len() <= count {
             return BTreeSet::new();
         }
-        let mut of_groups = vec![0_u64; self.groups.len()];
-        for cell in self.cells.iter() {
-            of_groups[cell.group as usize] = of_groups[cell.group as usize].saturating_add(cell.spans);
-        }
+
         let mut spans: BTreeMap<K, u64> = BTreeMap::new();
-        for (group, of_group) in self.groups.iter().zip(of_groups) {
+        for (group, of_group) in self.groups.iter().zip(self.spans_by_group()) {
             if let Some(key) = key(group) {
                 let sum = spans.entry(key).or_default();
                 *sum = sum.saturating_add(of_group);

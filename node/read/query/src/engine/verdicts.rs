@@ -79,6 +79,10 @@ impl Shown {
             Intrinsic::Role => self.role.word().to_owned(),
             Intrinsic::Failure => self.failure?.to_string(),
             Intrinsic::Operation => classifier.text(self.operation).to_string(),
+            Intrinsic::OperationPattern => {
+                let name = classifier.text(self.operation);
+                conventions::name_pattern(name).unwrap_or_else(|| name.to_string())
+            }
             Intrinsic::Entry => self.entry?.word().to_owned(),
             Intrinsic::Peer if let Some(service) = self.caller.or(callee) => {
                 classifier.service_name(service).to_owned()

@@ -173,6 +173,8 @@ const COMPARED: [Intrinsic; 6] = [
 
 /// Attributes that are fetched together; their stored bytes are held meanwhile.
 const PREFETCHED_MAX: usize = 64;
+/// Of many keys that differ only in a number, those of fewer spans are left out.
+const KEY_SPANS_MIN: u64 = 10;
 /// A table by value and interval is quicker than sorting the rows while it has at most so many entries for each.
 const TABLE_ENTRIES_PER_ROW: usize = 4;
 
@@ -238,6 +240,7 @@ pub(crate) fn compare_rows(
         let mut keys = ctx.chunk.attribute_keys(scope)?;
         // One run of an agent may have more keys of messages than can be compared.
         keys.retain(|key| !model::llm_messages::is_key(key.as_bytes()));
+        drop_rare_keys(ctx, scope, &mut keys)?;
         for keys in keys.chunks(PREFETCHED_MAX) {
             if scope == Scope::Resource
                 && let Some(resources) = ctx.chunk.resources(keys)?
@@ -283,6 +286,19 @@ pub(crate) fn compare_rows(
         add(field, counts);
     }
     Ok(comparison)
+}
+
+/// Each key costs a pass over the chunk and several series. Keys with ids have a span or two each, and tell nothing.
+fn drop_rare_keys(ctx: &Context<'_>, scope: Scope, keys: &mut Vec<std::sync::Arc<str>>) -> Result<()> {
+    let mut variants = conventions::VariantCounter::default();
+    keys.iter().for_each(|key| _ = variants.add(key));
+    let numbered = Vec::from_iter(keys.extract_if(.., |key| variants.variants_of(key) > conventions::VARIANTS_MAX));
+    for key in numbered.into_iter().filter(|_| scope == Scope::Span) {
+        if ctx.chunk.key_frequency(&key)? >= KEY_SPANS_MIN {
+            keys.push(key);
+        }
+    }
+    Ok(())
 }
 
 impl Cells {

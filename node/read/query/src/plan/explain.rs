@@ -1,8 +1,8 @@
 //! EXPLAIN: renders plans as text, to diagnose slow queries.
 //!
-//! Below the steps, each part of their filters lists its access paths in the order tried. `index` and `bloom` skip a row
-//! group that lacks a value, before it is read. Then the part is evaluated once per entry of a `dictionary`, per value of a
-//! `column`, per resource or instrumentation scope, per trace, or, at the highest cost, `per span`.
+//! Below the steps, each part of their filters lists its access paths in the order tried. `index`, `word index` and the
+//! `bloom` filter of trace ids skip a row group that lacks a value, before it is read. Then the part is evaluated once per entry of a
+//! `dictionary`, per value of a `column`, per resource or instrumentation scope, per trace, or, at the highest cost, `per span`.
 
 use std::fmt::Write as _;
 
@@ -95,7 +95,7 @@ fn access_paths(field: &Field, matcher: Option<&Matcher>) -> String {
         Name::Root(..) => return "per trace".to_owned(),
         Name::Intrinsic(which, _) if which.reads_step() => return "index, per step".to_owned(),
         Name::Intrinsic(which, _) if which.is_classified() => return "per trace, dictionary".to_owned(),
-        Name::Any(_) if is_one_text => return "every key: index, bloom, dictionary".to_owned(),
+        Name::Any(_) if is_one_text => return "every key: word index, index, dictionary".to_owned(),
         Name::Any(_) => return "every key: index, dictionary".to_owned(),
         Name::Intrinsic(which, _) => match (intrinsic_column(*which), which) {
             (Some((column, ..)), _) => vec![column],
@@ -114,7 +114,7 @@ fn access_paths(field: &Field, matcher: Option<&Matcher>) -> String {
             ColumnRef::Attribute(Scope::Instrumentation, _)
             | ColumnRef::InstrumentationName
             | ColumnRef::InstrumentationVersion => &["scope table"],
-            ColumnRef::Attribute(Scope::Span, _) if is_one_text => &["bloom", "dictionary"],
+            ColumnRef::Attribute(Scope::Span, _) if is_one_text => &["word index", "dictionary"],
             ColumnRef::Name if is_one_text => &["index", "dictionary"],
             ColumnRef::Attribute(Scope::Span, _) | ColumnRef::Name | ColumnRef::StatusMessage if is_text => {
                 &["dictionary"]

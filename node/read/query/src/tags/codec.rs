@@ -14,10 +14,8 @@ impl Codec for TagNames {
         self.scopes.write(out);
     }
     fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
-        let mut names = Self {
-            is_cut: Codec::read(from)?,
-            ..Self::default()
-        };
+        let mut names = Self::default();
+        names.is_cut = Codec::read(from)?;
         for (scope, ascending) in BTreeMap::<_, BTreeSet<Arc<str>>>::read(from)? {
             names.add_ascending(scope, &Vec::from_iter(ascending));
         }

@@ -141,6 +141,7 @@ pub(crate) fn with_folded<T>(
         inner: chunk,
         ordinals: kept.iter().map(|row| traces.ordinals[*row as usize]).collect(),
         ids: traces.ids,
+        runs: runs_of((0..).zip(kept.iter().copied())),
         kept,
         groups,
         held: Reservation::new(budget),
@@ -151,6 +152,8 @@ struct FoldedChunk<'a> {
     inner: &'a dyn Chunk,
     /// For each row: its row in `inner`, ascending.
     kept: Vec<u32>,
+    /// The same as runs, so that a sparse column costs its values and not the rows.
+    runs: Vec<RowRun>,
     ordinals: Vec<u32>,
     ids: &'a [TraceId],
     /// In rows of `inner`.
@@ -185,12 +188,32 @@ impl FoldedChunk<'_> {
         Ok(lacking.filter_map(donor).collect())
     }
 
+    /// [`FoldedChunk::runs`] without some ascending rows of `inner`.
+    fn runs_without(&self, rows: impl Iterator<Item = u32>) -> Vec<RowRun> {
+        let mut rows = rows.peekable();
+        let mut runs = Vec::with_capacity(self.runs.len());
+        for run in &self.runs {
+            let part = |rows: std::ops::Range<u32>| {
+                (!rows.is_empty()).then(|| RowRun {
+                    at: run.at + (rows.start - run.rows.start),
+                    rows,
+                })
+            };
+            let mut from = run.rows.start;
+            while let Some(row) = rows.next_if(|row| *row < run.rows.end) {
+                runs.extend(part(from..row));
+                from = row + 1;
+            }
+            runs.extend(part(from..run.rows.end));
+        }
+        runs
+    }
+
     /// A column with at most one value a row.
     fn single_values(&self, column: &ColumnRef) -> query::Result<Vec<Column>> {
         let stored = self.inner.columns(column)?;
         let donors = self.donors(column, &stored)?;
-        let is_own = |(_, row): &(u32, u32)| donors.binary_search_by_key(row, |(main, _)| *main).is_err();
-        let own = runs_of((0..).zip(self.kept.iter().copied()).filter(is_own));
+        let own = self.runs_without(donors.iter().map(|(main, _)| *main));
         let mut gather = ColumnGather::default();
         stored.iter().for_each(|column| gather.add(&column.view(), &own));
         for (main, part) in &donors {

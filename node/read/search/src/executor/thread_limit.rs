@@ -1,12 +1,13 @@
 //! How many threads a scan may have. Most of them wait for the object store, whose responses take tens of milliseconds.
 //!
-//! A scan begins with a few threads for each CPU slot, and may have one more for every row group that it has read, as in
+//! A scan begins with a few threads on any machine, and may have one more for every row group that it has read, as in
 //! TCP's slow start. So a search that ends early has read little in vain, and the memory that row groups take is known
 //! before many are in flight.
 
 use query::budget::Budget;
 
-const INITIAL_THREADS_PER_CPU: usize = 4;
+/// Independent of the cores, so that a query that fits its memory on a small machine fits on a large one.
+const INITIAL_THREADS: usize = 8;
 /// Further threads need this many times the expected peak of memory to be free.
 const MEMORY_MARGIN: u64 = 3;
 /// A scan that skips most row groups reads too few for a slow start, and gets a thread for every so many skipped ones.
@@ -26,9 +27,9 @@ pub(super) struct ThreadLimit {
 }
 
 impl ThreadLimit {
-    pub(super) fn new(cpu_slots: usize, max: usize, largest: u64) -> Self {
+    pub(super) fn new(max: usize, largest: u64) -> Self {
         Self {
-            initial: max.min(cpu_slots.saturating_mul(INITIAL_THREADS_PER_CPU)),
+            initial: max.min(INITIAL_THREADS),
             max,
             largest,
             largest_read: 0,
@@ -59,7 +60,7 @@ impl ThreadLimit {
         if self.groups_read == 0 && selective > 0 {
             return self.max.min(self.initial + selective);
         }
-        let peak = budget.held_most().saturating_mul(self.largest) / self.largest_read.max(1);
+        let peak = budget.held_most().saturating_mul(self.largest.max(1)) / self.largest_read.max(1);
         match peak.saturating_mul(MEMORY_MARGIN) <= budget.memory_free() {
             true => self.max.min(self.initial + self.groups_read + selective),
             false => self.initial,
@@ -76,7 +77,7 @@ mod tests {
     use super::*;
 
     fn after(groups: usize, bytes: u64) -> ThreadLimit {
-        let mut limit = ThreadLimit::new(2, 32, 1_000);
+        let mut limit = ThreadLimit::new(32, 1_000);
         (0..groups).for_each(|_| limit.count_read(bytes));
         limit
     }
@@ -93,7 +94,7 @@ mod tests {
         let budget = with_peak(100, Vec::new());
         let limits = [0, 1, 10, 100].map(|groups| after(groups, 1_000).current(&budget));
         assert_eq!(limits, [8, 9, 18, 32]);
-        assert_eq!(ThreadLimit::new(2, 3, 1_000).current(&budget), 3);
+        assert_eq!(ThreadLimit::new(3, 1_000).current(&budget), 3);
     }
 
     #[test]

@@ -85,7 +85,7 @@ fn values(found: &SeriesSet) -> Vec<f64> {
         .series
         .iter()
         .flat_map(|series| &series.samples)
-        .map(|sample| sample.value)
+        .map(|(_, value)| *value)
         .filter(|value| *value > 0.0)
         .collect()
 }

@@ -249,9 +249,10 @@ fn listed_names<'a>(sources: &[RowsView<'a>]) -> HashSet<&'a [u8]> {
             }
         }
     }
-    let mut ranked = Vec::from_iter(spans.into_iter().map(|(name, spans)| (std::cmp::Reverse(spans), name)));
-    ranked.sort_unstable();
-    ranked.into_iter().take(OPERATIONS_MAX).map(|(_, name)| name).collect()
+    let mut ranked = Vec::from_iter(spans);
+    let has_id = |name| str::from_utf8(name).is_ok_and(|name| conventions::name_pattern(name).is_some());
+    ranked.sort_by_cached_key(|(name, spans)| (std::cmp::Reverse(*spans), has_id(name), *name));
+    ranked.into_iter().take(OPERATIONS_MAX).map(|(name, _)| name).collect()
 }
 
 /// For each row, the index of its sampling weight in `known`, which grows up to its limit.
