@@ -67,7 +67,7 @@ pub const PLANTED: [Scenario; 30] = [
     Scenario { detail: "in the queue orders", ..incident(Fulfilment, "backlog", &[Outage(1.0, Fault::Backlog(20 * SECONDS))]) },
     Scenario { detail: "takes no messages from the queue orders", ..incident(Fulfilment, "stopped", &[Outage(1.0, Fault::Stopped)]) },
     Scenario { detail: "user.id=u-004711", ..incident(Search, "heavy-customer", &[Outage(0.3, Fault::HeavyCustomer)]) },
-    Scenario { detail: "gets no requests any more", ..incident(Storefront, "no-traffic", &[Silence(None)]) },
+    Scenario { detail: "gets no requests: traffic dropped", ..incident(Storefront, "no-traffic", &[Silence(None)]) },
     Scenario { detail: "no requests for POST /checkout", ..incident(Storefront, "no-orders", &[Silence(Some(Entry::PlaceOrder))]) },
 ];
 

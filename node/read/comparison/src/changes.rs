@@ -7,7 +7,7 @@
 //! ```
 //! The sample is uniform for a given window. Alerts, and the lasting causes of an answer without a start, begin with counts:
 //! ```text
-//! history ─► detection ─► anomalies ─► habit ─► diagnosis: a sample of their traces, as above ─► grouping ─► watch
+//! history ─► detection ─► anomalies ─► seasonality ─► diagnosis: a sample of their traces, as above ─► grouping ─► watch
 //! ```
 //! Time and errors count only where they arise: in a service's own spans, or on the link between a call and its callee.
 //! So a slow service does not make its callers suspects. [`causes`] decides which end of a link is at fault and ranks,
@@ -18,18 +18,22 @@ mod anomaly;
 mod answer;
 mod attribution;
 mod causes;
+mod chart;
 mod detection;
 mod diagnosis;
+mod drops;
 mod fallout;
 mod grouping;
-mod habit;
 mod history;
 mod incident;
 mod inquiry;
 mod onset;
 mod peers;
+mod ranking;
 mod releases;
 mod report;
+mod sampling;
+mod seasonality;
 mod traffic;
 mod watch;
 
@@ -40,9 +44,11 @@ use query::{SearchPlan, SearchRequest};
 
 pub use self::answer::{Cause, Changes, Note, NoteKind, Symptom};
 use self::causes::Totals;
-pub use self::incident::Incident;
+pub use self::chart::Chart;
+pub use self::incident::{Impact, Incident};
 pub use self::watch::Watch;
 use crate::answer::{Kind, Outcome, Sides, Verdict, rounded};
+use crate::details::CLUES_MAX;
 use crate::differences::{Rules, Subject, Thresholds, differences};
 use crate::facts::{Request, Requests};
 use crate::findings::effects;
@@ -91,9 +97,15 @@ struct Observed {
     /// By stratum: the traces that each sampled one stands for.
     weights: Vec<f64>,
     densities: Vec<Density>,
+    budget: query::budget::Budget,
 }
 
 impl Observed {
+    /// False once nobody waits for the answer, which is then discarded.
+    fn is_wanted(&self) -> bool {
+        self.budget.check().is_ok()
+    }
+
     /// The requests that a sampled one stands for.
     fn weight_of(&self, request: &Request) -> f64 {
         self.weights[usize::from(request.stratum)] / Density::factor_at(&self.densities, request.start_unix_nanos)
@@ -137,7 +149,15 @@ impl Question {
     /// The causes among the requests that have come.
     fn explain(&self, observed: &Observed, thresholds: &Thresholds, steps: usize) -> Changes {
         match self.windows() {
-            Some(windows) => compare(observed, windows, thresholds, LEVEL, false),
+            Some(windows) => {
+                let mut changes = compare(observed, windows, thresholds, LEVEL, false);
+                changes
+                    .causes
+                    .iter_mut()
+                    .take(CLUES_MAX)
+                    .for_each(|cause| measure_since_onset(observed, windows, thresholds, cause));
+                changes
+            }
             None => search(observed, self.end_unix_nanos, thresholds, steps),
         }
     }
@@ -178,6 +198,31 @@ fn after(start: u64, end: u64) -> Windows {
     Sides {
         old: between(start.saturating_sub(BASELINE), start.saturating_sub(1)),
         new: between(start, end),
+    }
+}
+
+/// Replaces the numbers of a cause that began late in the window, which its healthy part has diluted. The cause keeps its rank.
+fn measure_since_onset(observed: &Observed, windows: Windows, thresholds: &Thresholds, cause: &mut Cause) {
+    let TimeRange {
+        start_unix_nanos: start,
+        end_unix_nanos: end,
+    } = windows.new;
+    let is_late = cause.course.since > start + MINUTE.max((end - start) / 10);
+    if !is_late || cause.course.since >= end {
+        return;
+    }
+    let narrowed = Sides {
+        old: windows.old,
+        new: between(cause.course.since, end),
+    };
+    let mut found = compare(observed, narrowed, thresholds, LEVEL, false).causes.into_iter();
+    if let Some(same) = found.find(|other| other.service == cause.service && other.kind == cause.kind) {
+        *cause = Cause {
+            impact: cause.impact,
+            since: cause.since,
+            course: cause.course,
+            ..same
+        };
     }
 }
 
@@ -258,6 +303,9 @@ fn search(observed: &Observed, end: u64, thresholds: &Thresholds, steps: usize) 
 }
 
 fn compare(observed: &Observed, windows: Windows, thresholds: &Thresholds, level: f64, has_anomaly: bool) -> Changes {
+    if !observed.is_wanted() {
+        return Changes::default();
+    }
     let requests = &observed.requests;
     let period = |request: &Request| match request.start_unix_nanos {
         start if is_within(windows.new, start) => Some(Period::NewLate),
@@ -281,7 +329,10 @@ fn compare(observed: &Observed, windows: Windows, thresholds: &Thresholds, level
         together: true,
         timed_min: new_min,
     };
-    let effects = effects(differences(tables.iter().chain(&parts), &rules));
+    let effects = effects(differences(
+        tables.iter().chain(&parts).take_while(|_| observed.is_wanted()),
+        &rules,
+    ));
     let suspects = causes::suspects(observed, &parts, &effects, &totals);
     let causes = report::causes(observed, &suspects, &effects, windows, &rules);
     let notes = report::notes(observed, &suspects, &effects, windows, &rules);

@@ -1,6 +1,7 @@
 //! Requests reduced to facts: sparse rows of numbers, in which a fact that is not listed is 0.
 
 mod fact;
+mod folding;
 
 use std::hash::Hash;
 use std::ops::{Index, Range};
@@ -11,6 +12,7 @@ use query::value::Static;
 
 pub use self::fact::{Fact, Measure, PeerKind, Spans};
 pub(crate) use self::fact::{NO_ADDRESS, PLACES};
+pub use self::folding::name_condition;
 
 /// Longer names and messages are truncated.
 pub(crate) const TEXT_BYTES_MAX: usize = 256;

@@ -9,7 +9,7 @@ use query::value::Static;
 use crate::answer::{Finding, Kind, Sides, rounded};
 use crate::details::Clue;
 use crate::differences::{Difference, MEDIAN, Rules, Subject};
-use crate::facts::{Fact, Measure};
+use crate::facts::{Fact, Measure, name_condition};
 use crate::statistics::{Count, quantile};
 
 const FINDINGS_MAX: usize = 20;
@@ -201,16 +201,16 @@ impl<'a> Effect<'a> {
         let service = first_name([fact.service(), callee]);
         let name = first_name([fact.name(), &operation.name]);
         let spans = format!(
-            "resource.service.name = {} && name = {}",
+            "resource.service.name = {} && {}",
             Static::str(service),
-            Static::str(name)
+            name_condition("name", name)
         );
         let (kind, filter) = match self.measure {
             Measure::Failed => {
                 let requests = format!(
-                    "resource.service.name = {} && span:operation = {}",
+                    "resource.service.name = {} && {}",
                     Static::str(service),
-                    Static::str(name)
+                    name_condition("span:operation", name)
                 );
                 (Kind::Errors, format!("{requests} && span:failed = true"))
             }

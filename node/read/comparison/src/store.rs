@@ -32,7 +32,11 @@ pub trait Store: Sync {
     fn counts(&self, plan: counts::Plan) -> impl Future<Output = Result<counts::Table, Self::Error>> + Send;
     /// A few spans in the form that queries read.
     fn chunk_of(spans: &SpanTable) -> impl Chunk;
-    /// Runs statistics where they may block.
+    /// The budget of the query. Statistics end early once it is cancelled.
+    fn budget(&self) -> query::budget::Budget {
+        query::budget::Budget::default()
+    }
+    /// Runs statistics where they may block. Errors: the query was cancelled meanwhile.
     fn compute<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -55,7 +59,8 @@ impl Plan {
             let (sample, thresholds, mut heading) =
                 (store.sample(&scans).await?, thresholds.clone(), self.heading.clone());
             heading.sampled = sample.is_partial();
-            let judging = store.compute(move || judge(heading, &sample.requests, checkpoint, &thresholds));
+            let judging =
+                store.compute(move || judge(heading, &sample.requests.with_folded_names(), checkpoint, &thresholds));
             let (mut answer, mut is_enough) = (judging.await?, true);
             for scan in &mut scans {
                 is_enough &= !scan.stride.widen(needs_more(&answer, requests_max));

@@ -185,13 +185,24 @@ impl Store for Comparison<'_> {
         Ok(std::mem::take(&mut counts[counts::Breakdown::Operations]))
     }
 
+    fn budget(&self) -> query::budget::Budget {
+        self.context.budget.clone()
+    }
+
     fn chunk_of(spans: &model::SpanTable) -> impl query::source::Chunk {
         search::chunk::TableChunk::new(spans)
     }
 
     async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Stop> {
         let tenant = self.tenants.first().ok_or(query::Error::Cancelled)?;
-        Ok(self.context.compute(tenant, |_| Ok(work())).await?)
+        Ok(self
+            .context
+            .compute(tenant, |budget| {
+                budget.check()?;
+                let result = work();
+                budget.check().map(|()| result)
+            })
+            .await?)
     }
 }
 

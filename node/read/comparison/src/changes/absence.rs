@@ -13,7 +13,7 @@ use super::answer::{Cause, Note, NoteKind, Symptom};
 use super::onset::Course;
 use super::traffic::{Fall, Key, Traffic};
 use crate::answer::{Kind, Sides, rounded};
-use crate::facts::{Fact, Measure, Request, Requests};
+use crate::facts::{Fact, Measure, Request, Requests, name_condition};
 use crate::findings::{number, short};
 use crate::statistics::quantile;
 use crate::{MINUTE, SECOND, between, is_within};
@@ -82,7 +82,10 @@ pub(super) fn absences(
     let entries = entries(all);
     let entries = Vec::from_iter(entries.iter().filter(|((service, _), _)| is_judged(service)));
     let mut found = Vec::new();
-    for group in entries.chunk_by(|one, next| one.0.0 == next.0.0) {
+    for group in entries
+        .chunk_by(|one, next| one.0.0 == next.0.0)
+        .take_while(|_| observed.is_wanted())
+    {
         let (consumers, servers): (Vec<_>, Vec<_>) = group.iter().partition(|(_, entry)| entry.queue.is_some());
         for of_kind in [servers, consumers].into_iter().filter(|of_kind| !of_kind.is_empty()) {
             let fall_of = |some: &[(&Key, &Entry<'_>)]| {
@@ -191,22 +194,18 @@ impl Absence {
             1 => format!(" for {}", short(name)),
             count => format!(" for {} and {} more", short(name), count - 1),
         };
-        let amount = if fall.rates[1] <= fall.rates[0] * NONE {
-            "no"
-        } else {
-            &new
-        };
-        let rate = if amount == "no" {
-            format!("any more, after {old} a second")
-        } else {
-            format!("a second instead of {old}")
-        };
+        let has_stopped = fall.rates[1] <= fall.rates[0] * NONE;
+        let amount = if has_stopped { "no" } else { "fewer" };
+        let rate = format!(
+            "traffic dropped from {old} per second to {}",
+            if has_stopped { "0" } else { &new }
+        );
         let message = match entry.queue {
             Some(queue) => format!(
-                "the consumer {service} takes {amount} messages from {}{operation} {rate}",
+                "the consumer {service} takes {amount} messages from {}{operation}: {rate}",
                 format!("the queue {queue}").trim_end()
             ),
-            None => format!("{service} gets {amount} requests{operation} {rate}"),
+            None => format!("{service} gets {amount} requests{operation}: {rate}"),
         };
         let settled = between(during.start_unix_nanos + LATE / 2, during.end_unix_nanos);
         let is_silence = traffic.rate(settled, |_| true) == 0.0;
@@ -224,7 +223,7 @@ impl Absence {
             .filter(|row| is_within(before, row.start_unix_nanos));
         let mut filter = format!("resource.service.name = {}", Static::str(service));
         if !is_whole {
-            filter += &format!(" && name = {}", Static::str(name));
+            filter += &format!(" && {}", name_condition("name", name));
         }
         let cause = Cause {
             service: service.clone(),
@@ -311,9 +310,7 @@ impl Absence {
             before.start_unix_nanos,
             before.start_unix_nanos.midpoint(before.end_unix_nanos),
         );
-        let renamed = traffic.rate(during, |key| {
-            is_other(key) && is_none(traffic.rate(early, |other| other == key))
-        });
+        let renamed = traffic.rate(during, |key| is_other(key) && is_none(traffic.rate_of(early, key)));
         (if is_none(left) { renamed } else { gained } >= (usual - left) / 2.0).then(|| {
             let message = format!("{}, and more for other operations", self.cause.message);
             Some(note(NoteKind::Traffic, service, message, during.start_unix_nanos))

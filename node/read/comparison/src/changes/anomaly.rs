@@ -71,6 +71,13 @@ pub(super) struct Anomaly {
     pub(super) hit_millis: f64,
 }
 
+/// The runs of minutes that have an anomaly.
+pub(super) struct Episodes {
+    pub(super) minutes: Vec<Range<usize>>,
+    /// Whether the last run has ended.
+    pub(super) is_over: bool,
+}
+
 impl Anomaly {
     pub(super) fn new(scope: &Scope, harm: Harm, since: u64) -> Self {
         // The minute before the onset may hold its first seconds.
@@ -117,9 +124,18 @@ impl Anomaly {
         Some(history.line(table, |key| self.scope.has(key), self.limit))
     }
 
-    /// The runs of minutes with this harm, by a cumulative sum (CUSUM) in each direction, and whether the last run is over.
-    /// Minutes without requests change nothing.
-    pub(super) fn episodes(&self, line: &[Cell], begins_harmed: bool) -> (Vec<Range<usize>>, bool) {
+    /// The episodes in minutes that begin with its onset.
+    pub(super) fn course(&self, line: &[Cell]) -> Episodes {
+        self.episodes(line, true)
+    }
+
+    /// The episodes in minutes that begin healthy.
+    pub(super) fn later_episodes(&self, line: &[Cell]) -> Vec<Range<usize>> {
+        self.episodes(line, false).minutes
+    }
+
+    /// Uses a cumulative sum (CUSUM) in each direction. Minutes without requests change nothing.
+    fn episodes(&self, line: &[Cell], begins_harmed: bool) -> Episodes {
         let harmed = self.usual + 0.75 * (self.unusual - self.usual);
         let ratio = |cell: &Cell, share| (cell.likelihood(share) - cell.likelihood(self.usual)) / self.dispersion;
         let mut episodes = Vec::from_iter(begins_harmed.then_some(0..0));
@@ -140,7 +156,10 @@ impl Anomaly {
                 None => sum = sum.max(0.0),
             }
         }
-        (episodes, !is_harmed)
+        Episodes {
+            minutes: episodes,
+            is_over: !is_harmed,
+        }
     }
 
     /// Brings its course and its present harm up to the end of `history`.
@@ -169,10 +188,10 @@ impl Anomaly {
         let present = Cell::sum(&line[present]);
         self.hit_millis = present.hit_millis();
         self.hit_rate = (present.share() - self.usual).max(0.0) * self.request_rate;
-        let (episodes, is_over) = self.episodes(&line[onset..], true);
-        let harmed = &line[onset..onset + episodes.last().map_or(0, |episode| episode.end)];
+        let course = self.course(&line[onset..]);
+        let harmed = &line[onset..onset + course.minutes.last().map_or(0, |episode| episode.end)];
         self.seen = history.time_of(onset + harmed.len());
-        self.is_over = is_over || history.end >= self.seen + UNUSED;
+        self.is_over = course.is_over || history.end >= self.seen + UNUSED;
 
         let excess = |cells: &[Cell]| (Cell::sum(cells).share() - self.usual).max(0.0);
         let outage = |at: usize| excess(&line[at..=at]) * history.seconds(at..at + 1);
@@ -191,7 +210,7 @@ impl Anomaly {
             self.line(history).filter(|_| self.harm != Harm::Absence)?,
             history.minute_of(after),
         );
-        let episode = self.episodes(&line[from..], false).0.pop()?;
+        let episode = self.later_episodes(&line[from..]).pop()?;
         let mut relapse = Self {
             since: history.time_of(from + episode.start),
             is_serious: false,

@@ -1,7 +1,9 @@
 //! The JSON of `/api/changes`. Times are in milliseconds, instants in unix seconds, shares from 0 to 1.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 
+use query::value::Static;
 use serde::{Deserialize, Serialize};
 
 use super::anomaly::Anomaly;
@@ -116,6 +118,41 @@ pub struct Cause {
     /// Whether it matters although no request fails or waits: more tokens or model calls.
     #[serde(skip)]
     pub(super) is_uncounted: bool,
+}
+
+impl Cause {
+    /// Drops all text and ids that come from spans, except for the names of services.
+    pub fn scrub(&mut self) {
+        let change = match self.kind {
+            Kind::Errors => "errors increased",
+            Kind::Time => "latency increased",
+            Kind::Calls => "traffic changed",
+            Kind::Attribute | Kind::Tokens => "requests changed",
+        };
+        *self = Self {
+            message: format!(
+                "{}: {change}; the details were removed by erasure or retention",
+                self.service
+            ),
+            filter: format!("resource.service.name = {}", Static::str(&self.service)),
+            service: take(&mut self.service),
+            environment: take(&mut self.environment),
+            namespace: take(&mut self.namespace),
+            kind: self.kind,
+            old: self.old,
+            new: self.new,
+            since: self.since,
+            until: self.until,
+            confidence: self.confidence,
+            path: take(&mut self.path),
+            ..Self::default()
+        };
+    }
+}
+
+pub(super) struct Findings {
+    pub(super) causes: Vec<Cause>,
+    pub(super) notes: Vec<Note>,
 }
 
 /// Requests of a sample, by trace and operation.

@@ -217,7 +217,7 @@ fn by_commonest_error(all: &Requests, window: TimeRange, rest: &mut Vec<Anomaly>
     let own = anomalies.iter().find(|one| one.scope.service == *service);
     let mut cause = own.unwrap_or(&anomalies[0]).symptom();
     cause.message +=
-        format!("; the commonest error is in {} of {service}: {error}", short(name)).trim_end_matches([':', ' ']);
+        format!("; the most common error is in {} of {service}: {error}", short(name)).trim_end_matches([':', ' ']);
     cause.traces.new = trace.to_string();
     Some(Cause {
         service: service.clone(),

@@ -1,4 +1,4 @@
-//! Change-point detection on counts: the operations whose requests fail, wait or stay away, and since when.
+//! Change-point detection on counts: the operations whose errors or latency rise or whose traffic drops, and since when.
 //!
 //! Each minute of the last hour is tried as the onset, by a likelihood-ratio test against the time before it. The evidence is
 //! divided by the baseline's overdispersion, so that an operation whose minutes always differ needs more, and the bar rises with
@@ -8,13 +8,12 @@ use std::ops::Range;
 
 use counts::{Series, Table, Tally};
 
-use super::absence::NONE;
+use super::SEARCHED;
 use super::anomaly::{Anomaly, Harm};
 use super::causes::felt_millis;
+use super::drops::{has_moved, traffic_drop};
 use super::history::{Cell, History, Scope};
-use super::traffic::{STEADY, Traffic};
-use super::{BASELINE, SEARCHED, seconds_between};
-use crate::{MINUTE, SECOND};
+use crate::MINUTE;
 
 /// The log-likelihood ratio for a single operation. With independent requests, chance reaches it about once in two months.
 const EVIDENCE_MIN: f64 = 9.0;
@@ -22,27 +21,40 @@ const HITS_MIN: f64 = 5.0;
 /// The share of failures has to grow by this much, and the odds of any hit by this factor.
 const FAILURES_MIN: f64 = 0.01;
 const ODDS_MIN: f64 = 3.0;
-/// The median has to double, or to grow by this factor and these milliseconds.
-const SLOWER: (f64, f64) = (1.4, 250.0);
-/// Quantiles that have to double, and to grow by these milliseconds.
-const TAILS: [(f64, f64); 2] = [(0.95, 100.0), (0.98, 500.0)];
+/// The median has to double, or to grow by both this factor and [`MEDIAN_ADDED_MILLIS`].
+const MEDIAN_FACTOR: f64 = 1.4;
+const MEDIAN_ADDED_MILLIS: f64 = 250.0;
 /// Queues exist to absorb a wait of this many milliseconds.
 const LAG_MIN: f64 = 10_000.0;
 /// In minutes. A young change is also tested against a short baseline, so that an earlier incident does not hide it.
-const BASELINE_MIN: usize = 5;
+pub(super) const BASELINE_MIN: usize = 5;
 const SHORT_BASELINE: usize = 15;
 const YOUNG: usize = 8;
 /// Episodes with this many healthy minutes between them are not one anomaly.
 const APART: usize = 8;
 /// A baseline needs this many spans.
-const SPANS_MIN: f64 = 10.0;
-/// An operation that has paused for this many minutes in all is a job.
-const PAUSES_MAX: usize = 15;
-/// A fall is abrupt if the minutes before it still had this share of the usual requests.
-const ABRUPT: f64 = 0.75;
-/// The spans of this many seconds may still be on their way.
-const LATE: u64 = 30;
+pub(super) const SPANS_MIN: f64 = 10.0;
 pub(super) const ANOMALIES_MAX: usize = 200;
+
+#[derive(Clone, Copy)]
+enum Percentile {
+    Median,
+    P95,
+    P98,
+}
+
+/// A duration that a percentile must not reach.
+struct LatencyLimit {
+    percentile: Percentile,
+    millis: f64,
+}
+
+/// A minute at which a change may have begun.
+struct ChangePoint {
+    /// The minutes with which the later ones are compared. Its end is the onset.
+    baseline: Range<usize>,
+    log_likelihood_ratio: f64,
+}
 
 struct Detector<'a> {
     history: &'a History,
@@ -61,7 +73,7 @@ pub(super) fn detect(history: &History) -> Vec<Anomaly> {
         found.extend(detector.in_service(of_service));
     }
     for series in history.lags.iter().flat_map(Table::series) {
-        found.extend(detector.wait(&Scope::of(series.key), Harm::Lag, &history.tallies(&series)));
+        found.extend(detector.latency_rise(&Scope::of(series.key), Harm::Lag, &history.tallies(&series)));
     }
     found.sort_by(|a, b| b.evidence.total_cmp(&a.evidence));
     found.truncate(ANOMALIES_MAX);
@@ -78,10 +90,12 @@ pub(super) fn detect(history: &History) -> Vec<Anomaly> {
 
 impl Detector<'_> {
     fn in_service(&self, operations: &[Series<'_>]) -> Vec<Anomaly> {
-        let (mut found, mut falls) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut drops = Vec::new();
         let mut total = vec![Cell::default(); self.history.minutes()];
         for series in operations {
-            let (scope, tallies) = (Scope::of(series.key), self.history.tallies(series));
+            let scope = Scope::of(series.key);
+            let tallies = self.history.tallies(series);
             let line = Vec::from_iter(tallies.iter().map(|tally| Cell::of(tally, None)));
             if series.key.is_incoming() {
                 total.iter_mut().zip(&line).for_each(|(total, cell)| total.add(cell));
@@ -90,10 +104,10 @@ impl Detector<'_> {
                 continue;
             }
             found.extend(self.rise(&scope, Harm::Failure, &line, FAILURES_MIN));
-            found.extend(self.wait(&scope, Harm::Slowness, &tallies));
+            found.extend(self.latency_rise(&scope, Harm::Slowness, &tallies));
             // Requests that match no route come and go with the bots that send them.
             if series.key.is_incoming() && !conventions::is_generic_name(&series.key.name) {
-                falls.extend(self.fall(&scope, &line));
+                drops.extend(self.significant_drop(&scope, &line));
             }
         }
         // Operations that are too rare to tell alone may tell together.
@@ -101,23 +115,28 @@ impl Detector<'_> {
         if !found.iter().any(|anomaly| anomaly.harm == Harm::Failure) {
             found.extend(self.rise(&scope, Harm::Failure, &total, FAILURES_MIN));
         }
-        found.extend(self.fall(&scope, &total).map_or(falls, |whole| vec![whole]));
+        found.extend(self.significant_drop(&scope, &total).map_or(drops, |whole| vec![whole]));
         found
     }
 
-    /// A quantile that has passed its limit. Limits come from the older half of the history, which a leak has not reached, and
+    fn significant_drop(&self, scope: &Scope, line: &[Cell]) -> Option<Anomaly> {
+        traffic_drop(self.history, scope, line).filter(|anomaly| anomaly.evidence >= self.evidence_min)
+    }
+
+    /// A percentile that has passed its limit. Limits come from the older half of the history, which a leak has not reached, and
     /// from the short baseline.
-    fn wait(&self, scope: &Scope, harm: Harm, tallies: &[Tally]) -> Option<Anomaly> {
-        let (first, end) = (tallies.iter().position(|tally| tally.spans > 0)?, tallies.len());
+    fn latency_rise(&self, scope: &Scope, harm: Harm, tallies: &[Tally]) -> Option<Anomaly> {
+        let first = tallies.iter().position(|tally| tally.spans > 0)?;
+        let end = tallies.len();
         let short = end.saturating_sub(YOUNG + SHORT_BASELINE)..end.saturating_sub(YOUNG);
         let limits = [first..first.midpoint(end), short]
             .into_iter()
-            .flat_map(|usual| limits(harm, &tallies[usual]));
-        let rise = |(quantile, limit): (f64, f64)| {
-            let line = Vec::from_iter(tallies.iter().map(|tally| Cell::of(tally, Some(limit))));
-            let anomaly = self.rise(scope, harm, &line, 1.0 - quantile)?;
+            .flat_map(|baseline| latency_limits(harm, &tallies[baseline]));
+        let rise = |limit: LatencyLimit| {
+            let line = Vec::from_iter(tallies.iter().map(|tally| Cell::of(tally, Some(limit.millis))));
+            let anomaly = self.rise(scope, harm, &line, 1.0 - limit.percentile.quantile())?;
             Some(Anomaly {
-                limit: Some(limit),
+                limit: Some(limit.millis),
                 ..anomaly
             })
         };
@@ -126,120 +145,144 @@ impl Detector<'_> {
 
     /// The likeliest onset since which the share of hits is far higher, and at least `share_min`.
     fn rise(&self, scope: &Scope, harm: Harm, line: &[Cell], share_min: f64) -> Option<Anomaly> {
-        let (history, end) = (self.history, line.len());
-        let (mut new, mut best) = (Cell::default(), [None::<(f64, Range<usize>)>, None]);
-        for onset in (end.saturating_sub((SEARCHED / MINUTE) as usize)..end).rev() {
-            new.add(&line[onset]);
-            if line[onset].hits == 0.0 || new.hits < HITS_MIN || new.share() < share_min {
-                continue;
-            }
-            let starts = [0, onset.saturating_sub(SHORT_BASELINE)];
-            for (from, best) in starts
-                .into_iter()
-                .zip(&mut best)
-                .take(1 + usize::from(end - onset <= YOUNG))
-            {
-                let (old, minutes) = (Cell::sum(&line[from..onset]), history.active(from..onset));
-                let odds = |cell: &Cell| cell.expected_share() / (1.0 - cell.expected_share());
-                // When a sampler silently drops healthy traces, or cheap requests end, the share of hits rises but not their rate.
-                let usual = old.share() * old.requests / (60.0 * minutes as f64) * history.seconds(onset..end);
-                let usual = usual * new.spans / new.requests;
-                let is_more = new.hits >= usual + (usual / 2.0).max(4.0 * usual.sqrt());
-                let is_large =
-                    odds(&new) >= ODDS_MIN * odds(&old) && (is_more || (harm == Harm::Failure && new.share() > 0.9));
-                if is_large && minutes >= BASELINE_MIN && old.spans >= SPANS_MIN {
-                    let both = Cell::sum(&[old, new]);
-                    let ratio =
-                        old.likelihood(old.share()) + new.likelihood(new.share()) - both.likelihood(both.share());
-                    if ratio >= best.as_ref().map_or(self.evidence_min, |(known, _)| *known) {
-                        *best = Some((ratio, from..onset));
-                    }
-                }
-            }
-        }
-        let anomalies = best.into_iter().flatten().map(|(ratio, baseline)| {
-            let (old, dispersion) = (Cell::sum(&line[baseline.clone()]), dispersion(&line[baseline.clone()]));
-            let mut anomaly = Anomaly {
-                usual: old.expected_share(),
-                unusual: Cell::sum(&line[baseline.end..]).expected_share(),
-                dispersion,
-                evidence: ratio / dispersion,
-                ..Anomaly::new(scope, harm, history.time_of(baseline.end))
-            };
-            let (mut usual_from, since) = (baseline.start, &line[baseline.end..]);
-            let episodes = anomaly.episodes(since, true).0;
-            if let Some(pair) = episodes.windows(2).rfind(|pair| pair[1].start >= pair[0].end + APART) {
-                let latest = Anomaly::new(scope, harm, history.time_of(baseline.end + pair[1].start));
-                (anomaly.since, anomaly.baseline) = (latest.since, latest.baseline);
-                anomaly.unusual = Cell::sum(&since[pair[1].start..]).expected_share();
-                usual_from = baseline.end + pair[0].end;
-            }
-            anomaly.baseline.start = anomaly.baseline.start.max(history.time_of(usual_from));
-            anomaly
-        });
+        let against_all = self.change_point(harm, line, share_min, (SEARCHED / MINUTE) as usize, usize::MAX);
+        let against_recent = self.change_point(harm, line, share_min, YOUNG, SHORT_BASELINE);
+        let anomalies = against_all
+            .into_iter()
+            .chain(against_recent)
+            .map(|point| self.anomaly_at(scope, harm, line, &point));
         // An earlier episode that is over must not stand in for one that lasts.
-        let certain = anomalies.filter(|anomaly| anomaly.evidence >= self.evidence_min);
-        certain.max_by_key(|anomaly| {
-            (
-                !anomaly.episodes(&line[history.minute_of(anomaly.since)..], true).1,
-                anomaly.evidence.to_bits(),
-            )
-        })
+        let lasts = |anomaly: &Anomaly| !anomaly.course(&line[self.history.minute_of(anomaly.since)..]).is_over;
+        anomalies
+            .filter(|anomaly| anomaly.evidence >= self.evidence_min)
+            .max_by_key(|anomaly| (lasts(anomaly), anomaly.evidence.to_bits()))
     }
 
-    fn fall(&self, scope: &Scope, line: &[Cell]) -> Option<Anomaly> {
-        let history = self.history;
-        let traffic = Traffic::of_minutes(history.start * SECOND, line);
-        let first = history.is_active.iter().position(|is_active| *is_active)?;
-        let [from, to] = [SEARCHED / SECOND, LATE].map(|age| history.end.saturating_sub(age));
-        let fall = traffic.fall(&[&Default::default()], first, seconds_between(from..to))?;
-        let [onset, end] = [fall.sides[1].start_unix_nanos, fall.sides[1].end_unix_nanos + 1]
-            .map(|time| history.minute_of(time / SECOND));
-        let (old, new) = (
-            Cell::sum(&line[onset.saturating_sub((BASELINE / MINUTE) as usize)..onset]),
-            Cell::sum(&line[onset..end]),
-        );
-        let weight = (old.requests / old.spans).max(new.requests / new.spans.max(1.0));
-        let [expected, come] =
-            [fall.rates[0] * history.seconds(onset..end), new.requests].map(|requests| requests / weight);
-        let evidence = expected - come + come * (come.max(1e-9) / expected).ln();
+    /// The likeliest onset among the last `searched` minutes, each tested against up to `baseline_max` minutes before it.
+    fn change_point(
+        &self,
+        harm: Harm,
+        line: &[Cell],
+        share_min: f64,
+        searched: usize,
+        baseline_max: usize,
+    ) -> Option<ChangePoint> {
+        let mut after = Cell::default();
+        let mut best: Option<ChangePoint> = None;
+        for onset in (line.len().saturating_sub(searched)..line.len()).rev() {
+            after.add(&line[onset]);
+            if line[onset].hits == 0.0 || after.hits < HITS_MIN || after.share() < share_min {
+                continue;
+            }
+            let baseline = onset.saturating_sub(baseline_max)..onset;
+            let before = Cell::sum(&line[baseline.clone()]);
+            if !self.is_large_rise(harm, &baseline, &before, &after) {
+                continue;
+            }
+            let both = Cell::sum(&[before, after]);
+            let ratio =
+                before.likelihood(before.share()) + after.likelihood(after.share()) - both.likelihood(both.share());
+            if ratio
+                >= best
+                    .as_ref()
+                    .map_or(self.evidence_min, |best| best.log_likelihood_ratio)
+            {
+                best = Some(ChangePoint {
+                    baseline,
+                    log_likelihood_ratio: ratio,
+                });
+            }
+        }
+        best
+    }
 
-        // Jobs, bots and load tests begin and pause while other requests go on, and their end is no outage.
-        let per_minute = 60.0 * fall.rates[0];
-        let before = Vec::from_iter((0..onset).filter(|at| history.is_active[*at]).map(|at| line[at]));
-        let length = ((2.0 * SPANS_MIN * weight / per_minute).ceil() as usize).max(3);
-        let is_pause = |cells: &[Cell]| Cell::sum(cells).requests < STEADY * STEADY * per_minute * length as f64;
-        let pauses = Vec::from_iter(before.chunks_exact(length).map(is_pause));
-        let is_job = *pauses.first()? || pauses.iter().filter(|is_pause| **is_pause).count() * length >= PAUSES_MAX;
+    /// `before` is the sum of the baseline's minutes, and `after` that of all later ones.
+    fn is_large_rise(&self, harm: Harm, baseline: &Range<usize>, before: &Cell, after: &Cell) -> bool {
+        let minutes = self.history.active(baseline.clone());
+        if minutes < BASELINE_MIN || before.spans < SPANS_MIN {
+            return false;
+        }
+        // When a sampler silently drops healthy traces, or cheap requests end, the share of hits rises but not their rate.
+        let hits_per_second = before.share() * before.requests / (60.0 * minutes as f64);
+        let expected =
+            hits_per_second * self.history.seconds(baseline.end..self.history.minutes()) * after.spans / after.requests;
+        let has_more_hits = after.hits >= expected + (expected / 2.0).max(4.0 * expected.sqrt());
+        let is_outage = harm == Harm::Failure && after.share() > 0.9;
+        let odds = |cell: &Cell| cell.expected_share() / (1.0 - cell.expected_share());
+        odds(after) >= ODDS_MIN * odds(before) && (has_more_hits || is_outage)
+    }
 
-        // Evenings come gradually, and leave some requests.
-        let last = onset.saturating_sub(BASELINE_MIN)..onset - 1;
-        let steady = ABRUPT * per_minute * last.len() as f64 / weight;
-        let is_abrupt =
-            Cell::sum(&line[last]).requests / weight >= steady - steady.sqrt() || fall.rates[1] <= NONE * fall.rates[0];
-
-        // The requests of the two minutes around the onset tell its second.
-        let left = fall.rates[1].min(STEADY * fall.rates[0]);
-        let seconds = (Cell::sum(&line[onset - 1..=onset]).requests - 120.0 * left) / (fall.rates[0] - left);
-        let since =
-            history.time_of(onset - 1) + seconds.clamp(0.0, if line[onset].spans > 0.0 { 120.0 } else { 60.0 }) as u64;
-        (evidence >= self.evidence_min && before.len() >= BASELINE_MIN && is_abrupt && !is_job).then(|| Anomaly {
-            usual: fall.rates[0],
-            evidence,
-            ..Anomaly::new(scope, Harm::Absence, since)
-        })
+    /// The anomaly after a change point. If it has paused for long, only its latest part counts.
+    fn anomaly_at(&self, scope: &Scope, harm: Harm, line: &[Cell], point: &ChangePoint) -> Anomaly {
+        let onset = point.baseline.end;
+        let before = &line[point.baseline.clone()];
+        let after = &line[onset..];
+        let dispersion = dispersion(before);
+        let beginning_at = |minute: usize, healthy_from: usize| {
+            let mut anomaly = Anomaly {
+                usual: Cell::sum(before).expected_share(),
+                unusual: Cell::sum(&line[minute..]).expected_share(),
+                dispersion,
+                evidence: point.log_likelihood_ratio / dispersion,
+                ..Anomaly::new(scope, harm, self.history.time_of(minute))
+            };
+            anomaly.baseline.start = anomaly.baseline.start.max(self.history.time_of(healthy_from));
+            anomaly
+        };
+        let whole = beginning_at(onset, point.baseline.start);
+        let episodes = whole.course(after).minutes;
+        let last_pause = episodes
+            .windows(2)
+            .map(|pair| pair[0].end..pair[1].start)
+            .rfind(|pause| pause.len() >= APART);
+        last_pause.map_or(whole, |pause| beginning_at(onset + pause.end, onset + pause.start))
     }
 }
 
-/// Quantiles, each with the milliseconds that it must not reach.
-fn limits(harm: Harm, usual: &[Tally]) -> Vec<(f64, f64)> {
-    // One slot for each bucket is several times quicker than merging the minutes.
-    let (mut all, mut weights) = (Tally::default(), Vec::new());
-    for tally in usual {
-        (all.spans, all.weight) = (
-            all.spans.saturating_add(tally.spans),
-            all.weight.saturating_add(tally.weight),
-        );
+impl Percentile {
+    fn quantile(self) -> f64 {
+        match self {
+            Self::Median => 0.5,
+            Self::P95 => 0.95,
+            Self::P98 => 0.98,
+        }
+    }
+
+    /// The milliseconds at which it is too slow, after a baseline of `usual`.
+    fn limit(self, harm: Harm, usual: f64) -> f64 {
+        let doubled = |added_min: f64| usual + usual.max(added_min);
+        match self {
+            _ if harm == Harm::Lag => doubled(LAG_MIN),
+            Self::Median => doubled(felt_millis(usual)).min((usual * MEDIAN_FACTOR).max(usual + MEDIAN_ADDED_MILLIS)),
+            Self::P95 => doubled(100.0),
+            Self::P98 => doubled(500.0),
+        }
+    }
+}
+
+fn latency_limits(harm: Harm, baseline: &[Tally]) -> Vec<LatencyLimit> {
+    let all = durations_of(baseline);
+    let limit = |percentile: Percentile| {
+        let is_measurable = all.spans as f64 * (1.0 - percentile.quantile()) >= 2.0;
+        let usual_nanos = all.quantile_nanos(percentile.quantile()).filter(|_| is_measurable)?;
+        Some(LatencyLimit {
+            percentile,
+            millis: percentile.limit(harm, usual_nanos / 1e6),
+        })
+    };
+    [Percentile::Median, Percentile::P95, Percentile::P98]
+        .into_iter()
+        .filter_map(limit)
+        .collect()
+}
+
+/// The sum of the minutes' histograms. One slot for each bucket is several times quicker than merging the minutes.
+fn durations_of(minutes: &[Tally]) -> Tally {
+    let mut all = Tally::default();
+    let mut weights = Vec::new();
+    for tally in minutes {
+        all.spans = all.spans.saturating_add(tally.spans);
+        all.weight = all.weight.saturating_add(tally.weight);
         for &(bucket, weight) in &tally.histogram {
             let bucket = usize::from(bucket);
             if weights.len() <= bucket {
@@ -249,20 +292,7 @@ fn limits(harm: Harm, usual: &[Tally]) -> Vec<(f64, f64)> {
         }
     }
     all.histogram = (0..).zip(weights).filter(|(_, weight)| *weight > 0).collect();
-    let limit = |(quantile, added): (f64, f64)| {
-        // Too few requests say nothing about a tail.
-        let millis = all
-            .quantile_nanos(quantile)
-            .filter(|_| all.spans as f64 * (1.0 - quantile) >= 2.0)?
-            / 1e6;
-        let limit = match harm {
-            Harm::Lag => millis + millis.max(LAG_MIN),
-            _ if added > 0.0 => millis + millis.max(added),
-            _ => (millis + millis.max(felt_millis(millis))).min((millis * SLOWER.0).max(millis + SLOWER.1)),
-        };
-        Some((quantile, limit))
-    };
-    [(0.5, 0.0)].into_iter().chain(TAILS).filter_map(limit).collect()
+    all
 }
 
 /// Pearson's factor by which the hits of these minutes vary more than independent ones; at least 1. The worst tenth of the minutes
@@ -276,38 +306,4 @@ fn dispersion(line: &[Cell]) -> f64 {
         .iter()
         .map(|cell| (cell.hits - cell.spans * share).powi(2) / (cell.spans * share * (1.0 - share)));
     (squares.sum::<f64>() / cells.len().max(1) as f64).max(1.0)
-}
-
-/// Whether operations of the same names have gained the missing requests: the service, its namespace or its environment has a new
-/// name, or another one has taken over.
-fn has_moved(history: &History, absence: &Anomaly) -> bool {
-    let (own, others): (Vec<_>, Vec<_>) = history
-        .operations
-        .series()
-        .partition(|series| absence.scope.has(series.key));
-    let [from, to, onset] =
-        [absence.baseline.start, absence.baseline.end, absence.since].map(|time| history.minute_of(time));
-    let seconds = history.seconds(onset..history.minutes());
-    let gain = |series: &Series<'_>| {
-        let (mut old, mut new) = (0.0, 0.0);
-        for (at, tally) in series.points() {
-            old += if (from..to).contains(&(at as usize)) {
-                tally.weighted()
-            } else {
-                0.0
-            };
-            new += if at as usize >= onset { tally.weighted() } else { 0.0 };
-        }
-        let expected = old * seconds / (60 * history.active(from..to).max(1)) as f64;
-        if new >= 1.5 * expected + SPANS_MIN {
-            new - expected
-        } else {
-            0.0
-        }
-    };
-    let namesakes = others
-        .iter()
-        .filter(|other| other.seen().1 as usize > onset)
-        .filter(|other| own.iter().any(|series| series.key.name == other.key.name));
-    namesakes.map(gain).sum::<f64>() >= absence.usual * seconds / 3.0
 }

@@ -14,9 +14,9 @@ use super::absence::{absences, has_entries};
 use super::anomaly::{Anomaly, Harm};
 use super::answer::{Cause, Note, NoteKind};
 use super::attribution::{Round, SAMPLED_HITS_MIN};
-use super::habit::EarlierDays;
 use super::history::{Cell, History, Scope};
-use super::inquiry::{SCANNED_SPANS, add_details, count, observe};
+use super::sampling::{SCANNED_SPANS, add_details, count, observe};
+use super::seasonality::EarlierDays;
 use super::{scan, search_for, seconds_between};
 use crate::SECOND;
 use crate::answer::{Kind, Sides, rounded};
@@ -44,7 +44,7 @@ pub(super) struct Diagnosis {
     /// Each with its anomalies.
     pub(super) causes: Vec<Cause>,
     pub(super) notes: Vec<Note>,
-    /// Serious anomalies that are habits, or harmless, or have no cause in their traces.
+    /// Serious anomalies that are seasonal, or harmless, or have no cause in their traces.
     pub(super) dismissed: Vec<Anomaly>,
     /// If not even the first round could read its traces: the worst anomaly of each environment, with the others.
     pub(super) unexplained: Vec<Cause>,
@@ -62,7 +62,7 @@ impl<S: Store> Diagnoser<'_, S> {
     /// Anomalies that are not serious yet only help to explain the others. Those beyond the last round are left out.
     pub(super) async fn diagnose(&self, anomalies: Vec<Anomaly>) -> Result<Diagnosis, S::Error> {
         let mut found = Diagnosis::default();
-        let mut rest = self.without_habits(anomalies, &mut found).await?;
+        let mut rest = self.without_seasonal(anomalies, &mut found).await?;
         // Requests also stay away because of other causes, so absences come last.
         rest.sort_by_key(|one| {
             (
@@ -158,7 +158,7 @@ impl<S: Store> Diagnoser<'_, S> {
         causes
     }
 
-    async fn without_habits(&self, all: Vec<Anomaly>, found: &mut Diagnosis) -> Result<Vec<Anomaly>, S::Error> {
+    async fn without_seasonal(&self, all: Vec<Anomaly>, found: &mut Diagnosis) -> Result<Vec<Anomaly>, S::Error> {
         let is_new = |one: &Anomaly| one.is_serious && one.diagnosed == 0;
         let Some(since) = all.iter().filter(|one| is_new(one)).map(|one| one.since).min() else {
             return Ok(all);
@@ -175,15 +175,15 @@ impl<S: Store> Diagnoser<'_, S> {
         let today = Arc::clone(self.history);
         let dividing = move || {
             all.into_iter()
-                .partition(|one| is_new(one) && days.is_habit(one, &today))
+                .partition(|one| is_new(one) && days.is_seasonal(one, &today))
         };
-        let (habits, rest): (Vec<_>, Vec<_>) = self.store.compute(dividing).await?;
+        let (seasonal, rest): (Vec<_>, Vec<_>) = self.store.compute(dividing).await?;
         found.notes.extend(
-            habits
+            seasonal
                 .iter()
                 .map(|one| one.symptom().into_note(", as at earlier times")),
         );
-        found.dismissed = habits;
+        found.dismissed = seasonal;
         Ok(rest)
     }
 
@@ -428,7 +428,7 @@ impl Anomaly {
                 (
                     Kind::Calls,
                     format!(
-                        "{service} gets {amount} requests{of}, after {} a second",
+                        "{service} gets {amount} requests{of}: traffic dropped from {} per second",
                         number(self.usual)
                     ),
                 )

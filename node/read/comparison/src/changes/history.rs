@@ -12,10 +12,10 @@ use model::weight::ONE;
 use query::value::Static;
 use serde::{Deserialize, Serialize};
 
-use super::inquiry::{SCANNED_SPANS, observe};
+use super::sampling::{SCANNED_SPANS, observe};
 use super::{Question, search_for};
 use crate::SECOND;
-use crate::facts::{Measure, Operation};
+use crate::facts::{Measure, Operation, name_condition};
 use crate::store::Store;
 
 /// Two earlier runs of an hourly job fit into this time.
@@ -68,7 +68,7 @@ impl Scope {
     }
 
     pub(super) fn has_sampled(&self, operation: &Operation) -> bool {
-        let is_named = |(_, name): &(u8, String)| *name == operation.name;
+        let is_named = |(_, name): &(u8, String)| conventions::is_named_by(name, &operation.name);
         operation.service == self.service && self.operation.as_ref().is_none_or(is_named)
     }
 
@@ -82,7 +82,7 @@ impl Scope {
             );
         }
         if let Some((_, name)) = &self.operation {
-            condition += &format!(" && name = {}", Static::str(name));
+            condition += &format!(" && {}", name_condition("name", name));
         }
         condition
     }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::anomaly::{Anomaly, Harm};
 use super::answer::{Cause, Symptom};
+use super::chart::Chart;
 use super::detection::ANOMALIES_MAX;
 use super::diagnosis::TOGETHER;
 use super::history::History;
@@ -30,12 +31,13 @@ pub struct Incident {
     /// As it was first found, so that the alert keeps its labels.
     #[serde(flatten)]
     pub cause: Cause,
-    pub(super) is_open: bool,
+    pub is_open: bool,
+    pub chart: Chart,
     pub(super) has_relapsed: bool,
     /// Whether it only stands in for causes whose traces could not be read yet.
     pub(super) is_unexplained: bool,
     /// The time of its last harm.
-    pub(super) seen: u64,
+    pub seen: u64,
     /// The parts of its cause that answers leave out.
     pub(super) anomalies: Vec<Anomaly>,
     error: String,
@@ -43,6 +45,14 @@ pub struct Incident {
     witnesses: BTreeSet<String>,
     database: Option<String>,
     impact: f64,
+}
+
+/// The requests that an incident affects.
+#[derive(Debug, Clone, Copy)]
+pub struct Impact {
+    pub per_second: f64,
+    /// Their share of the requests to the affected operations.
+    pub share: f64,
 }
 
 impl Incident {
@@ -54,6 +64,7 @@ impl Incident {
         (cause.since, cause.hits, cause.clue) = (cause.since.min(now), Default::default(), None);
         Self {
             is_open: true,
+            chart: Chart::default(),
             has_relapsed: false,
             is_unexplained: false,
             seen: cause.until.unwrap_or(now),
@@ -83,15 +94,34 @@ impl Incident {
         Vec::from_iter(self.anomalies.iter().filter(|one| Some(distance(one)) == least))
     }
 
-    /// In the last five minutes: the requests per second that were hit, and their share of those to the affected operations.
-    pub fn harm(&self) -> (f64, f64) {
+    /// The nearest anomalies, without those that count the same requests again.
+    fn distinct(&self) -> Vec<&Anomaly> {
         let mut worst = self.nearest();
         worst.sort_by(|a, b| a.scope.cmp(&b.scope).then(b.hit_rate.total_cmp(&a.hit_rate)));
         worst.dedup_by(|one, kept| kept.scope == one.scope || kept.scope == one.scope.whole_service());
-        let (hits, all) = worst.iter().fold((0.0, 0.0), |(hits, all), one| {
-            (hits + one.hit_rate, all + one.request_rate)
-        });
-        (hits, if all > 0.0 { hits / all } else { 0.0 })
+        worst
+    }
+
+    /// Its impact in the last five minutes.
+    pub fn present_impact(&self) -> Impact {
+        let anomalies = self.distinct();
+        let per_second = anomalies.iter().fold(0.0, |sum, one| sum + one.hit_rate);
+        let all: f64 = anomalies.iter().map(|one| one.request_rate).sum();
+        Impact {
+            per_second,
+            share: if all > 0.0 { per_second / all } else { 0.0 },
+        }
+    }
+
+    pub(super) fn extend_chart(&mut self, history: &History) {
+        let mut chart = take(&mut self.chart);
+        chart.extend(history, self.cause.since, &self.distinct());
+        self.chart = chart;
+    }
+
+    pub(super) fn scrub(&mut self) {
+        self.cause.scrub();
+        self.error.clear();
     }
 
     /// Takes an anomaly of another operation of its service, whose traces then need not be read.
@@ -162,7 +192,9 @@ impl Incident {
         );
         let is_escalation = own.iter().any(|one| one.is_escalation) && new.cause.since > self.cause.since + 60;
         let began_together = self.is_open && self.cause.since.abs_diff(new.cause.since) <= TOGETHER;
-        let has_spread = self.is_open && !own.is_empty() && new.harm().0 > SPREAD * self.harm().0;
+        let has_spread = self.is_open
+            && !own.is_empty()
+            && new.present_impact().per_second > SPREAD * self.present_impact().per_second;
         let is_alike = (self.cause.kind, self.is_absence) == (new.cause.kind, new.is_absence)
             && (is_symptom || self.error == new.error);
         // Requests that stop at one more endpoint are another loss.
@@ -198,17 +230,18 @@ impl Incident {
             .first()
             .filter(|first| !is_over && first.diagnosed + TOGETHER < now)
         {
-            let (service, (rate, share)) = (first.scope.service.clone(), self.harm());
+            let service = first.scope.service.clone();
+            let impact = self.present_impact();
             let harm = match first.harm {
                 Harm::Failure => "fail".to_owned(),
                 Harm::Slowness => format!("take {} ms", number(first.hit_millis)),
                 Harm::Lag => format!("wait {} s", number(first.hit_millis / 1e3)),
-                Harm::Absence => "stay away".to_owned(),
+                Harm::Absence => "are missing".to_owned(),
             };
             let message = format!(
-                "now {} % of these requests to {service} {harm}, {} a second",
-                number(share * 100.0),
-                number(rate)
+                "now {} % of these requests to {service} {harm} ({} per second)",
+                number(impact.share * 100.0),
+                number(impact.per_second)
             );
             cause.effects.insert(0, Symptom { service, message });
         }

@@ -161,10 +161,23 @@ impl Traffic {
 
     /// The requests per second to the chosen operations.
     pub(super) fn rate(&self, during: TimeRange, is_chosen: impl Fn(&Key) -> bool) -> f64 {
+        self.rate_in(
+            during,
+            self.counts
+                .iter()
+                .filter(|(key, _)| is_chosen(key))
+                .map(|(_, counts)| counts),
+        )
+    }
+
+    pub(super) fn rate_of(&self, during: TimeRange, key: &Key) -> f64 {
+        self.rate_in(during, self.counts.get(key).into_iter())
+    }
+
+    fn rate_in<'a>(&self, during: TimeRange, chosen: impl Iterator<Item = &'a Vec<f64>>) -> f64 {
         let [from, to] = [during.start_unix_nanos, during.end_unix_nanos]
             .map(|time| self.starts.partition_point(|start| *start < time));
-        let chosen = self.counts.iter().filter(|(key, _)| is_chosen(key));
-        chosen.flat_map(|(_, counts)| &counts[from..to]).sum::<f64>() / self.seconds((to - from).max(1))
+        chosen.flat_map(|counts| &counts[from..to]).sum::<f64>() / self.seconds((to - from).max(1))
     }
 
     fn seconds(&self, steps: usize) -> f64 {

@@ -1,7 +1,7 @@
 //! The incidents of one tenant, for alerts: one for each cause while it lasts, with labels that stay the same.
 //!
 //! ```text
-//! counts ─► new anomaly ─► serious ─► no habit ─► cause in its traces ─► joins an incident, or opens one
+//! counts ─► new anomaly ─► serious ─► not seasonal ─► cause in its traces ─► joins an incident, or opens one
 //!        └► anomalies of incidents ─► over for a while ─► closed ─► forgotten, or opened again by the same cause
 //! ```
 //! Traces are read once for each anomaly. From then on its counts alone tell whether it lasts, and how many requests it hits.
@@ -15,12 +15,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::anomaly::{Anomaly, Harm};
-use super::answer::{Cause, Note, NoteKind};
+use super::answer::{Findings, Note, NoteKind};
 use super::detection::{ANOMALIES_MAX, detect};
 use super::diagnosis::{Diagnoser, Diagnosis, TOGETHER};
 use super::history::History;
 use super::incident::Incident;
-use super::inquiry::{NOTES_MAX, SCANNED_SPANS};
+use super::ranking::NOTES_MAX;
+use super::sampling::SCANNED_SPANS;
 use super::{SEARCHED, seconds_between};
 use crate::SECOND;
 use crate::store::Store;
@@ -30,14 +31,14 @@ const CONFIRMED: u64 = 120;
 const ONSET_ERROR: u64 = 20;
 /// The traces of a dismissed anomaly are read again after a quarter of its age, or after this time.
 const DISMISSED_MAX: u64 = 300;
-/// A large store has its lags read in one half minute of this time. It is a prime, so that any interval of scrapes meets some.
+/// A large store has its lags read in one half minute of this time. It is a prime, so that any interval of runs meets some.
 const LAGS_EVERY: u64 = 211;
 const SMALL_CELLS: usize = 5_000;
 /// A watch that was not advanced for this long says nothing about the present.
 const STALE: u64 = 600;
 const INCIDENTS_MAX: usize = 10;
 
-/// The state between two scrapes. It equals the default while there is nothing to remember.
+/// The state between two runs of detection. It equals the default while there is nothing to remember.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Watch {
@@ -53,7 +54,7 @@ pub struct Watch {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     Alert,
-    /// Unless scrapes are under way, a silence counts at first sight.
+    /// Unless detection runs regularly, a silence counts at first sight.
     Answer,
     /// The same, with the anomalies that are over.
     AnswerOfLargeStore,
@@ -76,7 +77,11 @@ impl Watch {
         if is_small || now % LAGS_EVERY < 30 {
             history.add_lags(traces).await.ok();
         }
-        let mut watch = self.step(traces, &Arc::new(history), Purpose::Alert).await?;
+        let history = Arc::new(history);
+        let mut watch = self.step(traces, &history, Purpose::Alert).await?;
+        for incident in watch.incidents.iter_mut().filter(|incident| incident.is_open) {
+            incident.extend_chart(&history);
+        }
         let is_empty = watch.incidents.is_empty() && watch.dismissed.is_empty() && watch.silences.is_empty();
         watch.advanced = if is_empty { 0 } else { now };
         Ok(watch)
@@ -92,6 +97,28 @@ impl Watch {
                 (Vec::new(), [].into(), None, Default::default());
         }
         self
+    }
+
+    /// Whether it was last advanced before this time, or is empty.
+    pub fn is_older_than(&self, time: u64) -> bool {
+        self.advanced < time
+    }
+
+    /// The open incidents, and those that may still open again.
+    pub fn incidents(&self) -> &[Incident] {
+        &self.incidents
+    }
+
+    /// Drops the text that was taken from spans of before this time. An open incident stays, with a plain message.
+    pub fn scrub_before(&mut self, time: u64) {
+        self.notes.retain(|note| note.since >= time);
+        self.dismissed.retain(|anomaly| anomaly.seen >= time);
+        self.incidents
+            .retain(|incident| incident.is_open || incident.cause.since >= time);
+        self.incidents
+            .iter_mut()
+            .filter(|incident| incident.cause.since < time)
+            .for_each(Incident::scrub);
     }
 
     /// The part of it that tells of this time.
@@ -116,8 +143,8 @@ impl Watch {
         let (shared, now) = (Arc::clone(history), history.end);
         let detecting = store.compute(move || {
             self.incidents.retain_mut(|incident| incident.follow(&shared));
-            // Traces of a large store take seconds to read, so an answer leaves that to the next scrape.
-            if purpose == Purpose::AnswerOfLargeStore && self.is_scraped(now) {
+            // Traces of a large store take seconds to read, so an answer leaves that to the next run of detection.
+            if purpose == Purpose::AnswerOfLargeStore && self.is_current(now) {
                 return (self, Vec::new());
             }
             let mut anomalies = self.new_anomalies(&shared, purpose);
@@ -134,7 +161,7 @@ impl Watch {
         Ok(watch)
     }
 
-    fn is_scraped(&self, now: u64) -> bool {
+    fn is_current(&self, now: u64) -> bool {
         self.advanced.abs_diff(now) < CONFIRMED
     }
 
@@ -205,12 +232,12 @@ impl Watch {
     }
 
     /// The causes of all incidents, and the notes on anomalies that are none.
-    pub(super) fn findings(mut self, now: u64) -> (Vec<Cause>, Vec<Note>) {
+    pub(super) fn findings(mut self, now: u64) -> Findings {
         // Such a silence was already old when it was first seen, so its onset has moved.
         if let Some(late) = self
             .silences
             .iter()
-            .find(|first| first.is_serious && now < first.seen + CONFIRMED && self.is_scraped(now))
+            .find(|first| first.is_serious && now < first.seen + CONFIRMED && self.is_current(now))
         {
             let (service, minutes) = (late.scope.service.clone(), now.saturating_sub(late.since) / 60);
             let message =
@@ -222,19 +249,20 @@ impl Watch {
                 since: late.since,
             });
         }
-        (
-            self.incidents
+        Findings {
+            causes: self
+                .incidents
                 .iter()
                 .map(|incident| incident.present_cause(now))
                 .collect(),
-            self.notes,
-        )
+            notes: self.notes,
+        }
     }
 
     /// The anomalies whose traces have to be read.
     fn new_anomalies(&mut self, history: &History, purpose: Purpose) -> Vec<Anomaly> {
         let now = history.end;
-        let is_scraped = purpose == Purpose::Alert || self.is_scraped(now);
+        let is_current = purpose == Purpose::Alert || self.is_current(now);
         let explained = self.incidents.iter().filter(|incident| !incident.is_unexplained);
         let (open, closed): (Vec<_>, Vec<_>) = explained.partition(|incident| incident.is_open);
         let known = Vec::from_iter(open.iter().flat_map(|incident| &incident.anomalies));
@@ -278,7 +306,7 @@ impl Watch {
                     .find(|first| is_same_silence(first, new))
                     .unwrap_or(new)
                     .clone();
-                new.is_serious &= !is_scraped || first.seen + CONFIRMED <= now;
+                new.is_serious &= !is_current || first.seen + CONFIRMED <= now;
                 self.silences.push(first);
             }
             // Harm that began with an incident's is mostly its effect on further callers, so other anomalies get the first rounds.

@@ -32,7 +32,10 @@ fn before(end: u64, at: u64, trace: &'static str) -> Vec<&'static str> {
 #[test]
 fn an_endpoint_that_stops_is_a_cause_unless_it_did_so_a_day_ago() {
     let cause = answer(|day, at| before(2_000, at * day, BUY)).causes.remove(0);
-    assert_eq!(cause.message, "web gets no requests for Buy any more, after 1 a second");
+    assert_eq!(
+        cause.message,
+        "web gets no requests for Buy: traffic dropped from 1 per second to 0"
+    );
     assert!(cause.since.abs_diff(NOW / SECOND + DAY + 2_000) <= 5);
     let daily = answer(|day, at| before(2_300 - 300 * day, at, BUY));
     assert_eq!((daily.causes, daily.notes[0].kind), (vec![], NoteKind::Traffic));

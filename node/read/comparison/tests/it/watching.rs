@@ -125,7 +125,10 @@ fn a_silence_is_open_until_requests_return() {
         panic!("{all:?}")
     };
     assert!(
-        incident.cause.message.starts_with("web gets no requests any more"),
+        incident
+            .cause
+            .message
+            .starts_with("web gets no requests: traffic dropped"),
         "{incident:?}"
     );
     assert_eq!(*polls, ONSET + 240..12_180);
@@ -295,7 +298,11 @@ fn environments_are_judged_apart_and_an_incident_has_its_harm() {
         messages(&all),
         ["web fails in 50 % of requests instead of 0 % for Buy: broken; in staging"]
     );
-    let (incident, (rate, share)) = (&all[0].0, all[0].0.harm());
+    let incident = &all[0].0;
+    let comparison::changes::Impact {
+        per_second: rate,
+        share,
+    } = incident.present_impact();
     assert_eq!(
         format!("{} {rate:.2} {share:.2}", incident.cause.environment),
         "staging 0.25 0.50"
