@@ -450,7 +450,7 @@ async fn with_slow_payment(test: &str) -> Site {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn an_erase_rule_takes_the_trace_ids_out_of_an_open_incident() {
+async fn an_erase_rule_takes_span_text_and_trace_ids_out_of_an_open_incident() {
     let names_trace = async |site: &Site| {
         let tempo = Tempo::new(&site.node.http_url(), None).unwrap();
         let changes: Value = tempo.get("/api/changes", "*/*").await.unwrap().json().await.unwrap();
@@ -464,7 +464,14 @@ async fn an_erase_rule_takes_the_trace_ids_out_of_an_open_incident() {
         site.fixture.options.settings["limits"] = json!({"defaults": {"erase": rules}});
         site = site.restart().await;
         assert!(!names_trace(&site).await, "{rules}");
-        assert!(first.keys().eq(site.scrape_at(CHANGES).await.keys()));
+        let series = site.scrape_at(CHANGES).await;
+        assert_eq!(series.len(), first.len());
+        assert!(
+            series
+                .keys()
+                .all(|labels| labels.contains("payment: latency increased")),
+            "{series:?}"
+        );
     }
 }
 

@@ -26,7 +26,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     // The WAL is independent of spans.
     ("vivace-wal", &["seeded-bugs"]),
     // `block` and `query` are independent of each other; `search` combines them.
-    ("vivace-block", &["classifier", "counts", "model", "seeded-bugs"]),
+    (
+        "vivace-block",
+        &["classifier", "conventions", "counts", "model", "seeded-bugs"],
+    ),
     ("vivace-query", &["classifier", "conventions", "counts", "model"]),
     ("vivace-redaction", &["model", "query", "settings"]),
     // Protocols of other tracing systems: pure, without settings or storage.
@@ -74,6 +77,19 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "vivace-migrate",
         &["admin-protocol", "boxed", "compat", "model", "wire"],
     ),
+    (
+        "vivace-incidents",
+        &[
+            "boxed",
+            "comparison",
+            "model",
+            "object-store-client",
+            "process",
+            "settings",
+            "shard",
+            "wire",
+        ],
+    ),
     ("vivace-summaries", &["block", "catalog", "counts", "model", "query"]),
     (
         "vivace-comparison",
@@ -103,6 +119,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "api-error",
             "comparison",
             "counts",
+            "incidents",
             "lifecycle",
             "model",
             "query",
@@ -212,6 +229,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "compat",
             "context",
             "counts",
+            "incidents",
             "migrate",
             "model",
             "net",
@@ -240,6 +258,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "consensus",
             "context",
             "counts",
+            "incidents",
             "lifecycle",
             "model",
             "net",
@@ -269,6 +288,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "consensus",
             "context",
             "datastore",
+            "incidents",
             "migrate",
             "model",
             "net",

@@ -353,6 +353,26 @@ paths:
       summary: Gauges for each open incident, for Prometheus; empty on all nodes but the leader
       parameters: [*tenant]
       responses: *scraped
+  /metrics/incidents:
+    get:
+      tags: [Comparisons]
+      operationId: scrapeIncidents
+      summary: The gauges of `/metrics/changes` for all tenants, with the label `tenant`
+      parameters: [*tenant]
+      responses: *scraped
+  /api/incidents:
+    get:
+      tags: [Comparisons]
+      operationId: listIncidents
+      summary: The records of open and past incidents, or one of them with its reports
+      parameters:
+        - {name: id, in: query, description: "Only this incident, with its example traces and as Markdown and HTML.", schema: *text}
+        - {name: env, in: query, description: Only this environment., schema: *text}
+        - *start
+        - *end
+        - *since
+        - *tenant
+      responses: *object
   /api/compare:
     get:
       tags: [Comparisons]

@@ -350,6 +350,11 @@ log:
   repeats_per_minute: 20 # lines of one kind
   # queries_slower_than: 0s # the query log: a JSON line on stdout for each query that takes this long; absent: none
 
+incidents:
+  enabled: true # detection on a timer; false: only a scrape of /metrics/changes detects
+  # external_url: https://traces.example.com # the web UI, for the links in notifications; absent: localhost
+  # receivers: [{name: oncall, type: slack, url_file: /etc/vivace/slack-url, environments: [production]}] # or webhook, alertmanager
+
 # backup:                          # incremental copies of blocks and policies in another bucket; absent: none
 #   storage: {type: S3, prefix: main, s3: {bucket: traces-backup}} # in the form of storage, of any provider
 #   interval: 1h                   # time between two snapshots

@@ -345,6 +345,22 @@ impl Access {
         Ok(is_ambient)
     }
 
+    /// Authorizes a request for the data of all tenants at once.
+    pub async fn authorize_all_tenants(
+        &self,
+        port: &'static str,
+        client: &Client,
+        headers: &HeaderMap,
+    ) -> Result<(), ApiError> {
+        let request = AccessRequest {
+            roles: &[Role::Read],
+            port,
+            client,
+            headers,
+        };
+        self.authorize(request, ActiveGrant::check_all_readable).await.map(drop)
+    }
+
     /// Whether the request is authenticated, regardless of its roles.
     pub async fn is_authenticated(&self, headers: &HeaderMap) -> bool {
         let policy = self.policy.load_full();

@@ -322,6 +322,12 @@ impl ActiveGrant {
         }
     }
 
+    /// Checks that the grant covers all spans of every tenant.
+    pub(super) fn check_all_readable(&self) -> Result<(), Denial> {
+        let is_unlimited = matches!(self.tenants, Tenants::Any) && !self.may_have_view();
+        is_unlimited.then_some(()).ok_or(Denial::Tenant)
+    }
+
     /// The restrictions of those of the combined grants that cover a tenant.
     fn restrictions<'g>(&'g self, tenant: &TenantId) -> impl Iterator<Item = &'g Restriction> {
         let covers = |grant: &&Arc<Self>| grant.check_readable(std::slice::from_ref(tenant)).is_ok();

@@ -495,3 +495,17 @@ fn a_scraper_reads_metrics_from_spans_of_its_tenants() {
     assert_eq!(read(all, ""), not_for);
     assert_eq!(read(SHOP, "").unwrap_err().1, "credential may not read");
 }
+
+#[test]
+fn only_a_grant_for_all_spans_of_any_tenant_reads_all_tenants_at_once() {
+    let with_view =
+        r#", {name: team, anonymous: true, tenants: ['*'], roles: [read], spans: '{ resource.team = "a" }'}"#;
+    let node = Node::new(&settings("required", with_view));
+    let is_allowed = |token| {
+        now(node
+            .access
+            .authorize_all_tenants("http", &Client::default(), &headers(token, "")))
+        .is_ok()
+    };
+    assert_eq!([GATE, BOTH, SHOP, ""].map(is_allowed), [true, false, false, false]);
+}

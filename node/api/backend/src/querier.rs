@@ -3,6 +3,7 @@
 //! Queries arrive validated and planned; answers are plain data that `ports::api` encodes. Every answer lists in
 //! [`ScanStats::missing`] the data that could not be read, and is complete if that list is empty.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -333,10 +334,18 @@ pub trait Querier: Send + Sync + 'static {
     }
     fn compare(&self, query: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>>;
     fn changes(&self, query: ChangesQuery) -> BoxFuture<'_, Result<ChangesAnswer, ApiError>>;
-    /// The open incidents of one tenant at the end of the query's question. Only the ring's leader has any; this default is that
-    /// of the other nodes. Traces are read for `patience` at most; an incident whose cause takes longer opens without it.
-    fn incidents(&self, _query: ChangesQuery, _patience: Duration) -> BoxFuture<'_, Result<Vec<Incident>, ApiError>> {
+    /// The open incidents of one tenant. Only the ring's leader has any; this default is that of the other nodes. If detection has
+    /// to run first, traces are read for `patience` at most; an incident whose cause takes longer opens without it.
+    fn open_incidents(&self, _tenant: TenantId, _patience: Duration) -> BoxFuture<'_, Result<Vec<Incident>, ApiError>> {
         Box::pin(async { Ok(Vec::new()) })
+    }
+    /// The same for all tenants, as of the last runs of detection.
+    fn all_open_incidents(&self) -> BoxFuture<'_, Result<BTreeMap<TenantId, Vec<Incident>>, ApiError>> {
+        Box::pin(async { Ok(BTreeMap::new()) })
+    }
+    /// A tenant's open and past incidents, on any node.
+    fn incident_records(&self, _tenant: TenantId) -> BoxFuture<'_, Result<incidents::Listing, ApiError>> {
+        Box::pin(async { Ok(incidents::Listing::default()) })
     }
     fn trace_by_id(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>>;
     /// A trace that appears in a preview stays in the final answer, at the same position unless a running trace precedes it.

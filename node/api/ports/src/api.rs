@@ -17,6 +17,7 @@ mod counts;
 mod diff;
 mod explain;
 mod export;
+mod incidents;
 mod ingest;
 mod mcp;
 mod openapi;
@@ -226,7 +227,7 @@ async fn serve_here(api: Arc<Api>, request: Request<Received>) -> Response<ApiBo
         })),
         Some(route) if route.is_posted() && method != "POST" => Err(ApiError::new(Kind::WrongMethod, "use POST")),
         Some(_) if method == "other" => Err(ApiError::new(Kind::WrongMethod, "use GET")),
-        Some(route) => match api.authorize("http", route.roles(), &mut head, &body.client()).await {
+        Some(route) => match api.authorize_route(&route, &mut head, &body.client()).await {
             Err(refusal) => Err(refusal),
             Ok(()) if !route.serves_views() && access::view::is_noted(&head.headers) => {
                 Err(queries::beyond_view(route.pattern()))
@@ -285,6 +286,16 @@ async fn read_call(api: &Api, head: &mut request::Parts, body: Received) -> Resu
 }
 
 impl Api {
+    async fn authorize_route(&self, route: &Route, head: &mut request::Parts, client: &Client) -> Result<(), ApiError> {
+        let reads_all_tenants = *route == Route::IncidentsScrape
+            && self.tenancy.is_multitenant()
+            && self.tenancy.named(&head.headers)?.is_none();
+        match reads_all_tenants {
+            true => self.access.authorize_all_tenants("http", client, &head.headers).await,
+            false => self.authorize("http", route.roles(), head, client).await,
+        }
+    }
+
     /// Authorizes a request before its body is read. Empty `roles` allow every caller; `port` is for the log.
     async fn authorize(
         &self,
@@ -333,6 +344,8 @@ impl Api {
             Route::SpanMetrics => self.span_metrics(headers).await?,
             Route::QueryScrape => self.scrape(headers, query).await?,
             Route::RequestsScrape => Box::pin(self.scrape_requests(headers, &Params::parse(query)?)).await?,
+            Route::IncidentsScrape => self.scrape_incidents(headers).await?,
+            Route::Incidents => self.incidents(headers, &Params::parse(query)?).await?,
             Route::ChangesScrape => self.scrape_changes(headers).await?,
             Route::Status => status::overview(self),
             Route::StatusVersion => status::version(self.access.is_authenticated(headers).await),

@@ -90,9 +90,9 @@ impl App {
             None => None,
         };
         let bind = |field: &'static str, address: SocketAddr| async move {
-            Listener::bind(address)
-                .await
-                .map_err(|error| anyhow::anyhow!("{field}: cannot listen on {address}: {error}"))
+            Listener::bind(address).await.map_err(|error| {
+                anyhow::anyhow!("{field}: cannot listen on {address}: {error}; free the port, or set another address")
+            })
         };
         let listeners = Listeners {
             otlp_grpc: bind("listen.otlp_grpc", listen.otlp_grpc).await?.with_tls(tls.clone()),
@@ -209,6 +209,19 @@ impl App {
         readiness.set(true);
         for (name, address) in addresses {
             writeln!(out, "listening {name} {address}")?;
+            if name == "http" && context.settings.query.ui_enabled {
+                let scheme = if context.settings.listen.tls.is_some() {
+                    "https"
+                } else {
+                    "http"
+                };
+                let host = if address.ip().is_unspecified() {
+                    format!("localhost:{}", address.port())
+                } else {
+                    address.to_string()
+                };
+                tracing::info!("the web UI is at {scheme}://{host}/");
+            }
         }
         writeln!(out, "ready")?;
         out.flush()?;

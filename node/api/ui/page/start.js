@@ -47,6 +47,7 @@ const MODULES = {
   endpoint: () => import('./endpoint/endpoint.js'),
   peer: () => import('./peer/peer.js'),
   instrumentation: () => import('./instrumentation/instrumentation.js'),
+  incident: () => import('./incidents/record.js'),
   incidents: () => import('./incidents/incidents.js'),
   search: () => import('./search/search.js'),
   trace: () => import('./trace/trace.js'),
@@ -85,6 +86,7 @@ function screenOf(state) {
   if (agents !== undefined) return ['agents', since, start, end];
   if (conversation !== undefined) return ['conversation', conversation, since, start, end];
   if (versions !== undefined) return ['versions', versions, old, next, since, start, end];
+  if (state.incident) return ['incident', state.incident];
   if (state.incidents !== undefined) return ['incidents', since, start, end];
   if (map !== undefined) return ['map', map, since, start, end];
   if (q !== undefined) return ['search', q, state.list, since, start, end];

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
-import { endOf, withCause } from '../page/incidents/incidents.js';
+import { endOf, withCause } from '../page/incidents/analysis.js';
 
 test('an incident that two hours have seen is one, and open ones come first', () => {
   const of = (service, since, until) => ({ service, kind: 'errors', since, until });

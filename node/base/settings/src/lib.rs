@@ -21,6 +21,8 @@ pub mod cluster;
 mod file;
 #[doc(hidden)]
 pub mod fuzzing;
+mod hints;
+pub mod incidents;
 pub mod lifecycle;
 pub mod limits;
 pub mod listen;
@@ -90,6 +92,9 @@ section! {
         /// Metrics from spans.
         #[serde(skip_serializing_if = "SpanMetricsSettings::is_default")]
         span_metrics: SpanMetricsSettings = SpanMetricsSettings::default(),
+        /// Incident detection and notifications.
+        #[serde(skip_serializing_if = "incidents::IncidentSettings::is_default")]
+        incidents: incidents::IncidentSettings = incidents::IncidentSettings::default(),
         /// Sharding.
         shards: ShardSettings = ShardSettings::default(),
         /// How batches become log entries.
@@ -130,6 +135,7 @@ impl NodeSettings {
             backup,
             limits,
             span_metrics,
+            incidents,
             shards,
             replication,
             wal,
@@ -161,6 +167,7 @@ impl NodeSettings {
         }
         limits.check(&mut problems);
         span_metrics.check(&mut problems);
+        problems.at("incidents", |problems| incidents.check(problems));
         problems.at("shards", |problems| shards.check(problems));
         problems.at("replication", |problems| replication.check(problems));
         problems.at("wal", |problems| wal.check(problems));

@@ -13,7 +13,7 @@ use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Vis
 use crate::NodeSettings;
 use crate::problem::Problem;
 
-/// Most sections of an invalid file that are checked; nineteen are defined.
+/// Most sections of an invalid file that are checked.
 const SECTIONS_MAX: usize = 32;
 /// Larger texts report their first problem only: a running node reads its file every few seconds, and parsing
 /// thousands of tenants thirty times would delay it.
@@ -61,14 +61,13 @@ fn read_part(text: &str, only: Option<&str>, seen: &mut Vec<String>) -> Result<N
         field = track.path().to_string();
         read
     });
+    // An empty path prints as "." or "?"; an unknown section has an empty path.
+    if field == "." || field == "?" {
+        only.unwrap_or_default().clone_into(&mut field);
+    }
     read.map_err(|error| Problem {
-        // An empty path prints as "." or "?"; an unknown section has an empty path.
-        field: if field == "." || field == "?" {
-            only.unwrap_or_default().to_owned()
-        } else {
-            field
-        },
-        message: error.to_string(),
+        message: crate::hints::explained(&field, &error.to_string()),
+        field,
     })
 }
 

@@ -173,7 +173,10 @@ impl StorageSettings {
             if is_present && kind != self.r#type {
                 problems.add(
                     section,
-                    format!("must be absent, because storage.type is {:?}", self.r#type),
+                    format!(
+                        "must be absent, because storage.type is {:?}: to use it, set type: {kind:?}",
+                        self.r#type
+                    ),
                 );
             }
             if !is_present && kind == self.r#type && kind != StorageType::Filesystem {

@@ -32,6 +32,7 @@ pub(super) struct Fetched {
 
 impl ApiClient {
     pub(super) fn new(url: &str, tenant: Option<String>, connect: &ConnectArgs) -> anyhow::Result<Self> {
+        anyhow::ensure!(url.contains("://"), "--url needs a scheme: write http://{url}");
         Ok(Self {
             client: connect.client(reqwest::Client::builder().gzip(true))?,
             url: url.trim_end_matches('/').to_owned(),
@@ -57,10 +58,13 @@ impl ApiClient {
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
-        let response = request
-            .send()
-            .await
-            .map_err(|error| anyhow::anyhow!("cannot ask {}: {}", self.url, root_cause(&error)))?;
+        let response = request.send().await.map_err(|error| {
+            anyhow::anyhow!(
+                "cannot ask {}: {}; start a node with `vivace serve`, or check --url",
+                self.url,
+                root_cause(&error)
+            )
+        })?;
         let status = response.status();
         let missing = response.headers().get("x-vivace-partial");
         let missing = missing.and_then(|value| value.to_str().ok()).map(str::to_owned);

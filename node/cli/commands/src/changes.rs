@@ -92,7 +92,7 @@ fn lines(changes: &Changes, url: &str) -> Vec<String> {
         let until = cause.until.map(|until| format!(" until {}", time(until)));
         lines.push(format!("  {}", cause.message));
         lines.push(format!(
-            "    since {}{}, in {} of {} requests, before {} of {}",
+            "    since {}{}: {} of {} requests affected (baseline: {} of {})",
             time(cause.since),
             until.unwrap_or_default(),
             new[0],

@@ -14,7 +14,7 @@ use telemetry::error_chain;
 
 /// A distributed tracing store.
 #[derive(Debug, Parser)]
-#[command(name = "vivace", version = telemetry::VERSION, about, disable_help_subcommand = true)]
+#[command(name = "vivace", version = telemetry::VERSION, about)]
 pub struct Cli {
     #[command(subcommand)]
     pub command: Command,
@@ -32,7 +32,7 @@ impl Cli {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run a node, as a single-node cluster or as a member of a larger one.
-    #[command(name = "serve", visible_alias = "standalone")]
+    #[command(name = "serve", visible_alias = "standalone", aliases = ["start", "run"])]
     Standalone(StandaloneArgs),
     /// Send generated traces to an OTLP receiver and measure it.
     Load(super::load::LoadArgs),
@@ -40,6 +40,10 @@ pub enum Command {
     Query(super::query::QueryArgs),
     /// Name the causes of what changed: in the last hour, or in a window.
     Changes(super::changes::ChangesArgs),
+    /// List the recorded incidents, or print the report of one.
+    Incidents(super::incidents::IncidentsArgs),
+    /// Send a test message to the receivers of incident notifications.
+    Notify(super::incidents::NotifyArgs),
     /// Show where the time of a service or endpoint goes, as a call tree.
     Calltree(super::survey::SurveyArgs),
     /// Check spans for common mistakes of instrumentation.
@@ -57,7 +61,7 @@ pub enum Command {
     /// Copy the history of another tracing system, or saved traces, into a running cluster.
     #[command(subcommand)]
     Import(super::import_export::ImportCommand),
-    /// Write the traces of a time range to files in OTLP format.
+    /// Write the traces of a time range to files in OTLP or Parquet format.
     Export(super::import_export::ExportArgs),
     /// Make an incremental, consistent copy of a cluster's blocks and policies in another bucket.
     Backup(super::backup::BackupArgs),

@@ -18,6 +18,7 @@ pub mod connect;
 pub mod copy_blocks;
 pub mod fsck;
 pub mod import_export;
+pub mod incidents;
 pub mod load;
 pub mod output;
 mod progress;

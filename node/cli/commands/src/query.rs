@@ -302,7 +302,7 @@ fn print(operation: &Operation, response: Fetched, screen: Screen) -> anyhow::Re
             wire::assemble::separate_shared_ids(&mut trace);
             with_notes(tree::print(&trace, screen), unless_empty(found.message))
         }
-        Operation::Search(_) => with_notes(table::print_search(&Message::decode(body)?, screen), missing),
+        Operation::Search(_) => with_notes(table::print_search(&Message::decode(body)?), missing),
         Operation::Words(text) | Operation::Text(text) => {
             with_notes(table::print_matches(&Message::decode(body)?, text), missing)
         }

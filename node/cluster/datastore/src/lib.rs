@@ -28,6 +28,7 @@
 //! | searches for erased traces, wipes of the log, rounds of thinning and erasure ([`retention_rules`]) | their findings | open | stop token |
 //! | checks of the prefix's owner; following, recording and backing up of [`storage::policies`] | nothing | open | stop token |
 //! | the schedule of [`storage::backups`] | one part of each object that it copies | open, with `backup` | stop token |
+//! | detection of [`incidents`], and one task per receiver of notifications | the journals | open | stop token |
 //! | merges, retention, orphans | nothing | open | stop token; see [`storage::housekeeping`] |
 //!
 //! Invariants: a write is acknowledged only when every sub-batch of the request is committed, which means synced on a
@@ -152,6 +153,7 @@ impl Node {
             let (queries, budget) = (Arc::clone(&read.reader.memory), context.budgets.queries);
             background.spawn(|stop| memory::keep_queries_within(queries, budget, stop));
         }
+        read.reader.watch_incidents(&background);
         memory_gauges::register(&context, &storage, &read);
         membership.serve_shards(&storage, &write, &read, &background);
         let rules = retention_rules::RuleTasks::start(&storage, &read, &background);

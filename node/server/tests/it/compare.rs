@@ -321,6 +321,7 @@ async fn every_client_gets_the_cause_of_an_incident_of_its_tenant() {
     let asked = client.post(format!("http://{}/api/mcp", node.http)).json(&call);
     let text = asked.header("x-scope-orgid", "shop").send().await.unwrap().text().await;
     assert!(text.unwrap().contains(r#"\"causes\":[{\"service\":\"cart\""#));
+    assert_is_recorded(&format!("http://{}", node.http)).await;
     for (query, reason) in [
         ("service=a", "invalid service"),
         ("start=5&end=4", "start must be before end"),
@@ -333,4 +334,23 @@ async fn every_client_gets_the_cause_of_an_incident_of_its_tenant() {
         assert!(status == 400 && text.contains(reason), "{query}: {status} {text}");
     }
     node.stop().await;
+}
+
+/// The outage of cart is a record of the tenant `shop`, and of no other.
+async fn assert_is_recorded(url: &str) {
+    let get = async |path: &str, tenant: &str| {
+        let request = new_client().get(format!("{url}{path}")).header("x-scope-orgid", tenant);
+        request.send().await.unwrap().text().await.unwrap()
+    };
+    let parsed = |text: String| serde_json::from_str::<Value>(&text).unwrap();
+    assert!(get("/metrics/changes", "shop").await.contains("vivace_change{"));
+    assert!(get("/metrics/incidents", "").await.contains(r#"tenant="shop""#));
+    assert!(!get("/metrics/incidents", "bank").await.contains("shop"));
+    let listed = parsed(get("/api/incidents", "shop").await);
+    let path = format!("/api/incidents?id={}", listed["incidents"][0]["id"].as_str().unwrap());
+    let record = parsed(get(&path, "shop").await)["incident"].take();
+    assert_eq!(record["cause"]["service"], "cart");
+    assert!(record["impact"]["affected"].as_u64() > Some(0), "{record}");
+    assert_eq!(record["examples"].as_array().unwrap().len(), 2);
+    assert!(get(&path, "bank").await.contains("there is no incident"));
 }

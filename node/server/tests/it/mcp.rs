@@ -219,6 +219,7 @@ async fn initialization_listings_and_errors_follow_the_protocol() {
             "trace-diff",
             "compare-requests",
             "what-changed",
+            "list-incidents",
             "request-counts",
             "call-tree",
             "check-instrumentation",

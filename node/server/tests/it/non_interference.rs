@@ -247,6 +247,8 @@ async fn check(nodes: u32, is_flushed: bool) {
         "/api/status/ingest",
         "/api/usage",
         "/metrics/changes",
+        "/metrics/incidents",
+        "/api/incidents",
         "/metrics/requests",
         "/metrics/spans",
     ];

@@ -71,11 +71,7 @@ impl Api {
         )
     }
 
-    pub(super) fn changes_query<T>(
-        &self,
-        caller: &Caller,
-        params: &Params,
-    ) -> Result<(Asked<T>, ChangesQuery), ApiError> {
+    fn changes_query<T>(&self, caller: &Caller, params: &Params) -> Result<(Asked<T>, ChangesQuery), ApiError> {
         let (question, thresholds) = parse_changes(params, &self.rules(caller))?;
         let window = question.start_unix_nanos.map(|start_unix_nanos| TimeRange {
             start_unix_nanos,

@@ -11,6 +11,7 @@
 mod compare;
 mod counts;
 mod ignored;
+mod incidents;
 mod metrics;
 mod pick;
 mod survey;
@@ -30,6 +31,7 @@ use backend::api_error::{ApiError, Kind};
 use backend::querier::TraceSources;
 
 pub(crate) use self::counts::{NamedDuration, parse_counts, parse_request_gauges};
+pub(crate) use self::incidents::{IncidentFilter, parse_incidents};
 pub(crate) use compare::{parse_changes, parse_compare};
 pub(crate) use ignored::ignored_header;
 pub(crate) use metrics::{Shape, bounds, flag, long_scan_advice, parse_metrics, parse_scrape, window_of};

@@ -48,6 +48,8 @@ pub(crate) enum Route {
     SpanMetrics,
     QueryScrape,
     ChangesScrape,
+    IncidentsScrape,
+    Incidents,
     RequestsScrape,
     Status,
     StatusVersion,
@@ -100,6 +102,8 @@ static ROUTES: &[Route] = &[
     Route::SpanMetrics,
     Route::QueryScrape,
     Route::ChangesScrape,
+    Route::IncidentsScrape,
+    Route::Incidents,
     Route::RequestsScrape,
     Route::Status,
     Route::StatusVersion,
@@ -249,6 +253,8 @@ impl Route {
             | Self::Export
             | Self::QueryScrape
             | Self::ChangesScrape
+            | Self::IncidentsScrape
+            | Self::Incidents
             | Self::RequestsScrape
             | Self::RetentionTrial
             | Self::TraceDiff
@@ -327,6 +333,8 @@ impl Route {
             Self::SpanMetrics => "/metrics/spans",
             Self::QueryScrape => "/metrics/query",
             Self::ChangesScrape => "/metrics/changes",
+            Self::IncidentsScrape => "/metrics/incidents",
+            Self::Incidents => "/api/incidents",
             Self::RequestsScrape => "/metrics/requests",
             Self::Status => "/status",
             Self::StatusVersion => "/status/version",

@@ -1,5 +1,5 @@
-//! Gauges that Prometheus scrapes, for alerts and recording rules. `/metrics/query` has those of a TraceQL metrics query, and
-//! `/metrics/changes` those of each open incident.
+//! Gauges that Prometheus scrapes, for alerts and recording rules. `/metrics/query` has those of a TraceQL metrics query,
+//! `/metrics/changes` those of a tenant's open incidents, and `/metrics/incidents` those of all tenants.
 //!
 //! Invariant: the page is complete or the scrape fails, so that Prometheus never stores a sample that is too low.
 
@@ -16,6 +16,7 @@ use super::answer::EncodedAnswer;
 use super::params::{Params, parse_scrape, refuse};
 use super::partial::Audience;
 use super::queries::Timeout;
+use super::query_log::Asked;
 use super::status::open_metrics;
 use crate::api::span_metrics::page;
 use backend::api_error::ApiError;
@@ -41,22 +42,51 @@ impl Api {
 
     pub(super) async fn scrape_changes(&self, headers: &HeaderMap) -> Result<EncodedAnswer, ApiError> {
         let caller = self.caller(headers)?;
-        if caller.tenants.len() != 1 {
+        let [tenant] = &*caller.tenants else {
             return Err(refuse("incidents are read for one tenant at a time"));
-        }
-        let (asked, query) = self.changes_query(&caller, &Params::parse(None)?)?;
+        };
         let timeout = self
             .settings
             .query
             .metrics_timeout
             .duration()
             .min(caller.limits.query_time_max.duration());
-        let running = self.querier.incidents(query, patience(headers, timeout));
-        let incidents = self.run_queued(&caller, Timeout::Metrics, asked, running);
-        let mut gauges = Vec::from_iter(incidents.await?.into_iter().flat_map(incident_gauges));
-        gauges.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(open_metrics(page::write(&gauges, "")))
+        let running = self.querier.open_incidents(tenant.clone(), patience(headers, timeout));
+        let incidents = self
+            .run_queued(&caller, Timeout::Metrics, Asked::new("changes", None, None), running)
+            .await?;
+        Ok(incident_page(
+            incidents
+                .iter()
+                .flat_map(|incident| incident_gauges("", incident))
+                .collect(),
+        ))
     }
+
+    /// A tenant header, such as that of an authenticating proxy, limits the page to its tenants.
+    pub(super) async fn scrape_incidents(&self, headers: &HeaderMap) -> Result<EncodedAnswer, ApiError> {
+        if !self.settings.incidents.enabled {
+            return Err(refuse(
+                "incidents.enabled is false: scrape /metrics/changes for each tenant instead",
+            ));
+        }
+        let mut all = self.querier.all_open_incidents().await?;
+        if self.tenancy.named(headers)?.is_some() {
+            let named = self.tenancy.of_read(headers)?;
+            all.retain(|tenant, _| named.contains(tenant));
+        }
+        let gauges = all.iter().flat_map(|(tenant, incidents)| {
+            incidents
+                .iter()
+                .flat_map(|incident| incident_gauges(tenant.as_str(), incident))
+        });
+        Ok(incident_page(gauges.collect()))
+    }
+}
+
+fn incident_page(mut gauges: Vec<span_metrics::Series>) -> EncodedAnswer {
+    gauges.sort_by(|a, b| a.name.cmp(&b.name));
+    open_metrics(page::write(&gauges, ""))
 }
 
 /// The time for reading traces: two thirds of the scrape's timeout, or of the query's if that is shorter.
@@ -72,22 +102,24 @@ fn patience(headers: &HeaderMap, query_timeout: Duration) -> Duration {
 }
 
 /// The label is not `namespace`, which Prometheus sets to that of the scraped pod.
-fn incident_gauges(incident: Incident) -> [span_metrics::Series; 3] {
-    let (rate, share) = incident.harm();
+fn incident_gauges(tenant: &str, incident: &Incident) -> [span_metrics::Series; 3] {
+    let impact = incident.present_impact();
+    let cause = &incident.cause;
     let labels = [
-        ("service", incident.cause.service),
-        ("environment", incident.cause.environment),
-        ("service_namespace", incident.cause.namespace),
-        ("kind", incident.cause.kind.word().to_owned()),
-        ("since", incident.cause.since.to_string()),
-        ("message", incident.cause.message),
+        ("tenant", tenant),
+        ("service", &cause.service),
+        ("environment", &cause.environment),
+        ("service_namespace", &cause.namespace),
+        ("kind", cause.kind.word()),
+        ("since", &cause.since.to_string()),
+        ("message", &cause.message),
     ];
     let labels = labels.into_iter().filter(|(_, value)| !value.is_empty());
     let labels = Labels::new(labels.map(|(name, value)| (name.into(), value.into())).collect());
     let values = [
         ("vivace_change", 1.0),
-        ("vivace_change_affected_ratio", share),
-        ("vivace_change_affected_per_second", rate),
+        ("vivace_change_affected_ratio", impact.share),
+        ("vivace_change_affected_per_second", impact.per_second),
     ];
     values.map(|(name, value)| span_metrics::Series {
         name: name.into(),

@@ -38,6 +38,8 @@ impl Api {
         Ok(json_page(&serde_json::json!({
             "view": caller.view_grants,
             "thinned_before_ms": caller.tenants.iter().filter_map(|tenant| self.querier.thinned_until(tenant)).max().map(|until| until / 1_000_000),
+            "retention": limits.retention.to_string(),
+            "thin_after": limits.thins_after().map(|after| after.to_string()),
             "prices": super::price_list::for_page(&caller.prices),
             "logs_url": self.settings.query.ui_logs_url,
             "search_range_max_seconds": limits.searched_range().duration().as_secs(),

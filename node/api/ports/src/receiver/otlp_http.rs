@@ -89,7 +89,12 @@ async fn export(
         return Err(receiver.ports.refuse(Purpose::OtlpHttp, wanted));
     }
     if route.is_none() {
-        let other = || ApiError::new(Kind::NotFound, "only /v1/traces is here");
+        let other = || {
+            ApiError::new(
+                Kind::NotFound,
+                "only /v1/traces is here: OTEL_EXPORTER_OTLP_ENDPOINT takes the address without a path",
+            )
+        };
         return Err(signals::refusal(path).unwrap_or_else(other));
     }
     if request.method() != Method::POST {

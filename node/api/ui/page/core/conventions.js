@@ -2,7 +2,6 @@
 
 export const STATEMENT = ['db.query.text', 'db.statement'];
 export const QUEUE = ['messaging.destination.name', 'messaging.destination'];
-export const ERROR_MESSAGE = ['error.message', 'exception.message', 'grpc.error_message'];
 
 /** The attributes as TraceQL fields. @param {string[]} keys */
 export const ofSpan = (keys) => keys.map((key) => `span.${key}`);

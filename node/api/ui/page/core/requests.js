@@ -3,7 +3,7 @@
 /** @import { Window } from './url_state.js' */
 import { queryMetrics } from './metrics.js';
 import { allowed } from './time_range.js';
-import { literal, serviceIs, withFilter } from './traceql.js';
+import { escapeRegex, literal, serviceIs, withFilter } from './traceql.js';
 
 export const REQUEST = 'span:role = "request"';
 export const FAILURE = 'span:failed = true';
@@ -13,8 +13,9 @@ export const FAILURE_REASON = 'span:failure';
 /** @param {string} spans @param {{ isPresumed?: boolean }} [row] Of counts. A view may hide the parents that make spans requests. */
 export const requestsOf = (spans, row) => withFilter(spans, row?.isPresumed ? 'span:entry = "orphan"' : REQUEST);
 
-/** The condition on an endpoint's requests. The node counts excess names under patterns with `{id}`. @param {string} name */
+/** The condition on an endpoint's requests. The node counts excess names under patterns. @param {string} name */
 export function operationIs(name) {
+  if (name.endsWith('{other}')) return `span:operation =~ ${literal(`${escapeRegex(name.replace(/\{other\}$/, ''))}.*`)}`;
   if (!name.includes('{id}')) return `span:operation = ${literal(name)}`;
   return `span:operationPattern = ${literal(name)}`;
 }

@@ -7,6 +7,9 @@ import { read } from './url_state.js';
 /** The node's defaults until `loadSettings` has succeeded. */
 export const settings = {
   logs_url: '',
+  retention: '14d',
+  /** `null` if traces are not thinned. @type {string | null} */
+  thin_after: null,
   search_range_max_seconds: 604_800,
   metrics_range_max_seconds: 86_400,
   /** Empty if the reader sees all spans. @type {{ grant: string, spans: string, hide: string[] }[]} */

@@ -164,7 +164,7 @@ export function splitSymptom(query) {
  * @param {string} query without hints
  */
 export function durationsOf(query) {
-  const namesSpans = /^\(*(span:)?(name|kind|role|operation|entry|peer)\s*=(?!~)/;
+  const namesSpans = /^\(*(span:)?(name|kind|role|operation(Pattern)?|entry|peer)\s*=(?!~)/;
   if (onlyFilter(query)?.some((part) => namesSpans.test(part))) return { spans: query, field: 'duration' };
   const roots = '{ nestedSetParent < 0 }';
   return { spans: `(${query}) && ${roots} | ${roots}`, field: 'trace:duration' };

@@ -18,6 +18,7 @@
  * @property {string} [type] That of `peer`: `queue`, `outside`, or a database's system
  * @property {string} [instrumentation]
  * @property {string} [incidents]
+ * @property {string} [incident] The id of a record
  * @property {string} [list] Rows of the search, `spans` or `traces`, where the query does not decide
  * @property {string} [q] Search; in a trace, the filter that marks spans
  * @property {string} [trace] Trace id
@@ -56,6 +57,7 @@ const FIELDS = [
   'q',
   'map',
   'incidents',
+  'incident',
   'agents',
   'conversation',
   'status',

@@ -85,12 +85,13 @@ async function download(id) {
 
 /** @param {string} id */
 function showKeepRule(id) {
+  const { retention, thin_after } = settings;
   const rule = `- '{ trace:id = "${id}" }'`;
-  dialog(
-    'Keep this trace',
-    el('div.command', el('code', rule), copyButton(rule)),
-    el('p', 'Add this line under ', el('code', 'keep'), ' in the limits before the trace is ', el('code', 'thin_after'), ' old.'),
-  );
+  const advice = thin_after
+    ? `Add this line under keep in the limits before the trace is ${thin_after} old. The trace then stays for ${retention}.`
+    : `This line alone keeps nothing, because all traces are deleted after ${retention}. Add it under keep in the limits, ` +
+      `set thin_after to ${retention}, and raise retention. Or download the trace, which needs no setting.`;
+  dialog('Keep this trace', el('div.command', el('code', rule), copyButton(rule)), el('p', advice));
 }
 
 /** Sixteen digits that name no trace may name a span. Returns whether its trace was opened. @param {string} span */

@@ -82,7 +82,7 @@ function item(finding, names, open) {
   const { message, fails, requests, traces } = finding;
   const place = el('div.two');
   const ontoggle = () => place.firstChild ?? attempt(place, async () => replace(place, await examples(finding, names)));
-  const counts = ` ${outOf(requests.new)} requests, before ${outOf(requests.old)}${fails ? '' : '; does not fail the rollout'}`;
+  const counts = ` ${outOf(requests.new)} requests affected (baseline: ${outOf(requests.old)})${fails ? '' : '; does not fail the rollout'}`;
   return el(
     'li',
     el(

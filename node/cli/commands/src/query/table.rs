@@ -7,8 +7,8 @@ use wire::tempopb::common::v1::any_value::Value;
 use wire::tempopb::common::v1::{AnyValue, KeyValue};
 use wire::tempopb::{SearchResponse, SearchTagValuesV2Response, SearchTagsV2Response, Span};
 
-use super::tree::{clip, widest};
-use super::{Screen, counted, time};
+use super::tree::clip;
+use super::{counted, time};
 
 /// Maximum width of a cell, except in the last column.
 const CELL_MAX: usize = 36;
@@ -16,16 +16,11 @@ const CELL_MAX: usize = 36;
 /// The characters of a value that are shown on each side of a match.
 const CONTEXT_CHARS: usize = 24;
 
-/// Rows under a heading, each column as wide as its widest cell; the last column takes the rest of the line.
-fn table(headings: &[&str], rows: &[Vec<String>], line: usize) -> String {
+/// Rows under a heading, each column as wide as its widest cell. The last column is never cut.
+fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
     let last = headings.len() - 1;
-    let width = |at: usize| {
-        let cells = rows.iter().filter_map(|row| row.get(at).map(String::as_str));
-        widest(cells.chain([headings[at]])).min(CELL_MAX)
-    };
-    let rest = line.saturating_sub((0..last).map(|at| width(at) + 2).sum()).max(20);
     let clipped = |row: &Vec<String>| -> Vec<String> {
-        let cell = |(at, text): (usize, &String)| clip(text, if at == last { rest } else { CELL_MAX });
+        let cell = |(at, text): (usize, &String)| clip(text, if at == last { usize::MAX / 2 } else { CELL_MAX });
         row.iter().enumerate().map(cell).collect()
     };
     let header = headings.iter().map(|heading| (*heading).to_owned()).collect();
@@ -34,7 +29,7 @@ fn table(headings: &[&str], rows: &[Vec<String>], line: usize) -> String {
 }
 
 /// One line per trace, followed by its matching spans.
-pub(super) fn print_search(found: &SearchResponse, screen: Screen) -> String {
+pub(super) fn print_search(found: &SearchResponse) -> String {
     if found.traces.is_empty() {
         return "nothing found\n".to_owned();
     }
@@ -66,7 +61,7 @@ pub(super) fn print_search(found: &SearchResponse, screen: Screen) -> String {
         }
     }
     let headings = ["TRACE", "START", "DURATION", "SPANS", "SERVICE", "NAME"];
-    let mut out = table(&headings, &rows, screen.width);
+    let mut out = table(&headings, &rows);
     if let Some(metrics) = &found.metrics {
         let _ = writeln!(
             out,
@@ -105,7 +100,7 @@ pub(super) fn print_matches(found: &SearchResponse, wanted: &str) -> String {
             Static::str(wanted)
         );
     }
-    table(&["TRACE", "START", "ROOT SERVICE", "MATCH"], &rows, usize::MAX / 2)
+    table(&["TRACE", "START", "ROOT SERVICE", "MATCH"], &rows)
 }
 
 /// The first occurrence of `wanted` with its surroundings.
@@ -121,8 +116,8 @@ fn span_row(span: &Span) -> Vec<String> {
         time::instant(span.start_time_unix_nano),
         time::duration(span.duration_nanos),
         String::new(),
-        clip(&span.name, CELL_MAX),
-        pairs(&span.attributes),
+        String::new(),
+        format!("{} {}", span.name, pairs(&span.attributes)).trim().to_owned(),
     ]
 }
 
@@ -170,5 +165,5 @@ pub(super) fn print_values(found: &SearchTagValuesV2Response) -> String {
     if rows.is_empty() {
         return "no values\n".to_owned();
     }
-    table(&["TYPE", "VALUE"], &rows, usize::MAX / 2)
+    table(&["TYPE", "VALUE"], &rows)
 }

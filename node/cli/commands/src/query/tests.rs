@@ -250,8 +250,8 @@ TRACE               START                     DURATION  SPANS  SERVICE  NAME
 
 1 trace; looked at 9 spans in 2 of 2 jobs, 100 bytes read
 ";
-    assert_eq!(table::print_search(&found, PLAIN), expected);
-    assert_eq!(table::print_search(&Default::default(), PLAIN), "nothing found\n");
+    assert_eq!(table::print_search(&found), expected);
+    assert_eq!(table::print_search(&Default::default()), "nothing found\n");
 
     let mut found = found;
     let statement = format!("{}WHERE id = 'ORD-4711'{}", "é".repeat(99), " AND 1".repeat(99));

@@ -5,7 +5,7 @@
 //!
 //! Traces are looked up by [`super::trace_lookup`], tags by [`super::tags`].
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ use shard::blocks::Blocks;
 use tokio::sync::mpsc::Sender;
 
 use super::answers::{MetricsWatcher, finish};
-use super::incidents::Incidents;
+use super::incidents::unavailable;
 use super::links;
 use super::live_tails::LiveTails;
 use super::query_snapshot::{QuerySnapshot, Steps};
@@ -46,6 +46,7 @@ use backend::querier::{
     SurveyQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, UsageQuery, ValuesAnswer, ValuesQuery,
 };
 use context::NodeContext;
+use incidents::{Files, Listing, Monitor};
 use peer::PeerTransport;
 use process::cores;
 
@@ -69,7 +70,7 @@ pub(crate) struct Reader {
     /// `None` on a standalone node.
     pub(super) peers: Option<PeerTransport>,
     backoff: PeerBackoff,
-    pub(super) incidents: Incidents,
+    pub(super) incidents: Monitor,
     pub(crate) day_sums: DaySums,
     pub(crate) usage: Arc<Usage>,
     pub(crate) erasures: Arc<Erasures>,
@@ -117,7 +118,11 @@ impl Reader {
             )),
             tenant_pools: Mutex::default(),
             backoff: PeerBackoff::default(),
-            incidents: Incidents::new(stored.blocks.store().clone()),
+            incidents: Monitor::new(
+                Files::new(stored.blocks.store().clone()),
+                node_context.settings.incidents.clone(),
+                Arc::clone(&node_context.clock),
+            ),
             erasures: Arc::clone(&node_context.erasures),
             day_sums: DaySums::new(node_context.budgets.summaries.bytes()),
             node_context,
@@ -338,8 +343,21 @@ impl Querier for Reader {
         })
     }
 
-    fn incidents(&self, query: ChangesQuery, patience: Duration) -> BoxFuture<'_, Result<Vec<Incident>, ApiError>> {
-        Box::pin(self.open_incidents(query, patience))
+    fn open_incidents(&self, tenant: TenantId, patience: Duration) -> BoxFuture<'_, Result<Vec<Incident>, ApiError>> {
+        Box::pin(async move {
+            self.incidents
+                .scrape(self, &tenant, patience)
+                .await
+                .map_err(unavailable)
+        })
+    }
+
+    fn all_open_incidents(&self) -> BoxFuture<'_, Result<BTreeMap<TenantId, Vec<Incident>>, ApiError>> {
+        Box::pin(async { self.incidents.scrape_all(self).await.map_err(unavailable) })
+    }
+
+    fn incident_records(&self, tenant: TenantId) -> BoxFuture<'_, Result<Listing, ApiError>> {
+        Box::pin(self.list_incidents(tenant))
     }
 
     fn compare(&self, query: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>> {

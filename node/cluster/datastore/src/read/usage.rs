@@ -131,7 +131,7 @@ impl Usage {
     }
 
     /// [`Usage::received_here`] of all nodes together, and the reason if some are left out.
-    async fn received(&self, tenants: &[TenantId]) -> (BTreeMap<TenantId, Received>, Option<String>) {
+    pub(super) async fn received(&self, tenants: &[TenantId]) -> (BTreeMap<TenantId, Received>, Option<String>) {
         let mut sums = BTreeMap::from_iter(self.received_here(tenants));
         let view = self.ring.ring_view();
         let others = view.state.nodes.values();

@@ -134,6 +134,8 @@ pub(super) fn all(runner: &mut TestRunner, now: u64) -> Vec<Ask> {
         "/api/usage",
         "/metrics/spans",
         "/metrics/changes",
+        "/metrics/incidents",
+        "/api/incidents",
     ];
     let mut all = Vec::from(pages.map(|path| Ask::get(path, &[])));
     let span = crate::parts_and_links::root(1, 2, 1_000_000_000_000_000_000);
@@ -344,6 +346,7 @@ impl Round {
             within("traceql-metrics-range", "query", &self.metrics),
             within("compare-requests", "q", &self.filter),
             within("request-counts", "by", "service"),
+            Ask::tool("list-incidents", json!({})),
             within("call-tree", "service", self.service),
             within("check-instrumentation", "q", &self.filter),
             Ask::tool(

@@ -81,6 +81,12 @@ const COUNTS: &[(&str, bool, &str)] = &[
     END,
 ];
 
+/// The arguments of `list-incidents`, named like the parameters of `/api/incidents`.
+const INCIDENTS: &[(&str, bool, &str)] = &[
+    ("env", false, "A deployment environment"),
+    ("since", false, "A time before now, such as 24h"),
+];
+
 /// The arguments of `call-tree` and `check-instrumentation`, named like the parameters of `/api/calltree`.
 const SURVEY: &[(&str, bool, &str)] = &[
     ("service", false, "A service's name"),
@@ -90,7 +96,7 @@ const SURVEY: &[(&str, bool, &str)] = &[
     END,
 ];
 
-const TOOLS: [Tool; 14] = [
+const TOOLS: [Tool; 15] = [
     (
         "traceql-search",
         "Finds traces by a TraceQL query, newest first (slowest first if it ends in `with(slowest=true)`), and shows the spans that match.",
@@ -146,6 +152,11 @@ const TOOLS: [Tool; 14] = [
         "what-changed",
         "Start here in an incident. Compares a window with the time before it and ranks the services that cause added time or errors, each with since when, its pod or version, and an example trace of each side.",
         CHANGES,
+    ),
+    (
+        "list-incidents",
+        "The 20 latest recorded incidents, open and past, each with its root cause, impact and example traces.",
+        INCIDENTS,
     ),
     (
         "request-counts",
@@ -262,6 +273,10 @@ impl Api {
             "what-changed" => text(self.changes(headers, &arguments.params(CHANGES)).await?.body, &[]),
             "request-counts" => text(
                 Box::pin(self.counts(headers, &arguments.params(COUNTS))).await?.body,
+                &[],
+            ),
+            "list-incidents" => text(
+                self.latest_incidents(headers, &arguments.params(INCIDENTS)).await?.body,
                 &[],
             ),
             "call-tree" => self.tool_survey(Subject::CallTree, headers, &arguments).await,

@@ -1,5 +1,6 @@
 //! Parameters of `/api/calltree` and `/api/instrumentation`.
 
+use comparison::facts::name_condition;
 use comparison::scan::Stride;
 use comparison::survey::{Subject, Survey};
 use query::value::Static;
@@ -10,15 +11,15 @@ use backend::api_error::ApiError;
 
 pub(crate) fn parse_survey(subject: Subject, params: &Params, rules: &Rules<'_>) -> Result<Survey, ApiError> {
     refuse_unknown(params, &["q", "service", "operation", "since", "start", "end"])?;
-    let condition = |name, field| {
-        params
-            .get(name)
-            .map(|value| format!("{field} = {}", Static::str(value)))
-    };
+    let service = params
+        .get("service")
+        .map(|name| format!("resource.service.name = {}", Static::str(name)));
     let named = Vec::from_iter(
         [
-            condition("service", "resource.service.name"),
-            condition("operation", "span:operation"),
+            service,
+            params
+                .get("operation")
+                .map(|name| name_condition("span:operation", name)),
         ]
         .into_iter()
         .flatten(),

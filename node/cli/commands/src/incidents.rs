@@ -1,0 +1,121 @@
+//! `vivace incidents` and `vivace notify`.
+
+use std::io::Write;
+use std::path::PathBuf;
+
+use anyhow::ensure;
+use clap::{Args, ValueEnum};
+use incidents::report::instant;
+use incidents::{Listing, Sender};
+use settings::Period;
+
+use super::api_client::ApiClient;
+use super::query::indented;
+use crate::connect::ConnectArgs;
+use crate::time_arg;
+
+#[derive(Debug, Clone, Args)]
+pub struct IncidentsArgs {
+    /// Print the report of this incident instead of the list
+    id: Option<String>,
+    /// List only the incidents of this time before now [default: all]
+    #[arg(long, conflicts_with = "id", value_name = "TIME", value_parser = time_arg::age)]
+    since: Option<Period>,
+    /// Address of the query API
+    #[arg(long, env = "VIVACE_QUERY_URL", default_value = "http://127.0.0.1:3200")]
+    url: String,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    /// Tenant, sent as X-Scope-OrgID
+    #[arg(long, env = "VIVACE_TENANT")]
+    tenant: Option<String>,
+    /// Output format; the text of a report is Markdown
+    #[arg(short, long, value_enum, default_value_t = Format::Text, requires_if("html", "id"))]
+    output: Format,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Format {
+    Text,
+    Json,
+    Html,
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct NotifyArgs {
+    /// The name of one receiver [default: all]
+    receiver: Option<String>,
+    /// Settings file (YAML) with incidents.receivers
+    #[arg(long, env = "VIVACE_CONFIG", value_name = "FILE")]
+    config: PathBuf,
+}
+
+#[boxed::future(?Send)]
+pub async fn command(args: IncidentsArgs, out: &mut dyn Write) -> anyhow::Result<()> {
+    let node = ApiClient::new(&args.url, args.tenant, &args.connect)?;
+    let mut parameters = Vec::from_iter(args.since.map(|since| ("since", since.to_string())));
+    parameters.extend(args.id.clone().map(|id| ("id", id)));
+    let body = node.get("/api/incidents", &parameters, "application/json").await?.body;
+    let answer: serde_json::Value = serde_json::from_slice(&body)?;
+    let report = |format: &str| answer[format].as_str().unwrap_or_default().to_owned();
+    let text = match args.output {
+        Format::Json => indented(&body),
+        Format::Html => report("html"),
+        Format::Text if args.id.is_some() => report("markdown"),
+        Format::Text => table(&serde_json::from_slice(&body)?),
+    };
+    Ok(out.write_all(text.as_bytes())?)
+}
+
+fn table(listing: &Listing) -> String {
+    if listing.incidents.is_empty() {
+        return "no incidents are recorded; `vivace changes` analyses any time range\n".to_owned();
+    }
+    let heading = ["ID", "START", "END", "AFFECTED", "ROOT CAUSE"].map(str::to_owned);
+    let columns = heading.len();
+    let rows = listing.incidents.iter().map(|record| {
+        [
+            record.id.clone(),
+            instant(record.start),
+            record.end.map_or_else(|| "open".to_owned(), instant),
+            record.impact.affected.to_string(),
+            record.cause.message.replace(char::is_control, " "),
+        ]
+    });
+    usage::text::columns(&Vec::from_iter([heading].into_iter().chain(rows)), columns)
+}
+
+/// Errors: no receiver is selected, or one did not accept its message.
+#[boxed::future(?Send)]
+pub async fn notify(args: NotifyArgs, out: &mut dyn Write) -> anyhow::Result<()> {
+    let mut senders = Sender::all(&settings::read(&args.config)?);
+    ensure!(
+        !senders.is_empty(),
+        "the settings have no receiver: add one to incidents.receivers"
+    );
+    let names = Vec::from_iter(senders.iter().map(Sender::name)).join(", ");
+    senders.retain(|sender| args.receiver.as_ref().is_none_or(|name| name == sender.name()));
+    ensure!(
+        !senders.is_empty(),
+        "no receiver has this name; the settings have {names}"
+    );
+    let mut failed = 0;
+    for sender in &senders {
+        match sender
+            .send_test(jiff::Timestamp::now().as_second().unsigned_abs())
+            .await
+        {
+            Ok(()) => writeln!(out, "{}: delivered", sender.name())?,
+            Err(error) => {
+                failed += 1;
+                writeln!(out, "{}: {error:#}", sender.name())?;
+            }
+        }
+    }
+    ensure!(
+        failed == 0,
+        "{failed} of {} receivers did not get the test message",
+        senders.len()
+    );
+    Ok(())
+}
