@@ -10,6 +10,7 @@ pub mod backup;
 pub mod client_tls;
 pub mod exposure;
 pub mod grafana;
+pub mod incidents;
 pub mod observability;
 pub mod placement;
 pub mod policy;
@@ -164,6 +165,10 @@ pub struct TracingClusterSpec {
     /// Snapshots in another bucket. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<Box<backup::Backup>>,
+
+    /// Incident detection and notifications. Default: detection without notifications.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incidents: Option<Box<incidents::Incidents>>,
 
     /// How long spans are kept.
     #[serde(default)]

@@ -38,6 +38,8 @@ pub(crate) const CREDENTIALS: &str = "/etc/vivace/credentials";
 
 /// Mount path of the Secret with the keys of the backup's bucket.
 pub(crate) const BACKUP_CREDENTIALS: &str = "/etc/vivace/backup-credentials";
+/// The folder with the URL of each receiver of notifications.
+pub(crate) const NOTIFICATION_URLS: &str = "/etc/vivace/notifications";
 /// Mount path of the Secret with the nodes' certificate.
 pub(crate) const TLS: &str = "/etc/vivace/tls";
 /// The folder of the Secret with the key of redaction.
@@ -210,6 +212,30 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// The first address of the web UI that `spec.exposure` has.
+    pub(crate) fn exposed_url(&self) -> Option<String> {
+        let crds::cluster::exposure::Exposure {
+            ingress,
+            route,
+            gateway,
+            ..
+        } = &self.spec.exposure;
+        if let Some(host) = ingress.host.as_ref().filter(|_| ingress.enabled && ingress.queries) {
+            let scheme = if ingress.tls_secret_name.is_some() {
+                "https"
+            } else {
+                "http"
+            };
+            return Some(format!("{scheme}://{host}"));
+        }
+        let of_route = route.query_host.as_ref().filter(|_| route.enabled);
+        let of_gateway = gateway
+            .hostnames
+            .iter()
+            .find(|host| gateway.enabled && gateway.queries && !host.contains('*'));
+        of_route.or(of_gateway).map(|host| format!("https://{host}"))
+    }
+
     pub fn has_certificates(&self) -> bool {
         self.locator().has_certificates()
     }

@@ -51,6 +51,16 @@ pub const WRITE: &str = names::WRITE_TOKEN;
 pub const READ: &str = names::READ_TOKEN;
 pub const METRICS: &str = "metrics";
 pub const OPERATOR: &str = "operator";
+/// The token with which Prometheus reads the incidents of all tenants. No grant of the spec can have a dot in its name.
+pub const ALL_TENANTS: &str = "all.tenants";
+/// Up to this many tenants are scraped one by one, each with its own token.
+const SCRAPED_TENANTS_MAX: usize = 50;
+
+/// Whether one scrape reads the incidents of all tenants.
+pub(crate) fn shares_incident_scrape(cluster: &Cluster) -> bool {
+    let has_many = cluster.spec.auth.mode == AuthMode::Header && cluster.tenants.active().count() > SCRAPED_TENANTS_MAX;
+    has_many && cluster.settings.incidents.enabled && crate::version::records_incidents(&cluster.version)
+}
 
 /// The intended holder of a token, with its rights.
 #[derive(Debug, Clone, PartialEq)]
@@ -117,6 +127,13 @@ pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
     let is_multitenant = cluster.spec.auth.mode == AuthMode::Header;
     if !is_multitenant {
         grants.extend([own(WRITE, &[], &[Role::Write]), own(READ, &[], &[Role::Read])]);
+    }
+    if shares_incident_scrape(cluster) {
+        grants.push(own(
+            ALL_TENANTS,
+            &[settings::access::ANY_TENANT.to_owned()],
+            &[Role::Read],
+        ));
     }
     let written = cluster.spec.auth.access.iter().flat_map(|access| &access.grants);
     for written in written.filter(|grant| grant.jwt.is_none() && grant.certificate.is_none()) {

@@ -5,6 +5,7 @@
 //! policy, which depends on the running version ([`crate::version`]).
 
 mod buckets;
+mod incidents;
 mod protocols;
 mod settings_of;
 
@@ -29,7 +30,7 @@ use crate::cluster::{
 };
 use crate::names;
 use crate::quantity::{millis, units};
-use crate::version::{has_safeguards, supports_access_control, supports_backups};
+use crate::version::{has_safeguards, records_incidents, supports_access_control, supports_backups};
 
 const MEMORY_BYTES_MIN: u64 = 256 << 20;
 /// The only label by which Kubernetes keeps the traffic of a Service in a zone.
@@ -122,6 +123,9 @@ pub fn validate(
     // All nodes read one settings file, and older ones would refuse it.
     if !lookups.oldest_version.as_deref().is_none_or(supports_backups) {
         cluster.settings.backup = None;
+    }
+    if !lookups.oldest_version.as_deref().is_none_or(records_incidents) {
+        cluster.settings.incidents = Default::default();
     }
     Ok(cluster)
 }

@@ -49,7 +49,10 @@ rules:
     resources: [storageclasses]
     verbs: [get]
   - apiGroups: [""]
-    resources: [namespaces, persistentvolumes]
+    resources: [namespaces]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [persistentvolumes]
     verbs: [get]
   # A volume is lost if no machine is left that could mount it.
   - apiGroups: [""]

@@ -35,6 +35,8 @@ const PRUNED_KINDS: [&str; 7] = [
     "networking.k8s.io/v1/NetworkPolicy",
     INGRESS,
 ];
+/// A kind is listed namespace by namespace if it is wanted in no more than this many.
+const LISTED_NAMESPACES_MAX: usize = 3;
 /// StatefulSets are applied but never pruned.
 const SET: &str = "apps/v1/StatefulSet";
 
@@ -75,11 +77,16 @@ pub(super) async fn apply(
     let selector = ListParams::default().labels(&names::list_selector(&cluster.name));
     let mut live: BTreeMap<(String, String, String), DynamicObject> = BTreeMap::new();
     let mut unlisted = BTreeSet::new();
+    let mut widespread = list_widespread(client, &places, &selector).await?;
     for (kind, namespace) in &places {
         let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &resource_type(kind));
-        match api.list(&selector).await {
-            Ok(list) => {
-                for mut object in list.items {
+        let listed = match widespread.get_mut(kind.as_str()) {
+            Some(by_namespace) => Ok(by_namespace.remove(namespace).unwrap_or_default()),
+            None => api.list(&selector).await.map(|list| list.items),
+        };
+        match listed {
+            Ok(objects) => {
+                for mut object in objects {
                     // List items carry no apiVersion or kind.
                     object.types = Some(type_meta(kind));
                     live.insert((kind.clone(), namespace.clone(), object.name_any()), object);
@@ -174,6 +181,39 @@ pub(super) async fn apply(
         }
     }
     Ok(applied)
+}
+
+type ByNamespace = BTreeMap<String, Vec<DynamicObject>>;
+
+/// Lists each kind that is wanted in many namespaces, such as those of the tenants, with one request. A kind is absent if RBAC
+/// forbids that.
+async fn list_widespread<'a>(
+    client: &Client,
+    places: &'a BTreeSet<(String, String)>,
+    selector: &ListParams,
+) -> Result<BTreeMap<&'a str, ByNamespace>, kube::Error> {
+    let kinds = Vec::from_iter(places.iter().map(|(kind, _)| kind.as_str()));
+    let kinds = Vec::from_iter(
+        kinds
+            .chunk_by(PartialEq::eq)
+            .filter(|same| same.len() > LISTED_NAMESPACES_MAX)
+            .map(|same| same[0]),
+    );
+    let mut found = BTreeMap::<_, ByNamespace>::new();
+    for kind in kinds {
+        let api = Api::<DynamicObject>::all_with(client.clone(), &resource_type(kind));
+        let Some(list) = tolerate(&[403, 404], api.list(selector).await)? else {
+            continue;
+        };
+        let by_namespace = found.entry(kind).or_default();
+        for object in list {
+            by_namespace
+                .entry(object.namespace().unwrap_or_default())
+                .or_default()
+                .push(object);
+        }
+    }
+    Ok(found)
 }
 
 /// Applies one object by itself, and returns its uid. The next [`apply`] prunes it unless it is desired.

@@ -8,11 +8,12 @@ use super::monitoring::Alert;
 use super::tenant_scrape::TenantScrape;
 use super::{DiscoveredKinds, ObjectInputs, OptionalObjects, client_tls};
 use crate::cluster::Cluster;
+use crate::ledger::{ALL_TENANTS, shares_incident_scrape};
 use crate::names;
 
 pub(super) const ALERT: &str = "VivaceServiceChanged";
 
-/// Adds the PodMonitor if the alert is on. Every scrape makes the leader compare traces, so it is not there without the alert.
+/// Adds the PodMonitor if the alert is on.
 pub(super) fn monitor(
     cluster: &Cluster,
     given: &ObjectInputs,
@@ -30,12 +31,21 @@ pub(super) fn monitor(
     }
     // One Prometheus usually selects all kinds by the same labels, and most clusters name them only for the ServiceMonitor.
     let labels = [&observability.pod_monitor.labels, &observability.service_monitor.labels];
-    let scrape = TenantScrape {
+    let mut scrape = TenantScrape {
         name: names::changes(&cluster.name),
         labels: labels[usize::from(labels[0].is_empty())],
         endpoint: json!({"port": "http-query", "path": "/metrics/changes", "interval": "30s", "scrapeTimeout": "28s"}),
         is_scraped: &|_| true,
     };
+    let shared_token = format!(
+        "{}/{}",
+        cluster.namespace,
+        names::cluster_token(&cluster.name, ALL_TENANTS)
+    );
+    if shares_incident_scrape(cluster) && given.tokens.contains_key(&shared_token) {
+        scrape.endpoint["path"] = json!("/metrics/incidents");
+        return scrape.add_single(cluster, given, ALL_TENANTS, optional);
+    }
     scrape.add(cluster, given, secrets, optional);
 }
 
@@ -50,31 +60,14 @@ pub(super) fn alert(cluster: &Cluster) -> Alert {
             "max by (tenant, environment, service_namespace, service, kind, since, message) (max_over_time(vivace_change{{{of}}}[100s]))"
         ),
         summary: "{{ $labels.message }}",
-        action: "The link leads to the affected traces, each beside a usual one.",
+        action: "The link leads to the affected traces, each beside a normal one.",
     }
 }
 
 /// A template for the link to an incident, at the first address of the page that is exposed, or else at that of the Service.
 pub(super) fn link(cluster: &Cluster, given: &ObjectInputs) -> String {
-    let exposure = &cluster.spec.exposure;
-    let (ingress, route, gateway) = (&exposure.ingress, &exposure.route, &exposure.gateway);
-    let exposed = [
-        (
-            ingress.host.as_ref().filter(|_| ingress.enabled && ingress.queries),
-            ingress.tls_secret_name.as_ref().map_or("http", |_| "https"),
-        ),
-        (route.query_host.as_ref().filter(|_| route.enabled), "https"),
-        (
-            gateway
-                .hostnames
-                .iter()
-                .find(|host| gateway.enabled && gateway.queries && !host.contains('*')),
-            "https",
-        ),
-    ];
-    let url = exposed
-        .into_iter()
-        .find_map(|(host, scheme)| Some(format!("{scheme}://{}", host?)));
-    let url = url.unwrap_or_else(|| client_tls::query_url(cluster, given.client_ca.as_ref()));
-    url + "/?start={{ $labels.since }}{{ with $labels.tenant }}&tenant={{ . | urlquery }}{{ end }}"
+    let url = cluster
+        .exposed_url()
+        .unwrap_or_else(|| client_tls::query_url(cluster, given.client_ca.as_ref()));
+    url + "/?start={{ $labels.since }}{{ with $labels.tenant }}&tenant={{ . | urlquery }}{{ end }}{{ with $labels.environment }}&env={{ . | urlquery }}{{ end }}"
 }

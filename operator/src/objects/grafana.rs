@@ -34,6 +34,8 @@ pub const IMMUTABLE: &str = "tracing.vivace.dev/immutable";
 
 /// Key in jsonData with a prefix of the token's digest.
 pub(crate) const TOKEN: &str = "vivaceToken";
+/// The largest average size of the provisioning files: a quarter of what a Secret holds.
+const FILE_BYTES: usize = 256 << 10;
 /// The end of a token's key in our Secret.
 const TOKEN_KEY_SUFFIX: &str = "-authorization";
 
@@ -473,23 +475,32 @@ pub(super) fn build(
         .for_datasources(cluster)
         .filter(|_| !datasources.is_empty())
     {
-        let metadata = sidecar_metadata(
-            cluster,
-            namespace,
-            DATASOURCES,
-            [(sidecar.label.clone(), sidecar.label_value.clone())].into(),
-        );
-        let key = format!("{}-{}.yaml", cluster.namespace, cluster.name);
         let is_public = sidecar.kind == SidecarKind::ConfigMap;
         let public = datasources.iter().filter(|_| is_public).map(Datasource::without_token);
         let public: Vec<Datasource> = public.collect();
         let shown = if is_public { &public } else { datasources };
-        let file = provisioning(shown, &cluster.spec.grafana.datasource.json_data);
-        match sidecar.kind {
-            SidecarKind::Secret => secrets.push(opaque_secret(metadata, [(key, file)])),
-            SidecarKind::ConfigMap => config_maps.push(config_map_of(metadata, [(key, file)])),
+        let files = provisioning_files(shown, &cluster.spec.grafana.datasource.json_data);
+        for (number, file) in files.into_iter().enumerate() {
+            // A dot cannot be part of another cluster's name.
+            let suffix = if number == 0 {
+                String::new()
+            } else {
+                format!(".{number}")
+            };
+            let stem = format!("{}-{}{suffix}", cluster.namespace, cluster.name);
+            let labels = [(sidecar.label.clone(), sidecar.label_value.clone())].into();
+            let metadata = ObjectMeta {
+                name: Some(format!("{stem}-{DATASOURCES}")),
+                ..sidecar_metadata(cluster, namespace, DATASOURCES, labels)
+            };
+            let data = [(format!("{stem}.yaml"), file)];
+            match sidecar.kind {
+                SidecarKind::Secret => secrets.push(opaque_secret(metadata, data)),
+                SidecarKind::ConfigMap => config_maps.push(config_map_of(metadata, data)),
+            }
         }
     }
+
     let dashboards = &cluster.spec.grafana.dashboards;
     let by_operator = match dashboards.mode {
         DashboardsMode::Disabled | DashboardsMode::ConfigMap => false,
@@ -534,6 +545,21 @@ fn sidecar_metadata(cluster: &Cluster, namespace: &str, content: &str, labels: B
         labels: Some(all),
         ..ObjectMeta::default()
     }
+}
+
+/// The provisioning files, each small enough for one object. A data source's uid selects its file, so an edit rewrites only one.
+fn provisioning_files(datasources: &[Datasource], overlay: &Map<String, Value>) -> Vec<String> {
+    let whole = provisioning(datasources, overlay);
+    let count = whole.len().div_ceil(FILE_BYTES).next_power_of_two();
+    if count == 1 {
+        return vec![whole];
+    }
+    let mut files = vec![Vec::new(); count];
+    for source in datasources {
+        let hash = twox_hash::XxHash3_128::oneshot(source.uid.as_bytes()) as usize;
+        files[hash % count].push(source.clone());
+    }
+    files.iter().map(|sources| provisioning(sources, overlay)).collect()
 }
 
 /// Grafana's provisioning file. Data sources removed from it are pruned from Grafana.

@@ -26,7 +26,9 @@ use super::overlay::{self, Ignored};
 use super::{ObjectInputs, account, client_tls, config_map, placement};
 use crate::cluster::locator::Locator;
 use crate::cluster::span_metrics::SECRETS as SPAN_METRICS;
-use crate::cluster::{BACKUP_CREDENTIALS, CREDENTIALS, Cluster, DATA, Group, REDACT_KEY, TLS, ports};
+use crate::cluster::{
+    BACKUP_CREDENTIALS, CREDENTIALS, Cluster, DATA, Group, NOTIFICATION_URLS, REDACT_KEY, TLS, ports,
+};
 use crate::names;
 
 /// Group id of the node's process in its image, and the `fsGroup` of its volume and Secrets.
@@ -52,6 +54,8 @@ pub(super) const ISSUER_CA: &str = "issuer-ca";
 const ISSUER_CA_FOLDER: &str = "/etc/vivace/issuer-ca";
 /// Volume with the keys of the backup's bucket.
 const BACKUP_KEYS: &str = "backup-credentials";
+/// Volume with the URLs of the receivers of notifications.
+const NOTIFICATIONS: &str = "notifications";
 /// Volume with the remote-write credentials.
 const RECEIVERS: &str = "span-metrics";
 const TOKEN: &str = "/var/run/secrets/tracing.vivace.dev/token";
@@ -370,6 +374,7 @@ fn mounts(cluster: &Cluster) -> Vec<VolumeMount> {
         let path = match volume.name.as_str() {
             "credentials" => CREDENTIALS,
             BACKUP_KEYS => BACKUP_CREDENTIALS,
+            NOTIFICATIONS => NOTIFICATION_URLS,
             PEER_TLS => TLS,
             client_tls::VOLUME => client_tls::FOLDER,
             client_tls::CLIENT_CA => client_tls::CLIENT_CA_FOLDER,
@@ -450,6 +455,7 @@ fn volumes(cluster: &Cluster) -> Vec<Volume> {
         .as_ref()
         .and_then(|backup| backup.storage.credentials.as_ref());
     volumes.extend(backup_keys.map(|keys| optional(secret(BACKUP_KEYS, keys.secret_ref.name.clone()))));
+    volumes.extend(notification_urls(cluster, mode));
     // Without this Secret a node still answers queries, and takes the spans that need no hash.
     let key = cluster.spec.limits.redact_key_secret_name.clone();
     volumes.extend(key.map(|name| optional(secret(names::REDACT_KEY_VOLUME, name))));
@@ -510,6 +516,31 @@ fn issuer_authorities(cluster: &Cluster, mode: Option<i32>) -> Option<Volume> {
     let sources: Vec<VolumeProjection> = sources.chain(secrets).collect();
     (!sources.is_empty()).then(|| Volume {
         name: ISSUER_CA.to_owned(),
+        projected: Some(ProjectedVolumeSource {
+            default_mode: mode,
+            sources: Some(sources),
+        }),
+        ..Volume::default()
+    })
+}
+
+/// A file for each receiver. Without its Secret only that receiver's notifications fail.
+fn notification_urls(cluster: &Cluster, mode: Option<i32>) -> Option<Volume> {
+    let receivers = cluster.spec.incidents.iter().flat_map(|incidents| &incidents.receivers);
+    let sources = Vec::from_iter(receivers.map(|receiver| VolumeProjection {
+        secret: Some(SecretProjection {
+            name: receiver.secret_name.clone(),
+            items: Some(vec![KeyToPath {
+                key: "url".to_owned(),
+                path: receiver.name.clone(),
+                mode: None,
+            }]),
+            optional: Some(true),
+        }),
+        ..VolumeProjection::default()
+    }));
+    (!sources.is_empty()).then(|| Volume {
+        name: NOTIFICATIONS.to_owned(),
         projected: Some(ProjectedVolumeSource {
             default_mode: mode,
             sources: Some(sources),

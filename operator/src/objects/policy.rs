@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crds::cluster::incidents::ReceiverType;
 use crds::cluster::observability::When;
 use crds::cluster::security::{IssuerReference, TlsMode};
 use crds::cluster::storage::CredentialsMode;
@@ -23,6 +24,7 @@ use crate::objects::endpoint::{StorePods, endpoint};
 
 /// Ports of DNS pods; OpenShift's listen on 5353 behind port 53.
 const DNS: [i32; 2] = [53, 5353];
+const ALERTMANAGER: i32 = 9093;
 /// Label of the operator's own pods, as the chart writes it.
 const OPERATOR: (&str, &str) = (names::NAME, names::OPERATOR);
 const KUBERNETES_NAMESPACE: &str = "kubernetes.io/metadata.name";
@@ -210,6 +212,12 @@ fn egress(cluster: &Cluster, given: &ObjectInputs, own: NetworkPolicyPeer) -> Ve
             .self_tracing
             .host_and_port()
             .map(|(_, port)| i32::from(port)),
+    );
+    let mut notified = cluster.spec.incidents.iter().flat_map(|incidents| &incidents.receivers);
+    ports.extend(
+        notified
+            .any(|receiver| receiver.r#type == ReceiverType::Alertmanager)
+            .then_some(ALERTMANAGER),
     );
     let mut unseen = BTreeSet::new();
     for pods in std::iter::once(&given.store).chain(given.receivers.iter().map(|(_, pods)| pods)) {

@@ -49,30 +49,44 @@ impl TenantScrape<'_> {
         secrets: &mut Vec<Secret>,
         optional: &mut OptionalObjects<'_>,
     ) {
+        if cluster.spec.auth.mode != AuthMode::Header {
+            return self.add_single(cluster, given, READ, optional);
+        }
         let mut endpoint = self.endpoint.clone();
-        let endpoints: Vec<Value> = if cluster.spec.auth.mode == AuthMode::Header {
-            let tokens = self.tokens(cluster, given);
-            if tokens.is_empty() {
-                return;
-            }
-            encrypt(&mut endpoint, cluster, given.client_ca.as_ref());
-            let secret = names::scrape_tokens(&self.name);
-            let of_tenant = |tenant: &String| {
-                let mut endpoint = endpoint.clone();
-                endpoint["authorization"] = json!({"type": "Bearer", "credentials": {"name": secret, "key": tenant}});
-                // Without this label, series of two tenants could collide. The second rule keeps spans from supplying it.
-                let label = json!([{"targetLabel": "tenant", "replacement": tenant}]);
-                endpoint["relabelings"] = label.clone();
-                endpoint["metricRelabelings"] = label;
-                endpoint
-            };
-            let endpoints = tokens.keys().map(of_tenant).collect();
-            secrets.push(opaque_secret(metadata(cluster, secret), tokens));
-            endpoints
-        } else {
-            authorize(&mut endpoint, cluster, given, READ);
-            vec![endpoint]
+        let tokens = self.tokens(cluster, given);
+        if tokens.is_empty() {
+            return;
+        }
+        encrypt(&mut endpoint, cluster, given.client_ca.as_ref());
+        let secret = names::scrape_tokens(&self.name);
+        let of_tenant = |tenant: &String| {
+            let mut endpoint = endpoint.clone();
+            endpoint["authorization"] = json!({"type": "Bearer", "credentials": {"name": secret, "key": tenant}});
+            // Without this label, series of two tenants could collide. The second rule keeps spans from supplying it.
+            let label = json!([{"targetLabel": "tenant", "replacement": tenant}]);
+            endpoint["relabelings"] = label.clone();
+            endpoint["metricRelabelings"] = label;
+            endpoint
         };
+        let endpoints = Vec::from_iter(tokens.keys().map(of_tenant));
+        secrets.push(opaque_secret(metadata(cluster, secret), tokens));
+        self.add_monitor(cluster, &endpoints, optional);
+    }
+
+    /// One endpoint, with the cluster's token of this name.
+    pub(super) fn add_single(
+        self,
+        cluster: &Cluster,
+        given: &ObjectInputs,
+        token: &str,
+        optional: &mut OptionalObjects<'_>,
+    ) {
+        let mut endpoint = self.endpoint.clone();
+        authorize(&mut endpoint, cluster, given, token);
+        self.add_monitor(cluster, &[endpoint], optional);
+    }
+
+    fn add_monitor(self, cluster: &Cluster, endpoints: &[Value], optional: &mut OptionalObjects<'_>) {
         let spec = json!({
             "selector": {"matchLabels": names::selector(&cluster.name)},
             "podMetricsEndpoints": endpoints,

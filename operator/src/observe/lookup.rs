@@ -30,20 +30,21 @@ use crate::refusal::tolerate;
 /// Reads the referenced objects that validation needs.
 pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<Lookups, kube::Error> {
     let namespace = resource.namespace().unwrap_or_default();
-    let mut candidates = Vec::new();
-    for tenant in tenants_of(client, &resource.name_any(), &namespace).await? {
-        let of = tenant.namespace().unwrap_or_default();
-        let namespace_labels = if of == namespace {
-            Default::default()
-        } else {
-            let found = Api::<Namespace>::all(client.clone()).get_opt(&of).await?;
-            found.map(|namespace| namespace.labels().clone()).unwrap_or_default()
-        };
-        candidates.push(Candidate {
+    let tenants = tenants_of(client, &resource.name_any(), &namespace).await?;
+    let others = tenants
+        .iter()
+        .filter_map(|tenant| tenant.namespace())
+        .filter(|other| *other != namespace);
+    let labels = namespace_labels(client, others.collect()).await?;
+    let candidates = Vec::from_iter(tenants.into_iter().map(|tenant| {
+        Candidate {
+            namespace_labels: labels
+                .get(&tenant.namespace().unwrap_or_default())
+                .cloned()
+                .unwrap_or_default(),
             tenant,
-            namespace_labels,
-        });
-    }
+        }
+    }));
     let clusters = list_visible(client, &namespace, &ListParams::default()).await?;
     let mut lookups = Lookups {
         candidates,
@@ -95,6 +96,32 @@ pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<L
     (lookups.span_metrics_files, lookups.span_metrics_missing) = copies(client, wanted).await?;
     lookups.missing_authorities = missing_authorities(client, &namespace, &resource.spec).await?;
     Ok(lookups)
+}
+
+/// The labels of namespaces, by name. Several are read with one list, unless the operator's role allows only `get`.
+async fn namespace_labels(
+    client: &Client,
+    names: BTreeSet<String>,
+) -> Result<BTreeMap<String, BTreeMap<String, String>>, kube::Error> {
+    let api = Api::<Namespace>::all(client.clone());
+    let mut found = Vec::new();
+    if names.len() > 1
+        && let Some(all) = tolerate(&[403], api.list_metadata(&ListParams::default()).await)?
+    {
+        found.extend(
+            all.into_iter()
+                .filter(|namespace| names.contains(&namespace.name_any()))
+                .map(|namespace| namespace.metadata),
+        );
+    } else {
+        for name in &names {
+            found.extend(api.get_opt(name).await?.map(|namespace| namespace.metadata));
+        }
+    }
+    let labels = found
+        .into_iter()
+        .map(|metadata| (metadata.name.unwrap_or_default(), metadata.labels.unwrap_or_default()));
+    Ok(labels.collect())
 }
 
 /// The limits in the nodes' ConfigMap; the defaults if it is missing or damaged.

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 
 use crds::cluster::status::{Operation, OperationKind};
 use crds::{TracingCluster, TracingTenant, TracingTenantStatus};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::api::{Api, Patch};
 use kube::runtime::events::{Event, EventType};
@@ -20,7 +21,10 @@ use crate::plan::Plan;
 use crate::refusal::tolerate;
 use crate::status::events::{self, NewEvent};
 use crate::status::rollouts::publish_failures;
-use crate::status::{has_changed, refused_by_api, tenant_status};
+use crate::status::{has_changed, refused_by_api, synced, tenant_status};
+
+/// Concurrent updates of tenants.
+const TENANT_WRITES_MAX: usize = 8;
 
 /// Writes a changed status, conditional on the version that was read; returns false on a conflict.
 pub(crate) async fn write_status(
@@ -117,31 +121,42 @@ pub(crate) async fn write_tenant_statuses(
     plan: &Plan<'_>,
     applied: &Applied<'_>,
 ) -> Result<(), kube::Error> {
-    let (cluster, observed) = (plan.cluster, plan.observed);
-    let candidates = &observed.lookups.candidates;
+    let (synced_nodes, _) = synced(plan.cluster, plan.observed);
     // Includes tenants without a verdict, which are being deleted with their spans retained.
-    for candidate in candidates {
-        let tenant = &candidate.tenant;
-        // The nodes' settings may still have the shortest retention, which would outlive the resource.
-        if plan.is_idle && tenant.metadata.deletion_timestamp.is_some() {
-            continue;
-        }
-        let mut verdicts = cluster.tenants.verdicts.iter();
-        let verdict = verdicts.find(|verdict| verdict.is_about(tenant));
+    let tenants = plan
+        .observed
+        .lookups
+        .candidates
+        .iter()
+        .map(|candidate| &candidate.tenant);
+    let updates =
+        Vec::from_iter(tenants.map(|tenant| update_tenant(context, plan, applied, tenant, synced_nodes).boxed()));
+    futures::stream::iter(updates)
+        .buffer_unordered(TENANT_WRITES_MAX)
+        .try_collect()
+        .await
+}
+
+async fn update_tenant(
+    context: &Context,
+    plan: &Plan<'_>,
+    applied: &Applied<'_>,
+    tenant: &TracingTenant,
+    synced_nodes: usize,
+) -> Result<(), kube::Error> {
+    let Plan { cluster, observed, .. } = *plan;
+    let verdict = cluster.tenants.verdicts.iter().find(|verdict| verdict.is_about(tenant));
+    // The nodes' settings may still have the shortest retention, which would outlive the resource.
+    let must_stay = plan.is_idle && tenant.metadata.deletion_timestamp.is_some();
+    if !must_stay {
         let step = tenant_finalizer::decide(tenant, verdict, Some(observed), observed.now);
         if tenant_finalizer::apply(&context.client, tenant, step).await? {
             context.counters.writes.fetch_add(1, Ordering::Relaxed);
         }
     }
-    for verdict in &cluster.tenants.verdicts {
-        let found = candidates.iter().find(|candidate| verdict.is_about(&candidate.tenant));
-        let Some(tenant) = found.map(|candidate| &candidate.tenant) else {
-            continue;
-        };
-        let status = tenant_status::of_tenant(tenant, verdict, cluster, observed, applied);
-        write_tenant_status(context, tenant, &status).await?;
-    }
-    Ok(())
+    let Some(verdict) = verdict else { return Ok(()) };
+    let status = tenant_status::of_tenant(tenant, verdict, cluster, observed, applied, synced_nodes);
+    write_tenant_status(context, tenant, &status).await
 }
 
 /// Writes a tenant's status if it has changed.

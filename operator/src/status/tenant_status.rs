@@ -17,7 +17,7 @@ use crate::names;
 use crate::observe::state::Observed;
 use crate::plan::access::AccessState;
 use crate::status::conditions::{retention, writes};
-use crate::status::{Conditions, erasure, rollouts, span_metrics, synced, usage};
+use crate::status::{Conditions, erasure, rollouts, span_metrics, usage};
 
 /// Whether nodes accept the tenant's tokens and its other identities; `None` without access control.
 fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<(bool, &'static str, String)> {
@@ -95,18 +95,31 @@ pub fn without_cluster(tenant: &TracingTenant, absence: ClusterAbsence, now: Tim
     }
 }
 
-/// The status of one tenant after a reconciliation.
+/// The status of one tenant after a reconciliation. `synced_nodes` have the current limits of all tenants.
 pub fn of_tenant(
     tenant: &TracingTenant,
     verdict: &Verdict,
     cluster: &Cluster,
     observed: &Observed,
     applied: &Applied<'_>,
+    synced_nodes: usize,
 ) -> TracingTenantStatus {
     let before = tenant.status.clone().unwrap_or_default();
     let generation = tenant.metadata.generation;
     let mut conditions = Conditions::new(&before.conditions, generation, observed.now);
-    let (have, of) = synced(cluster, observed);
+    let of = observed.saved.pods() as usize;
+    // The limits of all tenants are pushed together, but a node with an older version has this tenant's too, if they are the same.
+    let was_synced = before
+        .conditions
+        .iter()
+        .any(|condition| condition.type_ == "Synced" && condition.status == "True");
+    let is_unchanged =
+        before.observed_generation == generation && before.effective.as_ref() == verdict.outcome.as_ref().ok();
+    let have = if was_synced && is_unchanged {
+        observed.nodes.values().filter(|node| node.limits.is_some()).count()
+    } else {
+        synced_nodes
+    };
     let is_synced = of > 0 && have == of;
     let datasource_uid = match applied.objects() {
         Some(objects) => {

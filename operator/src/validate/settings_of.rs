@@ -51,6 +51,7 @@ const RESERVED_SETTINGS: &[(&str, &str)] = &[
     ("storage.azure", "write spec.storage.azure"),
     ("storage.filesystem", "write spec.storage"),
     ("backup", "write spec.backup"),
+    ("incidents", "write spec.incidents"),
     ("tenancy", "write spec.auth"),
     ("access", "write spec.auth.access"),
     ("limits.tenants", "make a TracingTenant"),
@@ -93,6 +94,7 @@ pub(super) fn settings_of(cluster: &Cluster, redact_key_waits: bool) -> Result<N
     settings.tenancy.tenants_auto_max = u32::try_from(spec.auth.tenancy.max_tenants).unwrap_or_default();
     settings.storage = buckets::storage(cluster);
     settings.backup = buckets::backup(cluster, &mut problems).map(Box::new);
+    settings.incidents = super::incidents::settings(cluster, &mut problems);
     settings.cluster.restore_from.clone_from(&spec.storage.restore_from);
     settings.limits.defaults = cluster.tenants.defaults.clone();
     settings.limits.tenants = cluster.tenants.patches.clone();
@@ -230,6 +232,7 @@ fn spec_field(field: &str) -> String {
         ("backup.restore", "spec.backup.restore"),
         ("backup.interval", "spec.backup.interval"),
         ("backup.storage", "spec.backup.storage"),
+        ("incidents.", "spec.incidents"),
         ("wal.", "spec.persistence.size"),
         ("cluster.replicas", "spec.replicationFactor"),
         ("cluster.voters", "spec.raft.voters"),

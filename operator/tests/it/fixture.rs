@@ -94,7 +94,15 @@ impl Operator {
         let reasons = between(&before, &status).into_iter().map(|event| event.reason);
         // Round-trip the status through JSON, as the API server does.
         self.resource.status = Some(serde_json::from_value(serde_json::to_value(&status).unwrap()).unwrap());
-        let of_tenant = of_tenant(&self.tenant, &verdict(), &self.cluster, &self.observed, &applied);
+        let (synced_nodes, _) = status::synced(&self.cluster, &self.observed);
+        let of_tenant = of_tenant(
+            &self.tenant,
+            &verdict(),
+            &self.cluster,
+            &self.observed,
+            &applied,
+            synced_nodes,
+        );
         self.tenant_writes += u32::from(has_changed(self.tenant.status.as_ref(), &of_tenant));
         let mut merged = serde_json::to_value(&self.tenant.status).unwrap();
         merge(&mut merged, &serde_json::to_value(&of_tenant).unwrap());

@@ -21,7 +21,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("x509", ""),
     ("cluster", "names quantity"),
     ("ownership", "cluster names"),
-    ("ledger", "cluster names token"),
+    ("ledger", "cluster names token version"),
     ("objects", "cluster ledger names token"),
     ("admin", "names objects token"),
     ("context", "cluster objects"),

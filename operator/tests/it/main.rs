@@ -18,6 +18,7 @@ mod grafana_api;
 mod imports;
 mod kubernetes;
 mod many_nodes;
+mod many_tenants;
 mod misconfiguration;
 mod monitoring;
 mod objects;

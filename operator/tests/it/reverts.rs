@@ -49,6 +49,7 @@ const TEXTS: &[&str] = &[
 
 /// Specs with the sections that no example has.
 const MORE: &[&str] = &[
+    "{incidents: {receivers: [{name: a, type: Slack, secretName: a}]}}",
     "{backup: {storage: {type: GCS, gcs: {bucket: safe}, credentials: {secretRef: {name: a}}}}}",
     "{backup: {storage: {type: Azure, azure: {account: safe, container: safe}, credentials: {secretRef: {name: a}}}}}",
     "{replicas: 5, tls: {mode: Secret, secretRef: {name: a}}, clientTls: {mode: Secret, secretRef: {name: a}}, \
