@@ -49,6 +49,8 @@ pub enum Tool {
     Moto,
     /// A Python interpreter with pyarrow and duckdb.
     Readers,
+    /// A Python interpreter with OpenTelemetry's SDK.
+    PythonSdk,
     /// MinIO's server: S3 on a disk.
     Minio,
     /// An in-memory Google Cloud Storage, with the JSON API and part of the XML API.
@@ -128,7 +130,8 @@ impl Tool {
     ];
 
     /// The tools that few suites need. The last five are compiled, for minutes each.
-    pub const FULL: [Self; 8] = [
+    pub const FULL: [Self; 9] = [
+        Self::PythonSdk,
         Self::CargoDeny,
         Self::Moto,
         Self::Azurite,
@@ -148,6 +151,7 @@ impl Tool {
             Self::OidcProvider => "oidc-provider",
             Self::Moto => "moto",
             Self::Readers => "parquet-readers",
+            Self::PythonSdk => "python-sdk",
             Self::Minio => "minio",
             Self::FakeGcs => "fake-gcs-server",
             Self::Etcd => "etcd",
@@ -200,6 +204,13 @@ impl Tool {
             Self::Readers => (
                 "pyarrow-26.0.1-duckdb-2.0.0",
                 Source::Python(&["pyarrow==26.0.1", "duckdb==2.0.0"]),
+            ),
+            Self::PythonSdk => (
+                "1.46.2",
+                Source::Python(&[
+                    "opentelemetry-sdk==1.46.2",
+                    "opentelemetry-exporter-otlp-proto-http==1.46.2",
+                ]),
             ),
             // The number after the plus counts changes to the list of components.
             Self::Collector => ("0.161.0+4", Source::CollectorBuilder),

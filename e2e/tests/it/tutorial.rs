@@ -77,13 +77,13 @@ async fn the_tutorial_leads_to_the_slow_pod() {
     let browser = Browser::start(folder, Options::default()).await.unwrap();
     browser.open(&url).await.unwrap();
     browser.text(&format!("for Charge, on pod {pod}")).await.unwrap();
-    click(&browser, "An affected trace beside a usual one").await;
+    click(&browser, "Compare with a normal trace").await;
     let selected = "document.querySelector('.pair-row[aria-selected=true]')?.innerText.includes('Payment/Charge')";
     browser.until(selected).await.unwrap();
     browser.run("history.back()", &[]).await.unwrap();
-    click(&browser, "Its spans").await;
+    click(&browser, "Show spans").await;
     browser.until("document.querySelector('.row.found')").await.unwrap();
-    click(&browser, "For whom?").await;
+    click(&browser, "Group by").await;
     click(&browser, "k8s.pod.name").await;
     let slow = format!(
         "/{pod}\\s.*\\s2(\\.\\d+)? s$/m.test(document.querySelector('.panel').innerText.replace(/\\n\\t/g, ' '))"

@@ -16,7 +16,7 @@ use vivace_e2e::shop::{self, of_service, text};
 use crate::ui::{LOW_CONTRAST_TEXTS, click_peak, open_node, open_shop};
 use crate::ui_trace::{MILLI, SELECTED, TRACE, now, send, span};
 
-async fn visit(node: &Node, browser: &Browser, query: &str) {
+pub(crate) async fn visit(node: &Node, browser: &Browser, query: &str) {
     browser.open(&format!("{}/?{query}", node.http_url())).await.unwrap();
 }
 
@@ -26,18 +26,18 @@ fn element(selector: &str, text: &str) -> String {
 }
 
 /// Waits for that [`element`] and returns all its text, with whitespace collapsed.
-async fn text_of(browser: &Browser, selector: &str, text: &str) -> String {
+pub(crate) async fn text_of(browser: &Browser, selector: &str, text: &str) -> String {
     let script = format!(r"{}?.innerText.replace(/\s+/g, ' ').trim()", element(selector, text));
     browser.until(&script).await.unwrap().as_str().unwrap().to_owned()
 }
 
 /// Waits for that [`element`] and clicks it.
-async fn press(browser: &Browser, selector: &str, text: &str) {
+pub(crate) async fn press(browser: &Browser, selector: &str, text: &str) {
     let script = format!("((one) => one && !one.click())({})", element(selector, text));
     browser.until(&script).await.unwrap();
 }
 
-async fn value(browser: &Browser, expression: &str) -> Value {
+pub(crate) async fn value(browser: &Browser, expression: &str) -> Value {
     browser.run(&format!("return {expression}"), &[]).await.unwrap()
 }
 
@@ -89,13 +89,13 @@ async fn home_shows_errors_and_affected_customers_after_a_minute() {
     visit(&node, &browser, "").await;
     let group = text_of(&browser, ".error-groups tbody", "").await;
     assert!(
-        group.starts_with("catalog GET /rates no rate for order … 20 "),
+        group.starts_with("catalog GET /rates no rate for order # 20 "),
         "{group}"
     );
     // Averaged over the hour, the rate would be 0.06.
     let rate = text_of(&browser, ".card strong", "/s").await;
     assert!(rate.trim_end_matches(" /s").parse::<f64>().unwrap() > 0.2, "{rate}");
-    text_of(&browser, ".slowest", "100 of 100").await;
+    text_of(&browser, ".slowest", "+99 similar").await;
     assert_eq!(
         value(&browser, "document.querySelectorAll('.traces li').length").await,
         2
@@ -111,7 +111,7 @@ async fn home_shows_errors_and_affected_customers_after_a_minute() {
         text_of(&browser, ".neighbours tr", "outside").await,
         "rates.example outside 200 10 % 988 µs"
     );
-    press(&browser, ".error-groups a", "For whom?").await;
+    press(&browser, ".error-groups a", "Group by").await;
     // The customer is an attribute of the root, not of the span that failed.
     press(&browser, ".panel button", "customer").await;
     browser
@@ -151,7 +151,7 @@ async fn differences_name_the_cause_with_both_counts() {
     let (node, browser, _fixture) = open_shop("ui::differences", Options::default()).await;
     visit(&node, &browser, "service=frontend").await;
     click_peak(&browser, ".line.p99").await;
-    press(&browser, "button", "What is different here?").await;
+    press(&browser, "button", "Correlations").await;
     let first = text_of(&browser, ".findings li", "").await;
     assert!(first.starts_with("orders INSERT orders ×"), "{first}");
 
@@ -237,7 +237,7 @@ async fn home_and_map_name_the_cause_of_a_delay() {
     assert!(rate.trim_end_matches(" /s").parse::<f64>().unwrap() < 1.1, "{rate}");
     assert_eq!(browser.run(LOW_CONTRAST_TEXTS, &[]).await.unwrap(), json!([]));
 
-    press(&browser, ".cause a", "On the map").await;
+    press(&browser, ".cause a", "Service map").await;
     text_of(&browser, ".blamed", "pay").await;
     assert_eq!(
         value(&browser, "document.querySelectorAll('.affected').length").await,
