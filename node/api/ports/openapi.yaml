@@ -274,6 +274,7 @@ paths:
         - {name: by, in: query, description: The subject of a row., schema: {type: string, enum: [service, operation, pod, call], default: service}}
         - {name: service, in: query, description: "Only this service, or the calls from and to it.", schema: *text}
         - {name: namespace, in: query, description: "Only the services of this namespace, likewise.", schema: *text}
+        - {name: operation, in: query, description: "With `by=operation`: only this one, with its curves in `all`.", schema: *text}
         - {name: env, in: query, description: Only this environment., schema: *text}
         - {name: q, in: query, description: Only the spans that this TraceQL search finds. They are scanned., schema: *text}
         - *start

@@ -60,7 +60,10 @@ pub fn is_named_by(pattern: &str, name: &str) -> bool {
         || pattern
             .strip_suffix(OTHER)
             .is_some_and(|prefix| name.starts_with(prefix))
-        || (pattern.contains(ID) && name_pattern(name).is_some_and(|own| own == pattern))
+        || (pattern
+            .split_once(ID)
+            .is_some_and(|(prefix, _)| name.starts_with(prefix))
+            && name_pattern(name).is_some_and(|own| own == pattern))
 }
 
 /// Counts the texts of a list by their pattern.

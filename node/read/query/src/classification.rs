@@ -7,12 +7,15 @@ use counts::definitions::SERVICE_KEYS;
 use model::{Scope, ValueRef};
 
 use crate::error::Result;
+use crate::rowset::RowSet;
 use crate::source::{ColumnRef, Expected};
 use crate::trace_reader::{NONE, TraceReader};
 use crate::value::Static;
 
 /// The working memory for each row of a chunk.
 pub(crate) const ROW_BYTES: usize = 256;
+/// The same for a row whose trace is not classified.
+const SKIPPED_ROW_BYTES: usize = 48;
 
 /// The verdicts on some traces of a chunk.
 #[derive(Debug)]
@@ -92,16 +95,27 @@ impl TraceReader<'_> {
                 ..Classified::default()
             });
         }
-        let _held = self.ctx.budget.reserve(self.ctx.rows * ROW_BYTES)?;
         let attributes = self.expect_attributes(Extent::All, Vec::new())?;
-        let resources = self.resources(&SERVICE_KEYS.map(Arc::from))?;
+        let mut traces = RowSet::empty(self.traces()?.ids.len());
+        ordinals.iter().for_each(|ordinal| traces.insert(*ordinal));
+        let rows = self.ctx.rows_of_traces(&traces)?;
+        let _held = self
+            .ctx
+            .budget
+            .reserve(rows.len() * ROW_BYTES + (self.ctx.rows - rows.len()) * SKIPPED_ROW_BYTES)?;
+        let resources = self.resources_of(&SERVICE_KEYS.map(Arc::from), &rows)?;
         let services = Vec::from_iter(
             resources
                 .values
                 .iter()
                 .map(|values| classifier.service(&values_of(values))),
         );
-        let service_of_row = Vec::from_iter(resources.of_row.iter().map(|resource| services[*resource as usize]));
+        let service_of_row = Vec::from_iter(
+            resources
+                .of_row
+                .iter()
+                .map(|resource| services.get(*resource as usize).copied().unwrap_or(NONE)),
+        );
         let Presented { spans, positions } = self.present(&mut classifier, ordinals, &service_of_row, &attributes)?;
         Ok(Classified {
             verdicts: classifier.classify(&spans),
@@ -186,7 +200,8 @@ impl TraceReader<'_> {
         let kinds = self.numbers(&ColumnRef::Kind)?;
         let statuses = self.numbers(&ColumnRef::Status)?;
         let unfinished = self.ctx.unfinished_rows()?;
-        let mut spans = Vec::with_capacity(self.ctx.rows);
+        let is_whole_chunk = ordinals.len() == self.traces()?.ids.len();
+        let mut spans = Vec::with_capacity(if is_whole_chunk { self.ctx.rows } else { 0 });
         let mut positions = vec![NONE; self.ctx.rows];
         let mut nodes = Vec::new();
         for ordinal in ordinals {

@@ -25,6 +25,13 @@ pub struct CountsPlan {
     pub filter: Option<Arc<SearchPlan>>,
 }
 
+impl CountsPlan {
+    /// False only if the metadata of a chunk of whole traces shows that none of its spans counts.
+    pub fn may_match(&self, chunk: &dyn Chunk) -> bool {
+        self.filter.as_ref().is_none_or(|filter| filter.may_match(chunk, false))
+    }
+}
+
 /// The starts of a plan's spans.
 pub fn window(plan: &Plan) -> TimeRange {
     let (start_unix_nanos, end_unix_nanos) = plan.unix_nanos().into_inner();

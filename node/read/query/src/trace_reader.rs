@@ -16,6 +16,7 @@ use crate::engine::physical::{LogicalType, Physical, dict_value, value_at};
 use crate::engine::pipeline::Run;
 use crate::error::{Error, Result};
 use crate::field::{Field, Intrinsic};
+use crate::rowset::RowSet;
 use crate::source::{Chunk, ColumnRef, Resources, TraceRows};
 use crate::value::Static;
 
@@ -231,20 +232,26 @@ impl<'c> TraceReader<'c> {
 
     /// [`TraceReader::group`] for all rows and these attributes of resources.
     pub fn resources(&self, keys: &[Arc<str>]) -> Result<Groups> {
+        self.resources_of(keys, &RowSet::full(self.ctx.rows))
+    }
+
+    /// [`TraceReader::resources`] for these rows. A row group of a large block has thousands of resources.
+    pub(crate) fn resources_of(&self, keys: &[Arc<str>], rows: &RowSet) -> Result<Groups> {
         self.ctx.budget.check()?;
         let Some(Resources { mut ids, values }) = self.ctx.chunk.resources(keys)? else {
             let columns = keys
                 .iter()
                 .map(|key| ColumnRef::Attribute(Scope::Resource, Arc::clone(key)));
-            return self.group(
-                &columns.collect::<Vec<_>>(),
-                &(0..self.ctx.rows as u32).collect::<Vec<_>>(),
-            );
+            return self.group(&columns.collect::<Vec<_>>(), &Vec::from_iter(rows.iter()));
         };
         // A block lists the resources of all its row groups; only those of this chunk become groups.
         let count = values.iter().flatten().map(|dict| dict.view().len()).max().unwrap_or(0);
         let (mut groups, mut group_of_id) = (Vec::new(), vec![NONE; count + 1]);
-        for id in &mut ids {
+        for (row, id) in (0..).zip(&mut ids) {
+            if !rows.contains(row) {
+                *id = NONE;
+                continue;
+            }
             let group = &mut group_of_id[count.min(*id as usize)];
             if *group == NONE {
                 *group = groups.len() as u32;

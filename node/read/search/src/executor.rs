@@ -204,7 +204,7 @@ impl Shared {
             let job = &self.jobs[at];
             let outcome = self.run_job(job, fetch_context);
             fetch_context.slot.release();
-            if outcome.as_ref().is_ok_and(|cost| cost.row_groups_skipped > 0) {
+            if outcome.as_ref().is_ok_and(|cost| cost.row_groups_skipped > 0) && self.operator.is_columnar() {
                 self.threads.lock().limit.count_skipped();
             }
             let has_read = outcome.as_ref().is_ok_and(|cost| cost.row_groups > 0);

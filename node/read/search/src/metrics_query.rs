@@ -260,6 +260,10 @@ impl MetricsScan {
 }
 
 impl ScanOperator for MetricsScan {
+    fn is_columnar(&self) -> bool {
+        !self.plan.needs_whole_trace()
+    }
+
     fn may_match(&self, site: &Site<'_>, chunk: &dyn Chunk) -> bool {
         self.plan.may_match(chunk, site.has_split)
     }

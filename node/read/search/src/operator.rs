@@ -94,6 +94,11 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
         true
     }
 
+    /// Whether a chunk takes little more memory than the few columns that it reads, so that many may be in flight at once.
+    fn is_columnar(&self) -> bool {
+        false
+    }
+
     /// Whether the operator reads the rows that the query's view hides. Its result must then reach no answer.
     fn ignores_view(&self) -> bool {
         false

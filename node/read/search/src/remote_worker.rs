@@ -92,8 +92,8 @@ pub async fn run(
             (context.encode(&query.tenant, surveyor.take()).await?, joins, stats)
         }
         RemotePlan::Counts(plan) => {
-            let ((sums, visitor), window) = (sums(plan, &snapshot, context), query.plan.window());
-            let (joins, stats) = visit(WholeTraces::new(window, visitor), assignment).await?;
+            let (sums, scan) = sums(plan, &snapshot, context);
+            let (joins, stats) = visit(scan, assignment).await?;
             let encoding = context.compute(&snapshot.tenant, move |budget| Ok(encode(&sums.finish(budget)?)));
             (encoding.await?, joins, stats)
         }

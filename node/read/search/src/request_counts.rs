@@ -68,8 +68,8 @@ pub fn quick_scan(stored: &[Arc<Snapshot>], plan: &Plan) -> Option<std::ops::Ran
     summaries::quick_scan(records.map(Arc::as_ref), plan.unix_nanos())
 }
 
-/// The sums of one query, and the visitor that adds chunks to them.
-pub(crate) fn sums(query: &CountsPlan, snapshot: &Snapshot, context: &QueryContext) -> (Arc<CountSums>, Visitor) {
+/// The sums of one query, and the scan that adds chunks to them.
+pub(crate) fn sums(query: &CountsPlan, snapshot: &Snapshot, context: &QueryContext) -> (Arc<CountSums>, WholeTraces) {
     let view = context.view.clone().filter(|view| !view.has_all_spans());
     let (erased, has_view) = (ErasedServices::new(&snapshot.hidden_by), view.is_some());
     let is_filtered = has_view || !erased.is_empty();
@@ -83,12 +83,17 @@ pub(crate) fn sums(query: &CountsPlan, snapshot: &Snapshot, context: &QueryConte
     });
     let filter = is_filtered.then_some(filter);
     let sums = Arc::new(CountSums::new(query.plan.clone(), filter, has_view));
-    let (into, query) = (Arc::clone(&sums), query.clone());
+    let into = Arc::clone(&sums);
+    let pruned = query.clone();
+    let query = query.clone();
     let visitor: Visitor = Box::new(move |chunk, is_split, budget| {
         let (counts, split) = query::counting::count(chunk, &query, is_split, budget)?;
         into.add_scanned(&counts, budget).map(|()| split)
     });
-    (sums, visitor)
+    (
+        sums,
+        WholeTraces::new(window(&pruned.plan), visitor).with_pruning(move |chunk| pruned.may_match(chunk)),
+    )
 }
 
 /// The reason why a block's tables do not give the counts of a scan.
@@ -116,7 +121,8 @@ pub async fn answer(
     query: &CountsPlan,
     context: &QueryContext,
 ) -> Result<(Counts, ScanStats)> {
-    let ((sums, visitor), plan) = (sums(query, snapshot, context), &query.plan);
+    let (sums, scan) = sums(query, snapshot, context);
+    let plan = &query.plan;
     let reading = Reading {
         snapshot,
         context,
@@ -140,7 +146,7 @@ pub async fn answer(
     };
     let (remote_plan, into) = (RemotePlan::Counts(query.clone()), Arc::clone(&sums));
     let merge = move |found: Counts, budget: &Budget| into.merge(&found, budget);
-    let scan = WholeTraces::new(window(plan), visitor).with_remote(move || remote_plan.clone(), merge);
+    let scan = scan.with_remote(move || remote_plan.clone(), merge);
     let (mut stats, join) = (reading.stats.into_inner(), SplitTraceHandling::Join);
     stats.add(scan.run(&scanned, join, None, context).await?);
     let other_rules_until = reading.other_rules_until.into_inner();

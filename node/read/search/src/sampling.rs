@@ -154,7 +154,7 @@ impl StrideSampler {
             _ => None,
         }));
         let mut draws = BTreeMap::new();
-        for (id, block) in clustered {
+        for (id, block) in clustered.into_iter().rev() {
             draws.insert(
                 id,
                 self.draw(block.index(), &matching_groups(block, test, context).await?),
@@ -178,7 +178,17 @@ impl StrideSampler {
         } else {
             self.step_at(totals.max_start)
         };
-        let draw = Draw::of_clustered(index, matching, 1.0 / step as f64);
+        let mut draw = Draw::of_clustered(index, matching, 1.0 / step as f64);
+        // One row group may be many times a block's share. It then stands for as many blocks, so that a long window reads no more.
+        let blocks = if draw.weight > 1.0 {
+            ((step as f64 / draw.weight) as usize).max(1)
+        } else {
+            1
+        };
+        if !self.densities.len().is_multiple_of(blocks) {
+            draw.groups.clear();
+        }
+        draw.weight *= blocks as f64;
         self.densities.push(Density {
             window: TimeRange {
                 start_unix_nanos: totals.min_start.max(self.window.start_unix_nanos),

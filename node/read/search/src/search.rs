@@ -330,6 +330,10 @@ impl Search {
 const CONCURRENT_READS: usize = 8;
 
 impl ScanOperator for Search {
+    fn is_columnar(&self) -> bool {
+        !self.plan.needs_whole_trace()
+    }
+
     fn join_order(&self) -> JoinOrder {
         JoinOrder::Newest
     }

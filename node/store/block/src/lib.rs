@@ -19,6 +19,7 @@ mod attribute_stats;
 mod batch;
 pub mod bloom;
 mod clustered;
+mod compression;
 mod decode;
 mod encode;
 mod error;

@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
+use crate::aligned_reader::AlignedReader;
 use crate::error::{Error, Result};
 use crate::rollups::RollupCache;
 use crate::spool::{SpoolReader, SpooledBlock};
@@ -272,6 +273,11 @@ impl Blocks {
         Ok((path, bytes))
     }
 
+    pub(crate) fn reader_of(&self, view: &CatalogView, record: &BlockRecord) -> Arc<dyn RangeReader> {
+        let object_bytes = view.object(record.object).map_or(0, |object| object.bytes);
+        AlignedReader::for_section(&self.reader, record.bytes + record.index.length, object_bytes)
+    }
+
     pub(crate) fn path_of(&self, view: &CatalogView, record: &BlockRecord) -> Result<object_store::path::Path> {
         let object = view.object(record.object);
         let object = object.ok_or_else(|| Error::Ring("block without object".to_owned()))?;
@@ -300,7 +306,7 @@ impl Blocks {
             let path = self.path_of(view, record)?;
             let filtered_traces = needs_filter.then_some(record.traces);
             self.open_at(
-                &self.reader,
+                &self.reader_of(view, record),
                 path.as_ref(),
                 (&location_of(record), filtered_traces),
                 &record.tenant,
@@ -316,7 +322,8 @@ impl Blocks {
         if let Some(open) = self.open.peek(&record.id) {
             return Ok(open.block.clone());
         }
-        let (path, reader) = (self.path_of(view, record)?, Arc::clone(&self.reader));
+        let path = self.path_of(view, record)?;
+        let reader = self.reader_of(view, record);
         Ok(Block::open(reader, path.as_ref(), &location_of(record), &record.tenant).await?)
     }
 
@@ -361,7 +368,7 @@ impl Blocks {
     /// A block's Bloom filter of trace ids: one read, or none if cached. Does not open the block, whose index and other
     /// filters can take megabytes.
     pub async fn trace_filter(&self, view: &CatalogView, record: &BlockRecord) -> Result<Arc<TraceFilter>> {
-        self.trace_filter_by(&self.reader, view, record).await
+        self.trace_filter_by(&self.reader_of(view, record), view, record).await
     }
 
     async fn trace_filter_by(

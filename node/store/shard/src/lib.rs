@@ -5,6 +5,7 @@
 //! through [`catalog_client::CatalogClient`]. It is independent of queries too; the `search` crate reads the head and
 //! the blocks.
 
+mod aligned_reader;
 pub mod backup;
 pub mod blocks;
 pub mod catalog_checkpoint;

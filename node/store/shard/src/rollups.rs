@@ -189,6 +189,14 @@ impl RollupCache {
 }
 
 impl Blocks {
+    fn source_reader(&self, view: &CatalogView, source: &Source) -> Arc<dyn block::RangeReader> {
+        if source.is_rollup() {
+            Arc::clone(&self.reader)
+        } else {
+            self.reader_of(view, &source.records[0])
+        }
+    }
+
     /// One read, or none if it is cached.
     pub async fn rollup_directory(&self, tenant: &TenantId, object: &ObjectRecord) -> Result<Arc<Directory>> {
         let load = async {
@@ -263,7 +271,7 @@ impl Blocks {
         detail: Detail,
     ) -> Result<Option<StoredSummary>> {
         let (path, end) = self.place_of(view, source)?;
-        let read = StoredSummary::read(&self.reader, &path, end, grain, detail).await;
+        let read = StoredSummary::read(&self.source_reader(view, source), &path, end, grain, detail).await;
         self.rollups
             .noting_damage(source.rollup.as_ref().map(|rollup| &rollup.object), read)
     }
@@ -278,7 +286,14 @@ impl Blocks {
         if plan.steps == 1 && source.listed().len() == source.records.len() && source.records.iter().all(is_by_days) {
             (plan.start_minute, plan.step_minutes) = (0, DAY_MINUTES);
         }
-        let read = StoredCounts::read(&self.reader, &path, end, &source.records[0].tenant, &plan).await;
+        let read = StoredCounts::read(
+            &self.source_reader(view, source),
+            &path,
+            end,
+            &source.records[0].tenant,
+            &plan,
+        )
+        .await;
         self.rollups
             .noting_damage(source.rollup.as_ref().map(|rollup| &rollup.object), read)
     }

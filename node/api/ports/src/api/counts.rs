@@ -76,8 +76,16 @@ impl Api {
         let asked = asked.with_stats(|(answer, _): &mut (CountsAnswer, Option<CountsAnswer>)| &mut answer.stats);
         let (answer, earlier) = self.run_queued(&caller, Timeout::Metrics, asked, running).await?;
         let namespace = params.get_even_if_empty("namespace").map(str::to_owned);
-        let encoding =
-            tokio::task::spawn_blocking(move || encode(&answer, earlier.as_ref(), namespace.as_deref(), now));
+        let operation = params.get_even_if_empty("operation").map(str::to_owned);
+        let encoding = tokio::task::spawn_blocking(move || {
+            encode(
+                &answer,
+                earlier.as_ref(),
+                namespace.as_deref(),
+                operation.as_deref(),
+                now,
+            )
+        });
         encoding
             .await
             .map_err(|_| ApiError::new(Kind::Internal, "the task that encodes counts failed"))
@@ -102,6 +110,7 @@ fn encode(
     }: &CountsAnswer,
     earlier: Option<&CountsAnswer>,
     namespace: Option<&str>,
+    operation: Option<&str>,
     now: u64,
 ) -> EncodedAnswer {
     let (
@@ -142,7 +151,7 @@ fn encode(
     };
     match breakdown {
         Breakdown::Calls => writer.calls(table, earlier.map(|earlier| &earlier.counts[breakdown]), chosen),
-        _ => writer.requests(table, breakdown, chosen),
+        _ => writer.requests(table, breakdown, chosen, operation),
     }
     if !writer.missing.is_empty() {
         (writer.head["status"], writer.head["message"]) = ("PARTIAL".into(), writer.missing.join("; ").into());

@@ -29,6 +29,7 @@ import { refresh } from './tables.js';
  * @typedef {object} Changes
  * @property {{ verdict: string, message: string }} result
  * @property {Sides<number>} traces
+ * @property {boolean} sampled
  * @property {string[]} missing
  * @property {Cause[]} causes
  * @property {{ message: string, since: number }[]} notes Changes from which nobody suffers
@@ -53,7 +54,8 @@ export async function loadChanges(window, filter) {
   const { params } = allowed(window);
   /** @type {Changes} */
   const changes = await fetchJson('/api/changes', { q, ...params });
-  if (changes.traces.old > 0) return changes;
+  // In a large store, the counts have already been searched for a change within the window.
+  if (changes.traces.old > 0 || changes.sampled) return changes;
   /** @type {Changes} */
   const found = await fetchJson('/api/changes', { q, end: params.end });
   return found.causes.length > 0 ? found : changes;

@@ -31,7 +31,8 @@ import { edges, read } from './url_state.js';
 /**
  * @param {'service' | 'operation' | 'pod' | 'call'} by
  * @param {Window} range
- * @param {{ steps?: number, service?: string, namespace?: string, q?: string, env?: string }} [options] `steps`: the most; one by default
+ * @param {{ steps?: number, service?: string, namespace?: string, operation?: string, q?: string, env?: string }} [options]
+ *   `steps`: the most; one by default
  * @returns {Promise<Counts>}
  */
 export function loadCounts(by, { params, seconds }, { steps, ...rest } = {}) {

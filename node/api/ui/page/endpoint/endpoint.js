@@ -4,7 +4,6 @@
 import { serviceLabel } from '../components/colour.js';
 import { attempt, partialNotice } from '../components/error_view.js';
 import { panel } from '../components/panel.js';
-import { scanPanel } from '../components/scan_panel.js';
 import { refresh } from '../components/tables.js';
 import { fetchJson } from '../core/api_client.js';
 import { loadCounts, stepsIn, together } from '../core/counts.js';
@@ -48,8 +47,8 @@ export function open(root, state, context) {
   context.title(`${service} ${endpoint}`);
 
   attempt(root, async () => {
-    const counts = await loadCounts('operation', whole, id);
-    const rows = counts.rows.filter(({ operation }) => operation === endpoint);
+    const counts = await loadCounts('operation', whole, { ...id, operation: endpoint, steps: stepsIn(whole) });
+    const { rows } = counts;
     const { count, failed } = together(rows);
     const q = requestsOf(spans, rows[0]);
     const head = el(
@@ -66,20 +65,16 @@ export function open(root, state, context) {
       return [tree?.lack ?? '', rangeNote('Latency breakdown', whole)];
     });
     const charts = requestCharts({ hasCalls: false });
-    const curves = scanPanel('', 'Over time', charts.element, async () => ({ whole, counts, selected: count }), async (part) => {
-      const own = await loadCounts('service', part, { ...id, q, steps: stepsIn(part) });
-      const served = { curves: own.all, filter: q };
-      charts.show(own, served, served);
-      return [own.lack];
-    });
+    const served = { curves: counts.all, filter: q };
     const errors = errorsPanel('Errors', q, '', async () => ({ whole, counts, selected: failed }));
     const notices = el('div.notices');
-    const content = el('div.overview', { 'aria-busy': true }, head, curves.element, latency.element, errors.element);
+    const content = el('div.overview', { 'aria-busy': true }, head, charts.element, latency.element, errors.element);
     replace(root, notices, content);
+    charts.show(counts, served, served);
     await latency.load();
     if (!root.isConnected) return;
-    await Promise.all([curves.load(), errors.load()]);
-    replace(notices, partialNotice(counts.lack, ...[latency, curves, errors].flatMap(({ lacks }) => lacks)));
+    await errors.load();
+    replace(notices, partialNotice(counts.lack, ...[latency, errors].flatMap(({ lacks }) => lacks)));
     content.ariaBusy = 'false';
   });
   return { update };

@@ -4,7 +4,7 @@ import { serviceLabel } from '../components/colour.js';
 import { panel } from '../components/panel.js';
 import { scanPanel } from '../components/scan_panel.js';
 import { refresh } from '../components/tables.js';
-import { loadCounts, together } from '../core/counts.js';
+import { loadCounts, together, stepsIn } from '../core/counts.js';
 import { el, set } from '../core/dom.js';
 import { callsOf, inService, requestsOf } from '../core/requests.js';
 import { href } from '../core/url_state.js';
@@ -17,8 +17,12 @@ import { listItems, slowestSpans } from '../overview/trace_lists.js';
 import { podsPanel } from './pods.js';
 import { statementsPanel } from './statements.js';
 
-/** Steps of the curve of an endpoint. A day then has hours, which are cheaper to read. */
-const STEPS = 30;
+/**
+ * Steps of the curve of an endpoint. The node counts whole steps, so those of the charts give the same range. From a day on, hours are
+ * cheaper to read.
+ * @param {import('../core/url_state.js').Window} range
+ */
+const endpointSteps = (range) => (range.seconds < 86_400 ? stepsIn(range) : 30);
 /** Among more requests, enough lie above the 95th percentile to fill the list of the slowest. */
 const BUSY_REQUESTS = 2000;
 
@@ -60,7 +64,8 @@ export function open(root, state, context) {
     namespace,
   );
   const endpoints = panel('', table.content, async () => {
-    const counts = await loadCounts('operation', await screen.counts.range(), { ...id, steps: STEPS });
+    const range = await screen.counts.range();
+    const counts = await loadCounts('operation', range, { ...id, steps: endpointSteps(range) });
     table.show(counts);
     return [counts.lack];
   });

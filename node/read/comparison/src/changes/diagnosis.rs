@@ -445,7 +445,7 @@ impl Anomaly {
             until: self.is_over.then_some(self.seen),
             path: vec![service.clone()],
             confidence: 0.9999,
-            filter: self.scope.condition(),
+            filter: self.scope.filter(),
             witnesses: [service.clone()].into(),
             is_absence: self.harm == Harm::Absence,
             is_symptom: true,

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::sampling::{SCANNED_SPANS, observe};
 use super::{Question, search_for};
 use crate::SECOND;
-use crate::facts::{Measure, Operation, name_condition};
+use crate::facts::{Measure, Operation, loose_name_condition, name_condition};
 use crate::store::Store;
 
 /// Two earlier runs of an hourly job fit into this time.
@@ -73,7 +73,16 @@ impl Scope {
     }
 
     /// A TraceQL condition for its spans, in any environment.
+    pub(super) fn filter(&self) -> String {
+        self.condition_with(|name| name_condition("name", name))
+    }
+
+    /// A cheaper [`Scope::filter`] that may select more spans, for a scan.
     pub(super) fn condition(&self) -> String {
+        self.condition_with(loose_name_condition)
+    }
+
+    fn condition_with(&self, of_name: fn(&str) -> String) -> String {
         let mut condition = format!("resource.service.name = {}", Static::str(&self.service));
         if !self.namespace.is_empty() {
             condition += &format!(
@@ -82,7 +91,7 @@ impl Scope {
             );
         }
         if let Some((_, name)) = &self.operation {
-            condition += &format!(" && {}", name_condition("name", name));
+            condition += &format!(" && {}", of_name(name));
         }
         condition
     }

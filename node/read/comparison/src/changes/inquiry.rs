@@ -20,6 +20,7 @@ use query::field::Field;
 use query::trace_reader::TraceReader;
 
 use super::absence::{Absence, absences, unexported};
+use super::anomaly::{Anomaly, Harm};
 use super::answer::{Cause, Changes, Findings, NoteKind};
 use super::causes::CAUSES_MAX;
 use super::detection::detect;
@@ -280,7 +281,7 @@ impl Question {
                 notes: Vec::new(),
             });
         }
-        let mut found = watch.step(store, history, purpose).await?.findings(history.end);
+        let mut found = watch.step(store, history, purpose, search).await?.findings(history.end);
         if let Some(search) = search {
             let is_asked = |concerns: &dyn Fn(&Service) -> bool| {
                 history
@@ -315,7 +316,10 @@ impl Question {
                 .iter()
                 .any(|cause| cause.path.contains(&one.scope.service));
             let begins_in_window = one.since + TOGETHER >= changes.start && one.seen > changes.start;
-            !is_explained && begins_in_window && history.knows_time_before(one.since)
+            !is_explained
+                && begins_in_window
+                && may_concern::<S>(search, one, history)
+                && history.knows_time_before(one.since)
         });
         let mut found = Diagnoser { store, history, search }.diagnose(anomalies).await?;
         found.causes.append(&mut found.unexplained);
@@ -325,6 +329,17 @@ impl Question {
         changes.causes.truncate(CAUSES_MAX);
         Ok(())
     }
+}
+
+/// Errors and latency may have their cause in any service, but a drop in traffic concerns only its own.
+pub(super) fn may_concern<S: Store>(search: Option<&SearchPlan>, anomaly: &Anomaly, history: &History) -> bool {
+    let Some(search) = search.filter(|_| anomaly.harm == Harm::Absence) else {
+        return true;
+    };
+    history
+        .services
+        .iter()
+        .any(|service| service.name() == anomaly.scope.service && matches::<S>(search, service))
 }
 
 /// Whether a search on the attributes of services selects this one.

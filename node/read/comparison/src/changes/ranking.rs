@@ -24,6 +24,7 @@ impl Changes {
             },
             start: windows.new.start_unix_nanos / SECOND,
             end: windows.new.end_unix_nanos.div_ceil(SECOND),
+            sampled: true,
             ..Self::default()
         }
     }

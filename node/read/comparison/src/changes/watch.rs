@@ -12,6 +12,7 @@
 
 use std::sync::Arc;
 
+use query::SearchPlan;
 use serde::{Deserialize, Serialize};
 
 use super::anomaly::{Anomaly, Harm};
@@ -20,6 +21,7 @@ use super::detection::{ANOMALIES_MAX, detect};
 use super::diagnosis::{Diagnoser, Diagnosis, TOGETHER};
 use super::history::History;
 use super::incident::Incident;
+use super::inquiry::may_concern;
 use super::ranking::NOTES_MAX;
 use super::sampling::SCANNED_SPANS;
 use super::{SEARCHED, seconds_between};
@@ -78,7 +80,7 @@ impl Watch {
             history.add_lags(traces).await.ok();
         }
         let history = Arc::new(history);
-        let mut watch = self.step(traces, &history, Purpose::Alert).await?;
+        let mut watch = self.step(traces, &history, Purpose::Alert, None).await?;
         for incident in watch.incidents.iter_mut().filter(|incident| incident.is_open) {
             incident.extend_chart(&history);
         }
@@ -133,12 +135,13 @@ impl Watch {
         watch
     }
 
-    /// Follows the incidents to the end of `history`, and explains the new anomalies.
+    /// Follows the incidents to the end of `history`, and explains the new anomalies that may concern the services of `search`.
     pub(super) async fn step<S: Store>(
         mut self,
         store: &S,
         history: &Arc<History>,
         purpose: Purpose,
+        search: Option<&SearchPlan>,
     ) -> Result<Self, S::Error> {
         let (shared, now) = (Arc::clone(history), history.end);
         let detecting = store.compute(move || {
@@ -151,7 +154,8 @@ impl Watch {
             anomalies.retain(|new| !self.incidents.iter_mut().any(|incident| incident.adopts(new, now)));
             (self, anomalies)
         });
-        let (mut watch, anomalies) = detecting.await?;
+        let (mut watch, mut anomalies) = detecting.await?;
+        anomalies.retain(|one| may_concern::<S>(search, one, history));
         let diagnoser = Diagnoser {
             store,
             history,

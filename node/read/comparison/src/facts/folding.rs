@@ -93,11 +93,25 @@ impl Requests {
     }
 }
 
+/// A TraceQL condition for at least the spans of this name or pattern. Unlike [`name_condition`], it needs no classification.
+pub(crate) fn loose_name_condition(name: &str) -> String {
+    if !name.contains(ID) {
+        return name_condition("name", name);
+    }
+    let parts = Vec::from_iter(name.split(ID).map(without_operators));
+    format!("name =~ {}", Static::str(&parts.join(".+")))
+}
+
+/// The text as a regular expression that matches it.
+fn without_operators(text: &str) -> String {
+    text.replace(|c: char| !c.is_alphanumeric() && !matches!(c, '/' | ' '), ".")
+}
+
 /// The TraceQL condition for the spans whose `field` has this name, which may be a pattern.
 pub fn name_condition(field: &str, name: &str) -> String {
     match name.strip_suffix(OTHER) {
         Some(prefix) => {
-            let escaped = prefix.replace(|c: char| !c.is_alphanumeric() && !matches!(c, '/' | ' '), ".");
+            let escaped = without_operators(prefix);
             format!("{field} =~ {}", Static::str(&format!("{escaped}.*")))
         }
         None if name.contains(ID) => format!("span:operationPattern = {}", Static::str(name)),

@@ -422,6 +422,23 @@ impl<'c> Context<'c> {
         Ints::new(self.columns(&ColumnRef::Duration)?)
     }
 
+    /// [`Context::durations`] that are right only for `rows`, if any are given, and cheaper to decode.
+    pub(crate) fn durations_at(&self, rows: Option<&[u32]>) -> Result<Ints<'c>> {
+        let Some(rows) = rows else { return self.durations() };
+        let read = Ints::sparse(self.columns_at(&ColumnRef::Duration, rows)?)?;
+        if read.values().len() == self.rows {
+            return Ok(read);
+        }
+        let mut values = vec![0; self.rows];
+        rows.iter()
+            .for_each(|row| values[*row as usize] = read.get_sparse(*row));
+        let column = model::column::Column {
+            rows: None,
+            values: model::column::OwnedValues::Int(values),
+        };
+        Ints::new(Rc::new(vec![model::column::ColumnCow::Owned(Arc::new(column))]))
+    }
+
     /// A test of whether a row's span overlaps the window.
     pub(crate) fn overlap_test(&self, window: TimeRange) -> Result<impl Fn(u32) -> bool> {
         // A running span counts at its start alone, as in the times of its block.

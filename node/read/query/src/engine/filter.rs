@@ -526,6 +526,7 @@ fn dict_verdicts(dict: &DictView<'_>, matcher: &Matcher, logical_type: LogicalTy
             .map(|value| match value {
                 None => Verdict::Absent,
                 Some(Value::Int(v)) => verdict(matcher, &logical_type.of_int(*v), each),
+                Some(Value::String(text)) => Verdict::of(matcher.accepts_str(text)),
                 Some(value) => verdict(matcher, &plain_value(value), each),
             })
             .collect(),
@@ -549,6 +550,20 @@ pub(crate) fn present_rows(rows: usize, group: &Group<'_>) -> RowSet {
                 present.add_all(&RowSet::from_values(ids, |id| {
                     known.get(id as usize).copied().unwrap_or(false)
                 }));
+            }
+            (Rows::All, Values::Bytes { .. }) => return RowSet::full(rows),
+            (
+                Rows::Sparse(at_rows),
+                Values::Dict {
+                    ids,
+                    dict: DictView::Bytes { .. },
+                },
+            ) => {
+                at_rows
+                    .iter()
+                    .zip(ids)
+                    .filter(|(_, id)| **id != column::NULL_ID)
+                    .for_each(|(row, _)| present.insert(*row));
             }
             (Rows::All, _) => {
                 present.add_all(&RowSet::from_fn(rows, |at| {

@@ -94,7 +94,8 @@ pub(crate) fn dict_value(dict: &DictView<'_>, id: usize, logical_type: LogicalTy
 }
 
 fn text(bytes: &[u8]) -> Static {
-    Static::Str(String::from_utf8_lossy(bytes).into())
+    // Validation is several times quicker than the lossy conversion.
+    Static::Str(std::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into(), Into::into))
 }
 
 /// Decodes an `AnyValue` message; nil if it is malformed.

@@ -406,13 +406,14 @@ fn measure(
         return Ok(());
     }
     let weights = Weights::new(ctx, plan.extrapolates)?;
+    let few = rows.few(FEW_ROWS);
     let source = match &leg.measured {
         None => Measure::Nothing,
         Some(program) => match program.fields.first() {
             Some(Field {
                 of_parent: false,
                 name: Name::Intrinsic(Intrinsic::Duration, _),
-            }) => Measure::Duration(ctx.durations()?),
+            }) => Measure::Duration(ctx.durations_at(few.as_deref())?),
             _ => Measure::Field(Runner::new(ctx, program, &leg.spans.choices)?),
         },
     };
@@ -424,7 +425,6 @@ fn measure(
         return Err(Error::inconsistent("durations differ in number from the rows"));
     }
     let (groups, keys) = group_rows(ctx, &leg.spans.choices, &leg.first.by, rows)?;
-    let few = rows.few(FEW_ROWS);
     let series_cells = SeriesCells::new(ctx, &plan.intervals, groups.by_row(), few.as_deref())?;
     let values = match &source {
         Measure::Field(runner) => Some(field_values(ctx, rows, runner)?),

@@ -192,7 +192,7 @@ impl IndexParts<'_> {
 
 fn compressed(plain: &[u8]) -> Result<Vec<u8>> {
     check_limit("index part bytes", plain.len() as u64, PART_BYTES_MAX.into())?;
-    let mut stored = zstd::bulk::compress(plain, ZSTD_LEVEL)?;
+    let mut stored = crate::compression::compress(plain, ZSTD_LEVEL)?;
     pad(&mut stored, part_stored_min(plain.len()));
     Ok(stored)
 }

@@ -136,7 +136,9 @@ impl Summaries {
         let tables = tables.map(|tables| stored_counts::encode(tables, tenant)).transpose()?;
         let ((mut out, directory), mut tail) = (tables.unwrap_or_default(), Vec::new());
         for (plain, skipped) in [(fine, Vec::new()), (coarse, Vec::new()), (Some(counts), directory)] {
-            let stored = plain.as_ref().map(|plain| zstd::bulk::compress(plain, ZSTD_LEVEL));
+            let stored = plain
+                .as_ref()
+                .map(|plain| crate::compression::compress(plain, ZSTD_LEVEL));
             let (mut stored, plain) = (stored.transpose()?.unwrap_or_default(), plain.unwrap_or_default());
             stored.extend(skipped);
             tail.extend(

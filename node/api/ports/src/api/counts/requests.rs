@@ -34,8 +34,16 @@ pub(super) fn requests_among(table: &Table, is_chosen: impl Fn(&Key) -> bool) ->
 }
 
 impl Writer {
-    pub(super) fn requests(&mut self, table: &Table, breakdown: Breakdown, chosen: Chosen<'_>) {
-        let requests = requests_among(table, |key| chosen.has(&key.service));
+    pub(super) fn requests(
+        &mut self,
+        table: &Table,
+        breakdown: Breakdown,
+        chosen: Chosen<'_>,
+        operation: Option<&str>,
+    ) {
+        let requests = requests_among(table, |key| {
+            chosen.has(&key.service) && operation.is_none_or(|name| *name == *key.name)
+        });
         let serving = BTreeSet::from_iter(
             requests
                 .keys()
@@ -52,8 +60,10 @@ impl Writer {
                 ..key.clone()
             })
         });
-        if breakdown == Breakdown::Services {
+        if breakdown == Breakdown::Services || operation.is_some() {
             self.head["all"] = self.curves(&rows.regroup(|_| Some(Key::default())));
+        }
+        if breakdown == Breakdown::Services {
             self.roots(&requests);
         }
         self.write_rows(&rows, |key, row| {

@@ -28,6 +28,7 @@ pub(crate) fn parse_counts(
             "by",
             "service",
             "namespace",
+            "operation",
             "env",
             "q",
             "since",
@@ -43,6 +44,9 @@ pub(crate) fn parse_counts(
         Some("call") => Breakdown::Calls,
         Some(_) => return Err(refuse("invalid by: service, operation, pod or call is expected")),
     };
+    if params.get_even_if_empty("operation").is_some() && breakdown != Breakdown::Operations {
+        return Err(refuse("invalid operation: it needs by=operation"));
+    }
     let since = params.duration_nanos("since")?.unwrap_or(DEFAULT_SINCE_NANOS);
     let end_unix_nanos = instant(params, "end")?.unwrap_or(rules.now_unix_nanos);
     let start_unix_nanos = instant(params, "start")?.unwrap_or(end_unix_nanos.saturating_sub(since));
