@@ -93,28 +93,38 @@ impl Requests {
     }
 }
 
-/// A TraceQL condition for at least the spans of this name or pattern. Unlike [`name_condition`], it needs no classification.
+/// A TraceQL condition for at least the spans of this name or pattern. Unlike [`name_condition`], it needs neither classification
+/// nor a regular expression, of which a query may have only a few.
 pub(crate) fn loose_name_condition(name: &str) -> String {
-    if !name.contains(ID) {
+    let before_id = name.split_once(ID).map(|(prefix, _)| prefix);
+    let Some(prefix) = before_id.or(name.strip_suffix(OTHER)) else {
         return name_condition("name", name);
-    }
-    let parts = Vec::from_iter(name.split(ID).map(without_operators));
-    format!("name =~ {}", Static::str(&parts.join(".+")))
-}
-
-/// The text as a regular expression that matches it.
-fn without_operators(text: &str) -> String {
-    text.replace(|c: char| !c.is_alphanumeric() && !matches!(c, '/' | ' '), ".")
+    };
+    let last = format!("{prefix}{}", char::MAX);
+    format!("name >= {} && name < {}", Static::str(prefix), Static::str(&last))
 }
 
 /// The TraceQL condition for the spans whose `field` has this name, which may be a pattern.
 pub fn name_condition(field: &str, name: &str) -> String {
     match name.strip_suffix(OTHER) {
         Some(prefix) => {
-            let escaped = without_operators(prefix);
+            let escaped = prefix.replace(|c: char| !c.is_alphanumeric() && !matches!(c, '/' | ' '), ".");
             format!("{field} =~ {}", Static::str(&format!("{escaped}.*")))
         }
         None if name.contains(ID) => format!("span:operationPattern = {}", Static::str(name)),
         None => format!("{field} = {}", Static::str(name)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_query_can_select_many_patterns() {
+        let names = (0..24).flat_map(|number| [format!("GET /v{number}/{ID}/cart"), format!("job{number} {OTHER}")]);
+        let conditions = Vec::from_iter(names.map(|name| format!("({})", loose_name_condition(&name))));
+        assert!(conditions[0].starts_with(r#"(name >= "GET /v0/" && name < "GET /v0/"#));
+        query::parse(&format!("{{ {} }}", conditions.join(" || "))).unwrap();
     }
 }
