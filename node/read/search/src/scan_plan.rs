@@ -199,8 +199,12 @@ impl<'a> ScanPlanner<'a> {
                 .blocks_in(self.window.widened(JOINED_WITHIN_NANOS))
                 .filter(|record| record.lists_traces()),
         );
+        // A trace that is split anyway is also joined with its distant parts, of which no record tells.
+        let is_long = self.window.end_unix_nanos.saturating_sub(self.window.start_unix_nanos) > 2 * JOINED_WITHIN_NANOS;
+        let may_have_distant_parts = is_long && !(listing.is_empty() && live.is_empty());
         let may_share = |record: &BlockRecord| {
-            record.lists_traces()
+            may_have_distant_parts
+                || record.lists_traces()
                 || record.is_joined_with(&live)
                 || listing.iter().any(|other| other.may_share_traces(record))
         };

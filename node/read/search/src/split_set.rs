@@ -43,6 +43,9 @@ pub struct SplitSet {
 impl SplitSet {
     /// Whether the trace may also have spans in another chunk. `block` is where it was found; `None` for live spans.
     pub fn contains(&self, trace: &TraceId, block: Option<BlockId>) -> bool {
+        if block.is_some_and(|block| self.isolated.contains(&block)) {
+            return false;
+        }
         let others = || block.and_then(|block| self.unlisted.get(&block));
         self.listed.contains(trace)
             || self.tail.contains(trace)

@@ -13,8 +13,8 @@ use crate::fixture::{Fixture, span, text, trace_id};
 
 const SPANS: u64 = 120_000;
 const ROW_GROUPS: u64 = 2;
-/// The requests for a block's index and filters.
-const OPENING: u64 = 2;
+/// The request for a block's index. Its filter is not read, since it shares no traces.
+const OPENING: u64 = 1;
 
 fn number(key: &str, value: i64) -> KeyValue {
     let value = Some(any_value::Value::IntValue(value));

@@ -98,7 +98,14 @@ fn company() -> Vec<u8> {
     let of_pod = |pod: u32| {
         let mut one = span(0, 0, 0, 1, u8::from(pod < 19_900));
         one.trace_id = u128::from(pod + 1).to_be_bytes().to_vec();
-        one.attributes = vec![text(&format!("key{}", pod % 10_000), "x".to_owned())];
+        // Keys that differ only in a number would count as one key with an id.
+        let letters = String::from_iter(
+            (pod % 10_000)
+                .to_string()
+                .bytes()
+                .map(|digit| char::from(digit - b'0' + b'k')),
+        );
+        one.attributes = vec![text(&format!("key{letters}"), "x".to_owned())];
         let mut sent = ExportTraceServiceRequest::decode(&*request(&[one])).unwrap();
         let keys = [("service.name", 10), ("pod", 1), ("host", 40), ("zone", 100)];
         let attributes = keys.map(|(key, pods)| text(key, format!("n{}", pod / pods)));
