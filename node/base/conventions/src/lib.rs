@@ -160,7 +160,6 @@ mod tests {
         for (name, keys) in [
             ("STATEMENT", &STATEMENT[..]),
             ("QUEUE", &QUEUE),
-            ("ERROR_MESSAGE", &ERROR_MESSAGE),
             ("LLM_KIND", llm::Field::Kind.keys()),
             ("LLM_MODEL", llm::Field::Model.keys()),
             ("LLM_INPUT_TOKENS", llm::Field::InputTokens.keys()),

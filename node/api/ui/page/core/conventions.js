@@ -1,4 +1,4 @@
-/** The attributes that name statements, queues and errors, in current and former semantic conventions. A copy of the crate `conventions`. */
+/** The attributes that name statements and queues, in current and former semantic conventions. A copy of the crate `conventions`. */
 
 export const STATEMENT = ['db.query.text', 'db.statement'];
 export const QUEUE = ['messaging.destination.name', 'messaging.destination'];

@@ -323,7 +323,7 @@ fn storage_sections_must_fit_the_type() {
         ("storage: {type: S3, s3: {}}", "storage.s3.bucket: is missing"),
         (
             "storage: {s3: {bucket: b}}",
-            "storage.s3: must be absent, because storage.type is Filesystem",
+            "storage.s3: must be absent, because storage.type is Filesystem: to use it, set type: S3",
         ),
         (
             "storage: {type: S3, s3: {bucket: b, endpoint: 'http://x'}}",

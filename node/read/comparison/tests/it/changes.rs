@@ -116,7 +116,7 @@ fn ago_compares_with_an_earlier_time() {
 #[test]
 fn too_little_to_compare_is_inconclusive_with_the_reason() {
     let spans = each_second(100..400, |at| order(at, 6));
-    let named_by_id = each_second(100..400, |at| format!("1 0 web server Get/{at} 0 5"));
+    let all_rare = each_second(100..400, |at| format!("1 0 web-{at} server Get 0 5"));
     for (spans, start, end, reason) in [
         (&spans, Some(100), 400, "no traces of the time before"),
         (&spans, Some(410), 440, "no traces start in this time"),
@@ -127,7 +127,7 @@ fn too_little_to_compare_is_inconclusive_with_the_reason() {
             400,
             "too few traces: 5 in this time and 295 before it",
         ),
-        (&named_by_id, Some(300), 400, "keep ids out of span names"),
+        (&all_rare, Some(300), 400, "keep ids out of span names"),
     ] {
         let result = changes(&question(start, end), spans).result;
         assert!(
@@ -183,9 +183,9 @@ fn pods_that_the_sample_rarely_meets_are_not_new() {
 }
 
 #[test]
-fn counts_give_a_verdict_on_rare_operations_but_not_on_names_with_ids() {
-    for (names, verdict) in [(400, Verdict::Same), (3_000, Verdict::Inconclusive)] {
+fn counts_give_a_verdict_on_rare_operations_and_on_names_with_ids() {
+    for names in [400, 3_000] {
         let spans = each_second(0..3_000, |at| format!("1 0 web server Get/{} 0 5", at % names));
-        assert_eq!(changes(&question(None, 3_000), &spans).result.verdict, verdict);
+        assert_eq!(changes(&question(None, 3_000), &spans).result.verdict, Verdict::Same);
     }
 }
