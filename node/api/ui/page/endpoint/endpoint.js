@@ -15,6 +15,7 @@ import { withFilter } from '../core/traceql.js';
 import { go, href, read, windowOf } from '../core/url_state.js';
 import { requestCharts } from '../overview/charts.js';
 import { errorsPanel } from '../overview/error_groups.js';
+import { ScreenCounts } from '../overview/screen_counts.js';
 import { callTreeView } from './call_tree.js';
 
 /** The views of a tree: each release is compared with the one before it. @param {CallTree} tree */
@@ -47,7 +48,11 @@ export function open(root, state, context) {
   context.title(`${service} ${endpoint}`);
 
   attempt(root, async () => {
-    const counts = await loadCounts('operation', whole, { ...id, operation: endpoint, steps: stepsIn(whole) });
+    // Rates are of the same range as on the service's page.
+    const ofService = new ScreenCounts(state);
+    if (ofService.mayFit) await ofService.load();
+    const range = await ofService.range();
+    const counts = await loadCounts('operation', range, { ...id, operation: endpoint, steps: stepsIn(range) });
     const { rows } = counts;
     const { count, failed } = together(rows);
     const q = requestsOf(spans, rows[0]);
@@ -68,7 +73,7 @@ export function open(root, state, context) {
     const served = { curves: counts.all, filter: q };
     const errors = errorsPanel('Errors', q, '', async () => ({ whole, counts, selected: failed }));
     const notices = el('div.notices');
-    const content = el('div.overview', { 'aria-busy': true }, head, charts.element, latency.element, errors.element);
+    const content = el('div.overview', { 'aria-busy': true }, ofService.note, head, charts.element, latency.element, errors.element);
     replace(root, notices, content);
     charts.show(counts, served, served);
     await latency.load();

@@ -67,7 +67,7 @@ export function open(root, state, context) {
   const problems = el('div.problems');
   const list = pagedTable('calls', {}, ROWS, '');
   const body = el('div.part', said, place, list.element);
-  replace(root, el('div.tools', el('h1', 'Who calls whom'), query.element, find, names), problems, changesLine(changes), notes, body);
+  replace(root, el('div.tools', el('h1', 'Service map'), query.element, find, names), problems, changesLine(changes), notes, body);
 
   /** @type {Cause[]} */
   let causes = [];

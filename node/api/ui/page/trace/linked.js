@@ -88,7 +88,7 @@ export function linked({ trace }) {
   const list = virtualList({
     label: 'Linked traces',
     kind: 'linked-row',
-    columns: { place: 'Causes, this trace, effects', wait: 'Waited', took: 'Took', times: head },
+    columns: { place: 'Causes, this trace, effects', wait: 'Wait', took: 'Duration', times: head },
     fill: (index) => fill(rows[index]),
     select: () => {},
     open(index) {

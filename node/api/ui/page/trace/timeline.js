@@ -60,7 +60,7 @@ export function timeline(view, on) {
     label: 'Spans',
     role: 'treegrid',
     kind: 'span-row',
-    columns: { place: 'Service and operation', took: 'Took', times: head },
+    columns: { place: 'Service and operation', took: 'Duration', times: head },
     fill: (index) => fill(shown[index]),
     select: (index) => on.select(shown[index]),
     open: on.enter,
