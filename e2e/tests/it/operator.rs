@@ -8,6 +8,7 @@ mod chart;
 mod deletion;
 mod examples;
 pub(crate) mod grafana;
+mod many_tenants;
 mod misconfiguration;
 mod namespaced;
 mod operator_killer;
