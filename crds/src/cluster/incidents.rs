@@ -16,7 +16,7 @@ pub struct Incidents {
     #[serde(default)]
     #[schemars(length(max = 512), regex(pattern = "^https?://[^ ?#|>]+$"))]
     pub external_url: Option<String>,
-    /// Each receiver that matches an incident is told when it opens and when it ends. Change: rolling restart.
+    /// Each receiver that matches an incident is told when it opens and when it ends. Default: none. Change: rolling restart.
     #[serde(default)]
     #[schemars(length(max = 100), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub receivers: Vec<NotificationReceiver>,

@@ -58,7 +58,7 @@ paths:
         - {name: keep_hierarchy, in: query, description: Also returns the ancestors of the matches., schema: &off {type: boolean, default: false}}
         - {name: match_depth, in: query, description: Levels of descendants of the matches; -1 is all., schema: {type: integer, minimum: -1, default: 0}}
         - {name: ancestor_depth, in: query, description: Levels of ancestors of the matches; -1 is all., schema: {type: integer, minimum: -1, default: -1}}
-        - {name: classify, in: query, description: "Adds the attributes `span:role` and `span:failure` to the spans. Not with `q`.", schema: *off}
+        - {name: classify, in: query, description: "Adds the attributes `span:role`, `span:failure`, `span:selfTime` and `span:criticalPath` to the spans. The last lists the start and end of each part, in nanoseconds. Not with `q`.", schema: *off}
         - {name: span_pruning, in: query, description: Folds similar sibling spans into one that summarises them., schema: *off}
         - {name: span_pruning_group_by, in: query, description: "Patterns of attribute keys, with commas, in which folded spans must agree.", schema: *text}
         - {name: span_pruning_min_spans, in: query, description: The smallest group that is folded., schema: &integer {type: integer}}
@@ -319,7 +319,7 @@ paths:
       operationId: mergeRequests
       summary: The requests of an endpoint as one call tree, with each span's time on the critical path
       parameters: &surveyed
-        - {name: service, in: query, description: Only this service., schema: *text}
+        - {name: service, in: query, description: Only this service., schema: *text, example: checkout}
         - {name: operation, in: query, description: Only this endpoint., schema: *text}
         - {name: q, in: query, description: "A TraceQL filter, instead of `service` and `operation`.", schema: *text}
         - *start

@@ -961,8 +961,9 @@ spec:
       annotations:
         dashboard_url: >-
           http://main-query.tracing.svc:3200/?start={{ $labels.since }}{{ with
-          $labels.tenant }}&tenant={{ . | urlquery }}{{ end }}
-        description: The link leads to the affected traces, each beside a usual one.
+          $labels.tenant }}&tenant={{ . | urlquery }}{{ end }}{{ with $labels.environment }}&env={{ .
+          | urlquery }}{{ end }}
+        description: The link leads to the affected traces, each beside a normal one.
         runbook_url: >-
           https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivaceservicechanged
         summary: "{{ $labels.message }}"

@@ -1458,8 +1458,9 @@ spec:
       annotations:
         dashboard_url: >-
           https://traces.example.com/?start={{ $labels.since }}{{ with $labels.tenant
-          }}&tenant={{ . | urlquery }}{{ end }}
-        description: The link leads to the affected traces, each beside a usual one.
+          }}&tenant={{ . | urlquery }}{{ end }}{{ with $labels.environment }}&env={{ . |
+          urlquery }}{{ end }}
+        description: The link leads to the affected traces, each beside a normal one.
         runbook_url: >-
           https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivaceservicechanged
         summary: "{{ $labels.message }}"

@@ -1990,6 +1990,72 @@ spec:
                     pattern: ^[A-Za-z0-9_][A-Za-z0-9._-]*$
                     type: string
                 type: object
+              incidents:
+                description: "Incident detection and notifications. Default: detection without notifications."
+                properties:
+                  enabled:
+                    description: "Whether the nodes detect incidents on a timer. Default: true. Change: rolling restart."
+                    type: boolean
+                  externalUrl:
+                    description: "The address of the web UI, for the links in notifications. Default: the one in spec.exposure, or else the query Service. Change: rolling restart."
+                    maxLength: 512
+                    pattern: ^https?://[^ ?#|>]+$
+                    type: string
+                  receivers:
+                    description: "Each receiver that matches an incident is told when it opens and when it ends. Default: none. Change: rolling restart."
+                    items:
+                      description: A receiver of notifications.
+                      properties:
+                        environments:
+                          description: "Only incidents in these deployment environments. Default: in all. Change: rolling restart."
+                          items:
+                            maxLength: 253
+                            type: string
+                          maxItems: 100
+                          type: array
+                        name:
+                          description: "Names the receiver in the status and the log. Required. Change: rolling restart."
+                          maxLength: 63
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                        namespaces:
+                          description: "Only incidents whose root cause is in one of these namespaces. Default: in any. Change: rolling restart."
+                          items:
+                            maxLength: 253
+                            type: string
+                          maxItems: 100
+                          type: array
+                        secretName:
+                          description: "A Secret in the cluster's namespace, with the receiver's URL under the key url. Required. Change: rolling restart; another URL in the same Secret is reloaded live."
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        tenants:
+                          description: "Only incidents of these tenant ids. Default: of all. Change: rolling restart."
+                          items:
+                            maxLength: 253
+                            type: string
+                          maxItems: 100
+                          type: array
+                        type:
+                          description: "Webhook, Slack or Alertmanager. Required. Change: rolling restart."
+                          enum:
+                          - Webhook
+                          - Slack
+                          - Alertmanager
+                          type: string
+                      required:
+                      - name
+                      - secretName
+                      - type
+                      type: object
+                    maxItems: 100
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                type: object
               limits:
                 description: Default limits of a tenant; a TracingTenant overrides them.
                 nullable: true
@@ -3341,12 +3407,12 @@ spec:
                 size(dyn(self)) == size([has(self.auth), has(self.autoscaling),
                 has(self.backup), has(self.clientTls), has(self.config), has(self.deletionPolicy),
                 has(self.exposure), has(self.grafana), has(self.hibernated), has(self.image),
-                has(self.limits), has(self.observability), has(self.paused), has(self.persistence),
-                has(self.podTemplate), has(self.query), has(self.raft), has(self.receivers),
-                has(self.replicas), has(self.replicationFactor), has(self.resources), has(self.retention),
-                has(self.rollouts), has(self.serviceAccount), has(self.size), has(self.spanMetrics),
-                has(self.storage), has(self.tls), has(self.topology), has(self.upgrade),
-                has(self.version)].filter(isSet, isSet))
+                has(self.incidents), has(self.limits), has(self.observability), has(self.paused),
+                has(self.persistence), has(self.podTemplate), has(self.query), has(self.raft),
+                has(self.receivers), has(self.replicas), has(self.replicationFactor), has(self.resources),
+                has(self.retention), has(self.rollouts), has(self.serviceAccount), has(self.size),
+                has(self.spanMetrics), has(self.storage), has(self.tls), has(self.topology),
+                has(self.upgrade), has(self.version)].filter(isSet, isSet))
           status:
             default:
               observedGeneration: -1
