@@ -221,7 +221,7 @@ async fn the_differences_of_slow_traces_name_the_insert() {
         .until("[...document.querySelectorAll('.row .took')].every((cell) => /^1\\.\\d+ s/.test(cell.innerText))")
         .await
         .unwrap();
-    browser.run("[...document.querySelectorAll('.tools button')].find((one) => one.innerText.startsWith('What is')).click()", &[]).await.unwrap();
+    browser.run("[...document.querySelectorAll('.tools button')].find((one) => one.innerText.startsWith('Correlations')).click()", &[]).await.unwrap();
     let first = browser
         .until("document.querySelector('.findings li')?.innerText")
         .await

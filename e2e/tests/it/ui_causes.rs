@@ -125,12 +125,12 @@ async fn home_shows_errors_and_affected_customers_after_a_minute() {
     assert!(
         text_of(&browser, ".breakdown tr", "globex")
             .await
-            .starts_with("globex 20 of 20")
+            .starts_with("globex 20 20 ")
     );
     assert!(
         text_of(&browser, ".breakdown tr", "acme")
             .await
-            .starts_with("acme 0 of 180")
+            .starts_with("acme 0 180 ")
     );
     assert_eq!(browser.run(LOW_CONTRAST_TEXTS, &[]).await.unwrap(), json!([]));
 
@@ -282,6 +282,7 @@ async fn slowest_lists_cover_the_selected_requests_in_the_whole_window() {
 
     visit(&node, &browser, "service=checkout").await;
     press(&browser, ".services a", "checkout.Place").await;
+    press(&browser, ".trace-head a.count", "requests").await;
     press(&browser, "button", "Slower than p95").await;
     let query = "document.querySelector('.box').value";
     browser

@@ -148,7 +148,10 @@ async fn html_in_spans_is_shown_as_text() {
         }
         let links = "return [...document.querySelectorAll('.details a')].map((link) => link.getAttribute('href'))";
         let links = browser.run(links, &[]).await.unwrap();
-        assert_eq!(links, json!(["https://example.com/?a=<b>"]));
+        assert_eq!(
+            links,
+            json!(["?service=%3Cu%3Eshop%3C/u%3E", "https://example.com/?a=<b>"])
+        );
         let injected = "return document.querySelectorAll('main img, main script, main b b, main u').length";
         assert_eq!(browser.run(injected, &[]).await.unwrap(), json!(0));
     }
@@ -240,10 +243,7 @@ async fn an_incomplete_trace_explains_its_gaps() {
     browser.text("This trace is not whole").await.unwrap();
     browser.text("trace exceeds max size").await.unwrap();
     browser.text("parent not received").await.unwrap();
-    browser
-        .text("No critical path: the root span is not here")
-        .await
-        .unwrap();
+    browser.text("Critical path").await.unwrap();
     browser.end().await.unwrap();
 }
 

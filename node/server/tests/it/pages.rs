@@ -115,6 +115,8 @@ async fn the_ui_gets_its_settings() {
         "logs_url": "https://logs.example/{trace_id}",
         "search_range_max_seconds": 1_209_600,
         "metrics_range_max_seconds": 86_400,
+        "retention": "14d",
+        "thin_after": null,
         "thinned_before_ms": null,
         "prices": [],
         "view": [],

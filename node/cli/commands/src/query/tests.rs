@@ -166,7 +166,7 @@ trace abababababababababababababababab  6 spans  3 services  500ms  2023-11-14T2
 
 shop     GET /order             500ms  ███████████████████████████████████████████████████████████▉
 db       ├ SELECT               100ms   ████████████
-shop     └ POST /pay            200ms                   ████████████████████████
+shop     └ POST /pay (failed)   200ms                   ████████████████████████
 pay        └ POST               150ms                    █████████████████▎
 db           └ SELECT            20ms                     ██▊
 pay      late (parent missing)    5ms                                                             ▋
@@ -246,7 +246,7 @@ fn a_search_is_a_table() {
 TRACE               START                     DURATION  SPANS  SERVICE  NAME
 0af7                2023-11-14T22:13:20.000Z  500ms     7      shop     GET /order
   by(name)=POST                                         7
-  0000000000000003  2023-11-14T22:13:20.150Z  200ms            POST     status=error
+  0000000000000003  2023-11-14T22:13:20.150Z  200ms                     POST status=error
 
 1 trace; looked at 9 spans in 2 of 2 jobs, 100 bytes read
 ";
