@@ -77,9 +77,13 @@ async fn a_thousand_tenants_become_ready_and_an_edit_takes_few_requests() {
     kube.merge(&edited, json!({"spec": {"retention": {"default": "3d"}}}))
         .await
         .unwrap();
-    tokio::time::sleep(OBSERVED).await;
+    let applying = kube.until(LONG_TIMEOUT, "the edit to be applied", async || {
+        tokio::time::sleep(OBSERVED).await;
+        Ok(kube.get(&edited).await?.is_some_and(|tenant| is_ready(&tenant)))
+    });
+    applying.await.unwrap();
     let made = requests(&harness).await - before;
-    println!("{made} requests for an edit and {OBSERVED:?}");
+    println!("{made} requests for an edit");
     assert!(made < COUNT / 2, "{made} requests");
     assert!(kube.items(TENANTS).await.unwrap().iter().all(is_ready));
 
