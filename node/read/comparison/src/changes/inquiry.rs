@@ -60,6 +60,13 @@ const BRIEF: Depth = Depth {
     steps: 2,
 };
 
+/// The findings of a uniform sample.
+struct Survey {
+    changes: Changes,
+    /// Drops in traffic, which are not among the causes yet.
+    absences: Vec<Absence>,
+}
+
 /// The data that decides on the causes in an answer without a start.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Method {
@@ -139,7 +146,8 @@ impl Question {
     }
 
     async fn in_window<S: Store>(&self, store: &S, thresholds: &Thresholds) -> Result<Changes, S::Error> {
-        let mut changes = self.survey(store, thresholds, THOROUGH).await?;
+        let Survey { mut changes, absences } = self.survey(store, thresholds, THOROUGH).await?;
+        add_absences(store, absences, &mut changes).await;
         let may_lack_causes = changes.sampled || changes.causes.is_empty();
         if may_lack_causes && self.ago.is_none() && self.counts_suffice(thresholds) {
             let history = History::recent(store, self.end_unix_nanos / SECOND).await?;
@@ -158,7 +166,12 @@ impl Question {
         let mut history = History::recent(store, end).await?;
         let is_large_store = store.step(self.window(), SCANNED_SPANS / 2) > 1;
         let method = Method::choose(self.counts_suffice(thresholds), is_large_store, &history);
-        let mut changes = self.survey(store, thresholds, method.depth()).await?;
+        let Survey {
+            mut changes,
+            mut absences,
+        } = self.survey(store, thresholds, method.depth()).await?;
+        // The alert's rules alone judge a drop in traffic, as soon as counts have a baseline for it.
+        absences.retain(|absence| !history.knows_time_before(absence.cause.since));
         let unconfirmed = Vec::from_iter(
             changes
                 .causes
@@ -190,6 +203,10 @@ impl Question {
                 .chain(harmless.map(|cause| cause.into_note(""))),
         );
         changes.add_counted(counted.causes);
+        if changes.causes.is_empty() {
+            Box::pin(add_absences(store, absences, &mut changes)).await;
+            changes.start = changes.causes.first().map_or(changes.start, |cause| cause.since);
+        }
         // `finish` replaces this verdict if there is a cause.
         if is_conclusive && changes.result.verdict != Verdict::Same {
             changes.result = Outcome {
@@ -213,13 +230,15 @@ impl Question {
             .all(|search| !search.needs_whole_trace() && search.fields().iter().all(|field| counted.contains(field)))
     }
 
-    /// The differences in a uniform sample.
-    async fn survey<S: Store>(&self, store: &S, thresholds: &Thresholds, depth: Depth) -> Result<Changes, S::Error> {
+    async fn survey<S: Store>(&self, store: &S, thresholds: &Thresholds, depth: Depth) -> Result<Survey, S::Error> {
         let mut scans = self.strided(store, depth.spans);
         if let Some(windows) = self.windows()
             && is_large_without_baseline(store, &scans).await?
         {
-            return Ok(Changes::without_baseline(windows));
+            return Ok(Survey {
+                changes: Changes::without_baseline(windows),
+                absences: Vec::new(),
+            });
         }
         let sample = if depth == BRIEF {
             store.sample(&scans).await?
@@ -247,19 +266,22 @@ impl Question {
                 traffic.add_sample(&observed);
             }
             let absences = absences(&observed, &traffic, window, |_| true, &mut changes.notes);
-            (changes, absences)
+            Survey { changes, absences }
         });
-        let (mut changes, absences) = analysing.await?;
+        let Survey {
+            mut changes,
+            mut absences,
+        } = analysing.await?;
         if depth == THOROUGH || changes.causes.iter().any(|cause| cause.is_uncounted) {
             changes.causes = add_details(store, changes.causes, &scans).await?;
         }
         grouping::merge(&mut changes.causes);
-        // Without a window, the alert's rules alone judge a drop in traffic.
+
         let lacks_earlier_day = self.ago.is_some() && changes.traces.old == 0;
-        if self.windows().is_some() && !lacks_earlier_day {
-            add_absences(store, absences, &mut changes).await;
+        if lacks_earlier_day {
+            absences.clear();
         }
-        Ok(changes)
+        Ok(Survey { changes, absences })
     }
 
     /// The causes and notes that the next run of detection would have, or those among the traces of the search.

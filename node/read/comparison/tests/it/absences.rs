@@ -43,7 +43,7 @@ fn an_endpoint_that_stops_is_a_cause_unless_it_did_so_a_day_ago() {
 
 #[test]
 fn a_day_ago_explains_nothing_if_requests_only_began_or_went_on_much_longer() {
-    for (yesterday, today) in [(1_900..4_200, 0..2_000), (1_760..2_360, 600..2_000)] {
+    for (yesterday, today) in [(1_900..4_200, 0..2_000), (1_980..2_580, 1_980..2_220)] {
         let is_busy = |day, at| [&yesterday, &today][day as usize].contains(&at);
         let found = answer(|day, at| vec![LIST; 5 * usize::from(is_busy(day, at))]);
         assert_eq!(found.causes.len(), 1, "{yesterday:?}: {found:?}");
