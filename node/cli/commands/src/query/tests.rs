@@ -167,7 +167,7 @@ trace abababababababababababababababab  6 spans  3 services  500ms  2023-11-14T2
 shop     GET /order             500ms  ███████████████████████████████████████████████████████████▉
 db       ├ SELECT               100ms   ████████████
 shop     └ POST /pay (failed)   200ms                   ████████████████████████
-pay        └ POST               150ms                    █████████████████▎
+pay        └ POST (failed)      150ms                    █████████████████▎
 db           └ SELECT            20ms                     ██▊
 pay      late (parent missing)    5ms                                                             ▋
 ";
