@@ -2753,7 +2753,7 @@ spec:
                     type: string
                   receivers:
                     description: 'Each receiver that matches an incident is told when
-                      it opens and when it ends. Change: rolling restart.'
+                      it opens and when it ends. Default: none. Change: rolling restart.'
                     items:
                       description: A receiver of notifications.
                       properties:
