@@ -24,7 +24,9 @@ const ATTEMPTS_MAX: usize = 4;
 const LATENCIES_MAX: usize = 128;
 /// Below this, a delay measures the node's own scheduling.
 const DELAY_MIN: Duration = Duration::from_millis(5);
-/// The delay until a latency is known.
+/// The first reads of a burst that end are its smallest, so fewer tell no percentile.
+const LATENCIES_MIN: usize = 32;
+/// The least delay until then.
 const FIRST_DELAY: Duration = Duration::from_millis(200);
 const LATE_DELAY: Duration = Duration::from_secs(1);
 /// Transferring this much takes about as long as waiting for the first byte.
@@ -54,7 +56,12 @@ impl State {
             return FIRST_DELAY;
         }
         let rank = latencies.len() * 9 / 10;
-        (*latencies.select_nth_unstable(rank).1 * 3 / 2).max(DELAY_MIN)
+        let least = if latencies.len() < LATENCIES_MIN {
+            FIRST_DELAY
+        } else {
+            DELAY_MIN
+        };
+        (*latencies.select_nth_unstable(rank).1 * 3 / 2).max(least)
     }
 
     fn record(&mut self, latency: Duration) {
@@ -173,6 +180,12 @@ mod tests {
         let (stalling, requests) = run(|n| if n % 100 == 99 { 600_000 } else { 10 + n % 7 }).await;
         assert!(stalling <= 3 * healthy, "{stalling:?} against {healthy:?}");
         assert_eq!(requests, 6_060);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_first_quick_reads_cause_no_hedges() {
+        let (_, requests) = run(|n| if n < 10 { 10 } else { 50 }).await;
+        assert_eq!(requests, 6_000);
     }
 
     #[tokio::test(start_paused = true)]
