@@ -22,7 +22,7 @@ use crate::record::{Example, Record};
 pub const ROUND: Duration = Duration::from_secs(10);
 /// The shortest time between two runs for one tenant.
 const INTERVAL: Duration = Duration::from_secs(30);
-/// The runs of a round: this many for tenants with an anomaly, and as many for the others.
+/// The runs of a round. Tenants with an anomaly go first, but leave half of them to the others.
 const RUNS_MAX: usize = 60;
 const CONCURRENT_RUNS: usize = 2;
 /// A sender may begin with a backlog, which looks like a drop in traffic until it has arrived.
@@ -159,13 +159,17 @@ impl Term {
         due.retain(|tenant| tenant.schedule.lock().due <= now);
         due.sort_by_cached_key(|tenant| tenant.schedule.lock().due);
         let (unwell, healthy): (Vec<_>, Vec<_>) = due.into_iter().partition(|tenant| !tenant.journal().is_empty());
-        let watched = healthy
-            .into_iter()
-            .filter(|tenant| now < tenant.schedule.lock().watched_until);
+        let watched = Vec::from_iter(
+            healthy
+                .into_iter()
+                .filter(|tenant| now < tenant.schedule.lock().watched_until),
+        );
+        let unwell_max = RUNS_MAX - watched.len().min(RUNS_MAX / 2);
         unwell
             .into_iter()
+            .take(unwell_max)
+            .chain(watched)
             .take(RUNS_MAX)
-            .chain(watched.take(RUNS_MAX))
             .collect()
     }
 }

@@ -48,9 +48,12 @@ impl Host for Cluster {
         self.runs.lock().push(tenant.clone());
         let message = watch.incidents().first().map_or(SECRET, |known| &known.cause.message);
         let found = self.is_open.map_or(json!({}), |is_open| {
-let incident = json!({"service": "pay", "environment": "prod", "message": message, "since": START, "seen": START + 60, "isOpen": is_open});
-json!({"advanced": self.clock.unix_nanos() / 1_000_000_000, "incidents": [incident]})
-});
+            let incident = json!({
+                "service": "pay", "environment": "prod", "message": message,
+                "since": START, "seen": START + 60, "isOpen": is_open,
+            });
+            json!({"advanced": self.clock.unix_nanos() / 1_000_000_000, "incidents": [incident]})
+        });
         Box::pin(async { Ok(serde_json::from_value(found)?) })
     }
 
@@ -225,6 +228,16 @@ async fn a_thousand_healthy_tenants_take_turns_and_have_no_files() {
     cluster.clock.advance(WATCHED_FOR);
     cluster.rounds(&monitor, 1).await;
     assert!(cluster.runs.lock().is_empty());
+}
+
+#[tokio::test]
+async fn many_incidents_neither_add_runs_nor_starve_other_tenants() {
+    let mut cluster = Cluster::new(Some(true));
+    cluster.tenant_count = 10 * RUNS_MAX;
+    cluster.rounds(&cluster.monitor(), 2 + 20).await;
+    let runs = cluster.runs.into_inner();
+    assert_eq!(runs.len(), 20 * RUNS_MAX);
+    assert_eq!(BTreeSet::from_iter(runs).len(), cluster.tenant_count);
 }
 
 #[tokio::test]
