@@ -164,6 +164,19 @@ impl Table {
         })
     }
 
+    /// The series of the chosen keys. Quicker than [`Table::series`] if they are few.
+    pub fn series_where(&self, is_chosen: impl Fn(&Key) -> bool) -> impl Iterator<Item = Series<'_>> {
+        let Cells { list, packed } = &self.cells;
+        (0..)
+            .zip(&self.keys)
+            .filter(move |(_, key)| is_chosen(key))
+            .map(|(number, key)| {
+                let cells = &list
+                    [list.partition_point(|cell| cell.key < number)..list.partition_point(|cell| cell.key <= number)];
+                Series { key, cells, packed }
+            })
+    }
+
     pub fn cell_count(&self) -> usize {
         self.cells.list.len()
     }

@@ -30,6 +30,8 @@ const ROUNDS_MAX: usize = 3;
 /// A round reads at least about this many spans of each side, and at most that many.
 const SPANS_MIN: u64 = SCANNED_SPANS / 2;
 const SPANS_MAX: u64 = 3 * SCANNED_SPANS / 2;
+/// If all requests have stopped, this many spans show where most used to enter.
+const SILENCE_SPANS: u64 = SCANNED_SPANS / 12;
 /// Requests of this duration are often split over blocks.
 const LONG_MILLIS: f64 = 3_000.0;
 /// The services of one round. Up to as many operations are selected by name.
@@ -273,31 +275,46 @@ impl<S: Store> Diagnoser<'_, S> {
         Ok((detailed.unwrap_or(causes), notes))
     }
 
+    /// Conditions for the operations that the absent services used to call; `None` if no requests enter at those services.
+    async fn callees_of_entries(
+        &self,
+        group: &[Anomaly],
+        window: Range<u64>,
+    ) -> Result<Option<BTreeSet<String>>, S::Error> {
+        let scans = self.scans(&group[0], window, &conditions(group))?;
+        let usual = self.store.sample(&scans[1..]).await?.requests;
+        let is_absent = |service: &str| group.iter().any(|one| one.scope.service == service);
+        let callees = usual
+            .operations
+            .entries
+            .iter()
+            .filter(|operation| is_absent(&operation.caller));
+        let scopes = callees.take(SCOPES_MAX).map(|callee| Scope {
+            service: callee.service.clone(),
+            operation: Some((0, callee.name.clone())),
+            ..Scope::default()
+        });
+        Ok(has_entries(&usual, is_absent).then(|| scopes.map(|scope| scope.condition()).collect()))
+    }
+
     async fn explain_absences(&self, group: &[Anomaly]) -> Result<(Vec<Cause>, Vec<Note>), S::Error> {
         let (store, history, lead) = (self.store, self.history, &group[0]);
         let recent = history
             .end
             .saturating_sub((3 * lead.seconds_for_hits()).clamp(WINDOW, 6 * WINDOW));
-        let (window, mut conditions) = (recent.max(lead.baseline.end)..history.end, conditions(group));
-        let scans = self.scans(lead, window.clone(), &conditions)?;
-        let usual = store.sample(&scans[1..]).await?.requests;
+        let window = recent.max(lead.baseline.end)..history.end;
+        let is_silence = lead.is_total_silence(history);
+        // No callee goes on in a silence.
+        let callees = if is_silence {
+            Some(BTreeSet::new())
+        } else {
+            self.callees_of_entries(group, window.clone()).await?
+        };
         let is_absent = |service: &str| group.iter().any(|one| one.scope.service == service);
         let (mut causes, mut notes) = (Vec::new(), Vec::new());
-        if has_entries(&usual, is_absent) {
+        if let Some(callees) = callees {
             // Callees and producers tell whether only the spans are missing, or the messages.
-            let callees = usual
-                .operations
-                .entries
-                .iter()
-                .filter(|operation| is_absent(&operation.caller));
-            conditions.extend(callees.take(SCOPES_MAX).map(|callee| {
-                Scope {
-                    service: callee.service.clone(),
-                    operation: Some((0, callee.name.clone())),
-                    ..Scope::default()
-                }
-                .condition()
-            }));
+            let mut conditions = &conditions(group) | &callees;
             if history
                 .operations
                 .series()
@@ -305,7 +322,10 @@ impl<S: Store> Diagnoser<'_, S> {
             {
                 conditions.insert("kind = producer".to_owned());
             }
-            let scans = self.scans(lead, window, &conditions)?;
+            let mut scans = self.scans(lead, window, &conditions)?;
+            if is_silence && self.search.is_none() {
+                scans[1].stride = Stride::every(store.step(scans[1].window, SILENCE_SPANS));
+            }
             let observed = observe(store, store.sample(&scans).await?, &scans).await?;
             let traffic = count(
                 store,
@@ -326,7 +346,7 @@ impl<S: Store> Diagnoser<'_, S> {
             (causes, notes) = judging.await?;
         }
         // If nothing at all arrives, it does not matter where requests used to enter.
-        if causes.is_empty() && self.search.is_none() && lead.is_total_silence(history) {
+        if causes.is_empty() && self.search.is_none() && is_silence {
             let mut cause = Cause {
                 anomalies: group.to_vec(),
                 ..lead.symptom()

@@ -1,5 +1,6 @@
 //! Detects drops in traffic from counts, and tells them from jobs that end, from evenings and from renamed services.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use counts::Series;
@@ -114,10 +115,14 @@ impl<'a> Candidate<'a> {
 /// Whether operations of the same names have gained the missing requests: the service, its namespace or its environment has a new
 /// name, or another one has taken over.
 pub(super) fn has_moved(history: &History, absence: &Anomaly) -> bool {
-    let (own, others): (Vec<_>, Vec<_>) = history
-        .operations
-        .series()
-        .partition(|series| absence.scope.has(series.key));
+    let names = BTreeSet::from_iter(
+        history
+            .operations
+            .keys()
+            .iter()
+            .filter(|key| absence.scope.has(key))
+            .map(|key| &key.name),
+    );
     let baseline = history.minute_of(absence.baseline.start)..history.minute_of(absence.baseline.end);
     let after = history.minute_of(absence.since)..history.minutes();
     let seconds = history.seconds(after.clone());
@@ -130,11 +135,14 @@ pub(super) fn has_moved(history: &History, absence: &Anomaly) -> bool {
             0.0
         }
     };
-    let namesakes = others.iter().filter(|other| {
-        let (_, last_minute) = other.seen();
-        last_minute as usize > after.start && own.iter().any(|series| series.key.name == other.key.name)
-    });
-    namesakes.map(gain).sum::<f64>() >= absence.usual * seconds / 3.0
+    let namesakes = history
+        .operations
+        .series_where(|key| names.contains(&key.name) && !absence.scope.has(key))
+        .filter(|other| {
+            let (_, last_minute) = other.seen();
+            last_minute as usize > after.start
+        });
+    namesakes.map(|series| gain(&series)).sum::<f64>() >= absence.usual * seconds / 3.0
 }
 
 fn requests_in(series: &Series<'_>, minutes: &Range<usize>) -> f64 {

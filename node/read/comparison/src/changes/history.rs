@@ -282,7 +282,7 @@ impl History {
     /// By minute, the sum of the chosen series of one of its tables.
     pub(super) fn line(&self, table: &Table, is_chosen: impl Fn(&Key) -> bool, limit: Option<f64>) -> Vec<Cell> {
         let mut line = vec![Cell::default(); self.minutes()];
-        for series in table.series().filter(|series| is_chosen(series.key)) {
+        for series in table.series_where(is_chosen) {
             series
                 .points()
                 .for_each(|(at, tally)| line[at as usize].add(&Cell::of(&tally, limit)));
