@@ -21,8 +21,8 @@ export const SERVICE = 'resource.service.name';
  * @returns {Promise<Measured & { lack: string, codes: string[], exemplars: { labels: Series['labels'], value?: number, timestampMs: string }[] }>}
  */
 export async function queryMetrics(q, when, step, exemplars = 0) {
-  const answer = await fetchJson(`/api/metrics/query${step ? '_range' : ''}`, { q, ...when, step: step && `${step}s`, exemplars });
-  // The API reads `exemplars=0` as its default.
+  // The API reads `exemplars=0` as its default, which costs reads.
+  const answer = await fetchJson(`/api/metrics/query${step ? '_range' : ''}`, { q, ...when, step: step && `${step}s`, exemplars: exemplars || 1 });
   /** @type {any[]} */
   const examples = ((exemplars && answer.series) || []).flatMap((/** @type {any} */ one) => one.exemplars ?? []);
   return {

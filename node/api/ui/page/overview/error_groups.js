@@ -10,7 +10,7 @@ import { pagedTable } from '../components/tables.js';
 import { fetchJson } from '../core/api_client.js';
 import { el, replace } from '../core/dom.js';
 import { clock, count, msOf, shortId } from '../core/format.js';
-import { keyOf, SERVICE, stepOf } from '../core/metrics.js';
+import { SERVICE, stepOf } from '../core/metrics.js';
 import { FAILURE, measure } from '../core/requests.js';
 import { equals, withFilter } from '../core/traceql.js';
 import { edges, href } from '../core/url_state.js';
@@ -30,7 +30,11 @@ const COLUMNS = { Operation: '', Message: 'message', Count: 'number', 'Over time
  * @property {Series['labels']} labels
  * @property {number} total
  * @property {string} q
- * @property {Series['points']} points
+ */
+
+/**
+ * @typedef {object} Curve
+ * @property {number[]} points
  * @property {number} firstMs The start of the first step with a failure
  * @property {number} lastMs
  * @property {number} step Seconds
@@ -38,25 +42,27 @@ const COLUMNS = { Operation: '', Message: 'message', Count: 'number', 'Over time
 
 /** The most frequent first. @param {string} failed @param {Window} window */
 async function loadGroups(failed, window) {
-  const counting = `${failed} | count_over_time() by (${LABELS})`;
-  const step = stepOf(window.seconds, 60);
-  // Steps reach beyond the window, so their sum is not the count that a link finds.
-  const totals = await measure(`${counting} | topk(${GROUPS_MAX})`, window);
-  const { series, ends } = totals.series.length > 0 ? await measure(counting, window, step) : totals;
-  const key = keyOf(...LABELS);
-  const curves = new Map(series.map((one) => [key(one), one.points]));
+  const { series, lack } = await measure(`${failed} | count_over_time() by (${LABELS}) | topk(${GROUPS_MAX})`, window);
   /** @type {Group[]} */
-  const groups = totals.series.map(({ labels, value: total = 0 }) => {
-    const points = Array.from(curves.get(key({ labels })) ?? [], (point) => point ?? 0);
-    const q = LABELS.map((name) => equals(name, labels[name])).reduce(withFilter, failed);
-    const firstMs = ends[points.findIndex(Boolean)] - step * 1000;
-    return { labels, total, q, points, step, firstMs, lastMs: ends[points.findLastIndex(Boolean)] - step * 1000 };
+  const groups = series.map(({ labels, value: total = 0 }) => {
+    return { labels, total, q: LABELS.map((name) => equals(name, labels[name])).reduce(withFilter, failed) };
   });
-  return { groups: groups.filter(({ total }) => total > 0).sort((a, b) => b.total - a.total), lack: totals.lack };
+  return { groups: groups.filter(({ total }) => total > 0).sort((a, b) => b.total - a.total), lack };
 }
 
-/** The second of a group's first failure, in Unix milliseconds. @param {Group} group */
-async function firstSeen({ q, firstMs, step: seconds }) {
+/**
+ * The steps of a curve reach beyond the window, so their sum is not the group's total.
+ * @param {string} q @param {Window} window @returns {Promise<Curve>}
+ */
+async function loadCurve(q, window) {
+  const step = stepOf(window.seconds, 60);
+  const { series, ends } = await measure(`${q} | count_over_time()`, window, step);
+  const points = Array.from(series[0]?.points ?? [], (point) => point ?? 0);
+  return { points, step, firstMs: ends[points.findIndex(Boolean)] - step * 1000, lastMs: ends[points.findLastIndex(Boolean)] - step * 1000 };
+}
+
+/** The second of a group's first failure, in Unix milliseconds. @param {string} q @param {Curve} curve */
+async function firstSeen(q, { firstMs, step: seconds }) {
   const step = stepOf(seconds, 3600);
   const params = { start: firstMs / 1000, end: firstMs / 1000 + seconds };
   const { series, ends } = await measure(`${q} | count_over_time()`, { params, seconds, isLive: false }, step);
@@ -64,28 +70,32 @@ async function firstSeen({ q, firstMs, step: seconds }) {
 }
 
 /**
- * Its examples cost a search, so only rows on screen are built.
+ * A row's curve and examples each cost a query, so only rows on screen are built.
  * @param {Group} group
  * @param {Window} window
  * @param {boolean} isPart The window is a part of a busy one. Its first failure tells little, and gets no query.
  * @returns {import('../components/tables.js').Row}
  */
 const rowOf = (group, window, isPart) => (later) => {
-  const { labels, total, q, points, firstMs, lastMs } = group;
+  const { labels, total, q } = group;
   const { [SERVICE]: service = '', name, 'span:error': message = 'nil' } = labels;
-  const isOld = !(firstMs > edges(window)[0]);
-  const firstCell = el('time', isPart ? '–' : isOld ? 'Ongoing' : clock(firstMs));
-  const lastCell = el('time', clock(lastMs));
+  const curveCell = el('span');
+  const firstCell = el('time', '–');
+  const lastCell = el('time', '–');
   const links = el('span.links', el('a', { href: href({ q, panel: 'breakdown' }) }, 'Group by'));
   later(async () => {
-    /** @type {{ traces?: any[] }} */
-    const { traces = [] } = await fetchJson('/api/search', { q, limit: SEARCHED, spss: 1, ...window.params });
+    /** @type {Promise<{ traces?: any[] }>} */
+    const searching = fetchJson('/api/search', { q, limit: SEARCHED, spss: 1, ...window.params });
+    const [{ traces = [] }, curve] = await Promise.all([searching, loadCurve(q, window)]);
+    replace(curveCell, sparkline(curve.points, 'failed'));
     const found = traces.map(({ traceID, spanSet }) => ({ trace: traceID, ...spanSet.spans[0] }));
     for (const { trace, spanID: span } of found.slice(0, EXAMPLES))
       links.append(el('a', { href: href({ trace, span }), title: 'Example trace' }, el('code', shortId(trace).slice(0, 6))));
     const starts = found.map(({ startTimeUnixNano }) => msOf(startTimeUnixNano));
-    replace(lastCell, clock(Math.max(...starts, lastMs || 0)));
-    if (!isOld && !isPart) replace(firstCell, clock(total <= found.length ? Math.min(...starts) : await firstSeen(group)));
+    replace(lastCell, clock(Math.max(...starts, curve.lastMs || 0)));
+    if (isPart) return;
+    const isOld = !(curve.firstMs > edges(window)[0]);
+    replace(firstCell, isOld ? 'Ongoing' : clock(total <= found.length ? Math.min(...starts) : await firstSeen(q, curve)));
   });
   const text = message === 'nil' ? 'failed' : message;
   const spans = href({ q, ...(isPart && window.params) });
@@ -93,7 +103,7 @@ const rowOf = (group, window, isPart) => (later) => {
     el('a.cut.plain', { href: href({ service }), title: name }, serviceLabel(service, name)),
     el('a.error', { href: spans, title: text }, text),
     el('a.count', { href: spans }, count(total)),
-    sparkline(points, 'failed'),
+    curveCell,
     firstCell,
     lastCell,
     links,

@@ -15,8 +15,8 @@ const HEAD_START_MS = 500;
 export class ScreenCounts {
   /** Says which part of the window the counts cover. */
   note = el('p.soft.range');
-  /** Whether the window has too many spans to scan them all. */
-  isBusy = false;
+  /** Whether the window has too many spans to scan them all. Counts that are late suggest that. */
+  isBusy = true;
   /** @type {ReturnType<typeof loadServices> | undefined} */
   #round;
   #isLoading = false;
