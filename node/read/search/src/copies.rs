@@ -20,17 +20,19 @@ use parking_lot::Mutex;
 use query::budget::Budget;
 use query::source::{Chunk, ColumnRef, Expected, TimeRange};
 use seeded_bugs::SeededBug;
+use shard::blocks::Probes;
 
 use crate::caches::shared_traces::{FilteredBlock, Pair, pair};
 use crate::context::QueryContext;
 use crate::driver::Driver;
 use crate::error::Result;
 use crate::job::{Job, row_group_jobs};
+use crate::opening::{few_listed, open_blocks, read_filters};
 use crate::operator::{ChunkOutcome, ScanOperator, Site};
-use crate::scan_plan::{open_blocks, read_filters, report, tail_jobs};
+use crate::scan_plan::{report, tail_jobs};
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
-use crate::tail_parts::{shared_by_parts, shared_with_blocks, tail_parts};
+use crate::tail_parts::{live_times, shared_by_parts, shared_with_blocks};
 
 /// Pairs of blocks whose span ids are in memory at once.
 const PAIRS_AT_ONCE: usize = 64;
@@ -87,8 +89,9 @@ impl<'a> CopyFinder<'a> {
     ///
     /// Errors: budget errors. Unreadable data is reported in `stats`.
     pub(crate) async fn of_tails(&self, stats: &mut ScanStats) -> Result<HashSet<TraceId>> {
-        let (snapshot, mut live, mut missing) = (&*self.snapshot, TimeCoverage::default(), Vec::new());
-        tail_parts(snapshot).for_each(|(_, part)| live.add_all(&part.times()));
+        let snapshot = &*self.snapshot;
+        let live = live_times(snapshot);
+        let mut missing = Vec::new();
         if !live.overlaps(self.window.start_unix_nanos, self.window.end_unix_nanos) {
             return Ok(HashSet::new());
         }
@@ -99,7 +102,7 @@ impl<'a> CopyFinder<'a> {
             .cloned()
             .collect();
         let blocks = &self.context.blocks;
-        let near = read_filters(snapshot, blocks, near, &mut missing).await;
+        let near = read_filters(snapshot, blocks, near, Probes::Any, &mut missing).await;
         let (mut shared, mut in_tails) = (SharedByHome::new(), shared_by_parts(snapshot));
         for (block, traces) in shared_with_blocks(snapshot, &near, &self.context.caches.shared_traces) {
             in_tails.extend(&traces);
@@ -111,7 +114,7 @@ impl<'a> CopyFinder<'a> {
             tail_jobs(snapshot, blocks, (self.window, 0), &mut jobs, &mut missing).await;
         }
         report(missing, stats);
-        let repeated = self.compare(shared, &near, jobs, stats).await?.into_iter();
+        let repeated = self.compare(shared, &near, Probes::Any, jobs, stats).await?.into_iter();
         let of_tails = repeated.filter(|([one, _], _)| one.is_none());
         Ok(of_tails.flat_map(|(_, traces)| traces).collect())
     }
@@ -160,8 +163,11 @@ impl<'a> CopyFinder<'a> {
         stats: &mut ScanStats,
     ) -> Result<HashMap<Pair, Vec<TraceId>>> {
         let records = BTreeMap::from_iter(pairs.iter().flatten().map(|record| (record.id, Arc::clone(record))));
-        let (records, mut missing) = (records.into_values().collect(), Vec::new());
-        let blocks = read_filters(&self.snapshot, &self.context.blocks, records, &mut missing).await;
+        let few = few_listed(records.values());
+        let probes = few.as_deref().map_or(Probes::Any, Probes::Only);
+        let records = records.into_values().collect();
+        let mut missing = Vec::new();
+        let blocks = read_filters(&self.snapshot, &self.context.blocks, records, probes, &mut missing).await;
         report(missing, stats);
         let filtered = |record: &BlockRecord| blocks.iter().find(|block| block.record.id == record.id);
         let mut shared = SharedByHome::new();
@@ -181,7 +187,10 @@ impl<'a> CopyFinder<'a> {
                 }
             }
         }
-        let repeated = self.compare(shared, &blocks, Vec::new(), stats).await?.into_iter();
+        let repeated = self
+            .compare(shared, &blocks, probes, Vec::new(), stats)
+            .await?
+            .into_iter();
         Ok(repeated
             .filter_map(|([one, other], traces)| Some((one.zip(other)?, traces)))
             .collect())
@@ -193,6 +202,7 @@ impl<'a> CopyFinder<'a> {
         &self,
         shared: SharedByHome,
         blocks: &[FilteredBlock],
+        probes: Probes<'_>,
         mut jobs: Vec<Job>,
         stats: &mut ScanStats,
     ) -> Result<HashMap<[Option<BlockId>; 2], Vec<TraceId>>> {
@@ -201,7 +211,7 @@ impl<'a> CopyFinder<'a> {
             .iter()
             .filter(|block| shared.contains_key(&Some(block.record.id)));
         let holders = holders.map(|block| Arc::clone(&block.record)).collect();
-        for (record, open) in open_blocks(&self.snapshot, &context.blocks, holders, &mut missing).await {
+        for (record, open) in open_blocks(&self.snapshot, &context.blocks, holders, &|_| probes, &mut missing).await {
             let Shared { listed, unlisted } = &shared[&Some(record.id)];
             let mut is_wanted = vec![!unlisted.is_empty(); open.index().fences().len()];
             let groups = listed.iter().flat_map(|trace| open.groups_of_trace(trace));

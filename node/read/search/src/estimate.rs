@@ -31,8 +31,8 @@ use crate::context::QueryContext;
 use crate::error::{Result, unreadable};
 use crate::job::{Job, row_group_jobs};
 use crate::metrics_query::{MetricsAnswer, measure_live, measure_sample};
+use crate::opening::CONCURRENT_OPENS;
 use crate::sampling::{ChunkTest, Draw, evenly, matching_groups, rows_of};
-use crate::scan_plan::CONCURRENT_OPENS;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
 

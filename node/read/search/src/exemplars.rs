@@ -12,7 +12,7 @@ use query::metrics::MetricsPartial;
 use query::metrics::exemplars::Origin;
 
 use crate::context::QueryContext;
-use crate::scan_plan::CONCURRENT_OPENS;
+use crate::opening::CONCURRENT_OPENS;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
 

@@ -30,6 +30,7 @@ pub mod live_scan;
 pub mod live_worker;
 pub mod metrics_query;
 pub mod metrics_source;
+mod opening;
 mod operator;
 mod parts;
 pub mod remote_plan;

@@ -12,7 +12,7 @@ use model::{BlockId, TimeCoverage};
 use query::source::TimeRange;
 
 use crate::context::QueryContext;
-use crate::scan_plan::CONCURRENT_OPENS;
+use crate::opening::CONCURRENT_OPENS;
 use crate::snapshot::Snapshot;
 use crate::tail_parts::{TailPart, tail_parts};
 

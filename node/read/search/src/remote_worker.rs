@@ -8,17 +8,18 @@ use comparison::scan::Collector;
 use comparison::survey::Surveyor;
 use model::TraceId;
 use query::codec::encode;
+use shard::blocks::Probes;
 
 use crate::compare::request_scan;
 use crate::context::QueryContext;
 use crate::driver::Driver;
 use crate::error::Result;
 use crate::job::row_group_jobs;
+use crate::opening::open_blocks;
 use crate::operator::Pool;
 use crate::remote_plan::RemotePlan;
 use crate::remote_scan::RemoteScanResponse;
 use crate::request_counts::sums;
-use crate::scan_plan::open_for_scan;
 use crate::scan_request::{RowGroups, ScanQuery};
 use crate::snapshot::Snapshot;
 use crate::split_set::SplitSet;
@@ -41,14 +42,13 @@ pub async fn run(
     });
     let records = source.groups.iter().filter_map(|(id, _)| snapshot.view.block(*id));
     let records = Vec::from_iter(records.filter(|record| record.tenant == query.tenant).cloned());
-    let names_traces = !source.split.is_empty() || !snapshot.hidden.is_empty();
-    let isolated = records
-        .iter()
-        .filter(|_| !names_traces)
-        .map(|record| record.id)
-        .collect();
+    let probes = if snapshot.hidden.is_empty() {
+        Probes::Only(&source.split)
+    } else {
+        Probes::Any
+    };
     // The coordinating node retries a block that cannot be opened here.
-    let opened = open_for_scan(&snapshot, &context.blocks, records, &isolated, &mut Vec::new()).await;
+    let opened = open_blocks(&snapshot, &context.blocks, records, &|_| probes, &mut Vec::new()).await;
     let (mut jobs, mut unknown_blocks) = (Vec::new(), Vec::new());
     for (id, groups) in source.groups {
         match opened.iter().find(|(record, _)| record.id == id) {

@@ -14,28 +14,27 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use catalog::{BlockRecord, SplitTraces};
-use futures::{FutureExt as _, StreamExt as _};
+use futures::FutureExt as _;
 use hashbrown::{HashMap, HashSet};
 use model::times::JOINED_WITHIN_NANOS;
 use model::words::Sought;
 use model::{BlockId, TimeCoverage, TraceId};
 use query::budget::Budget;
 use query::source::TimeRange;
-use shard::blocks::{Blocks, OpenBlock};
+use shard::blocks::{Blocks, OpenBlock, Probes};
 use shard::word_index::Pruning;
 
 use crate::caches::shared_traces::{FilteredBlock, SharedTraces};
 use crate::context::QueryContext;
 use crate::error::{chain, unreadable};
 use crate::job::{Job, JoinedPlaces, OutsideParts, row_group_jobs};
+use crate::opening::{Opened, few_listed, if_few, open_blocks, read_filters};
 use crate::snapshot::Snapshot;
 use crate::split_set::SplitSet;
 use crate::stage::Stage;
 use crate::stats::ScanStats;
-use crate::tail_parts::{TailPart, shared_by_parts, shared_with_blocks, tail_parts};
+use crate::tail_parts::{TailPart, live_times, shared_by_parts, shared_with_blocks, tail_parts};
 
-/// Blocks opened concurrently. Each takes two small reads.
-pub(crate) const CONCURRENT_OPENS: usize = 32;
 /// A stage ends with the block that brings it to this size. The blocks' indexes and filters take about 2 % of that.
 const STAGE_BYTES: u64 = 2 << 30;
 /// Maximum number of blocks per stage.
@@ -51,8 +50,6 @@ pub(crate) enum SplitTraceHandling {
     /// Chunks are scanned independently, for queries whose result is not changed by duplicates.
     Ignore,
 }
-
-type Opened = (Arc<BlockRecord>, Arc<OpenBlock>);
 
 /// Lists the chunks that a query has to scan, stage by stage.
 pub(crate) struct ScanPlanner<'a> {
@@ -126,7 +123,16 @@ impl<'a> ScanPlanner<'a> {
         }
         let mut missing = Vec::new();
         let isolated = self.isolated(&records);
-        let mut inside = open_for_scan(self.snapshot, self.blocks, records, &isolated, &mut missing).await;
+        let mut of_tails = Vec::new();
+        let spooled = match self.scanned_spooled.clone() {
+            _ if !is_first => Vec::new(),
+            Some(spooled) => spooled,
+            None => self.add_tails(&mut of_tails, &mut missing).await,
+        };
+        let few = self.few_split_traces(&records);
+        let probes = few.as_deref().map_or(Probes::Any, Probes::Only);
+        let probes_of = |id| if isolated.contains(&id) { Probes::NONE } else { probes };
+        let mut inside = open_blocks(self.snapshot, self.blocks, records, &probes_of, &mut missing).await;
         let mut jobs: Vec<Job> = Vec::new();
         for (record, block) in &inside {
             jobs.extend(row_group_jobs(block, Some(record.id), 0..block.index().fences().len()));
@@ -136,13 +142,7 @@ impl<'a> ScanPlanner<'a> {
             later: self.inside.get(self.taken).map(|record| latest(record, self.window)),
             ..Stage::default()
         };
-        let mut spooled = Vec::new();
-        if is_first {
-            spooled = match self.scanned_spooled.clone() {
-                Some(spooled) => spooled,
-                None => self.add_tails(&mut jobs, &mut missing).await,
-            };
-        }
+        jobs.append(&mut of_tails);
         match &self.split_handling {
             SplitTraceHandling::Ignore => {}
             SplitTraceHandling::JoinOnly(traces) => {
@@ -156,7 +156,7 @@ impl<'a> ScanPlanner<'a> {
                 stage.places = Arc::new(JoinedPlaces { records, spooled });
             }
             SplitTraceHandling::Join => {
-                let (split, records, outside) = self.split_traces(&inside, &mut missing).await;
+                let (split, records, outside) = self.split_traces(&inside, probes, &mut missing).await;
                 for (record, block, parts) in outside {
                     stats.blocks_outside -= u32::from(self.scanned_outside.insert(record.id));
                     let groups = parts.groups(&block);
@@ -179,12 +179,42 @@ impl<'a> ScanPlanner<'a> {
         Some((newest_jobs_first(jobs), stage))
     }
 
-    /// Those of `records` in which the scan looks for no trace by its id, so that it needs no filter. Merges leave most blocks so.
-    fn isolated(&self, records: &[Arc<BlockRecord>]) -> HashSet<BlockId> {
+    /// Whether the scan looks for traces by their ids, apart from split ones.
+    fn probes_every_block(&self) -> bool {
         let snapshot = self.snapshot;
         let names_traces =
             !snapshot.hidden.is_empty() || snapshot.only_in_blocks.is_some() || !snapshot.scanned.claimed.is_empty();
-        if names_traces || self.checks_all_neighbours {
+        names_traces || self.checks_all_neighbours
+    }
+
+    /// All traces that a stage of these blocks looks for by their ids; `None` if they may be many.
+    fn few_split_traces(&self, records: &[Arc<BlockRecord>]) -> Option<Vec<TraceId>> {
+        match &self.split_handling {
+            _ if self.probes_every_block() => None,
+            SplitTraceHandling::Ignore => Some(Vec::new()),
+            SplitTraceHandling::JoinOnly(traces) => if_few(traces.iter()),
+            SplitTraceHandling::Join => {
+                let live = live_times(self.snapshot);
+                let near = || self.snapshot.blocks_in(self.window.widened(JOINED_WITHIN_NANOS));
+                if near().any(|record| record.is_joined_with(&live)) {
+                    return None;
+                }
+                let shares = |other: &&Arc<BlockRecord>| {
+                    other.lists_traces() && records.iter().any(|record| record.may_share_traces(other))
+                };
+                if_few(
+                    few_listed(records.iter().chain(near().filter(shares)))?
+                        .iter()
+                        .chain(&self.split_tails),
+                )
+            }
+        }
+    }
+
+    /// Those of `records` in which the scan looks for no trace by its id, so that it needs no filter. Merges leave most blocks so.
+    fn isolated(&self, records: &[Arc<BlockRecord>]) -> HashSet<BlockId> {
+        let snapshot = self.snapshot;
+        if self.probes_every_block() {
             return HashSet::new();
         }
         let joins_any = match &self.split_handling {
@@ -192,8 +222,7 @@ impl<'a> ScanPlanner<'a> {
             SplitTraceHandling::JoinOnly(traces) => !traces.is_empty(),
             SplitTraceHandling::Ignore => false,
         };
-        let mut live = TimeCoverage::default();
-        tail_parts(snapshot).for_each(|(_, part)| live.add_all(&part.times()));
+        let live = live_times(snapshot);
         let listing = Vec::from_iter(
             snapshot
                 .blocks_in(self.window.widened(JOINED_WITHIN_NANOS))
@@ -360,6 +389,7 @@ impl<'a> ScanPlanner<'a> {
     async fn split_traces(
         &self,
         inside: &[Opened],
+        probes: Probes<'_>,
         missing: &mut Vec<String>,
     ) -> (
         SplitSet,
@@ -378,7 +408,7 @@ impl<'a> ScanPlanner<'a> {
         };
         let near = self.snapshot.blocks_in(self.window.widened(JOINED_WITHIN_NANOS));
         let related: Vec<_> = near.filter(is_related).map(Arc::clone).collect();
-        let related = read_filters(self.snapshot, self.blocks, related, missing).await;
+        let related = read_filters(self.snapshot, self.blocks, related, probes, missing).await;
         let scanned: Vec<FilteredBlock> = inside.iter().map(filtered).collect();
         let both: Vec<FilteredBlock> = scanned.iter().chain(&related).cloned().collect();
         let records: Vec<_> = both.iter().map(|block| Arc::clone(&block.record)).collect();
@@ -418,7 +448,7 @@ impl<'a> ScanPlanner<'a> {
                 parts.inside.push(Arc::clone(open));
             }
             if parts.is_unlisted || !parts.live.is_empty() || !parts.listed.is_empty() {
-                match self.blocks.open(&self.snapshot.view, &block.record).await {
+                match self.blocks.open_for(&self.snapshot.view, &block.record, probes).await {
                     Ok(open) => outside.push((Arc::clone(&block.record), open, parts)),
                     Err(error) => missing.push(unreadable(&block.record, &error)),
                 }
@@ -476,34 +506,6 @@ pub(crate) async fn tail_jobs(
     open
 }
 
-/// Opens these blocks. Unreadable blocks are added to `missing`.
-pub(crate) async fn open_blocks(
-    snapshot: &Snapshot,
-    blocks: &Blocks,
-    records: Vec<Arc<BlockRecord>>,
-    missing: &mut Vec<String>,
-) -> Vec<Opened> {
-    open_for_scan(snapshot, blocks, records, &HashSet::new(), missing).await
-}
-
-/// [`open_blocks`] without the filters of the `isolated` ones.
-pub(crate) async fn open_for_scan(
-    snapshot: &Snapshot,
-    blocks: &Blocks,
-    records: Vec<Arc<BlockRecord>>,
-    isolated: &HashSet<BlockId>,
-    missing: &mut Vec<String>,
-) -> Vec<Opened> {
-    let opening = futures::stream::iter(records).map(|record| async move {
-        let opened = match isolated.contains(&record.id) {
-            true => blocks.open_for_scan(&snapshot.view, &record).await,
-            false => blocks.open(&snapshot.view, &record).await,
-        };
-        (record, opened)
-    });
-    readable(opening.buffered(CONCURRENT_OPENS).collect().await, missing).collect()
-}
-
 fn newest_jobs_first(mut jobs: Vec<Job>) -> Vec<Job> {
     jobs.sort_by_cached_key(|job| Reverse(job.latest_start()));
     jobs
@@ -540,21 +542,6 @@ pub(crate) fn first_stage(snapshot: &Snapshot, window: TimeRange) -> Vec<Arc<Blo
     next_stage(&newest_first(snapshot, window))
 }
 
-/// Reads the trace filters of these blocks. Blocks whose filter is unreadable are added to `missing`.
-pub(crate) async fn read_filters(
-    snapshot: &Snapshot,
-    blocks: &Blocks,
-    records: Vec<Arc<BlockRecord>>,
-    missing: &mut Vec<String>,
-) -> Vec<FilteredBlock> {
-    let reading = futures::stream::iter(records).map(|record| async move {
-        let filter = blocks.trace_filter(&snapshot.view, &record).await;
-        (record, filter)
-    });
-    let read = readable(reading.buffered(CONCURRENT_OPENS).collect().await, missing);
-    read.map(|(record, filter)| FilteredBlock { record, filter }).collect()
-}
-
 /// An upper bound on the start times of the block's traces that count for the window.
 fn latest(record: &BlockRecord, window: TimeRange) -> u64 {
     let covered = record.extent.times.latest_until(window.end_unix_nanos);
@@ -564,7 +551,7 @@ fn latest(record: &BlockRecord, window: TimeRange) -> u64 {
 fn filtered((record, open): &Opened) -> FilteredBlock {
     FilteredBlock {
         record: Arc::clone(record),
-        filter: open.trace_filter().cloned().unwrap_or_default(),
+        filter: Arc::clone(open.known_filter()),
     }
 }
 
@@ -573,15 +560,4 @@ fn is_unlisted_pair(one: &FilteredBlock, other: &FilteredBlock) -> bool {
     (is_unlisted(one) || is_unlisted(other))
         && one.record.id != other.record.id
         && one.record.may_share_traces(&other.record)
-}
-
-/// The blocks whose read succeeded. The others are added to `missing`.
-fn readable<T>(
-    reads: Vec<(Arc<BlockRecord>, shard::Result<T>)>,
-    missing: &mut Vec<String>,
-) -> impl Iterator<Item = (Arc<BlockRecord>, T)> {
-    reads.into_iter().filter_map(|(record, read)| {
-        let read = read.map_err(|error| missing.push(unreadable(&record, &error)));
-        Some((record, read.ok()?))
-    })
 }

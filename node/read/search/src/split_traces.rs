@@ -22,7 +22,7 @@ use model::column::Cell;
 use model::{SpanTable, TraceId};
 use query::budget::Budget;
 use query::source::{Chunk, ColumnRef, Expected, TraceRows};
-use shard::blocks::{Blocks, OpenBlock};
+use shard::blocks::{Blocks, OpenBlock, Probes};
 
 use crate::chunk::TableChunk;
 use crate::chunk::expansion::Expansion;
@@ -31,7 +31,7 @@ use crate::chunk::joined::{InputChunk, JoinedChunk, Run, Source};
 use crate::chunk::row_group::{FetchContext, RowGroupChunk, prefetch_all};
 use crate::error::{chain, is_unreadable, unreadable};
 use crate::job::JoinedPlaces;
-use crate::scan_plan::CONCURRENT_OPENS;
+use crate::opening::CONCURRENT_OPENS;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
 use crate::trace::live_traces;
@@ -75,9 +75,10 @@ pub(crate) fn open_places(
         let hashes = &hashes;
         async move {
             let opened = async {
-                let filter = blocks.trace_filter(&snapshot.view, record).await?;
+                let probes = Probes::Only(traces);
+                let filter = blocks.trace_filter_for(&snapshot.view, record, probes).await?;
                 match hashes.iter().any(|hash| filter.may_contain(*hash)) {
-                    true => blocks.open(&snapshot.view, record).await.map(Some),
+                    true => blocks.open_for(&snapshot.view, record, probes).await.map(Some),
                     false => Ok(None),
                 }
             };

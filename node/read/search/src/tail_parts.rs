@@ -57,6 +57,13 @@ pub(crate) fn tail_parts(snapshot: &Snapshot) -> impl Iterator<Item = (PartKey, 
     })
 }
 
+/// The times that the spans of all tails cover.
+pub(crate) fn live_times(snapshot: &Snapshot) -> TimeCoverage {
+    let mut live = TimeCoverage::default();
+    tail_parts(snapshot).for_each(|(_, part)| live.add_all(&part.times()));
+    live
+}
+
 /// Per block: the tail traces that the block may also hold. Only tail parts close to the block in time are checked.
 pub(crate) fn shared_with_blocks(
     snapshot: &Snapshot,

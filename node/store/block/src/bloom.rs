@@ -60,13 +60,17 @@ pub(crate) fn build(hashes: impl Iterator<Item = u64>, size: usize) -> Vec<u8> {
     words.iter().flatten().flat_map(|w| w.to_le_bytes()).collect()
 }
 
+/// The offset of the only block that decides on a key, in a filter of this size.
+pub(crate) fn offset_of(hash: u64, size: usize) -> usize {
+    block_of(hash, size / BLOCK_BYTES) * BLOCK_BYTES
+}
+
 /// Probes a filter. An empty filter returns true.
 pub(crate) fn may_contain(filter: &[u8], hash: u64) -> bool {
-    let blocks = filter.len() / BLOCK_BYTES;
-    if blocks == 0 {
+    if filter.len() < BLOCK_BYTES {
         return true;
     }
-    let at = block_of(hash, blocks) * BLOCK_BYTES;
+    let at = offset_of(hash, filter.len());
     filter[at..at + BLOCK_BYTES]
         .chunks_exact(4)
         .zip(masks(hash))

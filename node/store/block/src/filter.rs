@@ -1,6 +1,9 @@
 //! Reads and probes a section's Bloom filters, which rule out trace ids. Blocks up to version 0.2 also have filters of
 //! attribute values, which queries no longer read.
 
+pub(crate) mod paged;
+
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -15,8 +18,7 @@ use crate::locator::{self, ANY_RUN};
 use crate::range::{RangeReader, read_checked};
 use crate::schema::AttributeKey;
 use crate::section::{
-    DIRECTORY_BYTES_MAX, LOCATOR_SEED, TAIL_SEED, TRACE_CHECK_SEED, TRACE_SEED, read_directory, read_filters,
-    trace_check,
+    LOCATOR_SEED, TAIL_SEED, TRACE_CHECK_SEED, TRACE_SEED, read_directory, read_filters, trace_check,
 };
 
 /// A trace id hashed once, for probing the filters of many blocks.
@@ -40,6 +42,8 @@ pub struct TraceFilter {
     ids: Bytes,
     checks: Bytes,
     locator: Bytes,
+    /// In place of the filters: the runs of a few traces, by their hashes.
+    probed: BTreeMap<u64, Option<u16>>,
 }
 
 impl TraceFilter {
@@ -47,7 +51,7 @@ impl TraceFilter {
     pub async fn read(reader: &Arc<dyn RangeReader>, object: &str, section: Range<u64>, traces: u64) -> Result<Self> {
         let object: Arc<str> = object.into();
 
-        let expected = DIRECTORY_BYTES_MAX + Self::bytes_for(traces);
+        let expected = paged::bytes_before_filters(traces) + Self::bytes_for(traces);
         let front = section.start..section.end.min(section.start.saturating_add(expected as u64));
         let corrupt = || Error::corrupt(&object, section.start, "bloom section");
         // `None`: the trace filters extend beyond these bytes.
@@ -78,7 +82,14 @@ impl TraceFilter {
     pub fn may_contain(&self, trace: TraceHash) -> bool {
         bloom::may_contain(&self.ids, trace.id)
             && bloom::may_contain(&self.checks, trace.check)
-            && locator::run_of(&self.locator, trace.id).is_some()
+            && self.run_of(trace).is_some()
+    }
+
+    fn run_of(&self, trace: TraceHash) -> Option<u16> {
+        self.probed
+            .get(&trace.id)
+            .copied()
+            .unwrap_or_else(|| locator::run_of(&self.locator, trace.id))
     }
 
     /// The row groups that may hold a trace: none, one, or several adjacent ones for a split trace.
@@ -87,7 +98,7 @@ impl TraceFilter {
         if !self.may_contain(hash) {
             return 0..0;
         }
-        match locator::run_of(&self.locator, hash.id) {
+        match self.run_of(hash) {
             Some(ANY_RUN) | None => index.groups_of_trace(trace),
             Some(run) => index.groups_in_run(run.into(), trace),
         }
@@ -159,6 +170,7 @@ impl Filters {
             ids: part(TRACE_SEED),
             checks: part(TRACE_CHECK_SEED),
             locator: part(LOCATOR_SEED),
+            probed: BTreeMap::new(),
         }
     }
 

@@ -35,7 +35,8 @@
 //! several row groups; a row whose parent is in an earlier piece becomes an orphan.
 //!
 //! Order: in version 1, trace ids ascend through the whole section. A section of version 2 is *clustered*: it consists of several
-//! sorted runs of row groups, each trace is in one of them, and its second filter is the `locator`, which tells in which.
+//! sorted runs of row groups, each trace is in one of them, and the `locator` among its filters tells in which.
+//! Its filters also have a CRC for each page, see `filter::paged`.
 //!
 //! Compatibility: a reader accepts every version up to [`VERSION`]; files of every released version are kept under
 //! `testdata/` and must stay readable. A new version is needed if an old reader would return a wrong result. New

@@ -68,6 +68,9 @@ pub fn block_summary(data: &[u8]) {
 /// Opens a bloom section.
 pub fn block_filters(data: &[u8]) {
     let _ = read_filters(data);
+    let reader: Arc<dyn RangeReader> = Arc::new(MemoryReader::new(Bytes::copy_from_slice(data)));
+    let _ = crate::TraceFilter::read_for(&reader, "block", 0..data.len() as u64, 1, &[model::TraceId([1; 16])])
+        .now_or_never();
 }
 
 /// Opens a trace-id index of tenant `acme` and looks up two traces.

@@ -111,16 +111,43 @@ fn solve(traces: &[Located], seed: u64, part_length: usize) -> Option<Vec<u16>> 
     (owned_cells.len() == traces.len()).then_some(cells)
 }
 
-/// The run of a trace; `None` if the section lacks it. Without a locator it is [`ANY_RUN`].
+/// The parameters at the start of a locator.
+pub(crate) struct Head {
+    seed: u64,
+    runs: u16,
+    part_length: usize,
+}
+
+impl Head {
+    /// `front` is the beginning of a locator of this size.
+    pub(crate) fn read(front: &[u8], size: usize) -> Option<Self> {
+        let mut reader = ByteReader::new(front);
+        let part_length = size.saturating_sub(HEAD_BYTES) / size_of::<u16>() / 3;
+        (part_length > 0).then_some(Self {
+            seed: reader.u64()?,
+            runs: reader.u16()?,
+            part_length,
+        })
+    }
+
+    /// The offsets of a trace's cells in the locator.
+    pub(crate) fn offsets(&self, hash: u64) -> [usize; 3] {
+        cells_of(hash, self.seed, self.part_length).map(|cell| HEAD_BYTES + cell * size_of::<u16>())
+    }
+
+    /// The run of a trace; `None` if the section lacks it. `bytes_at` gives the locator from one of the [offsets](Self::offsets) on.
+    pub(crate) fn run<'a>(&self, hash: u64, bytes_at: impl Fn(usize) -> &'a [u8]) -> Option<u16> {
+        let cells = self.offsets(hash).map(bytes_at);
+        let run = cells
+            .iter()
+            .fold(hash as u16, |run, cell| run ^ u16::from_le_bytes([cell[0], cell[1]]));
+        (run < self.runs || run == ANY_RUN).then_some(run)
+    }
+}
+
+/// [`Head::run`] of a whole locator. Without a locator it is [`ANY_RUN`].
 pub(crate) fn run_of(locator: &[u8], hash: u64) -> Option<u16> {
-    let mut head = ByteReader::new(locator);
-    let cells = locator.get(HEAD_BYTES..).unwrap_or_default().as_chunks::<2>().0;
-    let Some((seed, runs)) = head.u64().zip(head.u16()).filter(|_| cells.len() >= 3) else {
-        return Some(ANY_RUN);
-    };
-    let values = cells_of(hash, seed, cells.len() / 3).map(|cell| u16::from_le_bytes(cells[cell]));
-    let run = values.iter().fold(hash as u16, |run, value| run ^ value);
-    (run < runs || run == ANY_RUN).then_some(run)
+    Head::read(locator, locator.len()).map_or(Some(ANY_RUN), |head| head.run(hash, |at| &locator[at..]))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use model::{ByteReader, TenantId, TraceId, ValueRef};
 use crate::attribute_stats::{AttributeStats, DistinctTexts};
 use crate::bloom;
 use crate::error::Result;
+use crate::filter::paged;
 use crate::format::{BLOOM_MAGIC, CATALOGUE_VALUE_BYTES_MAX, SORTED_VERSION, TRACE_FILTER_BITS, VERSION};
 use crate::index::{Contents, Fence, IndexParts, LISTED_NAMES_MAX, Totals};
 use crate::locator::{self, Located};
@@ -26,6 +27,8 @@ pub(crate) const TRACE_SEED: u64 = 0;
 pub(crate) const TRACE_CHECK_SEED: u64 = 2;
 /// Names the [`locator`], which a clustered section has in place of the second filter.
 pub(crate) const LOCATOR_SEED: u64 = 3;
+/// Names the checksums of the [pages](crate::filter::paged) of a clustered section's filters.
+pub(crate) const PAGE_CHECKSUMS_SEED: u64 = 4;
 /// The seed of the filter of all strings in the tail, in blocks up to version 0.2.
 pub(crate) const TAIL_SEED: u64 = 1;
 
@@ -127,11 +130,19 @@ impl Section {
         locator::deduplicate(&mut self.traces);
         let size = bloom::bytes_for(self.traces.len(), TRACE_FILTER_BITS);
         let hashes = || self.traces.iter().map(|trace| trace.hash());
-        let second = match self.version() {
-            SORTED_VERSION => (TRACE_CHECK_SEED, bloom::build(hashes().map(trace_check), size)),
-            _ => (LOCATOR_SEED, locator::build(&self.traces, self.run + 1)),
-        };
-        encode_filters(&[(TRACE_SEED, bloom::build(hashes(), size)), second])
+        let ids = bloom::build(hashes(), size);
+        if self.version() == SORTED_VERSION {
+            return encode_filters(&[
+                (TRACE_SEED, ids),
+                (TRACE_CHECK_SEED, bloom::build(hashes().map(trace_check), size)),
+            ]);
+        }
+        let locator = locator::build(&self.traces, self.run + 1);
+        encode_filters(&[
+            (PAGE_CHECKSUMS_SEED, paged::checksums(&locator, &ids)),
+            (LOCATOR_SEED, locator),
+            (TRACE_SEED, ids),
+        ])
     }
 
     /// The oldest format version that can hold the section.

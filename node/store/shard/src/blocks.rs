@@ -27,15 +27,37 @@ use crate::rollups::RollupCache;
 use crate::spool::{SpoolReader, SpooledBlock};
 use crate::store::Store;
 
+/// The traces that a reader will look for in a block's filter.
+#[derive(Debug, Clone, Copy)]
+pub enum Probes<'a> {
+    Any,
+    /// The filter may accept every other trace, in every row group.
+    Only(&'a [TraceId]),
+}
+
+impl<'a> Probes<'a> {
+    pub const NONE: Self = Self::Only(&[]);
+
+    /// The traces, if they need only a small part of the block's filter.
+    fn if_few(self, record: &BlockRecord) -> Option<&'a [TraceId]> {
+        match self {
+            Self::Only(traces) if traces.len() <= TraceFilter::probes_max(record.traces) => Some(traces),
+            _ => None,
+        }
+    }
+}
+
 /// One tenant's section of a block, ready to be searched.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct OpenBlock {
     block: Block,
     /// Empty after [`Blocks::open_for_scan`], until a reader needs it.
-    trace_filter: tokio::sync::OnceCell<Arc<TraceFilter>>,
+    trace_filter: Arc<tokio::sync::OnceCell<Arc<TraceFilter>>>,
+    /// Stands in for the filter, and knows the traces of [`Blocks::open_for`].
+    partial_filter: Arc<TraceFilter>,
     location: SectionLocation,
     reader: Arc<dyn RangeReader>,
-    attachment: OnceLock<Box<dyn Any + Send + Sync>>,
+    attachment: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
     /// Keeps the file of a spooled block from being deleted.
     spooled: Option<Arc<SpooledBlock>>,
 }
@@ -54,6 +76,11 @@ impl OpenBlock {
         self.trace_filter.get()
     }
 
+    /// As much of the filter as has been read.
+    pub fn known_filter(&self) -> &Arc<TraceFilter> {
+        self.trace_filter().unwrap_or(&self.partial_filter)
+    }
+
     /// Reads the Bloom filter of trace ids, once.
     pub async fn load_trace_filter(&self) -> Result<&Arc<TraceFilter>> {
         let read = || async {
@@ -67,10 +94,7 @@ impl OpenBlock {
 
     /// The row groups that may hold a trace. Without the filter, that may be all of them.
     pub fn groups_of_trace(&self, trace: &TraceId) -> std::ops::Range<usize> {
-        match self.trace_filter() {
-            Some(filter) => filter.groups_of_trace(self.index(), trace),
-            None => self.index().groups_of_trace(trace),
-        }
+        self.known_filter().groups_of_trace(self.index(), trace)
     }
 
     /// Whether the block is still in the spool; after its upload it is read under another name.
@@ -296,6 +320,29 @@ impl Blocks {
         self.open_record(view, record, false).await
     }
 
+    /// [`Blocks::open`] with at least the part of the filter that these probes need.
+    pub async fn open_for(
+        &self,
+        view: &CatalogView,
+        record: &BlockRecord,
+        probes: Probes<'_>,
+    ) -> Result<Arc<OpenBlock>> {
+        match probes.if_few(record) {
+            None => self.open(view, record).await,
+            Some([]) => self.open_for_scan(view, record).await,
+            Some(_) => {
+                let (open, partial_filter) = futures::try_join!(
+                    self.open_for_scan(view, record),
+                    self.trace_filter_for(view, record, probes)
+                )?;
+                Ok(Arc::new(OpenBlock {
+                    partial_filter,
+                    ..OpenBlock::clone(&open)
+                }))
+            }
+        }
+    }
+
     async fn open_record(
         &self,
         view: &CatalogView,
@@ -357,10 +404,11 @@ impl Blocks {
         let (block, trace_filter) = futures::try_join!(block, filters)?;
         Ok(Arc::new(OpenBlock {
             block,
-            trace_filter: tokio::sync::OnceCell::new_with(trace_filter.map(Arc::new)),
+            trace_filter: Arc::new(tokio::sync::OnceCell::new_with(trace_filter.map(Arc::new))),
+            partial_filter: Arc::default(),
             location: location.clone(),
             reader: Arc::clone(reader),
-            attachment: OnceLock::new(),
+            attachment: Arc::default(),
             spooled,
         }))
     }
@@ -369,6 +417,24 @@ impl Blocks {
     /// filters can take megabytes.
     pub async fn trace_filter(&self, view: &CatalogView, record: &BlockRecord) -> Result<Arc<TraceFilter>> {
         self.trace_filter_by(&self.reader_of(view, record), view, record).await
+    }
+
+    /// At least the part of [`Blocks::trace_filter`] that these probes need. Its pages are left to the caches of the reader.
+    pub async fn trace_filter_for(
+        &self,
+        view: &CatalogView,
+        record: &BlockRecord,
+        probes: Probes<'_>,
+    ) -> Result<Arc<TraceFilter>> {
+        if let Some(wanted) = probes.if_few(record).filter(|_| !self.has_trace_filter(record.id)) {
+            let path = self.path_of(view, record)?;
+            let reading =
+                TraceFilter::read_for(&self.reader, path.as_ref(), record.bloom.range(), record.traces, wanted);
+            if let Some(partial) = Box::pin(reading).await? {
+                return Ok(Arc::new(partial));
+            }
+        }
+        self.trace_filter(view, record).await
     }
 
     async fn trace_filter_by(

@@ -3,7 +3,7 @@
 use futures::StreamExt as _;
 
 use crate::context::QueryContext;
-use crate::scan_plan::CONCURRENT_OPENS;
+use crate::opening::CONCURRENT_OPENS;
 use crate::snapshot::Snapshot;
 use crate::tail_parts::{TailPart, tail_parts};
 

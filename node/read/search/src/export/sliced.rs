@@ -14,6 +14,7 @@ use query::budget::{Budget, Reservation};
 use query::flat::{Extent, flatten_part};
 use query::source::Chunk;
 use shard::blocks::OpenBlock;
+use shard::blocks::Probes;
 
 use super::Export;
 use super::file::EncodedRowGroup;
@@ -22,7 +23,7 @@ use crate::chunk::{TableChunk, viewed};
 use crate::context::QueryContext;
 use crate::error::{Result, chain};
 use crate::job::JoinedPlaces;
-use crate::scan_plan::{CONCURRENT_OPENS, open_blocks, read_filters};
+use crate::opening::{CONCURRENT_OPENS, open_blocks, read_filters};
 use crate::snapshot::Snapshot;
 use crate::trace::{WholeTrace, copy_rows, live_traces};
 
@@ -133,10 +134,17 @@ impl<'a> Slicer<'a> {
         }
         let blocks = &self.context.blocks;
         for records in places.records.chunks(CONCURRENT_OPENS) {
-            let mut holders = read_filters(self.snapshot, blocks, records.to_vec(), &mut loaded.missing).await;
+            let mut holders = read_filters(
+                self.snapshot,
+                blocks,
+                records.to_vec(),
+                Probes::Any,
+                &mut loaded.missing,
+            )
+            .await;
             holders.retain(|block| !loaded.is_cut && traces.iter().any(|trace| block.may_hold(trace)));
             let holders = Vec::from_iter(holders.into_iter().map(|block| block.record));
-            for (_, block) in open_blocks(self.snapshot, blocks, holders, &mut loaded.missing).await {
+            for (_, block) in open_blocks(self.snapshot, blocks, holders, &|_| Probes::Any, &mut loaded.missing).await {
                 loaded = self.add_block(loaded, &block, &traces, bytes_max).await?;
             }
         }

@@ -9,9 +9,11 @@ use hashbrown::HashSet;
 use model::times::JOINED_WITHIN_NANOS;
 use model::{BlockId, TimeCoverage, TraceId};
 use query::source::TimeRange;
+use shard::blocks::Probes;
 
 use crate::context::QueryContext;
-use crate::scan_plan::{first_stage, read_filters};
+use crate::opening::read_filters;
+use crate::scan_plan::first_stage;
 use crate::snapshot::Snapshot;
 use crate::tail_parts::{self, tail_parts};
 
@@ -46,7 +48,7 @@ pub(super) async fn shared_with_blocks(
         return Shared::default();
     }
     let mut examined: HashSet<BlockId> = near.iter().map(|record| record.id).collect();
-    let near = read_filters(snapshot, &context.blocks, near, missing).await;
+    let near = read_filters(snapshot, &context.blocks, near, Probes::Any, missing).await;
     let mut by_block = tail_parts::shared_with_blocks(snapshot, &near, &context.caches.shared_traces);
     by_block.retain(|_, traces| {
         traces.retain(|trace| only.is_none_or(|only| only.contains(trace)));
@@ -66,7 +68,7 @@ pub(super) async fn shared_with_blocks(
     let (mut candidates, mut next) = (near, first_stage(snapshot, window));
     next.retain(|record| is_in_ranges(&record) && examined.insert(record.id));
     loop {
-        candidates.extend(read_filters(snapshot, &context.blocks, next, missing).await);
+        candidates.extend(read_filters(snapshot, &context.blocks, next, Probes::Any, missing).await);
         candidates.retain(|block| {
             by_block.contains_key(&block.record.id) || shared.traces.iter().any(|trace| block.may_hold(trace))
         });

@@ -34,7 +34,7 @@ pub(crate) async fn may_hold_hidden(
         }
     }));
     futures::stream::iter(checking)
-        .buffer_unordered(crate::scan_plan::CONCURRENT_OPENS)
+        .buffer_unordered(crate::opening::CONCURRENT_OPENS)
         .count()
         .await;
     records

@@ -1,6 +1,9 @@
 //! Tests clustered blocks: they hold every span, find every trace, and can be merged and rewritten again.
 
-use block::{Block, BlockSummary, MergeOptions, SectionLocation};
+use std::sync::Arc;
+
+use block::{Block, BlockSummary, MemoryReader, MergeOptions, RangeReader, SectionLocation, TraceFilter};
+use model::TraceId;
 use opentelemetry_proto::tonic::trace::v1::span::Event;
 use proptest::prelude::*;
 
@@ -87,4 +90,43 @@ fn long_values_of_one_service_are_decoded_in_parts() {
     let groups = block.index().fences().len();
     assert!(groups >= 16, "ten megabytes take ten parts: {groups}");
     assert_eq!(block.index().totals().spans, 8_000);
+}
+
+#[test]
+fn pages_of_a_filter_locate_traces_as_the_whole_filter_does() {
+    let (bytes, summary) = clustered(&[flushed(&sample_spans(40_000))], 4_000);
+    let block = open(&bytes, &summary, 0).unwrap();
+    let section = &summary.sections[0];
+    let whole = wait(block.filters(&section.into())).unwrap().of_traces();
+    let mut wanted = wait(block.trace_ids(3)).unwrap();
+    let unwanted = wanted.pop().unwrap();
+    wanted.extend((1..50).map(|byte| TraceId([byte; 16])));
+    let read = |bytes: Vec<u8>| {
+        let reader: Arc<dyn RangeReader> = Arc::new(MemoryReader::new(bytes.into()));
+        wait(TraceFilter::read_for(
+            &reader,
+            "block",
+            section.bloom.clone(),
+            section.totals.traces,
+            &wanted,
+        ))
+        .unwrap()
+    };
+
+    let partial = read(bytes.clone()).unwrap();
+    for trace in &wanted {
+        assert_eq!(
+            partial.groups_of_trace(block.index(), trace),
+            whole.groups_of_trace(block.index(), trace)
+        );
+    }
+    assert_eq!(
+        partial.groups_of_trace(block.index(), &unwanted),
+        0..block.index().fences().len()
+    );
+    for at in section.bloom.clone().step_by(997) {
+        let mut damaged = bytes.clone();
+        damaged[at as usize] ^= 1;
+        assert!(read(damaged).is_none(), "byte {at}");
+    }
 }
