@@ -197,6 +197,11 @@ pub trait Chunk: Send + Sync {
         true
     }
 
+    /// False only if each whole trace with a failed span also has a span with an error status. Must be cheap.
+    fn may_fail_without_status(&self) -> bool {
+        true
+    }
+
     /// Whether [`Chunk::may_contain`] knows the chunk's own resources, so that a filter on them that passes will match.
     fn lists_resources(&self) -> bool {
         false

@@ -44,6 +44,18 @@ impl Job {
         }
     }
 
+    /// An upper bound on the start times of the job's traces alone.
+    pub(crate) fn latest_trace_start(&self) -> u64 {
+        let known = match self {
+            Self::RowGroup { block, group, .. } => block
+                .index()
+                .contents(*group)
+                .and_then(|contents| contents.latest_trace_start),
+            Self::Live(_) | Self::Trace(_) | Self::Join { .. } => None,
+        };
+        known.unwrap_or_else(|| self.latest_start())
+    }
+
     /// The longest trace of a row group, as far as its block's index knows; otherwise the maximum.
     pub(crate) fn longest_trace(&self) -> u64 {
         let Self::RowGroup { block, group, .. } = self else {

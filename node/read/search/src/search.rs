@@ -68,6 +68,8 @@ struct Search {
     observer: Option<SearchObserver>,
     /// Whether the result fields of a match are read immediately instead of deferred.
     reads_eagerly: bool,
+    /// False under a view, in which a trace starts with its first visible span.
+    knows_trace_starts: bool,
     /// Set if the search stops at its budget.
     cutoff: Option<Cutoff>,
 }
@@ -139,6 +141,8 @@ async fn search_once(
             jobs.retain(|job| !job.is_whole() || !search.found.lock().has_unreadable);
             if plan.order() == Order::Slowest && search.cutoff.is_none() {
                 jobs.sort_by_key(|job| std::cmp::Reverse(job.longest_trace()));
+            } else if search.knows_trace_starts && !jobs.iter().any(Job::is_whole) {
+                jobs.sort_by_cached_key(|job| std::cmp::Reverse(job.latest_trace_start()));
             }
             driver.run(jobs).await?;
         }
@@ -216,6 +220,7 @@ impl Search {
             }),
             observer,
             reads_eagerly: false,
+            knows_trace_starts: context.view.is_none(),
             cutoff: None,
         }
     }
@@ -362,7 +367,11 @@ impl ScanOperator for Search {
 
     fn can_skip(&self, job: &Job) -> bool {
         let is_stored = matches!(job, Job::RowGroup { .. } | Job::Join { .. });
-        let latest_start = job.latest_start();
+        let latest_start = if self.knows_trace_starts {
+            job.latest_trace_start()
+        } else {
+            job.latest_start()
+        };
         self.is_below_floor(latest_start) || (is_stored && self.is_cut_off(latest_start, job.is_whole()))
     }
 

@@ -234,6 +234,8 @@ impl<'a> Batch<'a> {
                     .fold(slot.min_start, u64::max);
                 group_stats.longest_trace = group_stats.longest_trace.max(last - slot.min_start);
             }
+            group_stats.contents.latest_trace_start =
+                self.layout.traces_of(group).iter().map(|slot| slot.min_start).max();
         }
         self.record(&durations, |contents, nanos| {
             contents.longest_span_nanos = contents.longest_span_nanos.max(nanos.max(0).cast_unsigned())

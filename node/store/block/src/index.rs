@@ -19,7 +19,7 @@ use std::sync::{Arc, OnceLock};
 use model::{ByteReader, TenantId, TraceId, ValueType};
 
 pub use self::contents::GroupContents;
-pub(crate) use self::contents::{Contents, sorted_runs, trace_range};
+pub(crate) use self::contents::{Contents, Failing, sorted_runs, trace_range};
 use self::owners::{LazyOwners, read_resources};
 pub(crate) use self::parts::{IndexParts, put_attribute, put_chunks, put_list};
 use self::stats::StoredStats;

@@ -209,10 +209,10 @@ impl<W: Write + Send> BlockWriter<W> {
         let batch = encode_batch(sources, layout, &ids, &self.schema, section, &mut self.chunker)?;
         self.write_groups(layout, batch)?;
         let section = self.open.as_mut().expect("a section is begun before rows are appended");
-        let may_have_failures = section.counter.add(sources, layout, &ids)?;
+        let failing = section.counter.add(sources, layout, &ids)?;
         let written = &mut section.contents.groups[groups - layout.groups.len()..];
-        for (contents, may_have_failures) in written.iter_mut().zip(may_have_failures) {
-            contents.may_have_failures = may_have_failures;
+        for (contents, failing) in written.iter_mut().zip(failing) {
+            contents.failing = failing;
         }
         Ok(ids)
     }

@@ -40,8 +40,6 @@ pub(super) fn column<'c>(ctx: &Context<'c>, failed: impl Fn(u32) -> Failed) -> R
         return Ok(Vec::new().into());
     }
     let reader = TraceReader::new(ctx.chunk, ctx.budget);
-    let services = reader.resources(&SERVICE_KEYS.map(Arc::from))?;
-    let service_of = |row: u32| &services.values[services.of_row[row as usize] as usize];
     let mut thrown = RowSet::empty(ctx.rows);
     reader.values(
         &ColumnRef::Attribute(Scope::Event, "exception.type".into()),
@@ -53,6 +51,8 @@ pub(super) fn column<'c>(ctx: &Context<'c>, failed: impl Fn(u32) -> Failed) -> R
     rows.iter()
         .for_each(|row| failed_traces.insert(traces.ordinals[*row as usize]));
 
+    let services = reader.resources_of(&SERVICE_KEYS.map(Arc::from), &ctx.rows_of_traces(&failed_traces)?)?;
+    let service_of = |row: u32| &services.values[services.of_row[row as usize] as usize];
     let mut ids = vec![NULL_ID; ctx.rows];
     let mut spans = Vec::new();
     for ordinal in failed_traces.iter() {

@@ -23,7 +23,7 @@ use crate::matcher::Matcher;
 use crate::predicate::Predicate;
 use crate::rowset::RowSet;
 use crate::source::{Chunk, ColumnRef, Distinct};
-use crate::value::{CompareOp, Static};
+use crate::value::{CompareOp, Static, Status};
 
 /// The rows of `within` that satisfy `predicate`.
 pub(crate) fn filter(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) -> Result<RowSet> {
@@ -70,6 +70,11 @@ pub(crate) fn filter(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) 
             },
             matcher,
         ) => any_value::rows(ctx, *scope, matcher, within)?,
+        Predicate::Match(field, matcher)
+            if *field == Field::intrinsic(Intrinsic::Failed) && !matcher.accepts_bool(false) =>
+        {
+            failed_rows(ctx, matcher, within)?
+        }
         Predicate::Match(field, matcher) => match_field(ctx, field, matcher, within)?,
         Predicate::Exists(field) => match Reader::new(ctx, field, within.few(FEW_ROWS).as_deref())? {
             Reader::Columns {
@@ -151,6 +156,30 @@ pub(super) fn per_row(ctx: &Context<'_>, within: &RowSet, mut keep: impl FnMut(u
         }
     }
     Ok(found)
+}
+
+/// Classifies only the traces with an error status, if no other can have failed.
+fn failed_rows(ctx: &Context<'_>, matcher: &Matcher, within: &RowSet) -> Result<RowSet> {
+    let mut candidates = within.clone();
+    if !ctx.chunk.may_fail_without_status() {
+        let is_error = Matcher::Compare(CompareOp::Eq, Static::Status(Status::Error));
+        let errors = match_field(
+            ctx,
+            &Field::intrinsic(Intrinsic::Status),
+            &is_error,
+            &RowSet::full(ctx.rows),
+        )?;
+        candidates.intersect_with(&ctx.rows_of_traces(&ctx.traces_of_rows(&errors)?)?);
+    }
+    if !candidates.is_empty() {
+        candidates.intersect_with(&match_field(
+            ctx,
+            &Field::intrinsic(Intrinsic::Failed),
+            matcher,
+            &candidates,
+        )?);
+    }
+    Ok(candidates)
 }
 
 fn match_field(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &RowSet) -> Result<RowSet> {

@@ -116,8 +116,8 @@ pub enum Part {
     Traces,
     Trees,
     Seconds,
-    /// The dictionary of span names.
-    Names,
+    /// The dictionary of strings of a column of the file.
+    Dictionary(usize),
     Note(Arc<str>),
     /// The traces with copies of a span, in a block of an earlier release.
     Copies,

@@ -14,6 +14,7 @@ mod messages;
 mod parts;
 mod prefetch;
 mod pruning;
+mod resource_index;
 mod sorted;
 mod stored;
 mod streamed;
@@ -339,15 +340,16 @@ impl RowGroupChunk {
         self.columns.lock().contains_key(column) || self.is_cached(&Part::Column(column.clone()))
     }
 
-    /// The dictionary of thousands of names takes longer to decode than a few rows, so it is cached by itself.
-    fn names_at(&self, rows: &[u32]) -> query::Result<Column> {
-        let (field, before) = (Field::Name, self.columns_used());
-        if let Some(Decoded::Dictionary(names)) = self.cached(&Part::Names)? {
-            return self.fetch_fields(&[field], |all| all.column_with(field.ordinal(), &names, rows));
+    /// A dictionary of thousands of names or statements takes longer to decode than a few rows, so it is cached by itself.
+    fn texts_at(&self, number: usize, rows: &[u32]) -> query::Result<Column> {
+        let part = Part::Dictionary(number);
+        let before = self.columns_used();
+        if let Some(Decoded::Dictionary(texts)) = self.cached(&part)? {
+            return self.fetch(&[number], |all| all.column_with(number, &texts, rows));
         }
-        let column = self.fetch_fields(&[field], |all| all.field_at(field, rows))?;
+        let column = self.fetch(&[number], |all| all.column_at(number, rows))?;
         if let OwnedValues::Dict { dict, .. } = &column.values {
-            self.store_in_cache(&Part::Names, Decoded::Dictionary(Arc::clone(dict)), before);
+            self.store_in_cache(&part, Decoded::Dictionary(Arc::clone(dict)), before);
         }
         Ok(column)
     }
@@ -365,9 +367,12 @@ impl RowGroupChunk {
         Ok(Some(match self.stored(column)? {
             Stored::Field(Field::StatusMessage | Field::TraceState) => return Ok(None),
             Stored::Field(field @ Field::Duration) => vec![plain_ints(read(&[field])?)],
-            Stored::Field(Field::Name) => vec![self.names_at(rows)?],
+            Stored::Field(Field::Name) => vec![self.texts_at(Field::Name.ordinal(), rows)?],
             Stored::Field(field) => vec![read(&[field])?],
             Stored::Start => vec![read(&[Field::Start, Field::TraceStart])?],
+            Stored::Attribute(key, columns) if self.is_one_text_column(key, &columns) => {
+                Vec::from_iter(Some(self.texts_at(columns[0], rows)?).filter(|column| !column.view().values.is_empty()))
+            }
             Stored::Attribute(key, columns) => {
                 if columns.contains(&Field::Tail.ordinal()) && self.wants_whole_tail(key) {
                     return Ok(None);
@@ -601,6 +606,12 @@ impl Chunk for RowGroupChunk {
         self.block
             .index()
             .may_have_failures(self.group, self.fetch_context.budget.rules().id())
+    }
+
+    fn may_fail_without_status(&self) -> bool {
+        self.block
+            .index()
+            .may_fail_without_status(self.group, self.fetch_context.budget.rules().id())
     }
 
     fn longest_span_nanos(&self) -> Option<u64> {

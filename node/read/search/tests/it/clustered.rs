@@ -11,9 +11,10 @@ use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
 use prost::Message as _;
 use query::budget::Budget;
 use query::metrics::{Intervals, SeriesSet};
+use query::source::TimeRange;
 use shard::catalog_client::CatalogClient as _;
 
-use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, span, text};
+use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, span, text, trace_id};
 use crate::stand_ins::DAY;
 
 const TRACES: u64 = 64_000;
@@ -76,6 +77,15 @@ async fn clustered() -> Fixture {
     fixture
 }
 
+/// Of the block of [`clustered`].
+fn has_read_the_filter(fixture: &Fixture) -> bool {
+    fixture
+        .catalog
+        .view()
+        .blocks_of(&fixture.tenant)
+        .any(|record| record.traces == TRACES && fixture.blocks.cached(record.id).is_some())
+}
+
 fn steps(count: u64) -> Intervals {
     Intervals::range(NOW, NOW + SECONDS * SECOND, SECONDS * SECOND / count).unwrap()
 }
@@ -125,11 +135,68 @@ async fn a_query_reads_only_the_row_groups_of_its_resources_or_errors() {
             answer.stats
         );
     }
-    let view = fixture.catalog.view();
+    assert!(!has_read_the_filter(&fixture));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resent_trace_needs_only_pages_of_the_filter() {
+    let mut fixture = clustered().await;
+    send(&mut fixture, 63..64, TRACES);
+    fixture.flush().await;
+    fixture.close_blocks();
+    for filter in [
+        r#"{ resource.service.name = "s6" }"#,
+        r#"{ resource.service.name = "s6" && span:role = "request" }"#,
+    ] {
+        let (found, answer) = fixture
+            .measure(&format!("{filter} | count_over_time()"), steps(1))
+            .await;
+        assert_eq!(values(&found), [500.0], "{filter}");
+        assert!(
+            answer.stats.row_groups <= 4 && answer.stats.joined == 1,
+            "{filter}: {:?}",
+            answer.stats
+        );
+    }
+    assert!(!has_read_the_filter(&fixture));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn statistics_of_row_groups_allow_for_late_spans_and_failures_without_a_status() {
+    let mut fixture = Fixture::new();
+    for trace in 1..=60 {
+        let mut root = span(trace, 0, 0, trace.into(), 2);
+        if trace % 10 == 0 {
+            root.attributes
+                .push(text("http.response.status_code", "503".to_owned()));
+        }
+        fixture.send(&[root, span(trace, 1, 0, 99, 1)]);
+        if trace % 30 == 0 {
+            fixture.flush().await;
+        }
+    }
+    fixture.catalog.set_now(RingTime {
+        unix_nanos: NOW + 30 * DAY,
+        is_trusted: true,
+    });
+    assert!(fixture.merge().await);
+
+    let (failed, _) = fixture
+        .measure("{ span:failed = true } | count_over_time()", steps(1))
+        .await;
+    assert_eq!(values(&failed), [6.0]);
+    let newest = fixture.search("{ }", TimeRange::ALWAYS).await;
     assert!(
-        view.blocks_of(&fixture.tenant)
-            .all(|record| fixture.blocks.cached(record.id).is_none()),
-        "no filter was read"
+        newest
+            .traces
+            .iter()
+            .map(|found| found.trace_id)
+            .eq((51..=60).rev().map(trace_id))
+    );
+    assert!(
+        newest.stats.row_groups < newest.stats.jobs * 2 / 3,
+        "{:?}",
+        newest.stats
     );
 }
 

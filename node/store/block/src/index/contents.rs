@@ -1,7 +1,7 @@
 //! The statistics by which a query skips single row groups: their resources, errors and longest spans.
 //!
 //! ```text
-//! part ── rules:u64 sample_groups { flags:u8 longest_span resources:bitmap } for each row group
+//! part ── rules:u64 sample_groups { flags:u8 longest_span resources:bitmap [latest_trace_start] } for each row group
 //! ```
 
 use std::ops::Range;
@@ -14,6 +14,17 @@ use super::{BlockIndex, Fence};
 
 const HAS_ERROR_STATUS: u8 = 1;
 const MAY_HAVE_FAILURES: u8 = 2;
+const FAILURES_HAVE_ERROR_STATUS: u8 = 4;
+const HAS_LATEST_TRACE_START: u8 = 8;
+
+/// The traces of a row group that may have a failed span; see [`classifier::Span::may_fail`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Failing {
+    #[default]
+    None,
+    WithErrorStatus,
+    Any,
+}
 
 /// The statistics of one row group.
 #[derive(Debug, Clone, Default)]
@@ -21,8 +32,9 @@ const MAY_HAVE_FAILURES: u8 = 2;
 pub struct GroupContents {
     pub has_error_status: bool,
     pub longest_span_nanos: u64,
-    /// See [`classifier::Span::may_fail`].
-    pub(crate) may_have_failures: bool,
+    /// Earlier than the latest start of a span if the newest spans continue older traces.
+    pub latest_trace_start: Option<u64>,
+    pub(crate) failing: Failing,
     /// A bit for each of the section's resources.
     resources: Vec<u8>,
 }
@@ -34,6 +46,12 @@ impl GroupContents {
             self.resources.resize(byte + 1, 0);
         }
         self.resources[byte] |= 1 << (id % 8);
+    }
+
+    pub fn has_resource(&self, id: usize) -> bool {
+        self.resources
+            .get(id / 8)
+            .is_some_and(|bits| bits & (1 << (id % 8)) != 0)
     }
 
     /// The ids of the row group's resources, ascending.
@@ -68,10 +86,15 @@ impl Contents {
         for group in &self.groups {
             out.push(
                 u8::from(group.has_error_status) * HAS_ERROR_STATUS
-                    + u8::from(group.may_have_failures) * MAY_HAVE_FAILURES,
+                    + u8::from(group.failing != Failing::None) * MAY_HAVE_FAILURES
+                    + u8::from(group.failing == Failing::WithErrorStatus) * FAILURES_HAVE_ERROR_STATUS
+                    + u8::from(group.latest_trace_start.is_some()) * HAS_LATEST_TRACE_START,
             );
             write_varint(&mut out, group.longest_span_nanos);
             write_sized(&mut out, &group.resources);
+            if let Some(start) = group.latest_trace_start {
+                write_varint(&mut out, start);
+            }
         }
         out
     }
@@ -84,9 +107,18 @@ impl Contents {
             let flags = reader.u8()?;
             contents.groups.push(GroupContents {
                 has_error_status: flags & HAS_ERROR_STATUS != 0,
-                may_have_failures: flags & MAY_HAVE_FAILURES != 0,
+                failing: match flags & (MAY_HAVE_FAILURES | FAILURES_HAVE_ERROR_STATUS) {
+                    0 => Failing::None,
+                    MAY_HAVE_FAILURES => Failing::Any,
+                    _ => Failing::WithErrorStatus,
+                },
                 longest_span_nanos: reader.varint()?,
                 resources: reader.bytes()?.to_vec(),
+                latest_trace_start: if flags & HAS_LATEST_TRACE_START != 0 {
+                    Some(reader.varint()?)
+                } else {
+                    None
+                },
             });
         }
         Some(contents)
@@ -133,7 +165,18 @@ impl BlockIndex {
 
     /// False only if no span of the row group's whole traces counts as failed by these rules.
     pub fn may_have_failures(&self, group: usize, rules: RulesId) -> bool {
-        rules != self.contents.rules || self.contents(group).is_none_or(|contents| contents.may_have_failures)
+        self.failing(group, rules) != Failing::None
+    }
+
+    /// False only if each of the row group's whole traces that has a failed span also has a span with an error status.
+    pub fn may_fail_without_status(&self, group: usize, rules: RulesId) -> bool {
+        self.failing(group, rules) == Failing::Any
+    }
+
+    fn failing(&self, group: usize, rules: RulesId) -> Failing {
+        self.contents(group)
+            .filter(|_| rules == self.contents.rules)
+            .map_or(Failing::Any, |contents| contents.failing)
     }
 
     /// The smallest and the largest trace id; `None` without spans.

@@ -21,6 +21,7 @@ use super::{
     Details, Grain, Group, NAME_BYTES_MAX, OPERATIONS_MAX, Service, SpanSummaries, Summary, WEIGHTS_MAX, service_of,
 };
 use crate::error::Result;
+use crate::index::Failing;
 use crate::order::{Layout, NONE, bases};
 use crate::owner_ids::OwnerIds;
 use crate::rows::RowsView;
@@ -58,8 +59,8 @@ impl RowCounter {
     }
 
     /// Counts the finished spans in `layout`. `ids` number the resources alike in all batches. Returns for each row group
-    /// whether a span [may have failed](classifier::Span::may_fail).
-    pub(crate) fn add(&mut self, sources: &[RowsView<'_>], layout: &Layout, ids: &OwnerIds) -> Result<Vec<bool>> {
+    /// the traces that may have failed.
+    pub(crate) fn add(&mut self, sources: &[RowsView<'_>], layout: &Layout, ids: &OwnerIds) -> Result<Vec<Failing>> {
         if self.gathered_rows >= GATHERED_ROWS_MAX || self.requests.text_count() >= 2 * OPERATIONS_MAX {
             self.counted = Some(self.take());
         }

@@ -14,7 +14,8 @@ use model::table::read_owner;
 use model::weight::{ONE, of_trace_state};
 
 use crate::error::Result;
-use crate::order::{Layout, bases};
+use crate::index::Failing;
+use crate::order::{Group, Layout, bases};
 use crate::rows::{RowsView, SparseView};
 
 /// Field numbers of OTLP's `InstrumentationScope` and `Event`.
@@ -51,7 +52,7 @@ impl RequestCounter {
     }
 
     /// `ids`: for each source, the section's ids of the resources that its laid-out rows have.
-    pub(super) fn add(&mut self, sources: &[RowsView<'_>], ids: &[Vec<u32>], layout: &Layout) -> Result<Vec<bool>> {
+    pub(super) fn add(&mut self, sources: &[RowsView<'_>], ids: &[Vec<u32>], layout: &Layout) -> Result<Vec<Failing>> {
         let mut spans = vec![Span::default(); layout.rows()];
         let mut observations = vec![Observation::default(); layout.rows()];
         for ((rows, ids), base) in sources.iter().zip(ids).zip(bases(sources)) {
@@ -104,12 +105,27 @@ impl RequestCounter {
             self.add_attributes(rows, positions, &mut spans);
         }
         self.counter.count(&spans, &observations);
-        let may_fail = |span: &Span| span.may_fail(self.counter.classifier.rules());
-        Ok(layout
-            .groups
-            .iter()
-            .map(|group| spans[group.positions()].iter().any(may_fail))
-            .collect())
+        let of_group = |group: &Group| {
+            let pieces = layout
+                .traces_of(group)
+                .iter()
+                .map(|slot| slot.start.max(group.start) as usize..slot.end.min(group.end) as usize);
+            pieces
+                .map(|positions| self.failing(&spans[positions]))
+                .max()
+                .unwrap_or_default()
+        };
+        Ok(layout.groups.iter().map(of_group).collect())
+    }
+
+    fn failing(&self, trace: &[Span]) -> Failing {
+        if !trace.iter().any(|span| span.may_fail(self.counter.classifier.rules())) {
+            Failing::None
+        } else if trace.iter().any(|span| span.status == classifier::ERROR) {
+            Failing::WithErrorStatus
+        } else {
+            Failing::Any
+        }
     }
 
     fn add_attributes(&mut self, rows: &RowsView<'_>, positions: &[u32], spans: &mut [Span]) {

@@ -9,6 +9,7 @@ use model::{Scope, Value, ValueType};
 use parking_lot::Mutex;
 use query::source::{ColumnRef, ValueTest};
 
+use super::resource_index::ResourceIndex;
 use super::{RowGroupChunk, read_error};
 use crate::caches::names::{CachedList, NameList};
 use crate::chunk::{RESOURCE_ATTRIBUTES, SCOPE_ATTRIBUTES, corrupt, nested};
@@ -30,6 +31,8 @@ const LISTS_MAX: usize = 8;
 #[derive(Debug, Default)]
 struct AttributeCache {
     owner_values: Mutex<OwnerValues>,
+    /// Cleared together with `owner_values`, whose values they share.
+    resource_indexes: Mutex<HashMap<Arc<str>, Option<Arc<ResourceIndex>>>>,
     listed_texts: Mutex<HashMap<ColumnRef, Option<Arc<Dict>>>>,
     keys: Mutex<CachedKeys>,
     services_are_strings: OnceLock<bool>,
@@ -68,6 +71,16 @@ impl RowGroupChunk {
         Ok(values)
     }
 
+    /// `None` unless resources have the attribute, and only as strings.
+    pub(super) fn resource_index(&self, key: &Arc<str>) -> Option<Arc<ResourceIndex>> {
+        let values = self.owner_values(Scope::Resource, key).ok()??;
+        let mut known = self.attribute_cache().resource_indexes.lock();
+        known
+            .entry(Arc::clone(key))
+            .or_insert_with(|| ResourceIndex::new(values).map(Arc::new))
+            .clone()
+    }
+
     fn keep_owner_values(&self, scope: Scope, keys: &[Arc<str>], values: &[Option<Arc<Dict>>]) {
         let mut known = self.attribute_cache().owner_values.lock();
         // Queries choose the keys, so the cache needs a bound.
@@ -79,6 +92,7 @@ impl RowGroupChunk {
             .sum();
         if known.len() + keys.len() > OWNER_KEYS_MAX || count > OWNER_VALUES_MAX {
             known.clear();
+            self.attribute_cache().resource_indexes.lock().clear();
         }
         known.extend(
             keys.iter()

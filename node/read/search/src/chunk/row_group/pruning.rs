@@ -86,6 +86,13 @@ impl RowGroupChunk {
                 };
                 !index.catalogue_is_whole() || types.iter().any(holds)
             }
+            (ColumnRef::Attribute(Scope::Resource, key), Static::Str(text))
+                if index.is_clustered()
+                    && let Some(contents) = self.contents()
+                    && let Some(by_text) = self.resource_index(key) =>
+            {
+                by_text.resources_with(text).iter().any(|id| contents.has_resource(*id))
+            }
             (ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key), value) => self
                 .owners_allow(*scope, key, |values| {
                     values.iter().flatten().any(|stored| may_equal(stored, value))

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use block::{Field, RowGroup};
-use model::Scope;
+use block::{AttributeKey, Field, RowGroup};
 use model::column::Dict;
+use model::{Scope, ValueType};
 use query::source::ColumnRef;
 
 use super::RowGroupChunk;
@@ -33,6 +33,14 @@ pub(super) enum Stored<'c> {
 }
 
 impl RowGroupChunk {
+    /// Whether the columns of a [`Stored::Attribute`] are just its own column of strings.
+    pub(super) fn is_one_text_column(&self, key: &[u8], columns: &[usize]) -> bool {
+        self.block
+            .index()
+            .attribute_column(&AttributeKey::new(key, ValueType::String))
+            .is_some_and(|own| columns == [own])
+    }
+
     pub(super) fn stored<'c>(&self, column: &'c ColumnRef) -> query::Result<Stored<'c>> {
         let optional = |field| match self.block.index().may_have_values(self.group, field) {
             true => Stored::Field(field),
