@@ -269,8 +269,8 @@ export function open(root, state, context) {
   const body = el(
     `div.trace-body.${listsSpans ? 'of-spans' : showsMatches ? 'with-matches' : ''}`,
     { style },
-    sidebar,
     el('div.view', list.element),
+    sidebar,
     panel,
   );
   replace(root, note, chosenFilters, plot.element, !!state.start && changesLine(loadChanges(wanted)), tools, listTools, problems, body);
