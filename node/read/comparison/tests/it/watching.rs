@@ -439,8 +439,7 @@ fn a_silence_of_many_services_is_read_once_and_says_once_that_nothing_arrives() 
     };
     assert!(cause.message.ends_with("its export has stopped"), "{cause:?}");
     assert!(cause.effects.iter().all(|effect| effect.message.ends_with("to 0")));
-    // The baseline, and both sides.
-    assert_eq!(store.2.load(Ordering::Relaxed), 2);
+    assert_eq!(store.2.load(Ordering::Relaxed), 1);
 }
 
 #[test]
