@@ -299,7 +299,7 @@ impl Schema {
             .collect();
         ranked.sort_by_cached_key(|(key, s)| (is_numbered(&key.key), Reverse(s.values), *key));
         ranked.truncate(ATTRIBUTE_COLUMNS_MAX);
-        ranked.sort_by_key(|(_, s)| s.distinct_bytes > 2 * crate::GAP_BYTES_MAX.max(stats.spans));
+        ranked.sort_by_key(|(_, s)| s.distinct_bytes > crate::GAP_BYTES_MAX.max(2 * stats.spans));
         let attributes = ranked
             .into_iter()
             .map(|(key, s)| AttributeDef {
