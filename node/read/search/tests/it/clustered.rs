@@ -164,6 +164,7 @@ async fn a_resent_trace_needs_only_pages_of_the_filter() {
 #[tokio::test(flavor = "multi_thread")]
 async fn statistics_of_row_groups_allow_for_late_spans_and_failures_without_a_status() {
     let mut fixture = Fixture::new();
+    fixture.row_group_spans = Some(2);
     for trace in 1..=60 {
         let mut root = span(trace, 0, 0, trace.into(), 2);
         if trace % 10 == 0 {
