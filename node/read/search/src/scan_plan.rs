@@ -211,7 +211,7 @@ impl<'a> ScanPlanner<'a> {
         }
     }
 
-    /// Those of `records` in which the scan looks for no trace by its id, so that it needs no filter. Merges leave most blocks so.
+    /// The blocks whose trace-id filters the scan does not need, which is most merged blocks.
     fn isolated(&self, records: &[Arc<BlockRecord>]) -> HashSet<BlockId> {
         let snapshot = self.snapshot;
         if self.probes_every_block() {
