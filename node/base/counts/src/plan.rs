@@ -132,8 +132,13 @@ impl Plan {
     /// Whether cells of this length lie in one step each, at least those with spans of these unix minutes.
     pub fn fits(&self, minutes: u32, times: RangeInclusive<u32>) -> bool {
         let [first, last] = [*times.start(), *times.end()].map(|time| time - time % minutes);
-        let step = self.step_of(first);
-        self.is_at_whole(minutes) || (step.is_some() && step == self.step_of(last.saturating_add(minutes - 1)))
+        self.is_at_whole(minutes) || self.is_one_step(first..=last.saturating_add(minutes - 1))
+    }
+
+    /// Whether one step has all these unix minutes.
+    pub fn is_one_step(&self, times: RangeInclusive<u32>) -> bool {
+        self.step_of(*times.start())
+            .is_some_and(|step| Some(step) == self.step_of(*times.end()))
     }
 
     #[inline]
@@ -162,8 +167,10 @@ impl Plan {
         let resolution = sum.resolution;
         self.add(sum, breakdown, table, visibility, |minute| self.step_of(minute));
         let times = || table.cells.list.iter().map(|cell| cell.time);
-        let seen = times().min().zip(times().max());
-        if seen.is_none_or(|(first, last)| self.fits(table.resolution_minutes(), first..=last)) {
+        let seen = || times().min().zip(times().max());
+        if self.is_at_whole(table.resolution_minutes())
+            || seen().is_none_or(|(first, last)| self.fits(table.resolution_minutes(), first..=last))
+        {
             sum.resolution = resolution;
         }
     }

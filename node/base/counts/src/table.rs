@@ -47,22 +47,35 @@ impl Cells {
 
     /// Sorts the cells, and adds up those of one key and time.
     fn compact(&mut self) {
-        let (Self { mut list, packed }, mut sum) = (std::mem::take(self), Accumulator::new());
-        list.sort_by_key(|cell| u64::from(cell.key) << 32 | u64::from(cell.time));
-        for run in list.chunk_by(|a, b| (a.key, a.time) == (b.key, b.time)) {
-            self.push(run[0].key, run[0].time, |out| match run {
-                [only] => out.extend_from_slice(&packed[only.packed.clone()]),
-                _ => {
-                    run.iter().for_each(|cell| sum.add_packed(&packed[cell.packed.clone()]));
-                    sum.drain(|tally| tally.pack(out));
-                }
-            });
+        let position = |cell: &Cell| u64::from(cell.key) << 32 | u64::from(cell.time);
+        if self.list.is_sorted_by(|one, next| position(one) < position(next)) {
+            return;
         }
+        let Self { mut list, packed } = std::mem::take(self);
+        list.sort_by_key(position);
+        self.list.reserve(list.len());
+        self.packed.reserve(packed.len());
+        let mut sum = Accumulator::new();
+        for run in list.chunk_by(|a, b| (a.key, a.time) == (b.key, b.time)) {
+            self.push(run[0].key, run[0].time, |out| pack_sum(run, &packed, &mut sum, out));
+        }
+        self.list.shrink_to_fit();
+        self.packed.shrink_to_fit();
     }
 
     fn heap_bytes(&self) -> usize {
         size_of_val(self.list.as_slice()) + self.packed.len()
     }
+}
+
+fn pack_sum(cells: &[Cell], packed: &[u8], sum: &mut Accumulator, out: &mut Vec<u8>) {
+    if let [only] = cells {
+        return out.extend_from_slice(&packed[only.packed.clone()]);
+    }
+    cells
+        .iter()
+        .for_each(|cell| sum.add_packed(&packed[cell.packed.clone()]));
+    sum.drain(|tally| tally.pack(out));
 }
 
 /// Invariants: keys ascend, each has a cell, and cells ascend by key and time.
@@ -214,12 +227,25 @@ impl Table {
         table
     }
 
+    /// Prepares a table whose spans all lie in one step, from this unix minute on, for being added to that step. Its coarse cells
+    /// may begin earlier.
+    pub fn start_at(&mut self, minute: u32) {
+        let length = std::mem::take(&mut self.resolution);
+        for cell in &mut self.cells.list {
+            if (cell.time..cell.time.saturating_add(length)).contains(&minute) {
+                cell.time = minute;
+            }
+        }
+    }
+
     pub fn add(&mut self, other: Table) {
         let resolution = self.resolution.max(other.resolution);
         if self.keys.is_empty() {
             *self = other;
         } else if !other.keys.is_empty() {
             let Self { keys, mut cells, .. } = std::mem::take(self);
+            cells.list.reserve_exact(other.cells.list.len());
+            cells.packed.reserve_exact(other.cells.packed.len());
             for cell in other.cells.list {
                 let packed = &other.cells.packed[cell.packed];
                 cells.push(keys.len() as u32 + cell.key, cell.time, |out| {
@@ -342,14 +368,16 @@ impl Sum {
             self.compacted_bytes = self.cells.heap_bytes();
         }
         self.resolution = self.resolution.max(table.resolution);
+        let mut sum = Accumulator::new();
         for series in table.series() {
-            let mut cells = series
-                .packed()
-                .filter_map(|(at, packed)| Some((time(at)?, packed)))
-                .peekable();
-            if let Some(key) = cells.peek().and_then(|_| key(series.key)) {
+            let runs = series.cells.chunk_by(|one, next| time(one.time) == time(next.time));
+            let mut runs = runs.filter_map(|run| Some((time(run[0].time)?, run))).peekable();
+            if let Some(key) = runs.peek().and_then(|_| key(series.key)) {
                 let number = self.number(key);
-                cells.for_each(|(at, packed)| self.cells.push(number, at, |out| out.extend_from_slice(packed)));
+                runs.for_each(|(at, run)| {
+                    self.cells
+                        .push(number, at, |out| pack_sum(run, series.packed, &mut sum, out))
+                });
             }
         }
     }

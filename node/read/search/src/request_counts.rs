@@ -339,8 +339,11 @@ impl Reading<'_> {
         let (sums, tenant) = (Arc::clone(self.sums), record.tenant.clone());
         // The budget that never yields the CPU slot, so that only as many tables are decoded at once as there are slots.
         let budget = self.context.budget.clone();
+        let start_within_step = source
+            .start_within_step(self.plan)
+            .filter(|_| matches!(stored, Stored::Tables { .. }));
         let adding = self.context.compute(&record.tenant, move |_| {
-            let (tables, shows_names) = match stored {
+            let (mut tables, shows_names) = match stored {
                 Stored::Tables { counts, shows_names } => (counts.tables().collect(), shows_names),
                 Stored::Former(summary) => (
                     summary
@@ -349,7 +352,10 @@ impl Reading<'_> {
                     true,
                 ),
             };
-            for (breakdown, table) in tables.iter().flatten() {
+            for (breakdown, table) in tables.iter_mut().flatten() {
+                if let Some(minute) = start_within_step {
+                    table.start_at(minute);
+                }
                 let unnamed = (!shows_names).then(|| table.regroup(|key| Some(key.unnamed())));
                 sums.add_stored(*breakdown, unnamed.as_ref().unwrap_or(table), &budget)?;
             }

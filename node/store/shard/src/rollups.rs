@@ -123,6 +123,15 @@ pub struct Source {
 }
 
 impl Source {
+    /// Its first unix minute, if one step of the plan has all its spans. See [`counts::Table::start_at`].
+    pub fn start_within_step(&self, plan: &Plan) -> Option<u32> {
+        let minute = |unix_nanos: u64| (unix_nanos / MINUTE_NANOS) as u32;
+        let first = self.records.iter().map(|record| minute(record.min_unix_nanos)).min()?;
+        let last = self.records.iter().map(|record| minute(record.max_unix_nanos)).max()?;
+        let has_other_blocks = self.is_rollup() && self.listed().len() != self.records.len();
+        (!has_other_blocks && plan.is_one_step(first..=last)).then_some(first)
+    }
+
     pub fn block(record: &Arc<BlockRecord>) -> Self {
         Self {
             records: vec![Arc::clone(record)],
@@ -278,13 +287,12 @@ impl Blocks {
 
     /// Fetches the counts of requests and calls that `plan` needs, likewise.
     pub async fn counts(&self, view: &CatalogView, source: &Source, plan: &Plan) -> Result<Option<StoredCounts>> {
-        let ((path, end), mut plan) = (self.place_of(view, source)?, plan.clone());
-        let is_by_days = |record: &Arc<BlockRecord>| {
-            let [first, last] = [record.min_unix_nanos, record.max_unix_nanos].map(|at| (at / MINUTE_NANOS) as u32);
-            plan.fits(DAY_MINUTES, first..=last)
-        };
-        if plan.steps == 1 && source.listed().len() == source.records.len() && source.records.iter().all(is_by_days) {
-            (plan.start_minute, plan.step_minutes) = (0, DAY_MINUTES);
+        let (path, end) = self.place_of(view, source)?;
+        let mut plan = plan.clone();
+        if source.start_within_step(&plan).is_some() {
+            // The coarsest cells serve, and they have the fewest bytes.
+            plan.start_minute = 0;
+            plan.step_minutes = DAY_MINUTES;
         }
         let read = StoredCounts::read(
             &self.source_reader(view, source),

@@ -486,7 +486,11 @@ async fn nested_server_spans_are_one_request_with_the_more_specific_name() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn thinning_keeps_coarser_counts_and_only_the_names_of_kept_spans() {
-    let mut fixture = flushed(&[server(0, 1, "kept"), server(2, 1, "kept"), server(3, 1, "gone")]).await;
+    let later = Sent {
+        minute: 1,
+        ..server(3, 1, "gone")
+    };
+    let mut fixture = flushed(&[server(0, 1, "kept"), server(2, 1, "kept"), later]).await;
     rewrite(
         &fixture,
         Rewrite::Thin {
@@ -545,6 +549,35 @@ async fn one_service_and_whole_hours_read_a_part_of_a_large_table() {
         bytes.push(stats.bytes);
     }
     assert!(bytes.is_sorted_by(|a, b| a > b), "{bytes:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_block_within_one_step_is_read_by_the_hour_although_the_step_is_not_aligned() {
+    let of = |service, minute: u8| Sent {
+        service,
+        parent: 0,
+        minute: minute.into(),
+        ..server(service, minute, "a")
+    };
+    let spans = Vec::from_iter((7..57).flat_map(|minute| (0..50).map(move |service| of(service, minute))));
+    let fixture = flushed(&spans).await;
+    let (_, by_hour) = count(&fixture, plan(60)).await;
+    for minutes in [50, 49] {
+        let (found, stats) = count(
+            &fixture,
+            Plan {
+                start_minute: plan(1).start_minute + 7,
+                ..plan(minutes)
+            },
+        )
+        .await;
+        assert_eq!(
+            listed(&found),
+            listed(&naive(&spans[..50 * minutes as usize], 60, false))
+        );
+        assert_eq!(found.tables.each_ref().map(Table::resolution_minutes), [1; 4]);
+        assert_eq!(stats.bytes == by_hour.bytes, minutes == 50);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
