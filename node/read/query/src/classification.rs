@@ -96,9 +96,7 @@ impl TraceReader<'_> {
             });
         }
         let attributes = self.expect_attributes(Extent::All, Vec::new())?;
-        let mut traces = RowSet::empty(self.traces()?.ids.len());
-        ordinals.iter().for_each(|ordinal| traces.insert(*ordinal));
-        let rows = self.ctx.rows_of_traces(&traces)?;
+        let rows = self.rows_of(ordinals)?;
         let _held = self
             .ctx
             .budget
@@ -122,6 +120,12 @@ impl TraceReader<'_> {
             classifier,
             positions,
         })
+    }
+
+    fn rows_of(&self, ordinals: &[u32]) -> Result<RowSet> {
+        let mut traces = RowSet::empty(self.traces()?.ids.len());
+        ordinals.iter().for_each(|ordinal| traces.insert(*ordinal));
+        self.ctx.rows_of_traces(&traces)
     }
 
     /// The attributes that the chunk may have. Announces the reads of [`TraceReader::present`], together with `columns`.
@@ -158,8 +162,8 @@ impl TraceReader<'_> {
         service_of_row: &[u32],
         attributes: &[Attribute],
     ) -> Result<Presented> {
-        let Presented { mut spans, positions } = self.trees(ordinals, service_of_row)?;
-        let mut rows = Vec::from_iter((0..self.ctx.rows as u32).filter(|row| positions[*row as usize] != NONE));
+        let mut rows = Vec::from_iter(self.rows_of(ordinals)?.iter());
+        let Presented { mut spans, positions } = self.trees(ordinals, &rows, service_of_row)?;
         let position = |row: u32| positions[row as usize] as usize;
         let mut codes = vec![NONE; spans.len()];
         let names = self.values(&ColumnRef::Name, &rows, &mut |row, code| codes[position(row)] = code)?;
@@ -179,7 +183,7 @@ impl TraceReader<'_> {
         }
         for attribute in attributes {
             if spans.iter().any(|span| attribute.matters_to(span)) {
-                for column in self.read(&column_of(attribute))?.iter() {
+                for column in self.read_at(&column_of(attribute), &rows)?.iter() {
                     classifier.column(&mut spans, &positions, *attribute, column.view());
                 }
             }
@@ -194,21 +198,25 @@ impl TraceReader<'_> {
     }
 
     /// The spans without their texts and attributes.
-    fn trees(&self, ordinals: &[u32], service_of_row: &[u32]) -> Result<Presented> {
-        let starts = self.numbers(&ColumnRef::Start)?;
-        let durations = self.numbers(&ColumnRef::Duration)?;
-        let kinds = self.numbers(&ColumnRef::Kind)?;
-        let statuses = self.numbers(&ColumnRef::Status)?;
+    fn trees(&self, ordinals: &[u32], rows: &[u32], service_of_row: &[u32]) -> Result<Presented> {
+        let starts = self.numbers_at(&ColumnRef::Start, rows)?;
+        let durations = self.numbers_at(&ColumnRef::Duration, rows)?;
+        let kinds = self.numbers_at(&ColumnRef::Kind, rows)?;
+        let statuses = self.numbers_at(&ColumnRef::Status, rows)?;
         let unfinished = self.ctx.unfinished_rows()?;
-        let is_whole_chunk = ordinals.len() == self.traces()?.ids.len();
-        let mut spans = Vec::with_capacity(if is_whole_chunk { self.ctx.rows } else { 0 });
+        let mut spans = Vec::with_capacity(rows.len());
+        let mut index_of_row = vec![0_u32; self.ctx.rows];
         let mut positions = vec![NONE; self.ctx.rows];
+        rows.iter()
+            .zip(0..)
+            .for_each(|(row, index)| index_of_row[*row as usize] = index);
         let mut nodes = Vec::new();
         for ordinal in ordinals {
             self.tree(*ordinal, &mut nodes)?;
             let first = spans.len() as u32;
             for node in &nodes {
                 let row = node.row as usize;
+                let index = index_of_row[row] as usize;
                 positions[row] = spans.len() as u32;
                 spans.push(Span {
                     parent: if node.parent == NONE {
@@ -217,14 +225,14 @@ impl TraceReader<'_> {
                         first + node.parent
                     },
                     service: service_of_row[row],
-                    start_unix_nanos: starts[row],
+                    start_unix_nanos: starts[index],
                     duration_nanos: if unfinished.contains(node.row) {
                         u64::MAX
                     } else {
-                        durations[row]
+                        durations[index]
                     },
-                    kind: kinds[row] as u8,
-                    status: statuses[row] as u8,
+                    kind: kinds[index] as u8,
+                    status: statuses[index] as u8,
                     is_root: node.parent == NONE && self.is_root(node.row)?,
                     ..Span::default()
                 });

@@ -23,6 +23,9 @@ use crate::value::Static;
 /// The sentinel for "no group" and "no parent".
 pub const NONE: u32 = model::tree::NONE;
 
+/// Up to one row in this many, decoding single values is cheaper than decoding a column.
+const FEW_ROWS: usize = 16;
+
 /// Reads one chunk on one thread. Errors of all methods: as [`crate::search_chunk`].
 pub struct TraceReader<'c> {
     pub(crate) ctx: Context<'c>,
@@ -75,6 +78,15 @@ impl<'c> TraceReader<'c> {
             true => self.ctx.chunk.columns_once(column)?,
             false => self.ctx.chunk.columns_uncached(column)?,
         })
+    }
+
+    /// [`TraceReader::read`] for a caller that uses only `rows` (ascending).
+    pub(crate) fn read_at(&self, column: &ColumnRef, rows: &[u32]) -> Result<Physical<'c>> {
+        if self.is_cached || rows.len() * FEW_ROWS > self.ctx.rows {
+            return self.read(column);
+        }
+        self.ctx.budget.check()?;
+        self.ctx.checked(self.ctx.chunk.columns_at(column, rows)?)
     }
 
     /// The trace of each row.
@@ -158,19 +170,28 @@ impl<'c> TraceReader<'c> {
 
     /// By row: start, duration, kind or status; 0 where it is absent or negative.
     pub fn numbers(&self, column: &ColumnRef) -> Result<Vec<u64>> {
-        let mut numbers = vec![0; self.ctx.rows];
-        for column in self.read(column)?.iter() {
+        self.numbers_at(column, &Vec::from_iter(0..self.ctx.rows as u32))
+    }
+
+    /// [`TraceReader::numbers`] for each of `rows` (ascending).
+    pub(crate) fn numbers_at(&self, column: &ColumnRef, rows: &[u32]) -> Result<Vec<u64>> {
+        let mut numbers = vec![0; rows.len()];
+        for column in self.read_at(column, rows)?.iter() {
             let view = column.view();
             match view.values {
-                Values::Int(values) => scatter(view.rows, values.iter().copied(), &mut numbers),
+                Values::Int(values) => gather(view.rows, rows, |at| values.get(at).copied(), &mut numbers),
                 Values::Dict { ids, dict } => {
                     let entry = |id| match dict_value(&dict, id, LogicalType::Plain) {
                         Static::Int(number) => number,
                         _ => 0,
                     };
                     let entries: Vec<i64> = (0..dict.len()).map(entry).collect();
-                    let values = ids.iter().map(|id| entries.get(*id as usize).copied().unwrap_or(0));
-                    scatter(view.rows, values, &mut numbers);
+                    gather(
+                        view.rows,
+                        rows,
+                        |at| entries.get(*ids.get(at)? as usize).copied(),
+                        &mut numbers,
+                    );
                 }
                 _ => return Err(Error::inconsistent("an intrinsic number is no integer")),
             }
@@ -181,7 +202,7 @@ impl<'c> TraceReader<'c> {
     /// Dictionary-encodes the values at `rows` (ascending): calls `each` with the row and the code of every value, and
     /// returns the distinct values by code. The column is not kept in memory.
     pub fn values(&self, column: &ColumnRef, rows: &[u32], each: &mut dyn FnMut(u32, u32)) -> Result<Vec<Static>> {
-        Ok(encode(&self.read(column)?, rows, each))
+        Ok(encode(&self.read_at(column, rows)?, rows, each))
     }
 
     /// Groups `rows` (ascending). If a row has several values, as with events, the last one wins.
@@ -238,7 +259,7 @@ impl<'c> TraceReader<'c> {
     /// [`TraceReader::resources`] for these rows. A row group of a large block has thousands of resources.
     pub(crate) fn resources_of(&self, keys: &[Arc<str>], rows: &RowSet) -> Result<Groups> {
         self.ctx.budget.check()?;
-        let Some(Resources { mut ids, values }) = self.ctx.chunk.resources(keys)? else {
+        let Some(Resources { ids, values }) = self.ctx.chunk.resources(keys)? else {
             let columns = keys
                 .iter()
                 .map(|key| ColumnRef::Attribute(Scope::Resource, Arc::clone(key)));
@@ -246,12 +267,10 @@ impl<'c> TraceReader<'c> {
         };
         // A block lists the resources of all its row groups; only those of this chunk become groups.
         let count = values.iter().flatten().map(|dict| dict.view().len()).max().unwrap_or(0);
-        let (mut groups, mut group_of_id) = (Vec::new(), vec![NONE; count + 1]);
-        for (row, id) in (0..).zip(&mut ids) {
-            if !rows.contains(row) {
-                *id = NONE;
-                continue;
-            }
+        let mut groups = Vec::new();
+        let mut group_of_id = vec![NONE; count + 1];
+        let mut of_row = vec![NONE; ids.len()];
+        for (row, id) in rows.iter().filter_map(|row| Some((row, ids.get(row as usize)?))) {
             let group = &mut group_of_id[count.min(*id as usize)];
             if *group == NONE {
                 *group = groups.len() as u32;
@@ -261,28 +280,34 @@ impl<'c> TraceReader<'c> {
                 };
                 groups.push(values.iter().map(value).collect());
             }
-            *id = *group;
+            of_row[row as usize] = *group;
         }
-        Ok(Groups {
-            of_row: ids,
-            values: groups,
-        })
+        Ok(Groups { of_row, values: groups })
     }
 }
 
-fn scatter(rows: Rows<'_>, values: impl Iterator<Item = i64>, numbers: &mut [u64]) {
-    let values = values.map(|value| value.max(0).cast_unsigned());
-    match rows {
-        Rows::All => numbers
-            .iter_mut()
-            .zip(values)
-            .for_each(|(number, value)| *number = value),
-        Rows::Sparse(rows) => {
-            for (row, value) in rows.iter().zip(values) {
-                if let Some(number) = numbers.get_mut(*row as usize) {
-                    *number = value;
-                }
-            }
+fn gather(present: Rows<'_>, rows: &[u32], value: impl Fn(usize) -> Option<i64>, numbers: &mut [u64]) {
+    each_value(present, rows, |index, at| {
+        numbers[index] = value(at).unwrap_or(0).max(0).cast_unsigned()
+    });
+}
+
+/// Calls `visit` for each value of a column at `rows` (ascending), with the index of its row there and its own position.
+#[inline]
+fn each_value(present: Rows<'_>, rows: &[u32], mut visit: impl FnMut(usize, usize)) {
+    let Rows::Sparse(present) = present else {
+        return rows
+            .iter()
+            .enumerate()
+            .for_each(|(index, row)| visit(index, *row as usize));
+    };
+    let mut next = 0;
+    for (at, row) in present.iter().enumerate() {
+        while next < rows.len() && rows[next] < *row {
+            next += 1;
+        }
+        if rows.get(next) == Some(row) {
+            visit(next, at);
         }
     }
 }
@@ -308,7 +333,7 @@ fn encode(columns: &[ColumnCow<'_>], rows: &[u32], mut each: impl FnMut(u32, u32
             Values::Dict { dict, .. } => vec![None; dict.len()],
             _ => Vec::new(),
         };
-        let mut visit = |row: u32, at: usize| {
+        each_value(view.rows, rows, |index, at| {
             let code = match view.values {
                 Values::Dict { ids, .. } => {
                     let known = ids.get(at).and_then(|id| code_of_id.get_mut(*id as usize));
@@ -317,23 +342,9 @@ fn encode(columns: &[ColumnCow<'_>], rows: &[u32], mut each: impl FnMut(u32, u32
                 _ => code_at(at),
             };
             if code != NONE {
-                each(row, code);
+                each(rows[index], code);
             }
-        };
-        match view.rows {
-            Rows::All => rows.iter().for_each(|row| visit(*row, *row as usize)),
-            Rows::Sparse(present) => {
-                let mut next = 0;
-                for (at, row) in present.iter().enumerate() {
-                    while next < rows.len() && rows[next] < *row {
-                        next += 1;
-                    }
-                    if rows.get(next) == Some(row) {
-                        visit(*row, at);
-                    }
-                }
-            }
-        }
+        });
     }
     distinct
 }

@@ -34,8 +34,9 @@ struct Below {
     in_service: Failed,
 }
 
-pub(super) fn column<'c>(ctx: &Context<'c>, failed: impl Fn(u32) -> Failed) -> Result<Physical<'c>> {
-    let rows = Vec::from_iter((0..ctx.rows as u32).filter(|row| failed(*row) != Failed::Nothing));
+/// The values are right for `within`, which consists of whole traces.
+pub(super) fn column<'c>(ctx: &Context<'c>, within: &RowSet, failed: impl Fn(u32) -> Failed) -> Result<Physical<'c>> {
+    let rows = Vec::from_iter(within.iter().filter(|row| failed(*row) != Failed::Nothing));
     if rows.is_empty() {
         return Ok(Vec::new().into());
     }
@@ -70,8 +71,10 @@ pub(super) fn column<'c>(ctx: &Context<'c>, failed: impl Fn(u32) -> Failed) -> R
             ids[span.row as usize] = extent.map_or(NULL_ID, |extent| extent as u32);
             if let Some(parent) = below.get_mut(span.parent as usize) {
                 parent.in_trace = parent.in_trace.max(in_trace).max(own);
-                if service_of(span.row) == service_of(spans[span.parent as usize].row) {
-                    parent.in_service = parent.in_service.max(in_service).max(own);
+                if in_service.max(own) > parent.in_service
+                    && service_of(span.row) == service_of(spans[span.parent as usize].row)
+                {
+                    parent.in_service = in_service.max(own);
                 }
             }
         }

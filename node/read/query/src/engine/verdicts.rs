@@ -104,20 +104,38 @@ impl<'c> Context<'c> {
     pub(crate) fn verdict_column(&self, which: Intrinsic, rows: Option<&[u32]>) -> Result<Physical<'c>> {
         let table = self.verdict_table(rows)?;
         if which == Intrinsic::ErrorOrigin {
-            return error_origin::column(self, |row| table.failed(row));
+            let traces = self.traces_at(rows)?;
+            return error_origin::column(self, &self.rows_of_traces(&traces)?, |row| table.failed(row));
         }
-        let dict = Dict::Values(
-            table
-                .distinct
-                .iter()
-                .map(|shown| shown.value(which, &table.classifier))
-                .collect(),
-        );
-        let values = OwnedValues::Dict {
-            ids: table.of_row.clone(),
-            dict: Arc::new(dict),
+        let ids = match rows {
+            Some(rows) => rows.iter().map(|row| table.of_row[*row as usize]).collect(),
+            None => table.of_row.clone(),
         };
-        Ok(vec![ColumnCow::Owned(Arc::new(Column { rows: None, values }))].into())
+        let mut entries = vec![None; table.distinct.len()];
+        let mut used = RowSet::empty(entries.len());
+        ids.iter().for_each(|id| used.insert(*id));
+        for id in used.iter() {
+            entries[id as usize] = table.distinct[id as usize].value(which, &table.classifier);
+        }
+        let column = Column {
+            rows: rows.map(<[u32]>::to_vec),
+            values: OwnedValues::Dict {
+                ids,
+                dict: Arc::new(Dict::Values(entries)),
+            },
+        };
+        Ok(vec![ColumnCow::Owned(Arc::new(column))].into())
+    }
+
+    /// The traces of `rows`, or else all.
+    fn traces_at(&self, rows: Option<&[u32]>) -> Result<RowSet> {
+        let traces = self.traces()?;
+        let Some(rows) = rows else {
+            return Ok(RowSet::full(traces.ids.len()));
+        };
+        let mut found = RowSet::empty(traces.ids.len());
+        rows.iter().for_each(|row| found.insert(traces.ordinals[*row as usize]));
+        Ok(found)
     }
 
     fn verdict_table(&self, rows: Option<&[u32]>) -> Result<Arc<VerdictTable>> {
@@ -151,15 +169,7 @@ impl<'c> Context<'c> {
 
     /// Classifies the traces of `rows`, or else all.
     fn classify(&self, rows: Option<&[u32]>) -> Result<VerdictTable> {
-        let traces = self.traces()?;
-        let mut wanted = if rows.is_some() {
-            RowSet::empty(traces.ids.len())
-        } else {
-            RowSet::full(traces.ids.len())
-        };
-        rows.into_iter()
-            .flatten()
-            .for_each(|row| wanted.insert(traces.ordinals[*row as usize]));
+        let wanted = self.traces_at(rows)?;
         let classified = TraceReader::new(self.chunk, self.budget)
             .uncached()
             .classify(&Vec::from_iter(wanted.iter()))?;
