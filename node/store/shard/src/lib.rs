@@ -37,6 +37,7 @@ pub mod retention;
 pub mod rollups;
 mod scratch;
 pub mod shard_state;
+pub mod single_flight;
 pub mod span_counter;
 pub mod spool;
 pub mod store;

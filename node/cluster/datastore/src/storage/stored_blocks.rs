@@ -19,6 +19,7 @@ use shard::circuit_breaker::CircuitBreakerReader;
 use shard::column_cache::ColumnCache;
 use shard::disk_cache::DiskCache;
 use shard::range_cache::Objects;
+use shard::single_flight::SingleFlightReader;
 use shard::store::Store;
 
 use super::housekeeping::set_notice;
@@ -64,7 +65,9 @@ impl StoredBlocks {
         let columns_max = context.budgets.column_cache.bytes();
         let (stored_max, decoded_max) = (columns_max / 2, columns_max - columns_max / 2);
         let columns = Arc::new(ColumnCache::new(
-            on_disk.clone().map_or(joining, |cache| cache as _),
+            Arc::new(SingleFlightReader::new(
+                on_disk.clone().map_or(joining, |cache| cache as _),
+            )),
             stored_max,
         ));
         let blocks = Arc::new(
