@@ -22,7 +22,7 @@ export const SERVICE = 'resource.service.name';
  */
 export async function queryMetrics(q, when, step, exemplars = 0) {
   // The API reads `exemplars=0` as its default, which costs reads.
-  const answer = await fetchJson(`/api/metrics/query${step ? '_range' : ''}`, { q, ...when, step: step && `${step}s`, exemplars: exemplars || 1 });
+  const answer = await fetchJson(`/api/metrics/query${step ? '_range' : ''}`, { q, ...when, step: step && `${step}s`, exemplars: exemplars || 'false' });
   /** @type {any[]} */
   const examples = ((exemplars && answer.series) || []).flatMap((/** @type {any} */ one) => one.exemplars ?? []);
   return {

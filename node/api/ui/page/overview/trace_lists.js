@@ -15,7 +15,7 @@ import { textOf } from '../trace/spans.js';
 
 const LOADED = 100;
 /** Among millions of spans, each listed trace costs the read of another row group. */
-const LOADED_IF_BUSY = 20;
+const LOADED_IF_BUSY = 10;
 const ROWS = 10;
 /** The earliest spans of a trace, among which its topmost is sought: clocks differ. */
 const EARLIEST = 4;
