@@ -76,8 +76,9 @@ fn check(path: &Path) {
         let read: Vec<String> = spans.iter().map(|s| digest(s)).collect();
         assert_eq!(read, wanted, "{}, section {section}", path.display());
         let stored = summarised_spans(bytes.clone(), location.index.start, &owner);
-        let has_summary =
-            path.ends_with("summarised.block") || path.ends_with("copies.block") || path.ends_with("clustered.block");
+        let has_summary = path.ends_with("summarised.block")
+            || path.ends_with("copies.block")
+            || !path.starts_with(testdata().join("v1"));
         let finished = spans.iter().filter(|span| is_finished(span)).count();
         let counts_parts = path.starts_with(testdata().join("v1"));
         let summarised = if counts_parts { spans.len() } else { finished };
