@@ -20,7 +20,7 @@ use crate::error::{Error, Kind, Result};
 
 /// Two ranges closer than this are coalesced into one read. Ranges are read concurrently, so a gap saves only a request's
 /// price. It is less than a column with a byte for each row of a merged block, which a scan would otherwise read for nothing.
-pub const GAP_BYTES_MAX: u64 = 96 << 10;
+pub const GAP_BYTES_MAX: u64 = 80 << 10;
 
 /// Reads byte ranges of objects.
 pub trait RangeReader: Debug + Send + Sync {
