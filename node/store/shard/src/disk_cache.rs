@@ -19,6 +19,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use block::RangeReader;
 use bytes::Bytes;
@@ -37,6 +38,8 @@ pub const FREE_MIN: u64 = 1 << 30;
 const WRITES_MAX: usize = 4;
 /// Bytes that may wait for their write, since a scan's reads end in bursts. Further reads are not cached.
 const QUEUE_BYTES_MAX: u32 = 32 << 20;
+/// Writes take a seventh of the CPU of a short query, so they wait for its end while the queue is mostly free.
+const WRITE_DELAY: Duration = Duration::from_millis(150);
 /// Files occupy whole disk pages.
 const PAGE_BYTES: u64 = 4 << 10;
 const CHECKSUM_BYTES: u64 = 8;
@@ -265,8 +268,12 @@ impl RangeStore for RangesOnDisk {
             }
         };
         let turn = Arc::clone(&self.writes).acquire_owned();
+        let may_wait = self.queue.available_permits() > QUEUE_BYTES_MAX as usize / 4 * 3;
         // Not awaited: a lost write only costs a cache miss.
         drop(tokio::spawn(async move {
+            if may_wait {
+                tokio::time::sleep(WRITE_DELAY).await;
+            }
             let _turn = turn.await;
             tokio::task::spawn_blocking(write).await
         }));

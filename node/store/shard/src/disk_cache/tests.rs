@@ -82,7 +82,7 @@ async fn read(cache: &DiskCache, object: &str, ranges: &[Range<u64>]) -> Vec<u8>
     read.iter().map(|bytes| bytes[0]).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_missing_ranges_are_fetched_even_after_a_restart() {
     let fixture = Fixture::new();
     let cache = fixture.open(1 << 20);
@@ -103,7 +103,7 @@ async fn only_missing_ranges_are_fetched_even_after_a_restart() {
     assert_eq!(fixture.source.take(), [(1..5, false), (1..4, false)]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_corrupt_truncated_or_missing_file_is_a_miss() {
     let fixture = Fixture::new();
     let cache = fixture.open(1 << 20);
@@ -128,7 +128,7 @@ async fn a_corrupt_truncated_or_missing_file_is_a_miss() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_reread_bypasses_the_cache_and_replaces_its_entry() {
     let fixture = Fixture::new();
     let cache = fixture.open(1 << 20);
@@ -145,7 +145,7 @@ async fn a_reread_bypasses_the_cache_and_replaces_its_entry() {
 }
 
 /// Deleted data must not stay in the disk cache of any node, even one that was down at the time.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn files_of_deleted_objects_are_removed() {
     let fixture = Fixture::new();
     let cache = fixture.open(1 << 20);
@@ -167,7 +167,7 @@ async fn files_of_deleted_objects_are_removed() {
     assert_eq!(fixture.source.take(), [(1..5, false)]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn files_never_take_more_than_the_capacity() {
     let fixture = Fixture::new();
     let capacity = 40 * PAGE_BYTES;
@@ -187,7 +187,7 @@ async fn files_never_take_more_than_the_capacity() {
     assert_eq!(fixture.files().len() as u64 * PAGE_BYTES, smaller.kept_bytes());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ranges_above_the_size_limit_are_not_cached() {
     let fixture = Fixture::new();
     let cache = fixture.open(1 << 30);
@@ -201,7 +201,7 @@ async fn ranges_above_the_size_limit_are_not_cached() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nothing_is_cached_on_a_full_disk() {
     let fixture = Fixture::new();
     let cache = fixture.open(1 << 20);
@@ -212,7 +212,7 @@ async fn nothing_is_cached_on_a_full_disk() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_burst_of_reads_is_cached_up_to_the_bytes_of_the_queue() {
     for (length, cached) in [(100, 40), (1 << 20, 31)] {
         let fixture = Fixture::new();
