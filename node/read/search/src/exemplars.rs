@@ -64,7 +64,12 @@ pub(crate) async fn identify(
             .block(block)
             .filter(|record| record.tenant == snapshot.tenant)?;
         let open = context.blocks.open_for_scan(&snapshot.view, record).await.ok()?;
-        let (found, bytes) = open.block().identify(group as usize, &rows).await.ok()?;
+        // Each row group has a task, so that they are decoded in parallel. Dropping the set cancels it.
+        let mut task = tokio::task::JoinSet::new();
+        let wanted = rows.clone();
+        let span = self_tracing::Span::child("exemplars");
+        task.spawn(async move { span.run(open.block().identify(group as usize, &wanted)).await });
+        let (found, bytes) = task.join_next().await?.ok()?.ok()?;
         Some((
             rows.into_iter()
                 .map(|row| (block, group, row))
