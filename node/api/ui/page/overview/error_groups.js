@@ -29,7 +29,7 @@ const COLUMNS = { Operation: '', Message: 'message', Count: 'number', 'Over time
  * @typedef {object} Group
  * @property {Series['labels']} labels
  * @property {number} total
- * @property {string} q
+ * @property {string} failed The filter of all groups
  */
 
 /**
@@ -44,9 +44,7 @@ const COLUMNS = { Operation: '', Message: 'message', Count: 'number', 'Over time
 async function loadGroups(failed, window) {
   const { series, lack } = await measure(`${failed} | count_over_time() by (${LABELS}) | topk(${GROUPS_MAX})`, window);
   /** @type {Group[]} */
-  const groups = series.map(({ labels, value: total = 0 }) => {
-    return { labels, total, q: LABELS.map((name) => equals(name, labels[name])).reduce(withFilter, failed) };
-  });
+  const groups = series.map(({ labels, value: total = 0 }) => ({ labels, total, failed }));
   return { groups: groups.filter(({ total }) => total > 0).sort((a, b) => b.total - a.total), lack };
 }
 
@@ -77,7 +75,8 @@ async function firstSeen(q, { firstMs, step: seconds }) {
  * @returns {import('../components/tables.js').Row}
  */
 const rowOf = (group, window, isPart) => (later) => {
-  const { labels, total, q } = group;
+  const { labels, total, failed } = group;
+  const q = LABELS.map((label) => equals(label, labels[label])).reduce(withFilter, failed);
   const { [SERVICE]: service = '', name, 'span:error': message = 'nil' } = labels;
   const curveCell = el('span');
   const firstCell = el('time', '–');
