@@ -55,8 +55,12 @@ impl Pod {
         KEYS.map(Arc::from).into()
     }
 
+    /// The columns to announce. All attributes of resources share one stored column, and each key costs a pass over a block's pods.
     pub(crate) fn columns() -> Vec<ColumnRef> {
-        KEYS.map(|key| ColumnRef::Attribute(Scope::Resource, key.into())).into()
+        vec![ColumnRef::Attribute(
+            Scope::Resource,
+            counts::definitions::POD[0].into(),
+        )]
     }
 
     /// From the values of [`Pod::keys`].
