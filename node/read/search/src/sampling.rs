@@ -22,6 +22,8 @@ use crate::job::Job;
 
 /// The matching row groups of a clustered block are read if they are at most this many times as many as were asked for.
 const SLACK: f64 = 2.0;
+/// Clustered blocks without sample groups are left out while they have at most the rows of the sampled blocks divided by this.
+const NEGLIGIBLE_DIVISOR: u64 = 16;
 
 /// False only if a chunk's metadata rules it out.
 pub(crate) type ChunkTest = Arc<dyn Fn(&dyn Chunk) -> bool + Send + Sync>;
@@ -153,15 +155,37 @@ impl StrideSampler {
             Job::RowGroup { block, id, .. } if block.index().is_clustered() => Some((*id, block)),
             _ => None,
         }));
-        let mut draws = BTreeMap::new();
-        for (id, block) in clustered.into_iter().rev() {
-            draws.insert(
+        let (large, small): (Vec<_>, Vec<_>) = clustered
+            .into_iter()
+            .rev()
+            .partition(|(_, block)| block.index().sample_groups().count() > 0);
+        let small_rows: u64 = small.iter().map(|(_, block)| block.index().totals().spans).sum();
+        let mut sampled_rows = 0;
+        let mut sampled_until = 0;
+        let mut chosen = BTreeMap::new();
+        for (id, block) in large {
+            let draw = self.draw(block.index(), &matching_groups(block, test, context).await?);
+            if draw.weight > 1.0 {
+                sampled_rows += block.index().totals().spans;
+                sampled_until = sampled_until.max(block.index().totals().max_start);
+            }
+            chosen.insert(id, draw.groups);
+        }
+        for (id, block) in small {
+            // A small block, such as one of late spans, can only be read whole. It would outweigh the samples of its time.
+            let is_negligible =
+                small_rows * NEGLIGIBLE_DIVISOR <= sampled_rows && block.index().totals().max_start <= sampled_until;
+            chosen.insert(
                 id,
-                self.draw(block.index(), &matching_groups(block, test, context).await?),
+                if is_negligible {
+                    Vec::new()
+                } else {
+                    self.draw(block.index(), &[]).groups
+                },
             );
         }
         jobs.retain(|job| match job {
-            Job::RowGroup { id, group, .. } if let Some(draw) = draws.get(id) => draw.groups.contains(group),
+            Job::RowGroup { id, group, .. } if let Some(groups) = chosen.get(id) => groups.contains(group),
             _ => job.is_whole() || self.is_due(job),
         });
         Ok(jobs)

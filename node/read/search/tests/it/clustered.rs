@@ -86,6 +86,34 @@ fn has_read_the_filter(fixture: &Fixture) -> bool {
         .any(|record| record.traces == TRACES && fixture.blocks.cached(record.id).is_some())
 }
 
+/// The trace ids that root cause analysis reads with this stride.
+async fn sampled(fixture: &Fixture, step: usize) -> Vec<u128> {
+    let question = Question {
+        search: None,
+        start_unix_nanos: Some(NOW),
+        end_unix_nanos: NOW + 3 * DAY,
+        ago: None,
+    };
+    let mut scan = question.scans().remove(0);
+    scan.stride = Stride::every(step);
+    let collector = Arc::new(Collector::new(usize::MAX));
+    search::compare::requests(
+        &fixture.snapshot().await,
+        &scan,
+        &collector,
+        &fixture.context(Budget::default()),
+    )
+    .await
+    .unwrap();
+    collector
+        .finish()
+        .requests
+        .rows
+        .iter()
+        .map(|request| request.trace.to_u128())
+        .collect()
+}
+
 fn steps(count: u64) -> Intervals {
     Intervals::range(NOW, NOW + SECONDS * SECOND, SECONDS * SECOND / count).unwrap()
 }
@@ -221,29 +249,9 @@ async fn samples_of_a_clustered_block_have_each_service_in_proportion() {
     let of_rare = estimate(&fixture, r#"{ resource.service.name = "s8" }"#, steps(1)).await;
     assert_eq!(of_rare, (vec![125.0], String::new()), "its few row groups are read");
 
-    let question = Question {
-        search: None,
-        start_unix_nanos: Some(NOW),
-        end_unix_nanos: NOW + DAY,
-        ago: None,
-    };
-    let mut scan = question.scans().remove(0);
-    scan.stride = Stride::every(16);
-    let collector = Arc::new(Collector::new(usize::MAX));
-    search::compare::requests(
-        &fixture.snapshot().await,
-        &scan,
-        &collector,
-        &fixture.context(Budget::default()),
-    )
-    .await
-    .unwrap();
-    let requests = collector.finish().requests.rows;
+    let requests = sampled(&fixture, 16).await;
     for (service, share) in [(0, 0.5), (1, 0.25), (2, 0.125)] {
-        let own = requests
-            .iter()
-            .filter(|request| request.trace.to_u128().trailing_ones() == service)
-            .count();
+        let own = requests.iter().filter(|trace| trace.trailing_ones() == service).count();
         assert!(
             (own as f64 / requests.len() as f64 - share).abs() < 0.05,
             "{own} of {}",
@@ -260,4 +268,30 @@ async fn an_estimate_of_steady_traffic_is_steady_with_timed_ids() {
     }
     fixture.flush().await;
     assert_eq!(estimate(&fixture, "{ }", steps(4)).await.0, [25_000.0; 4]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_small_block_without_sample_groups_does_not_outweigh_the_sample() {
+    let mut fixture = Fixture::new();
+    let next_day = 1_000 * TRACES;
+    // The second merge has a clustered input, but too few row groups for a sample.
+    for (day, row_group_spans, bounds) in [
+        (30, 100, vec![0, 500, 1_000]),
+        (32, 500, vec![1_000, 2_000]),
+        (34, 2_000, vec![next_day, next_day + TRACES / 2, next_day + TRACES]),
+    ] {
+        for bound in bounds.windows(2) {
+            send(&mut fixture, bound[0]..bound[1], TRACES);
+            fixture.flush().await;
+        }
+        fixture.row_group_spans = Some(row_group_spans);
+        fixture.catalog.set_now(RingTime {
+            unix_nanos: NOW + day * DAY,
+            is_trusted: true,
+        });
+        assert!(fixture.merge().await);
+    }
+    let of_small = |traces: Vec<u128>| traces.iter().filter(|trace| **trace < (1 << 40) + 2_000).count();
+    assert_eq!(of_small(sampled(&fixture, 1).await), 2_000);
+    assert_eq!(of_small(sampled(&fixture, 16).await), 0);
 }
