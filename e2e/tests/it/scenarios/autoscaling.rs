@@ -152,8 +152,7 @@ impl ScenarioContext<'_> {
         let mut manifests = lifecycle::manifests(self);
         let spec = &mut manifests.last_mut().unwrap()["spec"];
         spec["size"] = json!("demo");
-        // Only the leader detects incidents, which at this small load would hide how evenly the spans are spread.
-        spec["config"] = json!({"incidents": {"enabled": false}});
+        spec["config"] = json!({});
         spec["autoscaling"] = json!({
             "mode": "Operator", "minReplicas": 1, "maxReplicas": 6,
             "targets": {"ingestBytesPerSecond": format!("{}Ki", RATE * span_bytes * 100 / 55 / 1024)},
