@@ -179,6 +179,7 @@ impl Groups {
         let machine = StateMachine::new(id, machine, file.clone(), cache)
             .tracked_by(&tasks, paused)
             .with_log(&log, inner.options.node);
+        let machine_failure = machine.failure();
         let limits = StreamLimits {
             stall_max: inner.options.timing.election_max,
             snapshot_max: SNAPSHOT_TRANSFER_MAX,
@@ -203,6 +204,7 @@ impl Groups {
             raft,
             leadership_changes,
             machine: tasks,
+            machine_failure,
             log,
             wal: inner.wal.clone(),
             snapshots: file,

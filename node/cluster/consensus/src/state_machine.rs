@@ -11,7 +11,7 @@
 use std::any::Any;
 use std::error::Error;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
@@ -189,6 +189,7 @@ pub(crate) struct StateMachine {
     paused: Option<watch::Receiver<bool>>,
     own: Option<OwnEntries>,
     log: Option<LogStore>,
+    failure: Arc<OnceLock<String>>,
 }
 
 impl StateMachine {
@@ -209,7 +210,13 @@ impl StateMachine {
             paused: None,
             own: None,
             log: None,
+            failure: Arc::default(),
         }
+    }
+
+    /// The machine's error, once it has failed. openraft loses it if its core sees the worker's end before the worker's report.
+    pub(crate) fn failure(&self) -> Arc<OnceLock<String>> {
+        Arc::clone(&self.failure)
     }
 
     /// Loads deferred payloads from `log`, and enables [`Applied::is_own`] for the entries that `node` proposed.
@@ -249,6 +256,7 @@ impl StateMachine {
 
     fn stop(&self, index: LogIndex, error: MachineError) -> io::Error {
         tracing::error!(group = %self.group, %index, error = ?error, "the group stops because its state machine failed");
+        self.failure.get_or_init(|| format!("{error}: {}", error.0));
         io::Error::other(error)
     }
 

@@ -1,7 +1,7 @@
 //! The parts of a group that do not depend on its state machine, and the translation of openraft's errors.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use model::{LogIndex, NodeId};
@@ -29,6 +29,7 @@ pub(crate) struct Core {
     pub(crate) leadership_changes: watch::Receiver<()>,
     /// Tracks the state machine, which reads the log, and its snapshot builders. They outlive openraft's core.
     pub(crate) machine: TaskTracker,
+    pub(crate) machine_failure: Arc<OnceLock<String>>,
     pub(crate) log: LogStore,
     pub(crate) wal: Wal,
     pub(crate) snapshots: Arc<SnapshotFile>,
@@ -63,7 +64,8 @@ impl Core {
     pub(crate) fn observe(
         &self,
         leadership_changed: watch::Sender<()>,
-    ) -> impl Future<Output = Option<Fatal<Types>>> + use<> {
+    ) -> impl Future<Output = Option<String>> + use<> {
+        let machine_failure = Arc::clone(&self.machine_failure);
         let (mut server, metrics) = (self.raft.server_metrics(), self.raft.metrics());
         async move {
             let mut known = None;
@@ -76,7 +78,8 @@ impl Core {
                 }
             }
             let state = metrics.borrow_watched().running_state.clone();
-            state.err().filter(|fatal| !matches!(fatal, Fatal::Stopped))
+            let fatal = state.err().filter(|fatal| !matches!(fatal, Fatal::Stopped));
+            machine_failure.get().cloned().or(fatal.map(|fatal| fatal.to_string()))
         }
     }
 

@@ -123,13 +123,11 @@ async fn a_state_machine_error_stops_the_group() {
     let error = propose(&group, "b").await.unwrap_err();
     assert_eq!(error.kind(), Kind::Internal, "{error:?}");
     assert_eq!(journal.texts(), ["a"]);
-    let failure = group
-        .core
-        .observe(Default::default())
-        .await
-        .expect("a failure to log")
-        .to_string();
-    assert!(failure.contains("an entry of a newer program"), "{failure}");
+    let failure = group.core.observe(Default::default()).await;
+    assert_eq!(
+        failure.as_deref(),
+        Some("the state machine failed: an entry of a newer program")
+    );
     node.stop().await;
 }
 
