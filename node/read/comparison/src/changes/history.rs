@@ -273,6 +273,12 @@ impl History {
         self.is_active[minutes].iter().filter(|is_active| **is_active).count()
     }
 
+    /// The stored spans of requests, without sampling weights.
+    pub(super) fn spans_per_active_minute(&self) -> u64 {
+        let spans: u64 = self.operations.series().map(|series| series.total().spans).sum();
+        spans / self.active(0..self.minutes()).max(1) as u64
+    }
+
     /// Whether the half hour before this time tells what is usual.
     pub(super) fn knows_time_before(&self, time: u64) -> bool {
         let minute = self.minute_of(time);

@@ -36,6 +36,8 @@ const DISMISSED_MAX: u64 = 300;
 /// A large store has its lags read in one half minute of this time. It is a prime, so that any interval of runs meets some.
 const LAGS_EVERY: u64 = 211;
 const SMALL_CELLS: usize = 5_000;
+/// Blocks alone do not tell a small store: a busy tenant may be new, or have most of its spans in memory.
+const SMALL_SPANS_PER_MINUTE: u64 = 6_000;
 /// A watch that was not advanced for this long says nothing about the present.
 const STALE: u64 = 600;
 const INCIDENTS_MAX: usize = 10;
@@ -75,6 +77,7 @@ impl Watch {
         let mut history = History::recent(store, now).await?;
         // Turns follow the clock, since a healthy tenant has no state.
         let is_small = history.operations.cell_count() < SMALL_CELLS
+            && history.spans_per_active_minute() < SMALL_SPANS_PER_MINUTE
             && store.step(seconds_between(history.start..now), SCANNED_SPANS) == 1;
         if is_small || now % LAGS_EVERY < 30 {
             history.add_lags(traces).await.ok();

@@ -422,6 +422,25 @@ impl Store for Unreliable<'_> {
 }
 
 #[test]
+fn wait_times_of_a_new_and_busy_tenant_are_not_sampled_in_every_run() {
+    let samples = [1, 120].map(|per_second| {
+        let lines = Vec::from_iter((1..=per_second).map(|id| format!("{id} 0 mail consumer run 0 10"))).join("\n");
+        let spans = each_second(0..240, |_| lines.clone());
+        let tables = Tables {
+            tables: &[&spans],
+            is_large: false,
+        };
+        let store = Unreliable(tables, true, AtomicUsize::new(0));
+        for at in (60..=240).step_by(30) {
+            let advancing = Watch::default().advance(&store, &store, NOW + at * SECOND);
+            advancing.now_or_never().unwrap().unwrap();
+        }
+        store.2.into_inner()
+    });
+    assert_eq!(samples, [7, 1]);
+}
+
+#[test]
 fn a_silence_of_many_services_is_read_once_and_says_once_that_nothing_arrives() {
     let lines = Vec::from_iter((1..=30).map(|at| format!("{at} 0 web{at} server Buy 0 10"))).join("\n");
     let spans = each_second(0..ONSET, |_| lines.clone());
