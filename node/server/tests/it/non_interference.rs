@@ -243,12 +243,12 @@ async fn check(nodes: u32, is_flushed: bool) {
         "these are not asked"
     );
     let refused = [
+        "/api/incidents",
         "/api/retention/try",
         "/api/status/ingest",
         "/api/usage",
         "/metrics/changes",
         "/metrics/incidents",
-        "/api/incidents",
         "/metrics/requests",
         "/metrics/spans",
     ];
