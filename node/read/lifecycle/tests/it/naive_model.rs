@@ -27,6 +27,15 @@ fn root_is(trace: &Trace, name: u8) -> bool {
     trace.get(&0).is_some_and(|flavour| flavour % 3 == name)
 }
 
+fn subsets(trace: &Trace) -> impl Iterator<Item = Trace> {
+    (0..1 << SPANS_MAX).map(|chosen: u8| {
+        let mut subset = trace.clone();
+        subset.retain(|number, _| chosen & (1 << number) != 0);
+        subset
+    })
+}
+
+const SPANS_MAX: u8 = 5;
 const KEEP: [Rule; 4] = [
     ("{ status = error }", has_error),
     (r#"{ status = error && rootName != "op-1" }"#, |trace| {
@@ -56,7 +65,7 @@ enum Step {
 }
 
 fn step(has_spans: bool) -> impl Strategy<Value = Step> {
-    let spans = prop::collection::vec((0..8_u32, 0..5_u8, 1..13_u8), 1..6).prop_map(Step::Send);
+    let spans = prop::collection::vec((0..8_u32, 0..SPANS_MAX, 1..13_u8), 1..6).prop_map(Step::Send);
     let others = [
         Step::Flush,
         Step::Flush,
@@ -139,11 +148,38 @@ proptest! {
             assert!(expected.keys().all(|trace| !node.host.fixture.hidden.contains(trace)));
             // An erased span stays counted if its block was thinned first.
             let thinned = node.host.thinned_spans.take().unwrap().into_inner();
-            let counted = sent.iter().map(|(number, trace)| match matches(&erase, trace) {
-                true => thinned.iter().filter(|trace| **trace == id(*number)).count(),
-                false => trace.len(),
+            let counted = sent.iter().map(|(number, trace)| {
+                let thinned_spans = thinned.iter().filter(|trace| **trace == id(*number)).count();
+                // Between the rewrites of its blocks, the rest of a dropped trace may match although the whole did not.
+                let is_rest_erased = !stays(&(number, trace))
+                    && subsets(trace).any(|rest| rest.len() + thinned_spans == trace.len() && matches(&erase, &rest));
+                if matches(&erase, trace) || is_rest_erased { thinned_spans } else { trace.len() }
             });
             assert_eq!(node.counted().await, counted.sum::<usize>(), "{sent:?}");
         });
     }
+}
+
+#[tokio::test]
+async fn the_rest_of_a_thinned_trace_is_erased_if_it_matches_alone() {
+    let mut node = Node::new("");
+    node.jump_to(START);
+    node.host.thinned_spans = Some(parking_lot::Mutex::default());
+    node.configure("thin_after: 3h, keep: [], keep_percent: 0, erase: ['{ } | count() = 1']");
+    node.host.settings.retention.large_drop_wait = "0s".parse().unwrap();
+    node = Node::restarted(node.host);
+    let mut sent = BTreeMap::new();
+    for step in [
+        Step::Send(vec![(7, 1, 1)]),
+        Step::Flush,
+        Step::Send(vec![(0, 0, 1), (7, 0, 1)]),
+        Step::Flush,
+    ] {
+        node.jump_to(node.elapsed() + MINUTE);
+        node = Box::pin(apply(node, step, &mut sent)).await;
+    }
+    node.run_until(START + 3 * DAY).await;
+    assert_eq!(node.stored().await, BTreeMap::new());
+    assert_eq!(node.host.thinned_spans.take().unwrap().into_inner(), [id(7)]);
+    assert_eq!(node.counted().await, 1);
 }
