@@ -198,6 +198,19 @@ async fn doors(node: &Member) -> BTreeSet<String> {
     doors
 }
 
+/// The web UI then analyses the view's traces.
+async fn assert_no_time_is_recorded_for_a_view(node: &Member) {
+    let listing = async |token| {
+        let answer = ask(node, token, &Ask::get("/api/incidents", &[])).await;
+        serde_json::from_str::<Value>(&answer.body).unwrap()
+    };
+    until("incidents are recorded", async || {
+        listing(ALL).await["recordedSince"].is_number()
+    })
+    .await;
+    assert_eq!(listing(TEAM).await, json!({"incidents": [], "recordedSince": null}));
+}
+
 async fn check(nodes: u32, is_flushed: bool) {
     let mut runner = TestRunner::deterministic();
     // An answer about a step that reaches the present depends on the clock.
@@ -243,7 +256,6 @@ async fn check(nodes: u32, is_flushed: bool) {
         "these are not asked"
     );
     let refused = [
-        "/api/incidents",
         "/api/retention/try",
         "/api/status/ingest",
         "/api/usage",
@@ -256,8 +268,10 @@ async fn check(nodes: u32, is_flushed: bool) {
     // The test could see a leak at each door that reads spans.
     let blind = answered
         .difference(&telling)
-        .filter(|door| !requests::WITHOUT_SPANS.contains(&door.as_str()));
+        .filter(|door| !requests::WITHOUT_SPANS.contains(&door.as_str()))
+        .filter(|door| !requests::FROM_TIMER.contains(&door.as_str()));
     assert_eq!(Vec::from_iter(blind), [""; 0]);
+    assert_no_time_is_recorded_for_a_view(&one[0]).await;
 
     let changes = ask(&one[0], TEAM, &requests::changes(now)).await.body;
     let changes: Value = serde_json::from_str(&changes).unwrap();

@@ -281,6 +281,7 @@ impl Route {
             | Self::CallTree
             | Self::Instrumentation
             | Self::Export
+            | Self::Incidents
             | Self::QueryScrape
             | Self::TraceDiff
             | Self::Mcp

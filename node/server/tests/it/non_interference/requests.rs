@@ -24,6 +24,8 @@ pub(super) const WITHOUT_SPANS: [&str; 8] = [
     "docs-config",
     "docs-traceql",
 ];
+/// The doors whose answers differ between the stores only at some times, because a timer writes them.
+pub(super) const FROM_TIMER: [&str; 2] = ["/api/incidents", "list-incidents"];
 const ROUNDS: u64 = 16;
 /// A filter for each round; `S` stands for the secret.
 const PROBES: [&str; 8] = [
