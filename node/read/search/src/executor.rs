@@ -9,6 +9,7 @@
 //! the scan continues. Every other error ends the query, and the other threads stop at their next budget check.
 
 mod remote;
+mod selectivity;
 mod thread_limit;
 
 use std::collections::BTreeSet;

@@ -3,7 +3,7 @@
 //! A query begins on local threads, and most queries end there. A longer one is distributed: each block is scanned on
 //! its home node, in batches of row groups, newest first, while local threads continue with their own jobs. Idle local
 //! threads steal jobs assigned to other nodes, and failed remote jobs run locally. Other nodes therefore affect only
-//! latency, never the result.
+//! latency, never the result. The clustered blocks of a [selective](super::selectivity) scan stay local.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use query::codec::decode;
 use query::reason::{Code, Reason};
 
 use super::Shared;
+use super::selectivity::is_clustered;
 use crate::job::Job;
 use crate::remote_plan::Hidden;
 use crate::remote_scan::{RemoteScanResponse, RemoteScanners};
@@ -96,6 +97,7 @@ impl Shared {
         let Some(scanners) = self.context.scanners.as_ref().filter(|_| may_travel()) else {
             return;
         };
+        let read_before = self.state.lock().stats.row_groups as usize;
         let mut share_delay = scanners.share_delay();
         loop {
             let job_events = self.job_events.notified();
@@ -107,18 +109,20 @@ impl Shared {
                 () = job_events => {}
             }
         }
-        let nodes = self.assign_to_home_nodes(&**scanners);
+        let is_selective = self.is_selective(read_before).await;
+        // Only this node can confirm the parts of traces outside the window.
+        let stays_local = |job: &Job| job.outside().is_some() || (is_selective && is_clustered(job));
+        let nodes = self.assign_to_home_nodes(&**scanners, stays_local);
         let senders = nodes.iter().flat_map(|node| [*node; CONCURRENT_SCANS]);
         futures::future::join_all(senders.map(|node| self.send_scans(&**scanners, node))).await;
     }
 
     /// Assigns the pending jobs to their home nodes. Returns the nodes that received any.
-    fn assign_to_home_nodes(&self, scanners: &dyn RemoteScanners) -> Vec<NodeId> {
+    fn assign_to_home_nodes(&self, scanners: &dyn RemoteScanners, stays_local: impl Fn(&Job) -> bool) -> Vec<NodeId> {
         let pending: Vec<usize> = self.state.lock().pending.local.iter().copied().collect();
         let mut homes: HashMap<BlockId, Option<NodeId>> = HashMap::new();
         let mut assignments: Vec<(usize, NodeId)> = Vec::new();
-        // Only this node can confirm the parts of traces outside the window.
-        for at in pending.into_iter().filter(|at| self.jobs[*at].outside().is_none()) {
+        for at in pending.into_iter().filter(|at| !stays_local(&self.jobs[*at])) {
             let Some(block) = self.jobs[at].home() else { continue };
             let home = *homes.entry(block).or_insert_with(|| scanners.home_of(block));
             assignments.extend(home.map(|node| (at, node)));

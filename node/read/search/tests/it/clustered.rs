@@ -1,10 +1,15 @@
 //! Tests queries and samples on blocks whose row groups differ from each other: clustered ones, and those with timed ids.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
 use catalog::RingTime;
 use comparison::changes::Question;
 use comparison::scan::{Collector, Stride};
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, pending, ready};
+use model::{BlockId, NodeId};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
@@ -12,6 +17,8 @@ use prost::Message as _;
 use query::budget::Budget;
 use query::metrics::{Intervals, SeriesSet};
 use query::source::TimeRange;
+use query::view::View;
+use search::remote_scan::RemoteScanners;
 use shard::catalog_client::CatalogClient as _;
 
 use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, span, text, trace_id};
@@ -164,6 +171,57 @@ async fn a_query_reads_only_the_row_groups_of_its_resources_or_errors() {
         );
     }
     assert!(!has_read_the_filter(&fixture));
+}
+
+/// The home node of every block. It refuses its scans, which then run locally.
+#[derive(Debug, Default)]
+struct RefusingPeer {
+    was_asked: AtomicBool,
+}
+
+impl RemoteScanners for RefusingPeer {
+    fn share_delay(&self) -> BoxFuture<'static, ()> {
+        ready(()).boxed()
+    }
+
+    fn home_of(&self, _: BlockId) -> Option<NodeId> {
+        Some(NodeId(2))
+    }
+
+    fn send(&self, _: NodeId, _: Bytes) -> BoxFuture<'static, Option<Bytes>> {
+        self.was_asked.store(true, Ordering::Relaxed);
+        ready(None).boxed()
+    }
+
+    fn straggler_timeout(&self, _: NodeId) -> BoxFuture<'static, ()> {
+        pending().boxed()
+    }
+}
+
+/// Repeats the query, because local threads may finish it before its jobs are assigned.
+async fn is_distributed(fixture: &mut Fixture, filter: &str) -> bool {
+    let peer = Arc::new(RefusingPeer::default());
+    fixture.scanners = Some(Arc::clone(&peer) as _);
+    for round in 0..100 {
+        fixture
+            .measure(&format!("{filter} | count_over_time() with(round={round})"), steps(1))
+            .await;
+        if peer.was_asked.load(Ordering::Relaxed) {
+            return true;
+        }
+    }
+    false
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_selective_filter_or_view_keeps_a_scan_on_one_node() {
+    let mut fixture = clustered().await;
+    let of_team = r#"{ resource.team = "t1" }"#;
+    assert!(is_distributed(&mut fixture, "{ }").await);
+    assert!(!is_distributed(&mut fixture, of_team).await);
+
+    fixture.view = Some(Arc::new(View::new(vec![(of_team.to_owned(), Vec::new())]).unwrap()));
+    assert!(!is_distributed(&mut fixture, "{ }").await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
