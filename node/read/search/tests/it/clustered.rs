@@ -18,6 +18,7 @@ use query::budget::Budget;
 use query::metrics::{Intervals, SeriesSet};
 use query::source::TimeRange;
 use query::view::View;
+use query::{SearchPlan, SearchRequest};
 use search::remote_scan::RemoteScanners;
 use shard::catalog_client::CatalogClient as _;
 
@@ -94,9 +95,15 @@ fn has_read_the_filter(fixture: &Fixture) -> bool {
 }
 
 /// The trace ids that root cause analysis reads with this stride.
-async fn sampled(fixture: &Fixture, step: usize) -> Vec<u128> {
+async fn sampled(fixture: &Fixture, step: usize, filter: Option<&str>) -> Vec<u128> {
+    let request = SearchRequest {
+        window: TimeRange::ALWAYS,
+        limit: 1,
+        spans_per_spanset: 1,
+        after: None,
+    };
     let question = Question {
-        search: None,
+        search: filter.map(|filter| Arc::new(SearchPlan::new(&query::parse(filter).unwrap(), request).unwrap())),
         start_unix_nanos: Some(NOW),
         end_unix_nanos: NOW + 3 * DAY,
         ago: None,
@@ -307,7 +314,7 @@ async fn samples_of_a_clustered_block_have_each_service_in_proportion() {
     let of_rare = estimate(&fixture, r#"{ resource.service.name = "s8" }"#, steps(1)).await;
     assert_eq!(of_rare, (vec![125.0], String::new()), "its few row groups are read");
 
-    let requests = sampled(&fixture, 16).await;
+    let requests = sampled(&fixture, 16, None).await;
     for (service, share) in [(0, 0.5), (1, 0.25), (2, 0.125)] {
         let own = requests.iter().filter(|trace| trace.trailing_ones() == service).count();
         assert!(
@@ -350,6 +357,8 @@ async fn a_small_block_without_sample_groups_does_not_outweigh_the_sample() {
         assert!(fixture.merge().await);
     }
     let of_small = |traces: Vec<u128>| traces.iter().filter(|trace| **trace < (1 << 40) + 2_000).count();
-    assert_eq!(of_small(sampled(&fixture, 1).await), 2_000);
-    assert_eq!(of_small(sampled(&fixture, 16).await), 0);
+    assert_eq!(of_small(sampled(&fixture, 1, None).await), 2_000);
+    assert_eq!(of_small(sampled(&fixture, 16, None).await), 0);
+    let of_rare_service = sampled(&fixture, 16, Some(r#"{ resource.service.name = "s8" }"#)).await;
+    assert_eq!(of_small(of_rare_service), 4, "a narrow question reads the block");
 }
