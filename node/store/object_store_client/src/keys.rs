@@ -106,11 +106,11 @@ mod tests {
             format!("{} {} {:?}", keys.key_id, keys.secret_key, keys.token)
         };
         assert_eq!(current().await, r#"i1 s1 Some("t1")"#);
-        write(["i2", "s2", "t2"]);
-        assert_eq!(current().await, r#"i2 s2 Some("t2")"#);
+        write(["i2", "new-secret", "t2"]);
+        assert_eq!(current().await, r#"i2 new-secret Some("t2")"#);
         std::fs::remove_file(&token).unwrap();
-        assert_eq!(current().await, r#"i2 s2 Some("t2")"#);
-        assert!(!format!("{keys:?}").contains("s2"), "{keys:?}");
+        assert_eq!(current().await, r#"i2 new-secret Some("t2")"#);
+        assert!(!format!("{keys:?}").contains("new-secret"), "{keys:?}");
     }
 
     #[tokio::test]
