@@ -45,6 +45,19 @@ impl Cells {
         });
     }
 
+    /// `renumber` maps the keys of `other` to those of these cells.
+    fn append(&mut self, other: Cells, renumber: impl Fn(u32) -> u32) {
+        let offset = self.packed.len();
+        self.list.reserve_exact(other.list.len());
+        self.list.extend(other.list.into_iter().map(|cell| Cell {
+            key: renumber(cell.key),
+            time: cell.time,
+            packed: offset + cell.packed.start..offset + cell.packed.end,
+        }));
+        self.packed.reserve_exact(other.packed.len());
+        self.packed.extend(other.packed);
+    }
+
     /// Sorts the cells, and adds up those of one key and time.
     fn compact(&mut self) {
         let position = |cell: &Cell| u64::from(cell.key) << 32 | u64::from(cell.time);
@@ -244,14 +257,7 @@ impl Table {
             *self = other;
         } else if !other.keys.is_empty() {
             let Self { keys, mut cells, .. } = std::mem::take(self);
-            cells.list.reserve_exact(other.cells.list.len());
-            cells.packed.reserve_exact(other.cells.packed.len());
-            for cell in other.cells.list {
-                let packed = &other.cells.packed[cell.packed];
-                cells.push(keys.len() as u32 + cell.key, cell.time, |out| {
-                    out.extend_from_slice(packed)
-                });
-            }
+            cells.append(other.cells, |key| keys.len() as u32 + key);
             let numbered = keys.into_iter().chain(other.keys).zip(0..);
             *self = Self::sorted(numbered.collect(), cells, resolution);
         }
@@ -356,6 +362,16 @@ impl Sum {
         self.add_mapped(table, |key| Some(key.clone()), Some);
     }
 
+    /// Takes over the cells of another sum as they are, so that [`Sum::finish`] adds up each histogram only once.
+    pub fn append(&mut self, other: Sum) {
+        let mut numbers = vec![0; other.keys.len()];
+        for (key, number) in other.keys {
+            numbers[number as usize] = self.number(key);
+        }
+        self.cells.append(other.cells, |key| numbers[key as usize]);
+        self.resolution = self.resolution.max(other.resolution);
+    }
+
     /// Adds the cells to which the functions give a key and a time.
     pub fn add_mapped(
         &mut self,
@@ -417,6 +433,17 @@ mod tests {
             table,
             Table::from_iter([cell("a", "x", 0, 9), cell("a", "", 0, 3), cell("", "", 0, 1)])
         );
+    }
+
+    #[test]
+    fn an_appended_sum_keeps_its_keys_and_its_resolution() {
+        let mut sum = Sum::default();
+        sum.add(&Table::from_iter([cell("b", "x", 0, 1), cell("c", "x", 0, 2)]));
+        let mut other = Sum::default();
+        other.add(&Table::from_iter([cell("a", "x", 0, 4), cell("b", "x", 0, 8)]).coarsened(5));
+        sum.append(other);
+        let expected = Table::from_iter([cell("a", "x", 0, 4), cell("b", "x", 0, 9), cell("c", "x", 0, 2)]);
+        assert_eq!(sum.finish(), expected.coarsened(5));
     }
 
     #[test]

@@ -97,16 +97,16 @@ impl CountSums {
 
     /// Only the result stays charged to the budget.
     pub fn finish(&self, budget: &Budget) -> query::Result<Counts> {
-        let mut counts = Counts::default();
-        let total = std::mem::take(&mut *self.total.lock());
-        for part in std::mem::take(&mut *self.parts.lock()).into_iter().chain([total]) {
-            budget.release(part.iter().map(Sum::heap_bytes).sum());
-            counts
-                .tables
-                .iter_mut()
-                .zip(part)
-                .for_each(|(table, sum)| table.add(sum.finish()));
+        let mut total = std::mem::take(&mut *self.total.lock());
+        let parts = std::mem::take(&mut *self.parts.lock());
+        budget.release(parts.iter().flatten().chain(&total).map(Sum::heap_bytes).sum());
+        for part in parts {
+            total.iter_mut().zip(part).for_each(|(total, sum)| total.append(sum));
         }
+        let mut counts = Counts {
+            tables: total.map(Sum::finish),
+            ..Counts::default()
+        };
         counts.fold_names();
         budget.hold(counts.tables.iter().map(Table::heap_bytes).sum())?;
         Ok(counts)
