@@ -422,21 +422,16 @@ impl<'c> Context<'c> {
         Ints::new(self.columns(&ColumnRef::Duration)?)
     }
 
-    /// [`Context::durations`] that are right only for `rows`, if any are given, and cheaper to decode.
+    /// The durations of at least `rows`, or else of all.
     pub(crate) fn durations_at(&self, rows: Option<&[u32]>) -> Result<Ints<'c>> {
-        let Some(rows) = rows else { return self.durations() };
-        let read = Ints::sparse(self.columns_at(&ColumnRef::Duration, rows)?)?;
-        if read.values().len() == self.rows {
-            return Ok(read);
+        if let Some(rows) = rows {
+            return Ints::sparse(self.columns_at(&ColumnRef::Duration, rows)?);
         }
-        let mut values = vec![0; self.rows];
-        rows.iter()
-            .for_each(|row| values[*row as usize] = read.get_sparse(*row));
-        let column = model::column::Column {
-            rows: None,
-            values: model::column::OwnedValues::Int(values),
-        };
-        Ints::new(Rc::new(vec![model::column::ColumnCow::Owned(Arc::new(column))]))
+        let durations = self.durations()?;
+        if durations.values().len() != self.rows {
+            return Err(Error::inconsistent("durations differ in number from the rows"));
+        }
+        Ok(durations)
     }
 
     /// A test of whether a row's span overlaps the window.
@@ -632,6 +627,17 @@ impl<'c> Ints<'c> {
             _ => row as usize,
         };
         self.values().get(at).copied().unwrap_or_default()
+    }
+
+    /// Replaces `out` by [`Ints::get_sparse`] of each of `rows`.
+    pub(crate) fn gather(&self, rows: &[u32], out: &mut Vec<i64>) {
+        let values = self.values();
+        let value = |at: usize| values.get(at).copied().unwrap_or_default();
+        out.clear();
+        match self.columns.first().map(|column| column.view().rows) {
+            Some(Rows::Sparse(known)) => out.extend(rows.iter().map(|row| known.binary_search(row).map_or(0, value))),
+            _ => out.extend(rows.iter().map(|row| value(*row as usize))),
+        }
     }
 
     #[inline]

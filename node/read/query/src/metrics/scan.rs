@@ -26,7 +26,7 @@ use crate::engine::physical::{LogicalType, dict_value, row_values};
 use crate::engine::pipeline::{Marks, Run};
 use crate::engine::read::Runner;
 use crate::engine::search::{Inspected, SplitCandidate};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::field::{Field, Intrinsic, Name};
 use crate::predicate::Predicate;
 use crate::rowset::RowSet;
@@ -418,12 +418,9 @@ fn measure(
         },
     };
     let durations = match &source {
-        Measure::Duration(durations) => durations.values(),
-        Measure::Nothing | Measure::Field(_) => &[],
+        Measure::Duration(durations) => Some(durations),
+        Measure::Nothing | Measure::Field(_) => None,
     };
-    if matches!(source, Measure::Duration(_)) && durations.len() != ctx.rows {
-        return Err(Error::inconsistent("durations differ in number from the rows"));
-    }
     let (groups, keys) = group_rows(ctx, &leg.spans.choices, &leg.first.by, rows)?;
     let series_cells = SeriesCells::new(ctx, &plan.intervals, groups.by_row(), few.as_deref())?;
     let values = match &source {
@@ -435,7 +432,7 @@ fn measure(
     let shown = |row: u32| {
         Ok(match &source {
             Measure::Nothing => None,
-            Measure::Duration(_) => Some(durations[row as usize].max(0) as f64 / 1e9),
+            Measure::Duration(durations) => Some(durations.get_sparse(row).max(0) as f64 / 1e9),
             Measure::Field(runner) => runner
                 .run(ctx, row)?
                 .items()
@@ -491,10 +488,11 @@ fn tally_spans(
     rows: &RowSet,
     series_cells: &SeriesCells<'_, '_>,
     (tally, groups): (&mut Tally, &[u32]),
-    durations: &[i64],
+    durations: Option<&Ints<'_>>,
     weights: &Weights<'_>,
 ) {
     let (first_slots, mut batch) = (series_cells.first_slots(tally), Batch::default());
+    let mut nanos = Vec::new();
     for part in rows.batches() {
         part.list(&mut batch.rows);
         match &first_slots {
@@ -502,8 +500,9 @@ fn tally_spans(
             None => series_cells.slot(tally, groups, &mut batch),
         }
         tally.count(&batch, weights);
-        if !durations.is_empty() {
-            tally.measure(&batch, durations, weights);
+        if let Some(durations) = durations {
+            durations.gather(&batch.rows, &mut nanos);
+            tally.measure(&batch, &nanos, weights);
         }
     }
 }

@@ -68,8 +68,7 @@ impl DurationCodes {
         let codes = NanosCodes::get();
         self.slots.extend_from_slice(&batch.slots);
         // The code of the longest duration is about 51,000.
-        self.codes
-            .extend(batch.rows.iter().map(|row| codes.of(durations[*row as usize]) as u16));
+        self.codes.extend(durations.iter().map(|nanos| codes.of(*nanos) as u16));
     }
 
     pub(super) fn held_bytes(&self) -> usize {
@@ -209,7 +208,7 @@ mod tests {
                     rows: vec![row as u32],
                     slots: vec![slot(row) as u32],
                 };
-                duration_codes.add(&batch, durations);
+                duration_codes.add(&batch, &[*nanos]);
             }
             let mut expected: Vec<Option<Sketch>> = vec![None; count];
             for (slot, code, weight) in map.all() {

@@ -310,13 +310,13 @@ impl Tally {
         self.chosen.merge(candidates.chosen);
     }
 
-    /// Adds span durations, indexed by row; negative ones count as zero.
+    /// Adds a span duration for each row of the batch; negative ones count as zero.
     pub(super) fn measure(&mut self, batch: &Batch, durations: &[i64], weights: &Weights<'_>) {
-        let rows = || batch.slots.iter().zip(&batch.rows);
-        let of = |row: u32| durations[row as usize].max(0);
+        let slots = || batch.slots.iter().zip(durations.iter().map(|nanos| (*nanos).max(0)));
+        let weighted = || slots().zip(batch.rows.iter().map(|row| weights.of(*row)));
         let known = self.nanos.as_mut_slice();
-        for (slot, row) in rows() {
-            let (known, nanos) = (&mut known[*slot as usize], of(*row));
+        for (slot, nanos) in slots() {
+            let known = &mut known[*slot as usize];
             // These branches are rarely taken, so most rows cause no write.
             if nanos < known.min {
                 known.min = nanos;
@@ -329,21 +329,20 @@ impl Tally {
             (Kind::Quantile, Weights::Unweighted) => self.duration_codes.add(batch, durations),
             (Kind::Quantile, _) => {
                 let codes = NanosCodes::get();
-                for (slot, row) in rows() {
-                    self.codes.add(*slot, codes.of(of(*row)), weights.of(*row));
+                for ((slot, nanos), weight) in weighted() {
+                    self.codes.add(*slot, codes.of(nanos), weight);
                 }
             }
             _ => {
-                for (slot, row) in rows() {
-                    self.sums[*slot as usize] += i128::from(of(*row)) * i128::from(weights.of(*row));
+                for ((slot, nanos), weight) in weighted() {
+                    self.sums[*slot as usize] += i128::from(nanos) * i128::from(weight);
                 }
             }
         }
         if self.kind != Kind::Histogram {
             return;
         }
-        for (slot, row) in rows() {
-            let (nanos, weight) = (of(*row), weights.of(*row));
+        for ((slot, nanos), weight) in weighted() {
             if !self.log2_counts.add(*slot, nanos, weight)
                 && let Some(power) = Log2Bucket::of(&Static::Duration(nanos))
             {
