@@ -269,6 +269,7 @@ impl<'a> AttributeView<'a> {
 }
 
 /// Value `at` of a column of attributes.
+#[inline]
 pub(crate) fn value_at<'a>(values: &Values<'a>, at: usize) -> Option<ValueRef<'a>> {
     Some(match values {
         Values::Dict {

@@ -19,6 +19,8 @@ use crate::rows::{Attribute, Owners, SpanRows, Sparse, Text, TextView};
 
 /// Deduplicated messages take about this many times their compressed size.
 const MESSAGE_RATIO: usize = 6;
+/// Room for an ordinary span, so that few pieces are copied as they grow.
+const ROW_BYTES: usize = 224;
 
 /// The rows of one source that go to one partition.
 #[derive(Default)]
@@ -176,6 +178,9 @@ impl Divider {
             divider.piece_of_row.resize(rows.end as usize, number as u32);
             divider.row_in_piece.extend((picked.len() as u32..).take(rows.len()));
             picked.extend(rows);
+        }
+        for piece in &mut divider.pieces {
+            piece.bytes.reserve_exact(piece.picked.len() * ROW_BYTES);
         }
         divider
     }
