@@ -9,6 +9,7 @@ use query::view::View;
 use shard::blocks::Blocks;
 
 use crate::caches::QueryCaches;
+use crate::chunk::row_group::FetchContext;
 use crate::fair_scheduler::FairScheduler;
 use crate::remote_scan::RemoteScanners;
 
@@ -42,6 +43,25 @@ impl QueryContext {
         });
         // A runtime that is shutting down drops the work.
         thread.await.unwrap_or(Err(query::Error::Cancelled))
+    }
+
+    /// [`QueryContext::compute`] for work that opens row groups, to test their metadata.
+    pub(crate) async fn inspect<T: Send + 'static>(
+        &self,
+        tenant: &TenantId,
+        work: impl FnOnce(&FetchContext) -> T + Send + 'static,
+    ) -> query::Result<T> {
+        let fetch_context = FetchContext {
+            runtime: tokio::runtime::Handle::current(),
+            slot: self.scheduler.of(tenant),
+            budget: self.budget.for_tenant(tenant),
+            caches: Arc::clone(&self.caches),
+        };
+        let thread = self.scheduler.spawn(move || {
+            fetch_context.slot.take();
+            work(&fetch_context)
+        });
+        thread.await.or(Err(query::Error::Cancelled))
     }
 
     /// Encodes a result on a query thread: thousands of series are too slow for the async runtime.

@@ -15,7 +15,7 @@ use query::metrics::Intervals;
 use query::source::{Chunk, TimeRange};
 use shard::blocks::OpenBlock;
 
-use crate::chunk::row_group::{FetchContext, RowGroupChunk};
+use crate::chunk::row_group::RowGroupChunk;
 use crate::context::QueryContext;
 use crate::exemplars::has_random_ids;
 use crate::job::Job;
@@ -106,19 +106,13 @@ pub(crate) async fn matching_groups(
         Some(view) => Arc::new(move |chunk| view.may_show(chunk)),
         None => Arc::clone(test),
     };
-    let fetch_context = FetchContext {
-        runtime: tokio::runtime::Handle::current(),
-        slot: context.scheduler.of(block.index().tenant()),
-        budget: context.budget.for_tenant(block.index().tenant()),
-        caches: Arc::clone(&context.caches),
-    };
+    let tenant = block.index().tenant();
     let block = Arc::clone(block);
-    let testing = context.scheduler.spawn(move || {
-        fetch_context.slot.take();
+    let testing = context.inspect(tenant, move |fetch_context| {
         let passes = |group: &usize| test(&RowGroupChunk::new(Arc::clone(&block), *group, fetch_context.clone()));
         (0..block.index().fences().len()).filter(passes).collect()
     });
-    testing.await.or(Err(query::Error::Cancelled))
+    testing.await
 }
 
 /// Applies the stride of a scan: takes chunks evenly over time, and none outside the window.

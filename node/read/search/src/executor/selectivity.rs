@@ -29,16 +29,9 @@ impl Shared {
             return false;
         }
         let matching_max = (MATCHING_GROUPS_MAX - read_before).min(groups / GROUPS_PER_MATCH_MIN);
-        let fetch_context = FetchContext {
-            runtime: tokio::runtime::Handle::current(),
-            slot: self.context.scheduler.of(&self.snapshot.tenant),
-            budget: self.context.budget.clone(),
-            caches: Arc::clone(&self.context.caches),
-        };
         let shared = Arc::clone(self);
-        let checking = self.context.scheduler.spawn(move || {
-            fetch_context.slot.take();
-            let is_read = |job: &&Job| is_clustered(job) && shared.may_read(job, &fetch_context);
+        let checking = self.context.inspect(&self.snapshot.tenant, move |fetch_context| {
+            let is_read = |job: &&Job| is_clustered(job) && shared.may_read(job, fetch_context);
             shared.jobs.iter().filter(is_read).nth(matching_max).is_none()
         });
         checking.await.unwrap_or(false)
