@@ -50,7 +50,7 @@ section! {
         /// nor do pages loaded from the same IP address or `localhost` that they call.
         mcp_origins: Vec<String> = Vec::new(),
         /// Searches and metrics queries that run for longer are distributed to the other nodes, each of which scans the blocks
-        /// that it has cached.
+        /// that it has cached. A query that reads few row groups, such as those of one service, stays on its node.
         share_after: Period = Period::millis(50),
         /// Queries that run at once on this node, across all tenants.
         concurrent_max: u32 = 64,
