@@ -67,7 +67,8 @@ const WINDOWS = { '15m': '15 min', '1h': '1 h', '6h': '6 h', '24h': '24 h', '7d'
 const SHORT_WINDOW_SECONDS = 3600;
 /** A window without model calls is searched for them at most this often. */
 const AGENTS_PROBE_MS = 60_000;
-const PRELOAD_AFTER_MS = 3000;
+/** Late enough not to compete with the first screen of a large store. */
+const PRELOAD_AFTER_MS = 8000;
 
 /** @param {string} screen */
 const defaultWindow = (screen) => ({ map: '15m', incidents: '24h', search: searchWindow(read().q) })[screen] ?? '1h';

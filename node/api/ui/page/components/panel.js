@@ -6,22 +6,25 @@ import { attempt, errorView } from './error_view.js';
 /** @typedef {(done: number, all: number) => void} OnProgress */
 
 /**
- * Runs `load`. From its first second on, `place` has a progress bar with the finished steps and the time so far.
+ * Runs `load`. From its first second on, `place` shows the time so far, and a bar if `load` reports its steps. A bar without steps
+ * would be animated, which takes a tenth of a browser's time while a screen loads.
  * @template T
  * @param {HTMLElement} place
  * @param {(onProgress: OnProgress) => Promise<T>} load
  */
 export async function withProgress(place, load) {
-  const [bar, text, beganMs] = [el('progress', { 'aria-label': 'Loading' }), el('span'), Date.now()];
-  const shown = el('span.progress', bar, text);
-  let steps = '';
+  const bar = el('progress', { 'aria-label': 'Loading' });
+  const text = el('span');
+  const shown = el('span.progress', text);
+  const beganMs = Date.now();
+  let steps = 'Loading, ';
   const timer = setInterval(() => {
     text.textContent = `${steps}${Math.round((Date.now() - beganMs) / 1000)} s`;
     if (!shown.parentNode) place.prepend(shown);
   }, 1000);
   try {
     return await load((value, max) => {
-      Object.assign(bar, { max, value });
+      shown.prepend(Object.assign(bar, { max, value }));
       steps = `${value} of ${max}, `;
     });
   } finally {
