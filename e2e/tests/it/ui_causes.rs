@@ -489,7 +489,7 @@ async fn a_slow_panel_holds_up_no_other_and_ends_with_its_screen() {
         ".services tbody tr",
         ".error-groups",
         ".slowest a",
-        ".part:has(.services) progress",
+        ".part:has(.services) .progress",
     ] {
         browser
             .until(&format!("document.querySelector('{drawn}')"))
