@@ -99,7 +99,7 @@ impl CountSums {
     pub fn finish(&self, budget: &Budget) -> query::Result<Counts> {
         let mut total = std::mem::take(&mut *self.total.lock());
         let parts = std::mem::take(&mut *self.parts.lock());
-        budget.release(parts.iter().flatten().chain(&total).map(Sum::heap_bytes).sum());
+        let held = parts.iter().flatten().chain(&total).map(Sum::heap_bytes).sum();
         for part in parts {
             total.iter_mut().zip(part).for_each(|(total, sum)| total.append(sum));
         }
@@ -108,6 +108,7 @@ impl CountSums {
             ..Counts::default()
         };
         counts.fold_names();
+        budget.release(held);
         budget.hold(counts.tables.iter().map(Table::heap_bytes).sum())?;
         Ok(counts)
     }
