@@ -277,6 +277,7 @@ paths:
         - {name: operation, in: query, description: "With `by=operation`: only this one, with its curves in `all`.", schema: *text}
         - {name: env, in: query, description: Only this environment., schema: *text}
         - {name: q, in: query, description: Only the spans that this TraceQL search finds. They are scanned., schema: *text}
+        - {name: rows, in: query, description: "With `false`, the answer has only the totals.", schema: {type: boolean, default: true}}
         - *start
         - *end
         - *since

@@ -60,6 +60,8 @@ async fn requests_are_weighted_and_a_dead_service_keeps_its_edge() {
             "/rows/0/count",
             json!(2),
         ),
+        (0, "by=call&rows=false", "/rows", json!([])),
+        (0, "by=call&rows=false", "/callers/0/count", json!(4)),
         (60, "by=call", "/rows/0/peer", json!("pay")),
         (60, "by=call", "/rows/0/unanswered/peer", json!("pay.svc")),
     ] {

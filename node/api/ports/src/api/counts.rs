@@ -19,7 +19,7 @@ use self::rows::Writer;
 use self::services::Chosen;
 use super::Api;
 use super::answer::{EncodedAnswer, partial};
-use super::params::{Params, parse_counts};
+use super::params::{Params, flag, parse_counts};
 use super::queries::Timeout;
 use super::query_log::Asked;
 use backend::api_error::{ApiError, Kind};
@@ -31,6 +31,7 @@ impl Api {
         let rules = self.rules(&caller);
         let ((plan, steps, filter), now) = (parse_counts(params, &rules)?, rules.now_unix_nanos);
         let breakdown = plan.breakdowns[0];
+        let wants_rows = flag(params, "rows")?.unwrap_or(true);
         let text = filter.as_ref().map(|filter| filter.text().to_owned());
         let asked = Asked::new(
             "counts",
@@ -56,7 +57,7 @@ impl Api {
             }
             // A service that has been down for the whole range has answered nobody in it, and a filter may leave out its answers.
             let mut earlier = None;
-            if has_dead_host(&answer.counts[Breakdown::Calls]) {
+            if wants_rows && has_dead_host(&answer.counts[Breakdown::Calls]) {
                 let start_minute = plan.start_minute.saturating_sub(HOUR_MINUTES);
                 earlier = ask(
                     Plan {
@@ -83,6 +84,7 @@ impl Api {
                 earlier.as_ref(),
                 namespace.as_deref(),
                 operation.as_deref(),
+                wants_rows,
                 now,
             )
         });
@@ -111,6 +113,7 @@ fn encode(
     earlier: Option<&CountsAnswer>,
     namespace: Option<&str>,
     operation: Option<&str>,
+    wants_rows: bool,
     now: u64,
 ) -> EncodedAnswer {
     let (
@@ -137,6 +140,7 @@ fn encode(
             "environments": BTreeSet::from_iter(table.keys().iter().map(|key| key.service.environment())),
             "metrics": { "inspectedBytes": stats.bytes, "reads": stats.reads, "summaries": stats.blocks_summarised },
         }),
+        wants_rows,
         rows: Vec::new(),
         missing: stats.missing.clone(),
     };

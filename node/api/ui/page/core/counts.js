@@ -31,7 +31,7 @@ import { edges, read } from './url_state.js';
 /**
  * @param {'service' | 'operation' | 'pod' | 'call'} by
  * @param {Window} range
- * @param {{ steps?: number, service?: string, namespace?: string, operation?: string, q?: string, env?: string }} [options]
+ * @param {{ steps?: number, service?: string, namespace?: string, operation?: string, q?: string, env?: string, rows?: 'false' }} [options]
  *   `steps`: the most; one by default
  * @returns {Promise<Counts>}
  */

@@ -36,7 +36,7 @@ export function open(root, state, context) {
   });
   const services = panel('', table.content, async () => {
     await screen.counts.headStart();
-    const { callers, lack } = await loadCounts('call', await screen.counts.range());
+    const { callers, lack } = await loadCounts('call', await screen.counts.range(), { rows: 'false' });
     table.showCalls(callers);
     charts.showCalls(together(callers), callsOf('{ }'));
     return [lack];

@@ -96,28 +96,24 @@ fn row_of(edge: Key) -> Option<Key> {
 impl Writer {
     /// `earlier` only tells which service answers at an address.
     pub(super) fn calls(&mut self, table: &Table, earlier: Option<&Table>, chosen: Chosen<'_>) {
-        let mut callees = Callees::default();
-        std::iter::once(table)
-            .chain(earlier)
-            .for_each(|calls| callees.add(calls));
-        let is_chosen = |edge: &Key| {
-            edge.services().any(|one| chosen.has_name(one)) && edge.services().any(|one| chosen.has_environment(one))
-        };
-        let edge_of = |call: &Key| callees.edge(call).filter(is_chosen).and_then(row_of);
-        let mut edges = BTreeMap::<Key, Edge<'_>>::new();
+        self.callers(table, chosen);
+        if self.wants_rows {
+            self.edges(table, earlier, chosen);
+        }
+    }
+
+    fn callers(&mut self, table: &Table, chosen: Chosen<'_>) {
         let mut sent = BTreeMap::<Service, Tally>::new();
         let mut linking = BTreeSet::new();
         for series in table.series() {
             let call = series.key;
-            let tally = series.total();
-            if let Some(edge) = edge_of(call) {
-                edges.entry(edge).or_default().add(call, &tally);
-            }
             if call.has_links && chosen.has_environment(&call.service) {
                 linking.insert((call.service.name(), &*call.name));
             }
             if !matches!(call.peer, Peer::Consumed | Peer::Service) && chosen.has(&call.service) {
-                sent.entry(in_any_environment(&call.service)).or_default().add(&tally);
+                sent.entry(in_any_environment(&call.service))
+                    .or_default()
+                    .add(&series.total());
             }
         }
         let callers = sent.iter().map(|(service, tally)| {
@@ -133,6 +129,23 @@ impl Writer {
             .iter()
             .map(|(service, queue)| json!({ "service": service, "queue": queue }))
             .collect();
+    }
+
+    fn edges(&mut self, table: &Table, earlier: Option<&Table>, chosen: Chosen<'_>) {
+        let mut callees = Callees::default();
+        std::iter::once(table)
+            .chain(earlier)
+            .for_each(|calls| callees.add(calls));
+        let is_chosen = |edge: &Key| {
+            edge.services().any(|one| chosen.has_name(one)) && edge.services().any(|one| chosen.has_environment(one))
+        };
+        let edge_of = |call: &Key| callees.edge(call).filter(is_chosen).and_then(row_of);
+        let mut edges = BTreeMap::<Key, Edge<'_>>::new();
+        for series in table.series() {
+            if let Some(edge) = edge_of(series.key) {
+                edges.entry(edge).or_default().add(series.key, &series.total());
+            }
+        }
         let namespaces = Namespaces::of(table);
         self.write_rows(&table.regroup(edge_of), |edge, row| {
             row["type"] = edge.peer.word().into();

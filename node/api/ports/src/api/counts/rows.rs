@@ -14,6 +14,7 @@ const ROW_POINTS: usize = 15;
 pub(super) struct Writer {
     pub(super) steps: usize,
     pub(super) head: Value,
+    pub(super) wants_rows: bool,
     /// Encoded at once, because text takes a tenth of the memory of values.
     pub(super) rows: Vec<String>,
     pub(super) missing: Vec<Reason>,
@@ -22,6 +23,9 @@ pub(super) struct Writer {
 impl Writer {
     /// Writes a row for each series, the busiest first.
     pub(super) fn write_rows(&mut self, table: &Table, label: impl Fn(&Key, &mut Value)) {
+        if !self.wants_rows {
+            return;
+        }
         let mut all = Vec::from_iter(table.series());
         let rows_max = POINTS_MAX / (self.steps + ROW_POINTS);
         if all.len() > rows_max {

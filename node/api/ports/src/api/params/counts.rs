@@ -35,6 +35,7 @@ pub(crate) fn parse_counts(
             "start",
             "end",
             "step",
+            "rows",
         ],
     )?;
     let breakdown = match params.get("by") {
