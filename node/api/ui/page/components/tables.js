@@ -11,7 +11,7 @@ import { href } from '../core/url_state.js';
 import { attempt } from './error_view.js';
 
 /** A browser has six connections to a node, which the other panels need too. */
-const DETAILS_AT_ONCE = 3;
+const DETAILS_AT_ONCE = 5;
 
 /** A share of failures, as a link to them. Only an unhealthy one is red. @param {number} share @param {string} q */
 export const shareLink = (share, q) =>

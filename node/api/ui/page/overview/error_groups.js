@@ -10,7 +10,7 @@ import { pagedTable } from '../components/tables.js';
 import { fetchJson } from '../core/api_client.js';
 import { el, replace } from '../core/dom.js';
 import { clock, count, msOf, shortId } from '../core/format.js';
-import { SERVICE, stepOf } from '../core/metrics.js';
+import { keyOf, SERVICE, stepOf } from '../core/metrics.js';
 import { FAILURE, measure } from '../core/requests.js';
 import { equals, withFilter } from '../core/traceql.js';
 import { edges, href } from '../core/url_state.js';
@@ -20,6 +20,9 @@ export const ORIGIN_IN_TRACE = 'span:errorOrigin = "trace"';
 export const ORIGIN_IN_SERVICE = 'span:errorOrigin != nil';
 const LABELS = [SERVICE, 'name', 'span:error'];
 const GROUPS_MAX = 500;
+const ROWS = 5;
+/** The curves of one query: those of the rows that are shown at first. More would make the URL too long. */
+const CURVES_AT_ONCE = ROWS;
 const EXAMPLES = 2;
 /** Traces that are searched for examples. A group with no more failures needs no query for its first one. */
 const SEARCHED = 5;
@@ -48,15 +51,36 @@ async function loadGroups(failed, window) {
   return { groups: groups.filter(({ total }) => total > 0).sort((a, b) => b.total - a.total), lack };
 }
 
+/** @param {Group} group */
+const conditionsOf = ({ labels }) => LABELS.map((label) => equals(label, labels[label]));
+
 /**
  * The steps of a curve reach beyond the window, so their sum is not the group's total.
- * @param {string} q @param {Window} window @returns {Promise<Curve>}
+ * @param {Group[]} groups @param {Window} window @returns {Promise<Curve[]>}
  */
-async function loadCurve(q, window) {
+async function loadCurves(groups, window) {
   const step = stepOf(window.seconds, 60);
-  const { series, ends } = await measure(`${q} | count_over_time()`, window, step);
-  const points = Array.from(series[0]?.points ?? [], (point) => point ?? 0);
-  return { points, step, firstMs: ends[points.findIndex(Boolean)] - step * 1000, lastMs: ends[points.findLastIndex(Boolean)] - step * 1000 };
+  const any = groups.map((group) => `(${conditionsOf(group).join(' && ')})`).join(' || ');
+  const { series, ends } = await measure(`${withFilter(groups[0].failed, `(${any})`)} | count_over_time() by (${LABELS})`, window, step);
+  const key = keyOf(...LABELS);
+  return groups.map((group) => {
+    const points = Array.from(series.find((one) => key(one) === key(group))?.points ?? [], (point) => point ?? 0);
+    return { points, step, firstMs: ends[points.findIndex(Boolean)] - step * 1000, lastMs: ends[points.findLastIndex(Boolean)] - step * 1000 };
+  });
+}
+
+/** Loads the curve at a position together with its neighbours', which costs one scan. @param {Group[]} groups @param {Window} window */
+function curveLoader(groups, window) {
+  /** By the position of their first group. @type {Record<number, Promise<Curve[]>>} */
+  const batches = {};
+  return async (/** @type {number} */ at) => {
+    const first = at - (at % CURVES_AT_ONCE);
+    batches[first] ??= loadCurves(groups.slice(first, first + CURVES_AT_ONCE), window).catch((error) => {
+      delete batches[first];
+      throw error;
+    });
+    return (await batches[first])[at - first];
+  };
 }
 
 /** The second of a group's first failure, in Unix milliseconds. @param {string} q @param {Curve} curve */
@@ -68,15 +92,16 @@ async function firstSeen(q, { firstMs, step: seconds }) {
 }
 
 /**
- * A row's curve and examples each cost a query, so only rows on screen are built.
+ * A row's curve and examples cost queries, so only rows on screen are built.
  * @param {Group} group
+ * @param {() => Promise<Curve>} loadCurve
  * @param {Window} window
  * @param {boolean} isPart The window is a part of a busy one. Its first failure tells little, and gets no query.
  * @returns {import('../components/tables.js').Row}
  */
-const rowOf = (group, window, isPart) => (later) => {
+const rowOf = (group, loadCurve, window, isPart) => (later) => {
   const { labels, total, failed } = group;
-  const q = LABELS.map((label) => equals(label, labels[label])).reduce(withFilter, failed);
+  const q = conditionsOf(group).reduce(withFilter, failed);
   const { [SERVICE]: service = '', name, 'span:error': message = 'nil' } = labels;
   const curveCell = el('span');
   const firstCell = el('time', '–');
@@ -85,7 +110,7 @@ const rowOf = (group, window, isPart) => (later) => {
   later(async () => {
     /** @type {Promise<{ traces?: any[] }>} */
     const searching = fetchJson('/api/search', { q, limit: SEARCHED, spss: 1, ...window.params });
-    const [{ traces = [] }, curve] = await Promise.all([searching, loadCurve(q, window)]);
+    const [{ traces = [] }, curve] = await Promise.all([searching, loadCurve()]);
     replace(curveCell, sparkline(curve.points, 'failed'));
     const found = traces.map(({ traceID, spanSet }) => ({ trace: traceID, ...spanSet.spans[0] }));
     for (const { trace, spanID: span } of found.slice(0, EXAMPLES))
@@ -111,10 +136,11 @@ const rowOf = (group, window, isPart) => (later) => {
 
 /** @param {string} title @param {string} spans A filter @param {string} origin A condition, or none @param {() => Promise<Scope>} scopeOf */
 export function errorsPanel(title, spans, origin, scopeOf) {
-  const { element, show } = pagedTable('error-groups', COLUMNS, 5, 'No span has failed.');
+  const { element, show } = pagedTable('error-groups', COLUMNS, ROWS, 'No span has failed.');
   return scanPanel('failures', title, element, scopeOf, async (part, isPart) => {
     const { groups, lack } = await loadGroups(withFilter(withFilter(spans, FAILURE), origin), part);
-    await show(groups.map((group) => rowOf(group, part, isPart)));
+    const loadCurve = curveLoader(groups, part);
+    await show(groups.map((group, at) => rowOf(group, () => loadCurve(at), part, isPart)));
     return [lack];
   });
 }
