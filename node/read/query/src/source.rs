@@ -192,6 +192,11 @@ pub trait Chunk: Send + Sync {
         self.longest_trace_nanos()
     }
 
+    /// [`Chunk::columns_at`] for a caller that caches its own result, as with [`Chunk::columns_uncached`].
+    fn columns_uncached_at(&self, column: &ColumnRef, rows: &[u32]) -> Result<Vec<ColumnCow<'_>>> {
+        self.columns_at(column, rows)
+    }
+
     /// False only if no span of the chunk's whole traces counts as failed. Must be cheap.
     fn may_have_failures(&self) -> bool {
         true

@@ -86,7 +86,7 @@ impl<'c> TraceReader<'c> {
             return self.read(column);
         }
         self.ctx.budget.check()?;
-        self.ctx.checked(self.ctx.chunk.columns_at(column, rows)?)
+        self.ctx.checked(self.ctx.chunk.columns_uncached_at(column, rows)?)
     }
 
     /// The trace of each row.

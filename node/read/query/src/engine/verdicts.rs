@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use classifier::{Call, Classifier, Entry, Failure, Peer, Role, Verdict, peer_label};
+use classifier::{Call, Classifier, Entry, Failure, Peer, Role, Rules, Verdict, peer_label};
 use hashbrown::HashMap;
 use model::Value;
-use model::column::{Column, ColumnCow, Dict, NULL_ID, OwnedValues};
+use model::column::{Column, ColumnCow, Dict, OwnedValues};
 
 use super::context::Context;
 use super::error_origin::{self, Failed};
@@ -19,6 +19,8 @@ use crate::trace_reader::TraceReader;
 const CALLER: &str = "caller";
 /// The estimated memory of a [`Shown`] or a text.
 const ENTRY_BYTES: usize = 128;
+/// The tables that are cached for a chunk. The panels of one screen ask about different traces at the same time.
+const CACHED_TABLES_MAX: usize = 3;
 
 /// The part of a verdict that queries see.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -32,23 +34,43 @@ struct Shown {
     caller: Option<u32>,
 }
 
-/// The verdicts of a chunk, dictionary-encoded.
+/// The verdicts of some traces of a chunk, dictionary-encoded. Other rows take less than two bits each.
 pub(super) struct VerdictTable {
     classifier: Classifier,
     distinct: Vec<Shown>,
-    of_row: Vec<u32>,
     /// The rows that have a verdict.
     classified: RowSet,
+    /// For each word of `classified`: the number of its rows in all earlier words.
+    ranks: Vec<u32>,
+    /// For each row of `classified`: an index into `distinct`.
+    ids: Vec<u32>,
 }
 
 impl VerdictTable {
+    /// The row must be classified.
+    fn id(&self, row: u32) -> u32 {
+        let word = row as usize / 64;
+        let earlier = self.classified.words()[word] & ((1 << (row % 64)) - 1);
+        self.ids[(self.ranks[word] + earlier.count_ones()) as usize]
+    }
+
+    /// Whether `rows`, or else all, are classified.
+    fn covers(&self, rows: Option<&[u32]>) -> bool {
+        match rows {
+            Some(rows) => rows.iter().all(|row| self.classified.contains(*row)),
+            None => self.ids.len() == self.classified.rows(),
+        }
+    }
+
+    fn heap_bytes(&self) -> usize {
+        let of_rows = size_of_val(self.classified.words()) + size_of_val(&*self.ranks) + size_of_val(&*self.ids);
+        of_rows + ENTRY_BYTES * (self.distinct.len() + self.classifier.text_count())
+    }
+
     fn failed(&self, row: u32) -> Failed {
-        match self
-            .distinct
-            .get(self.of_row[row as usize] as usize)
-            .filter(|shown| shown.failure.is_some())
-        {
-            Some(shown) if shown.role == Role::Request => Failed::Request,
+        let shown = &self.distinct[self.id(row) as usize];
+        match shown.failure {
+            Some(_) if shown.role == Role::Request => Failed::Request,
             Some(_) => Failed::Step,
             None => Failed::Nothing,
         }
@@ -99,6 +121,10 @@ impl Shown {
     }
 }
 
+fn cache_name(rules: &Rules) -> String {
+    format!("verdicts {:?}", rules.id())
+}
+
 impl<'c> Context<'c> {
     /// The values are right for `rows`, or else for all.
     pub(crate) fn verdict_column(&self, which: Intrinsic, rows: Option<&[u32]>) -> Result<Physical<'c>> {
@@ -108,8 +134,8 @@ impl<'c> Context<'c> {
             return error_origin::column(self, &self.rows_of_traces(&traces)?, |row| table.failed(row));
         }
         let ids = match rows {
-            Some(rows) => rows.iter().map(|row| table.of_row[*row as usize]).collect(),
-            None => table.of_row.clone(),
+            Some(rows) => rows.iter().map(|row| table.id(*row)).collect(),
+            None => table.ids.clone(),
         };
         let mut entries = vec![None; table.distinct.len()];
         let mut used = RowSet::empty(entries.len());
@@ -139,32 +165,39 @@ impl<'c> Context<'c> {
     }
 
     fn verdict_table(&self, rows: Option<&[u32]>) -> Result<Arc<VerdictTable>> {
-        let covers = |table: &Arc<VerdictTable>| match rows {
-            Some(rows) => rows.iter().all(|row| table.classified.contains(*row)),
-            None => table.classified.len() == self.rows,
-        };
+        let covers = |table: &Arc<VerdictTable>| table.covers(rows);
         if let Some(known) = self.verdicts.borrow().clone().filter(covers) {
             return Ok(known);
         }
-        let cache_name = |rules: &classifier::Rules| format!("verdicts {:?}", rules.id());
-        let cached = self
-            .chunk
-            .recall(&cache_name(&self.budget.rules()))?
-            .and_then(|note| note.downcast().ok());
-        let table = match cached.filter(covers) {
+        let table = match self.cached_verdicts(&self.budget.rules())?.into_iter().find(covers) {
             Some(cached) => cached,
             None => {
                 // After one miss all traces are classified, so that many conditions do not each classify some.
                 let table = Arc::new(self.classify(rows.filter(|_| self.verdicts.borrow().is_none()))?);
-                let bytes =
-                    size_of_val(&*table.of_row) + ENTRY_BYTES * (table.distinct.len() + table.classifier.text_count());
-                self.chunk
-                    .remember(&cache_name(table.classifier.rules()), Arc::clone(&table) as _, bytes);
+                self.cache_verdicts(&table)?;
                 table
             }
         };
         self.verdicts.replace(Some(Arc::clone(&table)));
         Ok(table)
+    }
+
+    /// The newest first.
+    fn cached_verdicts(&self, rules: &Rules) -> Result<Vec<Arc<VerdictTable>>> {
+        let note = self.chunk.recall(&cache_name(rules))?;
+        Ok(note.and_then(|note| note.downcast_ref().cloned()).unwrap_or_default())
+    }
+
+    fn cache_verdicts(&self, table: &Arc<VerdictTable>) -> Result<()> {
+        let rules = table.classifier.rules();
+        let mut tables = vec![Arc::clone(table)];
+        if !table.covers(None) {
+            tables.extend(self.cached_verdicts(rules)?);
+            tables.truncate(CACHED_TABLES_MAX);
+        }
+        let bytes = tables.iter().map(|table| table.heap_bytes()).sum();
+        self.chunk.remember(&cache_name(rules), Arc::new(tables), bytes);
+        Ok(())
     }
 
     /// Classifies the traces of `rows`, or else all.
@@ -175,20 +208,22 @@ impl<'c> Context<'c> {
             .classify(&Vec::from_iter(wanted.iter()))?;
         let classified_rows = self.rows_of_traces(&wanted)?;
         let mut distinct = Vec::new();
-        let mut ids = HashMap::new();
-        let mut of_row = vec![NULL_ID; self.rows];
-        for row in classified_rows.iter() {
-            of_row[row as usize] = *ids
+        let mut known = HashMap::new();
+        let ids = Vec::from_iter(classified_rows.iter().map(|row| {
+            *known
                 .entry(Shown::of(&classified.verdict(row)))
                 .or_insert_with_key(|shown| {
                     distinct.push(*shown);
                     distinct.len() as u32 - 1
-                });
-        }
+                })
+        }));
+        let words = classified_rows.words().iter();
+        let ranks = words.scan(0, |sum, word| Some(std::mem::replace(sum, *sum + word.count_ones())));
         Ok(VerdictTable {
             classifier: classified.classifier,
             distinct,
-            of_row,
+            ranks: ranks.collect(),
+            ids,
             classified: classified_rows,
         })
     }

@@ -10,8 +10,9 @@
 //! A row group's entries also include notes: results that queries derived from all its rows, such as an attribute's
 //! sorted values.
 //!
-//! A quarter of the capacity is set aside for extracts: aggregates and few rows. They save far more time for each byte
-//! than whole columns do, and the columns of the scan that makes them would evict them before their first use.
+//! A quarter of the capacity is set aside for extracts: aggregates, few rows and small notes. They save far more time for
+//! each byte than whole columns do, and the columns of the scan that makes them would evict them before their first use.
+//! For the same reason, a twelfth is set aside for the attributes of resources, which nearly every query needs.
 //!
 //! Out of scope: stored bytes ([`shard::column_cache`]), indexes and filters ([`shard::blocks`]).
 
@@ -34,6 +35,10 @@ const TYPICAL_BYTES: u64 = 256 << 10;
 const TYPICAL_EXTRACT_BYTES: u64 = 4 << 10;
 /// The most rows of a column that count as an extract.
 const EXTRACT_ROWS_MAX: usize = 1024;
+/// The extracts have room for this many notes at least. Larger ones are cached with the columns.
+const EXTRACTS_MIN: u64 = 64;
+/// The share of the extracts that have been used repeatedly. The rest holds new ones until the next query of the same screen.
+const HOT_EXTRACTS: f64 = 0.5;
 /// Few, because an entry has to fit into one shard, and a block's aggregates may take megabytes.
 const EXTRACT_SHARDS: usize = 4;
 
@@ -119,6 +124,8 @@ pub enum Part {
     /// The dictionary of strings of a column of the file.
     Dictionary(usize),
     Note(Arc<str>),
+    /// The values of an attribute of a block's resources or scopes. The key has the offset of its first row group.
+    OwnerValues(ColumnRef),
     /// The traces with copies of a span, in a block of an earlier release.
     Copies,
     /// See `block_aggregates`: the query, and the inputs that differ by block. The key has the offset of the block's first row group.
@@ -151,10 +158,27 @@ impl Weighter<Key, CachedItem> for ByBytes {
     }
 }
 
+type Partition = Cache<Key, CachedItem, ByBytes>;
+
+fn small_partition(capacity: u64) -> Partition {
+    let entries = usize::try_from(capacity / TYPICAL_EXTRACT_BYTES)
+        .unwrap_or(usize::MAX)
+        .max(64);
+    let options = OptionsBuilder::new()
+        .shards(EXTRACT_SHARDS)
+        .weight_capacity(capacity)
+        .hot_allocation(HOT_EXTRACTS)
+        .estimated_items_capacity(entries)
+        .build()
+        .expect("both capacities are set");
+    Cache::with_options(options, ByBytes, Default::default(), Default::default())
+}
+
 #[derive(Debug)]
 pub struct DecodedCache {
-    entries: Cache<Key, CachedItem, ByBytes>,
-    extracts: Cache<Key, CachedItem, ByBytes>,
+    entries: Partition,
+    extracts: Partition,
+    owner_values: Partition,
     hits: AtomicU64,
     misses: AtomicU64,
 }
@@ -163,40 +187,38 @@ impl DecodedCache {
     /// Keeps at most `capacity` bytes.
     pub fn new(capacity: u64) -> Self {
         let entries = usize::try_from(capacity / TYPICAL_BYTES).unwrap_or(usize::MAX).max(64);
-        let options = OptionsBuilder::new()
-            .shards(EXTRACT_SHARDS)
-            .weight_capacity(capacity / 4)
-            .estimated_items_capacity(
-                usize::try_from(capacity / 4 / TYPICAL_EXTRACT_BYTES)
-                    .unwrap_or(usize::MAX)
-                    .max(64),
-            )
-            .build()
-            .expect("both capacities are set");
         Self {
-            entries: Cache::with_weighter(entries, capacity - capacity / 4, ByBytes),
-            extracts: Cache::with_options(options, ByBytes, Default::default(), Default::default()),
+            entries: Cache::with_weighter(entries, capacity - capacity / 4 - capacity / 12, ByBytes),
+            extracts: small_partition(capacity / 4),
+            owner_values: small_partition(capacity / 12),
             hits: AtomicU64::new(0),
             misses: AtomicU64::new(0),
         }
     }
 
     pub fn kept_bytes(&self) -> u64 {
-        self.entries.weight() + self.extracts.weight()
+        self.partitions().map(Cache::weight).sum()
     }
 
-    fn partition(&self, key: &Key) -> &Cache<Key, CachedItem, ByBytes> {
+    fn partitions(&self) -> impl Iterator<Item = &Partition> {
+        [&self.entries, &self.extracts, &self.owner_values].into_iter()
+    }
+
+    fn partition_for(&self, key: &Key, item: &CachedItem) -> &Partition {
+        let is_small = ByBytes.weight(key, item) <= self.extracts.capacity() / EXTRACTS_MIN;
         match &key.part {
+            Part::OwnerValues(_) => &self.owner_values,
             Part::Copies | Part::Aggregates(..) => &self.extracts,
             Part::Rows(_, rows) if rows.len() <= EXTRACT_ROWS_MAX => &self.extracts,
+            Part::Note(_) if is_small => &self.extracts,
             _ => &self.entries,
         }
     }
 
     /// Evicts the entries of every object that is not in `objects`.
     pub(super) fn keep_only(&self, objects: &Objects) {
-        self.entries.retain(|key, _| objects.has(&key.object));
-        self.extracts.retain(|key, _| objects.has(&key.object));
+        self.partitions()
+            .for_each(|partition| partition.retain(|key, _| objects.has(&key.object)));
     }
 
     /// Parts of row groups that were found in the cache.
@@ -211,20 +233,27 @@ impl DecodedCache {
 
     /// Looks up `key`. A miss is counted only when the decoded value is inserted.
     pub fn get(&self, key: &Key) -> Option<CachedItem> {
-        let item = self.partition(key).get(key);
+        let item = self.partitions().find_map(|partition| partition.get(key));
         self.hits.fetch_add(u64::from(item.is_some()), Ordering::Relaxed);
         item
     }
 
     /// Whether `key` is cached. Counts no hit and does not affect eviction.
     pub fn has(&self, key: &Key) -> bool {
-        self.partition(key).contains_key(key)
+        self.partitions().any(|partition| partition.contains_key(key))
     }
 
     /// Inserts a freshly decoded value and counts the miss.
     pub fn keep(&self, key: Key, decoded: Decoded, read_columns: Arc<[usize]>) {
         self.misses.fetch_add(1, Ordering::Relaxed);
-        self.partition(&key).insert(key, CachedItem { decoded, read_columns });
+        let item = CachedItem { decoded, read_columns };
+        let home = self.partition_for(&key, &item);
+        // A note may replace one of another size.
+        if matches!(key.part, Part::Note(_)) {
+            let others = self.partitions().filter(|other| !std::ptr::eq(*other, home));
+            others.for_each(|other| drop(other.remove(&key)));
+        }
+        home.insert(key, item);
     }
 }
 
@@ -275,7 +304,12 @@ mod tests {
     fn the_cache_stays_within_its_capacity() {
         let capacity = 1 << 20;
         let cache = DecodedCache::new(capacity);
-        let extracts = [Part::Copies, Part::Aggregates("rate".into(), String::new())].map(|part| key("a", 0, part));
+        let extracts = [
+            Part::Copies,
+            Part::Aggregates("rate".into(), String::new()),
+            Part::OwnerValues(ColumnRef::InstrumentationName),
+        ]
+        .map(|part| key("a", 0, part));
         for offset in 0..2_000 {
             for extract in extracts.iter().filter(|_| offset == 1_000) {
                 cache.keep(extract.clone(), column(10), Arc::default());
@@ -298,6 +332,20 @@ mod tests {
         // Larger than the whole cache.
         cache.keep(key("b", 0, Part::Traces), column(1 << 20), Arc::default());
         assert!(cache.kept_bytes() <= capacity);
+    }
+
+    #[test]
+    fn a_note_replaces_one_of_any_size() {
+        let cache = DecodedCache::new(16 << 20);
+        let note = key("a", 0, Part::Note("verdicts".into()));
+        for rows in [10, 20_000, 20] {
+            cache.keep(note.clone(), column(rows), Arc::default());
+            assert_eq!(
+                cache.get(&note).unwrap().decoded.heap_bytes(),
+                column(rows).heap_bytes()
+            );
+            assert_eq!(cache.extracts.contains_key(&note), rows < 100);
+        }
     }
 
     #[test]

@@ -432,8 +432,14 @@ impl Chunk for JoinedChunk<'_> {
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {
         let mut keys = BTreeSet::new();
+        // The row groups of a block share one list of thousands of keys.
+        let mut former = Arc::default();
         self.each_source(None, |input, _, _| {
-            keys.extend(input.chunk().attribute_keys(scope)?);
+            let list = input.chunk().attribute_key_list(scope)?;
+            if !Arc::ptr_eq(&list, &former) {
+                keys.extend(list.iter().cloned());
+            }
+            former = list;
             Ok(())
         })?;
         Ok(keys.into_iter().collect())

@@ -11,6 +11,7 @@
 
 mod attributes;
 mod messages;
+mod owner_values;
 mod parts;
 mod prefetch;
 mod pruning;
@@ -282,7 +283,7 @@ impl RowGroupChunk {
                 _ => self.read_attribute(key, &columns, None),
             },
             Stored::Owner(field, owners) => self.resource_field(field, &owners),
-            Stored::ScopeText(number) => self.scope_text(number),
+            Stored::ScopeText(number) => self.scope_text(column, number),
             Stored::Nested(field) => self.read_nested(field, column),
             Stored::Unfinished => self.read_unfinished(),
             Stored::Absent | Stored::TraceId => Ok(Vec::new()),
@@ -592,6 +593,14 @@ impl Chunk for RowGroupChunk {
         let read: Arc<[Arc<Column>]> = self.read(column)?.into_iter().map(Arc::new).collect();
         self.retain(column, &read)?;
         Ok(owned(&read))
+    }
+
+    fn columns_uncached_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<ColumnCow<'_>>> {
+        if self.is_decoded(column) || self.parent_ids(column).is_some() {
+            return self.columns(column);
+        }
+        let read = self.read_at(column, rows)?;
+        read.map_or_else(|| self.columns_uncached(column), |columns| Ok(super::owned(columns)))
     }
 
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {

@@ -62,13 +62,17 @@ impl RowGroupChunk {
         {
             return Ok(known.clone());
         }
-        let values = self
-            .block
-            .index()
-            .owner_values(scope, key.as_bytes())
-            .map_err(read_error)?;
-        self.keep_owner_values(scope, std::slice::from_ref(key), std::slice::from_ref(&values));
-        Ok(values)
+        let decode = || {
+            Ok(vec![
+                self.block
+                    .index()
+                    .owner_values(scope, key.as_bytes())
+                    .map_err(read_error)?,
+            ])
+        };
+        let mut values = self.cached_owner_values(&[ColumnRef::Attribute(scope, Arc::clone(key))], &decode)?;
+        self.keep_owner_values(scope, std::slice::from_ref(key), &values);
+        Ok(values.pop().flatten())
     }
 
     /// `None` unless resources have the attribute, and only as strings.
@@ -110,7 +114,6 @@ impl RowGroupChunk {
 
     /// [`Self::owner_values`] of several resource attributes, decoded in one pass.
     pub(super) fn resource_values(&self, keys: &[Arc<str>]) -> query::Result<Vec<Option<Arc<Dict>>>> {
-        let blobs = self.block.index().owners().resources.view();
         let known = self.attribute_cache().owner_values.lock();
         if let Some(all) = keys
             .iter()
@@ -120,9 +123,17 @@ impl RowGroupChunk {
             return Ok(all);
         }
         drop(known);
-        let values = nested::resource_attributes((0..blobs.len()).map(|id| blobs.get(id)), keys);
-        let values = values.map_err(|error| corrupt("owners of a block", error))?;
-        if keys.len() * blobs.len() <= OWNER_VALUES_MAX {
+        let columns = Vec::from_iter(
+            keys.iter()
+                .map(|key| ColumnRef::Attribute(Scope::Resource, Arc::clone(key))),
+        );
+        let values = self.cached_owner_values(&columns, &|| {
+            let blobs = self.block.index().owners().resources.view();
+            let decoded = nested::resource_attributes((0..blobs.len()).map(|id| blobs.get(id)), keys);
+            decoded.map_err(|error| corrupt("owners of a block", error))
+        })?;
+        let count: usize = values.iter().flatten().map(|dict| dict.view().len()).sum();
+        if count <= OWNER_VALUES_MAX {
             self.keep_owner_values(Scope::Resource, keys, &values);
         }
         Ok(values)

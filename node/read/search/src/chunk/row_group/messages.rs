@@ -141,15 +141,23 @@ impl RowGroupChunk {
         })
     }
 
-    pub(super) fn scope_text(&self, number: u32) -> query::Result<Vec<Column>> {
-        let scopes = self.block.index().owners().scopes.view();
-        let blobs = (0..scopes.len()).map(|id| scopes.get(id));
-        let values = nested::resource_values(blobs, ResourceField::Text(number));
-        let values = values.map_err(|error| corrupt("instrumentation scopes of a block", error))?;
-        if values.iter().all(Option::is_none) {
-            return Ok(Vec::new());
+    pub(super) fn scope_text(&self, column: &ColumnRef, number: u32) -> query::Result<Vec<Column>> {
+        let texts = self.cached_owner_values(std::slice::from_ref(column), &|| {
+            let scopes = self.block.index().owners().scopes.view();
+            let blobs = (0..scopes.len()).map(|id| scopes.get(id));
+            let values = nested::resource_values(blobs, ResourceField::Text(number));
+            let values = values.map_err(|error| corrupt("instrumentation scopes of a block", error))?;
+            Ok(vec![
+                values
+                    .iter()
+                    .any(Option::is_some)
+                    .then(|| Arc::new(Dict::Values(values))),
+            ])
+        })?;
+        match texts.as_slice() {
+            [Some(by_scope)] => self.resource_field(Field::Scope, by_scope),
+            _ => Ok(Vec::new()),
         }
-        self.resource_field(Field::Scope, &Arc::new(Dict::Values(values)))
     }
 }
 
