@@ -554,6 +554,11 @@ impl MetricsPlan {
         self.legs.iter().any(|leg| leg.spans.may_gain_from(chunk))
     }
 
+    /// Whether only traces with a failed span can contribute.
+    pub fn needs_failure(&self) -> bool {
+        self.legs.iter().all(|leg| leg.spans.needs_failure())
+    }
+
     /// False only if nothing in the chunk can contribute. Reads no columns. `has_split` as for
     /// [`crate::SearchPlan::may_match`].
     pub fn may_match(&self, chunk: &dyn Chunk, has_split: bool) -> bool {

@@ -239,6 +239,11 @@ impl Plan {
         may_pass_first(&self.steps, &may_keep)
     }
 
+    /// Whether only traces with a failed span can match.
+    pub(crate) fn needs_failure(&self) -> bool {
+        !self.may_pass(|leaf| !self.leaves[leaf].needs_failure())
+    }
+
     /// False only if the plan returns no span of a trace's part that has these marks. Its spans may still help others to match.
     pub(crate) fn may_return(&self, marks: Marks) -> bool {
         may_return_first(&self.steps, marks)
@@ -405,6 +410,11 @@ impl SearchPlan {
             Some((CompareOp::Ge | CompareOp::Eq, bound)) => usize::try_from(bound).unwrap_or(0),
             _ => 0,
         }
+    }
+
+    /// Whether only traces with a failed span can match.
+    pub fn needs_failure(&self) -> bool {
+        self.plan.needs_failure()
     }
 
     /// The sort order of the results.

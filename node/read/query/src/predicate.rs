@@ -229,6 +229,17 @@ impl Predicate {
         }
     }
 
+    /// Whether only failed spans can match.
+    pub(crate) fn needs_failure(&self) -> bool {
+        match self {
+            Predicate::And(parts) => parts.iter().any(Predicate::needs_failure),
+            Predicate::Match(field, matcher) => {
+                *field == Field::intrinsic(Intrinsic::Failed) && !matcher.accepts_bool(false)
+            }
+            _ => false,
+        }
+    }
+
     /// Appends the fields that the predicate reads, in order of mention, each once.
     pub(crate) fn fields(&self, out: &mut Vec<Field>) {
         match self {

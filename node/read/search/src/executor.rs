@@ -403,6 +403,8 @@ impl Shared {
                     fetch_context,
                     at_once: &|| threads.min(self.state.lock().unfinished),
                     spans_min: self.operator.spans_min(),
+                    // A view may hide the response code that makes an exception harmless.
+                    needs_failure: self.operator.needs_failure() && self.context.view.is_none(),
                     nanos_min: &|| self.operator.nanos_min().unwrap_or(0),
                 };
                 let joined = joiner.run(traces, |chunk| self.scan(site, chunk, budget, &mut cost).map(drop));

@@ -298,6 +298,10 @@ impl ScanOperator for MetricsScan {
         })
     }
 
+    fn needs_failure(&self) -> bool {
+        self.plan.needs_failure()
+    }
+
     fn may_gain_from(&self, stored: &dyn Chunk) -> bool {
         self.plan.may_gain_from(stored)
     }

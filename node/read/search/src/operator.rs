@@ -128,6 +128,11 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
         0
     }
 
+    /// Whether a trace without a failed span cannot match, and need not be joined.
+    fn needs_failure(&self) -> bool {
+        false
+    }
+
     /// `Some` if the result is the slowest traces: one that lasts fewer nanoseconds need not be joined. It only rises.
     fn nanos_min(&self) -> Option<u64> {
         None

@@ -357,6 +357,10 @@ impl ScanOperator for Search {
         self.is_below_floor(latest_start) || self.is_cut_off(latest_start, false)
     }
 
+    fn needs_failure(&self) -> bool {
+        self.plan.needs_failure()
+    }
+
     fn spans_min(&self) -> usize {
         self.plan.spans_min()
     }

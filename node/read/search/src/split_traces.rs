@@ -11,6 +11,8 @@
 //! Out of scope: how the rows of several sources become one chunk ([`crate::chunk::joined`]), and lookup by trace id
 //! ([`crate::trace`]).
 
+mod pruning;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,10 +20,9 @@ use std::sync::Arc;
 use block::TraceHash;
 use futures::StreamExt as _;
 use hashbrown::HashMap;
-use model::column::Cell;
 use model::{SpanTable, TraceId};
 use query::budget::Budget;
-use query::source::{Chunk, ColumnRef, Expected, TraceRows};
+use query::source::{Chunk, Expected, TraceRows};
 use shard::blocks::{Blocks, OpenBlock, Probes};
 
 use crate::chunk::TableChunk;
@@ -58,6 +59,8 @@ pub(crate) struct Joiner<'a> {
     pub(crate) at_once: &'a dyn Fn() -> usize,
     /// Traces with fewer rows are left out, for the price of their trace ids alone.
     pub(crate) spans_min: usize,
+    /// Traces without a sign of a failure are left out, for the price of their statuses.
+    pub(crate) needs_failure: bool,
     /// Traces that last fewer nanoseconds are left out, for the price of their times.
     pub(crate) nanos_min: &'a dyn Fn() -> u64,
 }
@@ -185,58 +188,6 @@ impl Joiner<'_> {
         (all, groups)
     }
 
-    /// For each trace: false only if its rows together last less than [`Joiner::nanos_min`].
-    fn may_be_long(&self, traces: &[TraceId], found: &Found, groups: &Groups) -> query::Result<Vec<bool>> {
-        let nanos_min @ 1.. = (self.nanos_min)() else {
-            return Ok(vec![true; traces.len()]);
-        };
-        let mut extents = vec![(u64::MAX, 0); traces.len()];
-        let mut widen = |chunk: &dyn Chunk, runs: &[Run]| {
-            let rows = Vec::from_iter(runs.iter().flat_map(|run| run.rows.clone()));
-            let (starts, durations) = (
-                chunk.columns_at(&ColumnRef::Start, &rows)?,
-                chunk.columns_at(&ColumnRef::Duration, &rows)?,
-            );
-            let parts = chunk.columns(&ColumnRef::Unfinished)?;
-            for (trace, row) in runs.iter().flat_map(|run| run.rows.clone().map(|row| (run.trace, row))) {
-                let (start, (first, last)) = (
-                    Cell::at(&starts, row).int().cast_unsigned(),
-                    &mut extents[trace as usize],
-                );
-                let end = match Cell::at(&parts, row) {
-                    Cell::Absent => start.saturating_add_signed(Cell::at(&durations, row).int().max(0)),
-                    // A part may be of a span that is still running.
-                    _ => u64::MAX,
-                };
-                (*first, *last) = (start.min(*first), end.max(*last));
-            }
-            query::Result::Ok(())
-        };
-        let stored = found
-            .iter()
-            .filter_map(|(group, runs)| Some((groups.open.get(group.as_ref()?)?, runs)));
-        for (chunk, runs) in stored.filter(|(_, runs)| !runs.is_empty()) {
-            match widen(chunk, runs) {
-                // The join reports it.
-                Err(error) if is_unreadable(&error) => return Ok(vec![true; traces.len()]),
-                other => other?,
-            }
-        }
-        for live in self.snapshot.chunks() {
-            live.read(|table| {
-                widen(
-                    &TableChunk::from(table),
-                    &runs_in_table(table.traces(), table.trace(), traces),
-                )
-            })?;
-        }
-        Ok(Vec::from_iter(
-            extents
-                .iter()
-                .map(|(first, last)| last.saturating_sub(*first) >= nanos_min),
-        ))
-    }
-
     fn join_batch(
         &self,
         traces: &[TraceId],
@@ -252,15 +203,15 @@ impl Joiner<'_> {
                 runs.retain(|run| self.snapshot.shows_in_blocks(&traces[run.trace as usize]));
             }
         }
-        let is_long = self.may_be_long(traces, &found, groups)?;
+        let may_match = self.may_match(traces, &found, groups)?;
         found
             .values_mut()
-            .for_each(|runs| runs.retain(|run| is_long[run.trace as usize]));
-        let long = traces
+            .for_each(|runs| runs.retain(|run| may_match[run.trace as usize]));
+        let kept = traces
             .iter()
-            .zip(is_long)
-            .filter_map(|(trace, is_long)| is_long.then_some(*trace));
-        let live = live_traces(self.snapshot, &Vec::from_iter(long), u64::MAX);
+            .zip(may_match)
+            .filter_map(|(trace, may_match)| may_match.then_some(*trace));
+        let live = live_traces(self.snapshot, &Vec::from_iter(kept), u64::MAX);
         groups.cost.note_unavailable(live.missing);
         found.insert(None, runs_in_table(live.spans.traces(), live.spans.trace(), traces));
         let _held = budget.reserve(live.spans.heap_bytes())?;

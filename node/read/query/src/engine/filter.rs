@@ -70,11 +70,7 @@ pub(crate) fn filter(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) 
             },
             matcher,
         ) => any_value::rows(ctx, *scope, matcher, within)?,
-        Predicate::Match(field, matcher)
-            if *field == Field::intrinsic(Intrinsic::Failed) && !matcher.accepts_bool(false) =>
-        {
-            failed_rows(ctx, matcher, within)?
-        }
+        Predicate::Match(_, matcher) if predicate.needs_failure() => failed_rows(ctx, matcher, within)?,
         Predicate::Match(field, matcher) => match_field(ctx, field, matcher, within)?,
         Predicate::Exists(field) => match Reader::new(ctx, field, within.few(FEW_ROWS).as_deref())? {
             Reader::Columns {
@@ -138,11 +134,17 @@ fn cost(predicate: &Predicate) -> u8 {
             (Name::Attribute(Some(_), _), _) => 1,
             _ => 2,
         },
+        // After `span:failed`, which classifies only the traces with errors.
+        Predicate::Exists(field) if is_classified(field) => 6,
         Predicate::HasNoParentId | Predicate::IsRoot | Predicate::Exists(_) | Predicate::Linked(..) => 2,
         Predicate::Not(inner) => cost(inner),
         Predicate::And(parts) | Predicate::Or(parts) => parts.iter().map(cost).max().unwrap_or(0),
         Predicate::PerSpan(_) | Predicate::SameElement(_) => 6,
     }
+}
+
+fn is_classified(field: &Field) -> bool {
+    matches!(field.name, Name::Intrinsic(which, _) if which.is_classified())
 }
 
 pub(super) fn per_row(ctx: &Context<'_>, within: &RowSet, mut keep: impl FnMut(u32) -> Result<bool>) -> Result<RowSet> {
@@ -187,13 +189,12 @@ fn match_field(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &Row
         return Ok(found);
     }
     // A verdict costs far more than a stored value.
-    let is_classified = matches!(field.name, Name::Intrinsic(which, _) if which.is_classified());
     match_stored_values(
         ctx,
         field,
         matcher,
         within,
-        within.few(if is_classified { 4 } else { FEW_ROWS }).as_deref(),
+        within.few(if is_classified(field) { 4 } else { FEW_ROWS }).as_deref(),
     )
 }
 

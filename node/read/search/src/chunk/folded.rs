@@ -17,7 +17,7 @@ use super::gather::{ColumnGather, RowRun, runs_of};
 use super::{corrupt, nested, owned};
 
 /// `STATUS_CODE_ERROR`
-pub(super) const ERROR: i64 = 2;
+pub(crate) const ERROR: i64 = 2;
 
 /// A chunk whose rows can be folded.
 pub(crate) trait Foldable: Chunk {

@@ -295,6 +295,45 @@ async fn statistics_of_row_groups_allow_for_late_spans_and_failures_without_a_st
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_query_for_failures_joins_only_traces_with_a_sign_of_one() {
+    let mut fixture = Fixture::new();
+    let piece = |trace: u64, id, has_error: bool| Span {
+        trace_id: u128::from(trace).to_be_bytes().to_vec(),
+        kind: 2,
+        ..span(0, id, 0, 50, u8::from(!has_error))
+    };
+    let without_status = |trace| Span {
+        attributes: vec![text("http.response.status_code", "503".to_owned())],
+        ..piece(trace, 2, false)
+    };
+    // Only a block of several row groups has statistics. These two share 1,000 traces.
+    for (id, first_trace, failing_trace) in [(0, 1, 65_001), (1, 65_001, 65_002)] {
+        let spans = (first_trace..first_trace + 66_000).map(|trace| piece(trace, id, trace == failing_trace));
+        for batch in Vec::from_iter(spans).chunks(22_000) {
+            fixture.send(batch);
+        }
+        fixture.flush().await;
+    }
+    fixture.send(&[without_status(65_003)]);
+    fixture.flush().await;
+    fixture.send(&[without_status(65_004)]);
+
+    let count = async |filter: &str| {
+        fixture
+            .measure(&format!("{filter} | count_over_time() by (trace:id)"), steps(1))
+            .await
+    };
+    let (expected, unpruned) = count("{ span:failure != nil }").await;
+    let (found, pruned) = count("{ span:failed = true }").await;
+    assert_eq!(values(&expected).len(), 4);
+    assert_eq!(values(&found), values(&expected));
+    let spared = unpruned.stats.inspected.spans - pruned.stats.inspected.spans;
+    assert!(spared >= 2 * 996, "{spared}");
+    let (either, _) = count("{ span:failed = true } || { span:childCount > 0 }").await;
+    assert_eq!(values(&either).len(), 1_000);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn samples_of_a_clustered_block_have_each_service_in_proportion() {
     let fixture = clustered().await;
     let (counts, note) = estimate(&fixture, r#"{ resource.service.name = "s0" }"#, steps(1)).await;

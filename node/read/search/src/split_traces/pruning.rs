@@ -1,0 +1,121 @@
+//! Rules out split traces by a few columns of their pieces, before a join reads their span ids and builds their trees.
+
+use model::TraceId;
+use model::column::Cell;
+use query::source::{Chunk, ColumnRef, Expected};
+
+use super::{Found, Groups, Joiner, runs_in_table};
+use crate::chunk::TableChunk;
+use crate::chunk::folded::ERROR;
+use crate::chunk::joined::Run;
+use crate::chunk::row_group::{RowGroupChunk, prefetch_all};
+use crate::error::is_unreadable;
+
+impl Joiner<'_> {
+    /// For each of the ascending `traces`: false only if the query has no use for it.
+    pub(super) fn may_match(&self, traces: &[TraceId], found: &Found, groups: &Groups) -> query::Result<Vec<bool>> {
+        let verdicts = self.may_be_long(traces, found, groups).and_then(|are_long| {
+            let both = are_long.into_iter().zip(self.may_have_failed(traces, found, groups)?);
+            Ok(both.map(|(is_long, has_failed)| is_long && has_failed).collect())
+        });
+        match verdicts {
+            // The join reports it.
+            Err(error) if is_unreadable(&error) => Ok(vec![true; traces.len()]),
+            other => other,
+        }
+    }
+
+    /// For each trace: false only if [`Joiner::needs_failure`] rules it out. Every failure begins with a sign on a single span, so
+    /// the statistics of a row group also hold for the pieces of traces in it. Live spans have no statistics.
+    fn may_have_failed(&self, traces: &[TraceId], found: &Found, groups: &Groups) -> query::Result<Vec<bool>> {
+        if !self.needs_failure {
+            return Ok(vec![true; traces.len()]);
+        }
+        let expected = Expected {
+            columns: vec![ColumnRef::Status],
+            ..Expected::default()
+        };
+        let failing = stored(found, groups).filter(|(chunk, _)| chunk.may_have_failures());
+        prefetch_all(failing.map(|(chunk, _)| (chunk, Vec::new())), &expected)?;
+        let mut has_sign = vec![false; traces.len()];
+        for (chunk, runs) in stored(found, groups) {
+            // The parts of a span may show a sign only together.
+            let has_parts = chunk.may_add_to_spans() || chunk.has_folded_parts();
+            if has_parts || chunk.may_fail_without_status() {
+                runs.iter().for_each(|run| has_sign[run.trace as usize] = true);
+            } else if chunk.may_have_failures() {
+                let statuses = chunk.columns_uncached_at(&ColumnRef::Status, &rows_of(runs))?;
+                for run in runs {
+                    has_sign[run.trace as usize] |= run.rows.clone().any(|row| Cell::at(&statuses, row).int() == ERROR);
+                }
+            }
+        }
+        for live in self.snapshot.chunks() {
+            live.read(|table| {
+                for (trace, has_sign) in traces.iter().zip(&mut has_sign) {
+                    *has_sign |= table.find_trace(trace).is_some();
+                }
+            });
+        }
+        Ok(has_sign)
+    }
+
+    /// For each trace: false only if its rows together last less than [`Joiner::nanos_min`].
+    fn may_be_long(&self, traces: &[TraceId], found: &Found, groups: &Groups) -> query::Result<Vec<bool>> {
+        let nanos_min @ 1.. = (self.nanos_min)() else {
+            return Ok(vec![true; traces.len()]);
+        };
+        let expected = Expected {
+            columns: vec![ColumnRef::Start, ColumnRef::Duration],
+            ..Expected::default()
+        };
+        prefetch_all(
+            stored(found, groups).map(|(chunk, runs)| (chunk, rows_of(runs))),
+            &expected,
+        )?;
+        let mut extents = vec![(u64::MAX, 0); traces.len()];
+        let mut widen = |chunk: &dyn Chunk, runs: &[Run]| {
+            let rows = rows_of(runs);
+            let starts = chunk.columns_at(&ColumnRef::Start, &rows)?;
+            let durations = chunk.columns_at(&ColumnRef::Duration, &rows)?;
+            let parts = chunk.columns(&ColumnRef::Unfinished)?;
+            for (trace, row) in runs.iter().flat_map(|run| run.rows.clone().map(|row| (run.trace, row))) {
+                let start = Cell::at(&starts, row).int().cast_unsigned();
+                let (first, last) = &mut extents[trace as usize];
+                let end = match Cell::at(&parts, row) {
+                    Cell::Absent => start.saturating_add_signed(Cell::at(&durations, row).int().max(0)),
+                    // A part may be of a span that is still running.
+                    _ => u64::MAX,
+                };
+                (*first, *last) = (start.min(*first), end.max(*last));
+            }
+            query::Result::Ok(())
+        };
+        for (chunk, runs) in stored(found, groups) {
+            widen(chunk, runs)?;
+        }
+        for live in self.snapshot.chunks() {
+            live.read(|table| {
+                widen(
+                    &TableChunk::from(table),
+                    &runs_in_table(table.traces(), table.trace(), traces),
+                )
+            })?;
+        }
+        Ok(Vec::from_iter(
+            extents
+                .iter()
+                .map(|(first, last)| last.saturating_sub(*first) >= nanos_min),
+        ))
+    }
+}
+
+/// The row groups that hold pieces, with those pieces.
+fn stored<'a>(found: &'a Found, groups: &'a Groups) -> impl Iterator<Item = (&'a RowGroupChunk, &'a [Run])> {
+    let with_pieces = found.iter().filter(|(_, runs)| !runs.is_empty());
+    with_pieces.filter_map(|(group, runs)| Some((groups.open.get(group.as_ref()?)?, runs.as_slice())))
+}
+
+fn rows_of(runs: &[Run]) -> Vec<u32> {
+    runs.iter().flat_map(|run| run.rows.clone()).collect()
+}
