@@ -1,6 +1,7 @@
 //! One run: a cluster is bootstrapped and grows, faults are injected under client load, all faults end, and then every
 //! acknowledged span must be found.
 
+mod catalog_growth;
 mod deposed_leader;
 mod lost_lease;
 mod oracle;
@@ -86,6 +87,7 @@ struct Run {
     lost: Vec<NodeId>,
     /// The node whose log was corrupted.
     corrupted: Option<NodeId>,
+    catalog_sample: Option<catalog_growth::CatalogSample>,
 }
 
 /// Runs one seed to its end.
@@ -111,6 +113,7 @@ pub(crate) fn run(seed: u64, world: Arc<World>) -> anyhow::Result<Outcome> {
         scenario,
         lost: Vec::new(),
         corrupted: None,
+        catalog_sample: None,
     };
     world.note("scenario", &format!("{:?}", run.scenario));
     run.execute()?;
@@ -209,6 +212,9 @@ impl Run {
             machine.tick();
         }
         self.clients.tick(&self.machines);
+        if self.world.now_millis().is_multiple_of(catalog_growth::SAMPLE_MILLIS) {
+            self.check_catalog_growth();
+        }
     }
 
     /// Advances time until the condition holds; a timeout fails the run.
