@@ -454,11 +454,11 @@ fn crate_dependencies() -> BTreeMap<String, BTreeSet<String>> {
         .collect()
 }
 
-/// The output of `cargo tree` with dev-dependencies, a crate on each line.
+/// The output of `cargo tree` with dev-dependencies, a crate on each line. It may download crates that no build has needed.
 fn cargo_tree(arguments: &[&str]) -> String {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let output = Command::new(cargo)
-        .args(["tree", "--offline", "--locked", "--prefix", "none"])
+        .args(["tree", "--locked", "--prefix", "none"])
         .args(["--edges", "normal,build,dev", "--target", "x86_64-unknown-linux-gnu"])
         .args(arguments)
         .current_dir(workspace())
