@@ -10,7 +10,7 @@ import { FAILED, withFilter } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
 import { attempt } from './error_view.js';
 
-/** A browser has six connections to a node, which the other panels need too. */
+/** A browser has six connections to a node, and the rows need one for the query that they share. */
 const DETAILS_AT_ONCE = 5;
 
 /** A share of failures, as a link to them. Only an unhealthy one is red. @param {number} share @param {string} q */
