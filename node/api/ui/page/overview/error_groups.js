@@ -21,8 +21,8 @@ export const ORIGIN_IN_SERVICE = 'span:errorOrigin != nil';
 const LABELS = [SERVICE, 'name', 'span:error'];
 const GROUPS_MAX = 500;
 const ROWS = 5;
-/** The curves of one query: those of the rows that are shown at first. More would make the URL too long. */
-const CURVES_AT_ONCE = ROWS;
+/** The encoded conditions in one query for curves. Many proxies refuse URLs above 8 KiB. */
+const CONDITION_BYTES_MAX = 6000;
 const EXAMPLES = 2;
 /** Traces that are searched for examples. A group with no more failures needs no query for its first one. */
 const SEARCHED = 5;
@@ -71,11 +71,13 @@ async function loadCurves(groups, window) {
 
 /** Loads the curve at a position together with its neighbours', which costs one scan. @param {Group[]} groups @param {Window} window */
 function curveLoader(groups, window) {
+  const longest = Math.max(...groups.map((group) => String(new URLSearchParams({ q: conditionsOf(group).join(' && ') })).length));
+  const size = Math.max(1, Math.min(ROWS, Math.floor(CONDITION_BYTES_MAX / longest)));
   /** By the position of their first group. @type {Record<number, Promise<Curve[]>>} */
   const batches = {};
   return async (/** @type {number} */ at) => {
-    const first = at - (at % CURVES_AT_ONCE);
-    batches[first] ??= loadCurves(groups.slice(first, first + CURVES_AT_ONCE), window).catch((error) => {
+    const first = at - (at % size);
+    batches[first] ??= loadCurves(groups.slice(first, first + size), window).catch((error) => {
       delete batches[first];
       throw error;
     });
