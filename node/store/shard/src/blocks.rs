@@ -8,7 +8,7 @@ pub mod shared_traces;
 use std::any::Any;
 use std::path::Path as FilePath;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use block::trace_index::{Place, TraceIndex};
 use block::word_index::WordIndex;
@@ -55,6 +55,8 @@ pub struct OpenBlock {
     trace_filter: Arc<tokio::sync::OnceCell<Arc<TraceFilter>>>,
     /// Stands in for the filter, and knows the traces of [`Blocks::open_for`].
     partial_filter: Arc<TraceFilter>,
+    /// The cache's entry, if this is a copy of it with a partial filter. It keeps that entry in use.
+    _original: Option<Arc<OpenBlock>>,
     location: SectionLocation,
     reader: Arc<dyn RangeReader>,
     attachment: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
@@ -194,6 +196,8 @@ pub struct Blocks {
     pub(crate) reader: Arc<dyn RangeReader>,
     spool: Arc<dyn RangeReader>,
     open: Cache<BlockId, Arc<OpenBlock>, ByBytes>,
+    /// Finds a block that `open` has evicted while a query holds it. Otherwise each query of a screen would open its own copy.
+    in_use: Mutex<HashMap<BlockId, Weak<OpenBlock>>>,
     indexes: Cache<ObjectId, Arc<OpenIndex>, IndexByBytes>,
     word_indexes: Cache<ObjectId, Arc<WordIndex>, IndexByBytes>,
     /// If this node leads the ring, it replaces these indexes.
@@ -214,6 +218,7 @@ impl Blocks {
             spool: Arc::new(SpoolReader::new(spool_dir)),
             // About 300 KB per million spans, and 1 KB per pod.
             open: unsharded(cache_bytes / 8 * 6, ByBytes),
+            in_use: Mutex::default(),
             // In addition to `cache_bytes`; about 40 KB per million traces.
             indexes: Cache::with_weighter(256, (cache_bytes / 4).max(1 << 20), IndexByBytes),
             // About 1 MB per billion spans.
@@ -337,6 +342,7 @@ impl Blocks {
                 )?;
                 Ok(Arc::new(OpenBlock {
                     partial_filter,
+                    _original: Some(Arc::clone(&open)),
                     ..OpenBlock::clone(&open)
                 }))
             }
@@ -350,16 +356,22 @@ impl Blocks {
         needs_filter: bool,
     ) -> Result<Arc<OpenBlock>> {
         let load = async {
+            if let Some(open) = self.in_use.lock().get(&record.id).and_then(Weak::upgrade) {
+                return Ok(open);
+            }
             let path = self.path_of(view, record)?;
             let filtered_traces = needs_filter.then_some(record.traces);
-            self.open_at(
-                &self.reader_of(view, record),
-                path.as_ref(),
-                (&location_of(record), filtered_traces),
-                &record.tenant,
-                None,
-            )
-            .await
+            let open = self
+                .open_at(
+                    &self.reader_of(view, record),
+                    path.as_ref(),
+                    (&location_of(record), filtered_traces),
+                    &record.tenant,
+                    None,
+                )
+                .await?;
+            self.in_use.lock().insert(record.id, Arc::downgrade(&open));
+            Ok(open)
         };
         self.open.get_or_insert_async(&record.id, load).await
     }
@@ -406,6 +418,7 @@ impl Blocks {
             block,
             trace_filter: Arc::new(tokio::sync::OnceCell::new_with(trace_filter.map(Arc::new))),
             partial_filter: Arc::default(),
+            _original: None,
             location: location.clone(),
             reader: Arc::clone(reader),
             attachment: Arc::default(),
@@ -484,6 +497,7 @@ impl Blocks {
     /// Evicts the blocks and trace-id indexes that are not in the catalog. A query that still reads one opens it again.
     pub fn keep_only(&self, view: &CatalogView) {
         self.open.retain(|id, _| view.block(*id).is_some());
+        self.in_use.lock().retain(|_, open| open.strong_count() > 0);
         self.trace_filters.retain(|id, _| view.block(*id).is_some());
         let is_listed = |id: &ObjectId| view.knows_object(*id) && !view.is_pending(*id);
         self.indexes.retain(|id, _| is_listed(id));
@@ -519,5 +533,35 @@ pub(crate) fn location_of(record: &BlockRecord) -> SectionLocation {
     SectionLocation {
         index: record.index.range(),
         bloom: record.bloom.range(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::housekeeping::fixture::{Fixture, START, tenant};
+
+    #[tokio::test]
+    async fn readers_share_a_block_that_does_not_fit_into_the_cache() {
+        let fixture = Fixture::new();
+        fixture.flush(&[(&tenant("a"), &[(1, 1, START)])]).await;
+        let blocks = Blocks::new(
+            fixture.store.clone(),
+            Arc::clone(&fixture.blocks.reader),
+            fixture.dir.path(),
+            8,
+        );
+        let view = fixture.view();
+        let record = view.blocks().next().unwrap();
+
+        let first = blocks.open_for_scan(&view, record).await.unwrap();
+        blocks.keep_only(&view);
+        let second = blocks.open(&view, record).await.unwrap();
+        assert_eq!(blocks.cached_bytes(), 0);
+        assert!(Arc::ptr_eq(first.index(), second.index()));
+
+        drop([first, second]);
+        blocks.keep_only(&view);
+        assert!(blocks.in_use.lock().is_empty());
     }
 }
