@@ -101,19 +101,18 @@ impl TraceReader<'_> {
             .ctx
             .budget
             .reserve(rows.len() * ROW_BYTES + (self.ctx.rows - rows.len()) * SKIPPED_ROW_BYTES)?;
-        let resources = self.resources_of(&SERVICE_KEYS.map(Arc::from), &rows)?;
+        let resources = self.resources_at(&SERVICE_KEYS.map(Arc::from), &rows)?;
         let services = Vec::from_iter(
             resources
                 .values
                 .iter()
                 .map(|values| classifier.service(&values_of(values))),
         );
-        let service_of_row = Vec::from_iter(
-            resources
-                .of_row
-                .iter()
-                .map(|resource| services.get(*resource as usize).copied().unwrap_or(NONE)),
-        );
+        let mut service_of_row = resources.of_row;
+        for row in rows {
+            let entry = &mut service_of_row[row as usize];
+            *entry = services[*entry as usize];
+        }
         let Presented { spans, positions } = self.present(&mut classifier, ordinals, &service_of_row, &attributes)?;
         Ok(Classified {
             verdicts: classifier.classify(&spans),
@@ -122,10 +121,11 @@ impl TraceReader<'_> {
         })
     }
 
-    fn rows_of(&self, ordinals: &[u32]) -> Result<RowSet> {
+    /// The rows of these traces, ascending.
+    pub fn rows_of(&self, ordinals: &[u32]) -> Result<Vec<u32>> {
         let mut traces = RowSet::empty(self.traces()?.ids.len());
         ordinals.iter().for_each(|ordinal| traces.insert(*ordinal));
-        self.ctx.rows_of_traces(&traces)
+        Ok(self.ctx.rows_of_traces(&traces)?.iter().collect())
     }
 
     /// The attributes that the chunk may have. Announces the reads of [`TraceReader::present`], together with `columns`.
@@ -162,7 +162,7 @@ impl TraceReader<'_> {
         service_of_row: &[u32],
         attributes: &[Attribute],
     ) -> Result<Presented> {
-        let mut rows = Vec::from_iter(self.rows_of(ordinals)?.iter());
+        let mut rows = self.rows_of(ordinals)?;
         let Presented { mut spans, positions } = self.trees(ordinals, &rows, service_of_row)?;
         let position = |row: u32| positions[row as usize] as usize;
         let mut codes = vec![NONE; spans.len()];

@@ -316,6 +316,17 @@ pub trait Chunk: Send + Sync {
         Ok(None)
     }
 
+    /// [`Chunk::resources`] with an id for each of the ascending `rows`. The dictionaries may lack the resources of other rows.
+    fn resources_at(&self, keys: &[Arc<str>], rows: &[u32]) -> Result<Option<Resources>> {
+        Ok(self.resources(keys)?.and_then(|all| {
+            let ids = rows
+                .iter()
+                .map(|row| all.ids.get(*row as usize).copied())
+                .collect::<Option<_>>()?;
+            Some(Resources { ids, ..all })
+        }))
+    }
+
     /// The derived result that is cached under this name, if any.
     fn recall(&self, name: &str) -> Result<Option<Note>> {
         let _ = name;

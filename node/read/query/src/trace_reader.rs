@@ -16,7 +16,6 @@ use crate::engine::physical::{LogicalType, Physical, dict_value, value_at};
 use crate::engine::pipeline::Run;
 use crate::error::{Error, Result};
 use crate::field::{Field, Intrinsic};
-use crate::rowset::RowSet;
 use crate::source::{Chunk, ColumnRef, Resources, TraceRows};
 use crate::value::Static;
 
@@ -82,11 +81,14 @@ impl<'c> TraceReader<'c> {
 
     /// [`TraceReader::read`] for a caller that uses only `rows` (ascending).
     pub(crate) fn read_at(&self, column: &ColumnRef, rows: &[u32]) -> Result<Physical<'c>> {
-        if self.is_cached || rows.len() * FEW_ROWS > self.ctx.rows {
+        if rows.len() * FEW_ROWS > self.ctx.rows {
             return self.read(column);
         }
         self.ctx.budget.check()?;
-        self.ctx.checked(self.ctx.chunk.columns_uncached_at(column, rows)?)
+        self.ctx.checked(match self.is_cached {
+            true => self.ctx.chunk.columns_once_at(column, rows)?,
+            false => self.ctx.chunk.columns_uncached_at(column, rows)?,
+        })
     }
 
     /// The trace of each row.
@@ -220,7 +222,7 @@ impl<'c> TraceReader<'c> {
         let (mut nodes, mut distinct) = (vec![(0, usize::MAX, NONE)], Vec::new());
         for (at, column) in columns.iter().enumerate() {
             let (mut children, first_new) = (HashMap::new(), nodes.len() as u32);
-            distinct.push(encode(&self.read(column)?, rows, |row, code| {
+            distinct.push(encode(&self.read_at(column, rows)?, rows, |row, code| {
                 let node = &mut groups.of_row[row as usize];
                 let parent = if *node < first_new {
                     *node
@@ -253,24 +255,23 @@ impl<'c> TraceReader<'c> {
 
     /// [`TraceReader::group`] for all rows and these attributes of resources.
     pub fn resources(&self, keys: &[Arc<str>]) -> Result<Groups> {
-        self.resources_of(keys, &RowSet::full(self.ctx.rows))
+        self.resources_at(keys, &Vec::from_iter(0..self.ctx.rows as u32))
     }
 
-    /// [`TraceReader::resources`] for these rows. A row group of a large block has thousands of resources.
-    pub(crate) fn resources_of(&self, keys: &[Arc<str>], rows: &RowSet) -> Result<Groups> {
+    /// [`TraceReader::resources`] for `rows` (ascending). A row group of a large block has thousands of resources.
+    pub fn resources_at(&self, keys: &[Arc<str>], rows: &[u32]) -> Result<Groups> {
         self.ctx.budget.check()?;
-        let Some(Resources { ids, values }) = self.ctx.chunk.resources(keys)? else {
+        let Some(Resources { ids, values }) = self.ctx.chunk.resources_at(keys, rows)? else {
             let columns = keys
                 .iter()
                 .map(|key| ColumnRef::Attribute(Scope::Resource, Arc::clone(key)));
-            return self.group(&columns.collect::<Vec<_>>(), &Vec::from_iter(rows.iter()));
+            return self.group(&columns.collect::<Vec<_>>(), rows);
         };
-        // A block lists the resources of all its row groups; only those of this chunk become groups.
         let count = values.iter().flatten().map(|dict| dict.view().len()).max().unwrap_or(0);
         let mut groups = Vec::new();
         let mut group_of_id = vec![NONE; count + 1];
-        let mut of_row = vec![NONE; ids.len()];
-        for (row, id) in rows.iter().filter_map(|row| Some((row, ids.get(row as usize)?))) {
+        let mut of_row = vec![NONE; self.ctx.rows];
+        for (&row, id) in rows.iter().zip(&ids) {
             let group = &mut group_of_id[count.min(*id as usize)];
             if *group == NONE {
                 *group = groups.len() as u32;

@@ -8,6 +8,7 @@ pub(crate) mod expansion;
 pub(crate) mod folded;
 pub(crate) mod hidden;
 pub(crate) mod joined;
+mod owner_values;
 pub mod row_group;
 pub(crate) mod viewed;
 
@@ -202,6 +203,19 @@ impl folded::Foldable for TableChunk<'_> {
     }
 }
 
+/// Returns the distinct `ids`, which are below `count`, and replaces each by its position among them.
+fn renumber(ids: &mut [u32], count: usize) -> Vec<u32> {
+    let mut distinct = Vec::new();
+    let mut positions = vec![None; count];
+    for id in ids {
+        *id = *positions[*id as usize].get_or_insert_with(|| {
+            distinct.push(*id);
+            distinct.len() as u32 - 1
+        });
+    }
+    distinct
+}
+
 impl Chunk for TableChunk<'_> {
     fn row_count(&self) -> usize {
         self.table.extent().rows
@@ -238,6 +252,15 @@ impl Chunk for TableChunk<'_> {
     fn resources(&self, keys: &[Arc<str>]) -> query::Result<Option<Resources>> {
         let values = nested::resource_attributes(interned(self.table.resources()), keys);
         let (ids, values) = (self.table.resource().into_owned(), values.map_err(damaged)?);
+        Ok(Some(Resources { ids, values }))
+    }
+
+    fn resources_at(&self, keys: &[Arc<str>], rows: &[u32]) -> query::Result<Option<Resources>> {
+        let of_rows = self.table.resource();
+        let blobs = Vec::from_iter(interned(self.table.resources()));
+        let mut ids = Vec::from_iter(rows.iter().map(|row| of_rows[*row as usize]));
+        let used = renumber(&mut ids, blobs.len());
+        let values = nested::resource_attributes(used.iter().map(|id| blobs[*id as usize]), keys).map_err(damaged)?;
         Ok(Some(Resources { ids, values }))
     }
 

@@ -52,7 +52,8 @@ pub(super) fn column<'c>(ctx: &Context<'c>, within: &RowSet, failed: impl Fn(u32
     rows.iter()
         .for_each(|row| failed_traces.insert(traces.ordinals[*row as usize]));
 
-    let services = reader.resources_of(&SERVICE_KEYS.map(Arc::from), &ctx.rows_of_traces(&failed_traces)?)?;
+    let trace_rows = Vec::from_iter(ctx.rows_of_traces(&failed_traces)?.iter());
+    let services = reader.resources_at(&SERVICE_KEYS.map(Arc::from), &trace_rows)?;
     let service_of = |row: u32| &services.values[services.of_row[row as usize] as usize];
     let mut ids = vec![NULL_ID; ctx.rows];
     let mut spans = Vec::new();

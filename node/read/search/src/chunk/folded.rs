@@ -296,10 +296,12 @@ impl Chunk for FoldedChunk<'_> {
     }
 
     fn resources(&self, keys: &[Arc<str>]) -> query::Result<Option<Resources>> {
-        Ok(self.inner.resources(keys)?.map(|Resources { ids, values }| Resources {
-            ids: self.kept.iter().map(|row| ids[*row as usize]).collect(),
-            values,
-        }))
+        self.inner.resources_at(keys, &self.kept)
+    }
+
+    fn resources_at(&self, keys: &[Arc<str>], rows: &[u32]) -> query::Result<Option<Resources>> {
+        self.inner
+            .resources_at(keys, &Vec::from_iter(rows.iter().map(|row| self.kept[*row as usize])))
     }
 
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {

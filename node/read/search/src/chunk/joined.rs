@@ -373,14 +373,19 @@ impl Chunk for JoinedChunk<'_> {
     }
 
     fn resources(&self, keys: &[Arc<str>]) -> query::Result<Option<Resources>> {
-        let (mut ids, mut values) = (Vec::with_capacity(self.ordinals.len()), vec![Vec::new(); keys.len()]);
+        self.resources_at(keys, &Vec::from_iter(0..self.ordinals.len() as u32))
+    }
+
+    fn resources_at(&self, keys: &[Arc<str>], wanted: &[u32]) -> query::Result<Option<Resources>> {
+        let mut ids = Vec::with_capacity(wanted.len());
+        let mut values = vec![Vec::new(); keys.len()];
         let mut count = 0;
-        self.each_source(None, |input, _, rows| {
-            let Some(source_values) = input.chunk().resources(keys)? else {
+        self.each_source(Some(wanted), |input, _, rows| {
+            let Some(source_values) = input.chunk().resources_at(keys, rows)? else {
                 return Ok(());
             };
             let mut numbers = HashMap::new();
-            for id in rows.iter().filter_map(|row| source_values.ids.get(*row as usize)) {
+            for id in &source_values.ids {
                 ids.push(*numbers.entry(*id).or_insert_with(|| {
                     for (values, dict) in values.iter_mut().zip(&source_values.values) {
                         values.push(match dict.as_deref() {
@@ -396,7 +401,7 @@ impl Chunk for JoinedChunk<'_> {
         })?;
         let values = values.into_iter().map(|values| Some(Arc::new(Dict::Values(values))));
         let values = values.collect();
-        Ok((ids.len() == self.ordinals.len()).then_some(Resources { ids, values }))
+        Ok((ids.len() == wanted.len()).then_some(Resources { ids, values }))
     }
 
     fn columns_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<ColumnCow<'_>>> {
@@ -431,7 +436,7 @@ impl Chunk for JoinedChunk<'_> {
     }
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {
-        let mut keys = BTreeSet::new();
+        let mut keys = HashSet::new();
         // The row groups of a block share one list of thousands of keys.
         let mut former = Arc::default();
         self.each_source(None, |input, _, _| {
@@ -442,6 +447,8 @@ impl Chunk for JoinedChunk<'_> {
             former = list;
             Ok(())
         })?;
-        Ok(keys.into_iter().collect())
+        let mut sorted = Vec::from_iter(keys);
+        sorted.sort_unstable();
+        Ok(sorted)
     }
 }

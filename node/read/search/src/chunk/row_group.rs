@@ -11,11 +11,10 @@
 
 mod attributes;
 mod messages;
-mod owner_values;
+mod owners;
 mod parts;
 mod prefetch;
 mod pruning;
-mod resource_index;
 mod sorted;
 mod stored;
 mod streamed;
@@ -259,12 +258,6 @@ impl RowGroupChunk {
         self.fetch(&ordinals, decode)
     }
 
-    /// For each row, the value of its resource or scope.
-    fn resource_field(&self, field: Field, owners: &Arc<Dict>) -> query::Result<Vec<Column>> {
-        let read = |row_group: &RowGroup| row_group.owner_column(field, Arc::clone(owners));
-        Ok(vec![self.fetch_fields(&[field], read)?])
-    }
-
     fn read(&self, column: &ColumnRef) -> query::Result<Vec<Column>> {
         let read = |fields: &[Field], field| self.fetch_fields(fields, |row_group| row_group.field(field));
         match self.stored(column)? {
@@ -282,8 +275,8 @@ impl RowGroupChunk {
                 }
                 _ => self.read_attribute(key, &columns, None),
             },
-            Stored::Owner(field, owners) => self.resource_field(field, &owners),
-            Stored::ScopeText(number) => self.scope_text(column, number),
+            Stored::Owner(field, owners) => self.owner_column(field, &owners, None),
+            Stored::ScopeText(number) => self.scope_text(column, number, None),
             Stored::Nested(field) => self.read_nested(field, column),
             Stored::Unfinished => self.read_unfinished(),
             Stored::Absent | Stored::TraceId => Ok(Vec::new()),
@@ -380,12 +373,10 @@ impl RowGroupChunk {
                 }
                 self.read_attribute(key, &columns, Some(rows))?
             }
-            Stored::Owner(field, owners) => {
-                let read = |row_group: &RowGroup| row_group.owner_column_at(field, Arc::clone(&owners), rows);
-                vec![self.fetch_fields(&[field], read)?]
-            }
+            Stored::Owner(field, owners) => self.owner_column(field, &owners, Some(rows))?,
+            Stored::ScopeText(number) => self.scope_text(column, number, Some(rows))?,
             Stored::Absent => Vec::new(),
-            Stored::ScopeText(_) | Stored::Nested(_) | Stored::Unfinished | Stored::TraceId => return Ok(None),
+            Stored::Nested(_) | Stored::Unfinished | Stored::TraceId => return Ok(None),
         }))
     }
 }
@@ -656,15 +647,11 @@ impl Chunk for RowGroupChunk {
     }
 
     fn resources(&self, keys: &[Arc<str>]) -> query::Result<Option<Resources>> {
-        let values = self.resource_values(keys)?;
-        let Some(any) = values.iter().flatten().next() else {
-            return Ok(None);
-        };
-        let column = self.resource_field(Field::Resource, any)?.pop();
-        Ok(match column.map(|column| column.values) {
-            Some(OwnedValues::Dict { ids, .. }) => Some(Resources { ids, values }),
-            _ => None,
-        })
+        self.read_resources(keys, None)
+    }
+
+    fn resources_at(&self, keys: &[Arc<str>], rows: &[u32]) -> query::Result<Option<Resources>> {
+        self.read_resources(keys, Some(rows))
     }
 
     fn recall(&self, name: &str) -> query::Result<Option<Note>> {

@@ -423,16 +423,20 @@ impl Chunk for ViewedChunk<'_> {
     }
 
     fn resources(&self, keys: &[Arc<str>]) -> query::Result<Option<Resources>> {
-        let Some(stored) = self.inner.resources(keys)? else {
+        self.resources_at(keys, &Vec::from_iter(0..self.row_count() as u32))
+    }
+
+    fn resources_at(&self, keys: &[Arc<str>], rows: &[u32]) -> query::Result<Option<Resources>> {
+        let stored_rows = self.selection.stored_rows(rows);
+        let Some(stored) = self.inner.resources_at(keys, &stored_rows)? else {
             return Ok(None);
         };
         // The grants of a row follow from its resource.
         let (mut numbers, mut resources) = (HashMap::new(), Vec::new());
-        let rows = self.selection.rows.iter().zip(&self.selection.grants);
-        let ids = rows.map(|(row, grants)| {
-            let id = stored.ids[*row as usize];
+        let ids = rows.iter().map(|row| *row as usize).map(|row| {
+            let id = stored.ids[stored_rows.partition_point(|other| *other < self.selection.rows[row])];
             *numbers.entry(id).or_insert_with(|| {
-                resources.push((id as usize, *grants));
+                resources.push((id as usize, self.selection.grants[row]));
                 resources.len() as u32 - 1
             })
         });

@@ -112,34 +112,35 @@ impl RowGroup {
 
     /// A dictionary column whose ids are each row's resource or scope id. `dict` has one value per resource or scope.
     pub fn owner_column(&self, field: Field, dict: Arc<Dict>) -> Result<Column> {
-        let ids = self.numbers32(field, &(0..self.len() as u32))?;
-        self.checked_owner_column(field, None, ids, dict)
+        let ids = self.owner_ids(field, dict.view().len(), None)?;
+        Ok(Column {
+            rows: None,
+            values: OwnedValues::Dict { ids, dict },
+        })
     }
 
     /// Like [`RowGroup::owner_column`], but only for the ascending `rows`.
     pub fn owner_column_at(&self, field: Field, dict: Arc<Dict>, rows: &[u32]) -> Result<Column> {
-        // An id above 32 bits becomes `u32::MAX`, which fails the range check.
-        let narrow = |id| u32::try_from(id).unwrap_or(u32::MAX);
-        let ids = self.numbers_at(field, rows)?.into_iter().map(narrow).collect();
-        self.checked_owner_column(field, Some(rows.to_vec()), ids, dict)
-    }
-
-    fn checked_owner_column(
-        &self,
-        field: Field,
-        rows: Option<Vec<u32>>,
-        ids: Vec<u32>,
-        dict: Arc<Dict>,
-    ) -> Result<Column> {
-        let owners = dict.view().len() as u32;
-        // A loop without early exit, so that it is vectorized.
-        if ids.iter().fold(false, |bad, id| bad | (*id >= owners)) {
-            return Err(self.corrupt_field(field, "resource id"));
-        }
+        let ids = self.owner_ids(field, dict.view().len(), Some(rows))?;
         Ok(Column {
-            rows,
+            rows: Some(rows.to_vec()),
             values: OwnedValues::Dict { ids, dict },
         })
+    }
+
+    /// The resource or scope ids of the ascending `rows`, or else of all. Each is checked to be below `owners`.
+    pub fn owner_ids(&self, field: Field, owners: usize, rows: Option<&[u32]>) -> Result<Vec<u32>> {
+        // An id above 32 bits becomes `u32::MAX`, which fails the range check.
+        let narrow = |id| u32::try_from(id).unwrap_or(u32::MAX);
+        let ids = match rows {
+            Some(rows) => self.numbers_at(field, rows)?.into_iter().map(narrow).collect(),
+            None => self.numbers32(field, &(0..self.len() as u32))?,
+        };
+        // A loop without early exit, so that it is vectorized.
+        if ids.iter().fold(false, |bad, id| bad | (*id >= owners as u32)) {
+            return Err(self.corrupt_field(field, "resource id"));
+        }
+        Ok(ids)
     }
 }
 

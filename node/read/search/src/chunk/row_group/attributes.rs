@@ -1,4 +1,4 @@
-//! Attribute names of a row group, listed strings, and attribute values of resources and scopes, cached per open block.
+//! Attribute names and listed strings of a row group, cached per open block.
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -9,30 +9,22 @@ use model::{Scope, Value, ValueType};
 use parking_lot::Mutex;
 use query::source::{ColumnRef, ValueTest};
 
-use super::resource_index::ResourceIndex;
+use super::owners::KeptValues;
 use super::{RowGroupChunk, read_error};
 use crate::caches::names::{CachedList, NameList};
+use crate::chunk::owner_values::OwnerValues;
 use crate::chunk::{RESOURCE_ATTRIBUTES, SCOPE_ATTRIBUTES, corrupt, nested};
-
-/// Per scope and key: one value per owner, or `None` when no owner has the attribute.
-type OwnerValues = HashMap<(Scope, Arc<str>), Option<Arc<Dict>>>;
 
 /// The cached attribute keys, by row group and scope.
 type CachedKeys = HashMap<(usize, Scope), Weak<CachedList>>;
 
-/// Maximum number of resource and scope keys cached per block.
-const OWNER_KEYS_MAX: usize = 256;
-/// Maximum number of values cached per block, 32 bytes or more each. A block may have as many resources as spans.
-const OWNER_VALUES_MAX: usize = 64 * 1024;
 /// Maximum number of lists of strings cached per block; the index bounds each to 64 KiB.
 const LISTS_MAX: usize = 8;
 
 /// Attached to an open block, and shared by all its row groups.
 #[derive(Debug, Default)]
-struct AttributeCache {
-    owner_values: Mutex<OwnerValues>,
-    /// Cleared together with `owner_values`, whose values they share.
-    resource_indexes: Mutex<HashMap<Arc<str>, Option<Arc<ResourceIndex>>>>,
+pub(super) struct AttributeCache {
+    pub(super) owner_values: Mutex<KeptValues>,
     listed_texts: Mutex<HashMap<ColumnRef, Option<Arc<Dict>>>>,
     keys: Mutex<CachedKeys>,
     services_are_strings: OnceLock<bool>,
@@ -48,95 +40,15 @@ fn dictionary(texts: &[Box<[u8]>]) -> Arc<Dict> {
 }
 
 impl RowGroupChunk {
-    fn attribute_cache(&self) -> &AttributeCache {
+    pub(super) fn attribute_cache(&self) -> &AttributeCache {
         self.block.attachment()
     }
 
-    /// Values of a resource or scope attribute per owner, decoded once.
-    pub(super) fn owner_values(&self, scope: Scope, key: &Arc<str>) -> query::Result<Option<Arc<Dict>>> {
-        if let Some(known) = self
-            .attribute_cache()
-            .owner_values
-            .lock()
-            .get(&(scope, Arc::clone(key)))
-        {
-            return Ok(known.clone());
-        }
-        let decode = || {
-            Ok(vec![
-                self.block
-                    .index()
-                    .owner_values(scope, key.as_bytes())
-                    .map_err(read_error)?,
-            ])
-        };
-        let mut values = self.cached_owner_values(&[ColumnRef::Attribute(scope, Arc::clone(key))], &decode)?;
-        self.keep_owner_values(scope, std::slice::from_ref(key), &values);
-        Ok(values.pop().flatten())
-    }
-
-    /// `None` unless resources have the attribute, and only as strings.
-    pub(super) fn resource_index(&self, key: &Arc<str>) -> Option<Arc<ResourceIndex>> {
-        let values = self.owner_values(Scope::Resource, key).ok()??;
-        let mut known = self.attribute_cache().resource_indexes.lock();
-        known
-            .entry(Arc::clone(key))
-            .or_insert_with(|| ResourceIndex::new(values).map(Arc::new))
-            .clone()
-    }
-
-    fn keep_owner_values(&self, scope: Scope, keys: &[Arc<str>], values: &[Option<Arc<Dict>>]) {
-        let mut known = self.attribute_cache().owner_values.lock();
-        // Queries choose the keys, so the cache needs a bound.
-        let count: usize = known
-            .values()
-            .chain(values)
-            .flatten()
-            .map(|dict| dict.view().len())
-            .sum();
-        if known.len() + keys.len() > OWNER_KEYS_MAX || count > OWNER_VALUES_MAX {
-            known.clear();
-            self.attribute_cache().resource_indexes.lock().clear();
-        }
-        known.extend(
-            keys.iter()
-                .map(|key| (scope, Arc::clone(key)))
-                .zip(values.iter().cloned()),
-        );
-    }
-
     /// Whether a resource attribute can be read from [`Field::Service`], which holds only string values of `service.name`.
-    pub(super) fn is_service(&self, key: &str, owners: &Dict) -> bool {
+    pub(super) fn is_service(&self, key: &str, owners: &OwnerValues) -> bool {
         let is_string = |value: &Option<Value>| matches!(value, Some(Value::String(_)));
-        let are_strings = || matches!(owners, Dict::Values(values) if values.iter().all(is_string));
+        let are_strings = || owners.distinct().iter().all(is_string);
         key == "service.name" && *self.attribute_cache().services_are_strings.get_or_init(are_strings)
-    }
-
-    /// [`Self::owner_values`] of several resource attributes, decoded in one pass.
-    pub(super) fn resource_values(&self, keys: &[Arc<str>]) -> query::Result<Vec<Option<Arc<Dict>>>> {
-        let known = self.attribute_cache().owner_values.lock();
-        if let Some(all) = keys
-            .iter()
-            .map(|key| known.get(&(Scope::Resource, Arc::clone(key))).cloned())
-            .collect()
-        {
-            return Ok(all);
-        }
-        drop(known);
-        let columns = Vec::from_iter(
-            keys.iter()
-                .map(|key| ColumnRef::Attribute(Scope::Resource, Arc::clone(key))),
-        );
-        let values = self.cached_owner_values(&columns, &|| {
-            let blobs = self.block.index().owners().resources.view();
-            let decoded = nested::resource_attributes((0..blobs.len()).map(|id| blobs.get(id)), keys);
-            decoded.map_err(|error| corrupt("owners of a block", error))
-        })?;
-        let count: usize = values.iter().flatten().map(|dict| dict.view().len()).sum();
-        if count <= OWNER_VALUES_MAX {
-            self.keep_owner_values(Scope::Resource, keys, &values);
-        }
-        Ok(values)
     }
 
     /// The block's span names, or the strings of a span attribute, decoded once; `None` if the index lists none.

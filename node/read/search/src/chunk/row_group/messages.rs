@@ -1,5 +1,5 @@
 //! Decodes the parts of a block that are stored as OTLP messages: attributes without a column of their own (the tail),
-//! events, links, and instrumentation scopes.
+//! events and links.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,7 +14,7 @@ use query::source::{Chunk as _, ColumnRef};
 use super::{RowGroupChunk, Stored, TailAttributes};
 use crate::caches::names::NameList;
 use crate::chunk::corrupt;
-use crate::chunk::nested::{self, Messages, Nested, ResourceField};
+use crate::chunk::nested::{self, Messages, Nested};
 
 /// Each lookup of a tail attribute reads the whole tail. After this many lookups the tail is decoded into columns once,
 /// because `compare()` requests hundreds of keys.
@@ -139,25 +139,6 @@ impl RowGroupChunk {
             })?;
             Ok(Ok(keys.finish()))
         })
-    }
-
-    pub(super) fn scope_text(&self, column: &ColumnRef, number: u32) -> query::Result<Vec<Column>> {
-        let texts = self.cached_owner_values(std::slice::from_ref(column), &|| {
-            let scopes = self.block.index().owners().scopes.view();
-            let blobs = (0..scopes.len()).map(|id| scopes.get(id));
-            let values = nested::resource_values(blobs, ResourceField::Text(number));
-            let values = values.map_err(|error| corrupt("instrumentation scopes of a block", error))?;
-            Ok(vec![
-                values
-                    .iter()
-                    .any(Option::is_some)
-                    .then(|| Arc::new(Dict::Values(values))),
-            ])
-        })?;
-        match texts.as_slice() {
-            [Some(by_scope)] => self.resource_field(Field::Scope, by_scope),
-            _ => Ok(Vec::new()),
-        }
     }
 }
 

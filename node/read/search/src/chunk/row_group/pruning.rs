@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use block::{AttributeKey, GroupContents, RowGroup};
-use model::column::{Dict, DictView};
+use model::column::DictView;
 use model::{Scope, TraceId, Value, ValueType};
 use query::source::{ColumnRef, Distinct};
 use query::value::{Static, Status};
@@ -44,11 +44,16 @@ impl RowGroupChunk {
             // The scan reports the error.
             Err(_) => return true,
         };
-        let Dict::Values(values) = &*owners else { return true };
-        match self.contents().filter(|_| scope == Scope::Resource) {
-            Some(contents) => contents.resources().any(|id| values.get(id..=id).is_none_or(&accepts)),
-            None => accepts(values),
-        }
+        let values = owners.distinct();
+        let Some(contents) = self.contents().filter(|_| scope == Scope::Resource) else {
+            return accepts(values);
+        };
+        let mut is_tested = vec![false; values.len()];
+        let mut is_accepted =
+            |code: usize| !std::mem::replace(&mut is_tested[code], true) && accepts(&values[code..=code]);
+        contents
+            .resources()
+            .any(|id| owners.codes().get(id).is_none_or(|code| is_accepted(*code as usize)))
     }
 
     /// See [`query::source::Chunk::may_contain`].
@@ -89,9 +94,10 @@ impl RowGroupChunk {
             (ColumnRef::Attribute(Scope::Resource, key), Static::Str(text))
                 if index.is_clustered()
                     && let Some(contents) = self.contents()
-                    && let Some(by_text) = self.resource_index(key) =>
+                    && let Ok(Some(values)) = self.owner_values(Scope::Resource, key)
+                    && let Some(resources) = values.owners_with(text) =>
             {
-                by_text.resources_with(text).iter().any(|id| contents.has_resource(*id))
+                resources.iter().any(|id| contents.has_resource(*id as usize))
             }
             (ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key), value) => self
                 .owners_allow(*scope, key, |values| {

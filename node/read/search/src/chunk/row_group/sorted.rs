@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use block::{Field, RowGroup};
-use model::column::{Dict, Seconds, Sorted, Verdict};
+use model::column::{Dict, DictView, Seconds, Sorted, Verdict};
 use query::source::{Chunk as _, ColumnRef, Distinct};
 
 use super::{RowGroupChunk, Stored};
@@ -44,8 +44,12 @@ impl RowGroupChunk {
                 self.fetch(&columns, |row_group| row_group.sort_rows(columns[0], wanted, &values))
             }
             Stored::Owner(field, owners) => {
-                let owner_verdicts = values(&owners);
-                let verdict = |id: Option<i64>| owner_verdicts.get(usize::try_from(id?).ok()?).copied();
+                let verdicts = predicate(Distinct::Values(DictView::Values(owners.distinct())));
+                let verdict = |id: Option<i64>| {
+                    verdicts
+                        .get(*owners.codes().get(usize::try_from(id?).ok()?)? as usize)
+                        .copied()
+                };
                 sort_by(field, &|ids| {
                     numbers(ids).map(|id| verdict(id).unwrap_or(Verdict::No)).collect()
                 })

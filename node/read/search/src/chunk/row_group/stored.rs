@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use block::{AttributeKey, Field, RowGroup};
-use model::column::Dict;
 use model::{Scope, ValueType};
 use query::source::ColumnRef;
 
 use super::RowGroupChunk;
+use crate::chunk::owner_values::OwnerValues;
 use crate::chunk::{SCOPE_NAME, SCOPE_VERSION};
 
 /// How a row group stores a column.
@@ -19,7 +19,7 @@ pub(super) enum Stored<'c> {
     /// A span attribute: its key, and the file's columns that may hold it. The tail comes last.
     Attribute(&'c [u8], Vec<usize>),
     /// An attribute of resources or scopes: the column that gives each row's owner, and the value of each owner.
-    Owner(Field, Arc<Dict>),
+    Owner(Field, Arc<OwnerValues>),
     /// In this string field of the instrumentation scopes.
     ScopeText(u32),
     /// In the messages of this column: events or links.
