@@ -43,7 +43,7 @@ pub(crate) struct Extracted {
     pub(crate) whole: Vec<TraceId>,
     /// The traces that were skipped, because they may have parts in other chunks.
     pub(crate) split: Vec<TraceId>,
-    /// Every pod of the chunk.
+    /// Every pod of the chunk; for [`Unit::Services`], those of the traces that were read.
     pub(crate) pods: Vec<Pod>,
     pub(crate) skipped_keys: Vec<String>,
 }
@@ -104,8 +104,6 @@ pub(crate) fn extract(
     } else {
         reader
     };
-    let resources = reader.resources(&Pod::keys())?;
-    let pods = resources.values.iter().map(|values| Pod::of(values));
     let mut extraction = Extraction {
         chunk,
         traces: reader.traces()?,
@@ -113,8 +111,8 @@ pub(crate) fn extract(
         is_split,
         levels,
         details_of: scan.details_of.as_deref(),
-        pods: pods.map(|pod| (pod.id(), pod)).collect(),
-        resources: resources.of_row,
+        pods: Vec::new(),
+        resources: Vec::new(),
         starts: reader.numbers(&ColumnRef::Start)?,
         kinds: reader.numbers(&ColumnRef::Kind)?,
         reader,
@@ -126,6 +124,7 @@ pub(crate) fn extract(
     };
     match &scan.unit {
         Unit::Requests(sides) => {
+            extraction.read_all_pods()?;
             extraction.find_requests(sides)?;
             extraction.measure(Grain::Rollout)?;
         }
@@ -134,6 +133,7 @@ pub(crate) fn extract(
             selected,
             roots,
         } => {
+            extraction.read_all_pods()?;
             extraction.find_traces(search, *selected, roots)?;
             if !roots.is_empty() {
                 extraction.measure(Grain::Trace)?;
@@ -150,6 +150,23 @@ pub(crate) fn extract(
 }
 
 impl Extraction<'_> {
+    fn read_all_pods(&mut self) -> Result<()> {
+        self.read_pods(&Vec::from_iter(0..self.chunk.row_count() as u32))
+    }
+
+    /// Only these rows then have a [`Self::pod`].
+    fn read_pods(&mut self, rows: &[u32]) -> Result<()> {
+        let resources = self.reader.resources_at(&Pod::keys(), rows)?;
+        self.pods = resources
+            .values
+            .iter()
+            .map(|values| Pod::of(values))
+            .map(|pod| (pod.id(), pod))
+            .collect();
+        self.resources = resources.of_row;
+        Ok(())
+    }
+
     fn pod(&self, row: u32) -> &(u64, Pod) {
         &self.pods[self.resources[row as usize] as usize]
     }

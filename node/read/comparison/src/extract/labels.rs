@@ -1,6 +1,6 @@
 //! The facts that a request has or lacks: attribute values, its route and the place where it ran.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use conventions::{ROUTE, is_generic_name};
@@ -70,7 +70,8 @@ impl Extraction<'_> {
     /// Adds a `Place` fact for each of [`PLACES`] that is known.
     pub(super) fn add_places(&mut self, by_request: &mut [Vec<u32>]) -> Result<()> {
         let keys = ["k8s.node.name", "cloud.availability_zone"].map(Arc::from);
-        let machines = self.reader.resources(&keys)?;
+        let firsts = BTreeSet::from_iter(self.extents.iter().map(|extent| self.spans[extent.start].row));
+        let machines = self.reader.resources_at(&keys, &Vec::from_iter(firsts))?;
         let mut known = hashbrown::HashMap::new();
         for (extent, facts) in self.extents.iter().zip(by_request) {
             let row = self.spans[extent.start].row as usize;

@@ -36,6 +36,10 @@ impl Extraction<'_> {
             }
             ordinals.retain(|ordinal| is_match[*ordinal as usize]);
         }
+        if ordinals.is_empty() {
+            return Ok(());
+        }
+        self.read_pods(&self.reader.rows_of(&ordinals)?)?;
         self.classified = self.reader.classify(&ordinals)?;
         let (mut tree, mut members, mut firsts) = (Vec::new(), Members::default(), Vec::new());
         let mut operations = HashMap::new();
