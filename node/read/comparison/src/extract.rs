@@ -68,7 +68,7 @@ struct Extraction<'a> {
     is_split: &'a dyn Fn(&TraceId) -> bool,
     levels: &'a Levels,
     details_of: Option<&'a [TraceId]>,
-    /// By row: an index into `pods`.
+    /// By row: an index into `pods`, for the rows given to [`Self::read_pods`].
     resources: Vec<u32>,
     pods: Vec<(u64, Pod)>,
     starts: Vec<u64>,

@@ -1,8 +1,8 @@
 //! Reads the attributes of resources and scopes for the rows of a row group.
 //!
-//! They are decoded once for a block, and kept with it and in the decoded cache, where they outlive it. With thousands of pods, an
-//! open block takes megabytes, and the recent blocks do not all fit into the block cache. Decoding their resources is most of the
-//! cost of opening them again, while the few attributes that queries use take kilobytes.
+//! Each attribute is decoded once for a block. Its values are kept with the open block, and in the decoded cache, which outlives the
+//! block. With thousands of pods, an open block takes megabytes, and the recent blocks do not all fit into the block cache. Decoding
+//! their resources is most of the cost of opening them again, while the few attributes that queries use take kilobytes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::chunk::{RESOURCE_ATTRIBUTES, SCOPE_ATTRIBUTES, corrupt, renumber};
 
 /// The most attributes that are kept with an open block, since queries choose the keys.
 const KEYS_MAX: usize = 256;
-/// Their most bytes, unless a single one has more.
+/// The most bytes of attributes that are kept with an open block, unless a single attribute has more.
 const BYTES_MAX: usize = 2 << 20;
 
 /// The attributes that are kept with an open block.
