@@ -19,7 +19,7 @@ use catalog::{BlockRecord, Settlement};
 use model::BlockId;
 use model::times::JOINED_WITHIN_NANOS;
 
-use super::{CLOSING_NANOS, FAN_IN, Inputs, Rules, SMALL_SPANS, Sized};
+use super::{BLOCK_SPANS_MAX, CLOSING_NANOS, FAN_IN, Inputs, Rules, SMALL_SPANS, Sized};
 use crate::hash_cell::HashCell;
 
 /// The most by which seams of one merge differ in age, and by which a trace may be older than the seam that takes it. A span
@@ -27,6 +27,10 @@ use crate::hash_cell::HashCell;
 pub(crate) const SEAM_REACH_NANOS: u64 = 2 * JOINED_WITHIN_NANOS;
 /// How long a block waits for late and resent spans of its traces.
 const WAIT_NANOS: u64 = CLOSING_NANOS;
+/// SDKs export every five seconds, so a block that ends this much later than a flush has the rest of the requests that it cut.
+const EXPORT_NANOS: u64 = 10 * 1_000_000_000;
+/// A cell that receives this many spans during [`WAIT_NANOS`] has a full block to merge in half an hour.
+const BUSY_SPANS: u64 = BLOCK_SPANS_MAX / 6;
 /// The most blocks of a cell that wait, because flushes and queries compare each with the others.
 const WAITING_MAX: usize = 3 * FAN_IN;
 /// The most rewrites of one plan, so that a backlog of old blocks is settled piece by piece and looks like no overload.
@@ -57,6 +61,23 @@ fn holders(record: &BlockRecord) -> &[BlockId] {
     }
 }
 
+/// The recent blocks of a cell that wait. Flushes cost queries far more than merged blocks do. So flushes of busy, live traffic
+/// wait only for their successors, and the second merge takes in their late spans.
+fn waiting_in_cell<'a>(mut recent: Vec<&'a BlockRecord>, rules: &Rules, now: u64) -> Vec<&'a BlockRecord> {
+    let is_busy = recent.iter().map(|record| rules.size(record)).sum::<u64>() >= BUSY_SPANS;
+    recent.sort_unstable_by_key(|record| Reverse((end(record), record.id)));
+    recent.truncate(WAITING_MAX);
+    let is_ready = |record: &BlockRecord| {
+        let is_live = now.saturating_sub(end(record)) < WAIT_NANOS;
+        let is_merged_twice = !rules.is_full(rules.size(record).saturating_mul(FAN_IN as u64));
+        let is_successor = |next: &&BlockRecord| {
+            end(next).saturating_sub(end(record)) >= EXPORT_NANOS && next.may_hold_hashes(record.extent.hashes)
+        };
+        is_busy && is_live && is_merged_twice && recent.iter().any(is_successor)
+    };
+    recent.iter().copied().filter(|record| !is_ready(record)).collect()
+}
+
 impl<'r> Settling<'r> {
     pub(super) fn new(blocks: &[&Arc<BlockRecord>], rules: &'r Rules, now: u64) -> Self {
         let latest = |time: fn(&BlockRecord) -> u64| blocks.iter().map(|record| time(record)).fold(0, u64::max);
@@ -75,18 +96,21 @@ impl<'r> Settling<'r> {
             .filter(|record| has_late_spans && rules.size(record) >= SMALL_SPANS)
         {
             let cell = rules.cell_of(record, rules.window_of(record), now);
-            by_cell.entry(cell).or_default().push((end(record), record.id));
+            by_cell.entry(cell).or_default().push(record.as_ref());
         }
-        by_cell.values_mut().for_each(|cell| cell.sort_unstable());
-        let waiting = by_cell.values().flat_map(|cell| cell.iter().rev().take(WAITING_MAX));
+        let waiting = Vec::from_iter(
+            by_cell
+                .into_values()
+                .flat_map(|recent| waiting_in_cell(recent, rules, now)),
+        );
         let named: HashSet<_> = blocks.iter().flat_map(|record| holders(record)).collect();
         Self {
             rules,
             now,
             watermark,
             has_split_traces: blocks.iter().any(|record| record.lists_traces()),
-            next_end: waiting.clone().map(|(end, _)| *end).fold(watermark, u64::min),
-            waiting: waiting.map(|(_, id)| *id).collect(),
+            next_end: waiting.iter().copied().map(end).fold(watermark, u64::min),
+            waiting: waiting.iter().map(|record| record.id).collect(),
             holders: blocks
                 .iter()
                 .map(|record| record.id)

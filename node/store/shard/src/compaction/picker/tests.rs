@@ -418,3 +418,46 @@ fn recent_blocks_of_a_busy_cluster_are_merged_within_their_hash_range() {
     assert_eq!(jobs(1, 0, CLOSED + DAY), apart, "the tenant sends much");
     assert_eq!(jobs(5, 0, CLOSED), apart, "no cell is narrower than its blocks");
 }
+
+/// A flush every 20 seconds, each with split traces.
+fn flushes(count: u64, spans: u64) -> Vec<BlockRecord> {
+    let flush = |n: u64| BlockRecord {
+        split_traces: SplitTraces::All,
+        created_unix_nanos: START + n * 20 * SECOND,
+        ..(*record(n.into(), spans, n * 20 * SECOND)).clone()
+    };
+    (1..=count).map(flush).collect()
+}
+
+/// The inputs of the merge that is due when the last block arrives.
+fn merged_at_once(records: Vec<BlockRecord>) -> Vec<u128> {
+    let now = records.last().unwrap().created_unix_nanos;
+    ids(choose(
+        &Vec::from_iter(records.into_iter().map(Arc::new)),
+        &rules(),
+        now,
+    ))
+}
+
+#[test]
+fn busy_flushes_wait_only_for_a_successor_in_their_hash_range() {
+    let mut records = flushes(9, 200_000);
+    assert_eq!(merged_at_once(records.clone()), Vec::from_iter(1..=8));
+
+    records[7].extent.hashes = Some((0, 99));
+    records[8].extent.hashes = Some((100, 199));
+    assert!(merged_at_once(records).is_empty());
+}
+
+#[test]
+fn flushes_wait_for_late_spans_unless_a_second_merge_follows_soon() {
+    assert!(merged_at_once(flushes(9, 100_000)).is_empty(), "the rate is low");
+    assert!(
+        merged_at_once(flushes(9, 700_000)).is_empty(),
+        "the result would be full"
+    );
+
+    let mut backlog = flushes(9, 200_000);
+    backlog.iter_mut().for_each(|record| record.created_unix_nanos += DAY);
+    assert!(merged_at_once(backlog).is_empty(), "the window is closed");
+}
