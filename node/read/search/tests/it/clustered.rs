@@ -306,17 +306,15 @@ async fn a_query_for_failures_joins_only_traces_with_a_sign_of_one() {
         attributes: vec![text("http.response.status_code", "503".to_owned())],
         ..piece(trace, 2, false)
     };
-    // Only a block of several row groups has statistics. These two share 1,000 traces.
-    for (id, first_trace, failing_trace) in [(0, 1, 65_001), (1, 65_001, 65_002)] {
-        let spans = (first_trace..first_trace + 66_000).map(|trace| piece(trace, id, trace == failing_trace));
-        for batch in Vec::from_iter(spans).chunks(22_000) {
-            fixture.send(batch);
-        }
+    // Only these two blocks are large enough for statistics. Each has one row group, like a seam, and they share 1,000 traces.
+    for (id, first_trace, failing_trace) in [(0, 1, 1_001), (1, 1_001, 1_002)] {
+        let spans = (first_trace..first_trace + 2_000).map(|trace| piece(trace, id, trace == failing_trace));
+        fixture.send(&Vec::from_iter(spans));
         fixture.flush().await;
     }
-    fixture.send(&[without_status(65_003)]);
+    fixture.send(&[without_status(1_003)]);
     fixture.flush().await;
-    fixture.send(&[without_status(65_004)]);
+    fixture.send(&[without_status(1_004)]);
 
     let count = async |filter: &str| {
         fixture

@@ -17,6 +17,9 @@ use crate::page::{ChunkMeta, Encoding, crc32, pad};
 use crate::rows::Owners;
 use crate::schema::{AttributeKey, Field, Schema};
 
+/// A lone row group with fewer spans has no statistics, since it is cheap to scan and small tenants have many of them.
+const CONTENTS_SPANS_MIN: u64 = 1_024;
+
 /// The writer's input for an index section.
 #[derive(Debug)]
 pub(crate) struct IndexParts<'a> {
@@ -60,8 +63,9 @@ impl IndexParts<'_> {
         flags |= PARTS_ARE_FOLDED | if self.has_parts { HAS_PARTS } else { 0 };
         flags |= COPIES_ARE_FOLDED | if self.has_folded_parts { HAS_FOLDED_PARTS } else { 0 };
         flags |= HAS_LONGEST_TRACES;
-        let contents = (self.fences.len() > 1).then(|| self.contents.encode());
-        if contents.is_some() {
+        let has_contents = self.fences.len() > 1 || self.totals.spans >= CONTENTS_SPANS_MIN;
+        let contents = has_contents.then(|| self.contents.encode());
+        if has_contents {
             flags |= HAS_GROUP_CONTENTS;
         }
         if other_keys.is_some() {
