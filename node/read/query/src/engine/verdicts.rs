@@ -17,8 +17,8 @@ use crate::trace_reader::TraceReader;
 
 /// The `span:peerType` of a span that stands for the call to its service.
 const CALLER: &str = "caller";
-/// The estimated memory of a [`Shown`] or a text.
-const ENTRY_BYTES: usize = 128;
+/// The memory of a text beside its bytes.
+const TEXT_BYTES: usize = 32;
 /// The tables that are cached for a chunk. The panels of one screen ask about different traces at the same time.
 const CACHED_TABLES_MAX: usize = 3;
 
@@ -34,10 +34,21 @@ struct Shown {
     caller: Option<u32>,
 }
 
-/// The verdicts of some traces of a chunk, dictionary-encoded. Other rows take less than two bits each.
+/// A [`Shown`] with its texts, so that a table need not keep the classifier's.
+struct Labels {
+    role: Role,
+    failure: Option<Failure>,
+    operation: Arc<str>,
+    entry: Option<Entry>,
+    peer: Option<String>,
+    peer_type: Option<&'static str>,
+}
+
+/// The verdicts of some rows of a chunk and of the failed spans in their traces, dictionary-encoded. Other rows take less than two
+/// bits each. One service has few of the spans of its traces, so the tables of its page fit into the cache.
 pub(super) struct VerdictTable {
-    classifier: Classifier,
-    distinct: Vec<Shown>,
+    rules: Arc<Rules>,
+    distinct: Vec<Labels>,
     /// The rows that have a verdict.
     classified: RowSet,
     /// For each word of `classified`: the number of its rows in all earlier words.
@@ -64,13 +75,17 @@ impl VerdictTable {
 
     fn heap_bytes(&self) -> usize {
         let of_rows = size_of_val(self.classified.words()) + size_of_val(&*self.ranks) + size_of_val(&*self.ids);
-        of_rows + ENTRY_BYTES * (self.distinct.len() + self.classifier.text_count())
+        of_rows + self.distinct.iter().map(Labels::bytes).sum::<usize>()
     }
 
+    /// The row's trace must have a classified row.
     fn failed(&self, row: u32) -> Failed {
-        let shown = &self.distinct[self.id(row) as usize];
-        match shown.failure {
-            Some(_) if shown.role == Role::Request => Failed::Request,
+        if !self.classified.contains(row) {
+            return Failed::Nothing;
+        }
+        let labels = &self.distinct[self.id(row) as usize];
+        match labels.failure {
+            Some(_) if labels.role == Role::Request => Failed::Request,
             Some(_) => Failed::Step,
             None => Failed::Nothing,
         }
@@ -91,31 +106,48 @@ impl Shown {
         }
     }
 
-    fn value(&self, which: Intrinsic, classifier: &Classifier) -> Option<Value> {
+    fn labels(&self, classifier: &Classifier) -> Labels {
         let callee = self
             .call
             .filter(|call| call.peer != Peer::Consumed)
             .and_then(|call| call.other);
+        let label_of = |call: Call| peer_label(call.peer, classifier.text(call.name), classifier.text(call.detail));
+        Labels {
+            role: self.role,
+            failure: self.failure,
+            operation: Arc::clone(classifier.text(self.operation)),
+            entry: self.entry,
+            peer: match self.caller.or(callee) {
+                Some(service) => Some(classifier.service_name(service).to_owned()),
+                None => self.call.map(label_of),
+            },
+            peer_type: match (self.caller, callee) {
+                (Some(_), _) => Some(CALLER),
+                (None, Some(_)) => Some(Peer::Service.word()),
+                (None, None) => self.call.map(|call| call.peer.word()),
+            },
+        }
+    }
+}
+
+impl Labels {
+    fn bytes(&self) -> usize {
+        let texts = self.peer.as_deref().into_iter().chain([&*self.operation]);
+        size_of::<Self>() + texts.map(|text| TEXT_BYTES + text.len()).sum::<usize>()
+    }
+
+    fn value(&self, which: Intrinsic) -> Option<Value> {
         Some(Value::String(match which {
             Intrinsic::Failed => return Some(Value::Bool(self.failure.is_some())),
             Intrinsic::Role => self.role.word().to_owned(),
             Intrinsic::Failure => self.failure?.to_string(),
-            Intrinsic::Operation => classifier.text(self.operation).to_string(),
+            Intrinsic::Operation => self.operation.to_string(),
             Intrinsic::OperationPattern => {
-                let name = classifier.text(self.operation);
-                conventions::name_pattern(name).unwrap_or_else(|| name.to_string())
+                conventions::name_pattern(&self.operation).unwrap_or_else(|| self.operation.to_string())
             }
             Intrinsic::Entry => self.entry?.word().to_owned(),
-            Intrinsic::Peer if let Some(service) = self.caller.or(callee) => {
-                classifier.service_name(service).to_owned()
-            }
-            Intrinsic::Peer => {
-                let call = self.call?;
-                peer_label(call.peer, classifier.text(call.name), classifier.text(call.detail))
-            }
-            Intrinsic::PeerType if self.caller.is_some() => CALLER.to_owned(),
-            Intrinsic::PeerType if callee.is_some() => Peer::Service.word().to_owned(),
-            Intrinsic::PeerType => self.call?.peer.word().to_owned(),
+            Intrinsic::Peer => self.peer.clone()?,
+            Intrinsic::PeerType => self.peer_type?.to_owned(),
             _ => return None,
         }))
     }
@@ -141,7 +173,7 @@ impl<'c> Context<'c> {
         let mut used = RowSet::empty(entries.len());
         ids.iter().for_each(|id| used.insert(*id));
         for id in used.iter() {
-            entries[id as usize] = table.distinct[id as usize].value(which, &table.classifier);
+            entries[id as usize] = table.distinct[id as usize].value(which);
         }
         let column = Column {
             rows: rows.map(<[u32]>::to_vec),
@@ -189,7 +221,7 @@ impl<'c> Context<'c> {
     }
 
     fn cache_verdicts(&self, table: &Arc<VerdictTable>) -> Result<()> {
-        let rules = table.classifier.rules();
+        let rules = &table.rules;
         let mut tables = vec![Arc::clone(table)];
         if !table.covers(None) {
             tables.extend(self.cached_verdicts(rules)?);
@@ -206,21 +238,32 @@ impl<'c> Context<'c> {
         let classified = TraceReader::new(self.chunk, self.budget)
             .uncached()
             .classify(&Vec::from_iter(wanted.iter()))?;
-        let classified_rows = self.rows_of_traces(&wanted)?;
+        let classified_rows = match rows {
+            Some(asked) => {
+                let mut kept = RowSet::empty(self.rows);
+                let of_traces = self.rows_of_traces(&wanted)?;
+                let failed = of_traces
+                    .iter()
+                    .filter(|row| classified.verdict(*row).failure.is_some());
+                failed.chain(asked.iter().copied()).for_each(|row| kept.insert(row));
+                kept
+            }
+            None => RowSet::full(self.rows),
+        };
         let mut distinct = Vec::new();
         let mut known = HashMap::new();
         let ids = Vec::from_iter(classified_rows.iter().map(|row| {
             *known
                 .entry(Shown::of(&classified.verdict(row)))
                 .or_insert_with_key(|shown| {
-                    distinct.push(*shown);
+                    distinct.push(shown.labels(&classified.classifier));
                     distinct.len() as u32 - 1
                 })
         }));
         let words = classified_rows.words().iter();
         let ranks = words.scan(0, |sum, word| Some(std::mem::replace(sum, *sum + word.count_ones())));
         Ok(VerdictTable {
-            classifier: classified.classifier,
+            rules: Arc::clone(classified.classifier.rules()),
             distinct,
             ranks: ranks.collect(),
             ids,

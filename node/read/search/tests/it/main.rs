@@ -54,6 +54,7 @@ mod store_fixture;
 mod summaries;
 mod threads;
 mod trace_indexes;
+mod verdicts;
 mod views;
 mod width;
 mod word_indexes;
