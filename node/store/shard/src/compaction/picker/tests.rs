@@ -74,7 +74,7 @@ fn flushes_with_split_traces_wait_for_their_late_spans() {
     let flushes = |count: u64, seconds: u64| {
         let listing = |n: u64| BlockRecord {
             split_traces: SplitTraces::Listed([TraceId([1; 16])].into()),
-            ..(*record(n.into(), 100_000, n * seconds * SECOND)).clone()
+            ..(*record(n.into(), 40_000, n * seconds * SECOND)).clone()
         };
         let blocks: Vec<_> = (0..count).map(listing).map(Arc::new).collect();
         let job = choose(&blocks, &rules(), blocks.last().unwrap().created_unix_nanos);
