@@ -232,7 +232,7 @@ impl<'c> Context<'c> {
         Ok(())
     }
 
-    /// Classifies the traces of `rows`, or else all.
+    /// Classifies the traces of `rows`, and keeps the verdicts of `rows` and of failed spans. `None` stands for all rows.
     fn classify(&self, rows: Option<&[u32]>) -> Result<VerdictTable> {
         let wanted = self.traces_at(rows)?;
         let classified = TraceReader::new(self.chunk, self.budget)

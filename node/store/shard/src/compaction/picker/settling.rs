@@ -6,7 +6,7 @@
 //!                                                                                              └► seam …
 //! ```
 //! Most blocks are settled by a merge that is due anyway. Any other block is rewritten if it lists traces and was never settled,
-//! or if a seam names it as a holder.
+//! or if a seam names it as a holder. Busy flushes wait for late spans between their first and second merge instead.
 //!
 //! Invariant: without new flushes the jobs end. A settled block lists the shared traces that it keeps, and no seam then asks
 //! for them.
