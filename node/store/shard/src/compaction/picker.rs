@@ -12,7 +12,7 @@
 //! - When the window is closed, everything that is not full is merged, smallest first. A block is taken only if the
 //!   smaller ones together make a quarter of it, or if it is small anyway: a few stragglers do not cause a large block
 //!   to be rewritten. So a closed window ends with its full blocks and a few others, each over four times the size of
-//!   the next smaller one.
+//!   the next smaller one. Blocks of similar size are taken in time order.
 //!
 //! At high rates a window is divided by hash range ([`HashCell`]), and these rules apply to each cell. Otherwise every
 //! flush would have to be compared with the Bloom filters of the whole cluster's last hour, instead of its shard's. A
@@ -280,12 +280,6 @@ struct Sized<'a> {
     record: &'a Arc<BlockRecord>,
 }
 
-impl Sized<'_> {
-    fn key(&self) -> (u64, BlockId) {
-        (self.size, self.record.id)
-    }
-}
-
 fn windows<'a>(
     blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>,
     rules: &Rules,
@@ -348,8 +342,25 @@ fn input_memory(record: &BlockRecord) -> u64 {
     record.bytes / groups + record.spans.min(INPUT_ROWS) * ROW_BYTES
 }
 
+/// Sorts blocks into tiers of ascending size, and each tier by time. Any two blocks of a tier are worth a merge.
+fn sort_by_tier_and_time(blocks: &mut [Sized<'_>]) {
+    blocks.sort_unstable_by_key(|block| block.size);
+    let mut end = blocks.len();
+    while let Some(largest) = blocks[..end].last() {
+        let size_min = largest.size / STRAGGLER_DIVISOR;
+        let start = blocks[..end].partition_point(|block| block.size < size_min);
+        sort_by_time(&mut blocks[start..end]);
+        end = start;
+    }
+}
+
+/// Neighbours in time hold the pieces of the same traces, and their merge leaves a query of a short range few blocks to read.
+fn sort_by_time(blocks: &mut [Sized<'_>]) {
+    blocks.sort_unstable_by_key(|block| (block.record.ages_from_unix_nanos(), block.size, block.record.id));
+}
+
 fn jobs_of_closed<'a>(mut blocks: Vec<Sized<'a>>, rules: &Rules) -> Vec<Vec<Sized<'a>>> {
-    blocks.sort_unstable_by_key(Sized::key);
+    sort_by_tier_and_time(&mut blocks);
     let mut jobs = Vec::new();
     let mut rest = blocks.into_iter().peekable();
     while let Some(first) = rest.next() {
@@ -376,8 +387,7 @@ fn jobs_of_open<'a>(blocks: Vec<Sized<'a>>, rules: &Rules) -> Vec<Vec<Sized<'a>>
     }
     let mut jobs = Vec::new();
     for mut class in classes.into_values() {
-        // Neighbours in time hold the pieces of the same traces.
-        class.sort_unstable_by_key(|sized| (sized.record.ages_from_unix_nanos(), sized.record.id));
+        sort_by_time(&mut class);
         let mut rest = class.into_iter().peekable();
         while let Some(first) = rest.next() {
             let mut gathered = Inputs::of(first, rules);

@@ -174,6 +174,20 @@ fn a_few_stragglers_do_not_rewrite_a_large_block() {
 }
 
 #[test]
+fn a_closed_window_merges_neighbours_in_time() {
+    let flush = |id: u64| record(id.into(), 200_000 + id * 7 % 24 * 10_000, id * 30 * SECOND);
+    let rules = Rules {
+        inputs_max: 8,
+        ..rules()
+    };
+    let jobs = due(&Vec::from_iter((0..24).map(flush)), &rules, CLOSED);
+    assert_eq!(
+        Vec::from_iter(jobs.into_iter().map(|job| ids(Some(job)))),
+        [0..8, 8..16, 16..24].map(Vec::from_iter)
+    );
+}
+
+#[test]
 fn merge_limits_hold_at_their_boundaries() {
     let blocks: Vec<_> = (0..101).map(|n| record(n, 1_000, 0)).collect();
     for (inputs_max, expected) in [(2, 2), (99, 99), (100, 100)] {
