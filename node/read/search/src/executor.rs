@@ -405,6 +405,7 @@ impl Shared {
                     spans_min: self.operator.spans_min(),
                     // A view may hide the response code that makes an exception harmless.
                     needs_failure: self.operator.needs_failure() && self.context.view.is_none(),
+                    window_end: self.operator.window_end(),
                     nanos_min: &|| self.operator.nanos_min().unwrap_or(0),
                 };
                 let joined = joiner.run(traces, |chunk| self.scan(site, chunk, budget, &mut cost).map(drop));

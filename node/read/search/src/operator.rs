@@ -133,6 +133,11 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
         false
     }
 
+    /// A trace that starts after this time need not be joined.
+    fn window_end(&self) -> u64 {
+        u64::MAX
+    }
+
     /// `Some` if the result is the slowest traces: one that lasts fewer nanoseconds need not be joined. It only rises.
     fn nanos_min(&self) -> Option<u64> {
         None

@@ -239,6 +239,22 @@ impl Search {
                 .is_some_and(|floor| latest_start < floor.start_unix_nanos())
     }
 
+    /// False only if no trace of the chunk starts between the floor and the window's end. If the window ends inside a block, all
+    /// its row groups reach above the floor, so that their statistics rule out none.
+    fn may_beat_floor(&self, site: &Site<'_>, chunk: &dyn Chunk) -> query::Result<bool> {
+        let end = self.window_end();
+        let starts_decide = self.plan.order() == Order::Newest && self.knows_trace_starts && !site.has_split;
+        if starts_decide
+            && site.job.latest_trace_start() > end
+            && let Some(floor) = self.floor()
+            && let Some(starts) = chunk.trace_starts()?
+        {
+            let useful = floor.start_unix_nanos()..=end;
+            return Ok(starts.iter().any(|start| useful.contains(start)));
+        }
+        Ok(true)
+    }
+
     /// See [`Cutoff::leaves_out`].
     fn is_cut_off(&self, latest_start: u64, is_join: bool) -> bool {
         self.cutoff
@@ -365,6 +381,10 @@ impl ScanOperator for Search {
         self.plan.spans_min()
     }
 
+    fn window_end(&self) -> u64 {
+        self.plan.window().end_unix_nanos
+    }
+
     fn nanos_min(&self) -> Option<u64> {
         (self.plan.order() == Order::Slowest).then(|| self.floor().map_or(0, |floor| floor.key()))
     }
@@ -386,6 +406,9 @@ impl ScanOperator for Search {
     }
 
     fn scan_chunk(&self, site: &Site<'_>, chunk: &dyn Chunk, budget: &Budget) -> query::Result<ChunkOutcome> {
+        if !self.may_beat_floor(site, chunk)? {
+            return Ok(ChunkOutcome::default());
+        }
         let is_split = |trace: &TraceId| site.is_split(trace);
         let (inspected, split) = match site.job {
             Job::RowGroup { block, group, .. } if !self.reads_eagerly && !chunk.is_subset() => {

@@ -61,6 +61,8 @@ pub(crate) struct Joiner<'a> {
     pub(crate) spans_min: usize,
     /// Traces without a sign of a failure are left out, for the price of their statuses.
     pub(crate) needs_failure: bool,
+    /// Traces that start after this time are left out, for the price of their trace ids alone.
+    pub(crate) window_end: u64,
     /// Traces that last fewer nanoseconds are left out, for the price of their times.
     pub(crate) nanos_min: &'a dyn Fn() -> u64,
 }
@@ -203,15 +205,8 @@ impl Joiner<'_> {
                 runs.retain(|run| self.snapshot.shows_in_blocks(&traces[run.trace as usize]));
             }
         }
-        let may_match = self.may_match(traces, &found, groups)?;
-        found
-            .values_mut()
-            .for_each(|runs| runs.retain(|run| may_match[run.trace as usize]));
-        let kept = traces
-            .iter()
-            .zip(may_match)
-            .filter_map(|(trace, may_match)| may_match.then_some(*trace));
-        let live = live_traces(self.snapshot, &Vec::from_iter(kept), u64::MAX);
+        let kept = self.prune(traces, &mut found, groups)?;
+        let live = live_traces(self.snapshot, &kept, u64::MAX);
         groups.cost.note_unavailable(live.missing);
         found.insert(None, runs_in_table(live.spans.traces(), live.spans.trace(), traces));
         let _held = budget.reserve(live.spans.heap_bytes())?;

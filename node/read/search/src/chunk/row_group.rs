@@ -490,7 +490,7 @@ impl Chunk for RowGroupChunk {
     }
 
     fn trace_starts(&self) -> query::Result<Option<Cow<'_, [u64]>>> {
-        Ok(Some(Cow::Borrowed(&self.loaded_traces()?.starts)))
+        self.read_trace_starts().map(Some)
     }
 
     fn start_seconds(&self) -> query::Result<Option<Arc<Seconds>>> {

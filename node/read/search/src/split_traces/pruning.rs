@@ -3,6 +3,7 @@
 use model::TraceId;
 use model::column::Cell;
 use query::source::{Chunk, ColumnRef, Expected};
+use shard::head::LiveTable;
 
 use super::{Found, Groups, Joiner, runs_in_table};
 use crate::chunk::TableChunk;
@@ -12,17 +13,56 @@ use crate::chunk::row_group::{RowGroupChunk, prefetch_all};
 use crate::error::is_unreadable;
 
 impl Joiner<'_> {
-    /// For each of the ascending `traces`: false only if the query has no use for it.
-    pub(super) fn may_match(&self, traces: &[TraceId], found: &Found, groups: &Groups) -> query::Result<Vec<bool>> {
-        let verdicts = self.may_be_long(traces, found, groups).and_then(|are_long| {
-            let both = are_long.into_iter().zip(self.may_have_failed(traces, found, groups)?);
-            Ok(both.map(|(is_long, has_failed)| is_long && has_failed).collect())
-        });
-        match verdicts {
-            // The join reports it.
-            Err(error) if is_unreadable(&error) => Ok(vec![true; traces.len()]),
-            other => other,
+    /// Returns those of the ascending `traces` that the query may have a use for, and removes the pieces of the others.
+    pub(super) fn prune(&self, traces: &[TraceId], found: &mut Found, groups: &Groups) -> query::Result<Vec<TraceId>> {
+        let mut verdicts = vec![true; traces.len()];
+        for test in [Self::may_start_in_time, Self::may_be_long, Self::may_have_failed] {
+            let passes = match test(self, traces, found, groups) {
+                // The join reports it.
+                Err(error) if is_unreadable(&error) => break,
+                other => other?,
+            };
+            verdicts
+                .iter_mut()
+                .zip(passes)
+                .for_each(|(verdict, passes)| *verdict &= passes);
+            found
+                .values_mut()
+                .for_each(|runs| runs.retain(|run| verdicts[run.trace as usize]));
         }
+        Ok(traces
+            .iter()
+            .zip(verdicts)
+            .filter_map(|(trace, may_match)| may_match.then_some(*trace))
+            .collect())
+    }
+
+    /// For each trace: false only if all its rows start after [`Joiner::window_end`].
+    fn may_start_in_time(&self, traces: &[TraceId], found: &Found, groups: &Groups) -> query::Result<Vec<bool>> {
+        let has_later_spans =
+            stored(found, groups).any(|(chunk, _)| chunk.start_range().end_unix_nanos > self.window_end);
+        if !has_later_spans {
+            return Ok(vec![true; traces.len()]);
+        }
+        let mut is_in_time = vec![false; traces.len()];
+        for (chunk, runs) in stored(found, groups) {
+            let ordinals = chunk.traces()?.ordinals;
+            let starts = chunk.trace_starts()?.unwrap_or_default();
+            for run in runs {
+                let start = ordinals
+                    .get(run.rows.start as usize)
+                    .and_then(|ordinal| starts.get(*ordinal as usize));
+                is_in_time[run.trace as usize] |= start.is_none_or(|start| *start <= self.window_end);
+            }
+        }
+        for live in self
+            .snapshot
+            .chunks()
+            .filter(|live| live.extent().min_start_unix_nanos <= self.window_end)
+        {
+            mark_held(live, traces, &mut is_in_time);
+        }
+        Ok(is_in_time)
     }
 
     /// For each trace: false only if [`Joiner::needs_failure`] rules it out. Every failure begins with a sign on a single span, so
@@ -51,11 +91,7 @@ impl Joiner<'_> {
             }
         }
         for live in self.snapshot.chunks() {
-            live.read(|table| {
-                for (trace, has_sign) in traces.iter().zip(&mut has_sign) {
-                    *has_sign |= table.find_trace(trace).is_some();
-                }
-            });
+            mark_held(live, traces, &mut has_sign);
         }
         Ok(has_sign)
     }
@@ -114,6 +150,15 @@ impl Joiner<'_> {
 fn stored<'a>(found: &'a Found, groups: &'a Groups) -> impl Iterator<Item = (&'a RowGroupChunk, &'a [Run])> {
     let with_pieces = found.iter().filter(|(_, runs)| !runs.is_empty());
     with_pieces.filter_map(|(group, runs)| Some((groups.open.get(group.as_ref()?)?, runs.as_slice())))
+}
+
+/// Sets the mark of each trace that has a span in this table.
+fn mark_held(live: &LiveTable, traces: &[TraceId], marks: &mut [bool]) {
+    live.read(|table| {
+        for (trace, mark) in traces.iter().zip(marks) {
+            *mark |= table.find_trace(trace).is_some();
+        }
+    });
 }
 
 fn rows_of(runs: &[Run]) -> Vec<u32> {

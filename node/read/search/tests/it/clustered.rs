@@ -294,6 +294,57 @@ async fn statistics_of_row_groups_allow_for_late_spans_and_failures_without_a_st
     );
 }
 
+fn until(end_unix_nanos: u64) -> TimeRange {
+    TimeRange {
+        start_unix_nanos: NOW,
+        end_unix_nanos,
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_search_that_ends_inside_a_block_inspects_only_the_row_groups_of_its_newest_traces() {
+    let fixture = clustered().await;
+    let middle = TRACES / 2;
+    let request = SearchRequest {
+        window: until(NOW + 1 + SECONDS * SECOND / 2),
+        limit: 1,
+        spans_per_spanset: 1,
+        after: None,
+    };
+    let plan = Arc::new(SearchPlan::new(&query::parse("{ }").unwrap(), request).unwrap());
+    let mut context = fixture.context(Budget::default());
+    context.threads = 1;
+    let found = search::search::search(&fixture.snapshot().await, &plan, &context, None)
+        .await
+        .unwrap();
+    assert_eq!(found.traces[0].trace_id.to_u128(), u128::from((1 << 40) + middle));
+    assert!(found.stats.inspected.spans < TRACES / 3, "{:?}", found.stats);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_search_joins_no_trace_that_starts_after_its_window() {
+    let mut fixture = Fixture::new();
+    let piece = |trace: u8, id: u8, second: u64| Span {
+        start_time_unix_nano: NOW + second * SECOND,
+        end_time_unix_nano: NOW + 30 * SECOND,
+        ..span(trace, id, 0, 0, 1)
+    };
+    // Trace 1 starts at the window's end in a block, and trace 2 in a live span.
+    for id in [1, 2] {
+        let second_of = |trace| if trace == 1 && id == 1 { 10 } else { 20 };
+        fixture.send(&Vec::from_iter(
+            (1..=50).map(|trace| piece(trace, id, second_of(trace))),
+        ));
+        fixture.flush().await;
+    }
+    fixture.send(&[piece(2, 0, 10)]);
+
+    let found = fixture.search("{ }", until(NOW + 10 * SECOND)).await;
+    assert_eq!(found.traces.len(), 2);
+    let joined_spans = found.stats.inspected.spans - 101;
+    assert_eq!(joined_spans, 5);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_query_for_failures_joins_only_traces_with_a_sign_of_one() {
     let mut fixture = Fixture::new();

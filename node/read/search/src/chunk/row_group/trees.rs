@@ -1,5 +1,6 @@
 //! The traces of a row group and their trees: the trace and the parent of each row.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use block::{Field, RowGroup};
@@ -91,6 +92,14 @@ impl RowGroupChunk {
         self.hold(loaded.heap_bytes())?;
         // If another thread set it first, the value is the same.
         Ok(self.traces.get_or_init(|| loaded))
+    }
+
+    /// Does not read the trace ids, which have several times the bytes.
+    pub(super) fn read_trace_starts(&self) -> query::Result<Cow<'_, [u64]>> {
+        Ok(match self.traces.get() {
+            Some(traces) => Cow::Borrowed(&traces.starts),
+            None => Cow::Owned(self.fetch_fields(&[Field::TraceStart], RowGroup::trace_starts)?),
+        })
     }
 
     /// See [`query::source::Chunk::preorder`].
