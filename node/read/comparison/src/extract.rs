@@ -68,7 +68,9 @@ struct Extraction<'a> {
     is_split: &'a dyn Fn(&TraceId) -> bool,
     levels: &'a Levels,
     details_of: Option<&'a [TraceId]>,
-    /// By row: an index into `pods`, for the rows given to [`Self::read_pods`].
+    /// The rows that have a resource, a start and a kind, ascending.
+    rows: Vec<u32>,
+    /// By row: an index into `pods`.
     resources: Vec<u32>,
     pods: Vec<(u64, Pod)>,
     starts: Vec<u64>,
@@ -113,8 +115,9 @@ pub(crate) fn extract(
         details_of: scan.details_of.as_deref(),
         pods: Vec::new(),
         resources: Vec::new(),
-        starts: reader.numbers(&ColumnRef::Start)?,
-        kinds: reader.numbers(&ColumnRef::Kind)?,
+        rows: Vec::new(),
+        starts: Vec::new(),
+        kinds: Vec::new(),
         reader,
         spans: Vec::new(),
         classified: Classified::default(),
@@ -124,7 +127,7 @@ pub(crate) fn extract(
     };
     match &scan.unit {
         Unit::Requests(sides) => {
-            extraction.read_all_pods()?;
+            extraction.read_all_rows()?;
             extraction.find_requests(sides)?;
             extraction.measure(Grain::Rollout)?;
         }
@@ -133,7 +136,7 @@ pub(crate) fn extract(
             selected,
             roots,
         } => {
-            extraction.read_all_pods()?;
+            extraction.read_all_rows()?;
             extraction.find_traces(search, *selected, roots)?;
             if !roots.is_empty() {
                 extraction.measure(Grain::Trace)?;
@@ -150,13 +153,12 @@ pub(crate) fn extract(
 }
 
 impl Extraction<'_> {
-    fn read_all_pods(&mut self) -> Result<()> {
-        self.read_pods(&Vec::from_iter(0..self.chunk.row_count() as u32))
+    fn read_all_rows(&mut self) -> Result<()> {
+        self.read_rows(Vec::from_iter(0..self.chunk.row_count() as u32))
     }
 
-    /// Only these rows then have a [`Self::pod`].
-    fn read_pods(&mut self, rows: &[u32]) -> Result<()> {
-        let resources = self.reader.resources_at(&Pod::keys(), rows)?;
+    fn read_rows(&mut self, rows: Vec<u32>) -> Result<()> {
+        let resources = self.reader.resources_at(&Pod::keys(), &rows)?;
         self.pods = resources
             .values
             .iter()
@@ -164,6 +166,9 @@ impl Extraction<'_> {
             .map(|pod| (pod.id(), pod))
             .collect();
         self.resources = resources.of_row;
+        self.starts = self.reader.sparse_numbers(&ColumnRef::Start, &rows)?;
+        self.kinds = self.reader.sparse_numbers(&ColumnRef::Kind, &rows)?;
+        self.rows = rows;
         Ok(())
     }
 
@@ -174,12 +179,18 @@ impl Extraction<'_> {
     /// Ordinals of the complete traces that have one of these rows. Split traces are recorded for joining.
     fn whole_traces(&mut self, rows: &[u32], is_sampled: impl Fn(&TraceId) -> bool) -> Vec<u32> {
         let mut is_seen = vec![false; self.traces.ids.len()];
+        let mut ordinals = Vec::from_iter(rows.iter().map(|row| self.traces.ordinals[*row as usize]));
+        ordinals.retain(|ordinal| !std::mem::replace(&mut is_seen[*ordinal as usize], true));
+        self.whole_among(&ordinals, is_sampled)
+    }
+
+    /// [`Self::whole_traces`] for distinct ordinals.
+    fn whole_among(&mut self, ordinals: &[u32], is_sampled: impl Fn(&TraceId) -> bool) -> Vec<u32> {
         let mut whole = Vec::new();
-        for row in rows {
-            let ordinal = self.traces.ordinals[*row as usize];
+        for &ordinal in ordinals {
             let id = &self.traces.ids[ordinal as usize];
             let is_listed = || self.details_of.is_none_or(|traces| traces.binary_search(id).is_ok());
-            if !std::mem::replace(&mut is_seen[ordinal as usize], true) && is_sampled(id) && is_listed() {
+            if is_sampled(id) && is_listed() {
                 match (self.is_split)(id) {
                     true => self.found.split.push(*id),
                     false => {

@@ -96,6 +96,11 @@ impl<'c> TraceReader<'c> {
         self.ctx.traces()
     }
 
+    /// By trace: the earliest start of its spans.
+    pub fn trace_starts(&self) -> Result<&[u64]> {
+        self.ctx.trace_starts()
+    }
+
     /// The model calls and tool executions.
     pub fn steps(&self) -> Result<Arc<model::llm::Steps>> {
         self.ctx.steps().cloned()
@@ -173,6 +178,19 @@ impl<'c> TraceReader<'c> {
     /// By row: start, duration, kind or status; 0 where it is absent or negative.
     pub fn numbers(&self, column: &ColumnRef) -> Result<Vec<u64>> {
         self.numbers_at(column, &Vec::from_iter(0..self.ctx.rows as u32))
+    }
+
+    /// [`TraceReader::numbers`] that decodes only `rows` (ascending). Other rows are 0.
+    pub fn sparse_numbers(&self, column: &ColumnRef, rows: &[u32]) -> Result<Vec<u64>> {
+        let numbers = self.numbers_at(column, rows)?;
+        if rows.len() == self.ctx.rows {
+            return Ok(numbers);
+        }
+        let mut by_row = vec![0; self.ctx.rows];
+        for (row, number) in rows.iter().zip(numbers) {
+            by_row[*row as usize] = number;
+        }
+        Ok(by_row)
     }
 
     /// [`TraceReader::numbers`] for each of `rows` (ascending).

@@ -116,16 +116,17 @@ impl Extraction<'_> {
                 .iter()
                 .for_each(|span| request_of_row[span.row as usize] = request);
         }
-        let rows: Vec<u32> = (0..)
-            .zip(&request_of_row)
-            .filter(|(_, request)| **request != NONE)
-            .map(|(row, _)| row)
-            .collect();
+        let rows = Vec::from_iter(
+            self.rows
+                .iter()
+                .copied()
+                .filter(|row| request_of_row[*row as usize] != NONE),
+        );
         self.chunk.expect(&Expected {
             columns: target_columns().chain([ColumnRef::Duration]).collect(),
             ..Expected::default()
         })?;
-        let durations = self.reader.numbers(&ColumnRef::Duration)?;
+        let durations = self.reader.sparse_numbers(&ColumnRef::Duration, &self.rows)?;
 
         let groups = self.group_by_target(&rows)?;
         let targets = Vec::from_iter(groups.values.iter().map(|group| Target::of(group)));

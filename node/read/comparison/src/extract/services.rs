@@ -20,15 +20,11 @@ const WEIGHT_MIN: f32 = 0.1;
 impl Extraction<'_> {
     /// Takes the sampled traces that start in the window. Callers are listed before their callees.
     pub(super) fn find_services(&mut self, search: Option<&SearchPlan>, stratum: u8) -> Result<()> {
-        let mut earliest = vec![(u64::MAX, 0); self.traces.ids.len()];
-        for ((row, ordinal), start) in (0..).zip(self.traces.ordinals.iter()).zip(&self.starts) {
-            let earliest = &mut earliest[*ordinal as usize];
-            *earliest = (*start, row).min(*earliest);
-        }
-        let in_window = earliest.iter().filter(|(start, _)| is_within(self.window, *start));
-        let firsts: Vec<u32> = in_window.map(|(_, row)| *row).collect();
+        let earliest = self.reader.trace_starts()?.to_vec();
+        let mut in_window = Vec::from_iter(0..earliest.len() as u32);
+        in_window.retain(|ordinal| is_within(self.window, earliest[*ordinal as usize]));
         let levels = self.levels;
-        let mut ordinals = self.whole_traces(&firsts, |id| levels.keeps(stratum, id));
+        let mut ordinals = self.whole_among(&in_window, |id| levels.keeps(stratum, id));
         if let Some(search) = search.filter(|_| !ordinals.is_empty()) {
             let mut is_match = vec![false; earliest.len()];
             for (ordinal, matches) in self.traces.ordinals.iter().zip(self.reader.matches(search)?) {
@@ -39,7 +35,7 @@ impl Extraction<'_> {
         if ordinals.is_empty() {
             return Ok(());
         }
-        self.read_pods(&self.reader.rows_of(&ordinals)?)?;
+        self.read_rows(self.reader.rows_of(&ordinals)?)?;
         self.classified = self.reader.classify(&ordinals)?;
         let (mut tree, mut members, mut firsts) = (Vec::new(), Members::default(), Vec::new());
         let mut operations = HashMap::new();
@@ -70,7 +66,7 @@ impl Extraction<'_> {
                 });
                 self.add(spans, parent, operation, stratum);
                 if let Some(request) = self.found.requests.rows.last_mut() {
-                    request.start_unix_nanos = earliest[ordinal as usize].0;
+                    request.start_unix_nanos = earliest[ordinal as usize];
                 }
             }
         }
