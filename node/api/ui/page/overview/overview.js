@@ -42,8 +42,8 @@ export function open(root, state, context) {
     return [lack];
   });
   const list = el('ol.traces.slowest');
-  const slowest = scanPanel('', 'Longest traces', list, screen.counts.scope, async (part, isBusy) => {
-    const { entries, lack } = await searchTraces('{ }', part, { isSlowest: true, isBusy });
+  const slowest = scanPanel('', 'Longest traces', list, screen.counts.longestScope, async (part) => {
+    const { entries, lack } = await searchTraces('{ }', part, { isSlowest: true, isBusy: screen.counts.isBusy });
     refresh(list, listItems(entries));
     return [lack];
   });

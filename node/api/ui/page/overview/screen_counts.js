@@ -6,11 +6,14 @@ import { pause, rethrowAbort } from '../core/api_client.js';
 import { loadServices } from '../core/counts.js';
 import { el } from '../core/dom.js';
 import { clock } from '../core/format.js';
+import { settings } from '../core/settings.js';
 import { thinningNote } from '../core/thinning.js';
 import { edges, href, windowOf } from '../core/url_state.js';
 
 /** The counts have the node to themselves for this time at most. */
 const HEAD_START_MS = 500;
+/** Blocks list the longest trace of each row group. Up to this many requests, that makes the search for the longest quick. */
+const RANKED_REQUESTS_MAX = 50_000_000;
 
 export class ScreenCounts {
   /** Says which part of the window the counts cover. */
@@ -60,6 +63,13 @@ export class ScreenCounts {
     const counts = (await this.latest())?.counts;
     const selected = this.state.service === undefined ? Infinity : (counts?.all?.count ?? Infinity);
     return { whole: await this.range(), counts, selected };
+  };
+
+  /** For a search of its longest traces. The lists of blocks do not hold under a view. @returns {Promise<Scope>} */
+  longestScope = async () => {
+    const scope = await this.scope();
+    const isQuick = settings.view.length === 0 && (scope.counts?.all?.count ?? Infinity) <= RANKED_REQUESTS_MAX;
+    return isQuick ? { ...scope, selected: 0 } : scope;
   };
 
   /** For a scan of its failures. @returns {Promise<Scope>} */
