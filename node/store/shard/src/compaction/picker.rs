@@ -7,12 +7,12 @@
 //! window:
 //!
 //! - A block that has reached half of the maximum block size is *full*: it is not merged again.
-//! - While the window is open, blocks of one size class (powers of eight) are merged when [`FAN_IN`] of them exist.
-//!   Each merge lifts its spans by a class, so a span is written at most once per class.
-//! - When the window is closed, everything that is not full is merged, smallest first. A block is taken only if the
+//! - While the window is open, blocks of one size class (within a factor of four) are merged when [`FAN_IN`] of them
+//!   exist. Unless they are tiny, the result has at least 2.75 times the size of the largest, and typically eight times.
+//! - When the window is closed, everything that is not full is merged, smallest class first. A block is taken only if the
 //!   smaller ones together make a quarter of it, or if it is small anyway: a few stragglers do not cause a large block
 //!   to be rewritten. So a closed window ends with its full blocks and a few others, each over four times the size of
-//!   the next smaller one. Blocks of similar size are taken in time order.
+//!   the next smaller one.
 //!
 //! At high rates a window is divided by hash range ([`HashCell`]), and these rules apply to each cell. Otherwise every
 //! flush would have to be compared with the Bloom filters of the whole cluster's last hour, instead of its shard's. A
@@ -54,7 +54,7 @@ pub(super) const STRAGGLER_DIVISOR: u64 = 4;
 /// Blocks with fewer spans are rewritten whenever that saves a block, because it takes only milliseconds.
 const SMALL_SPANS: u64 = 32 << 10;
 /// Blocks with fewer spans form one size class, so that a quiet tenant does not keep blocks of several tiny classes.
-const CLASS_SPANS_MIN: u64 = 512;
+const TINY_SPANS: u64 = 4 << 10;
 /// A window is as long as a tenant takes to send this many spans. Longer windows would raise write amplification.
 const WINDOW_SPANS: u64 = BLOCK_SPANS_MAX / 16;
 /// A tenant's retention covers at least this many windows, because a block is kept until its latest span expires.
@@ -342,27 +342,30 @@ fn input_memory(record: &BlockRecord) -> u64 {
     record.bytes / groups + record.spans.min(INPUT_ROWS) * ROW_BYTES
 }
 
-/// Sorts blocks into tiers of ascending size, and each tier by time. Any two blocks of a tier are worth a merge.
-fn sort_by_tier_and_time(blocks: &mut [Sized<'_>]) {
+/// Groups blocks of similar size, the smallest class first. Each class reaches down from its largest block, because a fixed
+/// boundary would divide flushes of about that size, and twice as many would wait.
+///
+/// A class is in time order. Neighbours hold the pieces of the same traces, and their merge leaves few blocks for a short range.
+fn size_classes(mut blocks: Vec<Sized<'_>>) -> Vec<Vec<Sized<'_>>> {
     blocks.sort_unstable_by_key(|block| block.size);
-    let mut end = blocks.len();
-    while let Some(largest) = blocks[..end].last() {
-        let size_min = largest.size / STRAGGLER_DIVISOR;
-        let start = blocks[..end].partition_point(|block| block.size < size_min);
-        sort_by_time(&mut blocks[start..end]);
-        end = start;
+    let mut classes = Vec::new();
+    while let Some(largest) = blocks.last() {
+        let size_min = if largest.size < TINY_SPANS {
+            0
+        } else {
+            largest.size / STRAGGLER_DIVISOR
+        };
+        let mut class = blocks.split_off(blocks.partition_point(|block| block.size < size_min));
+        class.sort_unstable_by_key(|block| (block.record.ages_from_unix_nanos(), block.size, block.record.id));
+        classes.push(class);
     }
+    classes.reverse();
+    classes
 }
 
-/// Neighbours in time hold the pieces of the same traces, and their merge leaves a query of a short range few blocks to read.
-fn sort_by_time(blocks: &mut [Sized<'_>]) {
-    blocks.sort_unstable_by_key(|block| (block.record.ages_from_unix_nanos(), block.size, block.record.id));
-}
-
-fn jobs_of_closed<'a>(mut blocks: Vec<Sized<'a>>, rules: &Rules) -> Vec<Vec<Sized<'a>>> {
-    sort_by_tier_and_time(&mut blocks);
+fn jobs_of_closed<'a>(blocks: Vec<Sized<'a>>, rules: &Rules) -> Vec<Vec<Sized<'a>>> {
     let mut jobs = Vec::new();
-    let mut rest = blocks.into_iter().peekable();
+    let mut rest = size_classes(blocks).into_iter().flatten().peekable();
     while let Some(first) = rest.next() {
         let mut gathered = Inputs::of(first, rules);
         while let Some(next) = rest.peek() {
@@ -380,14 +383,8 @@ fn jobs_of_closed<'a>(mut blocks: Vec<Sized<'a>>, rules: &Rules) -> Vec<Vec<Size
 }
 
 fn jobs_of_open<'a>(blocks: Vec<Sized<'a>>, rules: &Rules) -> Vec<Vec<Sized<'a>>> {
-    let mut classes = BTreeMap::<u32, Vec<Sized<'a>>>::new();
-    for block in blocks {
-        let size = block.size.max(CLASS_SPANS_MIN);
-        classes.entry(size.ilog2() / 3).or_default().push(block);
-    }
     let mut jobs = Vec::new();
-    for mut class in classes.into_values() {
-        sort_by_time(&mut class);
+    for class in size_classes(blocks) {
         let mut rest = class.into_iter().peekable();
         while let Some(first) = rest.next() {
             let mut gathered = Inputs::of(first, rules);

@@ -174,6 +174,14 @@ fn a_few_stragglers_do_not_rewrite_a_large_block() {
 }
 
 #[test]
+fn eight_similar_blocks_are_merged_whatever_their_size() {
+    for spans in (10..=20).map(|power| 1_u64 << power) {
+        let blocks = Vec::from_iter((0..8_u64).map(|id| record(id.into(), spans - 4 + id, id * SECOND)));
+        assert_eq!(ids(choose(&blocks, &rules(), OPEN)).len(), 8, "{spans}");
+    }
+}
+
+#[test]
 fn a_closed_window_merges_neighbours_in_time() {
     let flush = |id: u64| record(id.into(), 200_000 + id * 7 % 24 * 10_000, id * 30 * SECOND);
     let rules = Rules {
