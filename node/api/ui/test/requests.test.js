@@ -9,6 +9,7 @@ import { inEnvironment } from '../page/core/environment.js';
 import { shortIds, unhealthyFirst } from '../page/core/requests.js';
 import { callOf, serviceAt, servicesIn } from '../page/map/calls.js';
 import { collapsed } from '../page/map/namespaces.js';
+import { forLongestTraces } from '../page/overview/screen_counts.js';
 import { releaseOf, rollouts } from '../page/service/pods.js';
 import { frameStarts } from '../page/endpoint/call_tree.js';
 
@@ -78,4 +79,9 @@ test('a busy window is scanned at its end, or where its failures subsided', () =
   assert.deepEqual(partOf(1080, [0, 90, 40, 4, 3]), { start: 840, end: 960 });
   assert.equal(partOf(610), window.params);
   assert.equal(quickPart(window, undefined), window);
+});
+
+test('the longest traces cover a busy window, but not a huge one or one under a view', () => {
+  const selected = (count, hasView) => forLongestTraces({ counts: { all: { count } }, selected: Infinity }, hasView).selected;
+  assert.deepEqual([selected(8e6, false), selected(8e9, false), selected(8e6, true)], [0, Infinity, Infinity]);
 });

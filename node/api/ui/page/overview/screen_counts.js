@@ -15,6 +15,15 @@ const HEAD_START_MS = 500;
 /** Blocks list the longest trace of each row group. Up to this many requests, that makes the search for the longest quick. */
 const RANKED_REQUESTS_MAX = 50_000_000;
 
+/**
+ * The scope of a search for the longest traces. The statistics of blocks do not hold under a view.
+ * @param {Scope} scope @param {boolean} hasView @returns {Scope}
+ */
+export function forLongestTraces(scope, hasView) {
+  const isQuick = !hasView && (scope.counts?.all?.count ?? Infinity) <= RANKED_REQUESTS_MAX;
+  return isQuick ? { ...scope, selected: 0 } : scope;
+}
+
 export class ScreenCounts {
   /** Says which part of the window the counts cover. */
   note = el('p.soft.range');
@@ -65,12 +74,7 @@ export class ScreenCounts {
     return { whole: await this.range(), counts, selected };
   };
 
-  /** For a search of its longest traces. The lists of blocks do not hold under a view. @returns {Promise<Scope>} */
-  longestScope = async () => {
-    const scope = await this.scope();
-    const isQuick = settings.view.length === 0 && (scope.counts?.all?.count ?? Infinity) <= RANKED_REQUESTS_MAX;
-    return isQuick ? { ...scope, selected: 0 } : scope;
-  };
+  longestScope = async () => forLongestTraces(await this.scope(), settings.view.length > 0);
 
   /** For a scan of its failures. @returns {Promise<Scope>} */
   failureScope = async () => {
