@@ -108,7 +108,7 @@ impl<T: Codec + Clone + Eq + Hash> Codec for Dictionary<T> {
     fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
         let mut dictionary = Self::default();
         for _ in 0..usize::read(from)? {
-            dictionary.intern(&T::read(from)?);
+            dictionary.intern_owned(T::read(from)?);
         }
         Ok(dictionary)
     }

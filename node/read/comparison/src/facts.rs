@@ -3,10 +3,10 @@
 mod fact;
 mod folding;
 
-use std::hash::Hash;
+use std::hash::{BuildHasher as _, Hash};
 use std::ops::{Index, Range};
 
-use hashbrown::HashMap;
+use hashbrown::{DefaultHashBuilder, HashTable};
 use model::TraceId;
 use query::value::Static;
 
@@ -170,30 +170,49 @@ impl Sums {
 #[derive(Debug, Clone)]
 pub struct Dictionary<T> {
     pub(crate) entries: Vec<T>,
-    numbers: HashMap<T, u32>,
+    /// By entry. A fact has several texts, which a growing table would hash again and again.
+    hashes: Vec<u64>,
+    numbers: HashTable<u32>,
+    hasher: DefaultHashBuilder,
 }
 
 impl<T> Default for Dictionary<T> {
     fn default() -> Self {
         Self {
             entries: Vec::new(),
-            numbers: HashMap::new(),
+            hashes: Vec::new(),
+            numbers: HashTable::new(),
+            hasher: DefaultHashBuilder::default(),
         }
     }
 }
 
 impl<T: Clone + Eq + Hash> Dictionary<T> {
     pub fn intern(&mut self, value: &T) -> u32 {
-        self.numbers.get(value).copied().unwrap_or_else(|| {
-            let number = self.entries.len() as u32;
-            self.entries.push(value.clone());
-            self.numbers.insert(value.clone(), number);
-            number
-        })
+        let hash = self.hasher.hash_one(value);
+        self.find(hash, value).unwrap_or_else(|| self.push(hash, value.clone()))
+    }
+
+    pub(crate) fn intern_owned(&mut self, value: T) -> u32 {
+        let hash = self.hasher.hash_one(&value);
+        self.find(hash, &value).unwrap_or_else(|| self.push(hash, value))
     }
 
     pub(crate) fn number_of(&self, value: &T) -> Option<u32> {
-        self.numbers.get(value).copied()
+        self.find(self.hasher.hash_one(value), value)
+    }
+
+    fn find(&self, hash: u64, value: &T) -> Option<u32> {
+        self.numbers.find(hash, |number| self[*number] == *value).copied()
+    }
+
+    fn push(&mut self, hash: u64, value: T) -> u32 {
+        let number = self.entries.len() as u32;
+        self.entries.push(value);
+        self.hashes.push(hash);
+        self.numbers
+            .insert_unique(hash, number, |known| self.hashes[*known as usize]);
+        number
     }
 }
 

@@ -151,8 +151,10 @@ impl<'a> Table<'a> {
         self.columns = columns.collect();
         // Ranks by the larger of the old and the new share, so that a fact that occurs in only a few new pods is not
         // crowded out.
-        self.columns
-            .sort_by_key(|column| (Reverse((column.old * all_new).max(column.new * all_old)), column.fact));
+        if self.columns.len() > FACTS_MAX {
+            self.columns
+                .sort_by_key(|column| (Reverse((column.old * all_new).max(column.new * all_old)), column.fact));
+        }
         let (mut counts, mut left_out) = ([0; Measure::COUNT], 0);
         self.columns.retain(|column| {
             let count = &mut counts[column.fact.measure() as usize];

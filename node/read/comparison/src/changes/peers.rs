@@ -188,15 +188,29 @@ pub(super) fn resolve(all: &Requests, ends: &BTreeMap<SpanRef, u64>) -> (Request
             }
             _ => {}
         }
-        Resolved::Fact(requests.facts.intern(&resolved), fact.measure())
+        Resolved::Fact(requests.facts.intern_owned(resolved), fact.measure())
     };
-    let (mut known, mut sums, mut rows) = (HashMap::new(), Sums::new(), Vec::with_capacity(all.rows.len()));
+    // The caller matters only for an address at which some service has answered.
+    let needs_caller = Vec::from_iter(
+        all.facts
+            .entries
+            .iter()
+            .map(|fact| book.callees.contains_key(fact.peer())),
+    );
+    let mut by_fact = vec![None; needs_caller.len()];
+    let mut by_operation = HashMap::new();
+    let mut sums = Sums::new();
+    let mut rows = Vec::with_capacity(all.rows.len());
     for row in &all.rows {
         sums.from = sums.values.len();
         let mut in_callees = 0.0;
         for &(fact, value) in all.values_of(row) {
             let new = || resolve(&all.operation_of(row).service, &all.facts[fact]);
-            match *known.entry((row.operation, fact)).or_insert_with(new) {
+            let resolved = match needs_caller[fact as usize] {
+                true => by_operation.entry((row.operation, fact)).or_insert_with(new),
+                false => by_fact[fact as usize].get_or_insert_with(new),
+            };
+            match *resolved {
                 Resolved::Fact(fact, measure) if measure.is_maximum() => sums.raise(fact, value),
                 Resolved::Fact(fact, _) => *sums.of(fact) += value,
                 Resolved::CalleeTime => in_callees += value,

@@ -81,7 +81,7 @@ impl Extraction<'_> {
                 let values: [&str; 4] = [&pod.name, &text(&machine[0]), &text(&machine[1]), pod.label()];
                 let places = PLACES.into_iter().zip(values).filter(|(_, value)| !value.is_empty());
                 let intern = |(key, value): (&str, &str)| {
-                    self.found.requests.facts.intern(&Fact::Place {
+                    self.found.requests.facts.intern_owned(Fact::Place {
                         key: key.to_owned(),
                         value: value.to_owned(),
                     })

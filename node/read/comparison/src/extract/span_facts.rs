@@ -78,7 +78,7 @@ impl<'a> SpanFacts<'a> {
             };
             let (name, peer) = (text(&values[1]), peers[usize::from(peers[0].is_empty())].to_owned());
             let spans = Spans { service, name, peer };
-            self.all.intern(&match role {
+            self.all.intern_owned(match role {
                 Role::OwnTime => Fact::Time(Spans {
                     peer: String::new(),
                     ..spans
