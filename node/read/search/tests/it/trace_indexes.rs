@@ -80,6 +80,14 @@ fn an_index_is_built_when_many_blocks_have_none() {
 }
 
 #[test]
+fn a_full_block_gets_an_index_at_once() {
+    let full = shard::compaction::BLOCK_SPANS_MAX / 2;
+    assert_eq!(choose(&[record(0, full - 1)], &[], ENTRIES_MAX as u64), None);
+    let blocks = [record(0, full)];
+    assert_eq!(choose(&blocks, &[], ENTRIES_MAX as u64).unwrap().blocks, blocks);
+}
+
+#[test]
 fn indexes_grow_by_doubling() {
     // Simulates successive indexer runs while blocks of equal size keep arriving.
     let (mut blocks, mut indexes): (Vec<Arc<BlockRecord>>, Vec<ExistingIndex>) = (Vec::new(), Vec::new());

@@ -7,6 +7,7 @@ use block::trace_index::{BLOCKS_MAX, INDEX_ENTRIES_MAX};
 use catalog::{BlockRecord, CatalogView, ObjectId, TRACE_INDEXES_MAX};
 use model::TenantId;
 
+use crate::compaction::BLOCK_SPANS_MAX;
 use crate::hash_cell::{HashCell, depth_for, depth_of_shards};
 
 /// The number of unindexed blocks of a cell that triggers an index. Fewer are read concurrently: two small reads each,
@@ -85,7 +86,9 @@ fn choose(uncovered: &[Arc<BlockRecord>], indexes: &[ExistingIndex], new_entries
             .collect(),
         blocks: Vec::new(),
     };
-    if uncovered.len() < UNCOVERED_MAX {
+    // A full block is not merged again, and without an index every cold lookup reads megabytes of its metadata.
+    let has_full_block = uncovered.iter().any(|record| record.spans >= BLOCK_SPANS_MAX / 2);
+    if uncovered.len() < UNCOVERED_MAX && !has_full_block {
         return (!choice.old.is_empty()).then_some(choice);
     }
     // Small blocks first, because each block saves a lookup the same reads.
