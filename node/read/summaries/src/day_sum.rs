@@ -239,13 +239,15 @@ fn number(series: &mut BTreeMap<(u64, GroupKey), u32>, key: (u64, GroupKey)) -> 
 pub fn table_of(groups: &[&Group], usage: Option<&UsageMeasure>) -> query::Result<SpanTable> {
     let mut table = SpanTable::new();
     let scope = table.intern_scope(None, b"");
+    let mut buffers = [const { Vec::new() }; 4];
     for (id, group) in (1_u64..).zip(groups) {
-        let [mut value, mut pair, mut resource, mut span] = [const { Vec::new() }; 4];
+        buffers.iter_mut().for_each(Vec::clear);
+        let [value, pair, resource, span] = &mut buffers;
         if let Service::Named(name) = &group.service {
-            ValueRef::String(name).write_any_value(&mut value);
-            write_bytes(&mut pair, 1, b"service.name");
-            write_bytes(&mut pair, 2, &value);
-            write_bytes(&mut resource, 1, &pair);
+            ValueRef::String(name).write_any_value(value);
+            write_bytes(pair, 1, b"service.name");
+            write_bytes(pair, 2, value);
+            write_bytes(resource, 1, pair);
         }
         resource.extend_from_slice(group.deployment.as_deref().unwrap_or_default());
         let parts = SpanParts {
@@ -261,7 +263,7 @@ pub fn table_of(groups: &[&Group], usage: Option<&UsageMeasure>) -> query::Resul
             status: group.status.saturating_add(1),
             ..SpanParts::default()
         };
-        write_span(&mut span, &parts, |out| {
+        write_span(span, &parts, |out| {
             if usage.is_some() {
                 write_attribute(
                     out,
@@ -270,9 +272,9 @@ pub fn table_of(groups: &[&Group], usage: Option<&UsageMeasure>) -> query::Resul
                 );
             }
         });
-        let resource = table.intern_resource(Some(&resource), b"");
+        let resource = table.intern_resource(Some(resource), b"");
         table
-            .append(resource, scope, &span)
+            .append(resource, scope, span)
             .map_err(|error| query::Error::Source {
                 what: "groups of a summary".to_owned(),
                 corrupt: true,
