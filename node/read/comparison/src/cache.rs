@@ -13,7 +13,7 @@ use query::source::{Chunk, TimeRange};
 use crate::between;
 use crate::extract::{Extracted, extract};
 use crate::pods::POD_BYTES;
-use crate::scan::{Levels, Scan, sides_of};
+use crate::scan::{Collector, Scan, sides_of};
 
 /// Temporary memory for each row of the chunk that is being read.
 const ROW_BYTES: usize = 80;
@@ -24,20 +24,19 @@ struct Entry {
     window: TimeRange,
     /// In the order of [`Extracted::pods`].
     sides: Vec<[bool; 2]>,
-    levels: Levels,
 }
 
-/// The requests of a chunk's complete traces, sampled at `levels` or at lower levels.
+/// The requests of a chunk's complete traces, sampled at the collector's levels or at lower ones.
 pub(crate) fn cached_or_extracted(
     scan: &Scan,
     chunk: &dyn Chunk,
     is_split: &dyn Fn(&TraceId) -> bool,
-    levels: Levels,
+    collector: &Collector,
     budget: &Budget,
 ) -> query::Result<Arc<Extracted>> {
     let extract = || {
         budget.hold(chunk.row_count() * ROW_BYTES)?;
-        let extracted = extract(scan, chunk, is_split, &levels, budget);
+        let extracted = extract(scan, chunk, is_split, collector, budget);
         budget.release(chunk.row_count() * ROW_BYTES);
         extracted
     };
@@ -52,7 +51,7 @@ pub(crate) fn cached_or_extracted(
     let sides = |extracted: &Extracted| Vec::from_iter(extracted.pods.iter().map(|pod| sides_of(sides, pod)));
     if let Some(entry) = chunk.recall(&name)?.and_then(|note| note.downcast::<Entry>().ok())
         && entry.window == window
-        && entry.levels.includes(&levels)
+        && entry.extracted.levels.includes(&collector.levels())
         && entry.sides == sides(&entry.extracted)
         && entry.extracted.split.iter().all(is_split)
         && !entry.extracted.whole.iter().any(is_split)
@@ -69,7 +68,6 @@ pub(crate) fn cached_or_extracted(
         sides: sides(&extracted),
         extracted: Arc::clone(&extracted),
         window,
-        levels,
     };
     chunk.remember(&name, Arc::new(entry), bytes);
     Ok(extracted)

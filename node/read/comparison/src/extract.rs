@@ -31,7 +31,9 @@ use query::{Result, SearchPlan};
 use crate::facts::{Operation, Request, Requests, text};
 use crate::is_within;
 use crate::pods::Pod;
-use crate::scan::{Levels, NEW, OLD, OUTSIDE, SELECTED, STRATA_PER_ROOT, Scan, Side, UNMATCHED, Unit, sides_of};
+use crate::scan::{
+    Collector, Levels, NEW, OLD, OUTSIDE, SELECTED, STRATA_PER_ROOT, Scan, Side, UNMATCHED, Unit, sides_of,
+};
 
 /// Bounds the search for a request's sender.
 const WRAPPERS_MAX: usize = 8;
@@ -39,6 +41,8 @@ const WRAPPERS_MAX: usize = 8;
 #[derive(Default)]
 pub(crate) struct Extracted {
     pub(crate) requests: Requests,
+    /// The levels at which the traces were sampled.
+    pub(crate) levels: Levels,
     /// The traces that were read.
     pub(crate) whole: Vec<TraceId>,
     /// The traces that were skipped, because they may have parts in other chunks.
@@ -66,7 +70,7 @@ struct Extraction<'a> {
     traces: TraceRows<'a>,
     window: TimeRange,
     is_split: &'a dyn Fn(&TraceId) -> bool,
-    levels: &'a Levels,
+    collector: &'a Collector,
     details_of: Option<&'a [TraceId]>,
     /// The rows that have a resource, a start and a kind, ascending.
     rows: Vec<u32>,
@@ -90,7 +94,7 @@ pub(crate) fn extract(
     scan: &Scan,
     chunk: &dyn Chunk,
     is_split: &dyn Fn(&TraceId) -> bool,
-    levels: &Levels,
+    collector: &Collector,
     budget: &Budget,
 ) -> Result<Extracted> {
     let columns = [Pod::columns(), vec![ColumnRef::Start, ColumnRef::Kind, ColumnRef::Name]].concat();
@@ -111,7 +115,7 @@ pub(crate) fn extract(
         traces: reader.traces()?,
         window: scan.window,
         is_split,
-        levels,
+        collector,
         details_of: scan.details_of.as_deref(),
         pods: Vec::new(),
         resources: Vec::new(),
@@ -123,7 +127,10 @@ pub(crate) fn extract(
         classified: Classified::default(),
         extents: Vec::new(),
         parents: Vec::new(),
-        found: Extracted::default(),
+        found: Extracted {
+            levels: collector.levels(),
+            ..Extracted::default()
+        },
     };
     match &scan.unit {
         Unit::Requests(sides) => {
@@ -144,6 +151,7 @@ pub(crate) fn extract(
         }
         Unit::Services { search, stratum, .. } => {
             extraction.find_services(search.as_deref(), *stratum)?;
+            extraction.announce(*stratum);
             extraction.measure(Grain::Service)?;
             extraction.merge_repeats();
         }
@@ -153,6 +161,12 @@ pub(crate) fn extract(
 }
 
 impl Extraction<'_> {
+    /// Takes over the levels that other chunks have raised. The caller drops the traces that they do not keep.
+    fn update_levels(&mut self) -> Levels {
+        self.found.levels = self.collector.levels();
+        self.found.levels
+    }
+
     fn read_all_rows(&mut self) -> Result<()> {
         self.read_rows(Vec::from_iter(0..self.chunk.row_count() as u32))
     }
@@ -221,7 +235,8 @@ impl Extraction<'_> {
         let mut rows = self.rows_in_window(|resource| is_on_side[resource] != [false; 2]);
         self.reader.retain_finished(&mut rows)?;
 
-        let (levels, mut operations) = (self.levels, HashMap::new());
+        let levels = self.found.levels;
+        let mut operations = HashMap::new();
         let (mut tree, mut members, mut firsts) = (Vec::new(), Members::default(), Vec::new());
         let ordinals = self.whole_traces(&rows, |id| levels.keeps(OLD, id) || levels.keeps(NEW, id));
         self.classified = self.reader.classify(&ordinals)?;
@@ -334,6 +349,7 @@ impl Extraction<'_> {
             });
             if let Some((operation, first_stratum)) = *known
                 && self
+                    .found
                     .levels
                     .keeps(first_stratum + class, &self.traces.ids[ordinal as usize])
             {

@@ -57,10 +57,7 @@ impl Pod {
 
     /// The columns to announce. All attributes of resources share one stored column, and each key costs a pass over a block's pods.
     pub(crate) fn columns() -> Vec<ColumnRef> {
-        vec![ColumnRef::Attribute(
-            Scope::Resource,
-            counts::definitions::POD[0].into(),
-        )]
+        vec![ColumnRef::Attribute(Scope::Resource, KEYS[0].into())]
     }
 
     /// From the values of [`Pod::keys`].

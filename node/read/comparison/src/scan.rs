@@ -1,10 +1,11 @@
 //! Scans of a comparison: the requests to read, and a bounded sample of them.
 //!
 //! A stratum at level `n` keeps the traces whose hashed id begins with `n` zero bits. Its level rises while it holds
-//! too many requests, so the final sample does not depend on the order of the chunks. A scan of many
+//! too many requests, so the final sample does not depend on the order of the chunks. Chunks are read concurrently, and
+//! [announce](Collector::announce) their requests so that they measure few that a later level would drop. A scan of many
 //! millions of spans also skips chunks ([`Stride`]). The store chooses those that stand for their blocks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::{Scope, TraceId};
@@ -235,8 +236,14 @@ impl Levels {
     #[inline]
     pub(crate) fn keeps(&self, stratum: u8, trace: &TraceId) -> bool {
         let level = self.0[usize::from(stratum)];
-        level == 0 || XxHash3_64::oneshot(&trace.0).leading_zeros() >= level
+        level == 0 || highest_level(trace) >= level
     }
+}
+
+/// The highest level that keeps the trace.
+#[inline]
+fn highest_level(trace: &TraceId) -> u32 {
+    XxHash3_64::oneshot(&trace.0).leading_zeros()
 }
 
 /// The sampled requests on which a comparison is based.
@@ -250,6 +257,8 @@ pub struct Sample {
     pub(crate) skips_chunks: bool,
     pub(crate) densities: Vec<Density>,
     counts: [usize; STRATA],
+    /// By stratum, then by [`highest_level`]: the requests that chunks have announced.
+    announced: [BTreeMap<u32, usize>; STRATA],
     held_bytes: usize,
 }
 
@@ -286,6 +295,12 @@ impl Sample {
         for Request { stratum, .. } in &self.requests.rows[from..] {
             self.counts[usize::from(*stratum)] += 1;
         }
+    }
+
+    /// The announced requests that the stratum's level keeps.
+    fn announced_count(&self, stratum: usize) -> usize {
+        let kept = self.announced[stratum].range(self.levels.0[stratum]..);
+        kept.map(|(_, count)| count).sum()
     }
 
     /// Halves the traces that a stratum keeps.
@@ -341,7 +356,22 @@ impl Collector {
     pub fn sampling(&self) -> Sampling {
         Sampling {
             requests_max: self.requests_max,
-            levels: self.sample.lock().levels,
+            levels: self.levels(),
+        }
+    }
+
+    pub(crate) fn levels(&self) -> Levels {
+        self.sample.lock().levels
+    }
+
+    /// Takes the number of requests that a chunk is about to add for each trace, and raises the level as adding them would.
+    pub(crate) fn announce(&self, stratum: usize, traces: &[(TraceId, usize)]) {
+        let sample = &mut *self.sample.lock();
+        for (trace, requests) in traces {
+            *sample.announced[stratum].entry(highest_level(trace)).or_default() += requests;
+        }
+        while sample.announced_count(stratum) > self.requests_max {
+            sample.raise_level(stratum);
         }
     }
 
@@ -378,8 +408,7 @@ impl Collector {
         {
             return Ok(Vec::new());
         }
-        let levels = self.sample.lock().levels;
-        let extracted = cached_or_extracted(scan, chunk, is_split, levels, budget)?;
+        let extracted = cached_or_extracted(scan, chunk, is_split, self, budget)?;
 
         let sample = &mut *self.sample.lock();
         sample.skipped_keys.extend(extracted.skipped_keys.iter().cloned());

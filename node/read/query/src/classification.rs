@@ -121,6 +121,11 @@ impl TraceReader<'_> {
         })
     }
 
+    /// Fetches the columns that [`TraceReader::classify`] needs for most traces.
+    pub fn expect_classification(&self) -> Result<()> {
+        self.expect_attributes(Extent::All, Vec::new()).map(drop)
+    }
+
     /// The rows of these traces, ascending.
     pub fn rows_of(&self, ordinals: &[u32]) -> Result<Vec<u32>> {
         let mut traces = RowSet::empty(self.traces()?.ids.len());

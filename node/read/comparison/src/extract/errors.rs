@@ -4,6 +4,8 @@
 //! span, such as that of its connection, is a part of the call. And a caller that has given up never saw what its callee did
 //! afterwards, so the error is that of the call.
 
+use std::collections::BTreeSet;
+
 use conventions::{ERROR_MESSAGE, ERROR_TYPE, STATEMENT, STATUS, has_given_up, is_timeout, status_name};
 
 use model::Scope;
@@ -20,7 +22,7 @@ use crate::facts::{Fact, NO_ADDRESS, Spans, first_text, text};
 use crate::templates::without_numbers;
 
 /// The errors of some failed spans.
-struct Errors {
+pub(super) struct Errors {
     groups: Groups,
     /// By group.
     errors: Vec<SpanError>,
@@ -84,11 +86,17 @@ impl SpanError {
 }
 
 impl Extraction<'_> {
+    /// Describes the failed spans of all requests.
+    pub(super) fn read_errors(&self) -> Result<Errors> {
+        let rows = self.spans.iter().map(|span| span.row);
+        let failed = BTreeSet::from_iter(rows.filter(|row| self.classified.verdict(*row).has_own_failure()));
+        self.describe_errors(&Vec::from_iter(failed))
+    }
+
     /// By request: the `Failed` fact, and an `Error` fact for each span where an error originated. `groups` are those of
     /// [`Extraction::group_by_target`].
-    pub(super) fn errors(&mut self, rows: &[u32], groups: &Groups, grain: Grain) -> Result<Vec<Vec<u32>>> {
+    pub(super) fn errors(&mut self, errors: &Errors, groups: &Groups, grain: Grain) -> Result<Vec<Vec<u32>>> {
         let has_failed = |row: u32| self.classified.verdict(row).has_own_failure();
-        let errors = self.describe_errors(&Vec::from_iter(rows.iter().copied().filter(|row| has_failed(*row))))?;
         let mut by_request = vec![Vec::new(); self.extents.len()];
         if errors.errors.is_empty() {
             return Ok(by_request);

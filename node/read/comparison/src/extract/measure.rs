@@ -8,6 +8,7 @@ use query::trace_reader::{Groups, NONE, TreeNode};
 use query::value::Static;
 
 use super::columns::{CLIENT, PRODUCER, columns, is_call, millis, of_span, statement};
+use super::errors::Errors;
 use super::layout::Callee;
 use super::span_facts::{Role, SpanFacts};
 use super::targets::{Target, target_columns};
@@ -47,12 +48,15 @@ struct Meter<'a> {
 }
 
 impl Extraction<'_> {
-    /// Fills in the values of all requests.
+    /// Fills in the values of the requests that the collector still has room for, and drops the others.
     pub(super) fn measure(&mut self, grain: Grain) -> Result<()> {
         if self.spans.is_empty() {
             return Ok(());
         }
-        let inputs = &self.inputs(grain)?;
+        // Errors often wait for the object store, and other chunks raise the levels meanwhile.
+        let errors = self.read_errors()?;
+        self.drop_unsampled();
+        let inputs = &self.inputs(grain, &errors)?;
         let (mut requests, durations) = (std::mem::take(&mut self.found.requests), &inputs.durations);
         let whole = [Fact::Duration, Fact::Awaited, Fact::Own, Fact::TransitIn, Fact::Weight];
         let [duration, awaited, own, transit_in, weight] = whole.map(|fact| requests.facts.intern(&fact));
@@ -109,7 +113,16 @@ impl Extraction<'_> {
         Ok(())
     }
 
-    fn inputs(&mut self, grain: Grain) -> Result<Inputs> {
+    fn drop_unsampled(&mut self) {
+        let levels = self.update_levels();
+        let rows = &mut self.found.requests.rows;
+        let is_kept = Vec::from_iter(rows.iter().map(|row| levels.keeps(row.stratum, &row.trace)));
+        retain_marked(rows, &is_kept);
+        retain_marked(&mut self.extents, &is_kept);
+        retain_marked(&mut self.parents, &is_kept);
+    }
+
+    fn inputs(&mut self, grain: Grain, errors: &Errors) -> Result<Inputs> {
         let mut request_of_row = vec![NONE; self.starts.len()];
         for (request, extent) in (0..).zip(&self.extents) {
             self.spans[extent.clone()]
@@ -130,7 +143,7 @@ impl Extraction<'_> {
 
         let groups = self.group_by_target(&rows)?;
         let targets = Vec::from_iter(groups.values.iter().map(|group| Target::of(group)));
-        let mut binary = self.errors(&rows, &groups, grain)?;
+        let mut binary = self.errors(errors, &groups, grain)?;
         let is_generic = Vec::from_iter(
             groups
                 .values
@@ -271,4 +284,9 @@ impl Meter<'_> {
 /// `nanos` as a share of `whole`; 1 of no time at all.
 fn part(nanos: u64, whole: u64) -> f32 {
     if whole == 0 { 1.0 } else { nanos as f32 / whole as f32 }
+}
+
+fn retain_marked<T>(items: &mut Vec<T>, is_kept: &[bool]) {
+    let mut marks = is_kept.iter();
+    items.retain(|_| marks.next() == Some(&true));
 }

@@ -4,6 +4,8 @@
 //! The requests of one operation in a trace are not independent, so they are
 //! merged into one row: the mean of those that went to the same pod as the first.
 
+use std::collections::BTreeSet;
+
 use classifier::{Peer, Role};
 use hashbrown::HashMap;
 use query::trace_reader::TreeNode;
@@ -23,7 +25,7 @@ impl Extraction<'_> {
         let earliest = self.reader.trace_starts()?.to_vec();
         let mut in_window = Vec::from_iter(0..earliest.len() as u32);
         in_window.retain(|ordinal| is_within(self.window, earliest[*ordinal as usize]));
-        let levels = self.levels;
+        let levels = self.found.levels;
         let mut ordinals = self.whole_among(&in_window, |id| levels.keeps(stratum, id));
         if let Some(search) = search.filter(|_| !ordinals.is_empty()) {
             let mut is_match = vec![false; earliest.len()];
@@ -35,6 +37,9 @@ impl Extraction<'_> {
         if ordinals.is_empty() {
             return Ok(());
         }
+        self.reader.expect_classification()?;
+        let raised = self.update_levels();
+        ordinals.retain(|ordinal| raised.keeps(stratum, &self.traces.ids[*ordinal as usize]));
         self.read_rows(self.reader.rows_of(&ordinals)?)?;
         self.classified = self.reader.classify(&ordinals)?;
         let (mut tree, mut members, mut firsts) = (Vec::new(), Members::default(), Vec::new());
@@ -62,7 +67,7 @@ impl Extraction<'_> {
                         name: self.operation_at(row),
                         caller: parent.map_or_else(String::new, |parent| self.pod(parent.row).1.service.clone()),
                     };
-                    self.found.requests.operations.intern(&operation)
+                    self.found.requests.operations.intern_owned(operation)
                 });
                 self.add(spans, parent, operation, stratum);
                 if let Some(request) = self.found.requests.rows.last_mut() {
@@ -71,6 +76,15 @@ impl Extraction<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Announces the rows that [`Self::merge_repeats`] will leave.
+    pub(super) fn announce(&self, stratum: u8) {
+        let counts = Vec::from_iter(self.found.requests.traces().map(|trace| {
+            let operations = BTreeSet::from_iter(trace.iter().map(|request| request.operation));
+            (trace[0].trace, operations.len())
+        }));
+        self.collector.announce(stratum.into(), &counts);
     }
 
     fn begins_unit(&self, node: &TreeNode, parent: Option<&TreeNode>) -> Result<bool> {

@@ -1,9 +1,11 @@
 //! Tests of the extraction of requests and their facts from spans.
 
-use comparison::scan::Scan;
+use comparison::changes::Question;
+use comparison::scan::{Collector, Scan};
+use query::budget::Budget;
 use query::source::TimeRange;
 
-use crate::fixture::{collect, pod, table, trace};
+use crate::fixture::{NOW, SECOND, collect, pod, table, trace};
 
 /// The facts of the requests to `cart`, one line per request.
 fn facts(lines: &str) -> Vec<String> {
@@ -88,4 +90,41 @@ fn the_sample_is_bounded_and_the_same_in_any_order() {
     assert!((35..=100).contains(&forwards.len()), "{}", forwards.len());
     assert_eq!(forwards, backwards);
     assert!(!collect(&scan, &tables, 1_000).is_partial());
+}
+
+#[test]
+fn only_the_requests_that_stay_in_the_sample_are_measured() {
+    // The two requests to `cart` become one row, so each trace has two.
+    let lines = Vec::from_iter((1..=200).map(|id| {
+        format!(
+            "1 0 web  server   Buy      0 100
+             2 1 cart server   Get     10  20 failed
+             3 1 cart server   Get     30  40
+             4 1 web  internal step{id} 50  60"
+        )
+    }));
+    let spans = table((1..).zip(&lines).flat_map(|(id, text)| trace(id, text)));
+    let question = Question {
+        search: None,
+        start_unix_nanos: Some(NOW),
+        end_unix_nanos: NOW + SECOND,
+        ago: None,
+    };
+    let scan = &question.scans()[0];
+    let whole = collect(scan, [&spans], 400);
+    assert_eq!(whole.requests.rows.len(), 400);
+
+    let collector = Collector::new(60);
+    collector.merge(&whole, &Budget::default()).unwrap();
+    let expected = collector.finish().requests;
+    let sampled = collect(scan, [&spans], 60).requests;
+    assert_eq!(sampled.rows, expected.rows);
+    for (found, wanted) in sampled.values.iter().zip(&expected.values) {
+        assert_eq!(
+            (&sampled.facts[found.0], found.1),
+            (&expected.facts[wanted.0], wanted.1)
+        );
+    }
+    // Each measured trace adds a fact of its own.
+    assert!(sampled.values.iter().all(|(fact, _)| *fact < 60));
 }
