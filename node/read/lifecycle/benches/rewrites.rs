@@ -72,6 +72,7 @@ async fn receive(node: &mut Node, templates: &Templates, copies: u64) -> u32 {
 async fn merge(node: &Node) {
     let (fixture, scratch) = (&node.host.fixture, tempfile::tempdir().unwrap());
     let compactor = Compactor::new(CompactorOptions {
+        tail_age: Default::default(),
         settings: settings::CompactionSettings::default(),
         scratch_dir: scratch.path().join("merge"),
         threads: Default::default(),

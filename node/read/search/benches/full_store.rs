@@ -93,6 +93,7 @@ async fn store(blocks: u64) -> Fixture {
 
 fn compactor(fixture: &Fixture, dir: &std::path::Path) -> Compactor {
     Compactor::new(CompactorOptions {
+        tail_age: Default::default(),
         settings: CompactionSettings::default(),
         scratch_dir: dir.join("merge"),
         threads: Default::default(),

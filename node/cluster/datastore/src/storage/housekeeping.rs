@@ -112,6 +112,7 @@ pub(super) fn start(
             accounts.kept_by_budget(tenant).map_or(kept, |held| held.min(kept))
         }),
         settings: context.budgets.compaction(settings),
+        tail_age: settings.flush.tail_age.duration(),
         scratch_dir: settings.node.data_dir.join("merge"),
         threads: JobThreads(context.background_runtime.clone()),
         store: stored.store.clone(),

@@ -280,6 +280,7 @@ impl Fixture {
             .map(|record| record.spans)
             .sum();
         Compactor::new(CompactorOptions {
+            tail_age: Default::default(),
             settings: settings::CompactionSettings {
                 input_blocks_max: 2,
                 row_group_spans: self.row_group_spans.or((spans < 100).then_some(1)),

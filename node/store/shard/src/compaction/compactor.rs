@@ -28,6 +28,8 @@ const RING_IDLE_MAX: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub struct CompactorOptions {
     pub settings: CompactionSettings,
+    /// `flush.tail_age`
+    pub tail_age: Duration,
     /// The directory for results before their upload. Used only by the compactor, and emptied at startup.
     pub scratch_dir: PathBuf,
     pub store: Store,
@@ -125,7 +127,7 @@ impl Compactor {
             source,
         })?;
         Ok(Self {
-            rules: Rules::new(&options.settings),
+            rules: Rules::new(&options.settings).with_tail_age(options.tail_age),
             merger: Merger::new(&options),
             options,
             state: Arc::default(),

@@ -151,6 +151,16 @@ impl Rules {
         }
     }
 
+    /// The rules for shards that flush after `tail_age` at the latest. The last flush of a backlog takes that long, and has late
+    /// spans for the flushes before it.
+    pub(super) fn with_tail_age(self, tail_age: Duration) -> Self {
+        let tail_nanos = u64::try_from(tail_age.as_nanos()).unwrap_or(u64::MAX);
+        Self {
+            sending_nanos: self.sending_nanos.saturating_add(tail_nanos),
+            ..self
+        }
+    }
+
     /// The rules of each tenant of the catalog. `retention_of` returns a tenant's retention period.
     pub fn by_tenant<'a>(
         &self,

@@ -483,3 +483,20 @@ fn flushes_wait_for_late_spans_unless_a_second_merge_follows_soon() {
     backlog.iter_mut().for_each(|record| record.created_unix_nanos += DAY);
     assert!(merged_at_once(backlog).is_empty(), "the window is closed");
 }
+
+#[test]
+fn the_end_of_a_backlog_waits_for_its_last_flush() {
+    let rules = rules().with_tail_age(Duration::from_secs(120));
+    let sent = START + DAY;
+    let backlog = Vec::from_iter(flushes(9, 200_000).into_iter().map(|record| {
+        Arc::new(BlockRecord {
+            created_unix_nanos: sent,
+            ..record
+        })
+    }));
+    assert_eq!(due(&backlog, &rules, sent + 130 * SECOND), []);
+    assert_eq!(
+        ids(choose(&backlog, &rules, sent + 180 * SECOND)),
+        Vec::from_iter(1..=9)
+    );
+}
