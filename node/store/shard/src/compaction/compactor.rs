@@ -140,7 +140,7 @@ impl Compactor {
     }
 
     /// Lists the merges that are due, round-robin over tenants, in place of the last plan. Visits every block. Returns
-    /// the backlog, which is also a metric: the blocks that are planned, claimed or backing off.
+    /// the backlog, which is also a metric: the blocks that are planned, postponed, claimed or backing off.
     pub fn plan(&self) -> u64 {
         let (catalog, now) = (&self.options.catalog, self.options.clock.monotonic());
         // The claims are read before the view, so that a merge that ends in between is not planned again.
@@ -157,12 +157,11 @@ impl Compactor {
         let first = tenants.partition_point(|(tenant, _)| Some(*tenant) <= last_tenant.as_ref());
         tenants.rotate_left(first);
         let mut jobs = Vec::new();
+        let mut postponed = 0;
         for (tenant, rules) in tenants {
-            jobs.extend(
-                due_except(view.blocks_of(tenant), &taken, &rules, ring_now)
-                    .into_iter()
-                    .enumerate(),
-            );
+            let due = due_except(view.blocks_of(tenant), &taken, &rules, ring_now);
+            jobs.extend(due.jobs.into_iter().enumerate());
+            postponed += due.postponed;
         }
         if catalog.allows_clustered_blocks() {
             let small = jobs.extract_if(.., |(_, job)| {
@@ -177,7 +176,7 @@ impl Compactor {
             jobs.extend(batches.into_iter().map(|batch| (0, batch)));
         }
         jobs.sort_by_key(|(turn, _)| *turn);
-        let backlog = jobs.iter().map(|(_, job)| job.inputs.len()).sum::<usize>() + taken.len();
+        let backlog = jobs.iter().map(|(_, job)| job.inputs.len()).sum::<usize>() + taken.len() + postponed;
         set_gauge(&self.options.metrics.outstanding_blocks, backlog as u64);
         if self.options.settings.enabled {
             self.state.lock().planned = jobs.into_iter().map(|(_, job)| job).collect();

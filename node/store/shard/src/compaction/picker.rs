@@ -247,7 +247,13 @@ impl Rules {
 /// The merges that are due among the blocks of one tenant, the most urgent first. No two share an input. The result
 /// does not depend on the order of the blocks.
 pub fn due<'a>(blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>, rules: &Rules, now_unix_nanos: u64) -> Vec<Job> {
-    due_except(blocks, &HashSet::new(), rules, now_unix_nanos)
+    due_except(blocks, &HashSet::new(), rules, now_unix_nanos).jobs
+}
+
+pub(super) struct Due {
+    pub(super) jobs: Vec<Job>,
+    /// The number of blocks that are old enough for a merge, but wait for the tenant's next flush.
+    pub(super) postponed: usize,
 }
 
 /// [`due`] without the blocks that other jobs have `taken`.
@@ -256,10 +262,12 @@ pub(super) fn due_except<'a>(
     taken: &HashSet<BlockId>,
     rules: &Rules,
     now_unix_nanos: u64,
-) -> Vec<Job> {
+) -> Due {
     let mut blocks: Vec<_> = blocks.into_iter().collect();
     let settling = Settling::new(&blocks, rules, now_unix_nanos);
-    blocks.retain(|record| !taken.contains(&record.id) && !settling.waits(record));
+    blocks.retain(|record| !taken.contains(&record.id));
+    let postponed = blocks.iter().filter(|record| settling.is_postponed(record)).count();
+    blocks.retain(|record| !settling.waits(record));
     let mut jobs = settling.jobs_of_seams(&mut blocks);
     let windows = windows(blocks.iter().copied(), rules, now_unix_nanos).into_iter();
     let (closed, open): (Vec<_>, Vec<_>) =
@@ -280,7 +288,10 @@ pub(super) fn due_except<'a>(
             settles,
         }
     });
-    jobs.collect()
+    Due {
+        jobs: jobs.collect(),
+        postponed,
+    }
 }
 
 /// A block with its [`Rules::size`].

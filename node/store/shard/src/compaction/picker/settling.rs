@@ -123,6 +123,11 @@ impl<'r> Settling<'r> {
         self.waiting.contains(&record.id)
     }
 
+    /// Whether the block waits only because the watermark lags behind the clock.
+    pub(super) fn is_postponed(&self, record: &BlockRecord) -> bool {
+        self.waits(record) && self.now.saturating_sub(end(record)) >= WAIT_NANOS
+    }
+
     /// Whether the block's neighbours have arrived. The window of a quiet tenant stays open for days.
     fn is_closed(&self, record: &BlockRecord) -> bool {
         self.rules.is_closed(self.rules.window_of(record), self.now)

@@ -494,9 +494,17 @@ fn the_end_of_a_backlog_waits_for_its_last_flush() {
             ..record
         })
     }));
-    assert_eq!(due(&backlog, &rules, sent + 130 * SECOND), []);
+    let early = due_except(&backlog, &HashSet::new(), &rules, sent + 130 * SECOND);
+    assert_eq!((early.jobs.len(), early.postponed), (0, 9));
     assert_eq!(
         ids(choose(&backlog, &rules, sent + 180 * SECOND)),
         Vec::from_iter(1..=9)
     );
+}
+
+#[test]
+fn recent_flushes_do_not_count_as_postponed() {
+    let live = Vec::from_iter(flushes(9, 100_000).into_iter().map(Arc::new));
+    let found = due_except(&live, &HashSet::new(), &rules(), live[8].created_unix_nanos);
+    assert_eq!((found.jobs.len(), found.postponed), (0, 0));
 }

@@ -118,9 +118,9 @@ async fn blocks_stop_waiting_for_late_spans_while_the_ring_is_idle() {
     }
     let settings = settings_with_large_blocks().await;
     let compactor = fixture.compactor(settings.clone(), "scratch");
-    assert_eq!(compactor.plan(), 0);
+    assert_eq!((compactor.plan(), compactor.has_planned()), (2, false));
     fixture.clock.advance(2 * settings.interval.duration());
-    assert_eq!(compactor.plan(), 2);
+    assert_eq!((compactor.plan(), compactor.has_planned()), (2, true));
 }
 
 #[derive(Debug, Clone)]
