@@ -1,4 +1,4 @@
-//! Builds merged trace-id indexes when a lookup would have to read many blocks of a tenant one by one.
+//! Builds merged trace-id indexes when a lookup would have to read many blocks of a tenant one by one, or a full one.
 //!
 //! With them a lookup reads one small page per index instead of the index and filter of every block. Losing an index
 //! only slows lookups, and a lookup still checks in the catalog that an indexed block exists (`search::trace`).
