@@ -92,6 +92,50 @@ pub(crate) struct DataPage<'a> {
     pub count: usize,
 }
 
+/// A verified [`DataPage`] whose values may still be compressed.
+struct StoredPage<'a> {
+    meta: &'a PageMeta,
+    first_row: u32,
+    rows: u32,
+    levels: &'a [u8],
+    bytes: &'a [u8],
+}
+
+/// The wanted rows of a page that have a value.
+#[derive(Debug, Default)]
+pub(crate) struct Selected {
+    rows: Vec<u32>,
+    /// The position of each row's value in the page.
+    indexes: Vec<usize>,
+}
+
+impl StoredPage<'_> {
+    fn select(&self, wanted: &[u32], Selected { rows, indexes }: &mut Selected) -> Option<()> {
+        rows.clear();
+        indexes.clear();
+        if self.meta.values == self.rows {
+            rows.extend_from_slice(wanted);
+            indexes.extend(wanted.iter().map(|row| (row - self.first_row) as usize));
+            return Some(());
+        }
+        let values = rle::rank_rows(self.levels, self.rows as usize, self.first_row, wanted, |row, index| {
+            rows.push(row);
+            indexes.push(index);
+        })?;
+        (values == self.meta.values as usize).then_some(())
+    }
+
+    fn decompress<'s>(&'s self, scratch: &'s mut Vec<u8>) -> Option<DataPage<'s>> {
+        Some(DataPage {
+            first_row: self.first_row,
+            rows: self.rows,
+            levels: self.levels,
+            values: values_of(self.meta, self.bytes, scratch)?,
+            count: self.meta.values as usize,
+        })
+    }
+}
+
 /// One column chunk: its bytes and their metadata.
 #[derive(Debug)]
 pub(crate) struct Chunk<'a> {
@@ -175,34 +219,32 @@ impl Chunk<'_> {
     pub(crate) fn decode_with(&self, dictionary: Option<Dictionary>, wanted: &[u32]) -> Result<Decoded, CorruptPage> {
         let mut sink = Plain::new(self.form, dictionary, wanted.len());
         let mut found = Vec::with_capacity(wanted.len());
-        let (mut present, mut indexes) = (Vec::new(), Vec::new());
-        let mut by_page = wanted.chunk_by(|a, b| a / PAGE_ROWS == b / PAGE_ROWS);
-        let pages = by_page.clone().map(|rows| (rows[0] / PAGE_ROWS) as usize);
-        self.each_page(pages, |page| {
-            let rows = by_page.next()?;
-            indexes.clear();
-            if page.count == page.rows as usize {
-                found.extend_from_slice(rows);
-                indexes.extend(rows.iter().map(|row| (row - page.first_row) as usize));
-            } else {
-                present.clear();
-                if rle::decode_rows(page.levels, page.rows as usize, page.first_row, &mut present)? != page.count {
-                    return None;
-                }
-                let mut from = 0;
-                for row in rows {
-                    from += present[from..].partition_point(|known| known < row);
-                    if present.get(from) == Some(row) {
-                        found.push(*row);
-                        indexes.push(from);
-                    }
-                }
-            }
-            sink.push_selected(self, &page, &indexes)
+        self.each_page_at(wanted, |page, selected| {
+            found.extend_from_slice(&selected.rows);
+            sink.push_selected(self, &page, &selected.indexes)
         })?;
         Ok(Decoded {
             rows: Some(found),
             values: sink.checked()?,
+        })
+    }
+
+    /// [`Chunk::each_page`] for the pages in which some of the ascending rows `wanted` have a value.
+    pub(crate) fn each_page_at(
+        &self,
+        wanted: &[u32],
+        mut visit: impl FnMut(DataPage<'_>, &Selected) -> Option<()>,
+    ) -> Result<(), CorruptPage> {
+        let mut by_page = wanted.chunk_by(|a, b| a / PAGE_ROWS == b / PAGE_ROWS);
+        let pages = by_page.clone().map(|rows| (rows[0] / PAGE_ROWS) as usize);
+        let mut selected = Selected::default();
+        let mut scratch = Vec::new();
+        self.each_stored_page(pages, |page| {
+            page.select(by_page.next()?, &mut selected)?;
+            if !selected.rows.is_empty() {
+                visit(page.decompress(&mut scratch)?, &selected)?;
+            }
+            Some(())
         })
     }
 
@@ -212,6 +254,15 @@ impl Chunk<'_> {
         pages: impl Iterator<Item = usize>,
         mut visit: impl FnMut(DataPage<'_>) -> Option<()>,
     ) -> Result<(), CorruptPage> {
+        let mut scratch = Vec::new();
+        self.each_stored_page(pages, |page| visit(page.decompress(&mut scratch)?))
+    }
+
+    fn each_stored_page(
+        &self,
+        pages: impl Iterator<Item = usize>,
+        mut visit: impl FnMut(StoredPage<'_>) -> Option<()>,
+    ) -> Result<(), CorruptPage> {
         let known = self.meta.pages.as_slice();
         let bad = CorruptPage::new(0, "page list");
         if known.len() as u32 != self.rows.div_ceil(PAGE_ROWS) {
@@ -219,7 +270,6 @@ impl Chunk<'_> {
         }
         let mut at: u32 = self.meta.dictionary.iter().map(PageMeta::len).sum();
         let mut passed = 0;
-        let mut scratch = Vec::new();
         for i in pages {
             let page = known.get(i).ok_or(bad)?;
             at += known.get(passed..i).ok_or(bad)?.iter().map(PageMeta::len).sum::<u32>();
@@ -232,14 +282,14 @@ impl Chunk<'_> {
             if page.values > rows || (!self.optional && (page.values != rows || !levels.is_empty())) {
                 return Err(bad);
             }
-            let data_page = DataPage {
+            let stored_page = StoredPage {
+                meta: page,
                 first_row,
                 rows,
                 levels,
-                values: values_of(page, stored, &mut scratch).ok_or(bad)?,
-                count: page.values as usize,
+                bytes: stored,
             };
-            visit(data_page).ok_or(bad)?;
+            visit(stored_page).ok_or(bad)?;
             at += page.len();
         }
         Ok(())

@@ -301,6 +301,49 @@ pub(crate) fn decode_rows(bytes: &[u8], count: usize, base: u32, rows: &mut Vec<
     Some(rows.len() - before)
 }
 
+/// Visits those of the ascending rows `wanted` that have a value, each with the number of values before it. The `count` definition
+/// levels begin at row `base`. Returns the number of all values.
+pub(crate) fn rank_rows(
+    bytes: &[u8],
+    count: usize,
+    base: u32,
+    mut wanted: &[u32],
+    mut visit: impl FnMut(u32, usize),
+) -> Option<usize> {
+    let mut next_in = |first: usize, length: usize| {
+        let (row, later) = wanted.split_first()?;
+        let offset = (*row as usize).wrapping_sub(base as usize + first);
+        (offset < length).then(|| {
+            wanted = later;
+            (*row, offset)
+        })
+    };
+    let mut values = 0;
+    each_piece(bytes, 1, count, |at, piece| match piece {
+        Piece::Run { value, count } => {
+            while let Some((row, offset)) = next_in(at, count) {
+                if value == 1 {
+                    visit(row, values + offset);
+                }
+            }
+            values += count * value as usize;
+        }
+        Piece::Literal { packed, count } => {
+            for done in (0..count).step_by(64) {
+                let length = (count - done).min(64);
+                let word = word_at(packed, done / 8) & u64::MAX >> (64 - length);
+                while let Some((row, bit)) = next_in(at + done, length) {
+                    if word >> bit & 1 == 1 {
+                        visit(row, values + (word & ((1 << bit) - 1)).count_ones() as usize);
+                    }
+                }
+                values += word.count_ones() as usize;
+            }
+        }
+    })?;
+    Some(values)
+}
+
 /// The positions of a word's one-bits, ascending.
 #[inline(always)]
 pub(crate) fn ones(mut word: u64) -> impl Iterator<Item = u32> {
@@ -499,6 +542,19 @@ mod tests {
                     rows.iter().map(|r| r + 1000).collect::<Vec<_>>(),
                     "{count} {keep}"
                 );
+                for step in [1, 3, 65] {
+                    let wanted = Vec::from_iter((1000..1000 + count as u32).step_by(step));
+                    let mut ranked = Vec::new();
+                    let values = rank_rows(&bytes, count, 1000, &wanted, |row, rank| ranked.push((row, rank)));
+                    let expected = wanted
+                        .iter()
+                        .filter_map(|row| Some((*row, back.binary_search(row).ok()?)));
+                    assert_eq!(
+                        (values, ranked),
+                        (Some(rows.len()), expected.collect()),
+                        "{count} {keep}"
+                    );
+                }
             }
         }
     }
