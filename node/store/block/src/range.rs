@@ -21,6 +21,9 @@ use crate::error::{Error, Kind, Result};
 /// Two ranges closer than this are coalesced into one read. Ranges are read concurrently, so a gap saves only a request's
 /// price. It is less than a column with a byte for each row of a merged block, which a scan would otherwise read for nothing.
 pub const GAP_BYTES_MAX: u64 = 80 << 10;
+/// A response that arrives in one piece is a slice of its connection's read buffer, of up to 408 KiB. Ranges up to this
+/// length are copied, because a slice in a cache would keep that buffer alive.
+const COPIED_BYTES_MAX: usize = 512 << 10;
 
 /// Reads byte ranges of objects.
 pub trait RangeReader: Debug + Send + Sync {
@@ -184,7 +187,7 @@ fn split_ranges(ranges: &[Range<u64>], joined: &[Range<u64>], read: &[Bytes]) ->
             .partition_point(|whole| whole.start <= range.start)
             .checked_sub(1)?;
         let (whole, bytes) = (joined.get(at)?, read.get(at)?);
-        if whole == range {
+        if whole == range && bytes.len() > COPIED_BYTES_MAX {
             return Some(bytes.clone());
         }
         let (from, to) = (range.start - whole.start, range.end - whole.start);
@@ -253,6 +256,15 @@ mod tests {
             let bytes = |range: &Range<u64>| range.clone().map(|at| (at % 251) as u8).collect();
             futures::future::ready(Ok(ranges.iter().map(bytes).collect())).boxed()
         }
+    }
+
+    #[test]
+    fn a_range_does_not_keep_the_buffer_of_its_response_alive() {
+        let buffer = Bytes::from(vec![7; 1_000]);
+        let range = std::slice::from_ref(&(1..5));
+        let parts = split_ranges(range, range, &[buffer.slice(100..104)]);
+        assert!(buffer.is_unique());
+        assert_eq!(parts, [vec![7; 4]]);
     }
 
     #[test]

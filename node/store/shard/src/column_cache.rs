@@ -20,9 +20,6 @@ use crate::range_cache::{CACHED_RANGE_MAX, CachingReader, Objects, RangeStore, T
 
 /// Memory overhead per entry.
 const ENTRY_BYTES: u64 = 160;
-/// A response that arrives in one piece is a slice of its connection's read buffer, of up to 408 KiB. Ranges up to this
-/// length are copied, because a slice would keep that buffer alive and weigh only its own length.
-const COPIED_BYTES_MAX: usize = 512 << 10;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Key {
@@ -77,11 +74,8 @@ impl RangeStore for RangesInMemory {
         ranges.iter().map(|range| self.0.get(&key(object, range))).collect()
     }
 
-    fn keep(&self, object: &Arc<str>, ranges: &[Range<u64>], read: &mut [Bytes]) {
+    fn keep(&self, object: &Arc<str>, ranges: &[Range<u64>], read: &[Bytes]) {
         for (range, bytes) in ranges.iter().zip(read) {
-            if bytes.len() <= COPIED_BYTES_MAX {
-                *bytes = Bytes::copy_from_slice(bytes);
-            }
             if bytes.len() as u64 <= CACHED_RANGE_MAX {
                 self.0.insert(key(object, range), bytes.clone());
             }
@@ -212,17 +206,5 @@ mod tests {
         }
         let requests: Vec<u64> = source.take().into_iter().map(|(range, _)| range.end).collect();
         assert_eq!(requests, [CACHED_RANGE_MAX, CACHED_RANGE_MAX + 1, CACHED_RANGE_MAX + 1]);
-    }
-
-    #[test]
-    fn a_cached_range_does_not_keep_its_read_buffer_alive() {
-        let cache = ColumnCache::new(Arc::new(Source::default()), 1 << 20);
-        let buffer = Bytes::from(vec![7; 8192]);
-        let mut response = [buffer.slice(100..104)];
-        cache
-            .ranges
-            .keep(&"a".into(), std::slice::from_ref(&(1..5)), &mut response);
-        assert!(buffer.is_unique());
-        assert_eq!(read_one(&cache, "a", 1..5), [7]);
     }
 }

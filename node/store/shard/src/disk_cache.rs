@@ -15,6 +15,7 @@
 //! Out of scope: whether to use the cache. A local filesystem store gets none.
 
 use std::fs;
+use std::io::Write as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -37,9 +38,12 @@ pub const FREE_MIN: u64 = 1 << 30;
 /// Concurrent cache writes.
 const WRITES_MAX: usize = 4;
 /// Bytes that may wait for their write, since a scan's reads end in bursts. Further reads are not cached.
-const QUEUE_BYTES_MAX: u32 = 32 << 20;
-/// Writes take a seventh of the CPU of a short query, so they wait for its end while the queue is mostly free.
-const WRITE_DELAY: Duration = Duration::from_millis(150);
+const QUEUE_BYTES_MAX: u32 = 48 << 20;
+/// Writes take a seventh of the CPU of a short query, so they wait for a pause in the reads while the queue has this much room.
+const QUEUE_RESERVE_BYTES: usize = 20 << 20;
+const PAUSE: Duration = Duration::from_millis(150);
+/// A write waits at most this many times [`PAUSE`].
+const WAITS_MAX: usize = 10;
 /// Files occupy whole disk pages.
 const PAGE_BYTES: u64 = 4 << 10;
 const CHECKSUM_BYTES: u64 = 8;
@@ -98,6 +102,8 @@ pub struct RangesOnDisk {
     free: FreeBytes,
     writes: Arc<Semaphore>,
     queue: Arc<Semaphore>,
+    /// The number of lookups so far.
+    lookups: Arc<AtomicU64>,
     page_cache: PageCache,
 }
 
@@ -160,6 +166,7 @@ impl DiskCache {
             free,
             writes: Arc::new(Semaphore::new(WRITES_MAX)),
             queue: Arc::new(Semaphore::new(QUEUE_BYTES_MAX as usize)),
+            lookups: Arc::default(),
             page_cache: PageCache::default(),
         };
         Ok(Self::with_store(inner, ranges))
@@ -196,8 +203,26 @@ impl DiskCache {
     }
 }
 
+impl RangesOnDisk {
+    /// Ready at once if the queue is short of room.
+    fn pause_in_reads(&self) -> impl Future<Output = ()> + use<> {
+        let has_room = self.queue.available_permits() > QUEUE_RESERVE_BYTES;
+        let lookups = Arc::clone(&self.lookups);
+        async move {
+            for _ in (0..WAITS_MAX).take_while(|_| has_room) {
+                let before = lookups.load(Ordering::Relaxed);
+                tokio::time::sleep(PAUSE).await;
+                if lookups.load(Ordering::Relaxed) == before {
+                    break;
+                }
+            }
+        }
+    }
+}
+
 impl RangeStore for RangesOnDisk {
     async fn find(&self, object: &Arc<str>, ranges: &[Range<u64>]) -> Vec<Option<Bytes>> {
+        self.lookups.fetch_add(1, Ordering::Relaxed);
         let keys: Vec<Option<u128>> = ranges
             .iter()
             .map(|range| {
@@ -239,20 +264,15 @@ impl RangeStore for RangesOnDisk {
     }
 
     /// Writes the ranges worth caching in the background.
-    fn keep(&self, object: &Arc<str>, ranges: &[Range<u64>], read: &mut [Bytes]) {
+    fn keep(&self, object: &Arc<str>, ranges: &[Range<u64>], read: &[Bytes]) {
         let worth_caching = ranges
             .iter()
-            .zip(&*read)
+            .zip(read)
             .filter(|(_, bytes)| bytes.len() as u64 <= CACHED_RANGE_MAX);
         let files: Vec<_> = worth_caching
             .filter_map(|(range, bytes)| {
                 let place = Arc::clone(&self.queue).try_acquire_many_owned((bytes.len() as u64 + PAGE_BYTES) as u32);
-                // A copy, because a slice keeps its whole response in memory.
-                Some((
-                    place.ok()?,
-                    key_of(object, range),
-                    [bytes, &checksum(bytes)[..]].concat(),
-                ))
+                Some((place.ok()?, key_of(object, range), bytes.clone()))
             })
             .collect();
         if files.is_empty() {
@@ -261,19 +281,17 @@ impl RangeStore for RangesOnDisk {
         let (dir, index, free) = (Arc::clone(&self.dir), Arc::clone(&self.index), Arc::clone(&self.free));
         let write = move || {
             for (_place, key, content) in files {
-                let length = content.len() as u64 - CHECKSUM_BYTES;
+                let length = content.len() as u64;
                 if free().is_ok_and(|free| free >= FREE_MIN + length) && write_file(&dir, key, &content).is_ok() {
                     index.insert(key, Length(length));
                 }
             }
         };
         let turn = Arc::clone(&self.writes).acquire_owned();
-        let may_wait = self.queue.available_permits() > QUEUE_BYTES_MAX as usize / 4 * 3;
+        let pause = self.pause_in_reads();
         // Not awaited: a lost write only costs a cache miss.
         drop(tokio::spawn(async move {
-            if may_wait {
-                tokio::time::sleep(WRITE_DELAY).await;
-            }
+            pause.await;
             let _turn = turn.await;
             tokio::task::spawn_blocking(write).await
         }));
@@ -301,7 +319,8 @@ fn write_file(dir: &Path, key: u128, content: &[u8]) -> std::io::Result<()> {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let number = NUMBER.fetch_add(1, Ordering::Relaxed);
     let unfinished = dir.join(format!("{key:032x}.{number}"));
-    let written = permissions::write(&unfinished, content).and_then(|file| {
+    let written = permissions::write(&unfinished, content).and_then(|mut file| {
+        file.write_all(&checksum(content))?;
         crate::writeback::start(&file);
         fs::rename(&unfinished, file_of(dir, key))
     });

@@ -85,8 +85,8 @@ pub trait RangeStore: Debug + Send + Sync {
     fn find(&self, object: &Arc<str>, ranges: &[Range<u64>]) -> impl Future<Output = Vec<Option<Bytes>>> + Send;
 
     /// Caches the ranges that were read; an implementation may skip some, such as those above [`CACHED_RANGE_MAX`].
-    /// The cache may replace the bytes in `read` by its own copy.
-    fn keep(&self, object: &Arc<str>, ranges: &[Range<u64>], read: &mut [Bytes]);
+    /// The bytes count by their length, so they must not be slices of larger buffers; [`block::JoiningReader`] sees to that.
+    fn keep(&self, object: &Arc<str>, ranges: &[Range<u64>], read: &[Bytes]);
 
     /// Removes a range whose bytes turned out to be damaged.
     fn remove(&self, object: &Arc<str>, range: &Range<u64>);
@@ -123,8 +123,8 @@ impl<S: RangeStore> CachingReader<S> {
             .map(|(range, _)| range.clone())
             .collect();
         if !missing.is_empty() {
-            let mut read = self.inner.read(object, &missing).await?;
-            self.ranges.keep(object, &missing, &mut read);
+            let read = self.inner.read(object, &missing).await?;
+            self.ranges.keep(object, &missing, &read);
             for (slot, bytes) in found.iter_mut().filter(|slot| slot.is_none()).zip(read) {
                 *slot = Some(bytes);
             }
@@ -146,8 +146,8 @@ impl<S: RangeStore> RangeReader for CachingReader<S> {
         async move {
             // Evict first: the cached bytes are corrupt even if the reread fails.
             ranges.iter().for_each(|range| self.ranges.remove(object, range));
-            let mut read = self.inner.read_again(object, ranges).await?;
-            self.ranges.keep(object, ranges, &mut read);
+            let read = self.inner.read_again(object, ranges).await?;
+            self.ranges.keep(object, ranges, &read);
             Ok(read)
         }
         .boxed()

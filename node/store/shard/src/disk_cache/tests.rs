@@ -214,15 +214,29 @@ async fn nothing_is_cached_on_a_full_disk() {
 
 #[tokio::test(start_paused = true)]
 async fn a_burst_of_reads_is_cached_up_to_the_bytes_of_the_queue() {
-    for (length, cached) in [(100, 40), (1 << 20, 31)] {
+    for (length, cached) in [(100, 60), (1 << 20, 47)] {
         let fixture = Fixture::new();
         let cache = fixture.open(1 << 30);
         // No write begins before this thread waits.
-        for start in 0..40 {
+        for start in 0..60 {
             let (range, bytes) = (start..start + length, vec![0; length as usize].into());
-            cache.ranges.keep(&"a".into(), &[range], &mut [bytes]);
+            cache.ranges.keep(&"a".into(), &[range], &[bytes]);
         }
         cache.written().await;
         assert_eq!(fixture.files().len(), cached);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_waits_for_a_pause_in_the_reads_but_not_for_ever() {
+    let fixture = Fixture::new();
+    let cache = fixture.open(1 << 20);
+    let range = std::slice::from_ref(&(1..5));
+    cache.read(&"a".into(), range).await.unwrap();
+    let mut misses = 0;
+    while misses < 100 && cache.ranges.find(&"a".into(), range).await == [None] {
+        misses += 1;
+        tokio::time::sleep(PAUSE / 2).await;
+    }
+    assert!((2 * WAITS_MAX..3 * WAITS_MAX).contains(&misses), "{misses}");
 }
