@@ -20,7 +20,7 @@ use hashbrown::hash_map::Entry;
 use model::ByteReader;
 
 pub(crate) use self::writer::{Clustered, cluster};
-use crate::decode::{Chunk, CorruptPage, decompress_into};
+use crate::decode::{Chunk, CorruptPage, Dictionary, Plain, decompress_into};
 use crate::format::PAGE_ROWS;
 use crate::rle;
 use crate::rows::{Sparse, Text};
@@ -94,6 +94,19 @@ impl Chunk<'_> {
         let page = self.meta.dictionary.as_ref().ok_or(BAD)?;
         let is_whole = |frames: &Vec<Frame<'_>>| frames.last().is_some_and(|last| last.ids.end == page.values);
         read_frames(self.stored(0, page, BAD)?).filter(is_whole).ok_or(BAD)
+    }
+
+    /// The frames that hold the tails of the ascending `rows`. The spans of one service share their keys, and so lie in few.
+    pub(crate) fn frames_at(&self, rows: &[u32]) -> Result<Vec<Frame<'_>>, CorruptPage> {
+        let mut frames = self.frames()?;
+        let skipped = frames.last().map(|last| Dictionary::Skipped(last.ids.end as usize));
+        let Plain::Ids { mut ids, .. } = self.decode_with(skipped, rows)?.values else {
+            return Err(BAD);
+        };
+        ids.sort_unstable();
+        let ids_below = |end: u32| ids.partition_point(|id| *id < end);
+        frames.retain(|frame| ids_below(frame.ids.start) < ids_below(frame.ids.end));
+        Ok(frames)
     }
 
     /// The fields that `rows` have in a clustered tail, numbered from the range's start. With a `key`, most rows that lack it are

@@ -14,7 +14,7 @@ mod stats;
 
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use model::{ByteReader, TenantId, TraceId, ValueType};
 
@@ -106,6 +106,8 @@ pub struct BlockIndex {
     owners: LazyOwners,
     pub(crate) nested_span_keys: OnceLock<Vec<Vec<u8>>>,
     pub(crate) non_string_resource_keys: OnceLock<Vec<Vec<u8>>>,
+    /// The last substring that no resource contained. A scan asks for it again with every row group.
+    pub(crate) absent_from_resources: Arc<Mutex<Option<Vec<u8>>>>,
     services: Vec<Box<[u8]>>,
     names: Option<Vec<Box<[u8]>>>,
     attribute_stats: StoredStats,
@@ -319,6 +321,7 @@ impl BlockIndex {
             owners: LazyOwners::default(),
             nested_span_keys: OnceLock::new(),
             non_string_resource_keys: OnceLock::new(),
+            absent_from_resources: Arc::default(),
             services: Vec::new(),
             names: None,
             attribute_stats: StoredStats::default(),

@@ -1,6 +1,6 @@
 //! Attributes of spans, resources and scopes as columns of a row group.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 
 use hashbrown::HashSet;
 use memchr::memmem::Finder;
@@ -8,7 +8,7 @@ use model::column::{Column, Dict, OwnedValues};
 use model::{Scope, Value, ValueRef, ValueType};
 
 use super::RowGroup;
-use crate::decode::{Chunk, CorruptPage, Dictionary};
+use crate::decode::{Chunk, CorruptPage, DataPage, Dictionary};
 use crate::error::Result;
 use crate::format::PAGE_ROWS;
 use crate::index::BlockIndex;
@@ -90,20 +90,31 @@ impl RowGroup {
     pub fn span_keys_with(
         &self,
         columns: &[usize],
+        sought: (&[u8], bool),
+        accepts: &dyn Fn(ValueRef<'_>) -> bool,
+    ) -> Result<HashSet<Vec<u8>>> {
+        self.span_keys_at(None, columns, sought, accepts)
+    }
+
+    /// [`RowGroup::span_keys_with`] that decompresses only the pages with values of the ascending `rows`, if any are given.
+    pub fn span_keys_at(
+        &self,
+        rows: Option<&[u32]>,
+        columns: &[usize],
         (needle, wants_text): (&[u8], bool),
         accepts: &dyn Fn(ValueRef<'_>) -> bool,
     ) -> Result<HashSet<Vec<u8>>> {
         let (finder, mut keys) = (Finder::new(needle), HashSet::new());
         if columns.contains(&Field::Tail.ordinal()) {
             let is_searched = wants_text && self.index.catalogue_is_whole();
-            keys = self.tail_keys_with(if is_searched { needle } else { &[] }, accepts)?;
+            keys = self.tail_keys_with(if is_searched { needle } else { &[] }, rows, accepts)?;
             if is_searched {
                 // Queries see a nested value as a text that is not stored.
                 keys.extend(self.index.nested_span_keys().iter().cloned());
             }
         }
         for (column, def) in (Field::ALL.len()..).zip(self.index.schema().attributes()) {
-            if !columns.contains(&column) || self.chunk(column, |chunk| may_contain(chunk, &finder))? {
+            if !columns.contains(&column) || self.chunk(column, |chunk| may_contain(chunk, rows, &finder))? {
                 keys.insert(def.attribute.key.to_vec());
             }
         }
@@ -144,16 +155,20 @@ impl RowGroup {
     }
 }
 
-/// False only if no string of the chunk contains the needle.
-fn may_contain(chunk: &Chunk<'_>, finder: &Finder<'_>) -> Result<bool, CorruptPage> {
+/// False only if no string of `rows`, or else of the chunk, contains the needle.
+fn may_contain(chunk: &Chunk<'_>, rows: Option<&[u32]>, finder: &Finder<'_>) -> Result<bool, CorruptPage> {
     if let Some(dictionary) = chunk.dictionary()? {
         return Ok(!matches!(dictionary, Dictionary::Text(text) if finder.find(&text.bytes).is_none()));
     }
     let mut is_found = false;
-    chunk.each_page(0..chunk.meta.pages.len(), |page| {
+    let mut search = |page: DataPage<'_>| {
         is_found |= finder.find(page.values).is_some();
         Some(())
-    })?;
+    };
+    match rows {
+        Some(rows) => chunk.each_page_at(rows, |page, _| search(page))?,
+        None => chunk.each_page(0..chunk.meta.pages.len(), search)?,
+    }
     Ok(is_found)
 }
 
@@ -193,9 +208,24 @@ impl BlockIndex {
                 self.non_string_resource_keys.get_or_init(|| Vec::from_iter(found))
             }
         };
-        let mut keys = self.search_resources(needle, accepts)?;
-        keys.extend(others.iter().cloned());
+        let mut keys = HashSet::from_iter(others.iter().cloned());
+        if self.resources_contain(needle) {
+            keys.extend(self.search_resources(needle, accepts)?);
+        }
         Ok(keys)
+    }
+
+    fn resources_contain(&self, needle: &[u8]) -> bool {
+        let mut absent = self
+            .absent_from_resources
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let is_found =
+            absent.as_deref() != Some(needle) && Finder::new(needle).find(&self.owners().resources.bytes).is_some();
+        if !is_found {
+            *absent = Some(needle.to_vec());
+        }
+        is_found
     }
 
     fn search_resources(&self, needle: &[u8], accepts: &dyn Fn(ValueRef<'_>) -> bool) -> Result<HashSet<Vec<u8>>> {

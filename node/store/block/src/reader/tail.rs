@@ -38,10 +38,11 @@ impl RowGroup {
     pub(super) fn tail_keys_with(
         &self,
         needle: &[u8],
+        rows: Option<&[u32]>,
         accepts: &dyn Fn(ValueRef<'_>) -> bool,
     ) -> Result<HashSet<Vec<u8>>> {
         let mut keys = HashSet::new();
-        self.each_tail_with(needle, |fields| add_keys(fields, ATTRIBUTES, accepts, &mut keys))?;
+        self.each_tail_with(needle, rows, |fields| add_keys(fields, ATTRIBUTES, accepts, &mut keys))?;
         Ok(keys)
     }
 
@@ -50,10 +51,11 @@ impl RowGroup {
         chunk.is_some_and(|(_, meta)| meta.dictionary.is_some())
     }
 
-    /// Visits at least the distinct tails of rows that contain `needle`, in any order.
+    /// Visits at least the distinct tails that contain `needle`, of the ascending `rows` or else of all, in any order.
     pub(crate) fn each_tail_with(
         &self,
         needle: &[u8],
+        rows: Option<&[u32]>,
         mut visit: impl FnMut(&[u8]) -> Result<(), Malformed>,
     ) -> Result<()> {
         if !self.is_clustered() {
@@ -61,7 +63,8 @@ impl RowGroup {
         }
         let (finder, mut entries) = (Finder::new(needle), Text::default());
         self.chunk(Field::Tail.ordinal(), |chunk| {
-            chunk.frames()?.iter().try_for_each(|frame| {
+            let frames = rows.map_or_else(|| chunk.frames(), |rows| chunk.frames_at(rows))?;
+            frames.iter().try_for_each(|frame| {
                 frame.decompress(&mut entries)?;
                 let visited =
                     containing(&entries, &finder).try_for_each(|at| visit(&entries.view().get(at)[PREFIX_BYTES..]));

@@ -76,7 +76,9 @@ impl<'a> Collector<'a> {
             }
         }
         let rows = 0..group.len() as u32;
-        group.each_tail_with(&[], |fields| self.attributes(fields, otlp::span_field::ATTRIBUTES))?;
+        group.each_tail_with(&[], None, |fields| {
+            self.attributes(fields, otlp::span_field::ATTRIBUTES)
+        })?;
         for (field, number) in [(Field::Events, 3), (Field::Links, 4)] {
             group.each_row(field, &rows, |_, fields| {
                 let mut messages = Fields::new(fields);

@@ -1,6 +1,7 @@
 //! Tests of the substring search over undecoded columns.
 
 use block::{Columns, Field, RowGroup};
+use model::column::OwnedValues;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 
 use crate::support::*;
@@ -34,4 +35,58 @@ fn only_keys_with_the_substring_and_of_other_types_are_left() {
         keys.sort();
         assert_eq!(String::from_utf8_lossy(&keys.join(&b' ')), wanted);
     }
+}
+
+#[test]
+fn a_search_of_some_rows_skips_the_pages_and_frames_of_the_others() {
+    let url = |number: usize| format!("/page/{number}/");
+    let mut spans = sample_spans(9_000);
+    for (number, owned) in spans.iter_mut().enumerate() {
+        // Ten spans share each long tail, so that the writer clusters the tails.
+        let group = number % 900;
+        let rare_key = format!("{:x}.", block::bloom::hash(0, &group.to_le_bytes())).repeat(10);
+        let urls_of_group = (group..9_000).step_by(900).map(url).collect();
+        for (key, value) in [("url".to_owned(), url(number)), (rare_key, urls_of_group)] {
+            let mut attribute = owned.span.attributes[0].clone();
+            attribute.value.as_mut().unwrap().value = Some(Value::StringValue(value));
+            attribute.key = key;
+            owned.span.attributes.push(attribute);
+        }
+    }
+    let (bytes, summary) = write(&[(&tenant("acme"), &[&table(&spans)])]);
+    let block = open(&bytes, &summary, 0).unwrap();
+    let group = wait(block.row_group(0, Columns::All)).unwrap();
+    let mut columns = RowGroup::searched_columns(block.index(), 0, b"/page", |_| true);
+    columns.push(Field::Tail.ordinal());
+    let keys_at =
+        |rows: Option<&[u32]>, needle: &[u8]| group.span_keys_at(rows, &columns, (needle, true), &|_| true).unwrap();
+    let url_at = |row: u32| match group.attribute_at(b"url", &[row]).unwrap().remove(0).values {
+        OwnedValues::Bytes { bytes, .. } => bytes,
+        other => panic!("{other:?}"),
+    };
+
+    for row in (0..9_000).step_by(271) {
+        assert_eq!(
+            keys_at(Some(&[row]), &url_at(row)),
+            keys_at(None, &url_at(row)),
+            "{row}"
+        );
+    }
+    assert!(!keys_at(Some(&[0]), &url_at(8_999)).contains(b"url".as_slice()));
+    assert!(keys_at(None, b"/page").len() > 900);
+    assert!(keys_at(Some(&[0]), b"/page").len() < 300);
+}
+
+#[test]
+fn a_substring_that_no_resource_has_does_not_hide_the_next_one() {
+    let (bytes, summary) = write(&[(&tenant("acme"), &[&table(&sample_spans(10))])]);
+    let block = open(&bytes, &summary, 0).unwrap();
+    let finds = |needle: &str| {
+        let keys = block.index().resource_keys_with(needle.as_bytes(), &|_| true).unwrap();
+        keys.contains(b"service.name".as_slice())
+    };
+    assert_eq!(
+        ["absent", "absent", "service", "service"].map(finds),
+        [false, false, true, true]
+    );
 }
