@@ -2,7 +2,7 @@
  * The frame of home and of a service's page: the empty state, the refresh of a window that ends now, and the panels that both have.
  *
  * Each round loads the counts and searches the newest traces, which also tells whether the reader is signed in and the window has
- * spans. The panels that scan start after the counts, so that they do not compete for the node. Nothing waits for them.
+ * spans. The panels that scan start after the counts by service, so that they do not delay the charts. Nothing waits for them.
  */
 
 /** @import { Panel } from '../components/panel.js' */
@@ -129,14 +129,15 @@ export class LiveScreen {
   }
 
   /**
-   * True once the counts are there and either they or the search show spans, or when patience ends. False if the search finds none.
+   * True once the counts by service show requests, once all counts are there and the search shows spans, or when patience ends. False
+   * if the search finds none.
    * @param {Promise<void>} counting
    * @param {Promise<Entries>} searching
    */
   #mayScan(counting, searching) {
     const counted = counting.then(() => true);
     const searched = searching.then(({ entries }) => entries.length > 0 && counted);
-    const hasRequests = this.counts.latest().then((found) => (found?.counts.rows.length ? counted : searched));
+    const hasRequests = this.counts.latest().then((found) => (found?.counts.rows.length ? true : searched));
     return Promise.race([searched, hasRequests, pause(PATIENCE_MS).then(() => true)]);
   }
 
