@@ -134,29 +134,34 @@ impl Predicate {
         }
     }
 
+    /// Whether the condition typically holds for many spans of a service.
+    pub(crate) fn is_common(&self) -> bool {
+        match self {
+            Predicate::Match(field, _) => *field == Field::intrinsic(Intrinsic::Kind),
+            Predicate::Or(parts) => parts.iter().all(Predicate::is_common),
+            other => matches!(other, Predicate::Exists(_)),
+        }
+    }
+
+    pub(crate) fn is_on_resource(&self) -> bool {
+        matches!(self, Predicate::Match(field, _) if matches!(field.name, Name::Attribute(Some(Scope::Resource), _)))
+    }
+
+    /// Whether every match has to meet a condition on its resource.
+    pub(crate) fn selects_resources(&self) -> bool {
+        match self {
+            Predicate::And(parts) => parts.iter().any(Predicate::is_on_resource),
+            other => other.is_on_resource(),
+        }
+    }
+
     /// Whether a chunk that [lists its resources](Chunk::lists_resources) probably has a match, given that it may.
     pub(crate) fn is_decided_by_resources(&self) -> bool {
-        let is_on_resource = |part: &Predicate| {
-            matches!(
-                part,
-                Predicate::Match(
-                    Field {
-                        name: Name::Attribute(Some(Scope::Resource), _),
-                        ..
-                    },
-                    _
-                )
-            )
-        };
-        let is_common = |part: &Predicate| match part {
-            Predicate::Match(field, _) => *field == Field::intrinsic(Intrinsic::Kind),
-            other => matches!(other, Predicate::Exists(_)),
-        };
         match self {
             Predicate::And(parts) => {
-                parts.iter().any(is_on_resource) && parts.iter().all(|part| is_on_resource(part) || is_common(part))
+                self.selects_resources() && parts.iter().all(|part| part.is_on_resource() || part.is_common())
             }
-            other => matches!(other, Predicate::All) || is_on_resource(other),
+            other => matches!(other, Predicate::All) || other.is_on_resource(),
         }
     }
 

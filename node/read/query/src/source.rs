@@ -383,4 +383,10 @@ pub trait Chunk: Send + Sync {
         let _ = test;
         self.possible_attribute_keys(scope)
     }
+
+    /// [`Chunk::keys_with_value`] for a caller that tests only `rows` (ascending).
+    fn keys_with_value_at(&self, scope: Scope, test: &ValueTest<'_>, rows: &[u32]) -> Result<Arc<[Arc<str>]>> {
+        let _ = rows;
+        self.keys_with_value(scope, test)
+    }
 }

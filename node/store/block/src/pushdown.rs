@@ -28,6 +28,11 @@ impl RowGroup {
         self.chunk(column, |chunk| chunk.sort_rows(wanted, predicate))
     }
 
+    /// [`RowGroup::sort_rows`] for a caller that has kept the column's dictionary, and has a verdict on each entry.
+    pub fn sort_rows_with(&self, column: usize, wanted: &[u64], verdicts: &[Verdict]) -> Result<Sorted> {
+        self.chunk(column, |chunk| chunk.sort_rows_with(wanted, verdicts))
+    }
+
     /// Classifies the rows of a fixed column, with its values as [`RowGroup::field`] returns them.
     pub fn sort_rows_by(
         &self,
@@ -52,7 +57,10 @@ impl Chunk<'_> {
         let Some(dict) = self.dictionary()?.and_then(crate::decode::Dictionary::into_dict) else {
             return Ok(None);
         };
-        let verdicts = predicate(&dict);
+        self.sort_rows_with(wanted, &predicate(&dict)).map(Some)
+    }
+
+    fn sort_rows_with(&self, wanted: &[u64], verdicts: &[Verdict]) -> Result<Sorted, CorruptPage> {
         let words = (self.rows as usize).div_ceil(64);
         let is_any = |wanted: Verdict| verdicts.contains(&wanted);
         let mut sorted = Sorted {
@@ -60,7 +68,7 @@ impl Chunk<'_> {
             unsure: vec![0; if is_any(Verdict::Unsure) { words } else { 0 }],
         };
         if !is_any(Verdict::Yes) && !is_any(Verdict::Unsure) {
-            return Ok(Some(sorted));
+            return Ok(sorted);
         }
         // By id whether it has the verdict, and the id if only one has.
         let table = |wanted| {
@@ -106,6 +114,6 @@ impl Chunk<'_> {
             }
             Some(())
         })?;
-        Ok(Some(sorted))
+        Ok(sorted)
     }
 }

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use model::column::nested::messages_of;
 use model::{Scope, ValueRef};
 
 use super::context::Context;
@@ -23,9 +24,11 @@ use crate::value::Static;
 const TEXTS: [Intrinsic; 3] = [Intrinsic::Name, Intrinsic::StatusMessage, Intrinsic::EventName];
 /// Columns that are fetched together; their stored bytes are held meanwhile.
 const PREFETCHED_MAX: usize = 64;
+/// If other conditions leave at most one row in this many, only the values of those rows are searched.
+const FEW_ROWS: usize = 8;
 
-/// The fields of `scope` in which the chunk may have a match.
-fn candidates(ctx: &Context<'_>, scope: Option<Scope>, matcher: &Matcher) -> Result<Vec<Field>> {
+/// The fields of `scope` in which the ascending `rows`, or else any, may have a match.
+fn candidates(ctx: &Context<'_>, scope: Option<Scope>, matcher: &Matcher, rows: Option<&[u32]>) -> Result<Vec<Field>> {
     let mut fields = Vec::from_iter(TEXTS.into_iter().filter(|_| scope.is_none()).map(Field::intrinsic));
     let needle = matcher.needle().unwrap_or_default();
     let (finder, rejects_integers) = (memchr::memmem::Finder::new(needle), matcher.rejects_integers());
@@ -51,7 +54,11 @@ fn candidates(ctx: &Context<'_>, scope: Option<Scope>, matcher: &Matcher) -> Res
             needle,
             wants_text: matcher.wants_text(),
         };
-        fields.extend(ctx.chunk.keys_with_value(one, &test)?.iter().map(field));
+        let keys = match rows {
+            Some(rows) => ctx.chunk.keys_with_value_at(one, &test, rows)?,
+            None => ctx.chunk.keys_with_value(one, &test)?,
+        };
+        fields.extend(keys.iter().map(field));
     }
     ctx.budget.check()?;
     fields.retain(|field| may_match_field(field, matcher, ctx.chunk));
@@ -68,7 +75,9 @@ fn column_of(field: &Field) -> Option<ColumnRef> {
 
 /// The rows with a value in `scope` that the matcher accepts; exact for those of `within`.
 pub(super) fn rows(ctx: &Context<'_>, scope: Option<Scope>, matcher: &Matcher, within: &RowSet) -> Result<RowSet> {
-    let columns: Vec<ColumnRef> = candidates(ctx, scope, matcher)?.iter().filter_map(column_of).collect();
+    let few = within.few(FEW_ROWS);
+    let fields = candidates(ctx, scope, matcher, few.as_deref())?;
+    let columns = Vec::from_iter(fields.iter().filter_map(column_of));
     let mut found = RowSet::empty(ctx.rows);
     for columns in columns.chunks(PREFETCHED_MAX) {
         ctx.chunk.expect(&Expected {
@@ -77,8 +86,13 @@ pub(super) fn rows(ctx: &Context<'_>, scope: Option<Scope>, matcher: &Matcher, w
         })?;
         for column in columns {
             ctx.budget.check()?;
+            let stored = match &few {
+                // Events and links are decoded whole, so they are better cached whole.
+                Some(rows) if messages_of(column).is_none() => ctx.chunk.columns_once_at(column, rows)?,
+                _ => ctx.chunk.columns_once(column)?,
+            };
             let group = Group {
-                columns: ctx.checked(ctx.chunk.columns_once(column)?)?,
+                columns: ctx.checked(stored)?,
                 logical_type: LogicalType::Plain,
                 each: matches!(column, ColumnRef::Attribute(scope, _) if scope_repeats(*scope)),
             };
@@ -97,7 +111,7 @@ pub(super) struct Matched<'p, 'c> {
 impl<'p, 'c> Matched<'p, 'c> {
     pub(super) fn new(ctx: &Context<'c>, scope: Option<Scope>, matcher: &'p Matcher, rows: &[u32]) -> Result<Self> {
         let mut readers = Vec::new();
-        for field in candidates(ctx, scope, matcher)? {
+        for field in candidates(ctx, scope, matcher, None)? {
             let Some(column) = column_of(&field) else { continue };
             let group = Group {
                 columns: ctx.checked(ctx.chunk.columns_once(&column)?)?,

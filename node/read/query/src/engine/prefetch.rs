@@ -57,6 +57,11 @@ impl Expected {
         self.filters_durations |= fields
             .iter()
             .any(|field| matches!(field.name, Name::Intrinsic(Intrinsic::Duration, _)));
+        // `.*` covers the names, which lie beside the resources and so cost no request now.
+        let searches_names = fields.iter().any(|field| matches!(field.name, Name::Any(None)));
+        if searches_names && predicate.selects_resources() {
+            self.column(ColumnRef::Name);
+        }
         if predicate.needs_roots() {
             self.columns
                 .extend([ColumnRef::ParentSpanId, ColumnRef::ParentDistance]);

@@ -10,6 +10,7 @@
 //! Fetching blocks the thread, so a chunk must not be used on the async runtime's threads.
 
 mod attributes;
+mod dictionaries;
 mod messages;
 mod owners;
 mod parts;
@@ -334,20 +335,6 @@ impl RowGroupChunk {
         self.columns.lock().contains_key(column) || self.is_cached(&Part::Column(column.clone()))
     }
 
-    /// A dictionary of thousands of names or statements takes longer to decode than a few rows, so it is cached by itself.
-    fn texts_at(&self, number: usize, rows: &[u32]) -> query::Result<Column> {
-        let part = Part::Dictionary(number);
-        let before = self.columns_used();
-        if let Some(Decoded::Dictionary(texts)) = self.cached(&part)? {
-            return self.fetch(&[number], |all| all.column_with(number, &texts, rows));
-        }
-        let column = self.fetch(&[number], |all| all.column_at(number, rows))?;
-        if let OwnedValues::Dict { dict, .. } = &column.values {
-            self.store_in_cache(&part, Decoded::Dictionary(Arc::clone(dict)), before);
-        }
-        Ok(column)
-    }
-
     /// Decodes only the pages that hold `rows`. `None` if there are too many rows for that to be faster, or the column
     /// has no pages of its own.
     fn read_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Option<Vec<Column>>> {
@@ -438,6 +425,7 @@ impl Chunk for RowGroupChunk {
 
     fn expect(&self, expected: &Expected) -> query::Result<()> {
         self.expect_tail(&expected.columns);
+        self.expect_resources(&expected.columns)?;
         // Prefetching a single column gains nothing.
         let uncharged = self.uncharged_columns(expected)?;
         if uncharged.len() <= 1 {
@@ -666,7 +654,11 @@ impl Chunk for RowGroupChunk {
     }
 
     fn keys_with_value(&self, scope: Scope, test: &ValueTest<'_>) -> query::Result<NameList> {
-        self.narrowed_keys(scope, test)
+        self.narrowed_keys(scope, test, None)
+    }
+
+    fn keys_with_value_at(&self, scope: Scope, test: &ValueTest<'_>, rows: &[u32]) -> query::Result<NameList> {
+        self.narrowed_keys(scope, test, Some(rows))
     }
 
     fn key_frequency(&self, key: &Arc<str>) -> query::Result<u64> {

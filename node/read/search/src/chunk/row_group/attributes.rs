@@ -90,8 +90,13 @@ impl RowGroupChunk {
         list
     }
 
-    /// See [`query::source::Chunk::keys_with_value`].
-    pub(super) fn narrowed_keys(&self, scope: Scope, test: &ValueTest<'_>) -> query::Result<NameList> {
+    /// See [`query::source::Chunk::keys_with_value_at`]; `None` stands for all rows.
+    pub(super) fn narrowed_keys(
+        &self,
+        scope: Scope,
+        test: &ValueTest<'_>,
+        rows: Option<&[u32]>,
+    ) -> query::Result<NameList> {
         let (index, keys) = (self.block.index(), self.keys(scope)?);
         let is_in_tail = |key: &str| {
             block::RowGroup::attribute_columns(index, self.group, key.as_bytes()).contains(&Field::Tail.ordinal())
@@ -109,7 +114,9 @@ impl RowGroupChunk {
                     return Ok(keys);
                 }
                 let sought = (test.needle, test.wants_text);
-                self.fetch(&columns, |rows| rows.span_keys_with(&columns, sought, test.may_accept))?
+                self.fetch(&columns, |fetched| {
+                    fetched.span_keys_at(rows, &columns, sought, test.may_accept)
+                })?
             }
             _ => return Ok(keys),
         };

@@ -23,6 +23,8 @@ use crate::chunk::{RESOURCE_ATTRIBUTES, SCOPE_ATTRIBUTES, corrupt, renumber};
 const KEYS_MAX: usize = 256;
 /// The most bytes of attributes that are kept with an open block, unless a single attribute has more.
 const BYTES_MAX: usize = 2 << 20;
+/// More attributes may not stay cached until they are read.
+const BATCHED_KEYS_MAX: usize = 16;
 
 /// The attributes that are kept with an open block.
 #[derive(Debug, Default)]
@@ -47,6 +49,18 @@ impl RowGroupChunk {
     pub(super) fn owner_values(&self, scope: Scope, key: &Arc<str>) -> query::Result<Option<Arc<OwnerValues>>> {
         let mut values = self.owner_attributes(scope, std::slice::from_ref(key))?;
         Ok(values.pop().filter(|values| !values.is_absent()))
+    }
+
+    /// Decodes the attributes of resources among `columns` in one pass, instead of one for each.
+    pub(super) fn expect_resources(&self, columns: &[ColumnRef]) -> query::Result<()> {
+        let keys = Vec::from_iter(columns.iter().filter_map(|column| match column {
+            ColumnRef::Attribute(Scope::Resource, key) => Some(Arc::clone(key)),
+            _ => None,
+        }));
+        if (2..=BATCHED_KEYS_MAX).contains(&keys.len()) {
+            self.owner_attributes(Scope::Resource, &keys)?;
+        }
+        Ok(())
     }
 
     fn owner_attributes(&self, scope: Scope, keys: &[Arc<str>]) -> query::Result<Vec<Arc<OwnerValues>>> {

@@ -116,6 +116,11 @@ impl RowGroupChunk {
                 self.stored_columns(column, &mut columns)?;
             }
         }
+        // Together with other attributes, even absent ones, the service is read by the ids of the resources.
+        let is_other_of_resource = |column: &ColumnRef| matches!(column, ColumnRef::Attribute(Scope::Resource, key) if &**key != "service.name");
+        if columns.contains(&Field::Service.ordinal()) && expected.columns.iter().any(is_other_of_resource) {
+            columns.push(Field::Resource.ordinal());
+        }
         columns.sort_unstable();
         columns.dedup();
         // The buckets lie beside the durations, so they cost no request now and one later. A lone filter on durations

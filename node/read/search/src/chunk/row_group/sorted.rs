@@ -33,9 +33,13 @@ impl RowGroupChunk {
             self.fetch_fields(&[field], |row_group| row_group.sort_rows_by(field, wanted, predicate))
         };
         match self.stored(column)? {
-            Stored::Field(field @ (Field::Name | Field::Kind | Field::Status | Field::Service)) => {
-                sort_by(field, &values)
+            Stored::Field(field @ (Field::Name | Field::Service)) => {
+                self.with_dictionary(field.ordinal(), |fetched, texts| {
+                    let sorted = texts.map(|texts| fetched.sort_rows_with(field.ordinal(), wanted, &values(texts)));
+                    sorted.transpose()
+                })
             }
+            Stored::Field(field @ (Field::Kind | Field::Status)) => sort_by(field, &values),
             Stored::Field(Field::Duration) => {
                 let ranges = |dict: &Dict| predicate(Distinct::Ranges(&duration_ranges(dict)));
                 sort_by(Field::DurationBucket, &ranges)

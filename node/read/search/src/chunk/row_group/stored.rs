@@ -42,10 +42,12 @@ impl RowGroupChunk {
     }
 
     pub(super) fn stored<'c>(&self, column: &'c ColumnRef) -> query::Result<Stored<'c>> {
-        let optional = |field| match self.block.index().may_have_values(self.group, field) {
-            true => Stored::Field(field),
-            false => Stored::Absent,
-        };
+        let if_present =
+            |field, stored: fn(Field) -> Stored<'c>| match self.block.index().may_have_values(self.group, field) {
+                true => stored(field),
+                false => Stored::Absent,
+            };
+        let optional = |field| if_present(field, Stored::Field);
         Ok(match column {
             ColumnRef::Name => Stored::Field(Field::Name),
             ColumnRef::Kind => Stored::Field(Field::Kind),
@@ -58,7 +60,6 @@ impl RowGroupChunk {
             ColumnRef::TraceState => optional(Field::TraceState),
             ColumnRef::Start => Stored::Start,
             ColumnRef::Unfinished if !self.lacks_parts() => Stored::Unfinished,
-            ColumnRef::Links if !self.block.index().may_have_links(self.group) => Stored::Absent,
             ColumnRef::Unfinished | ColumnRef::LinkWait => Stored::Absent,
             ColumnRef::TraceId => Stored::TraceId,
             ColumnRef::InstrumentationName => Stored::ScopeText(SCOPE_NAME),
@@ -67,11 +68,11 @@ impl RowGroupChunk {
             | ColumnRef::EventsWith(_)
             | ColumnRef::EventName
             | ColumnRef::EventTimeSinceStart
-            | ColumnRef::Attribute(Scope::Event, _) => Stored::Nested(Field::Events),
+            | ColumnRef::Attribute(Scope::Event, _) => if_present(Field::Events, Stored::Nested),
             ColumnRef::Links
             | ColumnRef::LinkTraceId
             | ColumnRef::LinkSpanId
-            | ColumnRef::Attribute(Scope::Link, _) => Stored::Nested(Field::Links),
+            | ColumnRef::Attribute(Scope::Link, _) => if_present(Field::Links, Stored::Nested),
             ColumnRef::Attribute(Scope::Span, key) if !self.block.index().may_have_key(key.as_bytes()) => {
                 Stored::Absent
             }
