@@ -8,7 +8,7 @@ use model::{Scope, ValueRef};
 
 use crate::error::Result;
 use crate::rowset::RowSet;
-use crate::source::{ColumnRef, Expected};
+use crate::source::{Chunk, ColumnRef, Expected};
 use crate::trace_reader::{NONE, TraceReader};
 use crate::value::Static;
 
@@ -85,6 +85,32 @@ fn column_of(attribute: &Attribute) -> ColumnRef {
     }
 }
 
+/// Each absent key would cost a pass over the attributes that have no column.
+pub(crate) fn possible_attributes(chunk: &dyn Chunk, extent: Extent) -> Result<Vec<Attribute>> {
+    let present = chunk.possible_attribute_keys(Scope::Span)?;
+    let mut attributes = Attribute::all(extent);
+    attributes.retain(|attribute| match attribute.source {
+        Source::Span(wanted) => present.binary_search_by(|key| (**key).cmp(wanted)).is_ok(),
+        _ => true,
+    });
+    Ok(attributes)
+}
+
+/// The reads that [`TraceReader::present`] makes for most traces.
+pub(crate) fn expected_for(attributes: &[Attribute]) -> Expected {
+    use ColumnRef::{Duration, InstrumentationName, Kind, Name, Start, Status};
+    let mut columns = vec![Start, Duration, Kind, Status, Name, InstrumentationName];
+    columns.extend(SERVICE_KEYS.map(|key| ColumnRef::Attribute(Scope::Resource, key.into())));
+    let usual = attributes.iter().filter(|attribute| !attribute.is_rarely_needed());
+    columns.extend(usual.map(column_of));
+    Expected {
+        columns,
+        traces: true,
+        structure: true,
+        ..Expected::default()
+    }
+}
+
 impl TraceReader<'_> {
     /// Classifies these traces by the budget's rules. Each is taken to be whole.
     pub fn classify(&self, ordinals: &[u32]) -> Result<Classified> {
@@ -134,29 +160,11 @@ impl TraceReader<'_> {
     }
 
     /// The attributes that the chunk may have. Announces the reads of [`TraceReader::present`], together with `columns`.
-    pub(crate) fn expect_attributes(&self, extent: Extent, mut columns: Vec<ColumnRef>) -> Result<Vec<Attribute>> {
-        use ColumnRef::{Duration, InstrumentationName, Kind, Name, Start, Status};
-        // Each absent key would cost a pass over the attributes that have no column.
-        let present = self.ctx.chunk.possible_attribute_keys(Scope::Span)?;
-        let mut attributes = Attribute::all(extent);
-        attributes.retain(|attribute| match attribute.source {
-            Source::Span(wanted) => present.binary_search_by(|key| (**key).cmp(wanted)).is_ok(),
-            _ => true,
-        });
-        columns.extend([Start, Duration, Kind, Status, Name, InstrumentationName]);
-        columns.push(ColumnRef::Attribute(Scope::Resource, SERVICE_KEYS[0].into()));
-        columns.extend(
-            attributes
-                .iter()
-                .filter(|attribute| !attribute.is_rarely_needed())
-                .map(column_of),
-        );
-        self.ctx.chunk.expect(&Expected {
-            columns,
-            traces: true,
-            structure: true,
-            ..Expected::default()
-        })?;
+    pub(crate) fn expect_attributes(&self, extent: Extent, columns: Vec<ColumnRef>) -> Result<Vec<Attribute>> {
+        let attributes = possible_attributes(self.ctx.chunk, extent)?;
+        let mut expected = expected_for(&attributes);
+        expected.columns.extend(columns);
+        self.ctx.chunk.expect(&expected)?;
         Ok(attributes)
     }
 

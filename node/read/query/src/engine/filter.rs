@@ -143,7 +143,7 @@ fn cost(predicate: &Predicate) -> u8 {
     }
 }
 
-fn is_classified(field: &Field) -> bool {
+pub(super) fn is_classified(field: &Field) -> bool {
     matches!(field.name, Name::Intrinsic(which, _) if which.is_classified())
 }
 

@@ -2,17 +2,21 @@
 
 use std::sync::Arc;
 
-use classifier::{Call, Classifier, Entry, Failure, Peer, Role, Rules, Verdict, peer_label};
+use classifier::{Call, Classifier, Entry, Extent, Failure, Peer, Role, Rules, Verdict, peer_label};
 use hashbrown::HashMap;
 use model::Value;
 use model::column::{Column, ColumnCow, Dict, OwnedValues};
 
 use super::context::Context;
 use super::error_origin::{self, Failed};
+use super::filter::is_classified;
 use super::physical::Physical;
+use crate::classification::{expected_for, possible_attributes};
 use crate::error::Result;
-use crate::field::Intrinsic;
+use crate::field::{Field, Intrinsic};
+use crate::predicate::Predicate;
 use crate::rowset::RowSet;
+use crate::source::Expected;
 use crate::trace_reader::TraceReader;
 
 /// The `span:peerType` of a span that stands for the call to its service.
@@ -153,11 +157,39 @@ impl Labels {
     }
 }
 
+/// Whether the filter's other conditions leave rows to classify in most of the chunks that their statistics do not rule out.
+fn reaches_the_classifier(filter: &Predicate) -> bool {
+    let parts = match filter {
+        Predicate::And(parts) => parts,
+        single => std::slice::from_ref(single),
+    };
+    let is_on_verdict = |part: &Predicate| matches!(part, Predicate::Match(field, _) | Predicate::Exists(field) if is_classified(field));
+    let is_broad = |part: &Predicate| match part {
+        Predicate::Match(field, _) if *field == Field::intrinsic(Intrinsic::Duration) => true,
+        _ => is_on_verdict(part) || part.is_on_resource() || part.is_common(),
+    };
+    let is_of_resources = filter.selects_resources() && !filter.needs_failure() && parts.iter().all(is_broad);
+    parts.iter().any(is_on_verdict) && (is_of_resources || parts.iter().all(is_on_verdict))
+}
+
 fn cache_name(rules: &Rules) -> String {
     format!("verdicts {:?}", rules.id())
 }
 
 impl<'c> Context<'c> {
+    /// The classifier's reads, if the filter will probably need them. Announced with the filter's own, they coalesce into few requests.
+    pub(crate) fn expected_for_verdicts(&self, filter: &Predicate) -> Result<Expected> {
+        let is_likely = self.chunk.lists_resources() && reaches_the_classifier(filter) && filter.may_match(self.chunk);
+        if !is_likely || !self.cached_verdicts(&self.budget.rules())?.is_empty() {
+            return Ok(Expected::default());
+        }
+        Ok(Expected {
+            // The buckets of durations lie between the other columns, so a concurrent filter on them needs no request.
+            filters_durations: true,
+            ..expected_for(&possible_attributes(self.chunk, Extent::All)?)
+        })
+    }
+
     /// The values are right for `rows`, or else for all.
     pub(crate) fn verdict_column(&self, which: Intrinsic, rows: Option<&[u32]>) -> Result<Physical<'c>> {
         let table = self.verdict_table(rows)?;

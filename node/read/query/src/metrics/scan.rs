@@ -143,7 +143,11 @@ fn measure_chunk(
     let needs_traces = |leg: &Leg| leg.needs_whole_trace() && !leg.spans.needs_relations();
     // Most chunks have no span of a side that is read alone.
     let traces = elsewhere.is_some() || (plan.only_side.is_none() && plan.legs.iter().any(needs_traces));
-    chunk.expect(&expected_first(&ctx, plan, traces, origin))?;
+    let mut expected = expected_first(&ctx, plan, traces, origin);
+    for filter in plan.legs.iter().flat_map(|leg| leg.spans.first_filters()) {
+        expected.add(ctx.expected_for_verdicts(filter)?);
+    }
+    chunk.expect(&expected)?;
     let mut in_time = rows_in_time(&ctx, plan)?;
     match &plan.collection {
         None if plan.counts_running => {}
