@@ -554,6 +554,15 @@ impl MetricsPlan {
         self.legs.iter().any(|leg| leg.spans.may_gain_from(chunk))
     }
 
+    /// Whether the plan takes exemplars from the ordinary spans of some resources, such as those of one service.
+    pub fn has_exemplars_of_resources(&self) -> bool {
+        let is_of_resources = |leg: &Leg| {
+            let filter = leg.spans.only_filter();
+            filter.is_some_and(|filter| filter.selects_resources() && filter.is_decided_by_resources())
+        };
+        self.exemplars > 0 && !self.is_comparison() && self.legs.iter().all(is_of_resources)
+    }
+
     /// Whether only traces with a failed span can contribute.
     pub fn needs_failure(&self) -> bool {
         self.legs.iter().all(|leg| leg.spans.needs_failure())

@@ -5,16 +5,50 @@
 
 use std::collections::BTreeMap;
 
-use block::{BlockIndex, Fence, PAGE_ROWS};
+use block::{Block, BlockIndex, Fence, PAGE_ROWS};
 use futures::StreamExt as _;
 use model::BlockId;
-use query::metrics::MetricsPartial;
+use parking_lot::Mutex;
 use query::metrics::exemplars::Origin;
+use query::metrics::{MetricsPartial, MetricsPlan};
+use tokio::task::JoinSet;
 
 use crate::context::QueryContext;
 use crate::opening::CONCURRENT_OPENS;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
+
+/// With more blocks, each has too few exemplars to read whole columns for them.
+const PREFETCHED_BLOCKS_MAX: usize = 24;
+
+/// Reads the ids and starts of the leading row groups during the scan. A scan of one service takes a single round of requests, which
+/// the lookup would double. Every service has spans in those row groups, so the next query finds them cached.
+#[derive(Default)]
+pub(crate) struct Prefetcher {
+    /// Dropping the set cancels its reads.
+    reads: Mutex<JoinSet<()>>,
+}
+
+impl Prefetcher {
+    /// `None` if prefetching would not pay.
+    pub(crate) fn for_plan(plan: &MetricsPlan, snapshot: &Snapshot) -> Option<Self> {
+        let mut blocks = snapshot.blocks_in(plan.intervals().window());
+        (plan.has_exemplars_of_resources() && blocks.nth(PREFETCHED_BLOCKS_MAX).is_none()).then(Self::default)
+    }
+
+    pub(crate) fn before_scan(&self, block: &Block, group: usize) {
+        if is_leading(block.index(), group) {
+            let block = block.clone();
+            self.reads
+                .lock()
+                .spawn(async move { block.prefetch_identities(group).await });
+        }
+    }
+}
+
+fn is_leading(index: &BlockIndex, group: usize) -> bool {
+    group == 0 || index.sample_groups().contains(&group)
+}
 
 /// `None` for a row group of one page, whose ids cost less than a later request.
 pub(crate) fn origin(block: BlockId, index: &BlockIndex, group: usize) -> Option<Origin> {
@@ -52,6 +86,7 @@ pub(crate) async fn identify(
     partial: &mut MetricsPartial,
     snapshot: &Snapshot,
     context: &QueryContext,
+    prefetcher: Option<&Prefetcher>,
     stats: &mut ScanStats,
 ) {
     let mut by_group = BTreeMap::<_, Vec<u32>>::new();
@@ -65,10 +100,19 @@ pub(crate) async fn identify(
             .filter(|record| record.tenant == snapshot.tenant)?;
         let open = context.blocks.open_for_scan(&snapshot.view, record).await.ok()?;
         // Each row group has a task, so that they are decoded in parallel. Dropping the set cancels it.
-        let mut task = tokio::task::JoinSet::new();
+        let mut task = JoinSet::new();
         let wanted = rows.clone();
         let span = self_tracing::Span::child("exemplars");
-        task.spawn(async move { span.run(open.block().identify(group as usize, &wanted)).await });
+        let is_prefetched = prefetcher.is_some() && is_leading(open.index(), group as usize);
+        task.spawn(async move {
+            match is_prefetched {
+                true => {
+                    span.run(open.block().identify_prefetched(group as usize, &wanted))
+                        .await
+                }
+                false => span.run(open.block().identify(group as usize, &wanted)).await,
+            }
+        });
         let (found, bytes) = task.join_next().await?.ok()?.ok()?;
         Some((
             rows.into_iter()

@@ -180,6 +180,34 @@ async fn a_query_reads_only_the_row_groups_of_its_resources_or_errors() {
     assert!(!has_read_the_filter(&fixture));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_classifiers_columns_are_fetched_together_with_the_filters() {
+    let fixture = clustered().await;
+    let query =
+        r#"{ resource.service.name = "s6" && span:role = "request" } | count_over_time() with(exemplars=false)"#;
+    let (found, answer) = fixture.measure(query, steps(1)).await;
+    assert_eq!(values(&found), [500.0]);
+    assert_eq!(answer.stats.reads, u64::from(answer.stats.row_groups));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_exemplars_of_a_second_service_need_no_request() {
+    let mut fixture = Fixture::new();
+    send(&mut fixture, 0..TRACES / 2, TRACES);
+    fixture.flush().await;
+    let cache = fixture.cache_columns();
+    let exemplars = async |filter: &str| {
+        let (found, _) = fixture.measure(&format!("{{ {filter} }} | rate()"), steps(10)).await;
+        Vec::from_iter(found.series.into_iter().flat_map(|series| series.exemplars))
+    };
+    assert_eq!(exemplars(r#"resource.service.name = "s13""#).await.len(), 2);
+    let misses = cache.stats().misses();
+
+    let prefetched = exemplars(r#"resource.service.name = "s2""#).await;
+    assert_eq!(cache.stats().misses(), misses);
+    assert_eq!(prefetched, exemplars("duration = 2ns").await);
+}
+
 /// The home node of every block. It refuses its scans, which then run locally.
 #[derive(Debug, Default)]
 struct RefusingPeer {

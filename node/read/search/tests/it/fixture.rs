@@ -34,6 +34,7 @@ use search::trace::{TraceSources, whole_trace};
 use shard::blocks::Blocks;
 use shard::catalog_client::{CatalogClient, LocalCatalog};
 use shard::circuit_breaker::CircuitBreakerReader;
+use shard::column_cache::ColumnCache;
 use shard::command::ShardCommand;
 use shard::compaction::{Compactor, CompactorOptions};
 use shard::flush::Flusher;
@@ -179,6 +180,19 @@ impl Fixture {
         self.flusher.reads = reads;
         self.close_blocks();
         self.flusher.blocks = Arc::clone(&self.blocks);
+    }
+
+    /// Puts a cache of stored columns before the object store, as a node does.
+    pub(crate) fn cache_columns(&mut self) -> Arc<ColumnCache> {
+        let cache = Arc::new(ColumnCache::new(Arc::clone(&self.flusher.reads) as _, 64 << 20));
+        let spool_dir = self.dir.path().join("spool");
+        self.blocks = Arc::new(Blocks::new(
+            self.flusher.store.clone(),
+            Arc::clone(&cache) as _,
+            &spool_dir,
+            64 << 20,
+        ));
+        cache
     }
 
     /// Applies one request to the shard.

@@ -1,4 +1,4 @@
-//! Reads the trace ids and starts of a few rows, from only the pages that hold them.
+//! Reads the trace ids and starts of a few rows, from only the pages that hold them or from prefetched columns.
 
 use std::ops::Range;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::TraceId;
 use model::column::OwnedValues;
 
-use super::{Block, RowGroup};
+use super::{Block, Columns, RowGroup};
 use crate::error::{Error, Result};
 use crate::format::PAGE_ROWS;
 use crate::range::ReadAttempt;
@@ -15,7 +15,32 @@ use crate::schema::Field;
 /// In file order.
 const FIELDS: [Field; 3] = [Field::TraceId, Field::TraceStart, Field::Start];
 
+impl RowGroup {
+    fn identify(&self, rows: &[u32]) -> Result<Vec<(TraceId, u64)>> {
+        let OwnedValues::Fixed16(ids) = self.field_at(Field::TraceId, rows)?.values else {
+            return Err(self.corrupt_field(Field::TraceId, "trace ids"));
+        };
+        let OwnedValues::Int(starts) = self.field_at(Field::Start, rows)?.values else {
+            return Err(self.corrupt_field(Field::Start, "numbers"));
+        };
+        let both = ids.into_iter().zip(starts);
+        Ok(both.map(|(id, start)| (TraceId(id), start.cast_unsigned())).collect())
+    }
+}
+
 impl Block {
+    /// Reads the columns of [`Block::identify_prefetched`] into the reader's cache, and leaves errors to it.
+    pub async fn prefetch_identities(&self, group: usize) {
+        drop(self.row_group(group, Columns::Some(&FIELDS.map(Field::ordinal))).await);
+    }
+
+    /// [`Block::identify`] from whole columns.
+    pub async fn identify_prefetched(&self, group: usize, rows: &[u32]) -> Result<(Vec<(TraceId, u64)>, u64)> {
+        let read = |fetched: &RowGroup| Ok((fetched.identify(rows)?, fetched.bytes() as u64));
+        self.read_row_group(group, Columns::Some(&FIELDS.map(Field::ordinal)), read)
+            .await
+    }
+
     /// The trace and the start of each of the ascending `rows` of a row group, and the bytes that were read for them.
     pub async fn identify(&self, group: usize, rows: &[u32]) -> Result<(Vec<(TraceId, u64)>, u64)> {
         let first = self.try_identify(group, rows, ReadAttempt::First).await;
@@ -34,18 +59,7 @@ impl Block {
         attempt: ReadAttempt,
     ) -> Result<(Vec<(TraceId, u64)>, u64)> {
         let (fetched, bytes) = self.fetch_pages(group, rows, attempt).await?;
-        let (ids, starts) = (
-            fetched.field_at(Field::TraceId, rows)?,
-            fetched.field_at(Field::Start, rows)?,
-        );
-        let (OwnedValues::Fixed16(ids), OwnedValues::Int(starts)) = (ids.values, starts.values) else {
-            return Err(fetched.corrupt_field(Field::TraceId, "trace ids"));
-        };
-        let both = ids.into_iter().zip(starts);
-        Ok((
-            both.map(|(id, start)| (TraceId(id), start.cast_unsigned())).collect(),
-            bytes,
-        ))
+        Ok((fetched.identify(rows)?, bytes))
     }
 
     /// The columns of [`FIELDS`] with zeros in place of the other pages, whose checksums would fail if they were decoded.
