@@ -212,6 +212,11 @@ pub trait Chunk: Send + Sync {
         false
     }
 
+    /// Whether a few values cost the fetch of many pages, so that optional ones should be left out.
+    fn has_large_columns(&self) -> bool {
+        false
+    }
+
     /// By trace ordinal: the earliest start of the trace's spans in this chunk or, for a split trace, possibly an
     /// earlier one from another chunk. `None` if storage does not know; the engine then computes it from the starts.
     fn trace_starts(&self) -> Result<Option<Cow<'_, [u64]>>> {

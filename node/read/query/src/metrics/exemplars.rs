@@ -2,9 +2,9 @@
 //!
 //! Among the traces with a counted span, those with the smallest hashes are candidates; there are a few more candidates
 //! than are returned. For each interval of a group, the exemplar is a span of the candidate with the smallest hash: the
-//! span with the smallest id, then the earliest start, then the shortest duration. So the choice does not depend on how
+//! span with the earliest start, then the smallest value, then the smallest id. So the choice does not depend on how
 //! spans are divided into chunks, and a chunk reads the same rows for every query over the same spans, however they are
-//! grouped.
+//! grouped. No answer shows the span's id, so a chunk with [large columns](Chunk::has_large_columns) leaves it zero.
 //!
 //! Ids and starts have several times the bytes that a rate reads otherwise. So a chunk with an [`Origin`] reads neither: it ranks
 //! stripes of rows, each as long as its average trace, and its exemplars name a row. The caller looks up those that remain at the
@@ -25,7 +25,7 @@ use crate::engine::context::Context;
 use crate::engine::physical::Physical;
 use crate::error::{Error, Result};
 use crate::rowset::RowSet;
-use crate::source::{ColumnRef, Expected};
+use crate::source::{Chunk, ColumnRef, Expected};
 
 /// Extra candidate traces, beyond a quarter more than are shown: some candidates are not the best in any interval.
 const EXTRA_TRACES: usize = 4;
@@ -137,10 +137,6 @@ impl ExemplarCandidates {
 /// A map keyed by group and interval, [`packed`].
 type ByCell<T> = HashMap<u64, T, BuildHasherDefault<IntHasher>>;
 
-/// The sort key of exemplars, smallest first: hash and id of the trace, id and start of the span. The start breaks
-/// ties, because both sides of a call may share an id.
-pub(super) type Rank = (u64, TraceId, SpanId, u64);
-
 fn packed((group, index): (u32, u32)) -> u64 {
     u64::from(group) << 32 | u64::from(index)
 }
@@ -152,10 +148,13 @@ pub(crate) fn hash(id: &TraceId) -> u64 {
 }
 
 /// The parts of a chunk that exemplars are made of.
-pub(super) fn expected() -> Expected {
+pub(super) fn expected(chunk: &dyn Chunk) -> Expected {
     Expected {
         traces: true,
-        columns: vec![ColumnRef::SpanId, ColumnRef::Start],
+        columns: match chunk.has_large_columns() {
+            true => vec![ColumnRef::Start],
+            false => vec![ColumnRef::SpanId, ColumnRef::Start],
+        },
         ..Expected::default()
     }
 }
@@ -201,42 +200,50 @@ pub(super) fn choose_candidates(
     let mut rows = ctx.rows_of_traces(&chosen)?;
     rows.intersect_with(counted);
     let rows: Vec<u32> = rows.iter().collect();
-    let span_ids = ctx.columns_at(&ColumnRef::SpanId, &rows)?;
-    let span_ids = dense(&span_ids, &rows, |values| match values {
-        Values::Fixed8(ids) => Some(ids),
-        _ => None,
-    })?;
+    let span_ids = span_ids(ctx, &rows)?;
     let starts = ctx.columns_at(&ColumnRef::Start, &rows)?;
     let starts = dense(&starts, &rows, |values| match values {
         Values::Int(starts) => Some(starts),
         _ => None,
     })?;
-    let mut best: ByCell<(Rank, usize)> = HashMap::default();
     for (at, row) in rows.iter().enumerate() {
         if at % BATCH == 0 {
             ctx.budget.check()?;
         }
         let Some(cell) = cell_of(*row) else { continue };
         let ordinal = traces.ordinals[*row as usize] as usize;
-        let start = starts[at].cast_unsigned();
-        let rank = (by_ordinal[ordinal], traces.ids[ordinal], SpanId(span_ids[at]), start);
-        let known = best.entry(packed(cell)).or_insert((rank, at));
-        if rank < known.0 || rank == known.0 && at != known.1 && value(*row)? < value(rows[known.1])? {
-            *known = (rank, at);
+        let hash = by_ordinal[ordinal];
+        let best = candidates.by_cell.get(&packed(cell));
+        if best.is_some_and(|best| best.hash < hash) {
+            continue;
+        }
+        let exemplar = Exemplar {
+            hash,
+            trace_id: traces.ids[ordinal],
+            span_id: SpanId(span_ids[at]),
+            unix_nanos: starts[at].cast_unsigned(),
+            value: value(*row)?,
+        };
+        if best.is_none_or(|best| exemplar.is_before(best)) {
+            candidates.by_cell.insert(packed(cell), exemplar);
         }
     }
     candidates.chosen.hashes = hashes.into_iter().map(|(hash, _)| hash).collect();
-    for (cell, ((hash, trace_id, span_id, unix_nanos), at)) in best {
-        let exemplar = Exemplar {
-            hash,
-            trace_id,
-            span_id,
-            unix_nanos,
-            value: value(rows[at])?,
-        };
-        candidates.by_cell.insert(cell, exemplar);
-    }
     Ok(candidates)
+}
+
+fn span_ids(ctx: &Context<'_>, rows: &[u32]) -> Result<Vec<[u8; 8]>> {
+    if ctx.chunk.has_large_columns() {
+        return Ok(vec![[0; 8]; rows.len()]);
+    }
+    dense(
+        &ctx.columns_at(&ColumnRef::SpanId, rows)?,
+        rows,
+        |values| match values {
+            Values::Fixed8(ids) => Some(ids),
+            _ => None,
+        },
+    )
 }
 
 /// The hash and one counted row of each of the `most` stripes with the smallest hashes, ascending.

@@ -9,7 +9,7 @@ use model::weight::ONE;
 use model::{SpanId, TraceId};
 
 use super::attributes::Comparison;
-use super::exemplars::{ExemplarTraces, Rank};
+use super::exemplars::ExemplarTraces;
 use super::sketch::Sketch;
 use crate::budget::Budget;
 use crate::error::Result;
@@ -146,6 +146,7 @@ pub struct Exemplar {
     /// Of several candidates, the one with the smallest hash is kept.
     pub hash: u64,
     pub trace_id: TraceId,
+    /// Zero for a span of a large row group, whose span ids are not read.
     pub span_id: SpanId,
     /// The span's start.
     pub unix_nanos: u64,
@@ -156,8 +157,8 @@ pub struct Exemplar {
 impl Exemplar {
     /// Whether this exemplar is preferred to `other`.
     pub(super) fn is_before(&self, other: &Exemplar) -> bool {
-        let rank = |one: &Exemplar| -> Rank { (one.hash, one.trace_id, one.span_id, one.unix_nanos) };
-        (rank(self), self.value) < (rank(other), other.value)
+        let rank = |one: &Exemplar| (one.hash, one.trace_id, one.unix_nanos, one.value, one.span_id);
+        rank(self) < rank(other)
     }
 }
 

@@ -253,7 +253,7 @@ fn expected_of(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg, origin: Option<
         return expected;
     }
     if plan.exemplars > 0 && origin.is_none() {
-        expected.add(exemplars::expected());
+        expected.add(exemplars::expected(ctx.chunk));
     }
     if only_interval(ctx, &plan.intervals).is_none() {
         expect_starts(plan, &mut expected);

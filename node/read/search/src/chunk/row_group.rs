@@ -610,6 +610,10 @@ impl Chunk for RowGroupChunk {
         )
     }
 
+    fn has_large_columns(&self) -> bool {
+        self.row_count() > block::PAGE_ROWS as usize
+    }
+
     fn lists_resources(&self) -> bool {
         self.contents().is_some()
     }

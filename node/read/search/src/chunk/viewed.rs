@@ -209,10 +209,14 @@ impl ViewedChunk<'_> {
                 values::of_events(&self.read(&ColumnRef::Events, reading)?, column)?
             }
             _ => {
+                let shows_few = self.row_count() * FEW_ROWS <= self.inner.row_count();
                 let stored = match (reading, column) {
                     _ if self.is_hidden(column) => Vec::new(),
                     (Reading::At(wanted), _) => self.inner.columns_at(column, &selection.stored_rows(wanted))?,
                     (_, ColumnRef::ParentSpanId | ColumnRef::Unfinished) => self.inner.columns(column)?,
+                    (Reading::All, _) if shows_few => {
+                        self.inner.columns_once_at(column, &selection.all_stored_rows())?
+                    }
                     (Reading::All, _) => self.inner.columns_once(column)?,
                     (Reading::Uncached, _) => self.inner.columns_uncached(column)?,
                 };
@@ -315,6 +319,7 @@ impl Chunk for ViewedChunk<'_> {
         self.inner.expect(&Expected {
             columns,
             traces: expected.traces && self.notes.find::<Traces>("traces")?.is_none(),
+            seconds: expected.seconds && self.notes.find::<Option<Arc<Seconds>>>("seconds")?.is_none(),
             ..Expected::default()
         })
     }
@@ -414,6 +419,14 @@ impl Chunk for ViewedChunk<'_> {
         self.inner.may_hold_any(traces)
     }
 
+    fn has_large_columns(&self) -> bool {
+        self.inner.has_large_columns()
+    }
+
+    fn lists_resources(&self) -> bool {
+        self.inner.lists_resources()
+    }
+
     fn may_add_to_spans(&self) -> bool {
         self.inner.may_add_to_spans()
     }
@@ -475,6 +488,11 @@ impl Chunk for ViewedChunk<'_> {
 
     fn keys_with_value(&self, scope: Scope, test: &ValueTest<'_>) -> query::Result<Arc<[Arc<str>]>> {
         self.inner.keys_with_value(scope, test)
+    }
+
+    fn keys_with_value_at(&self, scope: Scope, test: &ValueTest<'_>, rows: &[u32]) -> query::Result<Arc<[Arc<str>]>> {
+        self.inner
+            .keys_with_value_at(scope, test, &self.selection.stored_rows(rows))
     }
 
     fn possible_attribute_keys(&self, scope: Scope) -> query::Result<Arc<[Arc<str>]>> {

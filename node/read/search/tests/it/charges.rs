@@ -1,8 +1,12 @@
 //! Tests the bytes that a query is charged: the same however warm the caches are, and fewer by pruning and sampling.
 
+use std::sync::Arc;
+
 use opentelemetry_proto::tonic::trace::v1::Span;
+use opentelemetry_proto::tonic::trace::v1::span::Event;
 use query::metrics::Intervals;
 use query::source::TimeRange;
+use query::view::View;
 
 use crate::fixture::{Fixture, NOW, SECOND, span, text};
 
@@ -122,6 +126,54 @@ async fn a_large_block_gives_exemplars_without_reading_every_span_id() {
         assert!(
             answer.stats.bytes < SPANS * bytes_per_span_max,
             "{filter}: {:?}",
+            answer.stats
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_view_of_few_spans_answers_as_a_store_of_only_those_and_reads_no_span_ids() {
+    const SPANS: u64 = 3 * block::PAGE_ROWS as u64;
+    let random = |number: u64| twox_hash::XxHash3_128::oneshot(&number.to_le_bytes()).to_be_bytes();
+    let event = |number: u64| Event {
+        name: format!("event-{}", number % 5),
+        ..Event::default()
+    };
+    let mut spans = Vec::from_iter((0..SPANS).map(|number| Span {
+        trace_id: random(number / 64).to_vec(),
+        span_id: random(number)[..8].to_vec(),
+        kind: i32::from(number % 64 < 3),
+        name: format!("name-{}", number % 47),
+        attributes: vec![text("order", format!("order-{number}-x"))],
+        events: vec![event(number), event(number / 64)],
+        ..span(0, 0, 0, number % 50, 1)
+    }));
+    let mut shared = Fixture::new();
+    shared.send(&spans);
+    shared.flush().await;
+    let own_spans = r#"{ resource.service.name = "service-1" }"#;
+    shared.view = Some(Arc::new(View::new(vec![(own_spans.to_owned(), Vec::new())]).unwrap()));
+    spans.retain(|span| span.kind == 1);
+    let mut alone = Fixture::new();
+    alone.send(&spans);
+    alone.flush().await;
+
+    let steps = Intervals::range(NOW - 10 * SECOND, NOW + 60 * SECOND, 10 * SECOND).unwrap();
+    for query in [
+        "{ } | max_over_time(duration)",
+        r#"{ event:name = "event-1" } | rate() by (name)"#,
+        r#"{ name = "name-1" && .* =~ ".*0-x.*" } | rate() by (span.order)"#,
+    ] {
+        let (wanted, _) = alone.measure(query, steps).await;
+        assert!(
+            wanted.series.iter().any(|series| !series.exemplars.is_empty()),
+            "{query}"
+        );
+        let (found, answer) = shared.measure(query, steps).await;
+        assert_eq!(found, wanted, "{query}");
+        assert!(
+            query.contains(".*") || answer.stats.bytes < 8 * SPANS,
+            "{query}: {:?}",
             answer.stats
         );
     }

@@ -61,6 +61,12 @@ impl Selection {
         stored
     }
 
+    pub(super) fn all_stored_rows(&self) -> Vec<u32> {
+        let mut stored = self.rows.clone();
+        stored.sort_unstable();
+        stored
+    }
+
     /// The parent ids of ascending rows that the trees do not imply: those that the chunk stores, and those of foreign parents.
     pub(super) fn parent_ids(&self, chunk: &dyn Chunk, rows: impl Iterator<Item = u32>) -> query::Result<Vec<Column>> {
         let (Some(stored_trees), Some(trees)) = (chunk.preorder()?, &self.trees) else {
