@@ -42,11 +42,10 @@ enum Type {
 /// The schema as the value of [`KEY`].
 pub(crate) fn encode(schema: &Schema) -> String {
     let mut buffer = FlatBufferBuilder::new();
+    let names = schema.names();
     let fields: Vec<Table> = schema
-        .names()
-        .iter()
-        .enumerate()
-        .map(|(column, name)| field(&mut buffer, column, name, schema))
+        .file_order()
+        .map(|column| field(&mut buffer, column, &names[column], schema))
         .collect();
     let fields = buffer.create_vector(&fields);
     let schema = table(&mut buffer, |buffer| buffer.push_slot_always(slot(1), fields));

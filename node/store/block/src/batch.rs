@@ -25,7 +25,7 @@ use crate::rows::{RowsView, SparseView, TextView, interned};
 use crate::schema::{Field, Form, Schema};
 use crate::section::Section;
 
-/// An encoded batch: its columns in file order, and the statistics for each row group's fence.
+/// An encoded batch: its columns by number, and the statistics for each row group's fence.
 #[derive(Debug)]
 pub(crate) struct EncodedBatch {
     pub columns: Vec<EncodedColumn>,
@@ -128,7 +128,7 @@ impl<'a> Batch<'a> {
 
     /// Encodes a fixed column and appends it.
     fn field(&mut self, field: Field, chunk: impl FnMut(&mut Self, &Group) -> io::Result<EncodedChunk>) -> Result<()> {
-        debug_assert_eq!(self.columns.len(), field.ordinal(), "columns are encoded in file order");
+        debug_assert_eq!(self.columns.len(), field.ordinal(), "columns are encoded in order");
         let column = self.column(chunk)?;
         self.columns.push(column);
         Ok(())

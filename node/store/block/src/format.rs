@@ -36,14 +36,17 @@
 //!
 //! Order: in version 1, trace ids ascend through the whole section. A section of version 2 is *clustered*: it consists of several
 //! sorted runs of row groups, each trace is in one of them, and the `locator` among its filters tells in which.
-//! Its filters also have a CRC for each page, see `filter::paged`.
+//! Its filters also have a CRC for each page, see `filter::paged`. A section of version 3 is sorted or clustered, and has its
+//! columns in another order, see `column_order`.
 //!
 //! Compatibility: a reader accepts every version up to [`VERSION`]; files of every released version are kept under
 //! `testdata/` and must stay readable. A new version is needed if an old reader would return a wrong result. New
 //! columns, keys and parts after the known ones need none.
 
-/// The newest format version, which clustered sections have.
-pub const VERSION: u16 = 2;
+/// The newest format version, which merges write from feature level 4 on.
+pub const VERSION: u16 = 3;
+/// The first version whose sections may be clustered.
+pub(crate) const CLUSTERED_VERSION: u16 = 2;
 /// The version of a section that is sorted by trace id, which every release reads.
 pub(crate) const SORTED_VERSION: u16 = 1;
 /// One in this many traces of a clustered section is in its [sample](crate::BlockIndex::sample_groups). Every query reads those

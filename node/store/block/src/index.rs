@@ -7,6 +7,7 @@
 //! Invariants after [`BlockIndex::open`]: fences ascend by offset, and in version 1 by trace id;
 //! every page list is bounds-checked when it is looked up.
 
+mod chunks;
 mod contents;
 mod owners;
 mod parts;
@@ -18,20 +19,22 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use model::{ByteReader, TenantId, TraceId, ValueType};
 
+pub(crate) use self::chunks::read_chunk;
 pub use self::contents::GroupContents;
 pub(crate) use self::contents::{Contents, Failing, sorted_runs, trace_range};
 use self::owners::{LazyOwners, read_resources};
 pub(crate) use self::parts::{IndexParts, put_attribute, put_chunks, put_list};
 use self::stats::StoredStats;
+use crate::column_order::ColumnOrder;
 use crate::error::{Error, Result};
 use crate::format::{
-    CATALOGUE_KEYS_MAX, CATALOGUE_VALUES_MAX, COLUMNS_MAX, COPIES_ARE_FOLDED, HAS_FOLDED_PARTS, HAS_GROUP_CONTENTS,
-    HAS_LONGEST_TRACES, HAS_NESTED_KEYS, HAS_OTHER_KEYS, HAS_PARTS, HAS_SUMMARY, INDEX_HEAD_BYTES, INDEX_MAGIC,
-    PARTS_ARE_FOLDED, ROW_GROUPS_MAX, SECONDS_ARE_ROUNDED_UP, SERVERS_STAND_BELOW_CLIENTS, SORTED_VERSION,
-    TRACE_ROWS_MAX, VERSION, part_is_sane,
+    CATALOGUE_KEYS_MAX, CATALOGUE_VALUES_MAX, CLUSTERED_VERSION, COLUMNS_MAX, COPIES_ARE_FOLDED, HAS_FOLDED_PARTS,
+    HAS_GROUP_CONTENTS, HAS_LONGEST_TRACES, HAS_NESTED_KEYS, HAS_OTHER_KEYS, HAS_PARTS, HAS_SUMMARY, INDEX_HEAD_BYTES,
+    INDEX_MAGIC, PARTS_ARE_FOLDED, ROW_GROUPS_MAX, SECONDS_ARE_ROUNDED_UP, SERVERS_STAND_BELOW_CLIENTS, SORTED_VERSION,
+    VERSION, part_is_sane,
 };
 use crate::nested::{self, Nested};
-use crate::page::{ChunkMeta, Encoding, PageMeta, crc32};
+use crate::page::crc32;
 use crate::rows::Owners;
 use crate::schema::{AttributeDef, AttributeKey, BlockStats, ColumnStats, Field, Schema};
 
@@ -125,42 +128,9 @@ pub struct BlockIndex {
     chunk_starts: Vec<u32>,
 }
 
-pub(crate) fn read_chunk(bytes: &[u8]) -> Option<ChunkMeta> {
-    let mut c = ByteReader::new(bytes);
-    let head = c.u8()?;
-    let encoding = match head & 3 {
-        0 => Encoding::Dict,
-        1 => Encoding::Plain,
-        2 => Encoding::Split,
-        _ => return None,
-    };
-    let pages = c.count(TRACE_ROWS_MAX as usize)?;
-    let dictionary = if head & 4 != 0 { Some(read_page(&mut c)?) } else { None };
-    let pages = (0..pages).map(|_| read_page(&mut c)).collect::<Option<Vec<_>>>()?;
-    (c.is_empty() && (encoding == Encoding::Dict) == dictionary.is_some()).then_some(ChunkMeta {
-        encoding,
-        dictionary,
-        pages,
-    })
-}
-
 fn decompress(stored: &[u8], plain: u32) -> Option<Vec<u8>> {
     let mut part = Vec::new();
     crate::decode::decompress_into(stored, plain as usize, &mut part).map(|()| part)
-}
-
-fn read_page(c: &mut ByteReader<'_>) -> Option<PageMeta> {
-    let head = c.varint32()?;
-    let page = PageMeta {
-        header: head >> 1,
-        zstd: head & 1 != 0,
-        stored: c.varint32()?,
-        levels: c.varint32()?,
-        plain: c.varint32()?,
-        values: c.varint32()?,
-        crc: c.u32()?,
-    };
-    (page.levels <= page.stored).then_some(page)
 }
 
 impl BlockIndex {
@@ -226,6 +196,9 @@ impl BlockIndex {
         let [core, _, attribute_stats, chunks] = parts;
         let malformed = |what| corrupt(what, INDEX_HEAD_BYTES);
         let mut index = Self::read_core(&core).ok_or_else(|| malformed(names[0]))?;
+        if version > CLUSTERED_VERSION {
+            index.schema.order = ColumnOrder::ByAccess;
+        }
         index.owners = owners.ok_or_else(|| malformed(names[1]))?;
         index
             .read_attribute_stats(&attribute_stats)
@@ -343,43 +316,6 @@ impl BlockIndex {
         self.catalogue_is_whole = c.u8()? != 0;
         self.attribute_stats = StoredStats::read(c)?;
         Some(())
-    }
-
-    fn read_chunks(&mut self, bytes: Vec<u8>) -> Option<()> {
-        let mut c = ByteReader::new(&bytes);
-        let lengths = self.fences.iter().map(|_| c.varint32()).collect::<Option<Vec<_>>>()?;
-        let mut at = bytes.len() - c.len();
-        let directory = self.schema.len() * 8;
-        self.chunk_starts.push(at as u32);
-        for length in lengths {
-            at += length as usize;
-            if at > bytes.len() || (length as usize) < directory {
-                return None;
-            }
-            self.chunk_starts.push(at as u32);
-        }
-        self.chunks = bytes;
-        (at == self.chunks.len()).then_some(())
-    }
-
-    /// A column's offset in its row group, and its pages. `None` if the index is inconsistent.
-    pub(crate) fn chunk(&self, group: usize, column: usize) -> Option<(u32, ChunkMeta)> {
-        let (directory, lists) = self.group_chunks(group)?;
-        let [bytes, list] = directory_ranges(directory, column)?;
-        let meta = read_chunk(lists.get(list.start as usize..list.end as usize)?)?;
-        (u64::from(bytes.start) + meta.len() == u64::from(bytes.end)).then_some((bytes.start, meta))
-    }
-
-    /// The byte range of a column, relative to its row group.
-    pub(crate) fn chunk_range(&self, group: usize, column: usize) -> Option<Range<u32>> {
-        let [range, _] = directory_ranges(self.group_chunks(group)?.0, column)?;
-        (range.start <= range.end && u64::from(range.end) <= self.fences.get(group)?.length).then_some(range)
-    }
-
-    /// A row group's directory and page lists, as [`put_chunks`] writes them.
-    fn group_chunks(&self, group: usize) -> Option<(&[u8], &[u8])> {
-        let range = *self.chunk_starts.get(group)? as usize..*self.chunk_starts.get(group + 1)? as usize;
-        self.chunks.get(range)?.split_at_checked(self.schema.len() * 8)
     }
 
     pub fn tenant(&self) -> &TenantId {
@@ -616,16 +552,6 @@ impl BlockIndex {
             + self.owners.memory_bytes()
             + self.contents.memory_bytes()
     }
-}
-
-/// A column's byte range in its row group, and the range of its page list among the lists.
-fn directory_ranges(directory: &[u8], column: usize) -> Option<[Range<u32>; 2]> {
-    let ends = |column: usize| {
-        let mut c = ByteReader::new(directory.as_chunks::<8>().0.get(column)?);
-        Some((c.u32()?, c.u32()?))
-    };
-    let (start, end) = (column.checked_sub(1).map_or(Some((0, 0)), ends)?, ends(column)?);
-    Some([start.0..end.0, start.1..end.1])
 }
 
 fn read_fence(c: &mut ByteReader<'_>) -> Option<Fence> {

@@ -19,6 +19,7 @@ mod attribute_stats;
 mod batch;
 pub mod bloom;
 mod clustered;
+mod column_order;
 mod compression;
 mod decode;
 mod encode;

@@ -28,6 +28,7 @@ use seeded_bugs::SeededBug;
 
 use self::clustering::Clustering;
 use self::seam::Seam;
+use crate::column_order::ColumnOrder;
 use crate::error::{Error, Result, check_limit};
 use crate::format::MERGED_ROW_GROUP_ROWS;
 use crate::order;
@@ -85,7 +86,7 @@ pub async fn merge_by_tenant<W: Write + Send>(
     sink: W,
     options: MergeOptions,
 ) -> Result<(W, BlockSummary)> {
-    let mut writer = writer_for(inputs, sink, None)?;
+    let mut writer = writer_for(inputs, sink, schema_for(inputs))?;
     for inputs in Vec::from_iter(inputs.chunk_by(|a, b| a.index().tenant() == b.index().tenant())) {
         let summary = begin_section(inputs, &mut writer, Counting::Rows).await?;
         Merge::new(inputs, options).write_rows(&mut writer, None).await?;
@@ -100,6 +101,7 @@ pub struct Merge<'a> {
     inputs: &'a [Block],
     options: MergeOptions,
     clustering: Option<Clustering>,
+    column_order: ColumnOrder,
 }
 
 impl<'a> Merge<'a> {
@@ -107,16 +109,19 @@ impl<'a> Merge<'a> {
     pub fn new(inputs: &'a [Block], options: MergeOptions) -> Self {
         let has_clustered = inputs.iter().any(|input| input.index().is_clustered());
         let clustering = has_clustered.then(|| Clustering::new(options.batch_rows, std::io::Cursor::new(Vec::new())));
+        let column_orders = inputs.iter().map(|input| input.index().schema().order);
         Self {
             inputs,
             options,
             clustering,
+            column_order: column_orders.max().unwrap_or_default(),
         }
     }
 
-    /// Clusters the result if it is large enough. Version 0.3 cannot read it then.
+    /// Writes the newest format, which version 0.3 cannot read, and clusters the result if it is large enough.
     #[must_use]
     pub fn with_clustering(mut self, clustering: Clustering) -> Self {
+        self.column_order = ColumnOrder::ByAccess;
         if self.clustering.is_some() || clustering.pays_for(self.inputs) {
             self.clustering = Some(clustering);
         }
@@ -134,7 +139,8 @@ impl<'a> Merge<'a> {
     }
 
     async fn run<W: Write + Send>(mut self, sink: W, counting: Counting) -> Result<(W, BlockSummary)> {
-        let (mut writer, summary) = begin(self.inputs, sink, None, counting).await?;
+        let schema = schema_for(self.inputs).in_order(self.column_order);
+        let (mut writer, summary) = begin(self.inputs, sink, schema, counting).await?;
         self.write_rows(&mut writer, None).await?;
         writer.set_summaries(summary);
         writer.finish()
@@ -156,7 +162,7 @@ impl<'a> Merge<'a> {
 async fn begin<W: Write + Send>(
     inputs: &[Block],
     sink: W,
-    schema: Option<Schema>,
+    schema: Schema,
     counting: Counting,
 ) -> Result<(BlockWriter<W>, Summaries)> {
     let mut writer = writer_for(inputs, sink, schema)?;
@@ -164,11 +170,15 @@ async fn begin<W: Write + Send>(
     Ok((writer, summary))
 }
 
-fn writer_for<W: Write + Send>(inputs: &[Block], sink: W, schema: Option<Schema>) -> Result<BlockWriter<W>> {
+fn schema_for(inputs: &[Block]) -> Schema {
     let mut stats = BlockStats::default();
     inputs.iter().for_each(|block| block.index().add_stats(&mut stats));
+    Schema::choose(&stats)
+}
+
+fn writer_for<W: Write + Send>(inputs: &[Block], sink: W, schema: Schema) -> Result<BlockWriter<W>> {
     let rules = inputs.first().map(|first| first.rules.clone()).unwrap_or_default();
-    Ok(BlockWriter::new(sink, schema.unwrap_or_else(|| Schema::choose(&stats)))?.with_rules(rules))
+    Ok(BlockWriter::new(sink, schema)?.with_rules(rules))
 }
 
 async fn begin_section<W: Write + Send>(

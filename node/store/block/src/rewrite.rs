@@ -13,6 +13,7 @@ use counts::TenantRules;
 use model::{SpanTable, TenantId, TraceId};
 use seeded_bugs::SeededBug;
 
+use crate::column_order::ColumnOrder;
 use crate::error::Result;
 use crate::format::{ROW_GROUP_ROWS, ROW_GROUP_TEXT_BYTES};
 use crate::reader::{Block, Columns, RowGroup};
@@ -61,7 +62,7 @@ async fn rewrite_counting<W: Write + Send>(
     counting: Counting,
 ) -> Result<(W, BlockSummary)> {
     let mut summaries = Summaries::of_block(input, counting).await?;
-    let mut output = CopyingWriter::new(sink, input);
+    let mut output = CopyingWriter::new(sink, input, input.index().schema().order);
     for group in 0..input.index().fences().len() {
         if group == input.index().sample_groups().end {
             output.end_sample()?;
@@ -90,6 +91,7 @@ async fn rewrite_counting<W: Write + Send>(
 pub(crate) struct CopyingWriter<W: Write + Send> {
     tenant: TenantId,
     rules: TenantRules,
+    column_order: ColumnOrder,
     /// Moves into `writer` with the first row group.
     sink: Option<W>,
     writer: Option<BlockWriter<W>>,
@@ -98,10 +100,11 @@ pub(crate) struct CopyingWriter<W: Write + Send> {
 }
 
 impl<W: Write + Send> CopyingWriter<W> {
-    pub(crate) fn new(sink: W, input: &Block) -> Self {
+    pub(crate) fn new(sink: W, input: &Block, column_order: ColumnOrder) -> Self {
         Self {
             tenant: input.index().tenant().clone(),
             rules: input.rules.clone(),
+            column_order,
             sink: Some(sink),
             writer: None,
             table: SpanTable::new(),
@@ -153,7 +156,8 @@ impl<W: Write + Send> CopyingWriter<W> {
             Some(sink) => {
                 let mut stats = BlockStats::default();
                 stats.add_table(&table);
-                let mut writer = BlockWriter::new(sink, Schema::choose(&stats))?.with_rules(self.rules.clone());
+                let schema = Schema::choose(&stats).in_order(self.column_order);
+                let mut writer = BlockWriter::new(sink, schema)?.with_rules(self.rules.clone());
                 writer.begin(&self.tenant, Summaries::default());
                 writer
             }

@@ -13,10 +13,11 @@ use model::{SpanTable, ValueType, llm_messages};
 use parquet::basic::{LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::schema::types::Type as ParquetType;
 
+use crate::column_order::ColumnOrder;
 use crate::error::Result;
 use crate::format::{ATTRIBUTE_COLUMNS_MAX, PRESENCE_FLOOR_DIVISOR};
 
-/// A column that every block has. The discriminant is its position in the file and its code in the index.
+/// A column that every block has. The discriminant is its number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Field {
@@ -79,7 +80,7 @@ pub enum Field {
 }
 
 impl Field {
-    /// All fields, in file order.
+    /// All fields, in the order of their numbers.
     pub const ALL: [Field; 29] = [
         Field::Tenant,
         Field::TraceId,
@@ -112,7 +113,7 @@ impl Field {
         Field::Tail,
     ];
 
-    /// The column's position in the file.
+    /// The column's number, which is also its position in a file of version 1 or 2.
     pub fn ordinal(self) -> usize {
         self as usize
     }
@@ -283,6 +284,7 @@ impl BlockStats {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Schema {
     attributes: Vec<AttributeDef>,
+    pub(crate) order: ColumnOrder,
 }
 
 impl Schema {
@@ -307,12 +309,24 @@ impl Schema {
                 hot: s.values * crate::format::HOT_DIVISOR > stats.spans,
             })
             .collect();
-        Self { attributes }
+        Self::of(attributes)
     }
 
     /// The schema whose attribute columns are `attributes`, in file order.
     pub(crate) fn of(attributes: Vec<AttributeDef>) -> Self {
-        Self { attributes }
+        Self {
+            attributes,
+            order: ColumnOrder::ByNumber,
+        }
+    }
+
+    pub(crate) fn in_order(self, order: ColumnOrder) -> Self {
+        Self { order, ..self }
+    }
+
+    /// The numbers of all columns, in file order.
+    pub(crate) fn file_order(&self) -> impl Iterator<Item = usize> {
+        (0..self.len()).map(|position| self.order.column_at(position))
     }
 
     /// The attribute columns in file order.
@@ -346,7 +360,7 @@ impl Schema {
         field.map_or(Repetition::OPTIONAL, |field| field.spec().2)
     }
 
-    /// Column names in the file. An attribute is `span.<key>`. If that name is taken (one key with two types, or keys
+    /// Column names, by number. An attribute is `span.<key>`. If that name is taken (one key with two types, or keys
     /// that differ only in invalid UTF-8), the type and then a number are appended.
     pub(crate) fn names(&self) -> Vec<String> {
         let mut names: Vec<String> = Field::ALL.iter().map(|f| f.name().to_owned()).collect();
@@ -376,7 +390,8 @@ impl Schema {
     /// The Parquet schema.
     pub(crate) fn parquet(&self) -> Result<Arc<ParquetType>> {
         let mut fields = Vec::with_capacity(self.len());
-        for (column, name) in self.names().iter().enumerate() {
+        let names = self.names();
+        for column in self.file_order() {
             let (physical, logical, length) = match self.form(column) {
                 Form::Fixed8 => (Physical::FIXED_LEN_BYTE_ARRAY, None, 8),
                 Form::Fixed16 => (Physical::FIXED_LEN_BYTE_ARRAY, None, 16),
@@ -390,7 +405,7 @@ impl Schema {
                 Form::Bytes => (Physical::BYTE_ARRAY, None, -1),
             };
 
-            let field = ParquetType::primitive_type_builder(name, physical)
+            let field = ParquetType::primitive_type_builder(&names[column], physical)
                 .with_repetition(self.repetition(column))
                 .with_logical_type(logical)
                 .with_length(length)

@@ -8,9 +8,12 @@ use model::{ByteReader, TenantId, TraceId, ValueRef};
 
 use crate::attribute_stats::{AttributeStats, DistinctTexts};
 use crate::bloom;
+use crate::column_order::ColumnOrder;
 use crate::error::Result;
 use crate::filter::paged;
-use crate::format::{BLOOM_MAGIC, CATALOGUE_VALUE_BYTES_MAX, SORTED_VERSION, TRACE_FILTER_BITS, VERSION};
+use crate::format::{
+    BLOOM_MAGIC, CATALOGUE_VALUE_BYTES_MAX, CLUSTERED_VERSION, SORTED_VERSION, TRACE_FILTER_BITS, VERSION,
+};
 use crate::index::{Contents, Fence, IndexParts, LISTED_NAMES_MAX, Totals};
 use crate::locator::{self, Located};
 use crate::nested::NestedKeys;
@@ -131,7 +134,7 @@ impl Section {
         let size = bloom::bytes_for(self.traces.len(), TRACE_FILTER_BITS);
         let hashes = || self.traces.iter().map(|trace| trace.hash());
         let ids = bloom::build(hashes(), size);
-        if self.version() == SORTED_VERSION {
+        if self.run == 0 {
             return encode_filters(&[
                 (TRACE_SEED, ids),
                 (TRACE_CHECK_SEED, bloom::build(hashes().map(trace_check), size)),
@@ -146,13 +149,17 @@ impl Section {
     }
 
     /// The oldest format version that can hold the section.
-    pub(crate) fn version(&self) -> u16 {
-        if self.run == 0 { SORTED_VERSION } else { VERSION }
+    pub(crate) fn version(&self, schema: &Schema) -> u16 {
+        match schema.order {
+            ColumnOrder::ByAccess => VERSION,
+            ColumnOrder::ByNumber if self.run > 0 => CLUSTERED_VERSION,
+            ColumnOrder::ByNumber => SORTED_VERSION,
+        }
     }
 
     /// The index section's bytes, the totals and the split traces.
     pub(crate) fn finish(self, schema: &Schema) -> Result<(Vec<u8>, Totals, Vec<TraceId>)> {
-        let version = self.version();
+        let version = self.version(schema);
         let owners = Owners {
             resources: Text::of(&self.resources),
             scopes: Text::of(&self.scopes),

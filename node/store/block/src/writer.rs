@@ -254,10 +254,12 @@ impl<W: Write + Send> BlockWriter<W> {
             let offset = self.file.bytes_written() as u64;
             let mut row_group = self.file.next_row_group()?;
             let mut metas = Vec::with_capacity(columns.len());
-            for (c, chunks) in columns.iter_mut().enumerate() {
+            for (position, column) in self.schema.file_order().enumerate() {
                 // Each chunk is freed as soon as it is written.
-                let chunk = chunks.next().expect("every column has a chunk for every row group");
-                let close = close_result(&descriptor, c, &chunk, group.rows())?;
+                let chunk = columns[column]
+                    .next()
+                    .expect("every column has a chunk for every row group");
+                let close = close_result(&descriptor, position, &chunk, group.rows())?;
                 row_group.append_column(&chunk.bytes, close)?;
                 metas.push(chunk.meta);
             }
@@ -277,7 +279,12 @@ impl<W: Write + Send> BlockWriter<W> {
     /// Writes the sections and the footer.
     pub fn finish(mut self) -> Result<(W, BlockSummary)> {
         self.end();
-        let version = self.done.iter().map(Section::version).max().unwrap_or(SORTED_VERSION);
+        let version = self
+            .done
+            .iter()
+            .map(|section| section.version(&self.schema))
+            .max()
+            .unwrap_or(SORTED_VERSION);
         let mut sections = Vec::with_capacity(self.done.len());
         let mut blooms = Vec::with_capacity(self.done.len());
         for section in &mut self.done {

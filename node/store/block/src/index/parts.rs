@@ -218,7 +218,7 @@ pub(crate) fn put_list(out: &mut Vec<u8>, values: &[&[u8]]) {
     values.iter().for_each(|v| write_sized(out, v));
 }
 
-/// Appends the page lists of one row group. A directory comes first: for each column, the end of its bytes in the row
+/// Appends the page lists of one row group. A directory comes first: for each column in file order, the end of its bytes in the row
 /// group and the end of its page list, four bytes each, so that one column is found without reading the others.
 pub(crate) fn put_chunks(metas: &[ChunkMeta], out: &mut Vec<u8>) {
     let (mut bytes_end, mut lists) = (0u32, Vec::new());

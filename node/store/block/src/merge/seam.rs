@@ -13,13 +13,12 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 use model::TraceId;
 
-use super::{Merge, MergeOptions, begin};
+use super::{Merge, MergeOptions, begin, schema_for};
 use crate::error::Result;
 use crate::order::{Layout, NONE, bases};
 use crate::reader::Block;
 use crate::rewrite::CopyingWriter;
 use crate::rows::{RowsView, SpanRows};
-use crate::schema::Schema;
 use crate::section::service_name;
 use crate::summary::Counting;
 use crate::writer::BlockSummary;
@@ -74,16 +73,19 @@ impl Merge<'_> {
         separation: &Separation,
     ) -> Result<[Separated<W>; 2]> {
         let inputs = self.inputs;
-        let mut schema: Option<Schema> = None;
+        let mut narrower = None;
         let mut staying = BTreeSet::new();
         loop {
             let [main, seam] = sinks()?;
+            let schema = narrower
+                .unwrap_or_else(|| schema_for(inputs))
+                .in_order(self.column_order);
             let (mut main, summary) = begin(inputs, main, schema, Counting::Rows).await?;
             let mut seam = Seam {
                 separation,
                 staying,
                 moved: BTreeSet::new(),
-                writer: CopyingWriter::new(seam, &inputs[0]),
+                writer: CopyingWriter::new(seam, &inputs[0], self.column_order),
                 absent_from_main: summary
                     .calling_services()
                     .into_iter()
@@ -93,8 +95,8 @@ impl Merge<'_> {
             };
             self.write_rows(&mut main, Some(&mut seam)).await?;
             let witnesses = Vec::from_iter(seam.absent_from_main.into_values().flatten());
-            schema = main.narrower_schema();
-            if seam.has_main_rows && (schema.is_some() || !witnesses.is_empty()) {
+            narrower = main.narrower_schema();
+            if seam.has_main_rows && (narrower.is_some() || !witnesses.is_empty()) {
                 staying = seam.staying;
                 staying.extend(witnesses);
                 continue;

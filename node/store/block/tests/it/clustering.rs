@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
-use block::{Block, BlockSummary, MemoryReader, MergeOptions, RangeReader, SectionLocation, TraceFilter};
+use block::{
+    Block, BlockSummary, Columns, Field, MemoryReader, MergeOptions, RangeReader, SectionLocation, TraceFilter,
+};
 use model::TraceId;
 use opentelemetry_proto::tonic::trace::v1::span::Event;
+use parquet::file::metadata::ParquetMetaDataReader;
 use proptest::prelude::*;
 
 use crate::support::*;
@@ -49,11 +52,48 @@ proptest! {
 }
 
 #[test]
-fn only_a_clustered_block_has_the_new_version() {
+fn the_newest_version_is_written_only_on_request_or_from_such_a_block() {
+    let version = |(bytes, summary): &(Vec<u8>, BlockSummary)| bytes[summary.sections[0].index.start as usize + 4];
+    let versions_from = |block: Block| {
+        let rewritten = wait(block::rewrite(&block, &|_| true, Vec::new())).unwrap();
+        let merged = wait(block::merge(&[block], Vec::new(), MergeOptions::default())).unwrap();
+        [version(&rewritten), version(&merged)]
+    };
     let inputs = [flushed(&sample_spans(800))];
-    for (rows, version) in [(101, 1), (100, 2)] {
-        let (bytes, summary) = clustered(&inputs, rows);
-        assert_eq!(bytes[summary.sections[0].index.start as usize + 4], version);
+    assert_eq!(versions_from(inputs[0].clone()), [1, 1]);
+    for (rows, is_clustered) in [(101, false), (100, true)] {
+        let merged = clustered(&inputs, rows);
+        assert_eq!(version(&merged), 3);
+        assert_eq!(opened(&merged).index().is_clustered(), is_clustered);
+        assert_eq!(versions_from(opened(&merged)), [3, 3]);
+    }
+}
+
+#[test]
+fn the_columns_of_a_metric_are_adjacent_and_the_footer_names_them() {
+    let (bytes, summary) = clustered(&[flushed(&sample_spans(800))], 100);
+    let block = open(&bytes, &summary, 0).unwrap();
+    let range = |field: Field| block.ranges(0, Columns::Some(&[field.ordinal()])).unwrap().remove(0);
+    let of_metric = [
+        Field::Kind,
+        Field::Duration,
+        Field::StartSeconds,
+        Field::Status,
+        Field::Service,
+    ]
+    .map(range);
+    assert!(of_metric.windows(2).all(|pair| pair[0].end == pair[1].start));
+
+    let footer = ParquetMetaDataReader::new()
+        .parse_and_finish(&bytes::Bytes::from(bytes))
+        .unwrap();
+    for field in Field::ALL {
+        let mut chunks = footer.row_group(0).columns().iter();
+        let named = chunks
+            .find(|chunk| chunk.column_descr().name() == field.name())
+            .unwrap();
+        let (start, length) = named.byte_range();
+        assert_eq!(start..start + length, range(field), "{field:?}");
     }
 }
 

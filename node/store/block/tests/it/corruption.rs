@@ -156,7 +156,7 @@ fn truncated_and_missing_objects_give_different_error_kinds() {
 fn a_newer_format_version_is_reported() {
     let (mut bytes, block) = small_block();
     let at = block.sections[0].index.start as usize + 4;
-    bytes[at] = 3;
+    bytes[at] = block::format::VERSION as u8 + 1;
     let e = open(&bytes, &block, 0).unwrap_err();
     assert_eq!(e.kind(), Kind::TooNew, "{e}");
 }

@@ -28,7 +28,6 @@ fn show(value: Option<ValueRef<'_>>) -> String {
 #[test]
 #[ignore = "needs pyarrow and DuckDB"]
 fn pyarrow_and_duckdb_read_the_written_values() {
-    let python = std::env::var_os("VIVACE_PYTHON").unwrap_or_else(|| "python3".into());
     let mut spans = sample_spans(20_000);
     let attribute = |key: &str, value| KeyValue {
         key: key.into(),
@@ -62,15 +61,22 @@ fn pyarrow_and_duckdb_read_the_written_values() {
         }
     }
     let (bytes, block) = write(&[(&tenant("acme"), &[&table(&spans)])]);
+    check_readers(&bytes, &block);
+    let (merged_bytes, merged) = clustered(&[open(&bytes, &block, 0).unwrap()], 2_000);
+    check_readers(&merged_bytes, &merged);
+}
+
+fn check_readers(bytes: &[u8], block: &block::BlockSummary) {
+    let python = std::env::var_os("VIVACE_PYTHON").unwrap_or_else(|| "python3".into());
     let path = std::env::temp_dir().join(format!("vivace-block-{}.parquet", std::process::id()));
-    std::fs::write(&path, &bytes).unwrap();
+    std::fs::write(&path, bytes).unwrap();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/foreign_readers.py");
     let output = Command::new(python).arg(script).arg(&path).output().unwrap();
     std::fs::remove_file(&path).unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let printed = String::from_utf8(output.stdout).unwrap();
 
-    let expected = expected(&bytes, &block);
+    let expected = expected(bytes, block);
     let (pyarrow, duckdb) = printed
         .strip_prefix("== pyarrow\n")
         .unwrap()
