@@ -14,6 +14,7 @@
 //!
 //! Out of scope: whether to use the cache. A local filesystem store gets none.
 
+use std::collections::HashMap;
 use std::fs;
 use std::io::Write as _;
 use std::ops::Range;
@@ -24,9 +25,10 @@ use std::time::Duration;
 
 use block::RangeReader;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quick_cache::sync::Cache;
 use quick_cache::{DefaultHashBuilder, Lifecycle, Weighter};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use twox_hash::XxHash3_64;
 
 use crate::page_cache::PageCache;
@@ -92,6 +94,21 @@ impl Lifecycle<u128, Length> for DeleteOnEvict {
 
 type CachedFiles = Cache<u128, Length, ByPages, DefaultHashBuilder, DeleteOnEvict>;
 
+type QueuedRanges = Arc<Mutex<HashMap<u128, Bytes>>>;
+
+/// A range's place in the queue. Dropping it frees the bytes, also if the write is cancelled.
+struct QueuedWrite {
+    key: u128,
+    ranges: QueuedRanges,
+    _place: OwnedSemaphorePermit,
+}
+
+impl Drop for QueuedWrite {
+    fn drop(&mut self) {
+        self.ranges.lock().remove(&self.key);
+    }
+}
+
 /// A disk cache in front of another reader.
 pub type DiskCache = CachingReader<RangesOnDisk>;
 
@@ -102,6 +119,8 @@ pub struct RangesOnDisk {
     free: FreeBytes,
     writes: Arc<Semaphore>,
     queue: Arc<Semaphore>,
+    /// The ranges that wait for their write. They are hits, because a full memory cache evicts new ranges first.
+    queued: QueuedRanges,
     /// The number of lookups so far.
     lookups: Arc<AtomicU64>,
     page_cache: PageCache,
@@ -166,6 +185,7 @@ impl DiskCache {
             free,
             writes: Arc::new(Semaphore::new(WRITES_MAX)),
             queue: Arc::new(Semaphore::new(QUEUE_BYTES_MAX as usize)),
+            queued: Arc::default(),
             lookups: Arc::default(),
             page_cache: PageCache::default(),
         };
@@ -236,6 +256,9 @@ impl RangeStore for RangesOnDisk {
             .iter()
             .zip(ranges)
             .map(|(key, range)| {
+                if let Some(queued) = self.queued.lock().get(&key_of(object, range)) {
+                    return Some(queued.clone());
+                }
                 let file = file_of(&self.dir, key.filter(|_| may_read)?);
                 let content = 0..range.end - range.start + CHECKSUM_BYTES;
                 self.page_cache.read(&file, &content).and_then(verify_checksum)
@@ -271,8 +294,16 @@ impl RangeStore for RangesOnDisk {
             .filter(|(_, bytes)| bytes.len() as u64 <= CACHED_RANGE_MAX);
         let files: Vec<_> = worth_caching
             .filter_map(|(range, bytes)| {
-                let place = Arc::clone(&self.queue).try_acquire_many_owned((bytes.len() as u64 + PAGE_BYTES) as u32);
-                Some((place.ok()?, key_of(object, range), bytes.clone()))
+                let place = Arc::clone(&self.queue)
+                    .try_acquire_many_owned((bytes.len() as u64 + PAGE_BYTES) as u32)
+                    .ok()?;
+                let key = key_of(object, range);
+                self.queued.lock().insert(key, bytes.clone());
+                Some(QueuedWrite {
+                    key,
+                    ranges: Arc::clone(&self.queued),
+                    _place: place,
+                })
             })
             .collect();
         if files.is_empty() {
@@ -280,7 +311,11 @@ impl RangeStore for RangesOnDisk {
         }
         let (dir, index, free) = (Arc::clone(&self.dir), Arc::clone(&self.index), Arc::clone(&self.free));
         let write = move || {
-            for (_place, key, content) in files {
+            for queued in files {
+                let key = queued.key;
+                let Some(content) = queued.ranges.lock().get(&key).cloned() else {
+                    continue;
+                };
                 let length = content.len() as u64;
                 if free().is_ok_and(|free| free >= FREE_MIN + length) && write_file(&dir, key, &content).is_ok() {
                     index.insert(key, Length(length));
@@ -298,7 +333,9 @@ impl RangeStore for RangesOnDisk {
     }
 
     fn remove(&self, object: &Arc<str>, range: &Range<u64>) {
-        self.index.remove(&key_of(object, range));
+        let key = key_of(object, range);
+        self.queued.lock().remove(&key);
+        self.index.remove(&key);
     }
 }
 

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use block::Error;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
 
 use super::*;
 
@@ -233,10 +232,28 @@ async fn a_write_waits_for_a_pause_in_the_reads_but_not_for_ever() {
     let cache = fixture.open(1 << 20);
     let range = std::slice::from_ref(&(1..5));
     cache.read(&"a".into(), range).await.unwrap();
-    let mut misses = 0;
-    while misses < 100 && cache.ranges.find(&"a".into(), range).await == [None] {
-        misses += 1;
+    let mut reads = 0;
+    while reads < 100 && cache.kept_bytes() == 0 {
+        cache.read(&"a".into(), range).await.unwrap();
+        reads += 1;
         tokio::time::sleep(PAUSE / 2).await;
     }
-    assert!((2 * WAITS_MAX..3 * WAITS_MAX).contains(&misses), "{misses}");
+    assert!((2 * WAITS_MAX..3 * WAITS_MAX).contains(&reads), "{reads}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_range_that_waits_for_its_write_is_a_hit_unless_it_was_damaged() {
+    let fixture = Fixture::new();
+    let cache = fixture.open(1 << 20);
+    let ranges = [1..3, 7..9];
+    cache.read(&"a".into(), &ranges).await.unwrap();
+    cache.ranges.remove(&"a".into(), &ranges[1]);
+    assert_eq!(
+        cache.ranges.find(&"a".into(), &ranges).await,
+        [Some(vec![1, 1].into()), None]
+    );
+
+    cache.written().await;
+    assert_eq!(fixture.files().len(), 1);
+    assert!(cache.ranges.queued.lock().is_empty());
 }
