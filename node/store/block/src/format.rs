@@ -43,7 +43,7 @@
 //! `testdata/` and must stay readable. A new version is needed if an old reader would return a wrong result. New
 //! columns, keys and parts after the known ones need none.
 
-/// The newest format version, which merges write from feature level 4 on.
+/// The newest format version, which the merges of one tenant write from feature level 4 on.
 pub const VERSION: u16 = 3;
 /// The first version whose sections may be clustered.
 pub(crate) const CLUSTERED_VERSION: u16 = 2;

@@ -41,7 +41,7 @@ pub const FREE_MIN: u64 = 1 << 30;
 const WRITES_MAX: usize = 4;
 /// Bytes that may wait for their write, since a scan's reads end in bursts. Further reads are not cached.
 const QUEUE_BYTES_MAX: u32 = 48 << 20;
-/// Writes take a seventh of the CPU of a short query, so they wait for a pause in the reads while the queue has this much room.
+/// Writes take a seventh of the CPU of a short query, so those that find this much room in the queue wait for a pause in the reads.
 const QUEUE_RESERVE_BYTES: usize = 20 << 20;
 const PAUSE: Duration = Duration::from_millis(150);
 /// A write waits at most this many times [`PAUSE`].
