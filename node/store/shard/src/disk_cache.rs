@@ -14,6 +14,8 @@
 //!
 //! Out of scope: whether to use the cache. A local filesystem store gets none.
 
+mod bursts;
+
 use std::collections::HashMap;
 use std::fs;
 use std::io::Write as _;
@@ -21,7 +23,6 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use block::RangeReader;
 use bytes::Bytes;
@@ -31,6 +32,7 @@ use quick_cache::{DefaultHashBuilder, Lifecycle, Weighter};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use twox_hash::XxHash3_64;
 
+use self::bursts::Bursts;
 use crate::page_cache::PageCache;
 use crate::permissions;
 use crate::range_cache::{self, CACHED_RANGE_MAX, CachingReader, Objects, RangeStore, TYPICAL_BYTES};
@@ -41,11 +43,8 @@ pub const FREE_MIN: u64 = 1 << 30;
 const WRITES_MAX: usize = 4;
 /// Bytes that may wait for their write, since a scan's reads end in bursts. Further reads are not cached.
 const QUEUE_BYTES_MAX: u32 = 48 << 20;
-/// Writes take a seventh of the CPU of a short query, so those that find this much room in the queue wait for a pause in the reads.
+/// A write is delayed only while the queue has this much room.
 const QUEUE_RESERVE_BYTES: usize = 20 << 20;
-const PAUSE: Duration = Duration::from_millis(150);
-/// A write waits at most this many times [`PAUSE`].
-const WAITS_MAX: usize = 10;
 /// Files occupy whole disk pages.
 const PAGE_BYTES: u64 = 4 << 10;
 const CHECKSUM_BYTES: u64 = 8;
@@ -121,8 +120,7 @@ pub struct RangesOnDisk {
     queue: Arc<Semaphore>,
     /// The ranges that wait for their write. They are hits, because a full memory cache evicts new ranges first.
     queued: QueuedRanges,
-    /// The number of lookups so far.
-    lookups: Arc<AtomicU64>,
+    bursts: Arc<Bursts>,
     page_cache: PageCache,
 }
 
@@ -186,7 +184,7 @@ impl DiskCache {
             writes: Arc::new(Semaphore::new(WRITES_MAX)),
             queue: Arc::new(Semaphore::new(QUEUE_BYTES_MAX as usize)),
             queued: Arc::default(),
-            lookups: Arc::default(),
+            bursts: Arc::default(),
             page_cache: PageCache::default(),
         };
         Ok(Self::with_store(inner, ranges))
@@ -197,10 +195,14 @@ impl DiskCache {
         self.ranges.index.weight()
     }
 
-    /// Deletes the files of every object that is not in `objects`; returns the number of deleted files.
+    /// Deletes the files and queued ranges of every object that is not in `objects`; returns the number of deleted files.
     ///
     /// A concurrent write may add a file of a removed object; the next call deletes it.
     pub async fn keep_only(&self, objects: Objects) -> usize {
+        self.ranges
+            .queued
+            .lock()
+            .retain(|key, _| objects.has_hash(object_of(*key)));
         let (dir, index) = (Arc::clone(&self.ranges.dir), Arc::clone(&self.ranges.index));
         let deleting = tokio::task::spawn_blocking(move || {
             let keys = index.iter().map(|(key, _)| key);
@@ -223,26 +225,9 @@ impl DiskCache {
     }
 }
 
-impl RangesOnDisk {
-    /// Ready at once if the queue is short of room.
-    fn pause_in_reads(&self) -> impl Future<Output = ()> + use<> {
-        let has_room = self.queue.available_permits() > QUEUE_RESERVE_BYTES;
-        let lookups = Arc::clone(&self.lookups);
-        async move {
-            for _ in (0..WAITS_MAX).take_while(|_| has_room) {
-                let before = lookups.load(Ordering::Relaxed);
-                tokio::time::sleep(PAUSE).await;
-                if lookups.load(Ordering::Relaxed) == before {
-                    break;
-                }
-            }
-        }
-    }
-}
-
 impl RangeStore for RangesOnDisk {
     async fn find(&self, object: &Arc<str>, ranges: &[Range<u64>]) -> Vec<Option<Bytes>> {
-        self.lookups.fetch_add(1, Ordering::Relaxed);
+        self.bursts.count_lookup();
         let keys: Vec<Option<u128>> = ranges
             .iter()
             .map(|range| {
@@ -323,10 +308,13 @@ impl RangeStore for RangesOnDisk {
             }
         };
         let turn = Arc::clone(&self.writes).acquire_owned();
-        let pause = self.pause_in_reads();
+        let has_room = self.queue.available_permits() > QUEUE_RESERVE_BYTES;
+        let bursts = Arc::clone(&self.bursts);
         // Not awaited: a lost write only costs a cache miss.
         drop(tokio::spawn(async move {
-            pause.await;
+            if has_room {
+                bursts.wait_while_short().await;
+            }
             let _turn = turn.await;
             tokio::task::spawn_blocking(write).await
         }));

@@ -6,6 +6,7 @@ use block::Error;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
+use super::bursts::{PAUSE, SHORT_LOOKUPS_MAX, WAITS_MAX};
 use super::*;
 
 /// A reader that fills each range with its start offset and records the requests.
@@ -256,4 +257,31 @@ async fn a_range_that_waits_for_its_write_is_a_hit_unless_it_was_damaged() {
     cache.written().await;
     assert_eq!(fixture.files().len(), 1);
     assert!(cache.ranges.queued.lock().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_short_burst_delays_its_writes() {
+    let fixture = Fixture::new();
+    let cache = fixture.open(1 << 20);
+    for (object, lookups, is_delayed) in [("a", SHORT_LOOKUPS_MAX, false), ("b", 3, true)] {
+        for _ in 0..lookups {
+            cache.ranges.bursts.count_lookup();
+        }
+        let begun = tokio::time::Instant::now();
+        read_one(&cache, object, 1..5).await;
+        assert_eq!(begun.elapsed() >= PAUSE, is_delayed, "{lookups}");
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queued_range_of_a_deleted_object_is_never_written() {
+    let fixture = Fixture::new();
+    let cache = fixture.open(1 << 20);
+    for object in ["kept", "deleted"] {
+        cache.read(&object.into(), &[1..3, 7..9]).await.unwrap();
+    }
+    cache.keep_only(["kept"].into_iter().collect()).await;
+    cache.written().await;
+    assert_eq!(fixture.files().len(), 2);
 }
