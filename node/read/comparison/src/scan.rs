@@ -181,6 +181,11 @@ impl Scan {
         }
     }
 
+    /// Whether it takes every trace of some chunks of a large store.
+    pub(crate) fn is_large_and_unfiltered(&self) -> bool {
+        self.stride.skips_chunks() && matches!(self.unit, Unit::Services { search: None, .. })
+    }
+
     pub fn is_for_details(&self) -> bool {
         self.details_of.is_some()
     }
@@ -284,6 +289,11 @@ impl Sample {
         self.skips_chunks || self.levels != Levels::default()
     }
 
+    /// The number of requests of each stratum.
+    pub(crate) fn counts(&self) -> [usize; STRATA] {
+        self.counts
+    }
+
     fn append(&mut self, requests: &Requests) {
         let (levels, from) = (self.levels, self.requests.rows.len());
         self.requests
@@ -340,6 +350,14 @@ impl Collector {
             requests_max,
             sample: Mutex::default(),
         }
+    }
+
+    /// A collector whose strata all begin at `level`.
+    pub fn at_level(requests_max: usize, level: u32) -> Self {
+        Self::for_part(Sampling {
+            requests_max,
+            levels: Levels([level; STRATA]),
+        })
     }
 
     /// A collector for a part of another collector's sample.

@@ -24,8 +24,13 @@ pub trait Store: Sync {
 
     /// The step of a stride at which a scan of this window reads about this many spans; at least 1.
     fn step(&self, window: TimeRange, spans: u64) -> usize;
-    /// Errors: also if a chunk could not be read.
-    fn sample(&self, scans: &[Scan]) -> impl Future<Output = Result<Sample, Self::Error>> + Send;
+    /// Samples with a collector that [begins at this level](crate::scan::Collector::at_level). Errors: also if a chunk could not be
+    /// read.
+    fn sample_from(&self, level: u32, scans: &[Scan]) -> impl Future<Output = Result<Sample, Self::Error>> + Send;
+    /// Keeps all traces while the sample has room.
+    fn sample(&self, scans: &[Scan]) -> impl Future<Output = Result<Sample, Self::Error>> + Send {
+        self.sample_from(0, scans)
+    }
     /// Runs a plan of [`query::links`].
     fn collect(&self, plan: Arc<MetricsPlan>) -> impl Future<Output = Result<MetricsPartial, Self::Error>> + Send;
     /// The counts of operations. Errors: also if some are missing.

@@ -147,8 +147,9 @@ impl Store for Comparison<'_> {
         search::compare::step(&self.stored, window, spans)
     }
 
-    async fn sample(&self, scans: &[Scan]) -> Result<Sample, Stop> {
-        let (collector, mut context) = (Arc::new(Collector::new(self.requests_max)), self.context.clone());
+    async fn sample_from(&self, level: u32, scans: &[Scan]) -> Result<Sample, Stop> {
+        let collector = Arc::new(Collector::at_level(self.requests_max, level));
+        let mut context = self.context.clone();
         if self.has_outlines {
             context.view = context.view.map(|view| Arc::new(view.with_outlines()));
         }

@@ -18,6 +18,8 @@ use crate::{MINUTE, between};
 const SAMPLED_MIN: usize = REQUESTS_MAX * 2 / 5;
 /// The spans of blocks that a scan reads at first: a dozen row groups.
 pub(super) const SCANNED_SPANS: u64 = 768 << 10;
+/// That many spans fill a sample at this level if one in twenty begins a request.
+const LIKELY_LEVEL: u32 = 2;
 
 impl Question {
     /// The scans, with strides at which each reads about this many spans.
@@ -85,11 +87,18 @@ pub(super) async fn add_details<S: Store>(
 
 /// Shortens the strides of the scans until each stratum has enough requests.
 pub(super) async fn sample<S: Store>(store: &S, scans: &mut [Scan]) -> Result<Sample, S::Error> {
+    // From level 0, the first chunks would measure many traces that the others displace.
+    if scans.iter().all(Scan::is_large_and_unfiltered) {
+        let sample = store.sample_from(LIKELY_LEVEL, scans).await?;
+        let would_overflow_below = |count: &usize| 2 * count > REQUESTS_MAX;
+        if sample.counts()[..scans.len()].iter().all(would_overflow_below) {
+            return Ok(sample);
+        }
+    }
     loop {
         let sample = store.sample(scans).await?;
         let mut is_enough = true;
-        for (stratum, scan) in (0..).zip(&mut *scans) {
-            let count = sample.requests.rows.iter().filter(|row| row.stratum == stratum).count();
+        for (count, scan) in sample.counts().into_iter().zip(&mut *scans) {
             is_enough &= !scan.stride.widen([count < SAMPLED_MIN; 2]);
         }
         if is_enough {

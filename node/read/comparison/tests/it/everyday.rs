@@ -265,8 +265,8 @@ impl Store for Counting<'_> {
         1
     }
 
-    async fn sample(&self, scans: &[Scan]) -> query::Result<Sample> {
-        let sample = self.0.sample(scans).await?;
+    async fn sample_from(&self, level: u32, scans: &[Scan]) -> query::Result<Sample> {
+        let sample = self.0.sample_from(level, scans).await?;
         self.1.lock().push(
             sample
                 .requests

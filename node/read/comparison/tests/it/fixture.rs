@@ -61,8 +61,9 @@ impl Store for Tables<'_> {
         1 + usize::from(self.is_large)
     }
 
-    async fn sample(&self, scans: &[Scan]) -> query::Result<Sample> {
-        let (collector, budget) = (Collector::new(REQUESTS_MAX), Budget::new(Limits::default()));
+    async fn sample_from(&self, level: u32, scans: &[Scan]) -> query::Result<Sample> {
+        let collector = Collector::at_level(REQUESTS_MAX, level);
+        let budget = Budget::new(Limits::default());
         for (scan, table) in scans
             .iter()
             .flat_map(|scan| self.tables.iter().map(move |table| (scan, table)))

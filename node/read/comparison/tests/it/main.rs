@@ -13,6 +13,7 @@ mod incidents;
 mod misleading;
 mod planning;
 mod requests;
+mod sampling;
 mod selections;
 mod surveys;
 mod verdicts;

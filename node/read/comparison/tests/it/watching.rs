@@ -395,10 +395,10 @@ impl Store for Unreliable<'_> {
         1
     }
 
-    async fn sample(&self, scans: &[Scan]) -> query::Result<Sample> {
+    async fn sample_from(&self, level: u32, scans: &[Scan]) -> query::Result<Sample> {
         self.2.fetch_add(1, Ordering::Relaxed);
         if self.1 {
-            self.0.sample(scans).await
+            self.0.sample_from(level, scans).await
         } else {
             Err(query::Error::Cancelled)
         }
