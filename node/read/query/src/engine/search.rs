@@ -202,7 +202,11 @@ pub(crate) fn find(
     }
 
     let window = search.window();
-    if !window.overlaps(&chunk.time_range()) {
+    let duration_floor = floor.filter(|_| search.order == Order::Slowest);
+    let are_all_too_short = duration_floor
+        .zip(chunk.longest_trace_nanos())
+        .is_some_and(|(floor, longest)| longest < floor.key());
+    if are_all_too_short || !window.overlaps(&chunk.time_range()) {
         return Ok(finds);
     }
     let covered = window.covers(&chunk.time_range());

@@ -16,7 +16,12 @@ impl Joiner<'_> {
     /// Returns those of the ascending `traces` that the query may have a use for, and removes the pieces of the others.
     pub(super) fn prune(&self, traces: &[TraceId], found: &mut Found, groups: &Groups) -> query::Result<Vec<TraceId>> {
         let mut verdicts = vec![true; traces.len()];
-        for test in [Self::may_start_in_time, Self::may_be_long, Self::may_have_failed] {
+        for test in [
+            Self::may_start_in_time,
+            Self::may_be_long_by_starts,
+            Self::may_be_long,
+            Self::may_have_failed,
+        ] {
             let passes = match test(self, traces, found, groups) {
                 // The join reports it.
                 Err(error) if is_unreadable(&error) => break,
@@ -46,13 +51,8 @@ impl Joiner<'_> {
         }
         let mut is_in_time = vec![false; traces.len()];
         for (chunk, runs) in stored(found, groups) {
-            let ordinals = chunk.traces()?.ordinals;
-            let starts = chunk.trace_starts()?.unwrap_or_default();
-            for run in runs {
-                let start = ordinals
-                    .get(run.rows.start as usize)
-                    .and_then(|ordinal| starts.get(*ordinal as usize));
-                is_in_time[run.trace as usize] |= start.is_none_or(|start| *start <= self.window_end);
+            for (run, start) in runs.iter().zip(piece_starts(chunk, runs)?) {
+                is_in_time[run.trace as usize] |= start <= self.window_end;
             }
         }
         for live in self
@@ -96,6 +96,26 @@ impl Joiner<'_> {
         Ok(has_sign)
     }
 
+    /// [`Self::may_be_long`] without a read: no piece lasts longer than the longest trace of its row group.
+    fn may_be_long_by_starts(&self, traces: &[TraceId], found: &Found, groups: &Groups) -> query::Result<Vec<bool>> {
+        let nanos_min @ 1.. = (self.nanos_min)() else {
+            return Ok(vec![true; traces.len()]);
+        };
+        let mut extents = self.live_extents(traces)?;
+        for (chunk, runs) in stored(found, groups) {
+            let longest = chunk.longest_trace_nanos().unwrap_or(u64::MAX);
+            for (run, start) in runs.iter().zip(piece_starts(chunk, runs)?) {
+                let end = if start == 0 {
+                    u64::MAX
+                } else {
+                    start.saturating_add(longest)
+                };
+                extents[run.trace as usize].include(start, end);
+            }
+        }
+        Ok(extents.iter().map(|extent| extent.nanos() >= nanos_min).collect())
+    }
+
     /// For each trace: false only if its rows together last less than [`Joiner::nanos_min`].
     fn may_be_long(&self, traces: &[TraceId], found: &Found, groups: &Groups) -> query::Result<Vec<bool>> {
         let nanos_min @ 1.. = (self.nanos_min)() else {
@@ -109,41 +129,73 @@ impl Joiner<'_> {
             stored(found, groups).map(|(chunk, runs)| (chunk, rows_of(runs))),
             &expected,
         )?;
-        let mut extents = vec![(u64::MAX, 0); traces.len()];
-        let mut widen = |chunk: &dyn Chunk, runs: &[Run]| {
-            let rows = rows_of(runs);
-            let starts = chunk.columns_at(&ColumnRef::Start, &rows)?;
-            let durations = chunk.columns_at(&ColumnRef::Duration, &rows)?;
-            let parts = chunk.columns(&ColumnRef::Unfinished)?;
-            for (trace, row) in runs.iter().flat_map(|run| run.rows.clone().map(|row| (run.trace, row))) {
-                let start = Cell::at(&starts, row).int().cast_unsigned();
-                let (first, last) = &mut extents[trace as usize];
-                let end = match Cell::at(&parts, row) {
-                    Cell::Absent => start.saturating_add_signed(Cell::at(&durations, row).int().max(0)),
-                    // A part may be of a span that is still running.
-                    _ => u64::MAX,
-                };
-                (*first, *last) = (start.min(*first), end.max(*last));
-            }
-            query::Result::Ok(())
-        };
+        let mut extents = self.live_extents(traces)?;
         for (chunk, runs) in stored(found, groups) {
-            widen(chunk, runs)?;
+            include_spans(&mut extents, chunk, runs)?;
         }
+        Ok(extents.iter().map(|extent| extent.nanos() >= nanos_min).collect())
+    }
+
+    /// For each trace: the extent of its live spans.
+    fn live_extents(&self, traces: &[TraceId]) -> query::Result<Vec<Extent>> {
+        let mut extents = vec![Extent::EMPTY; traces.len()];
         for live in self.snapshot.chunks() {
             live.read(|table| {
-                widen(
-                    &TableChunk::from(table),
-                    &runs_in_table(table.traces(), table.trace(), traces),
-                )
+                let runs = runs_in_table(table.traces(), table.trace(), traces);
+                include_spans(&mut extents, &TableChunk::from(table), &runs)
             })?;
         }
-        Ok(Vec::from_iter(
-            extents
-                .iter()
-                .map(|(first, last)| last.saturating_sub(*first) >= nanos_min),
-        ))
+        Ok(extents)
     }
+}
+
+/// The first start and the last end of some spans, in unix nanoseconds.
+#[derive(Clone, Copy)]
+struct Extent {
+    start: u64,
+    end: u64,
+}
+
+impl Extent {
+    const EMPTY: Self = Self {
+        start: u64::MAX,
+        end: 0,
+    };
+
+    fn include(&mut self, start: u64, end: u64) {
+        self.start = self.start.min(start);
+        self.end = self.end.max(end);
+    }
+
+    fn nanos(self) -> u64 {
+        self.end.saturating_sub(self.start)
+    }
+}
+
+/// Widens the extent of each run's trace by its spans.
+fn include_spans(extents: &mut [Extent], chunk: &dyn Chunk, runs: &[Run]) -> query::Result<()> {
+    let rows = rows_of(runs);
+    let starts = chunk.columns_at(&ColumnRef::Start, &rows)?;
+    let durations = chunk.columns_at(&ColumnRef::Duration, &rows)?;
+    let parts = chunk.columns(&ColumnRef::Unfinished)?;
+    for (trace, row) in runs.iter().flat_map(|run| run.rows.clone().map(|row| (run.trace, row))) {
+        let start = Cell::at(&starts, row).int().cast_unsigned();
+        let end = match Cell::at(&parts, row) {
+            Cell::Absent => start.saturating_add_signed(Cell::at(&durations, row).int().max(0)),
+            // A part may be of a span that is still running.
+            _ => u64::MAX,
+        };
+        extents[trace as usize].include(start, end);
+    }
+    Ok(())
+}
+
+/// The earliest start of each run's spans; 0 if it is unknown.
+fn piece_starts(chunk: &RowGroupChunk, runs: &[Run]) -> query::Result<Vec<u64>> {
+    let ordinals = chunk.traces()?.ordinals;
+    let starts = chunk.trace_starts()?.unwrap_or_default();
+    let start_of = |run: &Run| starts.get(*ordinals.get(run.rows.start as usize)? as usize).copied();
+    Ok(runs.iter().map(|run| start_of(run).unwrap_or(0)).collect())
 }
 
 /// The row groups that hold pieces, with those pieces.
