@@ -168,7 +168,9 @@ fn measure_chunk(
             Some(predicate) if !needs_whole => filter(&ctx, predicate, &in_time)?,
             _ => {
                 let run = Run::new(&ctx, &leg.spans);
-                for (ordinal, marks) in run.evaluate_filters(is_split, None)? {
+                let only_split = is_split.filter(|_| !leg.spans.may_match(chunk));
+                let wanted = only_split.map(|is_split| split_traces(&ctx, is_split)).transpose()?;
+                for (ordinal, marks) in run.evaluate_filters(is_split, wanted.as_ref())? {
                     // A trace's spans inside the window are counted where they are stored; a piece without any is
                     // irrelevant, unless it adds to them. So is a piece none of whose spans the pipeline can return.
                     if !leg.spans.may_return(marks)
@@ -216,6 +218,12 @@ fn measure_chunk(
         })
         .collect();
     Ok(found)
+}
+
+/// The ordinals of the split traces. They are all that matters in a chunk whose metadata rules out its whole traces.
+fn split_traces(ctx: &Context<'_>, is_split: &dyn Fn(&TraceId) -> bool) -> Result<RowSet> {
+    let ids = ctx.traces()?.ids;
+    Ok(RowSet::from_fn(ids.len(), |ordinal| is_split(&ids[ordinal])))
 }
 
 /// The columns needed to select rows, plus those for measuring if every span is selected.

@@ -8,9 +8,10 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use query::budget::{Budget, Limits};
 use query::metrics::Intervals;
 use query::source::{ColumnRef, TimeRange};
+use search::search::SearchAnswer;
 use search::whole_traces::{self, Visitor};
 
-use crate::fixture::{Fixture, NOW, SECOND, span};
+use crate::fixture::{Fixture, NOW, SECOND, span, trace_id};
 
 const BLOCKS: u32 = 40;
 /// Traces that each block shares with the next.
@@ -108,4 +109,41 @@ async fn a_join_fetches_parent_ids_with_the_span_ids() {
     let query = "{ kind = server } >> { status = error } | count_over_time()";
     let stats = fixture.measure(query, minute).await.1.stats;
     assert_eq!((stats.joined, stats.reads), (1, 8));
+}
+
+/// Ten whole traces of 5 seconds, and a newer one in two blocks. Its second span takes 0.2 seconds.
+async fn slowest_beside_a_split_trace(gap_seconds: u64) -> SearchAnswer {
+    let mut fixture = Fixture::new();
+    fixture.send(&Vec::from_iter(
+        (1..=10).flat_map(|trace| [span(trace, 0, 0, 0, 1), span(trace, 1, 0, 5, 1)]),
+    ));
+    fixture.flush().await;
+    for piece in [span(0, 0, 0, 10, 1), span(0, 1, 0, 10 + gap_seconds, 199)] {
+        fixture.send(&[piece]);
+        fixture.flush().await;
+    }
+    fixture.search("{ } with(slowest=true)", TimeRange::ALWAYS).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trace_of_short_pieces_can_be_the_slowest() {
+    for (gap_seconds, slowest) in [(4, false), (5, true)] {
+        let found = slowest_beside_a_split_trace(gap_seconds).await.traces;
+        let rank = found.iter().position(|trace| trace.trace_id == trace_id(0));
+        assert_eq!(rank, slowest.then_some(0), "{gap_seconds}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_in_a_block_without_failures_fails_with_its_callee_in_another() {
+    let client = 3;
+    let failed_server = 8;
+    let mut fixture = Fixture::new();
+    fixture.send(&Vec::from_iter((0..10).map(|trace| span(trace, 0, 0, 0, client))));
+    fixture.flush().await;
+    fixture.send(&[span(4, 1, 0, 0, failed_server)]);
+    fixture.flush().await;
+    let minute = Intervals::instant(NOW - SECOND, NOW + 60 * SECOND).unwrap();
+    let query = "{ kind = client && span:failed = true } | count_over_time()";
+    assert_eq!(fixture.measure(query, minute).await.0.series[0].samples[0].1, 1.0);
 }
