@@ -424,8 +424,9 @@ impl Chunk for RowGroupChunk {
     }
 
     fn expect(&self, expected: &Expected) -> query::Result<()> {
-        self.expect_tail(&expected.columns);
+        // First, because looking up a column decodes its resource attribute alone.
         self.expect_resources(&expected.columns)?;
+        self.expect_tail(&expected.columns);
         // Prefetching a single column gains nothing.
         let uncharged = self.uncharged_columns(expected)?;
         if uncharged.len() <= 1 {
