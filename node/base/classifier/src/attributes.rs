@@ -4,6 +4,7 @@
 //! and single values may be given in any order, provided that events come last.
 
 mod facts;
+mod signs;
 
 use conventions::{DATABASE, PEER, PORT, QUEUE, ROUTE, RPC_SERVICE, STATUS, URL};
 use model::column::{ColumnView, DictView, Rows, Values, slice_at};

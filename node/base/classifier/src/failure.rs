@@ -1,5 +1,7 @@
 //! Whether a span has failed by its own status, response code and events.
 
+use conventions::StatusCode;
+
 use crate::attributes::Mark;
 use crate::libraries::ScopeQuirk;
 use crate::rules::Rules;
@@ -18,9 +20,13 @@ impl Span {
     }
 }
 
+pub(crate) fn is_failure_code(code: StatusCode, rules: &Rules) -> bool {
+    rules.is_failure(code).unwrap_or_else(|| code.is_server_error())
+}
+
 pub(crate) fn own_failure(span: &Span, rules: &Rules) -> Option<Failure> {
     let code = span.facts.code();
-    if let Some(code) = code.filter(|code| rules.is_failure(*code).unwrap_or_else(|| code.is_server_error())) {
+    if let Some(code) = code.filter(|code| is_failure_code(*code, rules)) {
         Some(Failure::Code(code))
     } else if is_excused(span, rules) {
         None

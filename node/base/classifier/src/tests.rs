@@ -14,32 +14,45 @@ fn cases() -> impl Iterator<Item = Vec<&'static str>> {
         .map(|case| case.lines().filter(|line| !line.starts_with('#')).collect())
 }
 
+/// The values that a line gives for a key.
+fn values_in(line: &str, wanted: &str) -> Vec<String> {
+    let words = line.split(" => ").next().unwrap().split('\'').nth(2).unwrap();
+    let pairs = words
+        .split_whitespace()
+        .map(|word| word.split_once('=').unwrap_or((word, "")));
+    pairs
+        .filter(|(key, _)| *key == wanted)
+        .map(|(_, value)| value.replace('+', " "))
+        .collect()
+}
+
+fn nanos_in(line: &str, key: &str, default_millis: u64) -> u64 {
+    let millis = values_in(line, key).first().map(|millis| millis.parse().unwrap());
+    millis.unwrap_or(default_millis) * 1_000_000
+}
+
+fn texts_in(line: &str, attribute: Attribute) -> Vec<String> {
+    match attribute.source {
+        Source::Span(key) | Source::Event(key) => values_in(line, key),
+        Source::StatusMessage => values_in(line, "ERROR"),
+        Source::EventName => values_in(line, "event"),
+        Source::EventTime => vec![nanos_in(line, "at", 0).to_string()],
+    }
+}
+
 /// `attributes` gives the order in which values are passed.
 fn span_of(classifier: &mut Classifier, line: &str, attributes: &[Attribute]) -> Span {
-    let parts = Vec::from_iter(line.split(" => ").next().unwrap().split('\''));
+    let parts = Vec::from_iter(line.split('\''));
     let (service, kind) = parts[0].trim().split_once(' ').unwrap();
-    let pairs = Vec::from_iter(
-        parts[2]
-            .split_whitespace()
-            .map(|word| word.split_once('=').unwrap_or((word, ""))),
-    );
-    let values = |wanted: &str| {
-        Vec::from_iter(
-            pairs
-                .iter()
-                .filter(|(key, _)| *key == wanted)
-                .map(|(_, value)| value.replace('+', " ")),
-        )
-    };
+    let values = |key| values_in(line, key);
     let has = |word| !values(word).is_empty();
-    let nanos = |key, default: u64| values(key).first().map_or(default, |millis| millis.parse().unwrap()) * 1_000_000;
     let mut span = Span {
         parent: NO_PARENT,
         service: classifier.service(&[Some(ValueRef::String(service.as_bytes()))]),
         name: classifier.name(parts[1].as_bytes()),
         library: classifier.library(values("scope").concat().as_bytes()),
-        start_unix_nanos: nanos("start", 0),
-        duration_nanos: nanos("lasts", 100),
+        start_unix_nanos: nanos_in(line, "start", 0),
+        duration_nanos: nanos_in(line, "lasts", 100),
         kind: KINDS.iter().position(|known| *known == kind).unwrap() as u8,
         status: if has("ERROR") { ERROR } else { has("OK").into() },
         is_root: !line.starts_with(' ') && !has("ORPHAN"),
@@ -47,13 +60,7 @@ fn span_of(classifier: &mut Classifier, line: &str, attributes: &[Attribute]) ->
         facts: Facts::default(),
     };
     for attribute in attributes {
-        let texts = match attribute.source {
-            Source::Span(key) | Source::Event(key) => values(key),
-            Source::StatusMessage => values("ERROR"),
-            Source::EventName => values("event"),
-            Source::EventTime => vec![nanos("at", 0).to_string()],
-        };
-        for text in texts {
+        for text in texts_in(line, *attribute) {
             classifier.value(&mut span, *attribute, ValueRef::String(text.as_bytes()));
         }
     }
@@ -117,6 +124,39 @@ fn traces_get_their_verdicts() {
             "{lines:#?}"
         );
     }
+}
+
+#[test]
+fn a_span_that_may_fail_has_an_error_status_or_a_sign() {
+    let overrides = Overrides {
+        failure_codes: &["404".to_owned(), "NOT_FOUND".to_owned()],
+        ..Overrides::default()
+    };
+    let all = Attribute::all(Extent::All);
+    for rules in [Rules::default(), Rules::new(overrides)] {
+        let mut classifier = Classifier::new(rules.into());
+        for line in cases().flatten() {
+            let span = span_of(&mut classifier, &line.replace(" ERROR", " IGNORED"), &all);
+            let has_sign = all.iter().filter(|one| one.has_failure_signs()).any(|attribute| {
+                let is_sign = |text: &String| classifier.is_sign(*attribute, ValueRef::String(text.as_bytes()));
+                texts_in(line, *attribute).iter().any(is_sign)
+            });
+            assert!(has_sign || !span.may_fail(classifier.rules()), "{line}");
+        }
+    }
+}
+
+#[test]
+fn only_the_rows_with_a_failing_code_are_signs() {
+    use model::column::{ColumnView, Rows, Values};
+
+    let is_status = |attribute: &Attribute| attribute.key() == Some("http.status_code");
+    let status = Attribute::all(Extent::Requests).into_iter().find(is_status).unwrap();
+    let column = ColumnView {
+        rows: Rows::Sparse(&[1, 4, 6, 9]),
+        values: Values::Int(&[200, 503, 404, 500]),
+    };
+    assert_eq!(Classifier::new(Arc::default()).failure_signs(status, column), [4, 9]);
 }
 
 #[test]

@@ -244,7 +244,7 @@ impl Budget {
     }
 
     /// A handle to this budget for a thread that holds a lock.
-    pub(crate) fn without_pause(&self) -> Budget {
+    pub fn without_pause(&self) -> Budget {
         Budget {
             pause: None,
             ..self.clone()

@@ -75,7 +75,7 @@ pub(crate) struct Presented {
     pub(crate) positions: Vec<u32>,
 }
 
-fn column_of(attribute: &Attribute) -> ColumnRef {
+pub(crate) fn column_of(attribute: &Attribute) -> ColumnRef {
     match attribute.source {
         Source::Span(key) => ColumnRef::Attribute(Scope::Span, key.into()),
         Source::Event(key) => ColumnRef::Attribute(Scope::Event, key.into()),

@@ -10,6 +10,7 @@ pub(crate) mod bound;
 pub(crate) mod context;
 pub(crate) mod elements;
 mod error_origin;
+mod failure_signs;
 pub(crate) mod filter;
 pub(crate) mod llm;
 pub(crate) mod physical;

@@ -23,7 +23,7 @@ use crate::matcher::Matcher;
 use crate::predicate::Predicate;
 use crate::rowset::RowSet;
 use crate::source::{Chunk, ColumnRef, Distinct};
-use crate::value::{CompareOp, Static, Status};
+use crate::value::{CompareOp, Static};
 
 /// The rows of `within` that satisfy `predicate`.
 pub(crate) fn filter(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) -> Result<RowSet> {
@@ -160,19 +160,10 @@ pub(super) fn per_row(ctx: &Context<'_>, within: &RowSet, mut keep: impl FnMut(u
     Ok(found)
 }
 
-/// Classifies only the traces with an error status, if no other can have failed.
+/// Classifies only the traces with a sign of a failure.
 fn failed_rows(ctx: &Context<'_>, matcher: &Matcher, within: &RowSet) -> Result<RowSet> {
-    let mut candidates = within.clone();
-    if !ctx.chunk.may_fail_without_status() {
-        let is_error = Matcher::Compare(CompareOp::Eq, Static::Status(Status::Error));
-        let errors = match_field(
-            ctx,
-            &Field::intrinsic(Intrinsic::Status),
-            &is_error,
-            &RowSet::full(ctx.rows),
-        )?;
-        candidates.intersect_with(&ctx.rows_of_traces(&ctx.traces_of_rows(&errors)?)?);
-    }
+    let mut candidates = ctx.rows_of_traces(&ctx.traces_with_failure_signs()?)?;
+    candidates.intersect_with(within);
     if !candidates.is_empty() {
         candidates.intersect_with(&match_field(
             ctx,
@@ -184,7 +175,7 @@ fn failed_rows(ctx: &Context<'_>, matcher: &Matcher, within: &RowSet) -> Result<
     Ok(candidates)
 }
 
-fn match_field(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &RowSet) -> Result<RowSet> {
+pub(super) fn match_field(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &RowSet) -> Result<RowSet> {
     if let Some(found) = match_distinct_values(ctx, field, matcher, within)? {
         return Ok(found);
     }

@@ -179,7 +179,12 @@ fn cache_name(rules: &Rules) -> String {
 impl<'c> Context<'c> {
     /// The classifier's reads, if the filter will probably need them. Announced with the filter's own, they coalesce into few requests.
     pub(crate) fn expected_for_verdicts(&self, filter: &Predicate) -> Result<Expected> {
-        let is_likely = self.chunk.lists_resources() && reaches_the_classifier(filter) && filter.may_match(self.chunk);
+        // No statistic tells whether the rows of a view have a failure, and most have none.
+        let may_lack_signs = filter.needs_failure() && self.chunk.is_subset();
+        let is_likely = self.chunk.lists_resources()
+            && reaches_the_classifier(filter)
+            && filter.may_match(self.chunk)
+            && !may_lack_signs;
         if !is_likely || !self.cached_verdicts(&self.budget.rules())?.is_empty() {
             return Ok(Expected::default());
         }

@@ -2,11 +2,15 @@
 
 use model::TraceId;
 use model::column::Cell;
+use model::table::Prefix;
+use query::budget::Budget;
 use query::source::{Chunk, ColumnRef, Expected};
+use query::trace_reader::TraceReader;
 use shard::head::LiveTable;
 
 use super::{Found, Groups, Joiner, runs_in_table};
 use crate::chunk::TableChunk;
+use crate::chunk::expansion::Expansion;
 use crate::chunk::folded::ERROR;
 use crate::chunk::joined::Run;
 use crate::chunk::row_group::{RowGroupChunk, prefetch_all};
@@ -66,7 +70,7 @@ impl Joiner<'_> {
     }
 
     /// For each trace: false only if [`Joiner::needs_failure`] rules it out. Every failure begins with a sign on a single span, so
-    /// the statistics of a row group also hold for the pieces of traces in it. Live spans have no statistics.
+    /// the statistics of a row group also hold for the pieces of traces in it.
     fn may_have_failed(&self, traces: &[TraceId], found: &Found, groups: &Groups) -> query::Result<Vec<bool>> {
         if !self.needs_failure {
             return Ok(vec![true; traces.len()]);
@@ -90,8 +94,10 @@ impl Joiner<'_> {
                 }
             }
         }
+        // A borrowed table must not wait for a CPU slot.
+        let budget = self.fetch_context.budget.without_pause();
         for live in self.snapshot.chunks() {
-            mark_held(live, traces, &mut has_sign);
+            live.read(|table| mark_signs(table, traces, &mut has_sign, &budget))?;
         }
         Ok(has_sign)
     }
@@ -215,4 +221,20 @@ fn mark_held(live: &LiveTable, traces: &[TraceId], marks: &mut [bool]) {
 
 fn rows_of(runs: &[Run]) -> Vec<u32> {
     runs.iter().flat_map(|run| run.rows.clone()).collect()
+}
+
+/// Marks those of the ascending `traces` that have a sign of a failure in a live table.
+fn mark_signs(table: Prefix<'_>, traces: &[TraceId], marks: &mut [bool], budget: &Budget) -> query::Result<()> {
+    let is_undecided = |(trace, is_marked): (&TraceId, &bool)| !is_marked && table.find_trace(trace).is_some();
+    if !traces.iter().zip(&*marks).any(is_undecided) {
+        return Ok(());
+    }
+    let expansion = Expansion::new(budget);
+    let chunk = TableChunk::from(table).expanding_into(&expansion);
+    for ordinal in TraceReader::new(&chunk, budget).traces_with_failure_signs()? {
+        if let Ok(at) = traces.binary_search(&table.traces()[ordinal as usize]) {
+            marks[at] = true;
+        }
+    }
+    Ok(())
 }

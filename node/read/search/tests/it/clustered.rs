@@ -394,6 +394,7 @@ async fn a_query_for_failures_joins_only_traces_with_a_sign_of_one() {
     fixture.send(&[without_status(1_003)]);
     fixture.flush().await;
     fixture.send(&[without_status(1_004)]);
+    fixture.send(&Vec::from_iter((1_005..1_500).map(|trace| piece(trace, 2, false))));
 
     let count = async |filter: &str| {
         fixture
@@ -405,7 +406,7 @@ async fn a_query_for_failures_joins_only_traces_with_a_sign_of_one() {
     assert_eq!(values(&expected).len(), 4);
     assert_eq!(values(&found), values(&expected));
     let spared = unpruned.stats.inspected.spans - pruned.stats.inspected.spans;
-    assert!(spared >= 2 * 996, "{spared}");
+    assert!(spared >= 2 * 996 + 495, "{spared}");
     let (either, _) = count("{ span:failed = true } || { span:childCount > 0 }").await;
     assert_eq!(values(&either).len(), 1_000);
 }

@@ -405,10 +405,11 @@ async fn check_intrinsics(fixture: &Fixture, spans: &[Sent]) {
     let intervals = Intervals::instant(START, START + DAY).unwrap();
     let by_span =
         |filter: &str| format!("{{ {filter} }} | count_over_time() by (trace:id, span:id) with (exemplars=false)");
-    for role in [Role::Request, Role::Call] {
+    let roles = [Role::Request, Role::Call];
+    for (role, has_failed) in roles.into_iter().flat_map(|role| [(role, false), (role, true)]) {
         let matching = verdicts
             .iter()
-            .filter(|(_, verdict)| verdict.role == role && verdict.failure.is_none());
+            .filter(|(_, verdict)| verdict.role == role && verdict.failure.is_some() == has_failed);
         let ids = matching.map(|(span, _)| {
             format!(
                 r#" || (trace:id = "{}" && span:id = "{}")"#,
@@ -417,7 +418,10 @@ async fn check_intrinsics(fixture: &Fixture, spans: &[Sent]) {
             )
         });
         let listed = by_span(&format!(r#"name = "none"{}"#, String::from_iter(ids)));
-        let selected = by_span(&format!(r#"span:role = "{}" && span:failed = false"#, role.word()));
+        let selected = by_span(&format!(
+            r#"span:role = "{}" && span:failed = {has_failed}"#,
+            role.word()
+        ));
         assert_eq!(
             fixture.measure(&selected, intervals).await.0,
             fixture.measure(&listed, intervals).await.0
