@@ -320,9 +320,10 @@ impl RowGroupChunk {
         let Some(read) = self.read_at(column, rows)? else {
             return Ok(None);
         };
-        let read: Arc<[Arc<Column>]> = read.into_iter().map(Arc::new).collect();
-        self.store_in_cache(&part, Decoded::Columns(Arc::clone(&read)), before);
-        Ok(Some(read))
+        // With its whole dictionary, an entry of a few rows would displace hundreds of others.
+        let compacted = only_rows(&read, rows, self.row_count());
+        self.store_in_cache(&part, Decoded::Columns(Arc::clone(&compacted)), before);
+        Ok(Some(compacted))
     }
 
     fn is_cached(&self, part: &Part) -> bool {
