@@ -18,7 +18,7 @@ use crate::{MINUTE, between};
 const SAMPLED_MIN: usize = REQUESTS_MAX * 2 / 5;
 /// The spans of blocks that a scan reads at first: a dozen row groups.
 pub(super) const SCANNED_SPANS: u64 = 768 << 10;
-/// That many spans fill a sample at this level if one in twenty begins a request.
+/// The first sampling level to try. [`SCANNED_SPANS`] fill a sample at it if one in twenty begins a request.
 const LIKELY_LEVEL: u32 = 2;
 
 impl Question {
