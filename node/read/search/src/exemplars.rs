@@ -4,13 +4,15 @@
 //! hashes, so that the lookups of a block go to few row groups.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use block::{Block, BlockIndex, Fence, PAGE_ROWS};
 use futures::StreamExt as _;
-use model::BlockId;
+use model::{BlockId, TraceId};
 use parking_lot::Mutex;
-use query::metrics::exemplars::Origin;
+use query::metrics::exemplars::{Origin, RowAddress};
 use query::metrics::{MetricsPartial, MetricsPlan};
+use shard::blocks::OpenBlock;
 use tokio::task::JoinSet;
 
 use crate::context::QueryContext;
@@ -20,6 +22,8 @@ use crate::stats::ScanStats;
 
 /// With more blocks, each has too few exemplars to read whole columns for them.
 const PREFETCHED_BLOCKS_MAX: usize = 24;
+/// Half the exemplars that a query gets by default.
+const SUFFICIENT_MIN: usize = 50;
 
 /// Reads the ids and starts of the leading row groups during the scan. A scan of one service takes a single round of requests, which
 /// the lookup would double. Every service has spans in those row groups, so the next query finds them cached.
@@ -62,13 +66,18 @@ fn origin_among(block: BlockId, fences: &[Fence], is_clustered: bool, group: usi
     Some(Origin {
         block,
         group: group as u32,
-        hashes: if is_clustered || has_random_ids(fences) {
+        hashes: if leads_with_sample(fences, is_clustered) {
             bound(group)..=bound(group + 1)
         } else {
             0..=u64::MAX
         },
         seed: block::bloom::hash(0, &fence.first_trace.0),
     })
+}
+
+/// Whether a block's leading row groups are a random sample of it.
+fn leads_with_sample(fences: &[Fence], is_clustered: bool) -> bool {
+    is_clustered || has_random_ids(fences)
 }
 
 /// False if trace ids follow the time, as X-Ray's do, or if some senders' ids are shorter than others'.
@@ -80,6 +89,77 @@ pub(crate) fn has_random_ids(fences: &[Fence]) -> bool {
         && last.min_start <= first.min_start.midpoint(first.max_start)
 }
 
+/// The exemplars of one row group.
+struct Lookup {
+    block: BlockId,
+    open: Arc<OpenBlock>,
+    group: u32,
+    rows: Vec<u32>,
+    is_prefetched: bool,
+}
+
+struct Identified {
+    /// The trace and the start of each row.
+    rows: BTreeMap<RowAddress, (TraceId, u64)>,
+    bytes: u64,
+}
+
+impl Lookup {
+    async fn read(self) -> Option<Identified> {
+        let block = self.open.block();
+        let (found, bytes) = match self.is_prefetched {
+            true => block.identify_prefetched(self.group as usize, &self.rows).await.ok()?,
+            false => block.identify(self.group as usize, &self.rows).await.ok()?,
+        };
+        let addresses = self.rows.iter().map(|row| (self.block, self.group, *row));
+        Some(Identified {
+            rows: addresses.zip(found).collect(),
+            bytes,
+        })
+    }
+}
+
+async fn plan_lookups(
+    partial: &MetricsPartial,
+    snapshot: &Snapshot,
+    context: &QueryContext,
+    has_prefetched: bool,
+) -> Vec<Lookup> {
+    let mut by_group = BTreeMap::<_, Vec<u32>>::new();
+    for (block, group, row) in partial.exemplar_rows() {
+        by_group.entry((block, group)).or_default().push(row);
+    }
+    let opening = futures::stream::iter(by_group).map(|((block, group), rows)| async move {
+        let record = snapshot
+            .view
+            .block(block)
+            .filter(|record| record.tenant == snapshot.tenant)?;
+        let open = context.blocks.open_for_scan(&snapshot.view, record).await.ok()?;
+        Some(Lookup {
+            is_prefetched: has_prefetched && is_leading(open.index(), group as usize),
+            block,
+            open,
+            group,
+            rows,
+        })
+    });
+    let opened: Vec<_> = opening.buffered(CONCURRENT_OPENS).collect().await;
+    opened.into_iter().flatten().collect()
+}
+
+/// Whether the prefetched exemplars are many, and a fair sample of all. The others are then not worth a round of requests.
+fn prefetched_suffice(lookups: &[Lookup]) -> bool {
+    let count = |is_prefetched: bool| -> usize {
+        let counted = lookups.iter().filter(|lookup| lookup.is_prefetched == is_prefetched);
+        counted.map(|lookup| lookup.rows.len()).sum()
+    };
+    let is_fair = lookups.iter().all(|lookup| {
+        let index = lookup.open.index();
+        lookup.is_prefetched || leads_with_sample(index.fences(), index.is_clustered())
+    });
+    is_fair && count(true) >= count(false).max(SUFFICIENT_MIN)
+}
+
 /// Looks up the rows that the exemplars of `partial` name. An unreadable row costs only its exemplar. The bytes are bounded by the
 /// number of exemplars, and not charged, so that they cannot cost a finished scan its answer.
 pub(crate) async fn identify(
@@ -89,57 +169,29 @@ pub(crate) async fn identify(
     prefetcher: Option<&Prefetcher>,
     stats: &mut ScanStats,
 ) {
-    let mut by_group = BTreeMap::<_, Vec<u32>>::new();
-    for (block, group, row) in partial.exemplar_rows() {
-        by_group.entry((block, group)).or_default().push(row);
+    let mut lookups = plan_lookups(partial, snapshot, context, prefetcher.is_some()).await;
+    if prefetched_suffice(&lookups) {
+        lookups.retain(|lookup| lookup.is_prefetched);
     }
-    let reading = futures::stream::iter(by_group).map(|((block, group), rows)| async move {
-        let record = snapshot
-            .view
-            .block(block)
-            .filter(|record| record.tenant == snapshot.tenant)?;
-        let open = context.blocks.open_for_scan(&snapshot.view, record).await.ok()?;
+    let reading = futures::stream::iter(lookups).map(|lookup| async move {
         // Each row group has a task, so that they are decoded in parallel. Dropping the set cancels it.
         let mut task = JoinSet::new();
-        let wanted = rows.clone();
         let span = self_tracing::Span::child("exemplars");
-        let is_prefetched = prefetcher.is_some() && is_leading(open.index(), group as usize);
-        task.spawn(async move {
-            match is_prefetched {
-                true => {
-                    span.run(open.block().identify_prefetched(group as usize, &wanted))
-                        .await
-                }
-                false => span.run(open.block().identify(group as usize, &wanted)).await,
-            }
-        });
-        let (found, bytes) = task.join_next().await?.ok()?.ok()?;
-        Some((
-            rows.into_iter()
-                .map(|row| (block, group, row))
-                .zip(found)
-                .collect::<Vec<_>>(),
-            bytes,
-        ))
+        task.spawn(async move { span.run(lookup.read()).await });
+        task.join_next().await?.ok()?
     });
     let mut known = BTreeMap::new();
-    for (found, bytes) in reading
-        .buffered(CONCURRENT_OPENS)
-        .collect::<Vec<_>>()
-        .await
-        .into_iter()
-        .flatten()
-    {
-        known.extend(found);
-        (stats.bytes, stats.reads) = (stats.bytes + bytes, stats.reads + 1);
+    let read: Vec<_> = reading.buffered(CONCURRENT_OPENS).collect().await;
+    for Identified { rows, bytes } in read.into_iter().flatten() {
+        known.extend(rows);
+        stats.bytes += bytes;
+        stats.reads += 1;
     }
     partial.identify_exemplars(&known);
 }
 
 #[cfg(test)]
 mod tests {
-    use model::TraceId;
-
     use super::*;
 
     /// The hashes of four row groups, each with the given last id and first start.

@@ -30,6 +30,18 @@ const SECONDS: u64 = 100;
 
 /// Traces of one span, whose ids ascend with their time. Each service has half the traces of the one before, and one in 101 fails.
 fn send(fixture: &mut Fixture, numbers: std::ops::Range<u64>, all: u64) {
+    send_with_ids(fixture, numbers, all, timed_id);
+}
+
+fn timed_id(number: u64) -> u128 {
+    u128::from((1 << 40) + number)
+}
+
+fn scattered_id(number: u64) -> u128 {
+    u128::from((number + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15)) << 64
+}
+
+fn send_with_ids(fixture: &mut Fixture, numbers: std::ops::Range<u64>, all: u64, id_of: fn(u64) -> u128) {
     let of_service = |service: u32| {
         let spans = numbers
             .clone()
@@ -37,7 +49,7 @@ fn send(fixture: &mut Fixture, numbers: std::ops::Range<u64>, all: u64) {
             .map(|number| {
                 let start = NOW + 1 + number * SECONDS * SECOND / all;
                 Span {
-                    trace_id: u128::from((1 << 40) + number).to_be_bytes().to_vec(),
+                    trace_id: id_of(number).to_be_bytes().to_vec(),
                     kind: 2,
                     start_time_unix_nano: start,
                     end_time_unix_nano: start + u64::from(service),
@@ -206,6 +218,32 @@ async fn the_exemplars_of_a_second_service_need_no_request() {
     let prefetched = exemplars(r#"resource.service.name = "s2""#).await;
     assert_eq!(cache.stats().misses(), misses);
     assert_eq!(prefetched, exemplars("duration = 2ns").await);
+}
+
+/// One block whose first row group, which is prefetched, has two thirds of the traces.
+async fn two_row_groups(id_of: fn(u64) -> u128) -> Fixture {
+    let mut fixture = Fixture::new();
+    for third in [0..32_000, 32_000..64_000, 64_000..96_000] {
+        send_with_ids(&mut fixture, third, 96_000, id_of);
+    }
+    fixture.flush().await;
+    fixture
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn exemplars_beyond_the_prefetched_ones_are_left_out_if_those_are_many_and_fair() {
+    let count = async |fixture: &Fixture, service: &str| {
+        let query = format!(r#"{{ resource.service.name = "{service}" }} | rate() with(exemplars=100)"#);
+        let (found, _) = fixture.measure(&query, steps(1_000)).await;
+        found.series[0].exemplars.len()
+    };
+    let scattered = two_row_groups(scattered_id).await;
+    let of_94_traces = count(&scattered, "s9").await;
+    assert!((50..80).contains(&of_94_traces), "{of_94_traces}");
+    assert_eq!(count(&scattered, "s10").await, 47, "too few are prefetched");
+
+    let timed = two_row_groups(timed_id).await;
+    assert_eq!(count(&timed, "s9").await, 94, "only early ones are prefetched");
 }
 
 /// The home node of every block. It refuses its scans, which then run locally.
