@@ -3,6 +3,7 @@
  *
  * Each round loads the counts and searches the newest traces, which also tells whether the reader is signed in and the window has
  * spans. The panels that scan start after the counts by service, so that they do not delay the charts. Nothing waits for them.
+ * "What changed?" starts with the counts, because it takes longest and its first steps use one core.
  */
 
 /** @import { Panel } from '../components/panel.js' */
@@ -41,6 +42,7 @@ export class LiveScreen {
   #newestList = el('ol.traces');
   #newestLack = '';
   #counted = new PanelGroup([], () => refreshMsOf(this.#window));
+  #explained = new PanelGroup([]);
   #scanned = new PanelGroup([]);
   #costly = new PanelGroup([], () => COSTLY_MS);
   #running;
@@ -74,7 +76,7 @@ export class LiveScreen {
   }
 
   get #panels() {
-    return [...this.#counted.panels, ...this.#scanned.panels, ...this.#costly.panels, this.#running];
+    return [...this.#counted.panels, this.changes, ...this.#scanned.panels, ...this.#costly.panels, this.#running];
   }
 
   /**
@@ -86,7 +88,8 @@ export class LiveScreen {
    */
   start(layout, { counted, scanned, costly = [] }) {
     this.#counted.panels = counted;
-    this.#scanned.panels = [this.changes, ...scanned];
+    this.#explained.panels = [this.changes];
+    this.#scanned.panels = scanned;
     this.#costly.panels = costly;
     for (const one of this.#panels) one.onLoad = () => this.#drawNotices();
     replace(this.root, this.#problems, this.#notices, this.#emptyState, this.counts.note, replace(this.#content, layout));
@@ -107,18 +110,19 @@ export class LiveScreen {
 
   async #round() {
     const counting = this.#content.hidden ? undefined : this.#counted.loadDue();
+    const explaining = counting && this.#explained.loadDue();
     await this.counts.headStart();
     const searching = withProgress(this.newest, () => searchTraces(this.spans, this.#searchable, { isBusy: this.counts.isBusy }));
     const scansEarly = counting && (await this.#mayScan(counting, searching));
     // Throws if the screen was left meanwhile, which panels do not.
     await pause(0);
-    if (scansEarly) this.#startScans(counting);
+    if (scansEarly) this.#startScans(counting, explaining);
 
     const { entries, lack } = await searching;
     if (entries.length > 0 || (await this.#hasOlderSpans())) {
       this.#showContent();
       refresh(this.#newestList, listItems(entries));
-      if (!scansEarly) this.#startScans(counting ?? this.#counted.loadDue());
+      if (!scansEarly) this.#startScans(counting, explaining);
     } else {
       this.#hideContent();
       await this.#drawEmptyState();
@@ -141,14 +145,14 @@ export class LiveScreen {
     return Promise.race([searched, hasRequests, pause(PATIENCE_MS).then(() => true)]);
   }
 
-  /** @param {Promise<void>} counting */
-  async #startScans(counting) {
-    await Promise.all([counting, this.#scanned.loadDue(), this.#costly.loadDue()]);
+  /** @param {Promise<void>} counting @param {Promise<void>} explaining Both start now if the round has not started them */
+  async #startScans(counting = this.#counted.loadDue(), explaining = this.#explained.loadDue()) {
+    await Promise.all([counting, explaining, this.#scanned.loadDue(), this.#costly.loadDue()]);
     this.#content.ariaBusy = 'false';
   }
 
   #makeAllDue() {
-    for (const group of [this.#counted, this.#scanned, this.#costly]) group.makeDue();
+    for (const group of [this.#counted, this.#explained, this.#scanned, this.#costly]) group.makeDue();
   }
 
   /** Whether a long window has spans before its searchable part. */
