@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use block::{Block, BlockIndex, Fence, PAGE_ROWS};
 use futures::StreamExt as _;
+use futures::stream::BoxStream;
 use model::{BlockId, TraceId};
 use parking_lot::Mutex;
 use query::metrics::exemplars::{Origin, RowAddress};
@@ -119,17 +120,18 @@ impl Lookup {
     }
 }
 
-async fn plan_lookups(
+/// Opens the blocks only as the stream is read.
+fn plan_lookups<'a>(
     partial: &MetricsPartial,
-    snapshot: &Snapshot,
-    context: &QueryContext,
+    snapshot: &'a Snapshot,
+    context: &'a QueryContext,
     has_prefetched: bool,
-) -> Vec<Lookup> {
+) -> BoxStream<'a, Lookup> {
     let mut by_group = BTreeMap::<_, Vec<u32>>::new();
     for (block, group, row) in partial.exemplar_rows() {
         by_group.entry((block, group)).or_default().push(row);
     }
-    let opening = futures::stream::iter(by_group).map(|((block, group), rows)| async move {
+    let opening = futures::stream::iter(by_group).map(move |((block, group), rows)| async move {
         let record = snapshot
             .view
             .block(block)
@@ -143,8 +145,10 @@ async fn plan_lookups(
             rows,
         })
     });
-    let opened: Vec<_> = opening.buffered(CONCURRENT_OPENS).collect().await;
-    opened.into_iter().flatten().collect()
+    opening
+        .buffered(CONCURRENT_OPENS)
+        .filter_map(std::future::ready)
+        .boxed()
 }
 
 /// Whether the prefetched exemplars are many, and a fair sample of all. The others are then not worth a round of requests.
@@ -169,11 +173,16 @@ pub(crate) async fn identify(
     prefetcher: Option<&Prefetcher>,
     stats: &mut ScanStats,
 ) {
-    let mut lookups = plan_lookups(partial, snapshot, context, prefetcher.is_some()).await;
-    if prefetched_suffice(&lookups) {
-        lookups.retain(|lookup| lookup.is_prefetched);
+    let mut lookups = plan_lookups(partial, snapshot, context, prefetcher.is_some());
+    // A query with a prefetcher has few blocks, which may all be open at once.
+    if prefetcher.is_some() {
+        let mut all: Vec<_> = lookups.collect().await;
+        if prefetched_suffice(&all) {
+            all.retain(|lookup| lookup.is_prefetched);
+        }
+        lookups = futures::stream::iter(all).boxed();
     }
-    let reading = futures::stream::iter(lookups).map(|lookup| async move {
+    let reading = lookups.map(|lookup| async move {
         // Each row group has a task, so that they are decoded in parallel. Dropping the set cancels it.
         let mut task = JoinSet::new();
         let span = self_tracing::Span::child("exemplars");
