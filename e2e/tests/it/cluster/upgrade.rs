@@ -20,7 +20,7 @@ use super::{GAP_MAX, GAP_SLACK, SETTLE_SECONDS};
 use crate::fixture::eventually;
 
 /// The feature levels of the last release and of this program.
-pub(crate) const FORMER_LEVEL: u64 = 3;
+pub(crate) const FORMER_LEVEL: u64 = 4;
 pub(crate) const LEVEL: u64 = 4;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,7 +11,7 @@ use super::{PODS, ScenarioContext, TENANT, lifecycle};
 use crate::cluster::upgrade::{FORMER_LEVEL, LEVEL};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-const FORMER_VERSION: &str = "0.3.0";
+const FORMER_VERSION: &str = "0.4.0";
 /// Without a new feature level the operator has nothing to finalize, and the rollback stays open.
 const FINALIZED: &str = if LEVEL > FORMER_LEVEL { VERSION } else { FORMER_VERSION };
 
