@@ -18,7 +18,8 @@ pub mod attribute;
 mod deduplicated;
 pub mod interner;
 mod prefix;
-pub mod sparse;
+pub mod span_index;
+mod sparse;
 mod streamed;
 
 #[cfg(test)]
@@ -32,6 +33,7 @@ pub use self::attribute::{AttributeColumn, AttributeData, ValueType};
 pub use self::deduplicated::{DeduplicatedBytes, LlmMessages};
 pub use self::interner::Interner;
 pub use self::prefix::{Extent, Prefix, RawRows};
+use self::span_index::SpanIndex;
 pub use self::sparse::{SparseBytes, SparseCounts};
 pub use self::streamed::STREAMED_KEY;
 pub(crate) use self::streamed::STREAMED_RESOURCE;
@@ -100,8 +102,8 @@ pub struct SpanTable {
     trace_index: HashTable<u32>,
     hasher: DefaultHashBuilder,
     trace: Vec<u32>,
-    /// The rows of [`SpanTable::append_distinct`], by (trace, span id). Several rows may have the same ids.
-    span_index: HashTable<u32>,
+    /// The rows of [`SpanTable::append_distinct`].
+    span_index: SpanIndex,
     span_id: Vec<[u8; 8]>,
     parent_span_id: Vec<[u8; 8]>,
     start: Vec<u64>,
@@ -516,7 +518,7 @@ impl SpanTable {
         let interned = self.traces.capacity() * 16
             + self.trace_sizes.capacity() * 16
             + self.trace_index.allocation_size()
-            + self.span_index.allocation_size()
+            + self.span_index.heap_bytes()
             + self.attribute_index.allocation_size()
             + self.names.heap_bytes()
             + self.resources.heap_bytes()

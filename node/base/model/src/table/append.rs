@@ -2,21 +2,14 @@
 
 use std::hash::BuildHasher;
 
-use hashbrown::DefaultHashBuilder;
-
 use super::{ATTRIBUTE_COLUMNS_MAX, AttributeColumn, NO_COLUMN, SpanTable, TraceSize, ValueType};
 use crate::ids::TraceId;
 use crate::key_pattern::is_numbered;
 use crate::llm_messages;
 use crate::otlp::{self, KIND_MAX, Repeated, SpanView, span_field};
-use crate::parts::kinds_agree;
 use crate::proto::{self, Malformed};
 use crate::times::SpanTimes;
 use crate::value::ValueRef;
-
-/// Further parts of a span are not indexed, so that thousands of them do not take quadratic time. Folding drops their
-/// duplicates.
-const INDEXED_PARTS_MAX: usize = 16;
 
 impl SpanTable {
     /// Appends one span, given as an OTLP `Span` message that passed ingest, and returns its row.
@@ -100,51 +93,13 @@ impl SpanTable {
     pub fn append_distinct(&mut self, resource: u32, scope: u32, span: &[u8]) -> Result<Option<u32>, Malformed> {
         let (row, repeated_bytes) = self.append_row(resource, scope, span)?;
         self.take_parents_resource(row);
-        let hash = span_hash(&self.hasher, &self.trace, &self.span_id, row);
-        let (mut same_id, mut is_repeated) = (0, false);
-        let is_duplicate = |other: &u32| {
-            let is_same_id = self.is_same_id(*other, row);
-            same_id += usize::from(is_same_id);
-            is_repeated |= is_same_id && kinds_agree(self.kind[*other as usize], self.kind[row as usize]);
-            is_same_id && self.is_equal_span(*other, row)
-        };
-        if self.span_index.find(hash, is_duplicate).is_some() {
+        if !self.index_distinct(row) {
             self.pop_row(row, span.len());
             return Ok(None);
         }
         self.count_repeated(row, repeated_bytes);
-        if is_repeated {
-            self.repeated.push(row);
-        }
-        if same_id >= INDEXED_PARTS_MAX && self.unfinished.last() == Some(&row) {
-            self.pass_resource_down(row);
-            return Ok(Some(row));
-        }
-        let rehash = |row: &u32| span_hash(&self.hasher, &self.trace, &self.span_id, *row);
-        self.span_index.insert_unique(hash, row, rehash);
         self.pass_resource_down(row);
         Ok(Some(row))
-    }
-
-    fn is_same_id(&self, a: u32, b: u32) -> bool {
-        self.trace[a as usize] == self.trace[b as usize] && self.span_id[a as usize] == self.span_id[b as usize]
-    }
-
-    fn is_equal_span(&self, a: u32, b: u32) -> bool {
-        let (x, y) = (a as usize, b as usize);
-        let cheap = self.start[x] == self.start[y]
-            && self.duration[x] == self.duration[y]
-            && self.kind[x] == self.kind[y]
-            && self.name[x] == self.name[y]
-            && self.resource[x] == self.resource[y]
-            && self.scope[x] == self.scope[y];
-        if !cheap {
-            return false;
-        }
-        let (mut one, mut other) = (Vec::new(), Vec::new());
-        self.write_span(a, &mut one);
-        self.write_span(b, &mut other);
-        one == other
     }
 
     /// Removes the last row, whose trace, name and attribute values also occur in earlier rows.
@@ -381,9 +336,4 @@ impl SpanTable {
             column.roll_back(row);
         }
     }
-}
-
-fn span_hash(hasher: &DefaultHashBuilder, trace: &[u32], span_id: &[[u8; 8]], row: u32) -> u64 {
-    let (trace, span_id) = (trace[row as usize], span_id[row as usize]);
-    hasher.hash_one((trace, u64::from_le_bytes(span_id)))
 }

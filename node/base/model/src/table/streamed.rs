@@ -4,8 +4,6 @@
 //! table, whichever node received them, and the mark is replaced as soon as the table also has the parent's resource. If a cut
 //! falls between the two, the mark stays in the block.
 
-use std::hash::BuildHasher as _;
-
 use hashbrown::HashMap;
 
 use super::SpanTable;
@@ -37,7 +35,7 @@ impl Streamed {
 
 impl SpanTable {
     /// Whether a marked row may take a resource. One with attributes that a grant has fixed is another sender's.
-    fn is_inheritable(&self, resource: u32) -> bool {
+    pub(super) fn is_inheritable(&self, resource: u32) -> bool {
         resource_message(self.resources.get(resource))
             .is_ok_and(|parent| Ownership::of(&[], parent) != Ownership::Different)
     }
@@ -48,14 +46,10 @@ impl SpanTable {
         if self.streamed.mark != Some(self.resource[at]) {
             return;
         }
-        let (trace, parent) = (self.trace[at], self.parent_span_id[at]);
-        let hash = self.hasher.hash_one((trace, u64::from_le_bytes(parent)));
-        let is_parent = |other: &&u32| {
-            (self.trace[**other as usize], self.span_id[**other as usize]) == (trace, parent)
-                && self.is_inheritable(self.resource[**other as usize])
-        };
+        let parents = self.representatives(self.trace[at], self.parent_span_id[at]);
+        let inheritable = parents.filter(|parent| self.is_inheritable(self.resource[*parent as usize]));
         // The earliest row, because the order of the index differs between processes.
-        if let Some(parent) = self.span_index.iter_hash(hash).filter(is_parent).min().copied() {
+        if let Some(parent) = inheritable.min() {
             self.resource[at] = self.resource[parent as usize];
         }
     }

@@ -259,3 +259,26 @@ fn duplicates_are_dropped_but_distinct_spans_may_share_an_id() {
     table.write_span(2, &mut bytes);
     assert_eq!(bytes, span("b", 1, "x"));
 }
+
+#[test]
+fn a_look_up_compares_few_of_the_spans_that_share_an_id() {
+    let span = |number: i32| Span {
+        trace_id: vec![1; 16],
+        span_id: vec![2; 8],
+        name: "poll".into(),
+        kind: number % 3,
+        start_time_unix_nano: 1,
+        end_time_unix_nano: 2,
+        attributes: vec![text("k", &number.to_string())],
+        ..Default::default()
+    };
+    let mut table = SpanTable::new();
+    for is_resent in [false, true] {
+        for number in 0..1000 {
+            let row = table.append_distinct(0, 0, &span(number).encode_to_vec()).unwrap();
+            assert_eq!(row.is_none(), is_resent, "{number}");
+        }
+    }
+    assert_eq!(table.len(), 1000);
+    assert_eq!(table.representatives(0, [2; 8]).count(), 3);
+}
