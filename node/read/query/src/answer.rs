@@ -12,7 +12,11 @@ use std::collections::BTreeMap;
 
 use model::{SpanId, TraceId};
 
-use crate::value::Static;
+use crate::value::{ALLOCATION_BYTES, Static, named_values_bytes};
+
+/// A match, its entries in [`TopTraces`], and the first node of its map of services.
+const TRACE_BYTES: usize = 640;
+const SERVICE_BYTES: usize = 64;
 
 /// A trace that matches a search.
 #[derive(Clone, Debug, PartialEq)]
@@ -67,6 +71,12 @@ pub struct SpanMatch {
     pub duration_nanos: u64,
     /// The span's values of the fields that the query mentions or selects.
     pub attributes: Vec<(String, Static)>,
+}
+
+impl SpanMatch {
+    pub(crate) fn held_bytes(&self) -> usize {
+        size_of::<Self>() + ALLOCATION_BYTES + self.name.len() + named_values_bytes(&self.attributes)
+    }
 }
 
 /// Sort order of search results. Ties are broken by trace id.
@@ -125,9 +135,20 @@ impl TraceMatch {
 
     /// Approximate memory use in bytes, for the query's budget.
     pub fn held_bytes(&self) -> usize {
-        let span_bytes = |span: &SpanMatch| 64 + span.name.len() + span.attributes.len() * 64;
-        let set_bytes = |set: &SpansetMatch| 64 + set.spans.iter().map(span_bytes).sum::<usize>();
-        128 + self.spansets.iter().map(set_bytes).sum::<usize>() + self.services.len() * 48
+        let set_bytes = |set: &SpansetMatch| {
+            let spans = set.spans.iter().map(SpanMatch::held_bytes).sum::<usize>();
+            size_of::<SpansetMatch>() + named_values_bytes(&set.attributes) + spans
+        };
+        let root = self
+            .root
+            .as_ref()
+            .map_or(0, |root| root.service.len() + root.name.len());
+        let services = self.services.keys().map(String::len).sum::<usize>();
+        TRACE_BYTES
+            + root
+            + SERVICE_BYTES * self.services.len()
+            + services
+            + self.spansets.iter().map(set_bytes).sum::<usize>()
     }
 
     /// Merges another match of the same trace that was computed from other spans. Keeps the earliest start, the longest

@@ -110,6 +110,7 @@ impl Default for Limits {
 #[derive(Debug)]
 pub struct SharedMemory {
     held: AtomicU64,
+    held_most: AtomicU64,
     limit: AtomicU64,
     name: &'static str,
 }
@@ -119,6 +120,7 @@ impl SharedMemory {
     pub fn new(limit: u64, name: &'static str) -> SharedMemory {
         SharedMemory {
             held: AtomicU64::new(0),
+            held_most: AtomicU64::new(0),
             limit: AtomicU64::new(limit),
             name,
         }
@@ -134,6 +136,11 @@ impl SharedMemory {
         self.held.load(Ordering::Relaxed)
     }
 
+    /// The most bytes that were held at once since the last call.
+    pub fn take_held_most(&self) -> u64 {
+        self.held_most.swap(self.held(), Ordering::Relaxed)
+    }
+
     fn hold(&self, bytes: u64) -> Result<()> {
         let limit = self.limit.load(Ordering::Relaxed);
         let before = self.held.fetch_add(bytes, Ordering::Relaxed);
@@ -145,6 +152,7 @@ impl SharedMemory {
                 name: self.name,
             });
         }
+        self.held_most.fetch_max(before + bytes, Ordering::Relaxed);
         Ok(())
     }
 }

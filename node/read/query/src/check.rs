@@ -5,9 +5,6 @@
 //! `parent.` and arithmetic or comparison between aggregates are supported; spanset operators over several spansets per
 //! trace are rejected here, before anything is read, rather than at run time.
 
-use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
-
 use itertools::Itertools as _;
 use model::Scope;
 
@@ -19,8 +16,7 @@ use crate::error::{Error, Result, shortened};
 use crate::field::{Field, Name, Type};
 use crate::lex::{Sym, Tok, Token, lex, position};
 use crate::limits;
-use crate::matcher::Regex;
-use crate::pattern::Pattern;
+use crate::pattern::compile_regex;
 use crate::value::{CompareOp, Static};
 
 /// Checks a whole query.
@@ -39,73 +35,6 @@ pub(crate) fn check_filter(expr: &Expr) -> Result<()> {
             "a filter needs a condition that is true or false: {{ {expr} }}"
         )),
     }
-}
-
-/// Compiles a regular expression with TraceQL's semantics ([`Pattern`]): anchored at both ends, bounded in size.
-///
-/// A request is checked and planned several times, and compiling takes a third of a millisecond, so the last few are kept.
-pub(crate) fn compile_regex(pattern: &str) -> Result<Regex> {
-    const KEPT_MAX: usize = 8;
-    static KEPT: Mutex<VecDeque<(String, Regex)>> = Mutex::new(VecDeque::new());
-    let kept = || KEPT.lock().unwrap_or_else(PoisonError::into_inner);
-    // A clone shares the program, but has scratch memory of its own.
-    if let Some((_, regex)) = kept().iter().find(|(known, _)| known == pattern) {
-        return Ok(regex.clone());
-    }
-    let regex = Regex::new(pattern)?;
-    let mut kept = kept();
-    kept.truncate(KEPT_MAX - 1);
-    kept.push_front((pattern.to_owned(), regex.clone()));
-    Ok(regex)
-}
-
-pub(crate) fn build_regex(pattern: &str) -> Result<regex::Regex> {
-    let refused = |reason: String| {
-        Error::invalid(format!(
-            "invalid regular expression ({reason}): {}",
-            Static::str(pattern)
-        ))
-    };
-    if pattern.len() > limits::QUERY_BYTES_MAX {
-        return Err(refused(format!(
-            "only a list of values such as a|b|c may exceed {} bytes",
-            limits::QUERY_BYTES_MAX
-        )));
-    }
-    let translated = Pattern::new(pattern);
-    // Parse the pattern without the anchors first: inside their group, the invalid `a)|(b` would parse as two groups.
-    regex_syntax::Parser::new()
-        .parse(translated.text())
-        .map_err(|error| refused(regex_fault(&translated, &error)))?;
-    regex::RegexBuilder::new(&format!(r"\A(?:{})\z", translated.text()))
-        .dot_matches_new_line(true)
-        .size_limit(limits::REGEX_BYTES_MAX)
-        .dfa_size_limit(limits::REGEX_DFA_BYTES_MAX)
-        .build()
-        .map_err(|error| match error {
-            regex::Error::CompiledTooBig(bytes) => refused(format!(
-                "takes more than {bytes} bytes once compiled; a plain list a|b|c may be longer"
-            )),
-            // Errors caused only by the added anchors: a comment that swallows the second one, one level of nesting too
-            // many.
-            error => refused(last_line(&error)),
-        })
-}
-
-fn last_line(error: &impl std::fmt::Display) -> String {
-    let text = error.to_string();
-    let line = text.lines().last().unwrap_or_default();
-    line.trim_start_matches("error: ").to_owned()
-}
-
-/// The reason and its position in the pattern, on one line; the `regex` crate's own message takes several lines.
-fn regex_fault(pattern: &Pattern, error: &regex_syntax::Error) -> String {
-    let (reason, span) = match error {
-        regex_syntax::Error::Parse(error) => (error.kind().to_string(), error.span()),
-        regex_syntax::Error::Translate(error) => (error.kind().to_string(), error.span()),
-        error => return last_line(error),
-    };
-    format!("{reason} at character {}", pattern.char_position(span.start.offset))
 }
 
 /// Longer quotes are not located: the search could be slow on repetitive text.

@@ -17,9 +17,9 @@ use model::Scope;
 
 use crate::ast::{Expr, Flavour, LogicOp, Pipeline, SpansetExpr, SpansetOp, Stage};
 use crate::error::Result;
-use crate::field::{Field, Intrinsic, Name, scope_repeats};
+use crate::field::{Field, FieldSet, Intrinsic, Name, scope_repeats};
 use crate::plan::mentioned;
-use crate::predicate::{Predicate, add_field, and, compile_independent, expr_fields};
+use crate::predicate::{Predicate, and, compile_independent, expr_fields};
 use crate::value::{CompareOp, Static};
 
 const SCOPES: [Scope; 2] = [Scope::Event, Scope::Link];
@@ -51,7 +51,7 @@ pub(crate) struct Choice {
     pub(crate) scope: Scope,
     pub(crate) conditions: Vec<Condition>,
     /// Every field of the scope that the query names.
-    pub(crate) fields: Vec<Field>,
+    pub(crate) fields: Arc<FieldSet>,
 }
 
 /// The choices of a pipeline, one for each scope that it names.
@@ -118,7 +118,7 @@ fn conditions_on(scope: Scope, expr: &Expr) -> Vec<&Expr> {
 
 /// The fields of elements that a condition names outside of negations.
 fn tested_fields(expr: &Expr) -> BTreeSet<Field> {
-    let mut fields = Vec::new();
+    let mut fields = FieldSet::new();
     match expr {
         Expr::Logic(_, operands) => return operands.iter().flat_map(tested_fields).collect(),
         Expr::Not(inner) if !matches!(**inner, Expr::Field(_)) => {}
@@ -144,11 +144,12 @@ impl Condition {
 impl Choices {
     /// `read_later` are the fields that a metrics function reads from the pipeline's spans.
     pub(crate) fn new(pipeline: &Pipeline, read_later: &[&Field]) -> Result<Self> {
-        let (mut named, mut choices) = (Vec::new(), Vec::new());
+        let mut named = FieldSet::new();
+        let mut choices = Vec::new();
         mentioned(pipeline, &mut named);
-        read_later.iter().for_each(|field| add_field(field, &mut named));
+        named.extend(read_later.iter().copied().cloned());
         for scope in SCOPES {
-            let fields = Vec::from_iter(
+            let fields = FieldSet::from_iter(
                 named
                     .iter()
                     .filter(|field| element_scope(field) == Some(scope))
@@ -162,7 +163,7 @@ impl Choices {
                 choices.push(Arc::new(Choice {
                     scope,
                     conditions,
-                    fields,
+                    fields: fields.into(),
                 }));
             }
         }

@@ -302,6 +302,9 @@ pub struct Field {
     pub name: Name,
 }
 
+/// Distinct fields in their order of mention. A query may name thousands.
+pub(crate) type FieldSet = indexmap::IndexSet<Field>;
+
 impl Field {
     /// An intrinsic of the span, spelled as in results: without its scope if it has an unscoped spelling.
     pub fn intrinsic(which: Intrinsic) -> Field {

@@ -15,6 +15,9 @@ pub fn traceql_parse(bytes: &[u8]) {
     let _ = crate::shorthand::filter_of(text);
     let _ = crate::templates::without_literals(text);
     let _ = crate::templates::without_numbers(text, 100);
+    if crate::check_patterns(&[text]).is_err() {
+        return;
+    }
     let Ok(query) = crate::parse_unchecked(text) else {
         return;
     };
@@ -34,11 +37,28 @@ pub fn traceql_parse(bytes: &[u8]) {
     }
 }
 
+/// Compiles the first line as a regular expression, if a client may send it, and matches the rest against it.
+pub fn traceql_pattern(bytes: &[u8]) {
+    let Ok(text) = std::str::from_utf8(bytes) else { return };
+    let (pattern, value) = text.split_once('\n').unwrap_or((text, ""));
+    let query = format!("{{ name =~ {} }}", crate::value::Static::str(pattern));
+    if query.len() <= limits::QUERY_BYTES_MAX
+        && crate::check_patterns(&[&query]).is_ok()
+        && let Ok(regex) = crate::pattern::compile_regex(pattern)
+        && regex.is_match(value)
+    {
+        assert!(memchr::memmem::find(value.as_bytes(), regex.needle()).is_some());
+    }
+}
+
 /// Parses an unfinished query, in full and truncated at its middle. The resulting filter must be bounded in size, and
 /// parse again once printed.
 pub fn traceql_lenient(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     for typed in [text, &text[..text.floor_char_boundary(text.len() / 2)]] {
+        if crate::check_patterns(&[typed]).is_err() {
+            continue;
+        }
         let Some(filter) = crate::parse_lenient(typed) else {
             continue;
         };

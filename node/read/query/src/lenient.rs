@@ -26,11 +26,13 @@ pub fn parse_lenient(text: &str) -> Option<Expr> {
         if !alternatives.contains(&expr) {
             alternatives.push(expr);
         }
+        if alternatives.len() > ALTERNATIVES_MAX {
+            return None;
+        }
     }
     match alternatives.len() {
         0 => None,
         1 => alternatives.pop(),
-        n if n > ALTERNATIVES_MAX => None,
         _ => Some(Expr::Logic(LogicOp::Or, alternatives)),
     }
 }

@@ -34,7 +34,8 @@
 //!
 //! Invariants:
 //! - the result depends neither on how spans are divided into chunks nor on the order in which chunks are searched;
-//! - the [`budget::Budget`] is checked once per column and trace, and every [`budget::BATCH`] rows in row-by-row loops;
+//! - the [`budget::Budget`] is checked once per column and trace, and every [`budget::BATCH`] rows in row-by-row loops,
+//!   and inside costly predicates (`interrupt`);
 //! - recursion is bounded by [`limits::DEPTH_MAX`].
 
 pub mod answer;
@@ -51,6 +52,7 @@ pub mod field;
 pub mod flat;
 #[doc(hidden)]
 pub mod fuzzing;
+mod interrupt;
 mod lenient;
 mod lex;
 pub mod limits;
@@ -73,7 +75,6 @@ pub mod tags;
 pub mod templates;
 pub mod trace_reader;
 pub mod value;
-mod value_set;
 pub mod view;
 mod walk;
 mod words;
@@ -90,6 +91,7 @@ pub use error::{Error, Kind, Result};
 pub use lenient::parse_lenient;
 pub use lex::counted_bytes;
 pub use parse::parse_field;
+pub use pattern::cost::check_patterns;
 pub use pick::{Levels, SpanPick, pick_spans};
 pub use plan::{SearchPlan, SearchRequest};
 pub use selector::TraceSelector;

@@ -18,7 +18,15 @@ pub const REGEXES_MAX: usize = 16;
 pub const REFUSAL_CHARS_MAX: usize = 300;
 /// Compiled program size of one regular expression: `a{1000}{1000}` is refused. Long lists of values are not compiled.
 pub const REGEX_BYTES_MAX: usize = 1 << 20;
-/// Lazy-DFA cache of one regular expression while it runs.
+/// Compiled size of all regular expressions of a client's request.
+pub const REGEXES_BYTES_MAX: usize = REGEXES_MAX * REGEX_BYTES_MAX;
+/// Classes such as `\pL` in a client's request. Each expands to kilobytes before the compiled size is known.
+pub const REGEX_UNICODE_CLASSES_MAX: usize = 256;
+/// Characters and ranges in the brackets of a client's request. The library sorts a class again for each.
+pub const REGEX_CLASS_MEMBERS_MAX: usize = 5_000;
+/// Characters of the classes that ignore case in a client's request: all of Unicode for each of [`REGEXES_MAX`] patterns.
+pub const REGEX_FOLDED_CHARS_MAX: usize = 18_000_000;
+/// Lazy-DFA cache of one regular expression while it runs, at most.
 pub const REGEX_DFA_BYTES_MAX: usize = 8 << 20;
 /// Maximum number of `by(...)` attributes of a metrics function, as in Tempo.
 pub const METRICS_BY_MAX: usize = 5;

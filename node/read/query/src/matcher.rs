@@ -2,15 +2,13 @@
 
 use std::cmp::Ordering;
 use std::collections::HashSet;
-use std::sync::Arc;
 
 use model::column::{Verdict, slice_at};
-use regex_syntax::hir::{Hir, HirKind};
 
-use crate::check::{build_regex, compile_regex};
 use crate::error::Result;
+use crate::interrupt;
+use crate::pattern::{Regex, compile_regex};
 use crate::value::{CompareOp, Static, number, spelled_by};
-use crate::value_set::ValueSet;
 
 /// The condition that a value must satisfy. A value of another type than the literal's never matches, regardless of the
 /// operator, unless the literal is a string, as dashboard variables always are. Then numbers and booleans are compared with
@@ -28,72 +26,6 @@ pub(crate) enum Matcher {
     NotRegex(Box<Regex>),
 }
 
-/// A compiled pattern: a set of values, a regular expression, or the union of both.
-#[derive(Clone, Debug)]
-pub(crate) struct Regex {
-    values: Option<Arc<ValueSet>>,
-    regex: Option<regex::Regex>,
-    text: Arc<str>,
-    /// A text that every match contains; empty if none is known.
-    needle: Box<[u8]>,
-}
-
-impl Regex {
-    /// [`compile_regex`] without its cache.
-    pub(crate) fn new(pattern: &str) -> Result<Regex> {
-        if let Some((values, others)) = ValueSet::split(pattern) {
-            return Ok(Regex {
-                values: Some(values.into()),
-                regex: (!others.is_empty())
-                    .then(|| build_regex(&others.join("|")))
-                    .transpose()?,
-                text: pattern.into(),
-                needle: Box::default(),
-            });
-        }
-        let regex = build_regex(pattern)?;
-        let parsed = regex_syntax::parse(regex.as_str());
-        Ok(Regex {
-            values: None,
-            text: regex.as_str().into(),
-            needle: parsed.as_ref().map_or(&[][..], longest_literal).into(),
-            regex: Some(regex),
-        })
-    }
-
-    pub(crate) fn as_str(&self) -> &str {
-        &self.text
-    }
-
-    /// The anchored syntax tree; `None` for a list that is too long to parse again.
-    pub(crate) fn parsed(&self) -> Option<Hir> {
-        match self.values {
-            None => regex_syntax::parse(&self.text).ok(),
-            Some(_) if self.text.len() > crate::limits::QUERY_BYTES_MAX => None,
-            Some(_) => regex_syntax::parse(&format!(r"\A(?:{})\z", crate::translate_pattern(&self.text))).ok(),
-        }
-    }
-
-    pub(crate) fn is_match(&self, text: &str) -> bool {
-        self.regex.as_ref().is_some_and(|regex| regex.is_match(text))
-            || self.values.as_ref().is_some_and(|values| values.contains(text))
-    }
-}
-
-/// The longest literal that is a part of every match.
-fn longest_literal(pattern: &Hir) -> &[u8] {
-    match pattern.kind() {
-        HirKind::Literal(literal) => &literal.0,
-        HirKind::Capture(group) => longest_literal(&group.sub),
-        HirKind::Concat(parts) => parts
-            .iter()
-            .map(longest_literal)
-            .max_by_key(|text| text.len())
-            .unwrap_or_default(),
-        _ => &[],
-    }
-}
-
 /// Ids share their length and often a prefix, so comparing the last byte first avoids most calls of `memcmp`.
 #[inline]
 fn is_same(text: &[u8], literal: &[u8]) -> bool {
@@ -107,6 +39,22 @@ impl Matcher {
             (CompareOp::NotMatch, Static::Str(pattern)) => Matcher::NotRegex(compile_regex(pattern)?.into()),
             (op, value) => Matcher::Compare(op, value.clone()),
         })
+    }
+
+    /// Whether the matcher accepts only texts that it lists.
+    pub(crate) fn is_text_lookup(&self) -> bool {
+        matches!(
+            self,
+            Matcher::Compare(CompareOp::Eq, Static::Str(_)) | Matcher::OneOf(_)
+        )
+    }
+
+    /// The worst cost of a byte of text, in the steps of [`interrupt`]; 0 unless a regular expression runs.
+    pub(crate) fn steps_per_byte(&self) -> usize {
+        match self {
+            Matcher::Regex(regex) | Matcher::NotRegex(regex) => regex.steps_per_byte(),
+            Matcher::Compare(..) | Matcher::OneOf(_) => 0,
+        }
     }
 
     /// Whether every element of an array must match, rather than any.
@@ -143,7 +91,7 @@ impl Matcher {
     /// A text that every accepted text contains.
     pub(crate) fn needle(&self) -> Option<&[u8]> {
         match self {
-            Matcher::Regex(regex) => Some(&regex.needle),
+            Matcher::Regex(regex) => Some(regex.needle()),
             Matcher::Compare(CompareOp::Eq, Static::Str(text)) => Some(text.as_bytes()),
             _ => None,
         }
@@ -152,7 +100,7 @@ impl Matcher {
     /// Whether the matcher is a pattern that no integer matches.
     pub(crate) fn rejects_integers(&self) -> bool {
         let is_foreign = |byte: &u8| !byte.is_ascii_digit() && *byte != b'-';
-        matches!(self, Matcher::Regex(regex) if regex.needle.iter().any(is_foreign))
+        matches!(self, Matcher::Regex(regex) if regex.needle().iter().any(is_foreign))
     }
 
     /// Whether the [needle](Self::needle) rules out all numbers and booleans.
@@ -186,7 +134,7 @@ impl Matcher {
     /// Whether the matcher is a pattern that needs more characters than this integer has, with its sign.
     fn outgrows(&self, value: i64) -> bool {
         let digits = || value.unsigned_abs().checked_ilog10().unwrap_or(0) as usize + 1;
-        matches!(self, Matcher::Regex(regex) if regex.needle.len() > digits() + usize::from(value < 0))
+        matches!(self, Matcher::Regex(regex) if regex.needle().len() > digits() + usize::from(value < 0))
     }
 
     /// The general case for numbers, without the integer fast path.
@@ -199,7 +147,8 @@ impl Matcher {
             Matcher::Compare(op, literal) => value.order(literal).is_some_and(|o| op.accepts(o)),
             Matcher::OneOf(texts) => {
                 let mut numbers = texts.iter().filter_map(|text| number(text));
-                numbers.any(|literal| value.order(&literal) == Some(Ordering::Equal))
+                interrupt::may_spend(texts.len())
+                    && numbers.any(|literal| value.order(&literal) == Some(Ordering::Equal))
             }
             Matcher::Regex(_) | Matcher::NotRegex(_) => self.accepts_str(&value.display()),
         }

@@ -1,4 +1,5 @@
-//! Translates regular expressions from Tempo's (Go's RE2) syntax to that of the `regex` crate.
+//! Regular expressions. This file translates them from Tempo's (Go's RE2) syntax to that of the `regex` crate; [`cost`] bounds a
+//! client's patterns, and [`compiled`] compiles them.
 //!
 //! As in Tempo, `.` also matches newlines, because a stack trace has many lines. Most syntax is the same in both. The crate
 //! would reject these constructs or interpret them differently:
@@ -6,7 +7,14 @@
 //! - `\d`, `\w`, `\s` and `\b` are ASCII-only; `\<` and `\>` are literals; `\Q` to `\E` is literal text;
 //! - inside `[ ]`, an opening bracket, `&&` and `~~` are literals, and so is `-` after a class, as in `[\w-.]`.
 
+mod automaton;
+mod compiled;
+pub(crate) mod cost;
+mod value_set;
+
 use regex_syntax::escape;
+
+pub(crate) use self::compiled::{Regex, compile_regex};
 
 /// Longer than any repetition or class name; a bracket that is not closed within it is a literal character.
 const BRACKETED_MAX: usize = 16;
@@ -138,7 +146,6 @@ fn named_class(chars: &[char]) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::compile_regex;
 
     /// Each row: pattern, matching text, non-matching text.
     #[test]

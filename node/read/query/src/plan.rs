@@ -6,6 +6,7 @@
 
 pub(crate) mod explain;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use model::times::SPAN_REACH_NANOS;
@@ -20,10 +21,10 @@ use crate::engine::bound::Bindings;
 use crate::engine::pipeline::Marks;
 use crate::engine::row_expr::Program;
 use crate::error::{Error, Result};
-use crate::field::{Field, Name};
+use crate::field::{Field, FieldSet, Name};
 use crate::links::Links;
 use crate::matcher::Matcher;
-use crate::predicate::{self, Predicate, add_field, expr_fields};
+use crate::predicate::{self, Predicate, expr_fields};
 use crate::source::{Chunk, TimeRange};
 use crate::value::{CompareOp, Static};
 
@@ -47,7 +48,7 @@ pub struct SearchPlan {
     pub(crate) order: Order,
     pub(crate) plan: Plan,
     /// Fields returned with each span, in order of mention.
-    pub(crate) shown: Vec<Field>,
+    pub(crate) shown: FieldSet,
     text: String,
     stops_within: Option<Duration>,
     pub(crate) bindings: Bindings,
@@ -73,7 +74,7 @@ pub(crate) enum Step {
     Spanset(SpansetStep),
     Scalar(ScalarStep),
     /// Index of the program and the label of its value.
-    By(usize, String),
+    By(usize, Arc<str>),
     Coalesce,
 }
 
@@ -95,10 +96,10 @@ pub(crate) struct ScalarStep {
 pub(crate) enum Scalar {
     Static(Static),
     /// Index of the program (none for `count`) and the label of the value.
-    Aggregate(Aggregate, Option<usize>, String),
+    Aggregate(Aggregate, Option<usize>, Arc<str>),
     Arith(ArithOp, Box<Scalar>, Box<Scalar>),
     /// The input steps, the scalar computed from them, and its label.
-    Pipeline(Vec<Step>, Box<Scalar>, String),
+    Pipeline(Vec<Step>, Box<Scalar>, Arc<str>),
 }
 
 impl Plan {
@@ -148,7 +149,7 @@ impl Plan {
         Ok(Some(match stage {
             Stage::Spanset(expr) => Step::Spanset(self.spanset(expr)?),
             Stage::Scalar(filter) => Step::Scalar(self.scalar_filter(filter)?),
-            Stage::By(expr) => Step::By(self.program(expr)?, format!("by({expr})")),
+            Stage::By(expr) => Step::By(self.program(expr)?, format!("by({expr})").into()),
             Stage::Coalesce => Step::Coalesce,
             Stage::Select(_) => return Ok(None),
         }))
@@ -194,14 +195,16 @@ impl Plan {
             ScalarExpr::Static(value) => Scalar::Static(value.clone()),
             ScalarExpr::Aggregate(aggregate, expr) => {
                 let program = expr.as_ref().map(|expr| self.program(expr)).transpose()?;
-                Scalar::Aggregate(*aggregate, program, scalar.to_string())
+                Scalar::Aggregate(*aggregate, program, scalar.to_string().into())
             }
             ScalarExpr::Arith { op, lhs, rhs } => {
                 Scalar::Arith(*op, self.scalar(lhs)?.into(), self.scalar(rhs)?.into())
             }
-            ScalarExpr::Pipeline(pipeline, value) => {
-                Scalar::Pipeline(self.steps(pipeline)?, self.scalar(value)?.into(), scalar.to_string())
-            }
+            ScalarExpr::Pipeline(pipeline, value) => Scalar::Pipeline(
+                self.steps(pipeline)?,
+                self.scalar(value)?.into(),
+                scalar.to_string().into(),
+            ),
         })
     }
 
@@ -313,9 +316,9 @@ impl Plan {
     }
 
     /// Every field that the plan evaluates, in order of mention.
-    pub(crate) fn fields(&self) -> Vec<Field> {
-        let mut fields = Vec::new();
-        self.leaves.iter().for_each(|leaf| leaf.fields(&mut fields));
+    pub(crate) fn fields(&self) -> FieldSet {
+        let mut fields = FieldSet::new();
+        self.leaves.iter().for_each(|leaf| leaf.add_fields(&mut fields));
         for program in &self.programs {
             expr_fields(&program.expr, &mut fields);
         }
@@ -376,7 +379,7 @@ impl SearchPlan {
             })?,
         };
         let plan = Plan::new(pipeline)?;
-        let mut shown = Vec::new();
+        let mut shown = FieldSet::new();
         mentioned(pipeline, &mut shown);
         shown.retain(|field| !matches!(&field.name, Name::Intrinsic(which, _) if !field.of_parent && which.has_own_result_field()));
         shown.retain(|field| !matches!(field.name, Name::Any(_)));
@@ -540,7 +543,7 @@ impl SearchPlan {
 
     /// Every field that the search evaluates.
     pub fn fields(&self) -> Vec<Field> {
-        self.plan.fields()
+        Vec::from_iter(self.plan.fields())
     }
 
     /// The parameters of the search.
@@ -585,8 +588,8 @@ impl SearchPlan {
     }
 }
 
-/// Fields a pipeline mentions, in order of mention, each once.
-pub(crate) fn mentioned(pipeline: &Pipeline, out: &mut Vec<Field>) {
+/// Adds the fields that a pipeline mentions.
+pub(crate) fn mentioned(pipeline: &Pipeline, out: &mut FieldSet) {
     for stage in &pipeline.stages {
         match stage {
             Stage::Spanset(expr) => mentioned_by_spanset(expr, out),
@@ -596,12 +599,12 @@ pub(crate) fn mentioned(pipeline: &Pipeline, out: &mut Vec<Field>) {
             }
             Stage::By(expr) => expr_fields(expr, out),
             Stage::Coalesce => {}
-            Stage::Select(fields) => fields.iter().for_each(|field| add_field(field, out)),
+            Stage::Select(fields) => out.extend(fields.iter().cloned()),
         }
     }
 }
 
-fn mentioned_by_spanset(expr: &SpansetExpr, out: &mut Vec<Field>) {
+fn mentioned_by_spanset(expr: &SpansetExpr, out: &mut FieldSet) {
     match expr {
         SpansetExpr::Filter(None) => {}
         SpansetExpr::Filter(Some(expr)) => expr_fields(expr, out),
@@ -613,7 +616,7 @@ fn mentioned_by_spanset(expr: &SpansetExpr, out: &mut Vec<Field>) {
     }
 }
 
-fn mentioned_by_scalar(scalar: &ScalarExpr, out: &mut Vec<Field>) {
+fn mentioned_by_scalar(scalar: &ScalarExpr, out: &mut FieldSet) {
     match scalar {
         ScalarExpr::Static(_) | ScalarExpr::Aggregate(_, None) => {}
         ScalarExpr::Aggregate(_, Some(expr)) => expr_fields(expr, out),

@@ -3,7 +3,7 @@
 //! A [`Predicate`] is true or false for a span, never in between: comparisons with a missing value are false, so "not"
 //! is the complement. Evaluating it over a chunk is in [`crate::engine::filter`].
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::engine::filter::may_satisfy;
 use crate::engine::llm::{may_have_steps, source_columns};
 use crate::engine::row_expr::{self, Program};
 use crate::error::Result;
-use crate::field::{Field, Intrinsic, Name, PRECEDENCE, Type};
+use crate::field::{Field, FieldSet, Intrinsic, Name, PRECEDENCE, Type};
 use crate::links::{SpanSet, is_wait};
 use crate::matcher::Matcher;
 use crate::source::{Chunk, ColumnRef};
@@ -171,11 +171,7 @@ impl Predicate {
             Predicate::And(parts) | Predicate::Or(parts) => parts.iter().any(|part| part.may_gain_from(chunk)),
             Predicate::SameElement(same) => same.independent.may_gain_from(chunk),
             Predicate::Match(field, _) => field.is_added_by_parts() && self.may_match(chunk),
-            _ => {
-                let mut fields = Vec::new();
-                self.fields(&mut fields);
-                fields.iter().any(Field::is_added_by_parts)
-            }
+            _ => self.fields().iter().any(Field::is_added_by_parts),
         }
     }
 
@@ -183,8 +179,7 @@ impl Predicate {
     pub(crate) fn matches_of_one_part(&self) -> Option<Predicate> {
         /// Lists the conditions on fields that parts add, and returns how many of them have to hold at once.
         fn list(predicate: &Predicate, conditions: &mut Vec<Predicate>) -> usize {
-            let mut fields = Vec::new();
-            predicate.fields(&mut fields);
+            let fields = predicate.fields();
             match predicate {
                 _ if !fields.iter().any(Field::is_added_by_parts) => 0,
                 Predicate::And(parts) => parts.iter().map(|part| list(part, conditions)).sum(),
@@ -207,13 +202,11 @@ impl Predicate {
     /// [`Predicate::relaxed`] for a scan that does not follow links, and has no prices. Model calls are taken as each chunk
     /// has them.
     pub(crate) fn relaxed_without_links(&self) -> Predicate {
-        let mut fields = Vec::new();
-        self.fields(&mut fields);
+        let fields = self.fields();
         match self {
             _ if !fields.iter().any(is_wait) && !fields.contains(&Field::intrinsic(Intrinsic::LlmCost)) => self
                 .relaxed_with(&|condition| {
-                    let mut fields = Vec::new();
-                    condition.fields(&mut fields);
+                    let fields = condition.fields();
                     let is_local = !condition.needs_roots()
                         && fields
                             .iter()
@@ -245,19 +238,25 @@ impl Predicate {
         }
     }
 
-    /// Appends the fields that the predicate reads, in order of mention, each once.
-    pub(crate) fn fields(&self, out: &mut Vec<Field>) {
+    /// The fields that the predicate reads.
+    pub(crate) fn fields(&self) -> FieldSet {
+        let mut fields = FieldSet::new();
+        self.add_fields(&mut fields);
+        fields
+    }
+
+    pub(crate) fn add_fields(&self, out: &mut FieldSet) {
         match self {
             Predicate::All
             | Predicate::Nothing
             | Predicate::HasNoParentId
             | Predicate::IsRoot
             | Predicate::Linked(..) => {}
-            Predicate::And(parts) | Predicate::Or(parts) => parts.iter().for_each(|part| part.fields(out)),
-            Predicate::Not(inner) => inner.fields(out),
-            Predicate::SameElement(same) => same.independent.fields(out),
-            Predicate::Match(field, _) | Predicate::Exists(field) => add_field(field, out),
-            Predicate::PerSpan(program) => program.fields.iter().for_each(|field| add_field(field, out)),
+            Predicate::And(parts) | Predicate::Or(parts) => parts.iter().for_each(|part| part.add_fields(out)),
+            Predicate::Not(inner) => inner.add_fields(out),
+            Predicate::SameElement(same) => same.independent.add_fields(out),
+            Predicate::Match(field, _) | Predicate::Exists(field) => out.extend([field.clone()]),
+            Predicate::PerSpan(program) => out.extend(program.fields.iter().cloned()),
         }
     }
 }
@@ -301,18 +300,11 @@ pub(crate) fn may_match_field(field: &Field, matcher: &Matcher, chunk: &dyn Chun
     }
 }
 
-/// Appends the field unless it is already listed.
-pub(crate) fn add_field(field: &Field, out: &mut Vec<Field>) {
-    if !out.contains(field) {
-        out.push(field.clone());
-    }
-}
-
-/// Fields an expression reads, in order of mention, each once.
-pub(crate) fn expr_fields(expr: &Expr, out: &mut Vec<Field>) {
+/// Adds the fields that an expression reads.
+pub(crate) fn expr_fields(expr: &Expr, out: &mut FieldSet) {
     match expr {
         Expr::Static(_) => {}
-        Expr::Field(field) => add_field(field, out),
+        Expr::Field(field) => out.extend([field.clone()]),
         Expr::Not(inner) | Expr::Neg(inner) => expr_fields(inner, out),
         Expr::Logic(_, operands) => operands.iter().for_each(|operand| expr_fields(operand, out)),
         Expr::Compare { lhs, rhs, .. } | Expr::Arith { lhs, rhs, .. } => {
@@ -365,14 +357,26 @@ pub(crate) fn and(parts: Vec<Predicate>) -> Predicate {
     }
 }
 
+/// `x = "a" || x = "b"` becomes one set lookup.
 pub(crate) fn or(parts: Vec<Predicate>) -> Predicate {
     let mut kept: Vec<Predicate> = Vec::with_capacity(parts.len());
-    for part in parts {
-        match part {
+    let mut text_lookups: HashMap<Field, usize> = HashMap::new();
+    let alternatives = parts.into_iter().flat_map(|part| match part {
+        Predicate::Or(inner) => inner,
+        other => vec![other],
+    });
+    for alternative in alternatives {
+        match alternative {
             Predicate::Nothing => {}
             Predicate::All => return Predicate::All,
-            Predicate::Or(inner) => inner.into_iter().for_each(|part| add_alternative(&mut kept, part)),
-            other => add_alternative(&mut kept, other),
+            Predicate::Match(field, matcher) if matcher.is_text_lookup() => {
+                let at = *text_lookups.entry(field.clone()).or_insert(kept.len());
+                match kept.get_mut(at) {
+                    Some(Predicate::Match(_, known)) => unite_texts(known, matcher),
+                    _ => kept.push(Predicate::Match(field, matcher)),
+                }
+            }
+            other => kept.push(other),
         }
     }
     match kept.len() {
@@ -382,31 +386,16 @@ pub(crate) fn or(parts: Vec<Predicate>) -> Predicate {
     }
 }
 
-/// `x = "a" || x = "b"` becomes one set lookup.
-fn add_alternative(kept: &mut Vec<Predicate>, part: Predicate) {
-    if let Predicate::Match(field, matcher) = &part
-        && let Some(texts) = texts_of(matcher)
-    {
-        for known in kept.iter_mut() {
-            if let Predicate::Match(same, known_matcher) = known
-                && same == field
-                && let Some(mut all) = texts_of(known_matcher)
-            {
-                all.extend(texts);
-                *known_matcher = Matcher::OneOf(all);
-                return;
-            }
-        }
-    }
-    kept.push(part);
-}
-
-fn texts_of(matcher: &Matcher) -> Option<HashSet<String>> {
-    match matcher {
-        Matcher::Compare(CompareOp::Eq, Static::Str(text)) => Some(HashSet::from([text.to_string()])),
-        Matcher::OneOf(texts) => Some(texts.clone()),
-        _ => None,
-    }
+/// Both matchers are [text lookups](Matcher::is_text_lookup).
+fn unite_texts(known: &mut Matcher, more: Matcher) {
+    let texts_of = |matcher| match matcher {
+        Matcher::Compare(_, text) => HashSet::from([text.display()]),
+        Matcher::OneOf(texts) => texts,
+        Matcher::Regex(_) | Matcher::NotRegex(_) => HashSet::new(),
+    };
+    let mut texts = texts_of(std::mem::replace(known, Matcher::OneOf(HashSet::new())));
+    texts.extend(texts_of(more));
+    *known = Matcher::OneOf(texts);
 }
 
 fn compile(expr: &Expr) -> Result<Predicate> {

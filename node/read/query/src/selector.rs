@@ -69,8 +69,7 @@ impl TraceSelector {
         let Some(filter) = self.0.plan.only_filter().filter(|filter| !filter.needs_roots()) else {
             return false;
         };
-        let mut fields = Vec::new();
-        filter.fields(&mut fields);
+        let fields = filter.fields();
         let names = [Some(Scope::Resource), None].map(|scope| Field::attribute(scope, "service.name"));
         !fields.is_empty() && fields.iter().all(|field| names.contains(field))
     }

@@ -15,6 +15,15 @@ use model::limit::Grouped;
 use crate::field::Type;
 use crate::limits;
 
+/// The overhead of an allocation: reference counts, and rounding up to a size class.
+pub(crate) const ALLOCATION_BYTES: usize = 24;
+
+/// The memory of named values, such as attributes and labels.
+pub(crate) fn named_values_bytes(pairs: &[(String, Static)]) -> usize {
+    let heap_bytes = |(name, value): &(String, Static)| ALLOCATION_BYTES + name.len() + value.heap_bytes();
+    size_of_val(pairs) + pairs.iter().map(heap_bytes).sum::<usize>()
+}
+
 /// Status of a span, numbered as in OTLP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
@@ -206,6 +215,17 @@ impl Static {
                 false => items,
             }),
             value => value,
+        }
+    }
+
+    /// The memory that the value holds beyond its own size, as if it shared none.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        match self {
+            Static::Str(text) => ALLOCATION_BYTES + text.len(),
+            Static::List(items) => {
+                ALLOCATION_BYTES + size_of_val(&**items) + items.iter().map(Static::heap_bytes).sum::<usize>()
+            }
+            _ => 0,
         }
     }
 

@@ -23,7 +23,7 @@ use crate::codec::{Codec, Malformed};
 use crate::engine::context::Context;
 use crate::engine::filter::filter;
 use crate::error::{Error, Result};
-use crate::field::{Field, Name};
+use crate::field::{Field, FieldSet, Name};
 use crate::predicate::{Predicate, expr_fields, or};
 use crate::rowset::RowSet;
 use crate::source::Chunk;
@@ -280,7 +280,7 @@ fn parse_filter(text: &str) -> Result<Option<Expr>> {
             r#"one filter is expected, such as { resource.k8s.namespace.name = "shop" }"#,
         ));
     };
-    let mut fields = Vec::new();
+    let mut fields = FieldSet::new();
     filter.iter().for_each(|filter| expr_fields(filter, &mut fields));
     let is_of_resource =
         |field: &&Field| !field.of_parent && matches!(field.name, Name::Attribute(Some(Scope::Resource), _));
@@ -294,7 +294,7 @@ fn parse_filter(text: &str) -> Result<Option<Expr>> {
 
 /// The keys by which a grant's filter tells owners apart ([`model::ownership`]). Rows of different services never fold anyway.
 pub fn owner_keys(filter: &str) -> Vec<String> {
-    let mut fields = Vec::new();
+    let mut fields = FieldSet::new();
     if let Ok(Some(filter)) = parse_filter(filter) {
         expr_fields(&filter, &mut fields);
     }

@@ -3,9 +3,9 @@
 use crate::ast::{
     Body, Expr, FirstStage, Function, LogicOp, MetricsExpr, Pipeline, Query, ScalarExpr, SpansetExpr, Stage,
 };
-use crate::field::{Field, Intrinsic, Name};
+use crate::field::{Field, FieldSet, Intrinsic, Name};
 use crate::plan::mentioned;
-use crate::predicate::{add_field, expr_fields};
+use crate::predicate::expr_fields;
 use crate::value::{CompareOp, Static};
 
 #[derive(Default)]
@@ -83,14 +83,15 @@ impl Query {
     }
 
     /// Every field that the query names, once.
-    pub(crate) fn fields(&self) -> Vec<Field> {
-        let (walk, mut fields) = (Walk::of(self), Vec::new());
+    pub(crate) fn fields(&self) -> FieldSet {
+        let walk = Walk::of(self);
+        let mut fields = FieldSet::new();
         walk.pipelines
             .iter()
             .for_each(|pipeline| mentioned(pipeline, &mut fields));
         for first in walk.functions {
             let named = first.by.iter().chain(first.function.measured_field());
-            named.for_each(|field| add_field(field, &mut fields));
+            fields.extend(named.cloned());
             if let Function::Compare {
                 selection: Some(expr), ..
             } = &first.function

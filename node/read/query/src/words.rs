@@ -110,7 +110,8 @@ fn of_matcher(matcher: &Matcher, words_max: usize) -> WordFilter {
             let pieces = outline.split(|byte| *byte == UNKNOWN);
             WordFilter::and(pieces.map(|piece| WordFilter::containing(&whole_tokens(piece), words_max)))
         };
-        let of_pattern = |pattern| any_of(&Vec::from_iter(outlines(&pattern).iter().map(of_outline)));
+        let of_pattern =
+            |pattern: std::borrow::Cow<'_, Hir>| any_of(&Vec::from_iter(outlines(&pattern).iter().map(of_outline)));
         // A pattern sees the smallest integer as `minInt`.
         return regex
             .parsed()
@@ -243,7 +244,7 @@ mod tests {
                 .unwrap()
                 .trace;
             assert_eq!(sought.words().len(), lookups);
-            let pattern = crate::matcher::Regex::new(&format!(".*{}{id}", crate::WORD_START)).unwrap();
+            let pattern = crate::pattern::compile_regex(&format!(".*{}{id}", crate::WORD_START)).unwrap();
             for before in ["/orders/", "next=%2Forders%2F", "1%2c", r"unpaid:\n"] {
                 let text = format!("{before}{id}");
                 let mut words = Vec::new();

@@ -3,7 +3,6 @@
 //! The columns of fields do not tell which element a value is from, so the elements' OTLP messages are decoded, and only for
 //! rows that the columns have let pass.
 
-use std::cmp::Reverse;
 use std::sync::Arc;
 
 use itertools::Itertools as _;
@@ -19,7 +18,8 @@ use super::row_expr::{Cell, is_true};
 use crate::ast::LogicOp;
 use crate::elements::{Choice, Choices, Condition, SameElement, element_scope};
 use crate::error::{Error, Result};
-use crate::field::{Field, Intrinsic, Name};
+use crate::field::{Field, FieldSet, Intrinsic, Name};
+use crate::interrupt::interruptible;
 use crate::predicate::Predicate;
 use crate::rowset::RowSet;
 use crate::source::ColumnRef;
@@ -29,20 +29,14 @@ const MALFORMED: Error = Error::inconsistent("events or links are not OTLP messa
 
 /// The rows of `within` that satisfy `same`.
 pub(super) fn rows<'c>(ctx: &Context<'c>, same: &SameElement, within: &RowSet) -> Result<RowSet> {
-    let mut fields = Vec::new();
-    same.independent.fields(&mut fields);
+    let mut fields = same.independent.fields();
     fields.retain(|field| element_scope(field) == Some(same.scope));
     let groups = same.groups.iter().map(|group| Test::all(ctx, group, &fields, within));
     let groups: Vec<Vec<Test<'c>>> = groups.try_collect()?;
-    let elements = Elements::new(ctx, same.scope, fields)?;
+    let elements = Elements::new(ctx, same.scope, fields.into())?;
     per_row(ctx, within, |row| {
-        let mut of_row = elements.of(ctx, row)?;
-        if of_row.is_empty() {
-            // A condition may have an alternative that needs no element.
-            of_row.push(vec![Static::Nil; elements.fields.len()]);
-        }
         let mut met = vec![false; groups.iter().map(Vec::len).sum()];
-        for element in &of_row {
+        let mut test_element = |element: &[Static]| {
             let results = |group: &Vec<Test<'c>>| group.iter().map(|test| test.holds(ctx, row, element)).collect();
             let results = groups.iter().map(results).collect::<Result<Vec<Vec<bool>>>>()?;
             if results.iter().all(|group| group.contains(&true)) {
@@ -50,6 +44,11 @@ pub(super) fn rows<'c>(ctx: &Context<'c>, same: &SameElement, within: &RowSet) -
                     .zip(results.iter().flatten())
                     .for_each(|(met, holds)| *met |= holds);
             }
+            Ok(())
+        };
+        if elements.visit(ctx, row, &mut test_element)? == 0 {
+            // A condition may have an alternative that needs no element.
+            test_element(&vec![Static::Nil; elements.fields.len()])?;
         }
         Ok(!met.contains(&false))
     })
@@ -72,8 +71,8 @@ impl<'c> Reader<'c> {
         };
         Ok(Reader::Chosen(Box::new(Chosen {
             tests: Test::all(ctx, &choice.conditions, &choice.fields, &RowSet::full(ctx.rows))?,
-            elements: Elements::new(ctx, choice.scope, choice.fields.clone())?,
-            slot: choice.fields.iter().take_while(|other| *other != field).count(),
+            elements: Elements::new(ctx, choice.scope, Arc::clone(&choice.fields))?,
+            slot: choice.fields.get_index_of(field).unwrap_or_default(),
         })))
     }
 }
@@ -99,19 +98,25 @@ fn is_settled(choice: &Choice, all: &Reader<'_>) -> bool {
 
 impl<'c> Chosen<'c> {
     pub(super) fn read(&self, ctx: &Context<'c>, row: u32) -> Result<Cell> {
-        let mut ranked = Vec::new();
-        for mut element in self.elements.of(ctx, row)? {
+        let mut best_rank = None;
+        let mut best = Static::Nil;
+        let mut rank_element = |element: &[Static]| {
             let results = self
                 .tests
                 .iter()
-                .map(|test| test.holds(ctx, row, &element).map(usize::from));
+                .map(|test| test.holds(ctx, row, element).map(usize::from));
             let met = results.sum::<Result<usize>>()?;
             let present = element.iter().filter(|value| **value != Static::Nil).count();
-            let value = element.swap_remove(self.slot);
-            ranked.push((Reverse((met, value != Static::Nil, present)), value));
-        }
-        let first_best = ranked.into_iter().min_by_key(|(rank, _)| *rank);
-        Ok(cell(first_best.map_or(Static::Nil, |(_, value)| value)))
+            let value = &element[self.slot];
+            let rank = Some((met, *value != Static::Nil, present));
+            if rank > best_rank {
+                best_rank = rank;
+                best = value.clone();
+            }
+            Ok(())
+        };
+        interruptible(ctx.budget, || self.elements.visit(ctx, row, &mut rank_element))?;
+        Ok(cell(best))
     }
 }
 
@@ -135,8 +140,8 @@ enum Source<'c> {
 
 impl<'c> Test<'c> {
     /// Tests for elements with these `fields`, in the rows of `within`.
-    fn all(ctx: &Context<'c>, conditions: &[Condition], fields: &[Field], within: &RowSet) -> Result<Vec<Self>> {
-        let source = |field: &Field| match fields.iter().position(|known| known == field) {
+    fn all(ctx: &Context<'c>, conditions: &[Condition], fields: &FieldSet, within: &RowSet) -> Result<Vec<Self>> {
+        let source = |field: &Field| match fields.get_index_of(field) {
             Some(slot) => Ok(Source::Element(slot)),
             None => Reader::new(ctx, field, None).map(Source::Span),
         };
@@ -145,8 +150,7 @@ impl<'c> Test<'c> {
                 Condition::OfSpan(predicate) => Self::Rows(filter(ctx, predicate, within)?),
                 Condition::Logic(op, operands) => Self::Logic(*op, Self::all(ctx, operands, fields, within)?),
                 Condition::OfElement(comparison) => {
-                    let mut read = Vec::new();
-                    comparison.fields(&mut read);
+                    let read = comparison.fields();
                     Self::Comparison(Arc::clone(comparison), read.iter().map(source).try_collect()?)
                 }
             })
@@ -186,13 +190,13 @@ impl<'c> Test<'c> {
 /// The events or the links of a chunk.
 struct Elements<'c> {
     messages: Physical<'c>,
-    fields: Vec<Field>,
+    fields: Arc<FieldSet>,
     /// Only read for `event:timeSinceStart`.
     starts: Option<Ints<'c>>,
 }
 
 impl<'c> Elements<'c> {
-    fn new(ctx: &Context<'c>, scope: Scope, fields: Vec<Field>) -> Result<Self> {
+    fn new(ctx: &Context<'c>, scope: Scope, fields: Arc<FieldSet>) -> Result<Self> {
         let keys = fields.iter().filter_map(|field| match &field.name {
             Name::Attribute(_, key) => Some(Arc::clone(key)),
             _ => None,
@@ -210,24 +214,27 @@ impl<'c> Elements<'c> {
         })
     }
 
-    /// The values of the fields in each element of a row.
-    fn of(&self, ctx: &Context<'_>, row: u32) -> Result<Vec<Vec<Static>>> {
-        let (mut elements, start) = (Vec::new(), self.starts.as_ref().map_or(0, |starts| starts.get(row)));
+    /// Calls `each` with the values of the fields in each element of a row, and returns the number of elements.
+    fn visit(&self, ctx: &Context<'_>, row: u32, each: &mut dyn FnMut(&[Static]) -> Result<()>) -> Result<usize> {
+        let start = self.starts.as_ref().map_or(0, |starts| starts.get(row));
+        let mut count = 0;
         for view in self.messages.iter().map(|column| column.view()) {
             let Values::Raw { offsets, bytes } = view.values else {
                 return Err(MALFORMED);
             };
             for at in positions(&view, row) {
-                // A span may have a thousand elements, so a batch of rows is too long between checks.
-                ctx.budget.check()?;
                 let mut messages = Fields::new(slice_at(offsets, bytes, at));
                 while let Some(message) = messages.next_field().map_err(|_| MALFORMED)? {
+                    // A span may have a thousand elements, so a batch of rows is too long between checks.
+                    ctx.budget.check()?;
                     let values = self.fields.iter().map(|field| value_in(message.bytes()?, field, start));
-                    elements.push(values.try_collect().map_err(|_| MALFORMED)?);
+                    let values: Vec<Static> = values.try_collect().map_err(|_| MALFORMED)?;
+                    each(&values)?;
+                    count += 1;
                 }
             }
         }
-        Ok(elements)
+        Ok(count)
     }
 }
 

@@ -19,6 +19,7 @@ use crate::budget::BATCH;
 use crate::elements::Choices;
 use crate::error::{Error, Result};
 use crate::field::{Field, Intrinsic, Name, scope_repeats};
+use crate::interrupt::interruptible;
 use crate::matcher::Matcher;
 use crate::predicate::Predicate;
 use crate::rowset::RowSet;
@@ -30,8 +31,12 @@ pub(crate) fn filter(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) 
     if within.is_empty() {
         return Ok(within.clone());
     }
+    interruptible(ctx.budget, || matching_rows(ctx, predicate, within))
+}
+
+fn matching_rows(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) -> Result<RowSet> {
     let mut found = match predicate {
-        Predicate::All => return Ok(within.clone()),
+        Predicate::All => within.clone(),
         Predicate::Nothing => return Ok(RowSet::empty(ctx.rows)),
         Predicate::And(parts) => {
             let mut left = within.clone();
@@ -104,7 +109,9 @@ pub(crate) fn filter(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) 
 
 /// False only if the chunk's metadata shows that the matcher accepts no value of a column of text or attribute values.
 pub(crate) fn may_satisfy(chunk: &dyn Chunk, column: &ColumnRef, matcher: &Matcher) -> bool {
+    let is_costly = |text_bytes: usize| matcher.steps_per_byte().saturating_mul(text_bytes) > PRUNING_STEPS_MAX;
     chunk.may_satisfy(column, &|distinct| match distinct {
+        Distinct::Values(values) if matcher.steps_per_byte() > 0 && is_costly(text_bytes(&values)) => true,
         Distinct::Values(DictView::Bytes { offsets, bytes }) => {
             (0..offsets.len().saturating_sub(1)).any(|id| matcher.accepts_bytes(slice_at(offsets, bytes, id)))
         }
@@ -119,6 +126,28 @@ pub(crate) fn may_satisfy(chunk: &dyn Chunk, column: &ColumnRef, matcher: &Match
             .iter()
             .any(|(first, last)| matcher.accepts_range(*first, *last) != column::Verdict::No),
     })
+}
+
+/// Pruning cannot be interrupted, so a pattern that might take more steps is left to the scan.
+const PRUNING_STEPS_MAX: usize = 64 * crate::interrupt::STEPS_PER_CHECK;
+
+fn text_bytes(values: &DictView<'_>) -> usize {
+    fn of(value: &Value) -> usize {
+        match value {
+            Value::String(text) => text.len(),
+            Value::Bytes(bytes) => 2 * bytes.len(),
+            Value::Array(items) => items.iter().map(of).sum(),
+            Value::KvList(pairs) => pairs.iter().map(|(key, value)| key.len() + of(value)).sum(),
+            Value::Empty | Value::Bool(_) | Value::Int(_) | Value::Double(_) => size_of::<i64>(),
+        }
+    }
+    match values {
+        DictView::Bytes { offsets, .. } => offsets
+            .last()
+            .zip(offsets.first())
+            .map_or(0, |(end, start)| end - start) as usize,
+        DictView::Values(values) => values.iter().flatten().map(of).sum(),
+    }
 }
 
 /// The evaluation order: most expensive last.

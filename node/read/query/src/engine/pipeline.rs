@@ -5,6 +5,8 @@
 
 use std::cell::{Cell as StdCell, OnceCell};
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
 
 use model::TraceId;
 
@@ -14,11 +16,17 @@ use super::read::Runner;
 use super::row_expr::arith;
 use super::structure::relate;
 use crate::ast::{Aggregate, Flavour, SpansetOp};
+use crate::budget::Reservation;
 use crate::error::Result;
+use crate::interrupt::interruptible;
+use crate::metrics::partial::GroupKey;
 use crate::plan::{Plan, Scalar, ScalarStep, SpansetStep, Step};
 use crate::predicate::Predicate;
 use crate::rowset::RowSet;
 use crate::value::Static;
+
+/// A value with its label, which all spansets share because it may be as long as the query.
+type Labelled = (Arc<str>, Static);
 
 /// Some spans of one trace, with attributes of the set as a whole.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -26,7 +34,14 @@ pub(crate) struct Spanset {
     /// Ascending. Never empty in the output of a stage.
     pub(crate) positions: Vec<u32>,
     /// Group values and aggregates, labelled by their text (`by(kind)`).
-    pub(crate) attributes: Vec<(String, Static)>,
+    pub(crate) attributes: Vec<Labelled>,
+}
+
+impl Spanset {
+    pub(crate) fn held_bytes(&self) -> usize {
+        let values = self.attributes.iter().map(|(_, value)| value.heap_bytes());
+        size_of::<Self>() + size_of_val(&self.positions[..]) + size_of_val(&self.attributes[..]) + values.sum::<usize>()
+    }
 }
 
 /// The execution of a plan on one chunk.
@@ -40,6 +55,8 @@ pub(crate) struct Run<'p, 'c> {
     pub(super) first_rows: OnceCell<Option<RowSet>>,
     runners: Vec<OnceCell<Runner<'p, 'c>>>,
     join_steps: StdCell<u64>,
+    /// The groups of the current trace.
+    held: Reservation,
 }
 
 /// A bit for each filter of the first step that matches a span of a trace, or may match one once the trace is joined.
@@ -80,6 +97,7 @@ impl<'p, 'c> Run<'p, 'c> {
             first_rows: OnceCell::new(),
             runners: plan.programs.iter().map(|_| OnceCell::new()).collect(),
             join_steps: StdCell::new(0),
+            held: Reservation::new(ctx.budget),
         }
     }
 
@@ -243,7 +261,8 @@ impl<'p, 'c> Run<'p, 'c> {
     /// in which case the budget records it as left out.
     pub(crate) fn trace(&self, ordinal: u32) -> Result<Vec<Spanset>> {
         self.join_steps.set(0);
-        let found = self.whole_trace(ordinal);
+        let found = interruptible(self.ctx.budget, || self.whole_trace(ordinal));
+        self.release_groups();
         if self.join_steps.get() <= self.ctx.budget.limits().join_steps_max {
             return found;
         }
@@ -270,7 +289,8 @@ impl<'p, 'c> Run<'p, 'c> {
                 continue;
             }
             self.join_steps.set(0);
-            let sets = self.spanset(operand, ordinal, run, &all);
+            let sets = interruptible(self.ctx.budget, || self.spanset(operand, ordinal, run, &all));
+            self.release_groups();
             // An operand that the match did not need may exceed the limit.
             if self.join_steps.get() > self.ctx.budget.limits().join_steps_max {
                 continue;
@@ -281,6 +301,12 @@ impl<'p, 'c> Run<'p, 'c> {
             }
         }
         Ok(sizes)
+    }
+
+    fn release_groups(&self) {
+        if self.held.bytes() > 0 {
+            self.held.shrink(self.held.bytes());
+        }
     }
 
     fn whole_trace(&self, ordinal: u32) -> Result<Vec<Spanset>> {
@@ -318,6 +344,7 @@ impl<'p, 'c> Run<'p, 'c> {
                 Step::By(program, label) => {
                     let mut groups = Vec::new();
                     for set in sets {
+                        self.ctx.budget.check()?;
                         groups.extend(self.group(*program, label, run, set)?);
                     }
                     groups
@@ -381,24 +408,41 @@ impl<'p, 'c> Run<'p, 'c> {
     }
 
     /// One spanset per [`Static::canonical`] value, in their order. A group shows the first of its spellings.
-    fn group(&self, program: usize, label: &str, run: TraceRun<'_>, set: Spanset) -> Result<Vec<Spanset>> {
+    fn group(&self, program: usize, label: &Arc<str>, run: TraceRun<'_>, set: Spanset) -> Result<Vec<Spanset>> {
+        struct Group {
+            shown: Static,
+            positions: Vec<u32>,
+        }
         let runner = self.runner(program)?;
-        let mut keyed = Vec::with_capacity(set.positions.len());
+        let mut groups: BTreeMap<GroupKey, Group> = BTreeMap::new();
+        let group_bytes = size_of::<Spanset>() + (set.attributes.len() + 1) * size_of::<Labelled>();
         for at in set.positions {
             let value = runner.run(self.ctx, run.row(at))?.value;
-            keyed.push((value.canonical(), value, at));
+            let group = match groups.entry(GroupKey(vec![value.canonical()])) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(place) => {
+                    self.held.grow(group_bytes + value.heap_bytes())?;
+                    place.insert(Group {
+                        shown: value.clone(),
+                        positions: Vec::new(),
+                    })
+                }
+            };
+            if value.total_order(&group.shown).is_lt() {
+                group.shown = value;
+            }
+            group.positions.push(at);
         }
-        // Stable, so that positions stay ascending inside a group.
-        keyed.sort_by(|(a, ..), (b, ..)| a.total_order(b));
-        let spanset = |group: &[(Static, Static, u32)]| {
-            let mut attributes = set.attributes.clone();
-            let shown = group.iter().map(|(_, value, _)| value).min_by(|a, b| a.total_order(b));
-            attributes.extend(shown.map(|value| (label.to_owned(), value.clone())));
-            let positions = group.iter().map(|(.., at)| *at).collect();
+        let spanset = |Group { shown, positions }| {
+            let attributes = set
+                .attributes
+                .iter()
+                .cloned()
+                .chain([(Arc::clone(label), shown)])
+                .collect();
             Spanset { positions, attributes }
         };
-        let groups = keyed.chunk_by(|(a, ..), (b, ..)| a.total_order(b).is_eq());
-        Ok(groups.map(spanset).collect())
+        Ok(groups.into_values().map(spanset).collect())
     }
 
     fn scalar_filter(
@@ -483,12 +527,12 @@ impl<'p, 'c> Run<'p, 'c> {
 /// Values collected while a scalar filter is evaluated.
 #[derive(Default)]
 struct ScalarValues {
-    attributes: Vec<(String, Static)>,
+    attributes: Vec<Labelled>,
     has_pipelines: bool,
     positions: Vec<u32>,
 }
 
-fn non_empty(positions: Vec<u32>, attributes: Vec<(String, Static)>) -> Vec<Spanset> {
+fn non_empty(positions: Vec<u32>, attributes: Vec<Labelled>) -> Vec<Spanset> {
     if positions.is_empty() {
         Vec::new()
     } else {
@@ -502,7 +546,7 @@ pub(crate) fn coalesce(sets: Vec<Spanset>) -> Option<Spanset> {
         return sets.into_iter().next();
     }
     let mut one = Spanset::default();
-    let mut labels: Vec<(String, Option<Static>)> = Vec::new();
+    let mut labels: Vec<(Arc<str>, Option<Static>)> = Vec::new();
     for set in sets {
         one.positions.extend(set.positions);
         for (label, value) in set.attributes {
@@ -523,7 +567,7 @@ pub(crate) fn coalesce(sets: Vec<Spanset>) -> Option<Spanset> {
 }
 
 /// The union of both label lists; for a label in both, the second value wins.
-fn merge_attributes(lists: [Vec<(String, Static)>; 2]) -> Vec<(String, Static)> {
+fn merge_attributes(lists: [Vec<Labelled>; 2]) -> Vec<Labelled> {
     let [mut merged, more] = lists;
     for (label, value) in more {
         match merged.iter_mut().find(|(known, _)| *known == label) {

@@ -51,8 +51,7 @@ impl Expected {
 
     /// Adds the columns that a filter reads.
     pub(crate) fn filter(&mut self, predicate: &Predicate) {
-        let mut fields = Vec::new();
-        predicate.fields(&mut fields);
+        let fields = predicate.fields();
         self.fields(&fields);
         self.filters_durations |= fields
             .iter()

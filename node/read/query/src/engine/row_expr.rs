@@ -6,7 +6,8 @@
 
 use crate::ast::{ArithOp, Expr, LogicOp};
 use crate::error::Result;
-use crate::field::Field;
+use crate::field::FieldSet;
+use crate::interrupt;
 use crate::matcher::Matcher;
 use crate::value::{CompareOp, Static};
 
@@ -44,7 +45,7 @@ impl Cell {
 pub(crate) struct Program {
     pub(crate) expr: Expr,
     /// The fields that the program reads; [`Node::Field`] indexes into it.
-    pub(crate) fields: Vec<Field>,
+    pub(crate) fields: FieldSet,
     root: Node,
 }
 
@@ -63,7 +64,7 @@ enum Node {
 
 impl Program {
     pub(crate) fn new(expr: &Expr) -> Result<Program> {
-        let mut fields = Vec::new();
+        let mut fields = FieldSet::new();
         let root = lower(expr, &mut fields)?;
         Ok(Program {
             expr: expr.clone(),
@@ -86,16 +87,10 @@ pub(crate) fn constant(expr: &Expr) -> Static {
     value.map_or(Static::Nil, |cell| cell.value)
 }
 
-fn lower(expr: &Expr, fields: &mut Vec<Field>) -> Result<Node> {
+fn lower(expr: &Expr, fields: &mut FieldSet) -> Result<Node> {
     Ok(match expr {
         Expr::Static(value) => Node::Static(value.clone()),
-        Expr::Field(field) => {
-            let known = fields.iter().position(|known| known == field);
-            Node::Field(known.unwrap_or_else(|| {
-                fields.push(field.clone());
-                fields.len() - 1
-            }))
-        }
+        Expr::Field(field) => Node::Field(fields.insert_full(field.clone()).0),
         Expr::Not(inner) => Node::Not(lower(inner, fields)?.into()),
         Expr::Neg(inner) => Node::Neg(lower(inner, fields)?.into()),
         Expr::Logic(op, operands) => Node::Logic(
@@ -203,7 +198,9 @@ fn compare(op: CompareOp, lhs: &Cell, rhs: &Cell) -> bool {
     if left.is_empty() || right.is_empty() {
         return false;
     }
-    let mut pairs = left.iter().flat_map(|a| right.iter().map(move |b| (a, b)));
+    // Two long arrays have billions of pairs.
+    let uninterrupted = left.iter().take_while(|_| interrupt::may_spend(right.len()));
+    let mut pairs = uninterrupted.flat_map(|a| right.iter().map(move |b| (a, b)));
     let holds = |(a, b): (&Static, &Static)| {
         let ordering = match (a, b) {
             (Static::Str(_), Static::Str(_)) => a.order(b),

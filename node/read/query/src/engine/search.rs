@@ -1,7 +1,7 @@
 //! Searches one chunk: finds candidate traces, runs the stages, and reads the result columns last (late
 //! materialization).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use model::{SpanId, TraceId};
 
@@ -11,13 +11,14 @@ use super::physical::{LogicalType, Physical, row_values};
 use super::pipeline::{Marks, Run, Spanset};
 use super::read::Reader;
 use crate::answer::{Order, Place, Root, ServiceStats, SpanMatch, SpansetMatch, TraceMatch};
-use crate::budget::{BATCH, Budget};
+use crate::budget::{BATCH, Budget, Reservation};
 use crate::error::Result;
 use crate::field::Field;
+use crate::interrupt::interruptible;
 use crate::plan::SearchPlan;
 use crate::rowset::RowSet;
 use crate::source::{Chunk, ColumnRef, Expected, TimeRange};
-use crate::value::{Static, Status};
+use crate::value::{Static, Status, named_values_bytes};
 
 /// The search results of one chunk.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -97,8 +98,7 @@ impl Find {
             TraceRows::Range(..) => 0,
             TraceRows::List(rows) => rows.len() * 4,
         };
-        let of_set = |set: &Spanset| 64 + set.positions.len() * 4 + set.attributes.len() * 64;
-        64 + listed + 4 * self.operand_sizes.len() + self.sets.iter().map(of_set).sum::<usize>()
+        64 + listed + 4 * self.operand_sizes.len() + self.sets.iter().map(Spanset::held_bytes).sum::<usize>()
     }
 
     fn run(&self) -> TraceRun<'_> {
@@ -139,6 +139,7 @@ pub fn search_chunk(
         split,
         inspected,
     } = find(search, &ctx, is_split, floor)?;
+    let _finds = budget.reserve(whole.iter().map(Find::held_bytes).sum())?;
     let traces = show_finds(search, &ctx, whole)?;
     Ok(ChunkFinds {
         held_bytes: traces.iter().map(TraceMatch::held_bytes).sum(),
@@ -236,6 +237,8 @@ pub(crate) fn find(
         }
     }
     places.sort_unstable();
+    // The caller charges the finds that it keeps.
+    let held = Reservation::new(budget);
     for (place, ordinal) in places {
         budget.check()?;
         if !covered && !overlaps_window(ctx, ordinal, window)? {
@@ -248,12 +251,14 @@ pub(crate) fn find(
                 TraceRun::List(rows) => TraceRows::List(rows.to_vec()),
             };
             let operand_sizes = run.operand_sizes(ordinal)?;
-            finds.whole.push(Find {
+            let found = Find {
                 place,
                 rows,
                 sets,
                 operand_sizes,
-            });
+            };
+            held.grow(found.held_bytes())?;
+            finds.whole.push(found);
             if finds.whole.len() == search.request.limit {
                 break;
             }
@@ -314,6 +319,10 @@ pub(crate) fn expected_of_finds(in_preorder: bool) -> Expected {
 
 /// See [`crate::show_finds`].
 pub(crate) fn show_finds(search: &SearchPlan, ctx: &Context<'_>, finds: Vec<Find>) -> Result<Vec<TraceMatch>> {
+    interruptible(ctx.budget, || read_results(search, ctx, finds))
+}
+
+fn read_results(search: &SearchPlan, ctx: &Context<'_>, finds: Vec<Find>) -> Result<Vec<TraceMatch>> {
     if finds.is_empty() {
         return Ok(Vec::new());
     }
@@ -391,27 +400,30 @@ pub(crate) fn show_finds(search: &SearchPlan, ctx: &Context<'_>, finds: Vec<Find
     for ((find, summary), sets) in finds.into_iter().zip(summaries).zip(cut) {
         ctx.budget.check()?;
         let services = count_services(find.run(), service, is_error);
+        // One trace may exceed the budget many times, so it is charged as it grows.
+        let growing = Reservation::new(ctx.budget);
         let mut spansets = Vec::with_capacity(sets.len());
         for (set, rows) in find.sets.into_iter().zip(sets) {
             let mut spans = Vec::with_capacity(rows.len());
             for row in rows {
-                spans.push(SpanMatch {
+                let span = SpanMatch {
                     span_id: span_id(&ids, row),
                     name: name(row),
                     start_unix_nanos: starts.get_sparse(row).cast_unsigned(),
                     duration_nanos: durations.get_sparse(row).max(0).cast_unsigned(),
                     attributes: show(ctx, &shown, &matched, row)?,
-                });
+                };
+                growing.grow(span.held_bytes())?;
+                spans.push(span);
             }
             let matched = u32::try_from(set.positions.len()).unwrap_or(u32::MAX);
+            let labelled = set.attributes.into_iter();
+            let attributes = Vec::from_iter(labelled.map(|(label, value)| (label.to_string(), value.shown())));
+            growing.grow(named_values_bytes(&attributes))?;
             spansets.push(SpansetMatch {
                 matched,
                 spans,
-                attributes: set
-                    .attributes
-                    .into_iter()
-                    .map(|(key, value)| (key, value.shown()))
-                    .collect(),
+                attributes,
             });
         }
         let found = TraceMatch {
@@ -425,6 +437,7 @@ pub(crate) fn show_finds(search: &SearchPlan, ctx: &Context<'_>, finds: Vec<Find
             spansets,
             services,
         };
+        drop(growing);
         ctx.budget.hold(found.held_bytes())?;
         traces.push(found);
     }
@@ -517,18 +530,25 @@ fn show<'c>(
     matched: &[Matched<'_, 'c>],
     row: u32,
 ) -> Result<Vec<(String, Static)>> {
-    let mut attributes: Vec<(String, Static)> = Vec::new();
+    ctx.budget.check()?;
     let mut values = Vec::new();
     for (key, reader) in shown {
-        values.push((key.clone(), reader.read(ctx, row)?.value.shown()));
+        match reader.read(ctx, row)?.value {
+            Static::Nil => {}
+            value => values.push((key.clone(), value.shown())),
+        }
     }
     for matched in matched {
         values.extend(matched.of(ctx, row)?);
     }
-    for (key, value) in values {
-        // A query may mention both `.x` and `span.x`, which then have the same key and value.
-        if value != Static::Nil && !attributes.iter().any(|(k, v)| *k == key && *v == value) {
-            attributes.push((key, value));
+    // A query may mention both `.x` and `span.x`, which then have the same key and value.
+    let mut by_key: HashMap<&str, Vec<&Static>> = HashMap::new();
+    let mut attributes = Vec::with_capacity(values.len());
+    for (key, value) in &values {
+        let known = by_key.entry(key).or_default();
+        if !known.contains(&value) {
+            known.push(value);
+            attributes.push((key.clone(), value.clone()));
         }
     }
     Ok(attributes)

@@ -63,11 +63,17 @@ impl<'c> Templated<'c> {
             .map(|readers| first_text(ctx, readers, row))
             .collect::<Result<Vec<_>>>()?;
         let mut known = self.known.borrow_mut();
+        if let Some(value) = known.get(&texts) {
+            return Ok(value.clone());
+        }
+        // A long statement takes milliseconds.
+        ctx.budget.check()?;
         if known.len() >= REMEMBERED_MAX {
-            ctx.budget.check()?;
             known.clear();
         }
-        Ok(known.entry(texts).or_insert_with_key(|texts| self.value(texts)).clone())
+        let value = self.value(&texts);
+        known.insert(texts, value.clone());
+        Ok(value)
     }
 
     fn value(&self, texts: &[Arc<str>]) -> Static {

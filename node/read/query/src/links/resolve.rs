@@ -188,7 +188,7 @@ fn one_trace(side: &SpansetExpr) -> Option<TraceId> {
 }
 
 fn reads_wait(expr: &Expr) -> bool {
-    let mut fields = Vec::new();
+    let mut fields = crate::field::FieldSet::new();
     expr_fields(expr, &mut fields);
     fields.iter().any(is_wait)
 }

@@ -14,7 +14,7 @@ use super::{Intervals, Leg, MetricsPlan};
 use crate::ast::{ArithOp, Function, MetricsExpr, SecondStage};
 use crate::budget::Budget;
 use crate::error::{Error, Result};
-use crate::value::{CompareOp, Static};
+use crate::value::{CompareOp, Static, named_values_bytes};
 
 /// The result of a metrics query.
 #[derive(Clone, Debug, PartialEq)]
@@ -38,7 +38,7 @@ pub struct Series {
 impl Series {
     /// Approximate memory usage.
     pub fn held_bytes(&self) -> usize {
-        160 + self.labels.len() * 64 + self.samples.len() * 16 + self.exemplars.len() * 40
+        160 + named_values_bytes(&self.labels) + self.samples.len() * 16 + self.exemplars.len() * 40
     }
 }
 
@@ -417,7 +417,8 @@ impl<'a> SeriesCollector<'a> {
 
     fn push(&mut self, labels: Vec<(String, Static)>, values: Vec<f64>, exemplars: Vec<Exemplar>) -> Result<()> {
         self.budget.check()?;
-        self.budget.hold(self.points * POINT_BYTES)?;
+        self.budget
+            .hold(self.points * POINT_BYTES + named_values_bytes(&labels))?;
         self.collected.push(DenseSeries {
             labels,
             values,

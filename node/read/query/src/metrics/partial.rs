@@ -20,6 +20,16 @@ use crate::value::Static;
 #[derive(Clone, Debug)]
 pub struct GroupKey(pub Vec<Static>);
 
+impl GroupKey {
+    pub(super) fn held_bytes(&self) -> usize {
+        size_of_val(&self.0[..]) + self.0.iter().map(Static::heap_bytes).sum::<usize>()
+    }
+}
+
+fn group_bytes((key, timeline): (&GroupKey, &Timeline)) -> usize {
+    key.held_bytes() + timeline.held_bytes()
+}
+
 impl PartialEq for GroupKey {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
@@ -381,8 +391,8 @@ impl LegPartial {
         while self.groups.len() > series_max
             && let Some((last, timeline)) = self.groups.pop_last()
         {
+            dropped += group_bytes((&last, &timeline));
             self.cut = Some(last);
-            dropped += timeline.held_bytes();
         }
         dropped
     }
@@ -397,7 +407,11 @@ impl LegPartial {
         for (key, timeline) in other.groups {
             growth += match self.groups.entry(key) {
                 Entry::Occupied(known) => known.into_mut().merge(timeline),
-                Entry::Vacant(place) => place.insert(timeline).held_bytes().cast_signed(),
+                Entry::Vacant(place) => {
+                    let bytes = group_bytes((place.key(), &timeline));
+                    place.insert(timeline);
+                    bytes.cast_signed()
+                }
             };
         }
         self.cut = self.cut.take().into_iter().chain(other.cut).min();
@@ -406,7 +420,7 @@ impl LegPartial {
             .as_ref()
             .map(|cut| self.groups.split_off(cut))
             .unwrap_or_default();
-        let dropped = beyond.values().map(Timeline::held_bytes).sum::<usize>() + self.shrink(series_max);
+        let dropped = beyond.iter().map(group_bytes).sum::<usize>() + self.shrink(series_max);
         self.chosen.merge(other.chosen);
         growth += self.comparison.merge(other.comparison);
         self.collected.merge(other.collected);
@@ -510,7 +524,7 @@ impl MetricsPartial {
     /// Approximate memory use in bytes, for the query's budget.
     pub fn held_bytes(&self) -> usize {
         let leg_bytes = |leg: &LegPartial| {
-            leg.groups.values().map(Timeline::held_bytes).sum::<usize>()
+            leg.groups.iter().map(group_bytes).sum::<usize>()
                 + leg.comparison.held_bytes()
                 + leg.held_bytes_beside_counts()
         };

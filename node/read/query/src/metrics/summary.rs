@@ -201,8 +201,8 @@ impl SummaryPipeline {
         );
         let filter = leg.spans.only_filter().filter(|filter| !reads_parent_ids(filter))?;
         let by = leg.first.by.clone();
-        let mut fields = by.clone();
-        filter.fields(&mut fields);
+        let mut fields = filter.fields();
+        fields.extend(by.iter().cloned());
         let counted = [
             Field::attribute(Some(Scope::Resource), "service.name"),
             Field::attribute(None, "service.name"),
@@ -248,8 +248,8 @@ impl SummaryPipeline {
             leg.first.by.clone(),
             Field::attribute(Some(Scope::Resource), "service.name"),
         );
-        let mut fields = by.clone();
-        filter.fields(&mut fields);
+        let mut fields = filter.fields();
+        fields.extend(by.iter().cloned());
         let others = [Intrinsic::LlmModel, Intrinsic::Status].map(Field::intrinsic);
         fields
             .iter()
@@ -274,8 +274,8 @@ impl SummaryPipeline {
         if self.usage.is_some() && model::llm::keys().any(|key| view.hides(key)) {
             return None;
         }
-        let (own, mut fields) = (view.services()?, Vec::new());
-        own.fields(&mut fields);
+        let own = view.services()?;
+        let fields = own.fields();
         let needs_deployments = self.needs_deployments || fields.iter().any(is_of_deployment);
         if needs_deployments && (self.usage.is_some() || DEPLOYMENT_KEYS.iter().any(|key| view.hides(key))) {
             return None;

@@ -86,6 +86,7 @@ const LANES: usize = 4;
 pub(super) struct Tally {
     /// The number of each group.
     groups: HashMap<GroupKey, u32>,
+    key_bytes: usize,
     numbers: Numbers,
     rows: usize,
     /// By slot.
@@ -134,6 +135,7 @@ impl Tally {
         let width = shape.dense_width();
         let mut tally = Tally {
             groups: HashMap::new(),
+            key_bytes: 0,
             numbers: match width {
                 Some(width) => Numbers::Dense {
                     width: width as u32,
@@ -186,6 +188,7 @@ impl Tally {
             self.groups.get(key).copied().unwrap_or_else(|| {
                 let number = self.groups.len() as u32;
                 self.groups.insert(key.clone(), number);
+                self.key_bytes += key.held_bytes();
                 number
             })
         };
@@ -198,7 +201,7 @@ impl Tally {
             self.counts.len() * if self.is_dense() { 24 } else { 56 } + self.nanos.len() * 24 + self.sums.len() * 16;
         let entries = self.groups.len() + self.exemplars.len() + self.boxes;
         let histograms = self.duration_codes.held_bytes() + self.codes.held_bytes() + self.log2_counts.held_bytes();
-        by_slot + entries * 160 + histograms + self.powers.len() * 32
+        by_slot + self.key_bytes + entries * 160 + histograms + self.powers.len() * 32
     }
 
     fn widen(&mut self, slots: usize) {

@@ -11,7 +11,7 @@ use model::Scope;
 
 use super::{Plan, Scalar, ScalarStep, SearchPlan, SpansetStep, Step};
 use crate::engine::read::intrinsic_column;
-use crate::field::{Field, Intrinsic, Name};
+use crate::field::{Field, FieldSet, Intrinsic, Name};
 use crate::matcher::Matcher;
 use crate::predicate::{Predicate, attribute_columns};
 use crate::source::{ColumnRef, TimeRange};
@@ -48,10 +48,10 @@ pub(crate) fn explain_plan(plan: &Plan, out: &mut String) {
     explain_filters(&plan.leaves, out);
 }
 
-fn listed(fields: &[Field], if_empty: &str) -> String {
-    match fields {
-        [] => if_empty.to_owned(),
-        _ => fields.iter().join(", "),
+fn listed(fields: &FieldSet, if_empty: &str) -> String {
+    match fields.is_empty() {
+        true => if_empty.to_owned(),
+        false => fields.iter().join(", "),
     }
 }
 
@@ -163,7 +163,7 @@ fn steps_text(plan: &Plan, steps: &[Step]) -> String {
 fn scalar_text(plan: &Plan, scalar: &Scalar) -> String {
     match scalar {
         Scalar::Static(value) => value.to_string(),
-        Scalar::Aggregate(_, _, label) => label.clone(),
+        Scalar::Aggregate(_, _, label) => label.to_string(),
         Scalar::Arith(op, lhs, rhs) => {
             format!(
                 "({} {} {})",

@@ -205,3 +205,48 @@ fn two_matches_of_one_trace_are_merged() {
         (3, 9, 2)
     );
 }
+
+#[test]
+fn results_are_charged_by_their_texts_while_they_are_built() {
+    let long = |span: Span| Span {
+        name: "n".repeat(5_000),
+        attributes: vec![("text".to_owned(), model::Value::String("t".repeat(2_000)))],
+        ..span
+    };
+    let spans = || Vec::from_iter(chain(100).into_iter().map(long));
+    let found = search("{ } | select(.text)", spans(), &Budget::default()).unwrap();
+    assert!(found.held_bytes > 3 * 7_000, "{}", found.held_bytes);
+
+    let label = format!("{{ }} | by(span:id) | by(.{})", "k".repeat(10_000));
+    let budget = Budget::new(Limits {
+        memory_max: 200_000,
+        ..Limits::default()
+    });
+    let refusal = search(&label, spans(), &budget).unwrap_err();
+    assert!(refusal.to_string().contains("query_memory_max"), "{refusal}");
+    assert!(
+        budget.held_most() > 150_000,
+        "the spansets before the refusal are charged"
+    );
+}
+
+#[test]
+fn an_empty_filter_counts_its_spans() {
+    use query::metrics::{Intervals, MetricsPlan, MetricsRequest, metrics_chunk};
+    let limited = || {
+        Budget::new(Limits {
+            spans_max: 9,
+            ..Limits::default()
+        })
+    };
+    let request = MetricsRequest {
+        intervals: Intervals::instant(1, 1_000_000_000).unwrap(),
+        exemplars: 0,
+    };
+    let plan = MetricsPlan::new(&query::parse("{ } | rate() by (name)").unwrap(), request).unwrap();
+    let measured = metrics_chunk(&plan, &MemoryChunk::preorder(chain(10)), None, &limited());
+    let searched = search("{ } | count() > 99", chain(10), &limited());
+    for refusal in [measured.unwrap_err(), searched.unwrap_err()] {
+        assert!(refusal.to_string().contains("query_spans_max"), "{refusal}");
+    }
+}

@@ -24,6 +24,11 @@ fn traceql_parse() {
 }
 
 #[test]
+fn traceql_pattern() {
+    replay("traceql_pattern", query::fuzzing::traceql_pattern, 500, Vec::new);
+}
+
+#[test]
 fn traceql_lenient() {
     replay("traceql_lenient", crate::lenient::traceql_lenient, 1_000, || {
         [

@@ -114,11 +114,7 @@ pub struct ValueCounts {
 }
 
 fn entry_bytes((value, occurrences): &Entry) -> usize {
-    let text = if let Static::Str(text) = value {
-        24 + text.len()
-    } else {
-        0
-    };
+    let text = value.heap_bytes();
     size_of::<Entry>() + text + size_of_val(&*occurrences.by_interval)
 }
 

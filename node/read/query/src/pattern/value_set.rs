@@ -97,7 +97,12 @@ fn plain(alternative: &str) -> Option<Box<[u8]>> {
 /// Whether a piece between two `|` means the same without its neighbours: it closes its brackets, and has no flags or quoting
 /// that would reach further.
 fn stands_alone(piece: &str) -> bool {
-    !piece.contains("(?") && !piece.contains(r"\Q") && regex_syntax::parse(Pattern::new(piece).text()).is_ok()
+    let parses = || {
+        regex_syntax::ast::parse::Parser::new()
+            .parse(Pattern::new(piece).text())
+            .is_ok()
+    };
+    !piece.contains("(?") && !piece.contains(r"\Q") && parses()
 }
 
 #[cfg(test)]
@@ -105,7 +110,8 @@ mod tests {
     use itertools::Itertools as _;
     use proptest::prelude::*;
 
-    use crate::check::{build_regex, compile_regex};
+    use crate::pattern::automaton::Automaton;
+    use crate::pattern::compile_regex;
 
     #[test]
     fn ten_thousand_hosts_are_a_set() {
@@ -138,7 +144,7 @@ mod tests {
             odd.into_iter().for_each(|(at, piece)| values[at] = piece);
             let pattern = format!("{open}{}{close}", values.join("|"));
             let found = compile_regex(&pattern).map(|set| texts.iter().filter(|text| set.is_match(text)).collect_vec());
-            let wanted = build_regex(&pattern).map(|regex| texts.iter().filter(|text| regex.is_match(text)).collect_vec());
+            let wanted = Automaton::new(&pattern).map(|regex| texts.iter().filter(|text| regex.is_match(text)).collect_vec());
             prop_assert_eq!(found.ok(), wanted.ok(), "{}", pattern);
         }
     }
