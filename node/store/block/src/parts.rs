@@ -1,10 +1,12 @@
 //! Folds the parts and copies of spans ([`model::parts`]) row by row, before rows are written or returned as a trace.
 
+use std::collections::HashMap;
+
 use model::column::{DictView, Rows, Values, slice_at};
 use model::otlp::span_field;
 use model::ownership::resource_message;
 use model::parts::{self, Completion, Member};
-use model::table::read_owner;
+use model::table::OwnerIds;
 use model::{SpanTable, ValueRef};
 use seeded_bugs::SeededBug;
 
@@ -89,11 +91,13 @@ impl RowsView<'_> {
     }
 
     /// Appends `span` with the resource and scope of `row`.
-    fn append_like(&self, row: usize, span: &[u8], table: &mut SpanTable) -> Result<()> {
-        let (message, schema_url) = read_owner(self.resources.get(self.resource[row] as usize))?;
-        let resource = table.intern_resource(message, schema_url);
-        let (message, schema_url) = read_owner(self.scopes.get(self.scope[row] as usize))?;
-        let scope = table.intern_scope(message, schema_url);
+    fn append_like(&self, row: usize, span: &[u8], owners: &mut OwnerIds, table: &mut SpanTable) -> Result<()> {
+        let resource = owners.resource(
+            self.resource[row],
+            self.resources.get(self.resource[row] as usize),
+            table,
+        )?;
+        let scope = owners.scope(self.scope[row], self.scopes.get(self.scope[row] as usize), table)?;
         table.append(resource, scope, span)?;
         Ok(())
     }
@@ -165,11 +169,13 @@ impl Folded {
         };
         let resources = places.iter().map(|(_, (source, row))| source.resource_message(*row));
         let resources = resources.collect::<Result<Vec<_>>>()?;
+        let mut owners_by_source: HashMap<_, OwnerIds> = HashMap::new();
         for group in parts::groups_by_owner(members, |number| resources[number as usize]) {
             let (of_parts, mut span): (Vec<_>, _) = (group.parts.iter().map(message).collect(), Vec::new());
             parts::fold(&message(&group.main), of_parts.iter().map(Vec::as_slice), &mut span)?;
             let (_, (source, row)) = places[group.main as usize];
-            source.append_like(row, &span, &mut folded.table)?;
+            let owners = owners_by_source.entry(std::ptr::from_ref(source)).or_default();
+            source.append_like(row, &span, owners, &mut folded.table)?;
             folded.has_parts |= group.parts.iter().any(|number| is_part[*number as usize]);
             let numbers = group.parts.iter().chain([&group.main]);
             folded.replaced.extend(numbers.map(|number| places[*number as usize].0));
@@ -199,10 +205,11 @@ pub fn fold_table(table: &SpanTable) -> Result<Option<SpanTable>> {
         return Ok(None);
     }
     let mut span = Vec::new();
+    let mut owners = OwnerIds::default();
     for row in (0..table.len() as u32).filter(|row| replaced.binary_search(row).is_err()) {
         span.clear();
         table.write_span(row, &mut span);
-        rows.append_like(row as usize, &span, &mut whole)?;
+        rows.append_like(row as usize, &span, &mut owners, &mut whole)?;
     }
     Ok(Some(whole))
 }

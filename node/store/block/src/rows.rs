@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use model::column::{Column, ColumnView, DictView, Rows, Values, slice_at};
 use model::otlp::{self, SpanParts};
-use model::table::LlmMessages;
+use model::table::{LlmMessages, OwnerIds};
 use model::{SpanTable, TraceId, ValueRef, ValueType};
 
 pub(crate) use self::builder::Builder;
@@ -432,15 +432,11 @@ impl SpanRows {
 
     pub(crate) fn append_rows_to(&self, rows: impl Iterator<Item = u32>, table: &mut SpanTable) -> crate::Result<()> {
         let view = self.view();
-        let (mut resources, mut scopes) = (IdMap::default(), IdMap::default());
+        let mut owners = OwnerIds::default();
         let (mut span, by_row) = (Vec::new(), AttributesByRow::of(&view));
         for row in rows {
-            let resource = resources.of(self.resource[row as usize], self.resource(row), |m, u| {
-                table.intern_resource(m, u)
-            })?;
-            let scope = scopes.of(self.scope[row as usize], self.scope(row), |m, u| {
-                table.intern_scope(m, u)
-            })?;
+            let resource = owners.resource(self.resource[row as usize], self.resource(row), table)?;
+            let scope = owners.scope(self.scope[row as usize], self.scope(row), table)?;
             span.clear();
             view.write_span_with(row, by_row.get(&view, row), &mut span);
             table.append(resource, scope, &span)?;
@@ -538,25 +534,5 @@ impl SpanRows {
             column: b.finish(),
         }));
         Ok(())
-    }
-}
-
-/// Maps a section's ids of resources or scopes to those of a table.
-#[derive(Default)]
-struct IdMap(Vec<Option<u32>>);
-
-impl IdMap {
-    fn of(&mut self, id: u32, blob: &[u8], intern: impl FnOnce(Option<&[u8]>, &[u8]) -> u32) -> crate::Result<u32> {
-        let at = id as usize;
-        if self.0.len() <= at {
-            self.0.resize(at + 1, None);
-        }
-        if let Some(known) = self.0[at] {
-            return Ok(known);
-        }
-        let (message, url) = model::table::read_owner(blob)?;
-        let new = intern(message, url);
-        self.0[at] = Some(new);
-        Ok(new)
     }
 }

@@ -19,7 +19,7 @@ use futures::stream::{self, StreamExt as _};
 use model::ownership::{Ownership, resource_message};
 use model::parts::{Completion, Member};
 use model::proto::{Fields, Malformed};
-use model::table::read_owner;
+use model::table::OwnerIds;
 use model::tree::substitute_id;
 use model::{BlockId, SpanTable, TenantId, TimeCoverage, TraceId, otlp};
 use shard::blocks::Blocks;
@@ -256,11 +256,12 @@ impl Overlap {
             return Ok(Cow::Borrowed(table));
         }
         let (mut kept, mut span) = (SpanTable::new(), Vec::new());
+        let mut owners = OwnerIds::default();
         for row in self.new.iter().copied() {
-            let (message, schema_url) = read_owner(table.resources().get(table.resource()[row]))?;
-            let resource = kept.intern_resource(message, schema_url);
-            let (message, schema_url) = read_owner(table.scopes().get(table.scope()[row]))?;
-            let scope = kept.intern_scope(message, schema_url);
+            let resource = table.resource()[row];
+            let resource = owners.resource(resource, table.resources().get(resource), &mut kept)?;
+            let scope = table.scope()[row];
+            let scope = owners.scope(scope, table.scopes().get(scope), &mut kept)?;
             span.clear();
             table.write_span(row as u32, &mut span);
             kept.append(resource, scope, &span)?;
