@@ -254,11 +254,12 @@ impl<'a, E: Editor<'a>> Walk<'_, E> {
         self.place.is_number = is_number(read.value);
         let edit = match self.editor.attribute(&self.place, read.key, read.value)? {
             Edit::Remove => Edit::Remove,
-            of_value => Edit::from(edit_fields(pair, |entry| match entry.number {
+            mut of_value => Edit::from(edit_fields(pair, |entry| match entry.number {
                 1 => Ok(self.editor.text(&self.place, entry.bytes()?).into()),
                 // A malformed value is emptied, as ingest would do.
                 2 if of_value == Edit::Keep => Ok(self.value(entry.bytes()?, depth).unwrap_or(Some(Vec::new())).into()),
-                2 => Ok(of_value.clone()),
+                // A pair may repeat its value. The replacement is written once.
+                2 => Ok(std::mem::replace(&mut of_value, Edit::Remove)),
                 _ => Ok(Edit::Keep),
             })?),
         };
