@@ -221,7 +221,7 @@ fn main() {
         let reads = count_reads(&mut fixture);
         let blocks: Arc<Blocks> = Arc::clone(&fixture.blocks);
         let snapshot = fixture.snapshot().await;
-        let found = whole_trace(&snapshot, &blocks, model::TraceId([9; 16]), TraceSources::ALL, u64::MAX).await;
+        let found = whole_trace(&snapshot, &blocks, model::TraceId([9; 16]), TraceSources::ALL, u64::MAX, &Default::default()).await.unwrap();
         println!(
             "a trace that is nowhere, most blocks without an index: {} reads, {} spans",
             reads.load(Ordering::Relaxed),

@@ -20,14 +20,14 @@ use parking_lot::Mutex;
 use query::budget::Budget;
 use query::source::{Chunk, ColumnRef, Expected, TimeRange};
 use seeded_bugs::SeededBug;
-use shard::blocks::Probes;
+use shard::blocks::{OpenBlock, Probes};
 
 use crate::caches::shared_traces::{FilteredBlock, Pair, pair};
 use crate::context::QueryContext;
 use crate::driver::Driver;
 use crate::error::Result;
 use crate::job::{Job, row_group_jobs};
-use crate::opening::{few_listed, open_blocks, read_filters};
+use crate::opening::{few_listed, open_leading, read_filters};
 use crate::operator::{ChunkOutcome, ScanOperator, Site};
 use crate::scan_plan::{report, tail_jobs};
 use crate::snapshot::Snapshot;
@@ -206,24 +206,12 @@ impl<'a> CopyFinder<'a> {
         mut jobs: Vec<Job>,
         stats: &mut ScanStats,
     ) -> Result<HashMap<[Option<BlockId>; 2], Vec<TraceId>>> {
-        let (context, mut missing) = (self.context, Vec::new());
+        let context = self.context;
         let holders = blocks
             .iter()
             .filter(|block| shared.contains_key(&Some(block.record.id)));
-        let holders = holders.map(|block| Arc::clone(&block.record)).collect();
-        for (record, open) in open_blocks(&self.snapshot, &context.blocks, holders, &|_| probes, &mut missing).await {
-            let Shared { listed, unlisted } = &shared[&Some(record.id)];
-            let mut is_wanted = vec![!unlisted.is_empty(); open.index().fences().len()];
-            let groups = listed.iter().flat_map(|trace| open.groups_of_trace(trace));
-            groups.for_each(|group| is_wanted[group] = true);
-            jobs.extend(row_group_jobs(
-                &open,
-                Some(record.id),
-                (0..is_wanted.len()).filter(|at| is_wanted[*at]),
-            ));
-        }
-        report(missing, stats);
-        if jobs.is_empty() {
+        let holders = Vec::from_iter(holders.map(|block| Arc::clone(&block.record)));
+        if holders.is_empty() && jobs.is_empty() {
             return Ok(HashMap::new());
         }
         let mut homes = Vec::from_iter(shared);
@@ -234,7 +222,20 @@ impl<'a> CopyFinder<'a> {
             ..context.clone()
         };
         let mut driver = Driver::new(&self.snapshot, &unmetered, SpanIds { homes, rows });
-        driver.run(jobs).await?;
+        let mut rest = holders.as_slice();
+        while !(rest.is_empty() && jobs.is_empty()) {
+            let mut missing = Vec::new();
+            let open = open_leading(&self.snapshot, context, rest, probes.into(), &mut missing).await?;
+            report(missing, stats);
+            rest = &rest[open.taken..];
+            for (record, block) in &open.blocks {
+                let groups = driver.operator.row_groups_of(record.id, block);
+                jobs.extend(row_group_jobs(block, Some(record.id), groups));
+            }
+            if !jobs.is_empty() {
+                driver.run(std::mem::take(&mut jobs)).await?;
+            }
+        }
         let (ids, cost) = (driver.operator, driver.stats);
         // The query's own scan counts these row groups.
         stats.add(ScanStats {
@@ -257,6 +258,18 @@ fn overlaps(record: &BlockRecord, times: &TimeCoverage) -> bool {
 }
 
 impl SpanIds {
+    /// The row groups that may hold the block's shared traces, ascending.
+    fn row_groups_of(&self, id: BlockId, block: &OpenBlock) -> Vec<usize> {
+        let Ok(at) = self.homes.binary_search_by_key(&Some(id), |(home, _)| *home) else {
+            return Vec::new();
+        };
+        let Shared { listed, unlisted } = &self.homes[at].1;
+        let mut is_wanted = vec![!unlisted.is_empty(); block.index().fences().len()];
+        let groups = listed.iter().flat_map(|trace| block.groups_of_trace(trace));
+        groups.for_each(|group| is_wanted[group] = true);
+        Vec::from_iter((0..is_wanted.len()).filter(|at| is_wanted[*at]))
+    }
+
     fn repeated(&self, budget: &Budget) -> HashMap<[Option<BlockId>; 2], Vec<TraceId>> {
         let mut rows = std::mem::take(&mut *self.rows.lock());
         rows.sort_unstable();

@@ -105,7 +105,7 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
             if !self.operator.may_end_early(self.stages.latest_waiting().is_some()) {
                 planner.check_projected_bytes(&self.context.budget)?;
             }
-            next = Span::child("plan").run(planner.next(&mut self.stats)).await;
+            next = Span::child("plan").run(planner.next(&mut self.stats)).await?;
         }
         if let Some((jobs, stage)) = next {
             self.stages.enter(stage);

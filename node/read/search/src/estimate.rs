@@ -28,13 +28,14 @@ use query::reason::Code;
 
 use crate::block_aggregates::BlockAggregates;
 use crate::context::QueryContext;
-use crate::error::{Result, unreadable};
+use crate::error::Result;
 use crate::job::{Job, row_group_jobs};
 use crate::metrics_query::{MetricsAnswer, measure_live, measure_sample};
-use crate::opening::CONCURRENT_OPENS;
+use crate::opening::{CONCURRENT_OPENS, open_leading};
 use crate::sampling::{ChunkTest, Draw, evenly, matching_groups, rows_of};
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
+use shard::blocks::Probes;
 
 /// The beginning of the note with which an estimate says that it is one.
 const NOTE: &str = "estimated from a sample of";
@@ -237,22 +238,24 @@ async fn sample(
         is_random: true,
     };
     let mut held = 0;
-    for picks in pick_blocks(snapshot, plan, share).chunks(CONCURRENT_OPENS) {
-        let opening = Vec::from_iter(
-            picks
-                .iter()
-                .map(|pick| context.blocks.open_for_scan(&snapshot.view, &pick.record)),
-        );
+    let picks = pick_blocks(snapshot, plan, share);
+    let weights = BTreeMap::from_iter(picks.iter().map(|pick| (pick.record.id, pick.weight)));
+    let records = Vec::from_iter(picks.into_iter().map(|pick| pick.record));
+    let mut rest = records.as_slice();
+    while !rest.is_empty() {
+        let mut missing = Vec::new();
+        let leading = &rest[..rest.len().min(CONCURRENT_OPENS)];
+        let open = open_leading(snapshot, context, leading, Probes::NONE.into(), &mut missing).await?;
+        stats.note_unavailable(missing);
+        rest = &rest[open.taken..];
         let mut rounds = BTreeMap::<usize, Round>::new();
-        for (Pick { record, weight }, opened) in picks.iter().zip(futures::future::join_all(opening).await) {
-            let Ok(block) = opened.map_err(|error| stats.note_unavailable([unreadable(record, &error)])) else {
-                continue;
-            };
+        for (record, block) in &open.blocks {
+            let weight = weights[&record.id];
             let index = block.index();
             let draws = match index.is_clustered() {
                 true => vec![Draw::of_clustered(
                     index,
-                    &matching_groups(&block, &test, context).await?,
+                    &matching_groups(block, &test, context).await?,
                     share * weight,
                 )],
                 false => Draw::of_sorted(
@@ -270,7 +273,7 @@ async fn sample(
                 round
                     .weights
                     .insert(record.id, (weight * draw.weight * ONE as f64).round() as u64);
-                round.jobs.extend(row_group_jobs(&block, Some(record.id), draw.groups));
+                round.jobs.extend(row_group_jobs(block, Some(record.id), draw.groups));
             }
         }
         for Round { jobs, weights } in rounds.into_values() {

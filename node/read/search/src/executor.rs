@@ -32,7 +32,7 @@ use crate::chunk::row_group::{FetchContext, RowGroupChunk, traces_in_row_group};
 use crate::chunk::{TableChunk, hidden, viewed};
 use crate::context::QueryContext;
 use crate::error::Result;
-use crate::job::Job;
+use crate::job::{Job, JoinedPlaces};
 pub use crate::operator::ProgressObserver;
 use crate::operator::{ScanOperator, ScanProgress, Site};
 use crate::snapshot::Snapshot;
@@ -370,13 +370,13 @@ impl Shared {
                 // The lookup mostly decodes, so it holds the CPU slot while it is polled and releases it while it
                 // waits.
                 let (blocks, all) = (&self.context.blocks, TraceSources::ALL);
-                let mut reading = std::pin::pin!(whole_trace(&self.snapshot, blocks, *trace, all, u64::MAX));
+                let mut reading = std::pin::pin!(whole_trace(&self.snapshot, blocks, *trace, all, u64::MAX, budget));
                 let whole = fetch_context.runtime.block_on(std::future::poll_fn(|context| {
                     slot.take();
                     let polled = reading.as_mut().poll(context);
                     slot.release();
                     polled
-                }));
+                }))?;
                 (cost.bytes, cost.reads, cost.joined) = (whole.inspected_bytes, whole.reads, 1);
                 cost.note_unavailable(whole.missing);
                 budget.spend_bytes(usize::try_from(whole.inspected_bytes).unwrap_or(usize::MAX))?;
@@ -389,31 +389,51 @@ impl Shared {
             Job::Join { traces, places, .. } => {
                 let Snapshot { scanned, hidden, .. } = &*self.snapshot;
                 let is_own = |trace: &TraceId| !scanned.claimed.contains(trace) && hidden.binary_search(trace).is_err();
-                let traces: &Vec<TraceId> = &traces.iter().copied().filter(is_own).collect();
-                if traces.is_empty() {
-                    return Ok(cost);
-                }
-                slot.take();
-                let (blocks, missing) =
-                    open_places(&self.snapshot, &self.context.blocks, places, traces, fetch_context);
-                let threads = self.threads.lock().limit.initial();
-                let joiner = Joiner {
-                    snapshot: &self.snapshot,
-                    blocks: &blocks,
-                    fetch_context,
-                    at_once: &|| threads.min(self.state.lock().unfinished),
-                    spans_min: self.operator.spans_min(),
-                    // A view may hide the response code that makes an exception harmless.
-                    needs_failure: self.operator.needs_failure() && self.context.view.is_none(),
-                    window_end: self.operator.window_end(),
-                    nanos_min: &|| self.operator.nanos_min().unwrap_or(0),
-                };
-                let joined = joiner.run(traces, |chunk| self.scan(site, chunk, budget, &mut cost).map(drop));
-                cost.count(joined?);
-                cost.note_unavailable(missing);
-                cost.joined = traces.len() as u64;
+                let traces = Vec::from_iter(traces.iter().copied().filter(is_own));
+                self.join(site, &traces, places, fetch_context, &mut cost)?;
             }
         }
         Ok(cost)
+    }
+
+    /// Joins as many traces at once as have their blocks' indexes fit into memory.
+    fn join(
+        &self,
+        site: &Site<'_>,
+        traces: &[TraceId],
+        places: &JoinedPlaces,
+        fetch_context: &FetchContext,
+        cost: &mut ScanStats,
+    ) -> query::Result<()> {
+        let FetchContext { budget, slot, .. } = fetch_context;
+        let mut rest = traces;
+        let mut traces_at_once = traces.len();
+        while !rest.is_empty() {
+            slot.take();
+            budget.check()?;
+            let (batch, later) = rest.split_at(traces_at_once.min(rest.len()));
+            let Some(open) = fetch_context.wait(open_places(&self.snapshot, &self.context, places, batch))? else {
+                traces_at_once = batch.len().div_ceil(2);
+                continue;
+            };
+            let threads = self.threads.lock().limit.initial();
+            let joiner = Joiner {
+                snapshot: &self.snapshot,
+                blocks: &open.blocks,
+                fetch_context,
+                at_once: &|| threads.min(self.state.lock().unfinished),
+                spans_min: self.operator.spans_min(),
+                // A view may hide the response code that makes an exception harmless.
+                needs_failure: self.operator.needs_failure() && self.context.view.is_none(),
+                window_end: self.operator.window_end(),
+                nanos_min: &|| self.operator.nanos_min().unwrap_or(0),
+            };
+            let joined = joiner.run(batch, |chunk| self.scan(site, chunk, budget, cost).map(drop))?;
+            cost.count(joined);
+            cost.note_unavailable(open.missing);
+            cost.joined += batch.len() as u64;
+            rest = later;
+        }
+        Ok(())
     }
 }

@@ -146,7 +146,8 @@ async fn evaluate(
                 blocks: false,
                 ..trace::TraceSources::ALL
             };
-            let mut whole = trace::whole_trace(snapshot, &context.blocks, *trace, sources, *bytes_max).await;
+            let mut whole =
+                trace::whole_trace(snapshot, &context.blocks, *trace, sources, *bytes_max, &context.budget).await?;
             let expanded = whole.spans.llm_messages().expanded_bytes() as usize;
             context.budget.hold(whole.spans.heap_bytes() + expanded)?;
             let mut stats = ScanStats::default();

@@ -15,7 +15,7 @@ use crate::context::QueryContext;
 use crate::driver::Driver;
 use crate::error::Result;
 use crate::job::row_group_jobs;
-use crate::opening::open_blocks;
+use crate::opening::open_leading;
 use crate::operator::Pool;
 use crate::remote_plan::RemotePlan;
 use crate::remote_scan::RemoteScanResponse;
@@ -47,11 +47,11 @@ pub async fn run(
     } else {
         Probes::Any
     };
-    // The coordinating node retries a block that cannot be opened here.
-    let opened = open_blocks(&snapshot, &context.blocks, records, &|_| probes, &mut Vec::new()).await;
+    // The coordinating node retries a block that cannot be opened here, or does not fit.
+    let opened = open_leading(&snapshot, context, &records, probes.into(), &mut Vec::new()).await?;
     let (mut jobs, mut unknown_blocks) = (Vec::new(), Vec::new());
     for (id, groups) in source.groups {
-        match opened.iter().find(|(record, _)| record.id == id) {
+        match opened.blocks.iter().find(|(record, _)| record.id == id) {
             Some((_, block)) if groups.iter().all(|group| *group < block.index().fences().len()) => {
                 jobs.extend(row_group_jobs(block, Some(id), groups));
             }

@@ -1,14 +1,15 @@
 //! The scan planner: prunes blocks by time range and by words, and lists a query's jobs, stage by stage.
 //!
 //! ```text
-//! records of the catalog ─► blocks in the window, newest first ─► a batch of them: a stage ─► opened ─► jobs
+//! records of the catalog ─► blocks in the window, newest first ─► a batch ─► those that fit in memory: a stage ─► jobs
 //!                                       └► blocks within an hour that share traces with them ─► jobs for those parts
 //! ```
 //! Invariants:
 //! - The time window determines the reads. A block outside it matters only if it holds part of a trace that also has
 //!   spans inside. Only the row groups with that part are scanned, after their trace ids have confirmed it.
-//! - A query holds the indexes of one stage, however many blocks its window has. A search that has enough newer matches
-//!   never opens the other blocks.
+//! - A query holds the indexes of one stage, however many blocks its window has, and they are charged ([`crate::opening`]). A search
+//!   that has enough newer matches never opens the other blocks.
+//! - Batches follow from the catalog alone, so a leader knows in which blocks its claims will hold. Stages depend on the free memory.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -24,21 +25,21 @@ use query::source::TimeRange;
 use shard::blocks::{Blocks, OpenBlock, Probes};
 use shard::word_index::Pruning;
 
-use crate::caches::shared_traces::{FilteredBlock, SharedTraces};
+use crate::caches::shared_traces::FilteredBlock;
 use crate::context::QueryContext;
 use crate::error::{chain, unreadable};
 use crate::job::{Job, JoinedPlaces, OutsideParts, row_group_jobs};
-use crate::opening::{Opened, few_listed, if_few, open_blocks, read_filters};
+use crate::opening::{IndexCharge, Opened, StageProbes, few_listed, if_few, open_leading, read_filters};
 use crate::snapshot::Snapshot;
 use crate::split_set::SplitSet;
 use crate::stage::Stage;
 use crate::stats::ScanStats;
 use crate::tail_parts::{TailPart, live_times, shared_by_parts, shared_with_blocks, tail_parts};
 
-/// A stage ends with the block that brings it to this size. The blocks' indexes and filters take about 2 % of that.
-const STAGE_BYTES: u64 = 2 << 30;
-/// Maximum number of blocks per stage.
-const STAGE_BLOCKS_MAX: usize = 1024;
+/// A batch ends with the block that brings it to this size.
+const BATCH_BYTES: u64 = 2 << 30;
+/// Maximum number of blocks per batch.
+const BATCH_BLOCKS_MAX: usize = 1024;
 
 /// How a query treats split traces, whose spans lie in several chunks.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,13 +55,18 @@ pub(crate) enum SplitTraceHandling {
 /// Lists the chunks that a query has to scan, stage by stage.
 pub(crate) struct ScanPlanner<'a> {
     snapshot: &'a Snapshot,
-    blocks: &'a Blocks,
-    shared_traces: &'a SharedTraces,
+    context: &'a QueryContext,
     window: TimeRange,
     pub(crate) split_handling: SplitTraceHandling,
     /// Blocks in the window, newest first.
     inside: Vec<Arc<BlockRecord>>,
     taken: usize,
+    /// The end of the current batch in `inside`.
+    batch_end: usize,
+    /// Whether the leaders' claims hold in the current batch.
+    claims_hold: bool,
+    /// The open blocks of the current stage.
+    charge: IndexCharge,
     stages: usize,
     /// Set by [`ScanPlanner::tails_first`]: the spooled blocks, opened.
     scanned_spooled: Option<Vec<Arc<OpenBlock>>>,
@@ -74,7 +80,7 @@ pub(crate) struct ScanPlanner<'a> {
     pruning: Option<Pruning>,
     /// Row groups that words have ruled out since the last stage.
     pruned: usize,
-    /// Blocks that stay out of the stages in which leaders' claims hold, although pruning has moved them up.
+    /// Blocks that stay out of the batches in which leaders' claims hold, although pruning has moved them up.
     unclaimed: HashSet<BlockId>,
 }
 
@@ -95,12 +101,14 @@ impl<'a> ScanPlanner<'a> {
         stats.blocks_outside = (snapshot.blocks().count() - inside.len()) as u32;
         Self {
             snapshot,
-            blocks: &context.blocks,
-            shared_traces: &context.caches.shared_traces,
+            context,
             window,
             split_handling,
             inside,
             taken: 0,
+            batch_end: 0,
+            claims_hold: true,
+            charge: IndexCharge::default(),
             stages: 0,
             scanned_spooled: None,
             split_tails: HashSet::new(),
@@ -114,12 +122,15 @@ impl<'a> ScanPlanner<'a> {
 
     /// The jobs of the next stage, newest first; the first stage includes the live spans. Blocks that cannot be opened
     /// are reported in [`ScanStats::missing`].
+    ///
+    /// Errors: budget errors.
     #[boxed::future]
-    pub(crate) async fn next(&mut self, stats: &mut ScanStats) -> Option<(Vec<Job>, Stage)> {
+    pub(crate) async fn next(&mut self, stats: &mut ScanStats) -> query::Result<Option<(Vec<Job>, Stage)>> {
+        self.charge = IndexCharge::default();
         let is_first = self.stages == 0;
-        let records = self.take();
+        let records = self.rest_of_batch();
         if records.is_empty() && !is_first {
-            return None;
+            return Ok(None);
         }
         let mut missing = Vec::new();
         let isolated = self.isolated(&records);
@@ -131,8 +142,14 @@ impl<'a> ScanPlanner<'a> {
         };
         let few = self.few_split_traces(&records);
         let probes = few.as_deref().map_or(Probes::Any, Probes::Only);
-        let probes_of = |id| if isolated.contains(&id) { Probes::NONE } else { probes };
-        let mut inside = open_blocks(self.snapshot, self.blocks, records, &probes_of, &mut missing).await;
+        let stage_probes = StageProbes {
+            traces: probes,
+            isolated: Some(&isolated),
+        };
+        let open = open_leading(self.snapshot, self.context, &records, stage_probes, &mut missing).await?;
+        self.taken += open.taken;
+        self.charge = open.charge;
+        let mut inside = open.blocks;
         let mut jobs: Vec<Job> = Vec::new();
         for (record, block) in &inside {
             jobs.extend(row_group_jobs(block, Some(record.id), 0..block.index().fences().len()));
@@ -148,7 +165,7 @@ impl<'a> ScanPlanner<'a> {
             SplitTraceHandling::JoinOnly(traces) => {
                 stage.split = SplitSet {
                     listed: Arc::clone(traces),
-                    claimed: self.claimed(&inside),
+                    claimed: self.claimed(),
                     scanned: inside.iter().map(|opened| (opened.0.id, filtered(opened))).collect(),
                     ..SplitSet::default()
                 };
@@ -158,6 +175,7 @@ impl<'a> ScanPlanner<'a> {
             SplitTraceHandling::Join => {
                 let (split, records, outside) = self.split_traces(&inside, probes, &mut missing).await;
                 for (record, block, parts) in outside {
+                    self.charge.add(&block, &self.context.budget)?;
                     stats.blocks_outside -= u32::from(self.scanned_outside.insert(record.id));
                     let groups = parts.groups(&block);
                     let parts = Some(Arc::new(parts));
@@ -176,7 +194,7 @@ impl<'a> ScanPlanner<'a> {
         report(missing, stats);
         self.prune_jobs(&mut jobs, &stage.split, stats).await;
         self.stages += 1;
-        Some((newest_jobs_first(jobs), stage))
+        Ok(Some((newest_jobs_first(jobs), stage)))
     }
 
     /// Whether the scan looks for traces by their ids, apart from split ones.
@@ -298,7 +316,7 @@ impl<'a> ScanPlanner<'a> {
             true => snapshot.blocks_in(near).map(Arc::as_ref).collect(),
             false => self.inside.iter().map(Arc::as_ref).collect(),
         };
-        self.pruning = Pruning::look_up(self.blocks, &snapshot.view, &records, sought)
+        self.pruning = Pruning::look_up(&self.context.blocks, &snapshot.view, &records, sought)
             .boxed()
             .await;
         let Some(pruning) = &self.pruning else { return };
@@ -308,7 +326,7 @@ impl<'a> ScanPlanner<'a> {
                 .scanned
                 .claimed_from_unix_nanos
                 .saturating_sub(JOINED_WITHIN_NANOS);
-            let later = self.inside[next_stage(&self.inside).len()..].iter().rev();
+            let later = self.inside[next_batch(&self.inside).len()..].iter().rev();
             self.unclaimed = later
                 .take_while(|record| record.max_unix_nanos < claimed_from)
                 .map(|record| record.id)
@@ -355,13 +373,20 @@ impl<'a> ScanPlanner<'a> {
         budget.foresee_bytes(done, all)
     }
 
-    /// The blocks of the next stage.
-    fn take(&mut self) -> Vec<Arc<BlockRecord>> {
-        let mut records = next_stage(self.inside.get(self.taken..).unwrap_or_default());
+    /// The blocks of the current batch that no stage has taken, or else those of the next batch.
+    fn rest_of_batch(&mut self) -> Vec<Arc<BlockRecord>> {
+        if self.taken < self.batch_end {
+            return self.inside[self.taken..self.batch_end].to_vec();
+        }
+        let mut records = next_batch(self.inside.get(self.taken..).unwrap_or_default());
         if self.stages == 0 || records.first().is_some_and(|first| !self.unclaimed.contains(&first.id)) {
             records.retain(|record| !self.unclaimed.contains(&record.id));
         }
-        self.taken += records.len();
+        self.batch_end = self.taken + records.len();
+        // A leader has not looked in later batches that lie more than an hour before the other parts of its traces.
+        let leaders = &self.snapshot.scanned;
+        let claimed_from = leaders.claimed_from_unix_nanos.saturating_sub(JOINED_WITHIN_NANOS);
+        self.claims_hold = self.stages == 0 || records.iter().any(|record| record.max_unix_nanos >= claimed_from);
         records
     }
 
@@ -371,7 +396,7 @@ impl<'a> ScanPlanner<'a> {
         if self.split_handling == SplitTraceHandling::Join {
             (self.split_tails, near) = (shared_by_parts(self.snapshot), JOINED_WITHIN_NANOS);
         }
-        tail_jobs(self.snapshot, self.blocks, (self.window, near), jobs, missing).await
+        tail_jobs(self.snapshot, &self.context.blocks, (self.window, near), jobs, missing).await
     }
 
     /// The times covered by these blocks, and by the tails if this stage scans them.
@@ -408,12 +433,12 @@ impl<'a> ScanPlanner<'a> {
         };
         let near = self.snapshot.blocks_in(self.window.widened(JOINED_WITHIN_NANOS));
         let related: Vec<_> = near.filter(is_related).map(Arc::clone).collect();
-        let related = read_filters(self.snapshot, self.blocks, related, probes, missing).await;
+        let related = read_filters(self.snapshot, &self.context.blocks, related, probes, missing).await;
         let scanned: Vec<FilteredBlock> = inside.iter().map(filtered).collect();
         let both: Vec<FilteredBlock> = scanned.iter().chain(&related).cloned().collect();
         let records: Vec<_> = both.iter().map(|block| Arc::clone(&block.record)).collect();
 
-        let known = self.shared_traces;
+        let known = &self.context.caches.shared_traces;
         let tail_by_block = shared_with_blocks(self.snapshot, &both, known);
         let mut tail = self.split_tails.clone();
         tail.extend(tail_by_block.values().flatten().copied());
@@ -448,7 +473,12 @@ impl<'a> ScanPlanner<'a> {
                 parts.inside.push(Arc::clone(open));
             }
             if parts.is_unlisted || !parts.live.is_empty() || !parts.listed.is_empty() {
-                match self.blocks.open_for(&self.snapshot.view, &block.record, probes).await {
+                match self
+                    .context
+                    .blocks
+                    .open_for(&self.snapshot.view, &block.record, probes)
+                    .await
+                {
                     Ok(open) => outside.push((Arc::clone(&block.record), open, parts)),
                     Err(error) => missing.push(unreadable(&block.record, &error)),
                 }
@@ -456,7 +486,7 @@ impl<'a> ScanPlanner<'a> {
         }
         let split = SplitSet {
             listed: known.listed(&records),
-            claimed: self.claimed(inside),
+            claimed: self.claimed(),
             tail,
             tail_by_block,
             unlisted,
@@ -466,13 +496,10 @@ impl<'a> ScanPlanner<'a> {
         (split, records, outside)
     }
 
-    /// The traces that leaders have evaluated together with their spans in these blocks. A leader has not looked in later
-    /// stages that lie more than an hour before the other parts of its traces.
-    fn claimed(&self, inside: &[Opened]) -> Arc<HashSet<TraceId>> {
-        let leaders = &self.snapshot.scanned;
-        let claimed_from = leaders.claimed_from_unix_nanos.saturating_sub(JOINED_WITHIN_NANOS);
-        match self.stages == 0 || inside.iter().any(|(record, _)| record.max_unix_nanos >= claimed_from) {
-            true => Arc::clone(&leaders.claimed),
+    /// The traces that leaders have evaluated together with their spans in the blocks of this batch.
+    fn claimed(&self) -> Arc<HashSet<TraceId>> {
+        match self.claims_hold {
+            true => Arc::clone(&self.snapshot.scanned.claimed),
             false => Arc::default(),
         }
     }
@@ -526,20 +553,20 @@ fn newest_first(snapshot: &Snapshot, window: TimeRange) -> Vec<Arc<BlockRecord>>
     inside
 }
 
-/// The leading blocks of `rest` that form a stage.
-fn next_stage(rest: &[Arc<BlockRecord>]) -> Vec<Arc<BlockRecord>> {
+/// The leading blocks of `rest` that form a batch.
+fn next_batch(rest: &[Arc<BlockRecord>]) -> Vec<Arc<BlockRecord>> {
     let mut bytes = 0;
-    let fit = rest.iter().take(STAGE_BLOCKS_MAX).take_while(|record| {
-        let fits = bytes < STAGE_BYTES;
+    let fit = rest.iter().take(BATCH_BLOCKS_MAX).take_while(|record| {
+        let fits = bytes < BATCH_BYTES;
         bytes += record.bytes;
         fits
     });
     fit.map(Arc::clone).collect()
 }
 
-/// The blocks that a scan of `window` reads together with the live spans.
-pub(crate) fn first_stage(snapshot: &Snapshot, window: TimeRange) -> Vec<Arc<BlockRecord>> {
-    next_stage(&newest_first(snapshot, window))
+/// The blocks in which a leader's claims hold, however old they are.
+pub(crate) fn first_batch(snapshot: &Snapshot, window: TimeRange) -> Vec<Arc<BlockRecord>> {
+    next_batch(&newest_first(snapshot, window))
 }
 
 /// An upper bound on the start times of the block's traces that count for the window.

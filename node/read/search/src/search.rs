@@ -158,8 +158,11 @@ async fn search_once(
 fn answer(driver: Driver<'_, Search>) -> SearchAnswer {
     let (operator, mut stats) = (driver.operator, driver.stats);
     stats.missing.extend(operator.cutoff.as_ref().and_then(Cutoff::note));
-    let traces = operator.found.lock().top.iter().cloned().collect();
-    SearchAnswer { traces, stats }
+    let top = std::mem::replace(&mut operator.found.lock().top, TopTraces::new(0));
+    SearchAnswer {
+        traces: top.into_vec(),
+        stats,
+    }
 }
 
 /// Searches only `traces`. Leaders must have scanned for [`RemotePlan::Lookup`].

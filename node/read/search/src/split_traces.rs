@@ -23,16 +23,17 @@ use hashbrown::HashMap;
 use model::{SpanTable, TraceId};
 use query::budget::Budget;
 use query::source::{Chunk, Expected, TraceRows};
-use shard::blocks::{Blocks, OpenBlock, Probes};
+use shard::blocks::{OpenBlock, Probes};
 
 use crate::chunk::TableChunk;
 use crate::chunk::expansion::Expansion;
 use crate::chunk::folded::with_folded;
 use crate::chunk::joined::{InputChunk, JoinedChunk, Run, Source};
 use crate::chunk::row_group::{FetchContext, RowGroupChunk, prefetch_all};
+use crate::context::QueryContext;
 use crate::error::{chain, is_unreadable, unreadable};
 use crate::job::JoinedPlaces;
-use crate::opening::CONCURRENT_OPENS;
+use crate::opening::{CONCURRENT_OPENS, IndexCharge, open_leading};
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
 use crate::trace::live_traces;
@@ -67,38 +68,55 @@ pub(crate) struct Joiner<'a> {
     pub(crate) nanos_min: &'a dyn Fn() -> u64,
 }
 
-/// Opens the blocks that may hold any of `traces`. Also returns descriptions of the unreadable ones.
-pub(crate) fn open_places(
+/// The open blocks in which some traces are joined.
+#[derive(Debug, Default)]
+pub(crate) struct OpenPlaces {
+    pub(crate) blocks: Vec<Arc<OpenBlock>>,
+    /// Descriptions of the unreadable blocks.
+    pub(crate) missing: Vec<String>,
+    charges: Vec<IndexCharge>,
+}
+
+/// Opens the blocks that may hold any of `traces`. `None` if those of several traces do not fit into memory together.
+///
+/// Errors: budget errors.
+pub(crate) async fn open_places(
     snapshot: &Snapshot,
-    blocks: &Blocks,
+    context: &QueryContext,
     places: &JoinedPlaces,
     traces: &[TraceId],
-    fetch_context: &FetchContext,
-) -> (Vec<Arc<OpenBlock>>, Vec<String>) {
-    let hashes: Vec<TraceHash> = traces.iter().map(TraceHash::from).collect();
-    let opening = futures::stream::iter(&places.records).map(|record| {
-        let hashes = &hashes;
-        async move {
-            let opened = async {
-                let probes = Probes::Only(traces);
-                let filter = blocks.trace_filter_for(&snapshot.view, record, probes).await?;
-                match hashes.iter().any(|hash| filter.may_contain(*hash)) {
-                    true => blocks.open_for(&snapshot.view, record, probes).await.map(Some),
-                    false => Ok(None),
-                }
-            };
-            opened.await.map_err(|error| unreadable(record, &error))
-        }
+) -> query::Result<Option<OpenPlaces>> {
+    let probes = Probes::Only(traces);
+    let hashes: &[TraceHash] = &Vec::from_iter(traces.iter().map(TraceHash::from));
+    let testing = futures::stream::iter(&places.records).map(|record| async move {
+        let filter = context.blocks.trace_filter_for(&snapshot.view, record, probes).await;
+        (
+            record,
+            filter.map(|filter| hashes.iter().any(|hash| filter.may_contain(*hash))),
+        )
     });
-    let opened: Vec<_> = fetch_context.wait(opening.buffered(CONCURRENT_OPENS).collect());
-    let (mut open, mut missing) = (places.spooled.clone(), Vec::new());
-    for opened in opened {
-        match opened {
-            Ok(block) => open.extend(block),
-            Err(reason) => missing.push(reason),
+    let mut open = OpenPlaces {
+        blocks: places.spooled.clone(),
+        ..OpenPlaces::default()
+    };
+    let mut holders = Vec::new();
+    for (record, may_hold) in testing.buffered(CONCURRENT_OPENS).collect::<Vec<_>>().await {
+        match may_hold {
+            Ok(may_hold) => holders.extend(may_hold.then(|| Arc::clone(record))),
+            Err(error) => open.missing.push(unreadable(record, &error)),
         }
     }
-    (open, missing)
+    let mut rest = holders.as_slice();
+    while !rest.is_empty() {
+        let leading = open_leading(snapshot, context, rest, probes.into(), &mut open.missing).await?;
+        rest = &rest[leading.taken..];
+        if !rest.is_empty() && traces.len() > 1 {
+            return Ok(None);
+        }
+        open.blocks.extend(leading.blocks.into_iter().map(|(_, block)| block));
+        open.charges.push(leading.charge);
+    }
+    Ok(Some(open))
 }
 
 /// The parts of traces by location: a row group, or `None` for live spans.

@@ -8,8 +8,10 @@ use std::sync::Arc;
 
 use block::SpanRows;
 use futures::StreamExt as _;
-use model::table::Prefix;
+use model::table::{OwnerIds, Prefix, read_owner};
 use model::{SpanTable, TraceId};
+use parking_lot::Mutex;
+use query::budget::Budget;
 use query::codec::{Codec, Malformed, read_bytes, write_bytes};
 use query::source::TimeRange;
 use shard::Result;
@@ -20,6 +22,9 @@ use crate::chunk::blob;
 use crate::error::chain;
 use crate::live_scan::MALFORMED;
 use crate::snapshot::Snapshot;
+
+/// Bytes of resources and scopes after which a trace for another node is cut.
+const OWNER_BYTES_MAX: usize = 64 << 20;
 
 /// The result of a trace lookup.
 #[derive(Debug, Default)]
@@ -43,20 +48,40 @@ impl WholeTrace {
     }
 
     /// The spans, for another node. Each resource and scope is written where it differs from the previous span's.
+    ///
+    /// The format repeats a resource for each of its scopes. The trace is cut where that exceeds [`OWNER_BYTES_MAX`].
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let (table, mut out, mut span) = (&self.spans, Vec::new(), Vec::new());
-        (self.is_cut, (self.inspected_bytes, self.reads)).write(&mut out);
-        let mut owners = None;
-        for (row, (resource, scope)) in (0u32..).zip(table.resource().iter().zip(table.scope())) {
-            let is_new = owners.replace((*resource, *scope)) != Some((*resource, *scope));
-            is_new.write(&mut out);
-            if is_new {
-                write_bytes(table.resources().get(*resource), &mut out);
-                write_bytes(table.scopes().get(*scope), &mut out);
+        let table = &self.spans;
+        let owners_of = |row: &u32| (table.resource()[*row as usize], table.scope()[*row as usize]);
+        let mut rows = Vec::from_iter(0..table.len() as u32);
+        rows.sort_by_key(owners_of);
+        let runs = Vec::from_iter(rows.chunk_by(|row, next| owners_of(row) == owners_of(next)));
+        let blobs_of = |run: &[u32]| {
+            let (resource, scope) = owners_of(&run[0]);
+            [table.resources().get(resource), table.scopes().get(scope)]
+        };
+        let mut owner_bytes = 0;
+        let fitting = runs.iter().take_while(|run| {
+            let fits = owner_bytes <= OWNER_BYTES_MAX;
+            owner_bytes += blobs_of(run).iter().map(|blob| blob.len()).sum::<usize>();
+            fits
+        });
+        let fitting = fitting.count();
+
+        let mut out = Vec::new();
+        let mut span = Vec::new();
+        (self.is_cut || fitting < runs.len(), (self.inspected_bytes, self.reads)).write(&mut out);
+        for run in &runs[..fitting] {
+            for (position, row) in run.iter().enumerate() {
+                let starts_run = position == 0;
+                starts_run.write(&mut out);
+                if starts_run {
+                    blobs_of(run).iter().for_each(|blob| write_bytes(blob, &mut out));
+                }
+                span.clear();
+                table.write_span(*row, &mut span);
+                write_bytes(&span, &mut out);
             }
-            span.clear();
-            table.write_span(row, &mut span);
-            write_bytes(&span, &mut out);
         }
         out
     }
@@ -71,10 +96,16 @@ impl WholeTrace {
         let mut owners = None;
         while !from.is_empty() {
             if bool::read(from)? {
-                owners = Some((read_bytes(from)?, read_bytes(from)?));
+                let (message, schema_url) = read_owner(read_bytes(from)?).map_err(|_| Malformed)?;
+                let resource = self.spans.intern_resource(message, schema_url);
+                let (message, schema_url) = read_owner(read_bytes(from)?).map_err(|_| Malformed)?;
+                owners = Some((resource, self.spans.intern_scope(message, schema_url)));
             }
             let (resource, scope) = owners.ok_or(Malformed)?;
-            append(&mut self.spans, resource, scope, read_bytes(from)?).map_err(|_| Malformed)?;
+            let span = read_bytes(from)?;
+            self.spans
+                .append_distinct(resource, scope, span)
+                .map_err(|_| Malformed)?;
         }
         Ok(())
     }
@@ -106,6 +137,8 @@ impl TraceSources {
 /// Collects the spans of `trace`, up to about [`WholeTrace::otlp_bytes_max`].
 ///
 /// An unreadable block is reported in [`WholeTrace::missing`]; the other spans are returned.
+///
+/// Errors: the budget has no memory to decode a row group. The caller charges the result.
 #[boxed::future]
 pub async fn whole_trace(
     snapshot: &Snapshot,
@@ -113,9 +146,10 @@ pub async fn whole_trace(
     trace: TraceId,
     sources: TraceSources,
     bytes_max: u64,
-) -> WholeTrace {
+    budget: &Budget,
+) -> query::Result<WholeTrace> {
     if snapshot.hidden.binary_search(&trace).is_ok() {
-        return live_traces(snapshot, &[], bytes_max);
+        return Ok(live_traces(snapshot, &[], bytes_max));
     }
     let mut whole = match sources.recent {
         true => live_traces(snapshot, &[trace], bytes_max),
@@ -137,13 +171,19 @@ pub async fn whole_trace(
             whole.missing.push(MALFORMED.to_owned());
         }
     }
+    let refusal = Mutex::new(None);
     let lookup = Lookup {
         snapshot,
         blocks,
         trace,
+        budget,
+        refusal: &refusal,
     };
     let mut pieces = std::pin::pin!(lookup.pieces(sources).await);
     while let Some(piece) = pieces.next().await {
+        if refusal.lock().is_some() {
+            break;
+        }
         let copied = piece.and_then(|piece| {
             whole.inspected_bytes += piece.bytes;
             whole.reads += piece.reads;
@@ -156,12 +196,15 @@ pub async fn whole_trace(
             break;
         }
     }
+    if let Some(refusal) = refusal.lock().take() {
+        return Err(refusal);
+    }
     match block::parts::fold_table(&whole.spans) {
         Ok(None) => {}
         Ok(Some(folded)) => whole.spans = folded,
         Err(error) => whole.missing.push(chain(&error)),
     }
-    whole
+    Ok(whole)
 }
 
 /// Live spans of some traces, up to about `bytes_max` of OTLP.
@@ -188,15 +231,17 @@ fn copy_live(table: Prefix<'_>, traces: &[TraceId], whole: &mut WholeTrace, byte
     found.for_each(|trace| is_wanted[trace as usize] = true);
     let rows = (0u32..).zip(table.trace());
     let rows = Vec::from_iter(rows.filter_map(|(row, trace)| is_wanted[*trace as usize].then_some(row)));
-    let resources = table.resource();
+    let mut owners = OwnerIds::default();
     for (&row, span) in rows.iter().zip(table.written_spans(&rows)) {
         if whole.spans.otlp_bytes() > whole.otlp_bytes_max(bytes_max) {
             whole.is_cut = true;
             break;
         }
-        let resource = blob(table.resources(), resources[row as usize] as usize);
-        let scope = blob(table.scopes(), table.scope()[row as usize] as usize);
-        append(&mut whole.spans, resource, scope, &span)?;
+        let resource = table.resource()[row as usize];
+        let resource = owners.resource(resource, blob(table.resources(), resource as usize), &mut whole.spans)?;
+        let scope = table.scope()[row as usize];
+        let scope = owners.scope(scope, blob(table.scopes(), scope as usize), &mut whole.spans)?;
+        whole.spans.append_distinct(resource, scope, &span)?;
     }
     Ok(())
 }
@@ -206,26 +251,57 @@ pub(crate) fn copy_rows(pieces: &[SpanRows], traces: &[TraceId], whole: &mut Who
     let mut span = Vec::new();
     for piece in pieces {
         let view = piece.view();
+        let mut owners = OwnerIds::default();
         for row in (0..view.len()).filter(|row| traces.binary_search(&piece.trace_id(*row as u32)).is_ok()) {
             if whole.spans.otlp_bytes() > whole.otlp_bytes_max(bytes_max) {
                 whole.is_cut = true;
                 return Ok(());
             }
-            let resource = view.resources.get(view.resource[row] as usize);
-            let scope = view.scopes.get(view.scope[row] as usize);
+            let resource = view.resource[row];
+            let resource = owners.resource(resource, view.resources.get(resource as usize), &mut whole.spans)?;
+            let scope = view.scope[row];
+            let scope = owners.scope(scope, view.scopes.get(scope as usize), &mut whole.spans)?;
             span.clear();
             view.write_span(u32::try_from(row).unwrap_or(u32::MAX), &mut span);
-            append(&mut whole.spans, resource, scope, &span)?;
+            whole.spans.append_distinct(resource, scope, &span)?;
         }
     }
     Ok(())
 }
 
-fn append(table: &mut SpanTable, resource: &[u8], scope: &[u8], span: &[u8]) -> Result<()> {
-    let (message, schema_url) = model::table::read_owner(resource)?;
-    let resource = table.intern_resource(message, schema_url);
-    let (message, schema_url) = model::table::read_owner(scope)?;
-    let scope = table.intern_scope(message, schema_url);
-    table.append_distinct(resource, scope, span)?;
-    Ok(())
+#[cfg(test)]
+mod tests {
+    use model::otlp::span_field;
+    use model::proto::write_bytes;
+
+    use super::*;
+
+    #[test]
+    fn spans_that_alternate_between_resources_are_sent_with_each_resource_once() {
+        let mut whole = WholeTrace {
+            spans: SpanTable::new(),
+            ..WholeTrace::default()
+        };
+        let resources = [b'a', b'b'].map(|letter| whole.spans.intern_resource(None, &[letter; 100_000]));
+        let scope = whole.spans.intern_scope(None, b"");
+        for number in 1..=100_u64 {
+            let mut span = Vec::new();
+            write_bytes(&mut span, span_field::TRACE_ID, &[1; 16]);
+            write_bytes(&mut span, span_field::SPAN_ID, &number.to_be_bytes());
+            whole
+                .spans
+                .append(resources[number as usize % 2], scope, &span)
+                .unwrap();
+        }
+
+        let encoded = whole.encode();
+        assert!(encoded.len() < 300_000, "{}", encoded.len());
+        let mut received = WholeTrace {
+            spans: SpanTable::new(),
+            ..WholeTrace::default()
+        };
+        received.add_encoded(&encoded).unwrap();
+        assert_eq!(received.spans.len(), 100);
+        assert!(!received.is_cut);
+    }
 }

@@ -29,6 +29,7 @@ use crate::error::{Error, Result};
 use crate::filter::Filters;
 use crate::format::PAGE_ROWS;
 use crate::index::BlockIndex;
+use crate::page::ChunkMeta;
 use crate::range::{RangeReader, ReadAttempt, read_checked};
 use crate::rows::{SpanRows, Text};
 use crate::schema::Field;
@@ -60,6 +61,9 @@ impl From<&SectionSummary> for SectionLocation {
         }
     }
 }
+
+/// Larger pages hold the repeated messages of an agent's run, whose readers charge what they expand.
+const PAGE_DECODING_BYTES_MAX: usize = 32 << 20;
 
 /// Columns of a row group to fetch.
 #[derive(Debug, Clone, Copy)]
@@ -293,6 +297,30 @@ impl RowGroup {
     /// Bytes fetched.
     pub fn bytes(&self) -> usize {
         self.parts.iter().map(|(_, part)| part.len()).sum()
+    }
+
+    /// The bytes of all fetched columns once they are decompressed.
+    pub fn plain_bytes(&self) -> usize {
+        let chunks = self.fetched_chunks(Columns::All).into_iter();
+        let pages = chunks.flat_map(|chunk| chunk.dictionary.into_iter().chain(chunk.pages));
+        pages.map(|page| page.plain as usize).sum()
+    }
+
+    /// The memory that decoding these columns takes for a moment, however few rows are wanted: a dictionary and a page.
+    pub fn decoding_bytes(&self, columns: Columns<'_>) -> usize {
+        let bytes = |chunk: &ChunkMeta| {
+            let largest_page = chunk.pages.iter().map(|page| page.plain as usize).max().unwrap_or(0);
+            largest_page.min(PAGE_DECODING_BYTES_MAX) + chunk.dictionary.as_ref().map_or(0, |page| page.plain as usize)
+        };
+        self.fetched_chunks(columns).iter().map(bytes).max().unwrap_or(0)
+    }
+
+    fn fetched_chunks(&self, columns: Columns<'_>) -> Vec<ChunkMeta> {
+        let chunk = |column: usize| Some(self.index.chunk(self.group, column).filter(|_| self.has(&[column]))?.1);
+        match columns {
+            Columns::All => (0..self.index.schema().len()).filter_map(chunk).collect(),
+            Columns::Some(columns) => columns.iter().copied().filter_map(chunk).collect(),
+        }
     }
 
     /// The error for corrupt bytes at offset `at` of a column's chunk.

@@ -60,6 +60,8 @@ pub struct OpenBlock {
     location: SectionLocation,
     reader: Arc<dyn RangeReader>,
     attachment: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
+    memory_bytes: usize,
+    charge: Arc<Mutex<Option<Weak<dyn Any + Send + Sync>>>>,
     /// Keeps the file of a spooled block from being deleted.
     spooled: Option<Arc<SpooledBlock>>,
 }
@@ -112,6 +114,25 @@ impl OpenBlock {
         attachment.downcast_ref().expect("a block has one type of attachment")
     }
 
+    /// The memory of the index and of the whole filter, as far as they may ever be decoded.
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    /// The charge for this block's memory, which all its readers share: the one that a reader holds already, or else a new one.
+    pub fn shared_charge<T: Any + Send + Sync, E>(
+        &self,
+        new: impl FnOnce() -> std::result::Result<T, E>,
+    ) -> std::result::Result<Arc<dyn Any + Send + Sync>, E> {
+        let mut shared = self.charge.lock();
+        if let Some(charge) = shared.as_ref().and_then(Weak::upgrade) {
+            return Ok(charge);
+        }
+        let charge: Arc<dyn Any + Send + Sync> = Arc::new(new()?);
+        *shared = Some(Arc::downgrade(&charge));
+        Ok(charge)
+    }
+
     /// Whether the block may contain the trace.
     pub fn may_contain_trace(&self, trace: &TraceId) -> bool {
         !self.groups_of_trace(trace).is_empty()
@@ -123,11 +144,14 @@ struct ByBytes;
 
 impl Weighter<BlockId, Arc<OpenBlock>> for ByBytes {
     fn weight(&self, _: &BlockId, block: &Arc<OpenBlock>) -> u64 {
-        // The index's own estimate leaves out its fixed part and its attribute columns, each of which it names twice.
-        let columns = block.index().schema().attributes().len() * 160;
-        let filters = TraceFilter::bytes_for(block.index().totals().traces);
-        (block.index().memory_bytes() + filters + columns + 2048) as u64
+        block.memory_bytes as u64
     }
+}
+
+fn memory_bytes_of(index: &BlockIndex) -> usize {
+    // The index's own estimate leaves out its fixed part and its attribute columns, each of which it names twice.
+    let columns = index.schema().attributes().len() * 160;
+    index.memory_bytes() + TraceFilter::bytes_for(index.totals().traces) + columns + 2048
 }
 
 /// An open merged trace-id index.
@@ -415,6 +439,8 @@ impl Blocks {
         let filters = async { futures::future::OptionFuture::from(reading).await.transpose() };
         let (block, trace_filter) = futures::try_join!(block, filters)?;
         Ok(Arc::new(OpenBlock {
+            memory_bytes: memory_bytes_of(block.index()),
+            charge: Arc::default(),
             block,
             trace_filter: Arc::new(tokio::sync::OnceCell::new_with(trace_filter.map(Arc::new))),
             partial_filter: Arc::default(),

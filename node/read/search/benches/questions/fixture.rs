@@ -237,8 +237,15 @@ impl Fixture {
                 answer.partial.finish(&plan, &Budget::default()).unwrap().series.len()
             }
             QueryKind::Trace(id) => {
-                let finding = whole_trace(&snapshot, &self.blocks, *id, TraceSources::ALL, u64::MAX);
-                let whole = self.runtime.block_on(finding);
+                let finding = whole_trace(
+                    &snapshot,
+                    &self.blocks,
+                    *id,
+                    TraceSources::ALL,
+                    u64::MAX,
+                    &context.budget,
+                );
+                let whole = self.runtime.block_on(finding).unwrap();
                 assert!(whole.missing.is_empty(), "{:?}", whole.missing);
                 return whole.spans.len();
             }

@@ -225,7 +225,8 @@ impl RowGroupChunk {
 
     /// Fetches and decodes columns. Retries the fetch once if they are corrupt.
     fn fetch<T>(&self, columns: &[usize], decode: impl Fn(&RowGroup) -> block::Result<T>) -> query::Result<T> {
-        match decode(&self.fetch_bytes(columns)?) {
+        let (fetched, _decoding) = self.fetch_for_decoding(columns)?;
+        match decode(&fetched) {
             Err(error) if error.kind() == block::Kind::Corrupt => {
                 let again = decode(&self.fetch_bytes_again(columns)?);
                 self.block.block().report(&again);
@@ -236,6 +237,15 @@ impl RowGroupChunk {
     }
 
     /// Apart from the generic [`Self::fetch`], so that the read is compiled once.
+    fn fetch_for_decoding(&self, columns: &[usize]) -> query::Result<(RowGroup, Reservation)> {
+        let fetched = self.fetch_bytes(columns)?;
+        let decoding = self
+            .fetch_context
+            .budget
+            .reserve(fetched.decoding_bytes(Columns::Some(columns)))?;
+        Ok((fetched, decoding))
+    }
+
     fn fetch_bytes(&self, columns: &[usize]) -> query::Result<RowGroup> {
         self.use_columns(columns)?;
         let is_prefetched = |(_, prefetched): &&(Vec<usize>, RowGroup)| prefetched.has(columns);

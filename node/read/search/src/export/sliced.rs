@@ -23,7 +23,7 @@ use crate::chunk::{TableChunk, viewed};
 use crate::context::QueryContext;
 use crate::error::{Result, chain};
 use crate::job::JoinedPlaces;
-use crate::opening::{CONCURRENT_OPENS, open_blocks, read_filters};
+use crate::opening::{CONCURRENT_OPENS, open_leading, read_filters};
 use crate::snapshot::Snapshot;
 use crate::trace::{WholeTrace, copy_rows, live_traces};
 
@@ -144,8 +144,14 @@ impl<'a> Slicer<'a> {
             .await;
             holders.retain(|block| !loaded.is_cut && traces.iter().any(|trace| block.may_hold(trace)));
             let holders = Vec::from_iter(holders.into_iter().map(|block| block.record));
-            for (_, block) in open_blocks(self.snapshot, blocks, holders, &|_| Probes::Any, &mut loaded.missing).await {
-                loaded = self.add_block(loaded, &block, &traces, bytes_max).await?;
+            let mut rest = holders.as_slice();
+            while !rest.is_empty() {
+                let missing = &mut loaded.missing;
+                let open = open_leading(self.snapshot, self.context, rest, Probes::Any.into(), missing).await?;
+                rest = &rest[open.taken..];
+                for (_, block) in &open.blocks {
+                    loaded = self.add_block(loaded, block, &traces, bytes_max).await?;
+                }
             }
         }
         Ok(loaded)

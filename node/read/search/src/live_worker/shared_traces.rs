@@ -13,7 +13,7 @@ use shard::blocks::Probes;
 
 use crate::context::QueryContext;
 use crate::opening::read_filters;
-use crate::scan_plan::first_stage;
+use crate::scan_plan::first_batch;
 use crate::snapshot::Snapshot;
 use crate::tail_parts::{self, tail_parts};
 
@@ -64,8 +64,8 @@ pub(super) async fn shared_with_blocks(
         return shared;
     }
 
-    // One node joins a live trace with all its parts in the first stage, and follows a long trace from block to block.
-    let (mut candidates, mut next) = (near, first_stage(snapshot, window));
+    // One node joins a live trace with all its parts in the first batch, and follows a long trace from block to block.
+    let (mut candidates, mut next) = (near, first_batch(snapshot, window));
     next.retain(|record| is_in_ranges(&record) && examined.insert(record.id));
     loop {
         candidates.extend(read_filters(snapshot, &context.blocks, next, Probes::Any, missing).await);

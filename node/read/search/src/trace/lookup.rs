@@ -18,6 +18,8 @@ use catalog::BlockRecord;
 use futures::future::BoxFuture;
 use futures::stream::{self, Stream, StreamExt as _};
 use model::TraceId;
+use parking_lot::Mutex;
+use query::budget::Budget;
 use shard::Result;
 use shard::blocks::{Blocks, OpenBlock, OpenIndex};
 
@@ -53,6 +55,9 @@ pub(super) struct Lookup<'a> {
     pub(super) snapshot: &'a Snapshot,
     pub(super) blocks: &'a Arc<Blocks>,
     pub(super) trace: TraceId,
+    pub(super) budget: &'a Budget,
+    /// Set once a row group did not fit into the budget. Unlike an unreadable one, it fails the lookup.
+    pub(super) refusal: &'a Mutex<Option<query::Error>>,
 }
 
 impl<'a> Lookup<'a> {
@@ -241,7 +246,17 @@ impl<'a> Lookup<'a> {
 
     fn spans(self, row_group: &RowGroup) -> block::Result<Option<SpanRows>> {
         let rows = row_group.trace_rows(&self.trace)?;
-        rows.map(|rows| row_group.spans(rows)).transpose()
+        let Some(rows) = rows else { return Ok(None) };
+        match self
+            .budget
+            .reserve(row_group.bytes() + row_group.decoding_bytes(Columns::All))
+        {
+            Ok(_decoding) => row_group.spans(rows).map(Some),
+            Err(refusal) => {
+                *self.refusal.lock() = Some(refusal);
+                Ok(None)
+            }
+        }
     }
 }
 

@@ -412,7 +412,16 @@ impl Fixture {
 
     pub(crate) async fn trace_of(&self, trace: model::TraceId) -> Vec<Span> {
         let snapshot = self.snapshot().await;
-        let whole = whole_trace(&snapshot, &self.blocks, trace, TraceSources::ALL, u64::MAX).await;
+        let whole = whole_trace(
+            &snapshot,
+            &self.blocks,
+            trace,
+            TraceSources::ALL,
+            u64::MAX,
+            &Budget::default(),
+        )
+        .await
+        .unwrap();
         assert_eq!(whole.missing, Vec::<String>::new());
         let mut spans: Vec<Span> = (0..whole.spans.len() as u32)
             .map(|row| {

@@ -372,8 +372,10 @@ impl Cluster {
                             ..TraceSources::ALL
                         },
                         u64::MAX,
+                        &context.budget,
                     )
-                    .await;
+                    .await
+                    .unwrap();
                     let mut spans = Vec::from_iter(
                         whole
                             .spans

@@ -47,6 +47,7 @@ mod settled;
 mod shared_ids;
 #[path = "../../../query/tests/suite/spans.rs"]
 mod spans;
+mod stages;
 mod stand_ins;
 #[path = "../../../../store/shard/src/housekeeping/fixture/mod.rs"]
 #[allow(dead_code, reason = "the tests of `shard` use the rest")]

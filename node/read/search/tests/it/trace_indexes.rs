@@ -167,7 +167,9 @@ async fn flush_many(fixture: &Fixture, count: u64, every: u64) {
 
 async fn lookup(fixture: &Fixture, blocks: &Arc<Blocks>, of: TraceId) -> WholeTrace {
     let snapshot = Snapshot::take(&*fixture.catalog, &[], &tenant("a")).await.unwrap();
-    whole_trace(&snapshot, blocks, of, TraceSources::ALL, u64::MAX).await
+    whole_trace(&snapshot, blocks, of, TraceSources::ALL, u64::MAX, &Default::default())
+        .await
+        .unwrap()
 }
 
 async fn index_all(indexer: &Indexer) -> usize {
