@@ -7,10 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use search::executor::ProgressObserver;
 use tokio::sync::Notify;
-
-use super::querier::{HeldMemory, SearchAnswer};
 
 /// The channel for previews, if the client streams.
 pub type OnProgress<T> = Option<Arc<Progress<T>>>;
@@ -63,22 +60,6 @@ impl<T> Progress<T> {
             }
             self.published.notified().await;
         }
-    }
-}
-
-impl ProgressObserver<search::search::SearchAnswer> for Progress<SearchAnswer> {
-    fn wants_progress(&self) -> bool {
-        self.is_wanted()
-    }
-
-    fn show(&self, so_far: search::search::SearchAnswer) {
-        let answer = SearchAnswer {
-            traces: so_far.traces,
-            next: None,
-            stats: so_far.stats,
-            held: HeldMemory::default(),
-        };
-        Self::show(self, answer);
     }
 }
 

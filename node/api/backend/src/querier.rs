@@ -18,7 +18,7 @@ use model::{Scope, TenantId, TraceId};
 use query::SearchPlan;
 use query::answer::{Place, TraceMatch};
 use query::ast::Expr;
-use query::budget::{Budget, Limits};
+use query::budget::{Budget, Limits, Reservation};
 use query::field::Field;
 use query::metrics::{MetricsPlan, Series};
 pub use query::reason::{Code, Reason};
@@ -101,6 +101,17 @@ pub struct TraceAnswer {
     pub held: HeldMemory,
 }
 
+impl TraceAnswer {
+    /// Replaces the trace, and its charge. Errors as [`HeldMemory::grow`].
+    pub fn replace_trace(&mut self, trace: Bytes) -> query::Result<()> {
+        if !std::ptr::eq(&*trace, &*self.trace) {
+            self.held = self.held.successor(trace.len())?;
+            self.trace = trace;
+        }
+        Ok(())
+    }
+}
+
 /// The per-query limits of a tenant. The memory of all its queries together is limited by the reader.
 pub fn budget_limits(limits: &settings::Limits) -> Limits {
     Limits {
@@ -113,34 +124,53 @@ pub fn budget_limits(limits: &settings::Limits) -> Limits {
     }
 }
 
-/// The memory of an answer, charged to its query's budget until the answer is dropped.
-#[derive(Debug, Clone, Default)]
-pub struct HeldMemory(Option<Budget>);
+/// The memory of an answer, charged to its query's budget until the answer and all clones of this are dropped.
+#[derive(Debug, Clone)]
+pub struct HeldMemory(Budget);
 
 impl HeldMemory {
     /// The bytes that the query's budget holds.
     pub fn bytes(&self) -> u64 {
-        self.0.as_ref().map_or(0, Budget::held)
+        self.0.held()
     }
 
-    /// Charges the memory for encoding the answer.
+    /// Charges memory for as long as the answer lives.
     ///
     /// Errors: a memory limit, which the error names, would be exceeded.
     pub fn grow(&self, bytes: usize) -> query::Result<()> {
-        self.0.as_ref().map_or(Ok(()), |budget| budget.hold(bytes))
+        self.0.hold(bytes)
     }
 
-    /// Releases bytes that [`HeldMemory::grow`] charged.
-    pub fn shrink(&self, bytes: usize) {
-        if let Some(budget) = &self.0 {
-            budget.release(bytes);
-        }
+    /// Charges memory until the result is dropped. Errors as [`HeldMemory::grow`].
+    pub fn reserve(&self, bytes: usize) -> query::Result<Reservation> {
+        self.0.reserve(bytes)
+    }
+
+    /// The charge for the answer's next form, which outlives this one. Errors as [`HeldMemory::grow`].
+    pub fn successor(&self, bytes: usize) -> query::Result<Self> {
+        let successor = Self(self.further_budget());
+        successor.grow(bytes).map(|()| successor)
+    }
+
+    /// A budget for further work on the answer, with the query's limits and memory pools.
+    pub fn further_budget(&self) -> Budget {
+        self.0.afresh()
+    }
+}
+
+/// For answers whose size has a small bound of its own: nothing is refused.
+impl Default for HeldMemory {
+    fn default() -> Self {
+        Self(Budget::new(Limits {
+            memory_max: u64::MAX,
+            ..Limits::default()
+        }))
     }
 }
 
 impl From<Budget> for HeldMemory {
     fn from(budget: Budget) -> Self {
-        Self(Some(budget))
+        Self(budget)
     }
 }
 

@@ -72,7 +72,7 @@ use access::tenant::Tenancy;
 use answer::{EncodedAnswer, Ids, ResponseFormat};
 use backend::admin::AdminService;
 use backend::api_error::{ApiError, Kind};
-use backend::querier::{HeldMemory, Querier, ValuesAnswer};
+use backend::querier::{Querier, ValuesAnswer};
 use context::NodeContext;
 use context::redactors::Redactors;
 use context::span_counters::SpanCounters;
@@ -368,7 +368,8 @@ impl Api {
             }
             Route::TraceV2(id) => {
                 let found = self.trace_by_id(TraceApi::V2, &id, headers, query).await?;
-                self.encode_trace(found, move |found| answer::trace_v2(found, format))
+                let bytes_max = self.settings.query.response_bytes_max;
+                self.encode_trace(found, move |found| answer::trace_v2(found, format, bytes_max))
                     .await?
             }
             Route::Search => self.search(headers, query, format).await?,
@@ -438,11 +439,8 @@ impl Api {
         }
         let held_bytes = answer.traces.iter().map(TraceMatch::held_bytes).sum();
         let (ids, bytes_max) = (ids(&caller.limits), self.settings.query.response_bytes_max);
-        let held = answer.held.clone();
-        self.encode_counted(held_bytes, held, move || {
-            answer::search(&answer, ids, format, bytes_max)
-        })
-        .await
+        self.run_encoder(held_bytes, move || answer::search(&answer, ids, format, bytes_max))
+            .await
     }
 
     async fn metrics(
@@ -464,8 +462,7 @@ impl Api {
         }
         let held_bytes = answer.series.iter().map(Series::held_bytes).sum();
         let bytes_max = self.settings.query.response_bytes_max;
-        let held = answer.held.clone();
-        self.encode_counted(held_bytes, held, move || match shape {
+        self.run_encoder(held_bytes, move || match shape {
             Shape::Range => answer::series::range(&answer, series_max, format, bytes_max),
             Shape::Instant => answer::series::instant(&answer, series_max, format, bytes_max),
         })
@@ -498,22 +495,6 @@ impl Api {
         } else {
             self.encoding_pool.run(encoder).await?
         }
-    }
-
-    /// Encodes an answer whose memory is charged to its query: `held_bytes` bytes once for the message and once for its
-    /// text, and then the encoded body until it is sent.
-    async fn encode_counted(
-        &self,
-        held_bytes: usize,
-        held: HeldMemory,
-        encoder: impl FnOnce() -> Result<EncodedAnswer, ApiError> + Send + 'static,
-    ) -> Result<EncodedAnswer, ApiError> {
-        let written = 2 * held_bytes;
-        held.grow(written)?;
-        let mut encoded = self.run_encoder(held_bytes, encoder).await?;
-        held.shrink(written.saturating_sub(encoded.body.len()));
-        encoded.held = held;
-        Ok(encoded)
     }
 
     /// Encodes a trace, off the runtime if it has megabytes.

@@ -266,6 +266,11 @@ impl Node {
         Some(Arc::clone(&peers.transport.identity().address))
     }
 
+    /// The pool to which all queries are charged.
+    pub fn query_memory(&self) -> Arc<query::budget::SharedMemory> {
+        Arc::clone(&self.read.reader.memory)
+    }
+
     /// A read-only view of the cluster from this node.
     pub fn observer(&self) -> Observer {
         Observer {

@@ -18,7 +18,7 @@ pub use export::{ExportRequest, export};
 pub use logs::logs_request;
 pub use read::read;
 pub use text::{as_utf8, repaired, repaired_with};
-pub use write::{growth, quote, write, write_as};
+pub use write::{growth, quote, write, write_as, write_within};
 
 use crate::error::Error;
 

@@ -12,6 +12,32 @@ pub struct Message {
     pub fields: &'static [Field],
 }
 
+impl Message {
+    /// The memory of `bytes` once they are decoded into generated structs, of which an empty value takes 16 times its two bytes.
+    /// Malformed parts count with their length.
+    pub fn decoded_bytes(&self, bytes: &[u8]) -> usize {
+        bytes.len() + self.struct_bytes(bytes, DECODED_DEPTH_MAX)
+    }
+
+    fn struct_bytes(&self, bytes: &[u8], depth: usize) -> usize {
+        let members = self.fields.iter().filter(|field| field.shape != Shape::Oneof).count();
+        let mut sum = members.max(1) * MEMBER_BYTES;
+        let mut entries = model::proto::Fields::new(bytes);
+        while let Ok(Some(entry)) = entries.next_field() {
+            let field = self.fields.iter().find(|field| field.number == entry.number);
+            if let Some(Kind::Message(inner)) = field.map(|field| field.kind).filter(|_| depth > 0) {
+                sum += inner.struct_bytes(entry.bytes().unwrap_or_default(), depth - 1);
+            }
+        }
+        sum
+    }
+}
+
+/// A string or a list, with half as much again for the spare capacity of the list that holds its struct.
+const MEMBER_BYTES: usize = 36;
+/// The decoder refuses deeper messages.
+const DECODED_DEPTH_MAX: usize = 100;
+
 #[derive(Debug)]
 pub struct Field {
     /// The protobuf field number.

@@ -148,7 +148,7 @@ impl Surveyor {
         match self.survey.subject {
             Subject::CallTree => {
                 let rank_max = self.found.lock().observations.requests.rank_max();
-                observations.requests = RequestSample::of(chunk, &matches, rank_max)?;
+                observations.requests = RequestSample::of(chunk, &matches, rank_max, budget)?;
             }
             Subject::Instrumentation => observations.mistakes = Tallies::of(&matches, self.survey.now_unix_nanos)?,
         }

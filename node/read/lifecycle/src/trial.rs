@@ -121,8 +121,8 @@ async fn sample_trace_sizes(
         let rows = open.block().row_group(0, Columns::All).await;
         let rows = rows.map_err(shard::Error::from)?;
         sampled_spans += rows.len();
-        // Decoded, a row group is some eight times as large.
-        let held = 8 * rows.bytes();
+        // Decoded, numbers take some eight times their stored bytes, and texts their plain length.
+        let held = 8 * rows.bytes() + rows.plain_bytes();
         context.budget.hold(held)?;
         let slot = context.scheduler.of(&snapshot.tenant);
         let thread = context.scheduler.spawn(move || {

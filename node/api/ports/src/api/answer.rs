@@ -3,7 +3,10 @@
 //! Invariant: a JSON body has only the fields that Tempo's had in 2025, because Grafana's data source and tempo-cli
 //! reject a response with an unknown field. A client gets all fields with [`FIELDS_HEADER`], and protobuf always has
 //! them. Other information is sent in headers.
+//!
+//! Invariant: each form of an answer that may be large is charged to its query before or while it is built ([`buffer`]).
 
+pub(crate) mod buffer;
 pub(crate) mod columns;
 pub(crate) mod llm;
 pub(crate) mod series;
@@ -16,6 +19,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use model::Scope;
 use prost::Message as _;
 use query::answer::{SpanMatch, SpansetMatch, TraceMatch};
+use query::budget::Reservation;
 use query::field::{Intrinsic, scope_word};
 use query::tags::ValueList;
 use query::value::Static;
@@ -28,11 +32,12 @@ use wire::tempopb::{
     self, MetadataMetrics, PartialStatus, SearchMetrics, TraceByIdMetrics, TraceSearchMetadata, table,
 };
 
+use self::buffer::BodyCharge;
 use super::params::cursor_text;
 use super::queries::FoundTrace;
 use super::trace_size;
 use backend::api_error::{ApiError, Kind};
-use backend::querier::{HeldMemory, Reason, ScanStats, SearchAnswer, TagsAnswer, ValuesAnswer};
+use backend::querier::{HeldMemory, Reason, ScanStats, SearchAnswer, TagsAnswer, TraceAnswer, ValuesAnswer};
 
 /// The reason why a result is partial, for responses whose body has no field for it.
 pub(crate) const PARTIAL_HEADER: HeaderName = HeaderName::from_static("x-vivace-partial");
@@ -106,30 +111,45 @@ impl EncodedAnswer {
     }
 }
 
+/// The bound of a body that is limited elsewhere.
+const ANY_SIZE: ByteSize = ByteSize(u64::MAX);
+
+/// `message` is charged to `held`.
 fn encode_body(
     table: &'static schema::Message,
     message: Vec<u8>,
     format: ResponseFormat,
     missing: &[Reason],
+    held: HeldMemory,
 ) -> Result<EncodedAnswer, ApiError> {
-    let (body, content_type) = match format {
-        ResponseFormat::Protobuf => (message, PROTOBUF),
+    let mut encoded = match format {
+        ResponseFormat::Protobuf => EncodedAnswer {
+            held,
+            ..EncodedAnswer::new(message, PROTOBUF)
+        },
         ResponseFormat::Json | ResponseFormat::JsonAllFields | ResponseFormat::Llm => {
-            (json(table, &message, format)?, JSON)
+            json(table, &message, format, &held)?
         }
     };
-    Ok(with_headers(body, content_type, missing))
+    encoded.headers.extend(partial(missing));
+    Ok(encoded)
 }
 
-fn json(table: &'static schema::Message, message: &[u8], format: ResponseFormat) -> Result<Vec<u8>, ApiError> {
+fn json(
+    table: &'static schema::Message,
+    message: &[u8],
+    format: ResponseFormat,
+    held: &HeldMemory,
+) -> Result<EncodedAnswer, ApiError> {
     let replacements: &[_] = match format {
         ResponseFormat::JsonAllFields => &[],
         _ => &table::BEFORE_BACKEND_READS,
     };
+    let mut charge = BodyCharge::new(held, ANY_SIZE);
     let mut out = Vec::with_capacity(message.len() * 2);
-    wire::json::write_as(replacements, table, message, Dialect::Tempo, &mut out)
-        .map_err(|error| ApiError::new(Kind::Internal, format!("cannot write the answer: {error}")))?;
-    Ok(out)
+    let may_have = &mut |length| charge.may_have(length);
+    let written = wire::json::write_within(replacements, table, message, Dialect::Tempo, &mut out, may_have);
+    charge.finish(out, JSON, written)
 }
 
 /// The error for a response above `query.response_bytes_max`.
@@ -138,12 +158,37 @@ pub(crate) fn too_large(bytes_max: ByteSize) -> ApiError {
     ApiError::new(Kind::AnswerTooLarge, message)
 }
 
-/// Encodes a message as protobuf, but first rejects an oversized one: its JSON is never shorter than its protobuf.
-fn encode_bounded(message: impl prost::Message, bytes_max: ByteSize) -> Result<Vec<u8>, ApiError> {
-    if message.encoded_len() as u64 > bytes_max.bytes() {
-        return Err(too_large(bytes_max));
+/// A response in Tempo's format, and the bounds on building it.
+#[derive(Debug, Clone, Copy)]
+struct Encoding<'a> {
+    table: &'static schema::Message,
+    format: ResponseFormat,
+    bytes_max: ByteSize,
+    missing: &'a [Reason],
+    held: &'a HeldMemory,
+    /// The memory of the message's structs.
+    message_bytes: usize,
+}
+
+impl Encoding<'_> {
+    /// Rejects an oversized message before it is encoded: its JSON is never shorter than its protobuf.
+    fn encode<M: prost::Message>(self, build: impl FnOnce() -> M) -> Result<EncodedAnswer, ApiError> {
+        let structs = self.held.reserve(self.message_bytes)?;
+        let message = build();
+        let length = message.encoded_len();
+        if length as u64 > self.bytes_max.bytes() {
+            return Err(too_large(self.bytes_max));
+        }
+        let held = self.held.successor(length)?;
+        let protobuf = message.encode_to_vec();
+        drop((message, structs));
+        encode_body(self.table, protobuf, self.format, self.missing, held)
     }
-    Ok(message.encode_to_vec())
+}
+
+/// The memory of the message with these traces, which has a trace's only spanset twice.
+pub(crate) fn search_message_bytes(traces: &[TraceMatch]) -> usize {
+    2 * traces.iter().map(TraceMatch::held_bytes).sum::<usize>()
 }
 
 fn with_headers(body: Vec<u8>, content_type: &'static str, missing: &[Reason]) -> EncodedAnswer {
@@ -180,6 +225,11 @@ fn partial_header(missing: &[Reason]) -> HeaderValue {
     HeaderValue::from_str(&text).unwrap_or(HeaderValue::from_static("incomplete"))
 }
 
+/// Charges the memory that the trace takes once it is decoded.
+pub(super) fn reserve_decoded(answer: &TraceAnswer) -> query::Result<Reservation> {
+    answer.held.reserve(table::TRACE_V1.decoded_bytes(&answer.trace))
+}
+
 /// A bare `tempopb.Trace`; in JSON its top-level field is `batches`.
 pub(super) fn trace_v1(found: FoundTrace, format: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
     let answer = found.answer;
@@ -197,20 +247,33 @@ pub(super) fn trace_v1(found: FoundTrace, format: ResponseFormat) -> Result<Enco
             ..EncodedAnswer::default()
         });
     }
-    let mut encoded = encode_body(&table::TRACE_V1, answer.trace.into(), format, &answer.stats.missing)?;
-    (encoded.held, encoded.is_trace) = (answer.held, true);
+    let mut encoded = encode_body(
+        &table::TRACE_V1,
+        answer.trace.into(),
+        format,
+        &answer.stats.missing,
+        answer.held,
+    )?;
+    encoded.is_trace = true;
     Ok(encoded)
 }
 
 /// `tempopb.TraceByIDResponse`. The trace is spliced in as bytes: it is never decoded.
-pub(super) fn trace_v2(found: FoundTrace, format: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
+pub(super) fn trace_v2(
+    found: FoundTrace,
+    format: ResponseFormat,
+    bytes_max: ByteSize,
+) -> Result<EncodedAnswer, ApiError> {
     let answer = found.answer;
     if format == ResponseFormat::Llm {
-        return Ok(with_headers(llm::trace(&answer)?, LLM, &answer.stats.missing));
+        let mut encoded = llm::trace(&answer, bytes_max)?;
+        encoded.headers.extend(partial(&answer.stats.missing));
+        return Ok(encoded);
     }
+    let held = answer.held.successor(answer.trace.len())?;
     let mut message = Vec::with_capacity(answer.trace.len() + 64);
     model::proto::write_bytes(&mut message, 1, &answer.trace);
-    drop(answer.trace);
+    drop((answer.trace, answer.held));
     let metrics = TraceByIdMetrics {
         inspected_bytes: answer.stats.bytes,
         backend_reads: answer.stats.reads,
@@ -231,9 +294,15 @@ pub(super) fn trace_v2(found: FoundTrace, format: ResponseFormat) -> Result<Enco
         model::proto::write_varint_field(&mut message, 3, PartialStatus::Partial as u64);
         model::proto::write_bytes(&mut message, 4, reasons.join("; ").as_bytes());
     }
-    let mut encoded = encode_body(&table::TRACE_BY_ID_RESPONSE, message, format, &answer.stats.missing)?;
+    let mut encoded = encode_body(
+        &table::TRACE_BY_ID_RESPONSE,
+        message,
+        format,
+        &answer.stats.missing,
+        held,
+    )?;
     encoded.headers.extend(HeaderMap::from_iter(codes));
-    (encoded.held, encoded.is_trace) = (answer.held, true);
+    encoded.is_trace = true;
     Ok(encoded)
 }
 
@@ -252,12 +321,21 @@ pub(crate) fn search(
     format: ResponseFormat,
     bytes_max: ByteSize,
 ) -> Result<EncodedAnswer, ApiError> {
-    let mut message = search_message(answer, ids);
-    if matches!(format, ResponseFormat::Json | ResponseFormat::Llm) {
-        columns::unify_types(&mut message.traces);
-    }
-    let message = encode_bounded(message, bytes_max)?;
-    let mut encoded = encode_body(&table::SEARCH_RESPONSE, message, format, &answer.stats.missing)?;
+    let encoding = Encoding {
+        table: &table::SEARCH_RESPONSE,
+        format,
+        bytes_max,
+        missing: &answer.stats.missing,
+        held: &answer.held,
+        message_bytes: search_message_bytes(&answer.traces),
+    };
+    let mut encoded = encoding.encode(|| {
+        let mut message = search_message(answer, ids);
+        if matches!(format, ResponseFormat::Json | ResponseFormat::Llm) {
+            columns::unify_types(&mut message.traces);
+        }
+        message
+    })?;
     encoded.headers.extend(cursor(answer));
     Ok(encoded)
 }
@@ -410,6 +488,7 @@ pub(crate) fn tags_v1(
         message,
         format,
         &partial_tags_reasons(answer),
+        HeldMemory::default(),
     )
 }
 
@@ -441,6 +520,7 @@ pub(crate) fn tags_v2(
         message,
         format,
         &partial_tags_reasons(answer),
+        HeldMemory::default(),
     )
 }
 
@@ -561,7 +641,13 @@ fn values_json<V>(
         tag_values: Vec::new(),
         metrics: Some(metadata_metrics(&answer.stats)),
     };
-    let rest = json(&table::SEARCH_TAG_VALUES_V2_RESPONSE, &rest.encode_to_vec(), format)?;
+    let rest = json(
+        &table::SEARCH_TAG_VALUES_V2_RESPONSE,
+        &rest.encode_to_vec(),
+        format,
+        &HeldMemory::default(),
+    )?
+    .body;
     out.extend_from_slice(rest.get(1..).unwrap_or_default());
     Ok(out)
 }

@@ -8,11 +8,12 @@ use serde::Deserialize;
 use wire::tempopb::Trace;
 
 use super::Api;
-use super::answer::EncodedAnswer;
+use super::answer::{EncodedAnswer, reserve_decoded};
 use super::params::{TraceParams, refuse, unix_nanos};
 use super::queries::Caller;
 use crate::api::tracediff::{Format, document};
 use backend::api_error::{ApiError, Kind};
+use backend::querier::TraceAnswer;
 
 #[derive(Debug, Deserialize)]
 struct Query {
@@ -72,30 +73,31 @@ impl Api {
         let (base, compared) = futures::try_join!(fetch(base), fetch(compared))?;
         // Both are held at once, so they share one trace's size limit.
         let bytes_max = caller.limits.trace_bytes_max.bytes();
-        if (base.len() + compared.len()) as u64 > bytes_max {
+        if (base.trace.len() + compared.trace.len()) as u64 > bytes_max {
             let message = format!("the two traces together exceed max size (max bytes: {bytes_max})");
             return Err(ApiError::new(Kind::AnswerTooLarge, message));
         }
         let unreadable = |error: &dyn std::fmt::Display| {
             ApiError::new(Kind::Internal, format!("cannot compare the traces: {error}"))
         };
-        let body = self
-            .cpu
-            .run(move || {
-                let decode = |bytes: bytes::Bytes| Trace::decode(bytes).map_err(|error| unreadable(&error));
-                document(&decode(base)?, &decode(compared)?, format)
+        let compare = move || {
+            // A trace is decoded, and then flattened into as much again.
+            let _copies = [&base, &base, &compared, &compared]
+                .map(reserve_decoded)
+                .into_iter()
+                .collect::<Result<Vec<_>, _>>()?;
+            let decode = |found: &TraceAnswer| Trace::decode(found.trace.clone()).map_err(|error| unreadable(&error));
+            let body = document(&decode(&base)?, &decode(&compared)?, format)?;
+            Ok(EncodedAnswer {
+                held: base.held.successor(body.len())?,
+                ..EncodedAnswer::json(body)
             })
-            .await??;
-        Ok(EncodedAnswer::json(body))
+        };
+        self.cpu.run(compare).await?
     }
 
     /// Fetches a trace, and fails unless it is complete.
-    async fn complete_trace(
-        &self,
-        caller: &Caller,
-        id: TraceId,
-        params: TraceParams,
-    ) -> Result<bytes::Bytes, ApiError> {
+    async fn complete_trace(&self, caller: &Caller, id: TraceId, params: TraceParams) -> Result<TraceAnswer, ApiError> {
         let found = self.run_trace(caller, id, params).await?;
         // Checked before reporting the trace as absent: it may be in the unread data.
         if !found.stats.missing.is_empty() {
@@ -111,6 +113,6 @@ impl Api {
             let message = format!("trace {id} exceeds max size (max bytes: {bytes_max}), and parts are not compared");
             return Err(ApiError::new(Kind::AnswerTooLarge, message));
         }
-        Ok(found.trace)
+        Ok(found)
     }
 }

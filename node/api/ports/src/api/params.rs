@@ -352,7 +352,7 @@ pub(crate) fn parse_search(params: &Params, rules: &Rules<'_>) -> Result<SearchP
             return Err(refuse("invalid request: can't specify tags and q in the same query"));
         }
         (Some(query), _) => {
-            check_length(query, rules)?;
+            check_cost(query, rules)?;
             with_durations(query, durations)?
         }
         (None, tags) => legacy_query(params, tags, durations)?,
@@ -423,7 +423,8 @@ fn recent(rules: &Rules<'_>) -> TimeRange {
     }
 }
 
-fn check_length(query: &str, rules: &Rules<'_>) -> Result<(), ApiError> {
+/// Refuses a query that is too long, or whose regular expressions are too costly to compile. Nothing may parse it before.
+fn check_cost(query: &str, rules: &Rules<'_>) -> Result<(), ApiError> {
     let max = rules.query.expression_bytes_max.as_usize();
     // The default is too small for a dashboard variable with all its values.
     let is_default = max == query::limits::QUERY_BYTES_MAX;
@@ -433,13 +434,13 @@ fn check_length(query: &str, rules: &Rules<'_>) -> Result<(), ApiError> {
             query.len()
         )));
     }
-    Ok(())
+    query::check_patterns(&[query]).map_err(invalid_query)
 }
 
-/// Checks a query's length, has it also find the values that redaction has hashed and the roots of a view, and gives it
+/// Checks a query's cost, has it also find the values that redaction has hashed and the roots of a view, and gives it
 /// the tenants' prices.
 pub(super) fn for_stored_values(query: &str, rules: &Rules<'_>) -> Result<String, ApiError> {
-    check_length(query, rules)?;
+    check_cost(query, rules)?;
     let mut query = context::redactors::with_hashes(rules.redactors, query)?;
     if rules.lacks_spans {
         query = super::view_roots::rewrite(query);
@@ -467,7 +468,7 @@ pub(crate) fn parse_tags(params: &Params, rules: &Rules<'_>) -> Result<TagsParam
 
 pub(crate) fn parse_values(params: &Params, rules: &Rules<'_>) -> Result<ValuesParams, ApiError> {
     let query = params.get("q").unwrap_or_default().to_owned();
-    check_length(&query, rules)?;
+    check_cost(&query, rules)?;
     let window = params.window(rules.now_unix_nanos)?;
     // Grafana and tempo-cli send this parameter. It has no meaning in Vivace, so it is validated and ignored.
     params.number::<u32>("maxStaleValues")?;

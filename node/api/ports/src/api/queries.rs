@@ -14,7 +14,7 @@ use settings::Limits;
 use wire::tempopb::Trace;
 
 use super::Api;
-use super::answer::{fixed_values, service};
+use super::answer::{fixed_values, reserve_decoded, service};
 use super::params::{self, Params, Rules, TagScope, TagsParams, TraceParams, ValuesParams, refuse};
 use super::partial::Audience;
 use super::query_log::{Asked, Requester};
@@ -177,8 +177,11 @@ impl Api {
             answer = self.classified(&caller, answer).await?;
         }
         if Audience::of(headers) == Audience::Dashboard {
-            let (trace, now) = (std::mem::take(&mut answer.trace), self.clock.unix_nanos());
-            answer.trace = self.cpu.run(move || running::with_provisional_ends(trace, now)).await?;
+            let now = self.clock.unix_nanos();
+            answer = self
+                .cpu
+                .run(move || running::with_provisional_ends(answer, now))
+                .await??;
         }
         let found = FoundTrace {
             answer,
@@ -193,20 +196,18 @@ impl Api {
 
     /// Prunes the trace last, so that filters see spans and not summaries.
     async fn prune(&self, mut found: FoundTrace, pruning: Pruning) -> Result<FoundTrace, ApiError> {
-        let bytes = std::mem::take(&mut found.answer.trace);
         let prune = move || {
-            let mut trace = Trace::decode(bytes.clone())
+            let _decoded = reserve_decoded(&found.answer)?;
+            let mut trace = Trace::decode(found.answer.trace.clone())
                 .map_err(|error| ApiError::new(Kind::Internal, format!("cannot prune the trace: {error}")))?;
-            let pruned = pruning.apply(&mut trace);
-            let bytes = match pruned {
-                Pruned::Here => trace.encode_to_vec().into(),
-                // The stored bytes are kept, which preserves unknown fields.
-                Pruned::Unchanged | Pruned::BySender => bytes,
-            };
-            Ok::<_, ApiError>((bytes, pruned))
+            found.pruned = pruning.apply(&mut trace);
+            // Otherwise the stored bytes are kept, which preserves unknown fields.
+            if matches!(found.pruned, Pruned::Here) {
+                found.answer.replace_trace(trace.encode_to_vec().into())?;
+            }
+            Ok(found)
         };
-        (found.answer.trace, found.pruned) = self.cpu.run(prune).await??;
-        Ok(found)
+        self.cpu.run(prune).await?
     }
 
     pub(super) async fn run_trace(
@@ -230,8 +231,9 @@ impl Api {
         let mut answer = self
             .run_queued(caller, Timeout::Trace, asked, self.querier.trace_by_id(query))
             .await?;
-        answer.trace = service::named(answer.trace)
+        let named = service::named(answer.trace.clone())
             .map_err(|error| ApiError::new(Kind::Internal, format!("cannot read the trace: {error}")))?;
+        answer.replace_trace(named)?;
         Ok(answer)
     }
 

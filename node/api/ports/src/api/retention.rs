@@ -20,6 +20,8 @@ impl Api {
         };
         let rules: RetentionRules =
             serde_json::from_slice(body).map_err(|error| refuse(format!("invalid rules: {error}")))?;
+        let queries = Vec::from_iter(rules.keep.iter().chain(&rules.erase).map(String::as_str));
+        query::check_patterns(&queries).map_err(|error| refuse(format!("invalid rules: {error}")))?;
         // Validated as settings, so that rules which pass here are also accepted in the settings.
         let mut settings = NodeSettings::default();
         let limits = &mut settings.limits.defaults;

@@ -1,7 +1,7 @@
 //! Gives the spans without an end a provisional one for Grafana, whose data source subtracts the start from the end as
 //! unsigned integers and would draw a span of five centuries.
 
-use bytes::Bytes;
+use backend::querier::TraceAnswer;
 use model::otlp;
 use model::proto::Malformed;
 use prost::Message as _;
@@ -9,15 +9,20 @@ use wire::tempopb::Trace;
 use wire::tempopb::common::v1::any_value::Value;
 use wire::tempopb::common::v1::{AnyValue, KeyValue};
 
+use super::answer::reserve_decoded;
+
 /// A span that never ended is drawn this long.
 const SHOWN_NANOS_MAX: u64 = 24 * 3600 * 1_000_000_000;
 
 /// The trace with each running span ending now and marked `vivace.running`. Other traces keep their bytes.
-pub(super) fn with_provisional_ends(bytes: Bytes, now_unix_nanos: u64) -> Bytes {
+pub(super) fn with_provisional_ends(mut answer: TraceAnswer, now_unix_nanos: u64) -> query::Result<TraceAnswer> {
     let lacks_end = |span| otlp::read_span(span, |_| Ok::<_, Malformed>(())).is_ok_and(|span| span.end_unix_nanos == 0);
-    let is_unfinished = otlp::spans(&bytes).flatten().any(lacks_end);
-    let Some(Ok(mut trace)) = is_unfinished.then(|| Trace::decode(&bytes[..])) else {
-        return bytes;
+    if !otlp::spans(&answer.trace).flatten().any(lacks_end) {
+        return Ok(answer);
+    }
+    let _decoded = reserve_decoded(&answer)?;
+    let Ok(mut trace) = Trace::decode(&answer.trace[..]) else {
+        return Ok(answer);
     };
     let scopes = trace
         .resource_spans
@@ -40,5 +45,6 @@ pub(super) fn with_provisional_ends(bytes: Bytes, now_unix_nanos: u64) -> Bytes 
             });
         }
     }
-    trace.encode_to_vec().into()
+    answer.replace_trace(trace.encode_to_vec().into())?;
+    Ok(answer)
 }

@@ -35,9 +35,16 @@ impl Api {
             .run_metrics(&caller, params.plan()?, params.series_max, None)
             .await?;
         let held_bytes = answer.series.iter().map(Series::held_bytes).sum();
-        let held = answer.held.clone();
-        let write = move || Ok(open_metrics(page::write(&gauges(&name.into(), &answer.series)?, "")));
-        self.encode_counted(held_bytes, held, write).await
+        let write = move || {
+            // The gauges, and their text.
+            let _writing = answer.held.reserve(2 * held_bytes)?;
+            let page = open_metrics(page::write(&gauges(&name.into(), &answer.series)?, ""));
+            Ok(EncodedAnswer {
+                held: answer.held.successor(page.body.len())?,
+                ..page
+            })
+        };
+        self.run_encoder(held_bytes, write).await
     }
 
     pub(super) async fn scrape_changes(&self, headers: &HeaderMap) -> Result<EncodedAnswer, ApiError> {

@@ -21,13 +21,13 @@ use tonic::{Request, Response, Status};
 use wire::tempopb;
 use wire::tempopb::streaming_querier_server::StreamingQuerier;
 
-use self::differences::{Difference, Names, RangeSeries, Traces, Values};
+use self::differences::{Difference, Names, RangeSeries, Streamed, Traces, Values};
 use super::params::{self, Params, Shape, TagScope, refuse};
 use super::queries::{field_v1, field_v2};
 use super::{Api, answer, ids};
 use backend::api_error::ApiError;
 use backend::progress::{OnProgress, Progress};
-use backend::querier::{MetricsAnswer, TagsAnswer, ValuesAnswer};
+use backend::querier::{HeldMemory, MetricsAnswer, TagsAnswer, ValuesAnswer};
 
 /// Approximate size limit of one message; Tempo splits at the same size.
 pub(super) const PIECE_BYTES: usize = 1 << 20;
@@ -94,6 +94,8 @@ struct Call<A, D: Difference<A>> {
     preview: Arc<Progress<A>>,
     difference: D,
     ready: VecDeque<D::Message>,
+    /// The memory of `ready`.
+    held: HeldMemory,
     trailers: Trailers,
     is_done: bool,
 }
@@ -101,7 +103,7 @@ struct Call<A, D: Difference<A>> {
 /// The response stream of `work`: its previews, then its final result.
 fn respond<A, D>((work, preview): Running<A>, difference: D, trailers: &Trailers) -> Response<Stream<D::Message>>
 where
-    A: Send + 'static,
+    A: Streamed + Send + 'static,
     D: Difference<A> + Send + 'static,
     D::Message: Send + 'static,
 {
@@ -110,6 +112,7 @@ where
         preview,
         difference,
         ready: VecDeque::new(),
+        held: HeldMemory::default(),
         trailers: Arc::clone(trailers),
         is_done: false,
     };
@@ -129,8 +132,9 @@ where
                 biased;
                 answer = &mut call.work => {
                     call.is_done = true;
-                    match answer {
-                        Ok(answer) => {
+                    match answer.and_then(|answer| Ok((answer.charge_messages()?, answer))) {
+                        Ok((held, answer)) => {
+                            call.held = held;
                             // Cannot fail: a call has only one final result.
                             let _ = call.trailers.set(call.difference.trailers(&answer));
                             call.ready.extend(call.difference.last(answer));
@@ -138,7 +142,13 @@ where
                         Err(refusal) => return Some((Err(refusal.into()), call)),
                     }
                 }
-                so_far = preview => call.ready.extend(call.difference.next(so_far)),
+                so_far = preview => {
+                    // The final result has the content of a preview for which there is no memory.
+                    if let Ok(held) = so_far.charge_messages() {
+                        call.held = held;
+                        call.ready.extend(call.difference.next(so_far));
+                    }
+                }
             }
         }
     });

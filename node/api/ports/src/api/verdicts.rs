@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use query::budget::Budget;
-
 use super::Api;
+use super::answer::reserve_decoded;
 use super::queries::Caller;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::{TraceAnswer, with_verdicts};
@@ -15,15 +14,20 @@ impl Api {
         let Some(tenant) = caller.tenants.first() else {
             return Ok(answer);
         };
-        let budget = Budget::default()
+        let budget = answer
+            .held
+            .further_budget()
             .with_rules(context::classification_rules(Arc::clone(&self.limits)))
             .for_tenant(tenant);
-        let trace = std::mem::take(&mut answer.trace);
-        let classifying = tokio::task::spawn_blocking(move || with_verdicts(&trace, &budget));
-        let classified = classifying
+        let classifying = tokio::task::spawn_blocking(move || {
+            // The table of the spans, their verdicts and the new trace take about as much.
+            let _decoded = reserve_decoded(&answer)?;
+            let classified = with_verdicts(&answer.trace, &budget)?;
+            answer.replace_trace(classified.into())?;
+            Ok(answer)
+        });
+        classifying
             .await
-            .map_err(|_| ApiError::new(Kind::Internal, "the task that classifies the trace failed"))?;
-        answer.trace = classified?.into();
-        Ok(answer)
+            .map_err(|_| ApiError::new(Kind::Internal, "the task that classifies the trace failed"))?
     }
 }

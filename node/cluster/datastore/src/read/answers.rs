@@ -1,14 +1,15 @@
-//! Turns the aggregates of a metrics query into its previews and its answer.
+//! Turns the results of a scan into the previews of a query, and the aggregates of a metrics query into its answer.
 
 use std::sync::Arc;
 
-use query::budget::{Budget, Limits};
+use query::answer::TraceMatch;
+use query::budget::Budget;
 use query::metrics::{MetricsPartial, MetricsPlan};
 use search::executor::ProgressObserver;
 use search::stats::ScanStats;
 
 use backend::progress::Progress;
-use backend::querier::{HeldMemory, MetricsAnswer};
+use backend::querier::{HeldMemory, MetricsAnswer, SearchAnswer};
 
 /// Turns partial aggregates into at most `series_max` series.
 pub(super) fn finish(
@@ -32,12 +33,39 @@ pub(super) fn finish(
     })
 }
 
+/// Publishes previews of a running search.
+pub(super) struct SearchWatcher {
+    pub(super) preview: Arc<Progress<SearchAnswer>>,
+    /// Each preview has the limits and the memory pools of this budget.
+    pub(super) budget: Budget,
+}
+
+impl ProgressObserver<search::search::SearchAnswer> for SearchWatcher {
+    fn wants_progress(&self) -> bool {
+        self.preview.is_wanted()
+    }
+
+    fn show(&self, so_far: search::search::SearchAnswer) {
+        let held = HeldMemory::from(self.budget.afresh());
+        // The final answer has the traces for which a preview has no memory.
+        let fits = held
+            .grow(so_far.traces.iter().map(TraceMatch::held_bytes).sum())
+            .is_ok();
+        self.preview.show(SearchAnswer {
+            traces: if fits { so_far.traces } else { Vec::new() },
+            next: None,
+            stats: so_far.stats,
+            held,
+        });
+    }
+}
+
 /// Publishes previews of a running metrics query.
 pub(super) struct MetricsWatcher {
     pub(super) preview: Arc<Progress<MetricsAnswer>>,
     pub(super) plan: Arc<MetricsPlan>,
-    /// Limits for one preview, which is dropped before the next is built.
-    pub(super) limits: Limits,
+    /// Each preview has the limits and the memory pools of this budget.
+    pub(super) budget: Budget,
     /// Maximum number of series in an answer.
     pub(super) series_max: usize,
 }
@@ -59,12 +87,13 @@ impl ProgressObserver<search::metrics_query::MetricsAnswer> for MetricsWatcher {
             return self.preview.show(progress);
         }
         // An error here recurs for the final answer and is reported there.
-        let budget = Budget::new(self.limits);
+        let budget = self.budget.afresh();
         if let Ok(answer) = finish(so_far.partial, &self.plan, self.series_max, so_far.stats, &budget) {
             self.preview.show(match answer.is_cut {
                 true => progress,
                 false => MetricsAnswer {
                     unfinished_to,
+                    held: budget.into(),
                     ..answer
                 },
             });
@@ -97,7 +126,7 @@ mod tests {
         let watcher = MetricsWatcher {
             preview: Arc::clone(&preview),
             plan,
-            limits: Limits::default(),
+            budget: Budget::default(),
             series_max,
         };
         watcher.show(search::metrics_query::MetricsAnswer {

@@ -28,7 +28,7 @@ use settings::retention_rules::RetentionRules;
 use shard::blocks::Blocks;
 use tokio::sync::mpsc::Sender;
 
-use super::answers::{MetricsWatcher, finish};
+use super::answers::{MetricsWatcher, SearchWatcher, finish};
 use super::incidents::unavailable;
 use super::links;
 use super::live_tails::LiveTails;
@@ -221,7 +221,8 @@ impl Reader {
         let snapshots = snapshot.steps(&query.tenants, remote_plan, &context).await?;
         // Traces outside the window may displace previewed ones.
         let on_progress = on_progress.filter(|_| outside.iter().all(Vec::is_empty));
-        let observer = on_progress.map(|preview| preview as _);
+        let budget = context.budget.clone();
+        let observer = on_progress.map(|preview| Arc::new(SearchWatcher { preview, budget }) as _);
         let mut page = RankedPage::search(&snapshots, &query.plan, &context, observer).await?;
         drop(snapshots);
         for (at, (tenant, mut traces)) in query.tenants.iter().zip(outside).enumerate() {
@@ -306,7 +307,7 @@ impl Reader {
             .map(|preview| MetricsWatcher {
                 preview,
                 plan: Arc::clone(&query.plan),
-                limits: *context.budget.limits(),
+                budget: context.budget.clone(),
                 series_max,
             });
         let observer = watcher.map(|watcher| Arc::new(watcher) as _);

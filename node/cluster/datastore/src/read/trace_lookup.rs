@@ -10,10 +10,13 @@ use futures::future::BoxFuture;
 use model::TenantId;
 use query::budget::{Limits, Reservation};
 use query::source::TimeRange;
+use search::context::QueryContext;
 use search::remote_plan::RemotePlan;
 use search::trace::whole_trace;
 
-use super::reader::Reader;
+use wire::tempopb::table::TRACE_V1;
+
+use super::reader::{CancelOnDrop, Reader};
 use super::trace_assembly;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::{Consistency, ScanStats, TraceAnswer, TraceQuery, TraceSources, budget_limits};
@@ -25,10 +28,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long an incomplete result is retried; long enough for an election.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(150);
-/// Memory of a response per byte of its trace: the trace, a message with a copy, and JSON of twice the size.
-const RESPONSE_SIZE_FACTOR: usize = 4;
-/// The same for LLM messages, of which two forms exist at a time. [`wire::json::growth`] is added for a long run.
-const MESSAGES_SIZE_FACTOR: usize = 2;
 
 impl Reader {
     /// Looks the trace up on a node that has all its spans.
@@ -41,13 +40,18 @@ impl Reader {
         let Some(peers) = self.peers.as_ref().filter(|_| is_forwarded) else {
             return self.find_trace_locally(query).await;
         };
-        let mut whole = TraceAnswer::default();
+        let mut whole = TraceAnswer {
+            held: self.trace_context(&query).0.budget.into(),
+            ..TraceAnswer::default()
+        };
         for tenant in query.tenants.iter() {
             let one = TraceQuery {
                 tenants: Arc::from([tenant.clone()]),
                 ..query.clone()
             };
             let answer = self.find_at_leader(peers, tenant, one).await?;
+            drop(answer.held);
+            whole.held.grow(answer.trace.len())?;
             whole.is_cut |= answer.is_cut;
             whole.stats.add(answer.stats);
             // Concatenated protobuf messages decode as their merge.
@@ -57,8 +61,12 @@ impl Reader {
             };
         }
         if query.tenants.len() > 1 {
-            let trace = std::mem::take(&mut whole.trace);
-            whole.trace = self.assemble(|| trace_assembly::separate_shared_ids(trace)).await?;
+            let separate = move || {
+                let _decoded = whole.held.reserve(TRACE_V1.decoded_bytes(&whole.trace))?;
+                whole.replace_trace(trace_assembly::separate_shared_ids(whole.trace.clone())?)?;
+                Ok(whole)
+            };
+            return self.assemble(separate).await;
         }
         Ok(whole)
     }
@@ -106,8 +114,7 @@ impl Reader {
         Box::pin(self.read_trace(query))
     }
 
-    async fn read_trace(&self, query: TraceQuery) -> Result<TraceAnswer, ApiError> {
-        let mut answer = TraceAnswer::default();
+    fn trace_context(&self, query: &TraceQuery) -> (QueryContext, CancelOnDrop) {
         let tenant = query.tenants.first().map_or("", |tenant| tenant.as_str());
         // Trace size has its own limit; this budget only charges the memory shared with other queries.
         let limits = Limits {
@@ -115,7 +122,12 @@ impl Reader {
             ..budget_limits(&self.node_context.limits.load().of(tenant))
         };
         // The view is applied to the whole trace, which decides whether its foreign spans are shown.
-        let (context, _cancel) = self.context(&query.tenants, None, limits);
+        self.context(&query.tenants, None, limits)
+    }
+
+    async fn read_trace(&self, query: TraceQuery) -> Result<TraceAnswer, ApiError> {
+        let mut answer = TraceAnswer::default();
+        let (context, _cancel) = self.trace_context(&query);
         let budget = context.budget.clone();
         let held = Reservation::new(&budget);
         let sources = search::trace::TraceSources {
@@ -129,7 +141,7 @@ impl Reader {
             let plan = RemotePlan::Spans(query.trace_id, query.bytes_max);
             let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &context).await?;
             let (blocks, bytes_max) = (&self.blocks, query.bytes_max);
-            let whole = whole_trace(&snapshot, blocks, query.trace_id, sources, bytes_max).await;
+            let whole = whole_trace(&snapshot, blocks, query.trace_id, sources, bytes_max, &budget).await?;
             otlp_bytes_max = otlp_bytes_max.max(whole.otlp_bytes_max(bytes_max));
             answer.stats.note_unavailable(whole.missing);
             answer.stats.add(ScanStats {
@@ -149,9 +161,9 @@ impl Reader {
             found.push(spans);
         }
         let bytes_max = usize::try_from(otlp_bytes_max).unwrap_or(usize::MAX);
-        let messages = found.iter().map(|spans| spans.llm_messages().expanded_bytes() as usize);
-        let message_bytes = messages.sum::<usize>().min(bytes_max);
-        budget.hold(MESSAGES_SIZE_FACTOR * message_bytes)?;
+        let otlp_bytes = found.iter().map(|spans| spans.otlp_bytes() as usize).sum::<usize>();
+        // The assembler holds the spans, and then the message that it makes of them.
+        held.grow(2 * otlp_bytes.min(bytes_max))?;
         let budgets = Vec::from_iter(query.tenants.iter().map(|tenant| budget.for_tenant(tenant)));
         let assembling =
             move || trace_assembly::assemble(query.trace_id, &found, query.pick.as_ref(), bytes_max, &budgets);
@@ -160,11 +172,7 @@ impl Reader {
         answer.is_picked = is_picked;
         answer.trace = assembled.bytes.into();
         drop(held);
-        budget.hold(RESPONSE_SIZE_FACTOR * answer.trace.len().saturating_sub(message_bytes))?;
-        if answer.trace.len() as u64 > query.bytes_max {
-            let trace = answer.trace.clone();
-            budget.hold(self.assemble(move || Ok(wire::json::growth(&trace))).await?)?;
-        }
+        budget.hold(answer.trace.len())?;
         answer.held = budget.into();
         Ok(answer)
     }

@@ -14,6 +14,7 @@ use crate::schema::{Field, Kind, Message, Shape};
 
 /// Deeper messages are refused; ingested data is at most half as deep.
 const DEPTH_MAX: usize = 100;
+const ASKED_EVERY_BYTES: usize = 64 << 10;
 
 /// Appends the JSON of `bytes`, a protobuf `message`.
 pub fn write(message: &'static Message, bytes: &[u8], dialect: Dialect, out: &mut Vec<u8>) -> Result<(), Malformed> {
@@ -29,7 +30,28 @@ pub fn write_as(
     dialect: Dialect,
     out: &mut Vec<u8>,
 ) -> Result<(), Malformed> {
-    Writer { tables, dialect, out }.message(message, bytes, DEPTH_MAX)
+    write_within(tables, message, bytes, dialect, out, &mut |_| true)
+}
+
+/// As [`write_as`], but asks `may_have` with the length of `out` whenever that has grown by another 64 KiB.
+///
+/// Errors: also [`Malformed::TooMany`], if `may_have` refuses.
+pub fn write_within(
+    tables: &[(&'static Message, &'static Message)],
+    message: &'static Message,
+    bytes: &[u8],
+    dialect: Dialect,
+    out: &mut Vec<u8>,
+    may_have: &mut dyn FnMut(usize) -> bool,
+) -> Result<(), Malformed> {
+    let mut writer = Writer {
+        tables,
+        dialect,
+        unasked_until: out.len() + ASKED_EVERY_BYTES,
+        out,
+        may_have,
+    };
+    writer.message(message, bytes, DEPTH_MAX)
 }
 
 /// Estimates by how much a message's JSON is longer than its protobuf. Tags are control characters too.
@@ -46,6 +68,8 @@ struct Writer<'o> {
     tables: &'o [(&'static Message, &'static Message)],
     dialect: Dialect,
     out: &'o mut Vec<u8>,
+    may_have: &'o mut dyn FnMut(usize) -> bool,
+    unasked_until: usize,
 }
 
 impl Writer<'_> {
@@ -74,6 +98,10 @@ impl Writer<'_> {
             }
         }
         self.out.push(b'}');
+        if self.out.len() > self.unasked_until {
+            self.unasked_until = self.out.len() + ASKED_EVERY_BYTES;
+            return (self.may_have)(self.out.len()).then_some(()).ok_or(Malformed::TooMany);
+        }
         Ok(())
     }
 

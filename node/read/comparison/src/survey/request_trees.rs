@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use classifier::Role;
-use hashbrown::HashMap;
+use hashbrown::hash_map::Entry;
+use hashbrown::{HashMap, HashSet};
 use model::weight::{ONE, of_trace_state};
 use model::{Scope, SpanId, TraceId};
+use query::budget::{Budget, Reservation};
 use query::classification::Classified;
 use query::source::{Chunk, ColumnRef, Expected};
 use query::trace_reader::{NONE, TraceReader, TreeNode};
@@ -31,6 +33,12 @@ pub(super) struct Label {
     pub(super) name: String,
     pub(super) statement: String,
     pub(super) peer: String,
+}
+
+impl Label {
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.service.len() + self.name.len() + self.statement.len() + self.peer.len()
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -83,7 +91,7 @@ struct Subtree {
 }
 
 impl RequestSample {
-    pub(super) fn of(chunk: &dyn Chunk, matches: &Matches<'_>, rank_max: u64) -> Result<Self> {
+    pub(super) fn of(chunk: &dyn Chunk, matches: &Matches<'_>, rank_max: u64, budget: &Budget) -> Result<Self> {
         let reader = &matches.reader;
         let timings = Timings::read(chunk, reader)?;
         let mut subtrees = Vec::new();
@@ -95,7 +103,8 @@ impl RequestSample {
         if subtrees.is_empty() {
             return Ok(Self::default());
         }
-        let mut reducer = Reducer::new(chunk, reader, timings, &subtrees)?;
+        let label_memory = Reservation::new(budget);
+        let mut reducer = Reducer::new(chunk, reader, timings, &subtrees, &label_memory)?;
         Ok(Self {
             requests: subtrees
                 .iter()
@@ -121,10 +130,15 @@ impl RequestSample {
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
-        self.requests
-            .iter()
-            .map(|request| request.branches.len() * (size_of::<Branch>() + size_of::<Label>()))
-            .sum()
+        let mut counted = HashSet::new();
+        let mut bytes = 0;
+        for request in &self.requests {
+            bytes += request.release.len() + request.branches.len() * size_of::<Branch>();
+            let labels = request.branches.iter().map(|branch| &branch.label);
+            let new_labels = labels.filter(|label| counted.insert(Arc::as_ptr(label)));
+            bytes += new_labels.map(|label| label.bytes()).sum::<usize>();
+        }
+        bytes
     }
 }
 
@@ -185,7 +199,13 @@ struct Reducer<'a, 'c> {
 }
 
 impl<'a, 'c> Reducer<'a, 'c> {
-    fn new(chunk: &dyn Chunk, reader: &'a TraceReader<'c>, timings: Timings, subtrees: &[Subtree]) -> Result<Self> {
+    fn new(
+        chunk: &dyn Chunk,
+        reader: &'a TraceReader<'c>,
+        timings: Timings,
+        subtrees: &[Subtree],
+        label_memory: &Reservation,
+    ) -> Result<Self> {
         let statement_columns = conventions::STATEMENT.map(|key| ColumnRef::Attribute(Scope::Span, key.into()));
         chunk.expect(&Expected {
             columns: [&statement_columns[..], &[ColumnRef::TraceState, ColumnRef::SpanId]].concat(),
@@ -199,28 +219,32 @@ impl<'a, 'c> Reducer<'a, 'c> {
 
         let statements = reader.group(&statement_columns, &rows)?;
         let mut distinct = HashMap::new();
-        let labels = rows.iter().map(|row| {
+        let mut labels = HashMap::with_capacity(rows.len());
+        for row in &rows {
             let service = &timings.pod(*row).service;
             let name = classified.operation(*row);
             let group = statements.of_row[*row as usize];
-            let label = distinct
-                .entry((service, name, group, classified.verdict(*row).call))
-                .or_insert_with(|| {
+            let label = match distinct.entry((service, name, group, classified.verdict(*row).call)) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => {
                     let statement = statements.values[group as usize]
                         .iter()
                         .find(|value| matches!(value, Static::Str(_)));
-                    Arc::new(Label {
+                    let label = Label {
                         service: service.clone(),
                         name: conventions::name_pattern(name).unwrap_or_else(|| name.to_owned()),
                         statement: statement
                             .map(|statement| without_literals(&statement.display()))
                             .unwrap_or_default(),
                         peer: classified.peer(*row),
-                    })
-                });
-            (*row, Arc::clone(label))
-        });
-        let labels = labels.collect();
+                    };
+                    label_memory.budget().check()?;
+                    label_memory.grow(label.bytes())?;
+                    new.insert(Arc::new(label))
+                }
+            };
+            labels.insert(*row, Arc::clone(label));
+        }
         drop(distinct);
 
         let states = reader.group(&[ColumnRef::TraceState], &rows)?;

@@ -3,55 +3,56 @@
 //! Tempo has such a format for traces and tag values, but does not specify its shape. Vivace's has one object per span.
 
 use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::sync::Arc;
 
 use prost::Message as _;
 use query::field::scope_word;
 use query::value::SpanKind;
+use serde::Serializer as _;
 use serde_json::{Map, Value, json};
+use settings::ByteSize;
 use wire::tempopb::common::v1::any_value::Value as Any;
 use wire::tempopb::common::v1::{AnyValue, KeyValue};
 use wire::tempopb::trace::v1::Span;
 use wire::tempopb::{SearchTagValuesV2Response, Trace};
 
-use super::intrinsic_tags;
+use super::buffer::BodyBuffer;
+use super::{EncodedAnswer, LLM, intrinsic_tags, reserve_decoded};
 use backend::api_error::{ApiError, Kind};
 use backend::querier::{TagsAnswer, TraceAnswer};
 
 /// One object per span, ordered by start time; absent fields are omitted.
-pub(crate) fn trace(answer: &TraceAnswer) -> Result<Vec<u8>, ApiError> {
+pub(crate) fn trace(answer: &TraceAnswer, bytes_max: ByteSize) -> Result<EncodedAnswer, ApiError> {
+    let _decoded = reserve_decoded(answer)?;
     let trace = Trace::decode(&answer.trace[..])
         .map_err(|error| ApiError::new(Kind::Internal, format!("cannot read the trace: {error}")))?;
-    let mut spans: Vec<(u64, Value)> = Vec::new();
-    let mut resources: BTreeMap<String, Value> = BTreeMap::new();
-    let first = |span: &Span| span.start_time_unix_nano;
-    let all = trace
-        .resource_spans
-        .iter()
-        .flat_map(|r| &r.scope_spans)
-        .flat_map(|s| &s.spans);
-    let start = all.map(first).min().unwrap_or(0);
-    let mut id = String::new();
+    let mut resources: BTreeMap<Arc<str>, &[KeyValue]> = BTreeMap::new();
+    let mut spans: Vec<(&Span, Arc<str>)> = Vec::new();
     for resource_spans in &trace.resource_spans {
-        let attributes = resource_spans
-            .resource
-            .as_ref()
-            .map(|resource| plain_map(&resource.attributes));
-        let attributes = attributes.unwrap_or_default();
-        let service = attributes
-            .get("service.name")
-            .and_then(Value::as_str)
-            .unwrap_or_default()
-            .to_owned();
-        resources.entry(service.clone()).or_insert(Value::Object(attributes));
-        for span in resource_spans.scope_spans.iter().flat_map(|scope| &scope.spans) {
-            id = hex(&span.trace_id);
-            spans.push((first(span), span_object(span, &service, start)));
-        }
+        let resource = resource_spans.resource.as_ref();
+        let attributes = resource.map_or(&[][..], |resource| &resource.attributes);
+        let name = attributes.iter().rfind(|pair| pair.key == "service.name");
+        let name = name.and_then(|pair| pair.value.as_ref()).map(plain);
+        let service: Arc<str> = name.as_ref().and_then(Value::as_str).unwrap_or_default().into();
+        resources.entry(Arc::clone(&service)).or_insert(attributes);
+        let own = resource_spans.scope_spans.iter().flat_map(|scope| &scope.spans);
+        spans.extend(own.map(|span| (span, Arc::clone(&service))));
     }
-    spans.sort_by_key(|(start, _)| *start);
-    let spans: Vec<Value> = spans.into_iter().map(|(_, span)| span).collect();
-    let body = json!({"traceId": id, "startTimeUnixNano": start.to_string(), "services": resources, "spans": spans});
-    Ok(body.to_string().into_bytes())
+    spans.sort_by_key(|(span, _)| span.start_time_unix_nano);
+    let first = spans.first().map(|(span, _)| *span);
+    let start = first.map_or(0, |span| span.start_time_unix_nano);
+    let id = first.map(|span| hex(&span.trace_id)).unwrap_or_default();
+    // A JSON value takes many times the memory of its text, so only one span's exists at a time.
+    BodyBuffer::write(&answer.held, bytes_max, LLM, |out| {
+        out.write_all(br#"{"services":"#)?;
+        let services = resources.iter().map(|(name, attributes)| (name, plain_map(attributes)));
+        serde_json::Serializer::new(&mut *out).collect_map(services)?;
+        out.write_all(br#","spans":"#)?;
+        let objects = spans.iter().map(|(span, service)| span_object(span, service, start));
+        serde_json::Serializer::new(&mut *out).collect_seq(objects)?;
+        write!(out, r#","startTimeUnixNano":"{start}","traceId":"{id}"}}"#)
+    })
 }
 
 fn span_object(span: &Span, service: &str, trace_start: u64) -> Value {

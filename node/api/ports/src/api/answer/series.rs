@@ -13,9 +13,7 @@ use wire::tempopb::{
     Exemplar, InstantSeries, PartialStatus, QueryInstantResponse, QueryRangeResponse, Sample, TimeSeries, table,
 };
 
-use super::{
-    EncodedAnswer, ResponseFormat, any_value, columns, encode_body, encode_bounded, search_metrics, too_large,
-};
+use super::{EncodedAnswer, Encoding, ResponseFormat, any_value, columns, search_metrics, too_large};
 use backend::api_error::ApiError;
 use backend::querier::MetricsAnswer;
 
@@ -37,8 +35,8 @@ pub(crate) fn range(
     if samples as u64 * SAMPLE_BYTES_MIN > bytes_max.bytes() {
         return Err(too_large(bytes_max));
     }
-    let message = encode_bounded(range_message(answer, series_max), bytes_max)?;
-    let mut encoded = encode_body(&table::QUERY_RANGE_RESPONSE, message, format, &answer.stats.missing)?;
+    let encoding = encoding(&table::QUERY_RANGE_RESPONSE, answer, format, bytes_max);
+    let mut encoded = encoding.encode(|| range_message(answer, series_max))?;
     name_codes(&mut encoded, answer, series_max);
     let step = HeaderValue::try_from((answer.step_nanos as f64 / 1e9).to_string());
     encoded.headers.extend(step.ok().map(|step| (STEP_HEADER, step)));
@@ -57,10 +55,31 @@ pub(crate) fn instant(
     } else {
         format
     };
-    let message = encode_bounded(instant_message(answer, series_max), bytes_max)?;
-    let mut encoded = encode_body(&table::QUERY_INSTANT_RESPONSE, message, format, &answer.stats.missing)?;
+    let encoding = encoding(&table::QUERY_INSTANT_RESPONSE, answer, format, bytes_max);
+    let mut encoded = encoding.encode(|| instant_message(answer, series_max))?;
     name_codes(&mut encoded, answer, series_max);
     Ok(encoded)
+}
+
+fn encoding<'a>(
+    table: &'static wire::schema::Message,
+    answer: &'a MetricsAnswer,
+    format: ResponseFormat,
+    bytes_max: ByteSize,
+) -> Encoding<'a> {
+    Encoding {
+        table,
+        format,
+        bytes_max,
+        missing: &answer.stats.missing,
+        held: &answer.held,
+        message_bytes: message_bytes(&answer.series),
+    }
+}
+
+/// The memory of a message with these series.
+pub(crate) fn message_bytes(series: &[Series]) -> usize {
+    series.iter().map(Series::held_bytes).sum()
 }
 
 /// The codes include those of the reasons that only the body has.

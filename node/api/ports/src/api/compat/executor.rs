@@ -23,14 +23,16 @@ use crate::api::params::{
 use crate::api::queries::Caller;
 use crate::api::{Api, trace_size};
 use backend::api_error::{ApiError, Kind};
-use backend::querier::HeldMemory;
+use backend::querier::{HeldMemory, TraceAnswer};
 
-/// Concurrent trace lookups. Each holds up to four times `trace_bytes_max` of the tenant's `queries_memory_max`.
+/// Concurrent trace lookups. Each holds up to three times `trace_bytes_max` of the tenant's `queries_memory_max`.
 const CONCURRENT_LOOKUPS: usize = 4;
 /// Maximum number of distinct reasons in a partial response.
 const MISSING_MAX: usize = 16;
 /// The part of `response_bytes_max` that is reserved for the envelope around the traces.
 const ENVELOPE_BYTES: usize = 16 << 10;
+/// The factor by which the room for an encoded trace exceeds its OTLP at first, and by which it grows.
+const GROWTH: usize = 4;
 /// Upper bound on the JSON size of one point of a series.
 const POINT_BYTES: usize = 100;
 
@@ -78,6 +80,24 @@ pub(super) async fn encode(
         compat::Error::TooLarge { .. } => answer::too_large(api.settings.query.response_bytes_max),
         error => error.into(),
     })
+}
+
+/// Encodes a trace into at most `bytes_max`. A format that repeats the resource for each span may make a small trace huge, so the
+/// memory for the result is reserved in growing steps.
+fn encode_trace(
+    answer: &TraceAnswer,
+    encode: TraceEncoder,
+    bytes_max: usize,
+) -> query::Result<compat::Result<Vec<u8>>> {
+    let _decoded = answer::reserve_decoded(answer)?;
+    let mut allowed = (GROWTH * answer.trace.len()).min(bytes_max);
+    loop {
+        let _encoded = answer.held.reserve(allowed)?;
+        match encode(&answer.trace, allowed) {
+            Err(compat::Error::TooLarge { .. }) if allowed < bytes_max => allowed = (GROWTH * allowed).min(bytes_max),
+            outcome => return Ok(outcome),
+        }
+    }
 }
 
 impl Executor<'_> {
@@ -271,19 +291,26 @@ impl Executor<'_> {
             .boxed();
         let (mut found, mut bytes_left) = (Found::default(), bytes_max.as_usize().saturating_sub(ENVELOPE_BYTES));
         while let Some((id, answer)) = lookups.next().await {
-            let answer = answer?;
+            let mut answer = answer?;
             let too_large = || trace_size::too_large(caller.limits.trace_bytes_max.bytes());
-            self.record_missing(answer.stats.missing, answer.is_cut.then(too_large).as_deref());
+            self.record_missing(
+                std::mem::take(&mut answer.stats.missing),
+                answer.is_cut.then(too_large).as_deref(),
+            );
             if answer.trace.is_empty() {
                 found.absent.push(id);
                 continue;
             }
-            let trace = answer.trace;
-            match api.encoding_pool.run(move || each(&trace, bytes_left)).await? {
+            let held = self.held.get_or_insert_with(|| answer.held.further_budget().into());
+            match api
+                .encoding_pool
+                .run(move || encode_trace(&answer, each, bytes_left))
+                .await??
+            {
                 Ok(encoded) if encoded.len() < bytes_left => {
                     bytes_left -= encoded.len() + 1;
                     // Charged twice: for the encoded trace, and for its copy in the joined response.
-                    self.held.get_or_insert(answer.held).grow(2 * encoded.len())?;
+                    held.grow(2 * encoded.len())?;
                     found.traces.push(encoded);
                 }
                 Ok(_) | Err(compat::Error::TooLarge { .. }) => {

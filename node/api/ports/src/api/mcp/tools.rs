@@ -298,7 +298,7 @@ impl Api {
 
     async fn tool_search(&self, headers: &HeaderMap, arguments: &Arguments<'_>) -> Result<String, ApiError> {
         let query = arguments.required("query")?;
-        if query::parse(&query).is_ok_and(|query| matches!(query.body, Body::Metrics(_))) {
+        if query::parse_unchecked(&query).is_ok_and(|query| matches!(query.body, Body::Metrics(_))) {
             return Err(refuse(
                 "this is a metrics query; use traceql-metrics-range or traceql-metrics-instant",
             ));
@@ -310,8 +310,9 @@ impl Api {
         let pairs = Params::from_pairs(vec![("q", query), ("start", start), ("end", end)]);
         let plan = params::parse_search(&pairs, &rules)?.plan()?;
         let found = self.run_search(&caller, plan, None).await?;
-        let body = to_json(&answer::search_message(&found, ids(&caller.limits)));
-        text(body, &found.stats.missing)
+        let bytes_max = self.settings.query.response_bytes_max;
+        let encoded = answer::search(&found, ids(&caller.limits), ResponseFormat::JsonAllFields, bytes_max)?;
+        text(encoded.body, &found.stats.missing)
     }
 
     async fn tool_metrics(
@@ -340,6 +341,8 @@ impl Api {
         let params = parse(pairs)?;
         let series_max = params.series_max;
         let mut found = self.run_metrics(&caller, params.plan()?, series_max, None).await?;
+        // A copy of the series, their message, its protobuf and its JSON.
+        let _encoding = found.held.reserve(4 * series::message_bytes(&found.series))?;
         let (body, note) = size::fit_series(std::mem::take(&mut found.series), |kept| {
             found.series = kept.to_vec();
             match shape {
@@ -384,7 +387,9 @@ impl Api {
             return Err(refuse(message));
         }
         let found = self.classified(&caller, found).await?;
-        text(llm::trace(&found)?, &found.stats.missing)
+        let bytes_max = self.settings.query.response_bytes_max;
+        let encode = move || text(llm::trace(&found, bytes_max)?.body, &found.stats.missing);
+        self.encoding_pool.run(encode).await?
     }
 
     async fn tool_diff(&self, headers: &HeaderMap, arguments: &Arguments<'_>) -> Result<String, ApiError> {

@@ -13,7 +13,31 @@ use wire::tempopb;
 
 use super::PIECE_BYTES;
 use crate::api::answer::{self, Ids, series};
-use backend::querier::{MetricsAnswer, SearchAnswer, TagsAnswer, ValuesAnswer};
+use backend::querier::{HeldMemory, MetricsAnswer, SearchAnswer, TagsAnswer, ValuesAnswer};
+
+/// A result that is streamed.
+pub(super) trait Streamed {
+    /// The charge for the result's messages, which outlive it. Lists of names and values have small bounds of their own.
+    fn charge_messages(&self) -> query::Result<HeldMemory> {
+        Ok(HeldMemory::default())
+    }
+}
+
+impl Streamed for SearchAnswer {
+    fn charge_messages(&self) -> query::Result<HeldMemory> {
+        self.held.successor(answer::search_message_bytes(&self.traces))
+    }
+}
+
+impl Streamed for MetricsAnswer {
+    fn charge_messages(&self) -> query::Result<HeldMemory> {
+        self.held.successor(series::message_bytes(&self.series))
+    }
+}
+
+impl Streamed for TagsAnswer {}
+
+impl Streamed for ValuesAnswer {}
 
 /// Turns previews and the final result into messages.
 pub(super) trait Difference<A> {
