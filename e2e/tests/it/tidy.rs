@@ -364,7 +364,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("vivace-e2e", &["image"]),
 ];
 
-/// The README's example of a quick test. It goes without `workspace_hack`, which would bring 200 crates.
+/// The manual's example of a quick test. It goes without `workspace_hack`, which would bring 200 crates.
 const QUICK_CRATE: &str = "vivace-wal";
 
 /// Vague file names that attract unrelated code.
