@@ -10,6 +10,8 @@ use vivace_crds::{TracingCluster, crd_yaml, definitions, reference};
 /// A platform team's first manifest.
 const MINIMAL: &str = include_str!("../../../charts/vivace/examples/minimal.yaml");
 
+const README: &str = include_str!("../../../README.md");
+
 /// Calls `visit` with the path and the schema of every property below `path`.
 fn each_property(schema: &Value, path: &str, visit: &mut impl FnMut(&str, &Value)) {
     for (name, below) in schema["properties"].as_object().into_iter().flatten() {
@@ -219,4 +221,36 @@ fn every_example_is_admitted() {
         }
     }
     assert!(seen > 10, "{seen}");
+}
+
+#[test]
+fn the_readme_resource_is_admitted() {
+    let blocks = README.split("```yaml\n").skip(1);
+    let clusters: Vec<Value> = blocks
+        .map(|rest| serde_saphyr::from_str::<Value>(rest.split_once("```").unwrap().0).unwrap())
+        .filter(|object| object["kind"] == "TracingCluster")
+        .collect();
+    assert_eq!(clusters.len(), 1, "the README shows one TracingCluster");
+    let written = &clusters[0];
+    assert!(written["spec"]["storage"]["s3"]["bucket"].is_string());
+    assert_eq!(written["spec"]["autoscaling"]["mode"], "Operator");
+    assert!(written["spec"]["retention"]["default"].is_string());
+
+    let stored = Admission::of(&definitions()[0]).admit(written.clone(), None).unwrap();
+    // Admission refuses unknown fields of the spec, but drops empty ones, and skips apiVersion and metadata.
+    assert_kept(written, &stored, "");
+    let cluster: TracingCluster = serde_json::from_value(stored).unwrap();
+    assert_kept(written, &serde_json::to_value(cluster).unwrap(), "");
+}
+
+/// Fails unless `kept` has every field of `written`, with the same value.
+fn assert_kept(written: &Value, kept: &Value, path: &str) {
+    let Some(fields) = written.as_object() else {
+        assert_eq!(written, kept, "{path}");
+        return;
+    };
+    for (key, value) in fields {
+        assert!(kept.get(key).is_some(), "{path}.{key} is dropped");
+        assert_kept(value, &kept[key], &format!("{path}.{key}"));
+    }
 }

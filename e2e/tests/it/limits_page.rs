@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use crate::tidy::workspace;
 
 /// A Markdown table.
-struct Table {
-    header: Vec<String>,
-    rows: Vec<Vec<String>>,
+pub(crate) struct Table {
+    pub(crate) header: Vec<String>,
+    pub(crate) rows: Vec<Vec<String>>,
 }
 
 fn cells(line: &str) -> Vec<String> {
@@ -15,7 +15,7 @@ fn cells(line: &str) -> Vec<String> {
     line.split('|').map(|cell| cell.trim().replace('\0', "\\|")).collect()
 }
 
-fn tables(page: &str) -> Vec<Table> {
+pub(crate) fn tables(page: &str) -> Vec<Table> {
     let page = std::fs::read_to_string(workspace().join(page)).unwrap();
     let mut tables: Vec<Table> = Vec::new();
     let mut is_inside = false;

@@ -1,12 +1,15 @@
 //! Checks the documentation against the repository: links resolve, and the notices, conditions, annotations and chart
-//! values of nodes and operator are documented. Documented metrics must exist.
+//! values of nodes and operator are documented. Documented metrics must exist, and the README's figures must be those
+//! of the manual.
 //!
 //! These items are found by patterns in the source, so a test here also fails when the patterns change; update the test
-//! then. Checked elsewhere: limits ([`crate::limits_page`]), alerts (the operator's own tests).
+//! then. Checked elsewhere: limits ([`crate::limits_page`]), alerts (the operator's own tests), the README's resource
+//! (the tests of `crds`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use crate::limits_page::tables;
 use crate::tidy::{files, relative_path, rust_files, workspace};
 
 /// Annotations and labels that the operator writes for itself.
@@ -295,5 +298,98 @@ fn metrics_in_the_manual_exist() {
     assert!(
         missing.is_empty() && named.len() > 20,
         "of {named:?} missing: {missing:?}"
+    );
+}
+
+const BUILDS: &str = "docs/development/building.md";
+const PERFORMANCE: &str = "docs/reference/performance.md";
+const SIZING: &str = "docs/operate/sizing.md";
+
+/// The figures in the README's sentences: its words, the page that is the source, and the words there. `{}` stands for
+/// the figure.
+const HEADLINE_FIGURES: &[(&str, &str, &str)] = &[
+    (
+        "takes {} minutes on two fast",
+        BUILDS,
+        "`cargo vivace` takes {} minutes on two fast",
+    ),
+    ("over {} on slow ones", BUILDS, "over {} on slow ones"),
+    ("take {} CPU-minutes to build", BUILDS, "--workspace`: the build | {} |"),
+    ("to build and {} to run", BUILDS, "--workspace`: the tests | {} |"),
+    ("node with {} GiB", PERFORMANCE, "budgets of a {} GiB pod"),
+    ("from {} services", PERFORMANCE, "come from {} services"),
+    (
+        "That is {} million spans",
+        PERFORMANCE,
+        "holds an hour of {} million spans",
+    ),
+    ("at {} bytes each", PERFORMANCE, "A span takes {} bytes of the bucket"),
+    ("of a {} GHz Xeon", PERFORMANCE, "is a {} GHz Xeon"),
+    (
+        "receives {} spans a second",
+        PERFORMANCE,
+        "acknowledged after fdatasync | {} |",
+    ),
+    ("measured at up to {} spans", SIZING, "measured at up to {} spans"),
+];
+
+/// Whether a text is a number or a range, such as `1,500` or `4 to 8`.
+fn is_figure(text: &str) -> bool {
+    let is_in_number = |letter: char| letter.is_ascii_digit() || ",.".contains(letter);
+    text.split(" to ")
+        .all(|number| !number.is_empty() && number.chars().all(is_in_number))
+}
+
+/// The figure in place of `{}` in `words`. Fails unless the page has exactly one.
+fn figure(name: &str, words: &str) -> String {
+    let text = page(name);
+    let (before, after) = words.split_once("{}").unwrap();
+    let found: Vec<&str> = text
+        .split(before)
+        .skip(1)
+        .filter_map(|rest| Some(rest.split_once(after)?.0))
+        .filter(|between| is_figure(between))
+        .collect();
+    assert_eq!(found.len(), 1, "{name} must say {words:?} once, found {found:?}");
+    found[0].to_owned()
+}
+
+/// The cells of a page's table of query times, by the names of their row and column.
+fn query_times(name: &str) -> BTreeMap<(String, String), String> {
+    let mut found = BTreeMap::new();
+    for table in tables(name) {
+        if !table.header.iter().any(|column| column == "cold, ms") {
+            continue;
+        }
+        for row in &table.rows {
+            for (column, cell) in table.header.iter().zip(row).skip(1) {
+                let earlier = found.insert((row[0].clone(), column.clone()), cell.clone());
+                assert!(earlier.is_none(), "{name} has the query {:?} twice", row[0]);
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn readme_figures_match_the_manual() {
+    let mut problems = Vec::new();
+    for &(words, source, source_words) in HEADLINE_FIGURES {
+        let (written, measured) = (figure("README.md", words), figure(source, source_words));
+        if written != measured {
+            problems.push(format!("{words:?} is {written}, but {measured} in {source}"));
+        }
+    }
+    let (times, measured_times) = (query_times("README.md"), query_times(PERFORMANCE));
+    for (query, written) in &times {
+        let measured = measured_times.get(query);
+        if measured != Some(written) {
+            problems.push(format!("{query:?} is {written}, but {measured:?} in {PERFORMANCE}"));
+        }
+    }
+    assert!(
+        problems.is_empty() && times.len() >= 8,
+        "{} query times, mismatches: {problems:#?}",
+        times.len()
     );
 }
