@@ -68,6 +68,7 @@ files![
     "core/requests.js",
     "core/running.js",
     "core/settings.js",
+    "core/shell.js",
     "core/sign_in.js",
     "core/thinning.js",
     "core/time_range.js",

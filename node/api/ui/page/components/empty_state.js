@@ -5,6 +5,7 @@ import { fetchJson } from '../core/api_client.js';
 import { copyButton } from './clipboard.js';
 import { el } from '../core/dom.js';
 import { clock, inSeconds, msOf } from '../core/format.js';
+import { shellWord } from '../core/shell.js';
 
 const HALF_HOUR = 1_800_000;
 
@@ -24,19 +25,36 @@ export async function nearest(q) {
   return ms > 0 && el('a', { href: href({ ...read(), ...between(ms - HALF_HOUR, ms + HALF_HOUR) }) }, clock(ms));
 }
 
-/** @param {{ transport: string, address: string }[]} receivers as `/api/status/ingest` lists them */
-export function commands(receivers) {
+/** @typedef {{ transport: string, address: string }} Receiver As `/api/status/ingest` lists it */
+
+/** The commands by their titles. Pure. @param {Receiver[]} receivers @param {string} host @param {string} [tenant] */
+export function commandTexts(receivers, host, tenant) {
   /** @param {string} transport */
   const address = (transport) => {
     const receiver = receivers.find((each) => each.transport === transport);
-    return `${location.hostname}:${receiver?.address.split(':').at(-1)}`;
+    return `${host}:${receiver?.address.split(':').at(-1)}`;
   };
-  const tenant = read().tenant?.split('|')[0];
-  const all = {
-    'An example system, for ten minutes': `vivace load --endpoint ${address('otlp_grpc')} --rate 100 --duration 10m${tenant ? ` --tenant ${tenant}` : ''}`,
-    'Your own programs, with any OpenTelemetry SDK': `export OTEL_EXPORTER_OTLP_ENDPOINT=http://${address('otlp_http')} OTEL_EXPORTER_OTLP_PROTOCOL=http/protobuf OTEL_METRICS_EXPORTER=none OTEL_LOGS_EXPORTER=none${tenant ? ` OTEL_EXPORTER_OTLP_HEADERS=X-Scope-OrgID=${tenant}` : ''}`,
+  const load = ['vivace', 'load', '--endpoint', address('otlp_grpc'), '--rate', '100', '--duration', '10m'];
+  const variables = [
+    `OTEL_EXPORTER_OTLP_ENDPOINT=http://${address('otlp_http')}`,
+    'OTEL_EXPORTER_OTLP_PROTOCOL=http/protobuf',
+    'OTEL_METRICS_EXPORTER=none',
+    'OTEL_LOGS_EXPORTER=none',
+  ];
+  if (tenant) {
+    load.push('--tenant', tenant);
+    // SDKs split this list at commas, and percent-decode its values.
+    variables.push(`OTEL_EXPORTER_OTLP_HEADERS=X-Scope-OrgID=${encodeURIComponent(tenant)}`);
+  }
+  return {
+    'An example system, for ten minutes': load.map(shellWord).join(' '),
+    'Your own programs, with any OpenTelemetry SDK': `export ${variables.map(shellWord).join(' ')}`,
   };
-  return Object.entries(all).map(([what, text]) => [
+}
+
+/** @param {Receiver[]} receivers */
+export function commands(receivers) {
+  return Object.entries(commandTexts(receivers, location.hostname, read().tenant?.split('|')[0])).map(([what, text]) => [
     el('p.soft', what),
     el('div.command', el('code', text), copyButton(text, 'Copy', `Copy the command: ${what}`)),
   ]);
