@@ -16,6 +16,7 @@ import { pairs } from './span_pairs.js';
 import { isVolatile } from './volatile.js';
 import { attempt } from '../components/error_view.js';
 import { indented, virtualList } from '../components/virtual_list.js';
+import { maxOf } from '../core/lists.js';
 import { toTrace } from '../trace/spans.js';
 import { rowAt, toRows } from '../trace/tree.js';
 
@@ -83,7 +84,7 @@ function shown(root, a, b, patch, inputs, { announce }) {
     changes.get(b)?.some(isMeaningful) ||
     Math.abs(more) > CHANGE_NANOS + CHANGE_PART * Math.max(a.span.duration || 0, b.span.duration || 0);
   const total = b.end - a.end;
-  const longest = Math.max(1, ...all.map(({ more }) => Math.abs(more)));
+  const longest = maxOf([1, ...all.map(({ more }) => Math.abs(more))]);
   // The span whose own time explains most of the difference.
   const first = all.reduce((best, each) => (each.own * total > best.own * total ? each : best), all[0]);
   /** @type {Pair[]} */

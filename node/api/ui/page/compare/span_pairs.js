@@ -76,7 +76,7 @@ export function pairs(a, b) {
   const stack = merged(topOf(a), topOf(b)).reverse();
   for (let next = stack.pop(); next; next = stack.pop()) {
     all.push(next);
-    stack.push(...merged(next.a?.children ?? [], next.b?.children ?? [], next).reverse());
+    for (const child of merged(next.a?.children ?? [], next.b?.children ?? [], next).reverse()) stack.push(child);
   }
   return all;
 }

@@ -6,6 +6,7 @@
 import { between, go, read } from '../core/url_state.js';
 import { button, el, replace, set, svg } from '../core/dom.js';
 import { clock, size } from '../core/format.js';
+import { maxOf, minOf } from '../core/lists.js';
 import { drawing, plot, trackPointer } from './plot.js';
 import { refresh } from './tables.js';
 import { roundValues } from './ticks.js';
@@ -109,12 +110,12 @@ export function lineChart(label, format, click, drag = (from, to) => go({ ...rea
 
   function drawLines() {
     const points = visible().flatMap((line) => line.points.filter(Number.isFinite).map(Number));
-    const values = roundValues(Math.min(...points), Math.max(...points), format === size ? 1024 : 1000);
+    const values = roundValues(minOf(points), maxOf(points), format === size ? 1024 : 1000);
     range = { min: values[0], max: values[values.length - 1] };
     const ticks = values.map((value) => ({ at: heightOf(value, range) / 100, text: format(value) }));
     draw(visible().map((line) => lineOf(line, range)), start, ends.at(-1) ?? 0, ticks);
     const named = lines.filter(({ name }) => name);
-    refresh(legend, ...named.map((line) => button([swatch(line), el('span.cut', line.name)], () => toggle(line.name), { 'aria-pressed': alone === line.name })));
+    refresh(legend, named.map((line) => button([swatch(line), el('span.cut', line.name)], () => toggle(line.name), { 'aria-pressed': alone === line.name })));
   }
 
   const pointer = trackPointer(area, {
@@ -172,4 +173,4 @@ const lineOf = ({ points, class: name = '', colour = '' }, range) =>
 
 /** A small curve without axes, for rows of tables. @param {(number | undefined)[]} points @param {string} [kind] class of the line */
 export const sparkline = (points, kind) =>
-  el('div.spark', drawing(lineOf({ name: '', points, class: kind }, { min: 0, max: Math.max(0, ...points.map((point) => point ?? 0)) || 1 })));
+  el('div.spark', drawing(lineOf({ name: '', points, class: kind }, { min: 0, max: maxOf([0, ...points.map((point) => point ?? 0)]) || 1 })));

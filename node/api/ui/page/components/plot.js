@@ -3,6 +3,7 @@
  */
 
 import { el, replace, set, svg } from '../core/dom.js';
+import { maxOf } from '../core/lists.js';
 import { thinnedBeforeMs } from '../core/thinning.js';
 import { timeTicks } from './ticks.js';
 
@@ -114,7 +115,7 @@ export function plot(props) {
       replace(paths, svg('path.grid', { d: grid.join('') }), thinned > 0 && svg('rect.thinned', { width: thinned * 1000, height: 100 }), drawn);
       replace(axis, ...times.map(({ at, text }) => el('span', { style: { left: `${at * 100}%` } }, text)));
       replace(scale, ...values.map(({ at, text }) => el('span', { style: { top: `${at * 100}%` } }, text)));
-      set(element, { style: { '--label-chars': Math.max(4, ...values.map(({ text }) => text.length)) } });
+      set(element, { style: { '--label-chars': maxOf([4, ...values.map(({ text }) => text.length)]) } });
     },
   };
 }

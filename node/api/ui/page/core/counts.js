@@ -2,6 +2,7 @@
 
 /** @import { Window } from './url_state.js' */
 import { fetchJson, pause, rethrowAbort } from './api_client.js';
+import { maxOf } from './lists.js';
 import { stepOf } from './metrics.js';
 import { edges, read } from './url_state.js';
 
@@ -68,7 +69,7 @@ const cellOf = (seconds) => (seconds >= 3 * 86400 ? 10800 : seconds > 86400 ? 36
 export function quickPart(window, counts, points = []) {
   if (!counts?.quickScan) return window;
   const { start, end } = counts.quickScan;
-  const least = Math.max(...points) / 4;
+  const least = maxOf(points) / 4;
   const last = endsOf(counts, points)[points.findLastIndex((point) => point >= least)] / 1000;
   const now = edges(window)[1] / 1000;
   // The counts of a long window are refreshed rarely, and the part must not grow with their age.

@@ -79,7 +79,9 @@ export const closeButton = (close) => button('×', close, { class: 'close', 'ari
 export function replace(parent, ...children) {
   /** @type {any[]} */
   const all = children.flat(9);
-  parent.replaceChildren(...all.filter((child) => (child ?? false) !== false));
+  const fragment = document.createDocumentFragment();
+  for (const child of all) if ((child ?? false) !== false) fragment.append(child);
+  parent.replaceChildren(fragment);
   return parent;
 }
 

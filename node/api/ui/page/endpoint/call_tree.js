@@ -3,6 +3,7 @@
 import { colourOf, serviceLabel } from '../components/colour.js';
 import { el, table } from '../core/dom.js';
 import { counted, duration, percent, short } from '../core/format.js';
+import { maxOf } from '../core/lists.js';
 import { href } from '../core/url_state.js';
 
 /** @typedef {{ trace: string, span: string }} Example */
@@ -68,7 +69,7 @@ function flameGraph({ nodes, groups, is_sample }, at, widthMs) {
     const props = { href: href({ ...example }), title, style, tabindex: -1 };
     return el(`a.frame.cut.${errors > 0 ? 'has-errors' : ''}`, props, el('b', share), ` ${node.service} ${nameOf(node)}`, calls >= 1.5 && ` ×${short(calls)}`);
   });
-  const height = `${(Math.max(0, ...drawn.map(({ depth }) => depth)) + 1) * FRAME_PX}px`;
+  const height = `${(maxOf([0, ...drawn.map(({ depth }) => depth)]) + 1) * FRAME_PX}px`;
   const size = `${is_sample ? 'a sample of ' : ''}${counted(group.requests, 'request')}`;
   return [el('h3', titleOf(group), el('span.service', ` mean ${inMs(group.duration_ms)}, from ${size}`)), el('div.frames', { style: { height } }, frames)];
 }
@@ -133,7 +134,7 @@ const repeatedCalls = ({ nodes, groups }) =>
 
 /** @param {CallTree} tree @param {number[]} shown One group, or a baseline and another */
 export function callTreeView(tree, shown) {
-  const widthMs = Math.max(...shown.map((at) => tree.groups[at].duration_ms));
+  const widthMs = maxOf(shown.map((at) => tree.groups[at].duration_ms));
   return [
     repeatedCalls(tree),
     shown.map((at) => flameGraph(tree, at, widthMs)),

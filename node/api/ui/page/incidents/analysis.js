@@ -12,6 +12,7 @@ import { panel } from '../components/panel.js';
 import { fetchJson } from '../core/api_client.js';
 import { el } from '../core/dom.js';
 import { inSeconds, perSecond } from '../core/format.js';
+import { maxOf } from '../core/lists.js';
 import { stepOf, sum } from '../core/metrics.js';
 import { measure } from '../core/requests.js';
 import { splitSymptom } from '../core/traceql.js';
@@ -37,7 +38,7 @@ export function withCause(known, cause) {
   /** @param {Cause} other */
   const isSame = (other) => isSameCause(other, cause);
   const same = [...known.filter(isSame), cause].sort((a, b) => a.since - b.since);
-  const until = same.every((one) => one.until) ? Math.max(...same.map((one) => one.until ?? 0)) : null;
+  const until = same.every((one) => one.until) ? maxOf(same.map((one) => one.until ?? 0)) : null;
   const all = [...known.filter((one) => !isSame(one)), same[0].until === until ? same[0] : { ...same[0], until }];
   return all.sort((a, b) => Number(!b.until) - Number(!a.until) || b.since - a.since);
 }

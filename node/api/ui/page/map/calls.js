@@ -16,6 +16,7 @@ import { ofSpan, QUEUE } from '../core/conventions.js';
 import { loadCounts, quickPart } from '../core/counts.js';
 import { el } from '../core/dom.js';
 import { count, duration, inSeconds, percent } from '../core/format.js';
+import { maxOf } from '../core/lists.js';
 import { failedOf, firstLabel, SERVICE, total, valuesBy } from '../core/metrics.js';
 import { ERRORS_BAD, FAILURE, measure, shortIds, unhealthyFirst } from '../core/requests.js';
 import { allowed } from '../core/time_range.js';
@@ -176,12 +177,12 @@ export function merged(calls) {
   const all = Array.from(pairs.values(), (parts) => {
     const calls = parts.reduce((sum, part) => sum + part.calls, 0);
     const errors = parts.map((part) => part.calls * part.errors);
-    const p95 = Math.max(...parts.filter((part, at) => at === 0 || part.calls * 20 >= calls).map((part) => part.p95));
-    const { failed } = parts[errors.indexOf(Math.max(...errors))];
+    const p95 = maxOf(parts.filter((part, at) => at === 0 || part.calls * 20 >= calls).map((part) => part.p95));
+    const { failed } = parts[errors.indexOf(maxOf(errors))];
     const waits = parts.flatMap(({ wait = NaN }) => (wait >= 0 ? wait : []));
     return {
       ...parts[0],
-      ...(waits.length > 0 && { wait: Math.max(...waits) }),
+      ...(waits.length > 0 && { wait: maxOf(waits) }),
       failed,
       calls,
       errors: errors.reduce((sum, part) => sum + part) / calls,

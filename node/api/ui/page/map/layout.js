@@ -3,6 +3,8 @@
  * the right. Pure.
  */
 
+import { maxOf } from '../core/lists.js';
+
 /** @typedef {{ from: string, to: string, q: string, failed: string, calls: number, errors: number, p95: number, wait?: number, isRecentWait?: boolean }} Call `q` and `failed` find its spans; `errors` is a share; `p95` and the p95 of a consumer's `wait` are in nanoseconds. */
 /** @typedef {{ column: number, row: number }} Place The middle of a service or line; rows are as high as a service. */
 
@@ -47,7 +49,7 @@ export function layout(calls, roots) {
   );
   /** @param {string[]} items */
   const heightOf = (items) => items.reduce((sum, name) => sum + (distance.has(name) ? 1 : LINE_ROWS), 0);
-  const rows = Math.max(...columns.map(([, items]) => heightOf(items)));
+  const rows = maxOf(columns.map(([, items]) => heightOf(items)));
   /** @type {Map<string, Place>} */
   const places = new Map();
   for (const [column, items] of columns) {

@@ -23,6 +23,7 @@ import { ERRORS_BAD, inService, shortIds } from '../core/requests.js';
 import { allowed, rangeNote } from '../core/time_range.js';
 import { byHealth, callCells, callColumns, hasWait, isAt, loadCalls, serviceAt, servicesIn, vertexLabel, vertexOf } from './calls.js';
 import { attempt, partialNotice } from '../components/error_view.js';
+import { maxOf } from '../core/lists.js';
 import { withFilter } from '../core/traceql.js';
 
 const WINDOW = '15m';
@@ -99,7 +100,7 @@ export function open(root, state, context) {
     }
     const counting = loadCounts('service', range, only).then(({ rows, lack }) => {
       served = rows;
-      replace(names, ...[...new Set(rows.map(({ service }) => service))].sort().map((value) => el('option', { value })));
+      replace(names, [...new Set(rows.map(({ service }) => service))].sort().map((value) => el('option', { value })));
       nameServices([]);
       return lack;
     });
@@ -212,7 +213,7 @@ function drawing(calls, services, causes, room, link) {
   // A service with more requests than calls begins traces.
   const roots = new Set(vertices.filter((name) => (services.get(name)?.requests ?? 0) > received(name)));
   const { places, rows, ways } = layout(calls, roots);
-  const columns = Math.max(...Array.from(places.values(), ({ column }) => column)) + 1;
+  const columns = maxOf(Array.from(places.values(), ({ column }) => column)) + 1;
   const wide = Math.max(WIDTH_MIN, Math.min(WIDTH_MAX, Math.floor(room / columns) - GAP_MIN));
   const gap = Math.max(GAP_MIN, Math.min(GAP_MAX, Math.floor(room / columns) - wide));
   const [width, height] = [columns * (wide + gap) - gap, rows * HEIGHT];
@@ -221,7 +222,7 @@ function drawing(calls, services, causes, room, link) {
     const { column, row } = places.get(name) ?? { column: 0, row: 0 };
     return [column * (wide + gap), row * HEIGHT];
   };
-  const most = Math.max(...calls.map(({ calls }) => calls));
+  const most = maxOf(calls.map(({ calls }) => calls));
   const lines = calls.map((call, index) => {
     const [[from, top], ...others] = ways[index].map(at);
     // A forward call runs from a right edge to a left one, a back edge the other way; within a column, a line curves around the side.
@@ -271,7 +272,7 @@ function drawing(calls, services, causes, room, link) {
         label || '(no name)',
         !type && namespace && el('span.soft', ` ${namespace}`),
       ),
-      type && el('small', type, waits.length > 0 && ` · wait ${duration(Math.max(...waits))}`),
+      type && el('small', type, waits.length > 0 && ` · wait ${duration(maxOf(waits))}`),
     );
   });
   return el(

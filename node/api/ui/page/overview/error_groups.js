@@ -10,6 +10,7 @@ import { pagedTable } from '../components/tables.js';
 import { fetchJson } from '../core/api_client.js';
 import { el, replace } from '../core/dom.js';
 import { clock, count, msOf, shortId } from '../core/format.js';
+import { maxOf, minOf } from '../core/lists.js';
 import { keyOf, SERVICE, stepOf } from '../core/metrics.js';
 import { FAILURE, measure } from '../core/requests.js';
 import { equals, withFilter } from '../core/traceql.js';
@@ -71,7 +72,7 @@ async function loadCurves(groups, window) {
 
 /** Loads the curve at a position together with its neighbours', which costs one scan. @param {Group[]} groups @param {Window} window */
 function curveLoader(groups, window) {
-  const longest = Math.max(...groups.map((group) => String(new URLSearchParams({ q: conditionsOf(group).join(' && ') })).length));
+  const longest = maxOf(groups.map((group) => String(new URLSearchParams({ q: conditionsOf(group).join(' && ') })).length));
   const size = Math.max(1, Math.min(ROWS, Math.floor(CONDITION_BYTES_MAX / longest)));
   /** By the position of their first group. @type {Record<number, Promise<Curve[]>>} */
   const batches = {};
@@ -118,10 +119,10 @@ const rowOf = (group, loadCurve, window, isPart) => (later) => {
     for (const { trace, spanID: span } of found.slice(0, EXAMPLES))
       links.append(el('a', { href: href({ trace, span }), title: 'Example trace' }, el('code', shortId(trace).slice(0, 6))));
     const starts = found.map(({ startTimeUnixNano }) => msOf(startTimeUnixNano));
-    replace(lastCell, clock(Math.max(...starts, curve.lastMs || 0)));
+    replace(lastCell, clock(maxOf([...starts, curve.lastMs || 0])));
     if (isPart) return;
     const isOld = !(curve.firstMs > edges(window)[0]);
-    replace(firstCell, isOld ? 'Ongoing' : clock(total <= found.length ? Math.min(...starts) : await firstSeen(q, curve)));
+    replace(firstCell, isOld ? 'Ongoing' : clock(total <= found.length ? minOf(starts) : await firstSeen(q, curve)));
   });
   const text = message === 'nil' ? 'failed' : message;
   const spans = href({ q, ...(isPart && window.params) });

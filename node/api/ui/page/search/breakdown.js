@@ -13,6 +13,7 @@ import { withProgress } from '../components/panel.js';
 import { fetchJson } from '../core/api_client.js';
 import { button, el, replace, set, table } from '../core/dom.js';
 import { count, inSeconds, percent, perSecond } from '../core/format.js';
+import { maxOf, minOf } from '../core/lists.js';
 import { queryMetrics, total } from '../core/metrics.js';
 import { FAILURE, measure } from '../core/requests.js';
 import { atLeast, equals, splitSymptom } from '../core/traceql.js';
@@ -49,17 +50,17 @@ export function proposedAttributes(series) {
   /** @param {Series[]} some @param {string} type */
   const ofType = (some, type) => some.filter(({ labels }) => labels.__meta_type === type && !labels.__meta_error);
   const [affected, others] = ['selection_total', 'baseline_total'].map((type) =>
-    Math.max(1, ...ofType(series, type).map(({ value = 0 }) => value)),
+    maxOf([1, ...ofType(series, type).map(({ value = 0 }) => value)]),
   );
   const byName = Map.groupBy(series, ({ labels }) => Object.keys(labels).find((key) => /^(span|resource)\./.test(key)) ?? '');
   const scored = Array.from(byName, ([name, some]) => {
     const baseline = new Map(ofType(some, 'baseline').map(({ labels, value = 0 }) => [labels[name], value]));
     // A value that is not listed may be as frequent as the last listed one.
-    const unlisted = baseline.size < VALUES_MAX ? 0 : Math.min(...baseline.values());
+    const unlisted = baseline.size < VALUES_MAX ? 0 : minOf([...baseline.values()]);
     const leads = ofType(some, 'selection').map(({ labels, value = 0 }) =>
       value < SPANS_MIN ? 0 : value / affected - (baseline.get(labels[name]) ?? unlisted) / others,
     );
-    const lead = baseline.size > 0 ? Math.max(0, ...leads) : 0;
+    const lead = baseline.size > 0 ? maxOf([0, ...leads]) : 0;
     const isAudience = AUDIENCE.test(name) && (lead >= LEAD_MIN || Math.max(baseline.size, leads.length) > 1);
     // Among equals the coarser attribute wins: the version before its pods.
     return { name, score: (lead >= LEAD_MIN ? lead : 0) + (isAudience ? 0.1 + 0.01 / (baseline.size + leads.length) : 0) };

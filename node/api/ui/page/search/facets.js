@@ -34,7 +34,7 @@ export function chips(query, ask) {
       button('×', () => ask(without), { 'aria-label': `Remove the filter ${condition}` }),
     );
   const filters = chipsOf(query).filter((filter) => filter.length > 0);
-  return filters.length > 0 && el('div.tools.chips', ...filters.map((filter) => el('span.tools', { title: 'Conditions on one span' }, filter.map(chipOf))));
+  return filters.length > 0 && el('div.tools.chips', filters.map((filter) => el('span.tools', { title: 'Conditions on one span' }, filter.map(chipOf))));
 }
 
 /** The matching spans, as the count that links here has counted them. @param {string} query @param {Window} window */
@@ -74,7 +74,7 @@ function facet(field, query, window, ask) {
 /** @param {string} query @param {Window} window @param {(query: string) => void} ask */
 export function facets(query, window, ask) {
   const names = el('datalist', { id: 'facet-names' });
-  const listNames = async () => replace(names, ...(await attributeNames(window.params)).map(([value]) => el('option', { value })));
+  const listNames = async () => replace(names, (await attributeNames(window.params)).map(([value]) => el('option', { value })));
   /** @type {HTMLInputElement} */
   const input = el('input.box', {
     list: names.id,

@@ -4,6 +4,7 @@
 import { saveFile } from '../components/download.js';
 import { fetchJson, hasRoot } from '../core/api_client.js';
 import { msOf } from '../core/format.js';
+import { maxOf, minOf } from '../core/lists.js';
 import { SERVICE } from '../core/metrics.js';
 import { FAILURE, FAILURE_REASON } from '../core/requests.js';
 import { textOf } from '../trace/spans.js';
@@ -92,8 +93,8 @@ async function searchAmong(traces, condition) {
       q: `{ trace:id =~ "${some.map(({ id }) => id.padStart(32, '0')).join('|')}" && ${condition} } | select(${SERVICE})`,
       limit: some.length,
       spss: 1,
-      start: Math.floor(Math.min(...some.map(({ startMs }) => startMs / 1000))),
-      end: Math.ceil(Math.max(...some.map(({ startMs, seconds }) => startMs / 1000 + Math.min(seconds, 60)))),
+      start: Math.floor(minOf(some.map(({ startMs }) => startMs / 1000))),
+      end: Math.ceil(maxOf(some.map(({ startMs, seconds }) => startMs / 1000 + Math.min(seconds, 60)))),
     });
     for (const trace of (answer.traces ?? []).map(foundOf)) found.set(trace.id, trace);
   }

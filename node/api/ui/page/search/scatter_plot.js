@@ -6,6 +6,7 @@
 import { svg } from '../core/dom.js';
 import { clock, inSeconds, moment } from '../core/format.js';
 import { ordered, plot, trackPointer } from '../components/plot.js';
+import { maxOf, minOf } from '../core/lists.js';
 
 /** @typedef {{ id: string, startMs: number, seconds: number, errors?: number, span?: string }} Dot A trace; of exemplars `errors` is unknown */
 
@@ -78,9 +79,9 @@ export function scatterPlot(drag, click) {
     show(dots, cells, edges) {
       [all, [from, to]] = [dots, edges];
       const seconds = [...dots.map((dot) => dot.seconds), ...cells.flatMap((cell) => [cell.low * 1.01, cell.high])];
-      low = 10 ** Math.floor(Math.log10(Math.max(1e-6, Math.min(...seconds, 1)) * 1.0001));
-      high = Math.max(...seconds, low * 10) * 1.2;
-      const most = Math.max(...cells.map(({ count }) => count));
+      low = 10 ** Math.floor(Math.log10(Math.max(1e-6, minOf([...seconds, 1])) * 1.0001));
+      high = maxOf([...seconds, low * 10]) * 1.2;
+      const most = maxOf(cells.map(({ count }) => count));
       /** @param {number} seconds */
       const y = (seconds) => (yOf(seconds) * 100).toFixed(1);
       /** @param {number} ms */

@@ -31,6 +31,7 @@ import { nearest, nothingIn } from '../components/empty_state.js';
 import { changesLine, loadChanges } from '../components/changes.js';
 import { attempt, partialNotice, errorView } from '../components/error_view.js';
 import { virtualList } from '../components/virtual_list.js';
+import { minOf } from '../core/lists.js';
 import { isMetrics, showSeries } from './series.js';
 import {
   asSubstring,
@@ -411,7 +412,7 @@ export function open(root, state, context) {
   function drawPlot() {
     const [first, to] = edges(range);
     // Running spans are also found before the window.
-    const from = isRunning ? Math.min(first, ...sorted.map(({ startMs }) => startMs)) : first;
+    const from = isRunning ? minOf([first, ...sorted.map(({ startMs }) => startMs)]) : first;
     // A page of the newest traces would look like a burst at the right edge.
     const listed = extraDots.length > 0 && !isSlowest && !isLive ? [] : found.values();
     const dots = [...new Map([...extraDots, ...listed].map((dot) => [dot.id, dot])).values()];

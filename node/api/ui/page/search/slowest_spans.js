@@ -1,6 +1,7 @@
 /** Lists the slowest spans of a query. A search orders whole traces, so metrics first find the duration above which few traces have one. */
 
 /** @import { Window } from '../core/url_state.js' */
+import { minOf } from '../core/lists.js';
 import { queryMetrics } from '../core/metrics.js';
 import { inSameSpan } from './filters.js';
 
@@ -18,7 +19,7 @@ async function threshold(query, { params }, limit) {
   if (!lowest) return { nanos: 0, lack: '' };
   const q = `${inSameSpan(query, `duration >= ${floor}ns`)} | max_over_time(duration) by (trace:id) | topk(${limit})`;
   const { series, lack } = await queryMetrics(q, params);
-  return { nanos: series.length < limit ? floor : Math.round(Math.min(...series.map(({ value = 0 }) => value * 1e9))), lack };
+  return { nanos: series.length < limit ? floor : Math.round(minOf(series.map(({ value = 0 }) => value * 1e9))), lack };
 }
 
 /**

@@ -9,6 +9,7 @@ import { failures, pagedTable } from '../components/tables.js';
 import { endsOf, loadCounts, ratesOf, together } from '../core/counts.js';
 import { el } from '../core/dom.js';
 import { clock, count, inSeconds } from '../core/format.js';
+import { maxOf } from '../core/lists.js';
 import { totalOf } from '../core/metrics.js';
 import { inService, requestsOf, unhealthyFirst } from '../core/requests.js';
 import { equals, withFilter } from '../core/traceql.js';
@@ -84,7 +85,7 @@ export function podsPanel(id, rangeOf, mark) {
       unhealthyFirst(byPod, ({ share }) => [share.failed, share.count]).map((pod) => () => [
         el('a.cut', { href: href({ q: pod.q }), title: pod.name }, pod.name),
         [...new Set(pod.own.map(releaseOf))].join(', ') || '–',
-        inSeconds(Math.max(...pod.own.map(({ p95 }) => p95))),
+        inSeconds(maxOf(pod.own.map(({ p95 }) => p95))),
         ...cells(pod),
       ]),
     );

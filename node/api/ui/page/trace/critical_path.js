@@ -1,6 +1,7 @@
 /** The critical path that the node has computed, by the rows of the timeline. Pure. */
 
 /** @import { Row } from './tree.js' */
+import { maxOf, minOf } from '../core/lists.js';
 import { parentOf, rootOf, SPAN } from './tree.js';
 
 /**
@@ -19,7 +20,7 @@ export function criticalPath(rows) {
   /** A callee's clock may differ, so its times are clamped. @param {Row} row @param {number[]} times */
   function extend(row, times) {
     const all = [...(path.whole.get(row) ?? []), ...times.map((time) => Math.min(row.span.end, Math.max(row.span.start, time)))];
-    if (all.length > 0) path.whole.set(row, [Math.min(...all), Math.max(...all)]);
+    if (all.length > 0) path.whole.set(row, [minOf(all), maxOf(all)]);
   }
 
   for (const row of rows.toReversed()) {

@@ -8,6 +8,7 @@ import { canvasFor } from '../components/canvas.js';
 import { spanColour } from '../components/colour.js';
 import { el, hasModifier, replace } from '../core/dom.js';
 import { duration } from '../core/format.js';
+import { maxOf } from '../core/lists.js';
 import { runningText } from '../core/running.js';
 import { axis } from './timeline.js';
 import { SPAN, topOf, toRows } from './tree.js';
@@ -53,7 +54,7 @@ export function toLanes(rows) {
   for (const { at, children } of rows.toReversed()) {
     const busy = place(children);
     height[at] += busy.length;
-    end[at] = Math.max(end[at], ...busy);
+    end[at] = maxOf([end[at], ...busy]);
   }
   const { length } = place(topOf(rows));
   for (const { at, parent } of rows) if (parent) lane[at] += lane[parent.at] + 1;

@@ -9,6 +9,7 @@ import { indented, virtualList } from '../components/virtual_list.js';
 import { fetchJson, fetchTrace } from '../core/api_client.js';
 import { el, replace, svg } from '../core/dom.js';
 import { count, counted, duration, idOf, shortId } from '../core/format.js';
+import { maxOf, minOf } from '../core/lists.js';
 import { allowed } from '../core/time_range.js';
 import { go, href, windowOf } from '../core/url_state.js';
 import { follow, HOP_TRACES_MAX, HOPS_MAX, linksOf, rowsBeyond } from './linked_traces.js';
@@ -20,8 +21,8 @@ const [AFTER_SECONDS, SKEW_SECONDS] = [86_400, 60];
 
 /** The other traces that link to these. @param {Pick<Hop, 'id' | 'trace'>[]} hops */
 async function searchLinking(hops) {
-  const start = Math.floor(Math.min(...hops.map(({ trace }) => Number(trace.base))) / 1e9) - SKEW_SECONDS;
-  const end = Math.ceil(Math.max(...hops.map(({ trace }) => Number(trace.base) + trace.end)) / 1e9) + AFTER_SECONDS;
+  const start = Math.floor(minOf(hops.map(({ trace }) => Number(trace.base))) / 1e9) - SKEW_SECONDS;
+  const end = Math.ceil(maxOf(hops.map(({ trace }) => Number(trace.base) + trace.end)) / 1e9) + AFTER_SECONDS;
   const { seconds } = allowed(windowOf({ start: `${start}`, end: `${end}` }), 'search');
   const q = `{ ${hops.map(({ id }) => `link:traceID = "${id}"`).join(' || ')} }`;
   /** @type {{ traces?: { traceID: string }[], lack: string }} */
@@ -122,7 +123,7 @@ export function linked({ trace }) {
     const waits = waited.map(({ wait, waitEnd = 0 }) => `M${x(waitEnd - wait)} 12H${x(waitEnd)}`);
     const ran = spans.flatMap(({ one, offset }) => [offset + one.start, offset + one.end]);
     /** @param {number[]} values */
-    const longest = (values) => (values.length > 0 ? `${isBatch ? '≤ ' : ''}${duration(Math.max(...values))}` : '');
+    const longest = (values) => (values.length > 0 ? `${isBatch ? '≤ ' : ''}${duration(maxOf(values))}` : '');
     const others = depth > 0 && sign === '↳' && !isBatch ? new Set(linksOf(first.trace).map(({ id }) => id)).size : 0;
     return [
       {
@@ -168,8 +169,8 @@ export function linked({ trace }) {
   attempt(status, async () => {
     loaded = await load(trace);
     const all = [loaded.causes, loaded.effects].flatMap(allOf).filter((hop) => hop.trace.spans.length > 0);
-    range.from = Math.min(...all.map((hop) => since(hop.trace.base)));
-    range.to = Math.max(range.from + 1, ...all.map((hop) => since(hop.trace.base) + hop.trace.end));
+    range.from = minOf(all.map((hop) => since(hop.trace.base)));
+    range.to = maxOf([range.from + 1, ...all.map((hop) => since(hop.trace.base) + hop.trace.end)]);
     replace(head, axis({ from: 0, to: range.to - range.from }));
     draw();
     const bounds = `Links are followed for ${HOPS_MAX} hops each way and ${HOP_TRACES_MAX} traces a hop; effects are searched up to a day later.`;

@@ -55,8 +55,8 @@ export const rowId = (row) => idOf(encodedId(row));
  */
 export function rowsOf(rows, ids, { ofFolds = false } = {}) {
   /** @param {string} id */
-  const bytes = (id) => (id.padStart(16, '0').match(/../g) ?? []).map((byte) => parseInt(byte, 16));
-  const wanted = new Set((ids ?? '').split(',').map((id) => btoa(String.fromCharCode(...bytes(id)))));
+  const bytes = (id) => (id.padStart(16, '0').match(/../g) ?? []).map((byte) => String.fromCharCode(parseInt(byte, 16) & 255));
+  const wanted = new Set((ids ?? '').split(',').map((id) => btoa(bytes(id).join(''))));
   return rows.filter((row) => (ofFolds ? row.size > 1 : row.kind === SPAN) && wanted.has(encodedId(row) ?? ''));
 }
 

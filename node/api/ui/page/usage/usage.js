@@ -8,6 +8,7 @@ import { lineChart } from '../components/line_chart.js';
 import { fetchJson, pause } from '../core/api_client.js';
 import { button, el, replace, table } from '../core/dom.js';
 import { clock, count, counted, inSeconds, percent, short, size } from '../core/format.js';
+import { maxOf } from '../core/lists.js';
 import { equals, serviceIs } from '../core/traceql.js';
 import { between, go, href } from '../core/url_state.js';
 import { cumulative, daily, forecast } from './curves.js';
@@ -48,7 +49,7 @@ function card(label, bytes, note, { points, ends }, budget) {
  * @param {(share: Share) => Child} nameOf
  */
 function bars(title, shares, total, nameOf) {
-  const most = Math.max(...shares.map(({ bytes }) => bytes));
+  const most = maxOf(shares.map(({ bytes }) => bytes));
   const hasSpans = shares[0]?.spans !== undefined;
   /** @param {Share} part */
   const segment = ({ name, service = name, bytes }) =>

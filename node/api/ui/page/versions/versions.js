@@ -8,6 +8,7 @@ import { fetchTrace } from '../core/api_client.js';
 import { fetchComparison, inMillis, outOf } from '../core/comparison.js';
 import { el, replace, table } from '../core/dom.js';
 import { count, counted, duration, percent, short } from '../core/format.js';
+import { maxOf } from '../core/lists.js';
 import { allowed, rangeNote } from '../core/time_range.js';
 import { go, href, read, windowOf } from '../core/url_state.js';
 import { toTrace } from '../trace/spans.js';
@@ -107,7 +108,7 @@ async function requestRows(id, { service, operation }) {
 /** Two waterfalls on one time scale. @param {Finding} finding @param {Comparison} names */
 async function examples(finding, names) {
   const requests = await Promise.all(SIDES.map((side) => requestRows(finding.traces[side], finding)));
-  const length = Math.max(...requests.map((rows) => rows[0]?.span.duration || 1));
+  const length = maxOf(requests.map((rows) => rows[0]?.span.duration || 1));
   /** @param {number} ns */
   const part = (ns) => `${(100 * ns) / length}%`;
   return SIDES.map((side, at) => {
