@@ -5,7 +5,8 @@ Map.groupBy ??= (items, keyOf) => {
   let at = 0;
   for (const item of items) {
     const key = keyOf(item, at);
-    groups.set(key, [...(groups.get(key) ?? []), item]);
+    if (!groups.has(key)) groups.set(key, []);
+    groups.get(key).push(item);
     at += 1;
   }
   return groups;

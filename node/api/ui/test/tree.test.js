@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { toTrace } from '../page/trace/spans.js';
-import { ALIKE, MISSING, openRows, rowAt, toRows } from '../page/trace/tree.js';
+import { ALIKE, MISSING, openRows, rowAt, topOf, toRows } from '../page/trace/tree.js';
 import { load, rowOf } from './traces.js';
 
 /**
@@ -93,7 +93,7 @@ test('a path of numbers among siblings leads to its row', () => {
     { isPlain: true },
   );
   const at = (/** @type {number[]} */ ...path) => {
-    return rowAt(trace, path)?.span.name;
+    return rowAt(topOf(trace), path)?.span.name;
   };
   assert.deepEqual([at(0), at(1), at(0, 0, 0), at(0, 1), at(0, 1, 1)], ['root', 's', 'b', 'c', 'e']);
   assert.deepEqual([at(), at(2), at(0, 2), at(0, 0, 1), at(0, 0, 0, 0), at(1, 0)], Array(6).fill(undefined));

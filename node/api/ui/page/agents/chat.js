@@ -57,9 +57,10 @@ export const conversationHref = (conversation, unixMs) =>
   href({ conversation, ...between(unixMs - CONVERSATION_MS, unixMs + CONVERSATION_MS) });
 
 /** Tokens, cost and conversation for the head of a trace. @param {View} view @param {boolean} isStored */
-export function runFacts({ calls, trace }, isStored) {
+export function runFacts({ calls, rows, trace }, isStored) {
   const usage = totalUsage([...calls.values()]);
-  const conversation = isStored && [...calls.keys()].map((row) => inherited(row, LLM_CONVERSATION)).find(Boolean);
+  const conversations = inherited(rows, LLM_CONVERSATION);
+  const conversation = isStored && [...calls.keys()].map((row) => conversations.get(row)).find(Boolean);
   return [
     el('span', counted(calls.size, 'model call')),
     el('span', usageText(usage)),
@@ -112,14 +113,15 @@ export function stepView({ row, model, tool, depth, input, output, below }, link
     ),
   );
   // Failed spans are listed first, and then the longest.
-  const ranked = below.toSorted((a, b) => Number(b.span.isFailed) - Number(a.span.isFailed) || extentOf(b).took - extentOf(a).took);
-  const listed = ranked.slice(0, BELOW_MAX).sort((a, b) => a.at - b.at);
-  const items = listed.map((each) =>
+  const ranked = below.map((each) => ({ each, took: extentOf(each).took }));
+  ranked.sort((a, b) => Number(b.each.span.isFailed) - Number(a.each.span.isFailed) || b.took - a.took);
+  const listed = ranked.slice(0, BELOW_MAX).sort((a, b) => a.each.at - b.each.at);
+  const items = listed.map(({ each, took }) =>
     el(
       'li.facts',
       indent(each.depth - row.depth - 1),
       link(each, serviceLabel(each.span.service, `${each.kind === ALIKE ? `${count(each.size - 1)} × ` : ''}${each.span.name}`)),
-      duration(extentOf(each).took),
+      duration(took),
       each.span.isFailed && el('span.error', '! Failed'),
     ),
   );

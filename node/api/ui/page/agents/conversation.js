@@ -54,10 +54,11 @@ export function open(root, state, context) {
       const answer = await fetchTrace(trace).catch(skipTooLarge);
       const rows = toRows(toTrace(answer.trace ?? {}).spans);
       // One trace may serve several conversations.
-      const steps = stepsOf(rows.filter((row) => [id, ''].includes(inherited(row, LLM_CONVERSATION))));
+      const conversations = inherited(rows, LLM_CONVERSATION);
+      const steps = stepsOf(rows.filter((row) => [id, ''].includes(conversations.get(row) ?? '')));
       const calls = steps.flatMap(({ model, row }) => (model ? row : []));
       usage = totalUsage([usage, ...calls.map(({ span }) => usageOf(span, settings.prices))]);
-      user ||= inherited(calls[0], LLM_USER);
+      user ||= inherited(rows, LLM_USER).get(calls[0]) ?? '';
       /** @param {Row} row @param {Child} label */
       const link = (row, label) => el('a', { href: href({ trace, span: rowId(row) }) }, label);
       const items = steps.map((step) => stepView(step, link));

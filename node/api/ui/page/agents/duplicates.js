@@ -22,6 +22,7 @@ const [ANCESTORS_MAX, RIVALS_MAX] = [8, 16];
 export function countedCalls(rows) {
   const calls = new Map(rows.filter(({ kind, span }) => kind === SPAN && isStep(span) && modelOf(span)).map((row) => [row, callOf(row)]));
   const finished = [...calls.values()].filter(({ row }) => row.span.soFar === undefined);
+  const ancestorsOf = ancestorReader();
   for (const call of finished) for (const row of ancestorsOf(call.row)) calls.get(row)?.nested.push(call);
   finished.toReversed().forEach(compareNested);
   compareResponses(finished.filter(({ response, duplicateOf }) => response && !duplicateOf));
@@ -41,16 +42,23 @@ function callOf(row) {
   return { row, model: modelOf(row.span), response, totals: tokens.slice(0, 2), detail: tokens.filter(Boolean).length, nested: [] };
 }
 
-/** The nearest ancestors below any tool, running span or span outside the reader's view. @param {Row} row */
-function ancestorsOf({ parent }) {
-  const found = [];
-  for (let row = parent; row && found.length < ANCESTORS_MAX; row = row.parent) {
-    const { kind, span } = row;
-    if (kind !== SPAN) continue;
-    if (span.isForeign || span.soFar !== undefined || (firstOf(span, LLM_TOOL) && !modelOf(span))) break;
-    found.push(row);
-  }
-  return found;
+/** @param {Row} row */
+const isBoundary = ({ span }) => span.isForeign || span.soFar !== undefined || (!!firstOf(span, LLM_TOOL) && !modelOf(span));
+
+/** Returns a function from a row to its nearest ancestors below any tool, running span or span outside the reader's view. */
+function ancestorReader() {
+  /** A parent's attributes are read once, however many children it has. @type {Map<Row, boolean>} */
+  const boundaries = new Map();
+  return (/** @type {Row} */ { parent }) => {
+    const found = [];
+    for (let row = parent; row && found.length < ANCESTORS_MAX; row = row.parent) {
+      if (row.kind !== SPAN) continue;
+      if (!boundaries.has(row)) boundaries.set(row, isBoundary(row));
+      if (boundaries.get(row)) break;
+      found.push(row);
+    }
+    return found;
+  };
 }
 
 /** @param {Call} outer */

@@ -3,7 +3,6 @@
 /** @import { Span } from '../trace/spans.js' */
 /** @import { Row } from '../trace/tree.js' */
 import { count } from '../core/format.js';
-import { escapeRegex } from '../core/traceql.js';
 import { plainText } from '../trace/attribute_value.js';
 import * as names from './conventions.js';
 
@@ -21,11 +20,12 @@ export function firstOf({ sent: { attributes = [] } }, keys) {
   return '';
 }
 
-/** Like `firstOf`, but falls back to the nearest ancestor's value. @param {Row | undefined} row @param {string[]} keys */
-export function inherited(row, keys) {
-  let value = '';
-  for (; row && !value; row = row.parent) value = firstOf(row.span, keys);
-  return value;
+/** Like `firstOf` for each row, but falls back to the nearest ancestor's value. @param {Row[]} rows All of a trace @param {string[]} keys */
+export function inherited(rows, keys) {
+  /** @type {Map<Row | undefined, string>} */
+  const values = new Map();
+  for (const row of rows) values.set(row, firstOf(row.span, keys) || (values.get(row.parent) ?? ''));
+  return values;
 }
 
 /** The model that a span calls; empty if it is no model call. @param {Span} span */
@@ -46,9 +46,22 @@ const STEP_KEYS = new Set([...names.LLM_KIND, ...names.LLM_MODEL, ...names.LLM_T
 /** Whether a span is any step of an agent: a model call, a tool call, or a span that wraps them. @param {Span} span */
 export const isStep = ({ sent }) => !!sent.attributes?.some(({ key }) => STEP_KEYS.has(key));
 
+/** A regular expression would backtrack over a long name once for each `*`. @param {string} pattern @param {string} text */
+function matchesGlob(pattern, text) {
+  const [first, ...middle] = pattern.split('*');
+  const last = middle.pop();
+  if (last === undefined) return text === first;
+  let done = first.length;
+  for (const part of middle) {
+    const at = text.indexOf(part, done);
+    if (at < 0) return false;
+    done = at + part.length;
+  }
+  return text.startsWith(first) && text.slice(done).endsWith(last);
+}
+
 /** @param {string} model @param {Price[]} prices */
-export const priceOf = (model, prices) =>
-  prices.find((price) => new RegExp(`^${price.model.split('*').map(escapeRegex).join('.*')}$`, 'si').test(model));
+export const priceOf = (model, prices) => prices.find((price) => matchesGlob(price.model.toLowerCase(), model.toLowerCase()));
 
 /** Input and output tokens, and the parts of the input that were read from and written to the cache. @param {Span} call */
 export function tokensOf(call) {

@@ -5,6 +5,7 @@
 
 /** @import { Row } from '../trace/tree.js' */
 /** @import { Message } from './messages.js' */
+import { Pool } from '../core/lists.js';
 import { ALIKE, SPAN } from '../trace/tree.js';
 import { LLM_TOOL } from './conventions.js';
 import { countedCalls } from './duplicates.js';
@@ -22,14 +23,27 @@ import { firstOf, isStep, modelOf } from './model_calls.js';
  * @property {Row[]} below The ordinary spans below a tool call.
  */
 
+/** The keys by which a tool's span finds the model's request. @type {Record<string, (...texts: string[]) => string>} */
+const BY = {
+  id: (id) => `id ${id}`,
+  arguments: (tool, text) => `arguments ${tool}\n${text}`,
+  tool: (tool) => `tool ${tool}`,
+  toolWithoutId: (tool) => `anonymous ${tool}`,
+};
+
+/** @param {Message} call */
+const keysOf = ({ id, tool = '', text }) => [id ? BY.id(id) : BY.toolWithoutId(tool), BY.arguments(tool, text), BY.tool(tool)];
+
 /** Returns a function from a trace's rows to its steps. It remembers messages, so that a conversation's traces repeat none. */
 export function stepReader() {
   /** The most occurrences of each message in one model call. @type {Map<string, number>} */
   const seen = new Map();
-  /** Tool calls whose results no prompt has had yet. @type {{ id?: string, step: Step }[]} */
-  const executed = [];
-  /** Tool calls that a model asked for, and no span has matched yet. @type {{ call: Message, step: Step }[]} */
-  let requested = [];
+  /** Tool calls whose results no prompt has had yet. @type {Pool<Step>} */
+  const executed = new Pool();
+  /** Tool calls that a model asked for, and no span has matched yet. @type {Pool<Message>} */
+  let requested = new Pool();
+  /** Those that a span has matched. @type {Set<Message>} */
+  const matched = new Set();
 
   /** @param {Step} step @param {Row[]} duplicates A provider's SDK often leaves the messages to them */
   function readModelCall(step, duplicates) {
@@ -50,12 +64,13 @@ export function stepReader() {
     step.input = input.filter((one) => isNew(one) || (one === input.at(-1) && one.role === 'user')).filter((one) => !moveToTool(one));
     step.output = output;
     output.forEach(isNew);
-    requested = [...output.flatMap((call) => (call.role === TOOL_CALL ? { call, step } : [])), ...requested];
+    // The first call of the latest answer is matched first.
+    for (const call of output.toReversed()) if (call.role === TOOL_CALL) requested.add(call, keysOf(call));
   }
 
   /** Returns whether the message is the result of a tool's step, which then shows it. @param {Message} message */
   function moveToTool({ role, id, text }) {
-    const step = role === TOOL_RESULT && take(executed, (one) => one.id === id)?.step;
+    const step = role === TOOL_RESULT && executed.takeOldest(id);
     if (step && step.output.length === 0) step.output = asMessages('result', text);
     return !!step;
   }
@@ -63,13 +78,13 @@ export function stepReader() {
   /** @param {Step} step */
   function readToolCall(step) {
     const { id, args, result } = toolContentOf(step.row.span);
-    const request =
-      take(requested, ({ call }) => (id ? call.id === id : call.tool === step.tool && call.text === args)) ??
-      take(requested, ({ call }) => call.tool === step.tool && !(id && call.id));
-    if (request) take(request.step.output, (one) => one === request.call);
-    step.input = asMessages('arguments', args || request?.call.text);
+    const exact = id ? BY.id(id) : BY.arguments(step.tool, args);
+    const loose = id ? BY.toolWithoutId(step.tool) : BY.tool(step.tool);
+    const request = requested.takeNewest(exact) ?? requested.takeNewest(loose);
+    if (request) matched.add(request);
+    step.input = asMessages('arguments', args || request?.text);
     step.output = asMessages('result', result);
-    executed.push({ id: request?.call.id ?? id, step });
+    executed.add(step, [request?.id ?? id]);
   }
 
   return (/** @type {Row[]} */ rows) => {
@@ -78,7 +93,7 @@ export function stepReader() {
     /** The nearest step at or above each row. @type {Map<Row | undefined, Step | undefined>} */
     const owners = new Map();
     const calls = countedCalls(rows);
-    requested = [];
+    requested = new Pool();
     for (const row of rows) {
       const owner = owners.get(row.parent);
       const model = calls.has(row) ? modelOf(row.span) : '';
@@ -91,15 +106,10 @@ export function stepReader() {
       } else if (owner?.tool && row.parent?.kind !== ALIKE && !isStep(row.span)) owner.below.push(row);
       owners.set(row, model || tool ? steps.at(-1) : owner);
     }
+    for (const step of steps) step.output = step.output.filter((message) => !matched.has(message));
     return steps;
   };
 }
 
 /** @param {string} role @param {string} [text] */
 const asMessages = (role, text) => (text ? [{ role, text }] : []);
-
-/** Removes and returns the first match. @template T @param {T[]} list @param {(item: T) => boolean} matches */
-function take(list, matches) {
-  const at = list.findIndex(matches);
-  return at < 0 ? undefined : list.splice(at, 1)[0];
-}

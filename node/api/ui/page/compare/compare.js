@@ -18,7 +18,7 @@ import { attempt } from '../components/error_view.js';
 import { indented, virtualList } from '../components/virtual_list.js';
 import { maxOf } from '../core/lists.js';
 import { toTrace } from '../trace/spans.js';
-import { rowAt, toRows } from '../trace/tree.js';
+import { rowAt, topOf, toRows } from '../trace/tree.js';
 
 /** The threshold for a changed duration; the node uses the same. */
 const CHANGE_NANOS = 1e6;
@@ -73,8 +73,9 @@ function shown(root, a, b, patch, inputs, { announce }) {
   const [ofA, ofB] = [a, b].map(({ spans }) => toRows(spans, { isPlain: true }));
   /** @type {{ span: { path: number[] }, changes: Change[] }[]} */
   const modified = patch.modified ?? [];
+  const topOfB = topOf(ofB);
   const changes = new Map(
-    modified.map(({ span, changes }) => [rowAt(ofB, span.path), changes.filter(({ target }) => target.name !== 'duration_nanos')]),
+    modified.map(({ span, changes }) => [rowAt(topOfB, span.path), changes.filter(({ target }) => target.name !== 'duration_nanos')]),
   );
   const all = pairs(ofA, ofB);
   /** @param {Pair} pair */

@@ -6,6 +6,7 @@
  */
 
 /** @import { Row } from '../trace/tree.js' */
+import { Pool } from '../core/lists.js';
 import { topOf } from '../trace/tree.js';
 
 /**
@@ -22,8 +23,24 @@ import { topOf } from '../trace/tree.js';
 /** @param {Row} [row] */
 const selfTime = (row) => row?.span.selfTime ?? (row?.span.duration || 0);
 
-/** The key by which spans are paired. @param {Row} [row] */
-const identity = (row) => row && `${row.span.service}\n${row.span.name}\n${row.span.sent.kind}`;
+/** Maps each paired row to its partner, in both directions. @param {Row[]} a @param {Row[]} b */
+function partnersOf(a, b) {
+  const alike = Map.groupBy([...a, ...b], ({ span }) => `${span.service}\n${span.name}\n${span.sent.kind}`);
+  /** Numbers stand for the names, so that a parent's long name is not copied for each child. @type {Map<Row | undefined, number>} */
+  const identities = new Map([...alike.values()].flatMap((rows, identity) => rows.map((row) => [row, identity])));
+  /** @param {Row} row */
+  const withParent = (row) => `${identities.get(row)} ${identities.get(row.parent)}`;
+  /** @type {Pool<Row>} */
+  const unpaired = new Pool();
+  for (const row of a) unpaired.add(row, [identities.get(row), withParent(row)]);
+  /** @type {Map<Row, Row>} */
+  const partners = new Map();
+  for (const row of b) {
+    const partner = (row.parent && unpaired.takeOldest(withParent(row))) ?? unpaired.takeOldest(identities.get(row));
+    if (partner) partners.set(row, partner).set(partner, row);
+  }
+  return partners;
+}
 
 /**
  * The tree of `b`, plus each span that only `a` has, inserted below its parent's partner and after its sibling's partner.
@@ -32,15 +49,7 @@ const identity = (row) => row && `${row.span.service}\n${row.span.name}\n${row.s
  * @returns {Pair[]} Each after its parent.
  */
 export function pairs(a, b) {
-  const alike = Map.groupBy(a, identity);
-  /** Maps each paired row to its partner, in both directions. @type {Map<Row, Row>} */
-  const partners = new Map();
-  for (const row of b) {
-    const left = alike.get(identity(row)) ?? [];
-    const sameParent = row.parent ? left.findIndex(({ parent }) => identity(parent) === identity(row.parent)) : 0;
-    const [partner] = left.splice(Math.max(0, sameParent), 1);
-    if (partner) partners.set(row, partner).set(partner, row);
-  }
+  const partners = partnersOf(a, b);
 
   /** @param {Pair | undefined} parent @param {Row | undefined} a @param {Row} [b] @returns {any} */
   const pairOf = (parent, a, b) => {

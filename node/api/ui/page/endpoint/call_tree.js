@@ -51,7 +51,8 @@ export function frameStarts(nodes, group) {
 function flameGraph({ nodes, groups, is_sample }, at, widthMs) {
   const group = groups[at];
   const starts = frameStarts(nodes, at);
-  const drawn = nodes.filter((node) => node.groups[at].total_ms > SHARE_MIN * widthMs);
+  const placed = nodes.map((node, index) => ({ ...node, startMs: starts[index] }));
+  const drawn = placed.filter((node) => node.groups[at].total_ms > SHARE_MIN * widthMs);
   const frames = drawn.map((node) => {
     const { total_ms, self_ms, calls, errors, example } = node.groups[at];
     const share = percent(total_ms / group.duration_ms);
@@ -61,7 +62,7 @@ function flameGraph({ nodes, groups, is_sample }, at, widthMs) {
       `${short(calls)} calls per request, ${percent(errors / calls)} errors`,
     ].join('\n');
     const style = {
-      left: `${(100 * starts[nodes.indexOf(node)]) / widthMs}%`,
+      left: `${(100 * node.startMs) / widthMs}%`,
       width: `${(100 * total_ms) / widthMs}%`,
       top: `${node.depth * FRAME_PX}px`,
       '--service': colourOf(node.service),

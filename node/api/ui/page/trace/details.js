@@ -74,7 +74,8 @@ export function details(view, on) {
   function path(row) {
     /** @type {Row[]} */
     const above = [];
-    for (let each = parentOf(row); each; each = parentOf(each)) above.unshift(each);
+    for (let each = parentOf(row); each; each = parentOf(each)) above.push(each);
+    above.reverse();
     const hidden = above.splice(1, above.length - PATH_MAX).length;
     const items = above.map((each) =>
       el(

@@ -8,7 +8,6 @@ import { canvasFor } from '../components/canvas.js';
 import { spanColour } from '../components/colour.js';
 import { el, hasModifier, replace } from '../core/dom.js';
 import { duration } from '../core/format.js';
-import { maxOf } from '../core/lists.js';
 import { runningText } from '../core/running.js';
 import { axis } from './timeline.js';
 import { SPAN, topOf, toRows } from './tree.js';
@@ -19,7 +18,7 @@ const AXIS = 24;
 /** Narrower boxes have no text. */
 const TEXT_MIN = 24;
 /** Where more spans than this run side by side below one parent, the rest is drawn over each other. */
-const LANES_MAX = 250;
+const RUNNING_MAX = 250;
 /** Narrower boxes are drawn opaque. */
 const NARROW = 4;
 
@@ -36,29 +35,33 @@ export function toLanes(rows) {
   // Lanes are first relative to the parent, and made absolute at the end.
   const lane = rows.map(() => 0);
 
-  /** Gives siblings their lanes, in the order of their starts. @param {Row[]} siblings */
+  /** Gives siblings their lanes, in the order of their starts. Returns how many lanes they take. @param {Row[]} siblings */
   function place(siblings) {
-    /** @type {number[]} When each lane is free again. */
-    const busy = [];
+    /** The subtrees that have not ended, from the top. @type {number[]} */
+    let running = [];
+    let count = 0;
     for (const { at, span } of siblings) {
-      let first = 0;
-      for (let free = 0; free < height[at] && first < LANES_MAX; free += 1) {
-        if (busy[first + free] > span.start) [first, free] = [first + free + 1, -1];
+      running = running.filter((other) => end[other] > span.start);
+      let above = 0;
+      for (const other of running) {
+        const fitsAbove = lane[at] + height[at] <= lane[other];
+        if (fitsAbove) break;
+        lane[at] = lane[other] + height[other];
+        above += 1;
       }
-      lane[at] = first;
-      for (let each = first; each < first + height[at]; each += 1) busy[each] = Math.max(busy[each] ?? 0, end[at]);
+      if (running.length < RUNNING_MAX) running.splice(above, 0, at);
+      count = Math.max(count, lane[at] + height[at]);
     }
-    return busy;
+    return count;
   }
 
-  for (const { at, children } of rows.toReversed()) {
-    const busy = place(children);
-    height[at] += busy.length;
-    end[at] = maxOf([end[at], ...busy]);
+  for (const { at, children, parent } of rows.toReversed()) {
+    height[at] += place(children);
+    if (parent) end[parent.at] = Math.max(end[parent.at], end[at]);
   }
-  const { length } = place(topOf(rows));
+  const count = place(topOf(rows));
   for (const { at, parent } of rows) if (parent) lane[at] += lane[parent.at] + 1;
-  return { lane, count: length };
+  return { lane, count };
 }
 
 /** @param {View} view @param {ViewEvents} on */

@@ -41,17 +41,30 @@ export const linksOf = ({ spans }) =>
       .map((link) => ({ span, id: idOf(link.traceId), spanId: link.spanId })),
   );
 
+/** @param {Trace} trace */
+const newIndex = (trace) => ({
+  spansById: new Map(trace.spans.map((span) => [span.sent.spanId, span])),
+  linksByTrace: Map.groupBy(linksOf(trace), ({ id }) => id),
+});
+
+/** A trace is compared with each one of the next hop, and indexed once for all. @type {WeakMap<Trace, ReturnType<typeof newIndex>>} */
+const indexes = new WeakMap();
+
+/** @param {Trace} trace */
+function indexOf(trace) {
+  const index = indexes.get(trace) ?? newIndex(trace);
+  indexes.set(trace, index);
+  return index;
+}
+
 /** The link with the longest wait from one trace to another. @param {Pick<Hop, 'trace'>} from @param {Pick<Hop, 'id' | 'trace'>} to */
 function linkBetween(from, to) {
-  const byId = new Map(to.trace.spans.map((span) => [span.sent.spanId, span]));
   const offset = nanosSince(to.trace.base)(from.trace.base);
-  const links = linksOf(from.trace)
-    .filter(({ id }) => id === to.id)
-    .map(({ span: linking, spanId }) => {
-      const linked = byId.get(spanId);
-      const wait = linked && linked.duration >= 0 ? Math.max(0, offset + linking.start - linked.end) : NaN;
-      return { linking, linked, wait, base: from.trace.base };
-    });
+  const links = (indexOf(from.trace).linksByTrace.get(to.id) ?? []).map(({ span: linking, spanId }) => {
+    const linked = indexOf(to.trace).spansById.get(spanId);
+    const wait = linked && linked.duration >= 0 ? Math.max(0, offset + linking.start - linked.end) : NaN;
+    return { linking, linked, wait, base: from.trace.base };
+  });
   return links.sort((a, b) => (b.wait || 0) - (a.wait || 0))[0];
 }
 

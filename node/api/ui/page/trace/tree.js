@@ -83,12 +83,12 @@ export function toRows(spans, { isPlain = false } = {}) {
     const stack = [[first]];
     for (let next = stack.pop(); next; next = stack.pop()) {
       const [each, parent] = next;
-      // A row that is reached again through a cycle is skipped.
       if (placed.has(each)) continue;
       placed.add(each);
       each.at = rows.push(each) - 1;
       if (parent) Object.assign(each, { parent, depth: parent.depth + 1 });
-      if (each.kind !== ALIKE) each.children = grouped(each.children);
+      // A child that has its row already closes a cycle, which would make every walk over children endless.
+      if (each.kind !== ALIKE) each.children = grouped(each.children.filter((child) => !placed.has(child)));
       for (const child of each.children.toReversed()) stack.push([child, each]);
     }
   }
@@ -175,13 +175,13 @@ export function skewOf(row, length) {
 
 /**
  * The row at the end of a path of numbers among siblings, as the node's comparison writes it.
- * @param {Row[]} rows Plain rows, without groups or missing parents.
+ * @param {Row[]} top The top of plain rows, without groups or missing parents.
  * @param {number[]} path
  * @returns {Row | undefined}
  */
-export function rowAt(rows, path) {
+export function rowAt(top, path) {
   /** @type {Row | undefined} */
   let row;
-  for (const [level, number] of path.entries()) row = (level === 0 ? topOf(rows) : row?.children)?.[number];
+  for (const [level, number] of path.entries()) row = (level === 0 ? top : row?.children)?.[number];
   return row;
 }

@@ -115,7 +115,9 @@ export class Viewer {
     }
     if (differs('view')) this.#open(name);
     else if (differs('closed', 'from', 'to', 'find')) this.current?.draw();
-    if (differs('span') && span && span !== rowId(view.selected)) rowsOf(view.rows, span).forEach((row) => this.show(row));
+    // Any number of spans may have the id.
+    const [named] = differs('span') && span && span !== rowId(view.selected) ? rowsOf(view.rows, span) : [];
+    if (named) this.show(named);
     this.#showFound();
   }
 
