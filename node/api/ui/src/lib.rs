@@ -64,6 +64,7 @@ files![
     "core/dom.js",
     "core/environment.js",
     "core/format.js",
+    "core/json.js",
     "core/lists.js",
     "core/metrics.js",
     "core/requests.js",

@@ -5,6 +5,7 @@
  */
 
 /** @import { KeyValue, Span } from '../trace/spans.js' */
+import { jsonText, parseJson } from '../core/json.js';
 import { toPlain } from '../trace/attribute_value.js';
 import { firstOf } from './model_calls.js';
 
@@ -23,13 +24,7 @@ const ARGUMENTS = [
 const RESULT = ['gen_ai.tool.call.result', 'ai.toolCall.result', 'spring.ai.tool.call.result', 'traceloop.entity.output', 'output.value'];
 
 /** The value that JSON text encodes; any other value as it is. @param {any} value */
-function parsed(value) {
-  try {
-    return typeof value === 'string' && /^\s*[[{"]/.test(value) ? JSON.parse(value) : value;
-  } catch {
-    return value;
-  }
-}
+const parsed = (value) => (typeof value === 'string' && /^\s*[[{"]/.test(value) ? (parseJson(value) ?? value) : value);
 
 /** @param {any} value @returns {any[]} */
 const listOf = (value) => [value].flat().filter((one) => (one ?? '') !== '');
@@ -38,7 +33,7 @@ const listOf = (value) => [value].flat().filter((one) => (one ?? '') !== '');
 function textOf(value) {
   const texts = listOf(value).map((part) => (Object.keys(typeof part === 'object' ? part : {}).length === 1 ? part.text : undefined));
   if (texts.length > 0 && texts.every((text) => typeof text === 'string')) return texts.join('\n');
-  return typeof (value ?? '') === 'string' ? (value ?? '') : JSON.stringify(value);
+  return typeof (value ?? '') === 'string' ? (value ?? '') : jsonText(value);
 }
 
 /** @param {any} part */
@@ -165,6 +160,6 @@ export function messagesOf(call) {
 /** The content that a tool's own span has. @param {Span} span */
 export function toolContentOf(span) {
   const result = firstOf(span, RESULT);
-  // Only JSON strings are decoded: parsing an object would round its long numbers.
+  // Only JSON strings are decoded: an object is shown as it was sent.
   return { id: firstOf(span, CALL_ID), args: firstOf(span, ARGUMENTS), result: result.startsWith('"') ? textOf(parsed(result)) : result };
 }

@@ -16,6 +16,7 @@ import { pairs } from './span_pairs.js';
 import { isVolatile } from './volatile.js';
 import { attempt } from '../components/error_view.js';
 import { indented, virtualList } from '../components/virtual_list.js';
+import { jsonText } from '../core/json.js';
 import { maxOf } from '../core/lists.js';
 import { toTrace } from '../trace/spans.js';
 import { rowAt, topOf, toRows } from '../trace/tree.js';
@@ -55,7 +56,7 @@ function gist({ sent }) {
 }
 
 /** @param {unknown} value */
-const textOf = (value) => (value === null ? 'none' : typeof value === 'string' ? value : JSON.stringify(value));
+const textOf = (value) => (value === null ? 'none' : typeof value === 'string' ? value : jsonText(value));
 
 /**
  * @param {HTMLElement} root

@@ -7,6 +7,7 @@
  */
 
 import { hasEnvironment, inEnvironment } from './environment.js';
+import { parseJson } from './json.js';
 import { sessionToken } from './token.js';
 import { read } from './url_state.js';
 
@@ -23,6 +24,9 @@ const TRIES_MAX = 4;
 
 /** The routes whose answers the environment narrows. */
 const QUERIES = /^\/api\/(search|metrics|changes|compare|calltree|instrumentation)/;
+
+/** The only route whose answers have users' integers as JSON numbers. The others send them as strings. */
+const DIFF = '/api/v2/traces/diff';
 
 let screen = new AbortController();
 
@@ -96,7 +100,7 @@ export async function fetchJson(path, params = {}, body) {
   for (let tries = 1; ; tries += 1) {
     const response = await fetch(`.${path}?${new URLSearchParams(given)}`, request).catch(unanswered);
     const text = (await response.text().catch(unanswered)).trim();
-    if (response.ok) return answerOf(text, response);
+    if (response.ok) return answerOf(text, response, path === DIFF ? parseJson : JSON.parse);
     if (![429, 503].includes(response.status) || tries === TRIES_MAX) throw refusal(text, response);
     await pause(1000 * (Number(response.headers.get('Retry-After')) || 1));
   }
@@ -105,10 +109,10 @@ export async function fetchJson(path, params = {}, body) {
 /** A whole trace, with the role, the failure and the critical path of each span. @param {string} id */
 export const fetchTrace = (id) => fetchJson(`/api/v2/traces/${encodeURIComponent(id)}`, { classify: 'true' });
 
-/** @param {string} text @param {Response} response */
-function answerOf(text, { headers, status }) {
+/** @param {string} text @param {Response} response @param {(text: string) => any} parse */
+function answerOf(text, { headers, status }, parse) {
   try {
-    const answer = JSON.parse(text);
+    const answer = parse(text);
     const lack = (answer.status === 'PARTIAL' && answer.message) || (headers.get('X-Vivace-Partial') ?? '');
     return Object.assign(answer, {
       lack,

@@ -3,6 +3,7 @@
  */
 
 /** @import { AnyValue, KeyValue } from './spans.js' */
+import { indentedJson } from '../core/json.js';
 import { attribute, literal } from '../core/traceql.js';
 
 /** Conditions with longer values would not fit into a URL. */
@@ -11,9 +12,9 @@ const JSON_CHARS_MAX = 100_000;
 /** Shorter values are read on one line. */
 const LINE_CHARS_MAX = 60;
 const SQL = /^\s*(select|insert|update|delete|with|merge|replace)\s/i;
-/** Quoted parts, which stay as they are, or the space before a word that begins a line of SQL. */
+/** Quoted parts, which stay as they are, or the space before a word that begins a line of SQL. A run of spaces is tried only at its start. */
 const SQL_PARTS =
-  /('(?:[^']|'')*'|"[^"]*"|\x60[^\x60]*\x60)|(?<!\b(?:left|right|inner|outer|full|cross|delete))\s+(?=(?:from|where|group by|having|order by|limit|values|set|returning|union|on conflict|(?:(?:left|right|inner|outer|full|cross) )*join)\b)/gi;
+  /('[^']*'|"[^"]*"|\x60[^\x60]*\x60)|(?<!\s|\b(?:left|right|inner|outer|full|cross|delete))\s+(?=(?:from|where|group by|having|order by|limit|values|set|returning|union|on conflict|(?:(?:left|right|inner|outer|full|cross) ){0,2}join)\b)/gi;
 
 /**
  * The value as it was sent: a string is itself, lists and maps are JSON.
@@ -44,13 +45,8 @@ export function toPlain(value = {}) {
  */
 export function readable(text) {
   if (text.length <= LINE_CHARS_MAX) return text;
-  if (/^\s*[[{]/.test(text) && text.length <= JSON_CHARS_MAX) {
-    try {
-      return JSON.stringify(JSON.parse(text), null, 2);
-    } catch {
-      // Invalid JSON is shown as text.
-    }
-  }
+  const json = /^\s*[[{]/.test(text) && text.length <= JSON_CHARS_MAX && indentedJson(text);
+  if (json) return json;
   if (SQL.test(text) && !text.includes('\n')) return text.trim().replace(SQL_PARTS, (_, quoted) => quoted ?? '\n');
   return text;
 }

@@ -5,6 +5,7 @@ import { copyButton } from '../components/clipboard.js';
 import { dialog } from '../components/dialog.js';
 import { button, el, replace } from '../core/dom.js';
 import { count, counted } from '../core/format.js';
+import { Digits, parseJson } from '../core/json.js';
 import { readable } from './attribute_value.js';
 
 /** Characters shown before a fold: of a whole value, and of a string inside JSON. */
@@ -25,16 +26,8 @@ export function openReader(title, text) {
   ).classList.add('reader');
 }
 
-/** The object or array that the text is, if any. Numbers keep their digits where the browser reports them. @param {string} text */
-function parsed(text) {
-  /** @param {string} _ @param {unknown} value @param {{ source?: string }} [context] */
-  const exact = (_, value, context) => (typeof value === 'number' ? (context?.source ?? value) : value);
-  try {
-    return /^\s*[[{]/.test(text) ? JSON.parse(text, exact) : undefined;
-  } catch {
-    return undefined;
-  }
-}
+/** The object or array that the text is, if any. @param {string} text */
+const parsed = (text) => (/^\s*[[{]/.test(text) ? parseJson(text) : undefined);
 
 /** Closes the string and the brackets that are open where an SDK or the node has truncated JSON. @param {string} text */
 function closed(text) {
@@ -66,7 +59,8 @@ const folded = (text, max) => [
 /** @param {[string, unknown][]} all @param {{ open: number }} budget @returns {Child} */
 function entries(all, budget) {
   const rows = all.slice(0, ENTRIES_MAX).map(([key, value]) => {
-    if (typeof value !== 'object' || !value) return el('div', el('span.key', `${key}: `), folded(String(value), STRING_CHARS_MAX));
+    const isScalar = typeof value !== 'object' || !value || value instanceof Digits;
+    if (isScalar) return el('div', el('span.key', `${key}: `), folded(String(value), STRING_CHARS_MAX));
     const inner = Object.entries(value);
     const body = el('div');
     const ontoggle = () => body.firstChild ?? replace(body, entries(inner, { open: OPEN_MAX }));
