@@ -5,9 +5,13 @@ import { readFileSync } from 'node:fs';
 import test from 'node:test';
 
 import './browser.js';
-import { idIn, queryOf, seeksWords } from '../page/core/traceql.js';
-import { cellOf } from '../page/search/columns.js';
+import { inEnvironment } from '../page/core/environment.js';
+import { operationIs } from '../page/core/requests.js';
+import { aroundNextCondition, attribute, equals, idIn, onlyFilter, queryOf, seeksWords, withFilter, withoutHints } from '../page/core/traceql.js';
+import { cellOf, resultKey, splitColumns, withColumns } from '../page/search/columns.js';
 import { chipsOf, inSameTrace, namesSpans } from '../page/search/filters.js';
+import { isMetrics } from '../page/search/series.js';
+import { random } from './random.js';
 
 test('the query box reads shorthand as the command line does', () => {
   for (const line of readFileSync(new URL('../../../read/query/testdata/shorthand.txt', import.meta.url), 'utf8').trim().split('\n')) {
@@ -26,4 +30,24 @@ test('a customer and an error may be in different spans, and each chip removes i
 test('an attribute named status has its own column', () => {
   const row = { matched: [{ attributes: ['paid', 'error'].map((stringValue) => ({ key: 'status', value: { stringValue } })) }] };
   assert.deepEqual(['status', 'span.status'].map((field) => cellOf(row, field)), ['error', 'paid']);
+});
+
+test('a name with {id} is a route of its own, or a pattern', () => {
+  assert.equal(operationIs('/v1.0/{id}'), '(span:operation = "/v1.0/{id}" || span:operationPattern = "/v1.0/{id}")');
+});
+
+test('conditions with any keys and values survive every edit', () => {
+  const { text } = random();
+  for (let turn = 0; turn < 2000; turn += 1) {
+    const key = text();
+    const [field, other] = [attribute('span', key), attribute('resource', text())];
+    const [first, second] = [equals(field, text()), equals(other, text())];
+    const query = withFilter(`{ ${first} }`, second);
+    assert.deepEqual(onlyFilter(query), [first, second]);
+    assert.deepEqual(chipsOf(query).flat().map(({ without }) => without), [`{ ${second} }`, `{ ${first} }`]);
+    assert.equal(aroundNextCondition(`{ ${first} }`).join(second), query);
+    assert.deepEqual(onlyFilter(inEnvironment(query, text())).slice(0, 2), [first, second]);
+    assert.deepEqual(splitColumns(withColumns(query, [field, other])), { query, columns: [field, other] });
+    assert.deepEqual([queryOf(query), withoutHints(query), isMetrics(query), resultKey(field)], [query, query, false, key]);
+  }
 });

@@ -5,7 +5,7 @@ import test from 'node:test';
 
 import './browser.js';
 import { FAILURE } from '../page/core/requests.js';
-import { equals, splitSymptom } from '../page/core/traceql.js';
+import { labelIs, splitSymptom } from '../page/core/traceql.js';
 import { merged } from '../page/map/calls.js';
 import { ORIGIN_IN_TRACE } from '../page/overview/error_groups.js';
 import { proposedAttributes } from '../page/search/breakdown.js';
@@ -48,7 +48,7 @@ test('the calls between two vertices are one edge', () => {
 });
 
 test('the labels of an error group make a valid query, whose symptom is the error', () => {
-  const q = `{ ${equals('resource.service.name')} && ${FAILURE} && ${ORIGIN_IN_TRACE} && ${equals('span:error', 'nil')} }`;
+  const q = `{ ${labelIs('resource.service.name')} && ${FAILURE} && ${ORIGIN_IN_TRACE} && ${labelIs('span:error')} }`;
   assert.deepEqual(splitSymptom(q), {
     population: '{ !(resource.service.name != nil) }',
     symptom: `${FAILURE} && ${ORIGIN_IN_TRACE} && span:error = nil`,

@@ -4,21 +4,27 @@ import assert from 'node:assert/strict';
 import test from 'node:test';
 
 import {
+  aroundNextCondition,
   asSubstring,
+  attribute,
   conditions,
   durationsOf,
-  hasFilter,
+  equals,
   idAsValue,
   idIn,
+  labelIs,
   literal,
   placeAt,
   queryOf,
+  scalarOf,
   slowestFirst,
   soughtText,
   splitSymptom,
   tokens,
+  unquoted,
   withFilter,
   withoutFilter,
+  withoutHints,
 } from '../page/core/traceql.js';
 
 const ID = '4bf92f3577b34da6a3ce929d0e0e4736';
@@ -178,7 +184,7 @@ function forAnyText(check) {
     'by',
     'rate()',
     ',',
-    '/',
+    '/ ',
     '-',
     '%22',
     'é',
@@ -210,11 +216,64 @@ test('any text has tokens and a completion context, and adding a filter is idemp
     // With an open bracket or quote, the end of a filter is undefined.
     if (!/[()"`\\]/.test(text)) {
       const filtered = withFilter(text, 'kind = server');
-      assert.ok(hasFilter(filtered, 'kind = server'), `${text} -> ${filtered}`);
+      assert.ok(filtered.includes('kind = server'), `${text} -> ${filtered}`);
       assert.equal(withFilter(filtered, 'kind = server'), filtered);
     }
     assert.equal(JSON.parse(literal(text)), text);
     idIn(text);
     queryOf(text);
   });
+});
+
+test('a number has a literal that the node reads as the same number', () => {
+  const values = [{ intValue: '-9223372036854775808' }, { intValue: '9007199254740993' }, { doubleValue: 1e20 }, { doubleValue: 2 ** 62 }];
+  assert.deepEqual(values.map(scalarOf).map(literal), ['minInt', '9007199254740993', '1e+20', '4.611686018427388e+18']);
+  assert.equal(queryOf('order=99999999999999999999'), '{ .order = "99999999999999999999" }');
+});
+
+test('a key keeps its line breaks, for which it has no escape', () => {
+  assert.equal(attribute('span', 'a\n\t"\\'), 'span."a\n\t\\"\\\\"');
+});
+
+test('a label without an exact literal gives a wider condition', () => {
+  for (const [field, label, expected] of [
+    ['.a', 'ab… [9,999 bytes; whole in its trace]', '(.a >= "ab" && .a < "ac")'],
+    ['.a', '\u{10FFFF}'.repeat(2000), `.a >= "${'\u{10FFFF}'.repeat(500)}"`],
+    ['.a', scalarOf({ doubleValue: 'NaN' }), '.a != nil'],
+    ['.a', scalarOf({ arrayValue: {} }), '.a != nil'],
+    ['.a', 'nil', '(.a = nil || .a = "nil")'],
+    ['.a', undefined, '.a = nil'],
+    ['name', 'nil', 'name = "nil"'],
+    ['llm:cost', 'nil', 'llm:cost = nil'],
+  ]) {
+    assert.equal(labelIs(field, label), expected);
+  }
+  assert.equal(equals('.a', 'nil'), '.a = "nil"');
+});
+
+test('edits leave strings, quoted keys and comments alone', () => {
+  assert.deepEqual(aroundNextCondition('{ name = "/{id}" } | rate()'), ['{ name = "/{id}" && ', ' } | rate()']);
+  assert.equal(withoutFilter('{ .a = "{  }" && .b }', '.b'), '{ .a = "{  }" }');
+  assert.equal(withFilter('{ span.a`b /* " } */ && .c // {\n} // }', '.d || .e'), '{ span.a`b && .c && (.d || .e) } // }');
+  assert.equal(withoutHints('{ span."a"with } // with'), '{ span."a"with }');
+  assert.equal(queryOf('a=1 && span."b=c" = 2'), '{ .a = 1 && span."b=c" = 2 }');
+  const boundary = String.raw`.b = "\\b.*"`;
+  assert.equal(asSubstring(withFilter(queryOf('a'), boundary)), `{ .* =~ ".*a.*" && ${boundary} }`);
+  assert.equal(soughtText(queryOf('a\tb')), 'a\tb');
+  assert.equal(unquoted('`a\\n`'), 'a\\n');
+});
+
+test('a proposal replaces the whole string or key at the caret', () => {
+  for (const [query, kind, replaced, name] of [
+    ['{ name = "GET /u¦sers/{id}" && .a }', 'value', '"GET /users/{id}"', 'name'],
+    ['{ name = "a¦ && .b = "c" }', 'value', '"a', 'name'],
+    ['{ name = "a\\"¦ }', 'value', '"a\\"', 'name'],
+    ['{ name = "} >¦" }', 'value', '"} >"', 'name'],
+    ['{ span."a¦ b" = 1 }', 'name', 'span."a b"', ''],
+    ['{ span."a b" = ¦ }', 'value', '', 'span."a b"'],
+  ]) {
+    const text = query.replace('¦', '');
+    const place = placeAt(text, query.indexOf('¦'));
+    assert.deepEqual([place.kind, text.slice(place.from, place.to), place.name], [kind, replaced, name], query);
+  }
 });

@@ -19,7 +19,7 @@ import { failedOf, keyOf, queryMetrics, SERVICE, sum, total } from '../core/metr
 import { loadSettings, settings } from '../core/settings.js';
 import { thinningNote } from '../core/thinning.js';
 import { allowed, rangeNote, stepIn } from '../core/time_range.js';
-import { equals, withFilter } from '../core/traceql.js';
+import { labelIs, withFilter } from '../core/traceql.js';
 import { between, go, href, windowOf } from '../core/url_state.js';
 import { plainText } from '../trace/attribute_value.js';
 import { conversationHref, unpricedNotice } from './chat.js';
@@ -112,7 +112,7 @@ export function open(root, state, context) {
     await show(
       groups.map(({ name, calls, tokens, cost, unpriced }) => () => {
         const value = calls[0].labels[field] ?? 'nil';
-        const q = withFilter(spans, value === 'nil' ? `!(${field} != nil)` : equals(field, value));
+        const q = withFilter(spans, labelIs(field, value));
         return [
           el('a.cut', { href: href({ q }), title: name }, value === 'nil' ? '(none)' : field === SERVICE ? serviceLabel(name) : name),
           count(total(calls)),

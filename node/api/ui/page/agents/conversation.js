@@ -11,7 +11,7 @@ import { clock, counted, msOf } from '../core/format.js';
 import { loadSettings, settings } from '../core/settings.js';
 import { thinningNote } from '../core/thinning.js';
 import { allowed, rangeNote } from '../core/time_range.js';
-import { literal, withFilter } from '../core/traceql.js';
+import { equals, withFilter } from '../core/traceql.js';
 import { href, windowOf } from '../core/url_state.js';
 import { toTrace } from '../trace/spans.js';
 import { toRows } from '../trace/tree.js';
@@ -30,7 +30,7 @@ const skipTooLarge = (error) => (error.status === 422 ? { lack: error.message } 
 export function open(root, state, context) {
   const id = state.conversation ?? '';
   const window = windowOf(state);
-  const q = withFilter(MODEL_CALLS, `llm:conversation = ${literal(id)}`);
+  const q = withFilter(MODEL_CALLS, equals('llm:conversation', id));
   const [problems, head, body] = [el('div.problems'), el('div.trace-head'), el('div.chat')];
   replace(root, problems, head, body);
   context.title(`Conversation ${id}`);

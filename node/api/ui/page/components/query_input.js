@@ -10,7 +10,7 @@ import { fetchJson, pause } from '../core/api_client.js';
 import { el, replace, set } from '../core/dom.js';
 import { store, stored } from '../core/format.js';
 import { allowed } from '../core/time_range.js';
-import { ANY_ATTRIBUTE, attribute, literal, placeAt } from '../core/traceql.js';
+import { ANY_ATTRIBUTE, aroundNextCondition, attribute, literal, placeAt, tokens } from '../core/traceql.js';
 
 /** @import { Place } from '../core/traceql.js' */
 
@@ -47,7 +47,7 @@ async function proposals({ kind, name, before }) {
   if (kind === 'none' || COMPUTED.some(([text]) => text === name)) return [];
   const params = { q: before, ...allowed(windowOf(read())).params };
   const key = JSON.stringify([name, params, read().tenant]);
-  if (last[kind]?.[0] !== key) last[kind] = [key, kind === 'name' ? attributeNames(params).then(withComputed) : values(name, params)];
+  if (last[kind]?.[0] !== key) last[kind] = [key, kind === 'name' ? attributeNames(params).then(withComputed) : attributeValues(name, params)];
   return last[kind][1].catch((error) => {
     delete last[kind];
     throw error;
@@ -65,10 +65,15 @@ export async function attributeNames(params) {
 }
 
 /** @param {string} name @param {Record<string, string | number>} params @returns {Promise<Proposal[]>} */
-async function values(name, params) {
+export async function attributeValues(name, params) {
   /** @type {{ tagValues?: { type: string, value: string }[] }} */
   const { tagValues = [] } = await fetchJson(`/api/v2/search/tag/${encodeURIComponent(name)}/values`, params);
-  return tagValues.map(({ type, value }) => (type === 'string' ? [literal(value), ''] : [value, type]));
+  return tagValues.flatMap(({ type, value }) => {
+    if (type === 'string') return [[literal(value), '']];
+    if (type === 'int') return [[literal(BigInt(value)), type]];
+    if (type === 'float') return Number.isFinite(Number(value)) ? [[literal(Number(value)), type]] : [];
+    return [[value, type]];
+  });
 }
 
 /**
@@ -93,7 +98,11 @@ const recentSearches = () => stored(recentKey())?.split('\n') ?? [];
 
 /** @param {string} text */
 export function rememberSearch(text) {
-  if (text) store(recentKey(), [...new Set([text.replaceAll('\n', ' '), ...recentSearches()])].slice(0, RECENT_MAX).join('\n'));
+  const line = text.replaceAll('\n', ' ');
+  /** @param {string} query */
+  const meaningOf = (query) => tokens(query).map((token) => token.text).join(' ');
+  // The list has a line for each search, but a line break may end a comment or be part of a key.
+  if (line && meaningOf(line) === meaningOf(text)) store(recentKey(), [...new Set([line, ...recentSearches()])].slice(0, RECENT_MAX).join('\n'));
 }
 
 let boxes = 0;
@@ -188,9 +197,7 @@ export function queryInput(label, submit, offersRecent = false) {
       submit(text);
       return;
     }
-    const rest = input.value.slice(place.to);
-    // The proposal closes the open string, so the rest of the old string is removed.
-    const after = place.typed.startsWith('"') ? rest.replace(/^"/, '') : rest;
+    const after = input.value.slice(place.to);
     const before = `${input.value.slice(0, place.from)}${text}${after.startsWith(' ') ? '' : ' '}`;
     input.value = before + after;
     input.setSelectionRange(before.length, before.length);
@@ -223,9 +230,8 @@ export function queryInput(label, submit, offersRecent = false) {
     },
     /** Places the caret for one more condition in the first filter. @param {string} query */
     extend(query) {
-      const end = query.indexOf('}');
-      const before = query.slice(0, end).trimEnd() + (/\{\s*$/.test(query.slice(0, end)) ? ' ' : ' && ');
-      input.value = `${before} ${query.slice(end)}`;
+      const [before, after] = aroundNextCondition(query);
+      input.value = before + after;
       input.focus();
       input.setSelectionRange(before.length, before.length);
       propose();

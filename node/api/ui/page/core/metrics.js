@@ -1,6 +1,7 @@
 /** Client of the metrics API, and sums over its series. A sample covers the interval that ends at its time. */
 
 import { fetchJson } from './api_client.js';
+import { scalarOf } from './traceql.js';
 
 export const SERVICE = 'resource.service.name';
 
@@ -33,14 +34,8 @@ export async function queryMetrics(q, when, step, exemplars = 0) {
   };
 }
 
-/** Long integers are `BigInt`s, since they are often ids; arrays are `NaN`. @param {{ key: string, value?: any }[]} labels */
-const labelsOf = (labels) =>
-  Object.fromEntries(
-    labels.map(({ key, value: { stringValue, doubleValue, boolValue, intValue } = {} }) => [
-      key,
-      stringValue ?? doubleValue ?? boolValue ?? (intValue?.length > 15 ? BigInt : Number)(intValue),
-    ]),
-  );
+/** @param {{ key: string, value?: any }[]} labels @returns {Series['labels']} */
+const labelsOf = (labels) => Object.fromEntries(labels.map(({ key, value }) => [key, scalarOf(value)]));
 
 /**
  * @param {{ series?: { labels?: { key: string, value?: any }[], samples?: { timestampMs: string, value?: number }[], value?: number }[] }} answer

@@ -3,7 +3,7 @@
 /** @import { Window } from './url_state.js' */
 import { queryMetrics } from './metrics.js';
 import { allowed } from './time_range.js';
-import { escapeRegex, literal, serviceIs, withFilter } from './traceql.js';
+import { equals, escapeRegex, literal, serviceIs, withFilter } from './traceql.js';
 
 export const REQUEST = 'span:role = "request"';
 export const FAILURE = 'span:failed = true';
@@ -16,8 +16,9 @@ export const requestsOf = (spans, row) => withFilter(spans, row?.isPresumed ? 's
 /** The condition on an endpoint's requests. The node counts excess names under patterns. @param {string} name */
 export function operationIs(name) {
   if (name.endsWith('{other}')) return `span:operation =~ ${literal(`${escapeRegex(name.replace(/\{other\}$/, ''))}.*`)}`;
-  if (!name.includes('{id}')) return `span:operation = ${literal(name)}`;
-  return `span:operationPattern = ${literal(name)}`;
+  const exact = equals('span:operation', name);
+  // A route may have `{id}` in its own name, beside a number that the node's pattern replaces too.
+  return name.includes('{id}') ? `(${exact} || ${equals('span:operationPattern', name)})` : exact;
 }
 
 /** The outgoing calls. @param {string} spans */

@@ -1,12 +1,19 @@
 /**
  * Builds and edits TraceQL text: literals, filters, the token at the caret, and shorthand or ids typed into the query box. Only the
  * node parses queries in full.
+ *
+ * Users' text enters a query only through `literal` (a value), `attribute` (a key) and `escapeRegex` (a part of a pattern). Edits
+ * work on `tokens`, so they never look into a string, a quoted key or a comment.
  */
+
+/** A text in double quotes. It may be unclosed, so that a match never fails and is never tried again from a later quote. */
+const QUOTED = String.raw`"[^"\\]*(?:\\.?[^"\\]*)*"?`;
+const QUOTED_TEXTS = new RegExp(QUOTED, 'gs');
 
 const ID_FIELD = /^[\w.-]*(trace[_.-]?id|b3)[=:]/;
 /** X-Ray, Jaeger, B3, and plain digits. */
 const LOGGED_IDS = [
-  /^(?:[\w=;-]*root=)?1-([\da-f]{8}-[\da-f]{24})(?:;[\w=;:-]*)?$/,
+  /^(?=[\w=;:-]*$)(?:[\w=;-]*root=)?1-([\da-f]{8}-[\da-f]{24})(?:;|$)/,
   /^([\da-f]{8,32}):(?:([\da-f]{16})|[\da-f]+)(?::[\da-f]+){2}$/,
   /^([\da-f]{16,32})-([\da-f]{16})(?:-[01d](?:-[\da-f]{16})?)?$/,
   /^(?:0x)?([\da-f]{16,32})$/,
@@ -44,7 +51,7 @@ export function idIn(text) {
 export function queryOf(text) {
   const typed = text.trim();
   if (typed === '') return '{ }';
-  const signs = typed.replace(/"(?:\\.|[^"\\])*"/g, '');
+  const signs = typed.replace(QUOTED_TEXTS, '');
   if (QUERY.test(signs) && !JSON_OBJECT.test(typed)) return typed;
   const pairs = typed.replace(COLON_PAIR, (quoted, key) => (key ? `${key}=` : quoted));
   if (CONDITION.test(pairs)) return `{ ${pairs.replace(PAIR, expandPair)} }`;
@@ -73,11 +80,16 @@ export function idAsValue(id) {
 }
 
 /** The word boundaries that `queryOf` and `idAsValue` put around a text. */
-const BOUNDARIES = /(?<=\.\* =~ "\.\*)\\\\b|(?<!\\)\\\\b(?=\.\*")/g;
+const BOUNDARIES = /(?<=^\.\*)\\b|(?<!\\)\\b(?=\.\*$)/g;
 
 /** A search for whole words as one for a substring; any other query is returned as it is. @param {string} query */
 export const asSubstring = (query) =>
-  query.includes('.* =~ ".*') ? query.replaceAll(literal(WORD_START).slice(1, -1), '').replace(BOUNDARIES, '') : query;
+  replaceTokens(query, ({ text }, at, all) => {
+    const isAnyValue = ANY_ATTRIBUTE.includes(all[at - 2]?.text) && all[at - 1].text === '=~' && text.startsWith('".*');
+    if (!isAnyValue) return text;
+    const pattern = unquoted(text).replaceAll(WORD_START, '').replace(BOUNDARIES, '');
+    return pattern === unquoted(text) ? text : literal(pattern);
+  });
 
 /** @param {string} query */
 export const seeksWords = (query) => asSubstring(query) !== query;
@@ -93,7 +105,7 @@ export function soughtText(query) {
   const all = tokens(asSubstring(query)).map(({ text }) => text);
   const at = all.findIndex((text) => ANY_ATTRIBUTE.includes(text));
   if (at < 0) return undefined;
-  const value = (all[at + 2] ?? '').replace(/^["\x60]|["\x60]$/g, '').replace(/\\(["\\])/g, '$1');
+  const value = unquoted(all[at + 2] ?? '');
   if (all[at + 1] === '=') return value.toLowerCase();
   const pattern = value.replace(/^(\(\?i\))?\.\*|(?<!\\)\.\*$/g, '').replace(/^\(\?i:(.*)\)$/, '$1');
   const text = pattern.replace(/\\(.)/g, '$1');
@@ -101,9 +113,12 @@ export function soughtText(query) {
 }
 
 /** Only these keys take a colon, because any other text with one may be a value, such as the key of a cache. */
-const COLON_PAIR = /"(?:\\.|[^"\\])*"|(?<!\S)(service|operation|error|status|kind):(?=\S)/g;
-/** Key, operator, value, and the space or `and` before another pair. */
-const PAIR = /([\w.:*-]+)\s*([=!]~|[!<>]?=|[<>])\s*("(?:\\.|[^"\\])*"|[^\s()&|]+)(\s+(?:and\s+)?(?=[\w.(*]))?/gi;
+const COLON_PAIR = new RegExp(String.raw`${QUOTED}|(?<!\S)(service|operation|error|status|kind):(?=\S)`, 'gs');
+/** Another text in quotes; or key, operator, value, and the space or `and` before another pair. */
+const PAIR = new RegExp(
+  String.raw`${QUOTED}|(?<![\w.:*-])([\w.:*-]+)\s*([=!]~|[!<>]?=|[<>])\s*(${QUOTED}|[^\s()&|]+)(\s+(?:and\s+)?(?=[\w.(*]))?`,
+  'gis',
+);
 const ALIASES = new Map([
   ['service', 'resource.service.name'],
   ['operation', 'name'],
@@ -113,24 +128,82 @@ const QUALIFIED =
 /** Fields whose values are keywords. */
 const ENUMS = /^(span:)?(status|kind)$/;
 
-/** @type {(whole: string, key: string, operator: string, value: string, gap?: string) => string} */
-function expandPair(_, key, operator, value, gap) {
+/** @type {(whole: string, key: string | undefined, operator: string, value: string, gap?: string) => string} */
+function expandPair(whole, key, operator, value, gap) {
+  if (key === undefined) return whole;
   const alias = key === 'error' && /^(true|false)$/.test(value) ? 'span:failed' : ALIASES.get(key);
   const field = alias ?? (QUALIFIED.test(key) ? key : `.${key}`);
-  const isLiteral = ENUMS.test(field) || /^(".*|true|false|nil|-?\d+(\.\d+)?([nuµm]?s|m|h)?)$/.test(value);
+  const exceedsInteger = /^-?\d+$/.test(value) && Math.abs(Number(value)) >= 2 ** 63;
+  const isLiteral = ENUMS.test(field) || (/^(".*|true|false|nil|-?\d+(\.\d+)?([nuµm]?s|m|h)?)$/.test(value) && !exceedsInteger);
   return `${field} ${operator} ${isLiteral ? value : literal(value)}${gap ? ' && ' : ''}`;
 }
 
-/** @param {string} text */
+/** A pattern that matches only this text. @param {string} text */
 export const escapeRegex = (text) => text.replace(/[.*+?^$(){}|[\]\\]/g, '\\$&');
 
 export const FAILED = 'status = error';
 
-/** The condition for a label of a series, which is absent or "nil" without a value. @param {string} field @param {unknown} value */
-export function equals(field, value = 'nil') {
-  // TraceQL refuses `= nil` for the service name, and for intrinsics that every span has.
-  if (value === 'nil' && /\.|^llm:|^span:(error|statement|failure|entry|peer)/.test(field)) return field.endsWith('service.name') ? `!(${field} != nil)` : `${field} = nil`;
-  return `${field} = ${typeof value === 'string' && !ENUMS.test(field) ? literal(value) : value}`;
+/** @typedef {string | number | bigint | boolean} Value */
+
+/**
+ * Long integers are `BigInt`s, since they are often ids. Lists, maps, bytes and empty values are `NaN`.
+ * @param {import('../trace/spans.js').AnyValue} [value]
+ * @returns {Value}
+ */
+export function scalarOf({ stringValue, boolValue, intValue, doubleValue } = {}) {
+  if (intValue !== undefined && !Number.isSafeInteger(Number(intValue))) return BigInt(intValue);
+  return stringValue ?? boolValue ?? Number(intValue ?? doubleValue);
+}
+
+/** The end of a text that the node has cut in the answer of a search or a metrics query. */
+const CUT_NOTE = /… \[[\d,]+ bytes; whole in its trace\]$/;
+/** Longer texts, and those that were cut, are selected by their first `PREFIX_CHARS`, so that a query with twenty of them fits. */
+export const EXACT_CHARS_MAX = 2048;
+const PREFIX_CHARS = 500;
+
+/**
+ * The condition on the spans whose field has this value. It is wider for a value without an exact literal.
+ * @param {string} field
+ * @param {Value} value `NaN` for any other kind of value
+ */
+export function equals(field, value) {
+  if (typeof value === 'number' && !Number.isFinite(value)) return `${field} != nil`;
+  if (typeof value === 'string') {
+    const isInexact = value.length > EXACT_CHARS_MAX || CUT_NOTE.test(value);
+    if (isInexact) return startsWith(field, value.replace(CUT_NOTE, ''));
+    if (ENUMS.test(field)) return `${field} = ${value}`;
+  }
+  return `${field} = ${literal(value)}`;
+}
+
+/** A range of texts rather than a regular expression, of which a query may have only 16. @param {string} field @param {string} text */
+function startsWith(field, text) {
+  const letters = Array.from(text.slice(0, 2 * PREFIX_CHARS)).slice(0, PREFIX_CHARS);
+  // The next code point after these two is a surrogate, or does not exist.
+  const last = letters.findLastIndex((letter) => letter !== '\uD7FF' && letter !== '\u{10FFFF}');
+  const from = `${field} >= ${literal(letters.join(''))}`;
+  if (last < 0) return from;
+  const next = String.fromCodePoint((letters[last].codePointAt(0) ?? 0) + 1);
+  return `(${from} && ${field} < ${literal(letters.slice(0, last).join('') + next)})`;
+}
+
+/** Attributes, and the intrinsics that a span may lack. */
+const OPTIONAL = /\.|^(llm|event|link):|^parent$|^span:(error|statement|failure|entry|peer|parentID)/;
+/** Those of them whose value may be any text. */
+const FREE_TEXT = /\.|^(llm:(model|provider|tool|conversation|user)|event:name|span:(error|statement|peer))$/;
+
+/** TraceQL refuses `= nil` for the service name. @param {string} field */
+const isAbsent = (field) => (field.endsWith('service.name') ? `!(${field} != nil)` : `${field} = nil`);
+
+/**
+ * The condition on the spans of a series. A field without a value has no label, or the same one as the text "nil".
+ * @param {string} field
+ * @param {Value | undefined} label
+ */
+export function labelIs(field, label) {
+  if (label === undefined) return OPTIONAL.test(field) ? isAbsent(field) : `!(${field} != nil)`;
+  if (label !== 'nil' || !OPTIONAL.test(field)) return equals(field, label);
+  return FREE_TEXT.test(field) ? `(${isAbsent(field)} || ${equals(field, label)})` : isAbsent(field);
 }
 
 /** The node's percentiles are exact to 2 %. */
@@ -139,8 +212,12 @@ const PERCENTILE_MARGIN = 0.98;
 /** Selects spans from a percentile upwards, including the one that it was taken from. @param {string} field @param {number} seconds */
 export const atLeast = (field, seconds) => `${field} >= ${durationLiteral(seconds * PERCENTILE_MARGIN)}`;
 
-/** The query without `with(…)`, so that stages can be appended. @param {string} query */
-export const withoutHints = (query) => query.slice(0, tokens(query).find(({ text }) => text === 'with')?.from).trim();
+/** The query without `with(…)` or a last comment, so that stages can be appended. @param {string} query */
+export function withoutHints(query) {
+  const all = tokens(query);
+  const hints = all.findIndex(({ text }) => text === 'with');
+  return textOf(query, hints < 0 ? all : all.slice(0, hints));
+}
 
 /** @param {string} query */
 export const slowestFirst = (query) => `${withoutHints(query)} with(slowest=true)`;
@@ -155,7 +232,7 @@ const SYMPTOM =
  */
 export function splitSymptom(query) {
   const symptoms = (onlyFilter(query) ?? []).filter((part) => SYMPTOM.test(part));
-  return { population: symptoms.reduce(withoutFilter, query), symptom: symptoms.join(' && ') };
+  return { population: withoutFilters(query, symptoms), symptom: symptoms.join(' && ') };
 }
 
 /**
@@ -171,19 +248,33 @@ export function durationsOf(query) {
 }
 
 /**
- * A TraceQL string literal.
- * @param {string} text
+ * A value in TraceQL.
+ * @param {Value} value A number is finite
  * @returns {string}
  */
-export function literal(text) {
-  return `"${text.replace(/["\\]/g, '\\$&').replace(/\n/g, '\\n').replace(/\r/g, '\\r').replace(/\t/g, '\\t')}"`;
+export function literal(value) {
+  // TraceQL reads all the escapes that JSON writes.
+  if (typeof value === 'string') return JSON.stringify(value.toWellFormed());
+  // Digits are read without their sign, and these would not fit into 64 bits.
+  if (value === -(2n ** 63n)) return 'minInt';
+  // JavaScript pads a large double with zeros, which would be read as another integer.
+  return typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER ? value.toExponential() : String(value);
 }
 
+/** The text of a string literal or of a quoted key; any other token as it is. @param {string} token */
+export function unquoted(token) {
+  if (token.startsWith('\x60')) return token.slice(1).replace(/\x60$/, '');
+  return token.replace(/^"|"$/g, '').replace(/\\(u[\da-fA-F]{4}|["\\bfnrt])/g, (escape) => JSON.parse(`"${escape}"`));
+}
+
+/** A field without the quotes of its key. @param {string} field */
+export const unquotedField = (field) => field.replace(QUOTED_TEXTS, unquoted);
+
 /** @param {string} service @param {string} [of] The field that holds the service name */
-export const serviceIs = (service, of = 'resource.service.name') => `${of} = ${literal(service)}`;
+export const serviceIs = (service, of = 'resource.service.name') => equals(of, service);
 
 /** Spans of traces that begin with this operation. @param {{ service: string, name: string }} root */
-export const rootIs = ({ service, name }) => `${serviceIs(service, 'rootServiceName')} && rootName = ${literal(name)}`;
+export const rootIs = ({ service, name }) => `${serviceIs(service, 'rootServiceName')} && ${equals('rootName', name)}`;
 
 /** A TraceQL duration literal, rounded down. @param {number} seconds */
 export function durationLiteral(seconds) {
@@ -192,12 +283,27 @@ export function durationLiteral(seconds) {
 }
 
 /**
- * An attribute's name in TraceQL, quoted if necessary: `span."a b"`.
+ * An attribute's name in TraceQL, quoted if necessary: `span."a b"`. Unlike a string, it has escapes only for quotes and backslashes.
  * @param {string} scope
  * @param {string} name
  * @returns {string}
  */
-export const attribute = (scope, name) => `${scope}.${/^[\p{L}\p{N}_.:/@-]+$/u.test(name) ? name : literal(name)}`;
+export const attribute = (scope, name) =>
+  `${scope}.${/^[\p{L}\p{N}_.:/@-]+$/u.test(name) ? name : `"${name.replace(/["\\]/g, '\\$&')}"`}`;
+
+/** The places of a query's filters, with their braces. @param {string} query */
+export function filtersOf(query) {
+  const filters = [];
+  let open = -1;
+  for (const { text, from, to } of tokens(query)) {
+    if (text === '{' && open < 0) open = from;
+    else if (text === '}' && open >= 0) {
+      filters.push({ from: open, to });
+      open = -1;
+    }
+  }
+  return filters;
+}
 
 /**
  * The first filter of a query: the text before its braces, in them and after them.
@@ -205,13 +311,12 @@ export const attribute = (scope, name) => `${scope}.${/^[\p{L}\p{N}_.:/@-]+$/u.t
  * @returns {[before: string, inside: string, after: string] | undefined}
  */
 function parts(query) {
-  let open = -1;
-  for (const { text, from, to } of tokens(query)) {
-    if (text === '{' && open < 0) open = from;
-    else if (text === '}' && open >= 0) return [query.slice(0, open), query.slice(open + 1, from), query.slice(to)];
-  }
-  return undefined;
+  const [first] = filtersOf(query);
+  return first && [query.slice(0, first.from), query.slice(first.from + 1, first.to - 1), query.slice(first.to)];
 }
+
+/** A condition as an operand of `&&`, beside which an `||` without brackets would mean something else. @param {string} condition */
+const asOperand = (condition) => (split(condition, '||').length > 1 ? `(${condition})` : condition);
 
 /**
  * The query with one more condition in its first filter; a duplicate or empty condition changes nothing.
@@ -221,38 +326,44 @@ function parts(query) {
  */
 export function withFilter(query, condition) {
   const [before, inside, after] = parts(query) ?? ['', '', ''];
-  const all = conditions(inside);
-  if (!condition || all.includes(condition)) return query;
-  // `a || b && c` would mean something else.
-  const rest = split(inside, '||').length > 1 ? [`(${inside.trim()})`] : all;
-  return `${before}{ ${[...rest, condition].join(' && ')} }${after}`;
+  const operands = conditions(inside).map(asOperand);
+  if (!condition || operands.includes(asOperand(condition))) return query;
+  return `${before}{ ${[...operands, asOperand(condition)].join(' && ')} }${after}`;
 }
 
 /**
- * The query without this condition, if it is an operand of the outermost `&&`.
+ * The texts before and after the place for one more condition in the first filter.
  * @param {string} query
- * @param {string} condition
+ * @returns {[before: string, after: string]}
+ */
+export function aroundNextCondition(query) {
+  const [before, inside, after] = parts(query) ?? ['', '', ''];
+  return [`${before}{ ${[...conditions(inside).map(asOperand), ''].join(' && ')}`, ` }${after}`];
+}
+
+/**
+ * The query without those of these conditions that are operands of the outermost `&&`.
+ * @param {string} query
+ * @param {string[]} unwanted
  * @returns {string}
  */
-export function withoutFilter(query, condition) {
+export function withoutFilters(query, unwanted) {
+  if (unwanted.length === 0) return query;
   const [before, inside, after] = parts(query) ?? ['', '', ''];
-  const rest = conditions(inside).filter((part) => part !== condition);
-  return `${before}{ ${rest.join(' && ')} }${after}`.replace('{  }', '{ }');
+  const removed = new Set(unwanted);
+  const rest = conditions(inside).filter((part) => !removed.has(part));
+  return before + (rest.length > 0 ? `{ ${rest.join(' && ')} }` : '{ }') + after;
 }
 
-/**
- * @param {string} query
- * @param {string} condition
- * @returns {boolean}
- */
-export const hasFilter = (query, condition) => conditions(parts(query)?.[1] ?? '').includes(condition);
+/** @param {string} query @param {string} condition */
+export const withoutFilter = (query, condition) => withoutFilters(query, [condition]);
 
 /**
  * The conjuncts of a filter: the operands of the outermost `&&`.
  * @param {string} inside the text between the braces
  * @returns {string[]}
  */
-export const conditions = (inside) => (split(inside, '||').length > 1 ? [inside.trim()] : split(inside, '&&'));
+export const conditions = (inside) => (split(inside, '||').length > 1 ? [textOf(inside, tokens(inside))] : split(inside, '&&'));
 
 /**
  * The conditions of a query that is one filter and nothing else.
@@ -261,7 +372,7 @@ export const conditions = (inside) => (split(inside, '||').length > 1 ? [inside.
  */
 export function onlyFilter(query) {
   const [before = '', inside = '', after = ''] = parts(query) ?? ['?'];
-  return (before + after).trim() === '' ? conditions(inside) : undefined;
+  return tokens(before + after).length === 0 ? conditions(inside) : undefined;
 }
 
 /** Whether the node can evaluate a query within one trace, to mark its spans. @param {string} query */
@@ -272,28 +383,47 @@ export const marksSpans = (query) => !!onlyFilter(query) && !tokens(query).some(
  * @param {string} inside
  * @param {string} operator
  */
-function split(inside, operator) {
-  const parts = [];
-  let [depth, start] = [0, 0];
-  for (const { text, from, to } of tokens(inside)) {
-    if (text === '(') depth += 1;
-    else if (text === ')') depth -= 1;
-    else if (text === operator && depth === 0) {
-      parts.push(inside.slice(start, from));
-      start = to;
-    }
+export function split(inside, operator) {
+  /** @type {Token[][]} */
+  const operands = [[]];
+  let depth = 0;
+  for (const token of tokens(inside)) {
+    if (token.text === '(') depth += 1;
+    else if (token.text === ')') depth -= 1;
+    if (token.text === operator && depth === 0) operands.push([]);
+    else operands[operands.length - 1].push(token);
   }
-  return [...parts, inside.slice(start)].map((part) => part.trim()).filter(Boolean);
+  return operands.map((operand) => textOf(inside, operand)).filter(Boolean);
 }
 
 /** @typedef {{ text: string, from: number, to: number }} Token */
 
-const TOKEN = /"(?:\\.|[^"\\])*"?|`[^`]*`?|&&|\|\||&?(?:->>|<<-|>>|<<|!>>|!<<)|[!=<>]=|[=!]~|[{}()|,=<>!+*/^~]|[^\s{}()|,=<>!"`&]+|\S/g;
+const COMMENT = String.raw`//[^\n]*|/\*.*?(?:\*/|$)`;
+const STRING = String.raw`${QUOTED}|\x60[^\x60]*\x60?`;
+const SIGN = String.raw`&&|\|\||&?(?:->>|<<-|>>|<<|!>>|!<<)|[!=<>]=|[=!]~|[{}()|,=<>!+*/^~]`;
+/** After its dot a name may have quoted parts, and backticks and slashes mean nothing. */
+const NAME = String.raw`[a-z]*\.(?:[^\s{}()|,=<>!"&]+|${QUOTED})*`;
+const WORD = String.raw`[^\s{}()|,=<>!"\x60&/]+`;
+const TOKEN = new RegExp(String.raw`(${COMMENT})|${STRING}|${SIGN}|${NAME}|${WORD}|\S`, 'gs');
 
-/** @param {string} query @returns {Token[]} */
+/** Comments are left out. @param {string} query @returns {Token[]} */
 export function tokens(query) {
-  return Array.from(query.matchAll(TOKEN), ({ 0: text, index }) => ({ text, from: index, to: index + text.length }));
+  const matches = [...query.matchAll(TOKEN)].filter(([, comment]) => !comment);
+  return matches.map(({ 0: text, index }) => ({ text, from: index, to: index + text.length }));
 }
+
+/** The text from the first of some tokens to the last. @param {string} query @param {Token[]} some */
+const textOf = (query, some) => query.slice(some[0]?.from ?? 0, some.at(-1)?.to ?? 0);
+
+/** @param {string} query @param {(token: Token, at: number, all: Token[]) => string} replacement */
+export function replaceTokens(query, replacement) {
+  const all = tokens(query);
+  const replaced = all.map((token, at) => query.slice(all[at - 1]?.to ?? 0, token.from) + replacement(token, at, all));
+  return replaced.join('') + query.slice(all.at(-1)?.to ?? 0);
+}
+
+/** Whether a token ends inside quotes, which would swallow a space after it. @param {string} token */
+const isUnclosed = (token) => tokens(`${token} `)[0]?.to > token.length;
 
 const STARTS = ['{', '&&', '||', '('];
 const OPERATORS = ['=', '!=', '=~', '!~', '>', '>=', '<', '<='];
@@ -309,20 +439,29 @@ const OPERATORS = ['=', '!=', '=~', '!~', '>', '>=', '<', '<='];
  * @property {string} before The conditions typed before this one, as a query that may be unfinished
  */
 
+/** The end of the token at the caret. A quote that was just opened would reach into the next condition. @param {string} query @param {number} caret */
+function endOfTyped(query, caret) {
+  const all = tokens(query);
+  const hasOpenQuote = isUnclosed(all.at(-1)?.text ?? '');
+  if (hasOpenQuote) return caret + (/^[^\s{}()|,=<>!"&]*/.exec(query.slice(caret))?.[0].length ?? 0);
+  return all.find(({ to }) => to >= caret)?.to ?? caret;
+}
+
 /**
  * @param {string} query
  * @param {number} caret
  * @returns {Place}
  */
 export function placeAt(query, caret) {
-  const operator = /\}[\s)]*(&?[-<>][-<>]*)$/.exec(query.slice(0, caret))?.[1];
-  if (operator) return { kind: 'operator', from: caret - operator.length, to: caret, typed: operator, name: '', before: '{ }' };
   const all = tokens(query.slice(0, caret));
+  const closing = all.findLast(({ text }) => text === '}');
+  const operator = closing && /^[\s)]*(&?[-<>]+)$/.exec(query.slice(closing.to, caret))?.[1];
+  if (operator) return { kind: 'operator', from: caret - operator.length, to: caret, typed: operator, name: '', before: '{ }' };
   const last = all.at(-1);
   // A word that the caret touches is being typed; operators and closed strings are complete.
-  const isTyped = last?.to === caret && /^[\p{L}\p{N}_."\x60]/u.test(last.text) && !/^(["\x60]).*\1$/s.test(last.text);
+  const isTyped = last?.to === caret && (/^[\p{L}\p{N}_.]/u.test(last.text) || isUnclosed(last.text));
   const from = isTyped ? (all.pop()?.from ?? 0) : caret;
-  const to = isTyped ? caret + (/^[^\s{}()|,=<>!"&]*/.exec(query.slice(caret))?.[0].length ?? 0) : caret;
+  const to = isTyped ? endOfTyped(query, caret) : caret;
   const open = all.findLast(({ text }) => text === '{' || text === '}');
   const start = all.findLast(({ text }) => STARTS.includes(text));
   const [name = '', previous = ''] = ['', '', ...all.map(({ text }) => text)].slice(-2);

@@ -20,7 +20,7 @@ import { maxOf } from '../core/lists.js';
 import { failedOf, firstLabel, SERVICE, total, valuesBy } from '../core/metrics.js';
 import { ERRORS_BAD, FAILURE, measure, shortIds, unhealthyFirst } from '../core/requests.js';
 import { allowed } from '../core/time_range.js';
-import { equals, serviceIs, withFilter } from '../core/traceql.js';
+import { labelIs, serviceIs, withFilter } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
 
 const NEIGHBOURS = 8;
@@ -135,10 +135,10 @@ export async function loadCalls(only, window, show, others = Promise.resolve([])
     const calls = [];
     for (const consumer of busiest(await seriesOf(`${unnamed} | count_over_time() by (${SERVICE})`))) {
       const to = consumer.labels[SERVICE];
-      const [own, by] = [withFilter(unnamed, equals(SERVICE, to)), [SERVICE, 'kind', ...QUEUES]];
+      const [own, by] = [withFilter(unnamed, labelIs(SERVICE, to)), [SERVICE, 'kind', ...QUEUES]];
       for (const { labels } of busiest(await seriesOf(`${own} ->> { } | count_over_time() by (${by})`))) {
         const [service, kind, ...queues] = textsOf(labels, by);
-        const source = `{ ${by.map((name) => equals(name, labels[name])).join(' && ')} }`;
+        const source = `{ ${by.map((name) => labelIs(name, labels[name])).join(' && ')} }`;
         const [q, failed] = [own, withFilter(own, FAILURE)].map((spans) => `${source} <<- ${spans}`);
         const stages = ['count_over_time() by (span:failed)', 'quantile_over_time(duration, 0.95)', WAIT];
         const [counts, ...quantiles] = await Promise.all(stages.map((stage) => seriesOf(`${q} | ${stage}`)));

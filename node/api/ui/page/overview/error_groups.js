@@ -13,7 +13,7 @@ import { clock, count, msOf, shortId } from '../core/format.js';
 import { maxOf, minOf } from '../core/lists.js';
 import { keyOf, SERVICE, stepOf } from '../core/metrics.js';
 import { FAILURE, measure } from '../core/requests.js';
-import { equals, withFilter } from '../core/traceql.js';
+import { labelIs, withFilter } from '../core/traceql.js';
 import { edges, href } from '../core/url_state.js';
 
 /** Each failure once, where it began; and where its own service saw it first, which may be a call. */
@@ -53,7 +53,7 @@ async function loadGroups(failed, window) {
 }
 
 /** @param {Group} group */
-const conditionsOf = ({ labels }) => LABELS.map((label) => equals(label, labels[label]));
+const conditionsOf = ({ labels }) => LABELS.map((label) => labelIs(label, labels[label]));
 
 /**
  * The steps of a curve reach beyond the window, so their sum is not the group's total.

@@ -16,7 +16,7 @@ import { count, inSeconds, percent, perSecond } from '../core/format.js';
 import { maxOf, minOf } from '../core/lists.js';
 import { queryMetrics, total } from '../core/metrics.js';
 import { FAILURE, measure } from '../core/requests.js';
-import { atLeast, equals, splitSymptom } from '../core/traceql.js';
+import { atLeast, labelIs, splitSymptom } from '../core/traceql.js';
 import { go, href, read } from '../core/url_state.js';
 import { resultKey } from './columns.js';
 import { inSameSpan } from './filters.js';
@@ -161,7 +161,7 @@ async function breakdownTable(query, by, window, level = 0) {
       : el('p', `No span of these traces has a plain value of ${by}.`);
 
   const isCut = top.some(({ series }) => series.length >= VALUES_MAX);
-  const listed = isCut ? `| { ${values.map((value) => equals(by, value)).join(' || ')} }` : '';
+  const listed = isCut ? `| { ${values.map((value) => labelIs(by, value)).join(' || ')} }` : '';
   const answers = await run(
     `${selected} ${listed} | count_over_time() by (${by})`,
     `${all} ${listed} | count_over_time() by (${by})`,
@@ -174,7 +174,7 @@ async function breakdownTable(query, by, window, level = 0) {
   });
   groups.sort((a, b) => b.affected - a.affected || b.spans - a.spans);
   const rows = groups.map(({ value, affected, spans, errors, durations }) => {
-    const is = equals(by, value);
+    const is = labelIs(by, value);
     const q = operator ? `{ ${is} } ${operator.replace('<<', '>>')} (${query})` : inSameSpan(query, is);
     return [
       el('a.cut', { href: href({ q }), title: value }, value === 'nil' ? '(none)' : String(value)),

@@ -1,7 +1,7 @@
 /** The chosen columns of a search: the fields of its `select()`, their values in a matching span, and CSV. Pure. */
 
 /** @import { Found } from './results.js' */
-import { onlyFilter, tokens } from '../core/traceql.js';
+import { onlyFilter, split, tokens, unquotedField } from '../core/traceql.js';
 import { inSeconds } from '../core/format.js';
 import { plainText } from '../trace/attribute_value.js';
 
@@ -9,18 +9,17 @@ import { plainText } from '../trace/attribute_value.js';
 export function splitColumns(text) {
   const all = tokens(text);
   /** @type {string[]} */
-  const columns = [];
-  let [query, done] = ['', 0];
-  for (const [at, { text: sign, from }] of all.entries()) {
-    if (sign !== '|' || all[at + 1]?.text !== 'select' || all[at + 2]?.text !== '(') continue;
-    const close = all.findIndex((token, index) => index > at && token.text === ')');
-    if (close < 0) break;
-    const cuts = all.slice(at + 2, close + 1).filter((token) => '(,)'.includes(token.text));
-    columns.push(...cuts.slice(1).map((cut, index) => text.slice(cuts[index].to, cut.from).trim()));
-    query += text.slice(done, from).trimEnd();
-    done = all[close].to;
+  const lists = [];
+  let [query, done, stage] = ['', 0, -1];
+  for (const [at, { text: sign, from, to }] of all.entries()) {
+    if (stage < 0 && sign === '|' && all[at + 1]?.text === 'select' && all[at + 2]?.text === '(') stage = at;
+    else if (stage >= 0 && sign === ')') {
+      lists.push(text.slice(all[stage + 2].to, from));
+      query += text.slice(done, all[stage - 1]?.to ?? 0);
+      [done, stage] = [to, -1];
+    }
   }
-  return { query: query + text.slice(done), columns: [...new Set(columns.filter(Boolean))] };
+  return { query: query + text.slice(done), columns: [...new Set(lists.flatMap((list) => split(list, ',')))] };
 }
 
 /** @param {string} query @param {string[]} columns */
@@ -33,7 +32,7 @@ export const picksSpans = (query) => !onlyFilter(query)?.every((part) => /^[(!]*
 export function resultKey(field) {
   if (/^(parent|root)\./.test(field)) return field;
   const key = field.replace(/^((span|resource|event|link|instrumentation)?\.|span:(?=status|kind))/, '');
-  return key.replace(/"((?:\\.|[^"\\])*)"/g, (_, quoted) => quoted.replace(/\\(.)/g, '$1'));
+  return unquotedField(key);
 }
 
 /** The fields that a search does not return as attributes. @type {[RegExp, (row: Found) => string | undefined][]} */

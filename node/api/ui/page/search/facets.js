@@ -7,7 +7,7 @@ import { button, el, replace } from '../core/dom.js';
 import { count, counted, store, stored } from '../core/format.js';
 import { queryMetrics, SERVICE, total } from '../core/metrics.js';
 import { measure } from '../core/requests.js';
-import { equals } from '../core/traceql.js';
+import { labelIs, replaceTokens } from '../core/traceql.js';
 import { chipsOf, inSameSpan } from './filters.js';
 
 const VALUES_SHOWN = 6;
@@ -24,14 +24,18 @@ const FACETS = new Map([
 ]);
 const openFields = () => (stored('facets') ?? `${SERVICE}\nname`).split('\n').filter(Boolean);
 
+/** @param {string} condition */
+const shortened = (condition) =>
+  replaceTokens(condition, ({ text }) => (text === SERVICE ? 'service' : text)).replace(/^(span[.:]|resource\.|\.(?!\*))/, '');
+
 /** @param {string} query @param {(query: string) => void} ask */
 export function chips(query, ask) {
   /** @param {import('./filters.js').Chip} chip */
-  const chipOf = ({ condition, without }) =>
+  const chipOf = (chip) =>
     el(
       'span.chip',
-      el('span.cut', { title: condition }, condition.replace(SERVICE, 'service').replace(/^(span[.:]|resource\.|\.(?!\*))/, '')),
-      button('×', () => ask(without), { 'aria-label': `Remove the filter ${condition}` }),
+      el('span.cut', { title: chip.condition }, shortened(chip.condition)),
+      button('×', () => ask(chip.without), { 'aria-label': `Remove the filter ${chip.condition}` }),
     );
   const filters = chipsOf(query).filter((filter) => filter.length > 0);
   return filters.length > 0 && el('div.tools.chips', filters.map((filter) => el('span.tools', { title: 'Conditions on one span' }, filter.map(chipOf))));
@@ -57,7 +61,7 @@ function facet(field, query, window, ask) {
       .map(({ labels, value: spans = 0 }) => {
         const [value = 'nil'] = Object.values(labels);
         const text = [el('span.cut', value === 'nil' ? '(none)' : String(value)), el('span.soft', count(spans))];
-        return button(text, () => ask(inSameSpan(query, equals(field, value))), { class: 'facet', title: value, disabled: Number.isNaN(value) });
+        return button(text, () => ask(inSameSpan(query, labelIs(field, value))), { class: 'facet', title: value, disabled: Number.isNaN(value) });
       });
     const more = items.length > VALUES_SHOWN && button('Show more', () => replace(place, items), { class: 'link' });
     replace(place, partialNotice(lack), items.slice(0, VALUES_SHOWN), more);

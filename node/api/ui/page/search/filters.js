@@ -1,6 +1,6 @@
 /** Edits a query for the chips, facets and buttons of a search. Pure. */
 
-import { conditions, onlyFilter, tokens, withFilter, withoutFilter } from '../core/traceql.js';
+import { conditions, filtersOf, onlyFilter, tokens, withFilter, withoutFilter } from '../core/traceql.js';
 
 /** Conditions that say which spans are meant. Any other, such as one on a customer, says which traces. */
 const NAMES_SPANS = /^\(*(resource\.|(span)?\.(db|http|rpc|messaging)\.|(span:)?(name|kind|role|operation|entry|peer|statement|duration))/;
@@ -9,12 +9,13 @@ const NAMES_SPANS = /^\(*(resource\.|(span)?\.(db|http|rpc|messaging)\.|(span:)?
 
 /** The conditions of each filter. @param {string} query @returns {Chip[][]} */
 export function chipsOf(query) {
-  const braces = tokens(query).filter(({ text }) => text === '{' || text === '}');
-  const filters = braces.flatMap(({ text, from }, at) => (text === '{' && braces[at + 1] ? [{ from, to: braces[at + 1].to }] : []));
-  return filters.map(({ from, to }) =>
+  return filtersOf(query).map(({ from, to }) =>
     conditions(query.slice(from + 1, to - 1)).map((condition) => ({
       condition,
-      without: joined(query.slice(0, from), withoutFilter(query.slice(from, to), condition), query.slice(to)),
+      // Built on demand, since each takes a pass over the query.
+      get without() {
+        return joined(query.slice(0, from), withoutFilter(query.slice(from, to), condition), query.slice(to));
+      },
     })),
   );
 }

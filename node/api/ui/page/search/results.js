@@ -7,6 +7,7 @@ import { msOf } from '../core/format.js';
 import { maxOf, minOf } from '../core/lists.js';
 import { SERVICE } from '../core/metrics.js';
 import { FAILURE, FAILURE_REASON } from '../core/requests.js';
+import { literal } from '../core/traceql.js';
 import { textOf } from '../trace/spans.js';
 import { cellOf, csv, resultKey } from './columns.js';
 
@@ -90,7 +91,7 @@ async function searchAmong(traces, condition) {
     const some = traces.slice(at, at + IDS_MAX);
     /** @type {{ traces?: any[] }} */
     const answer = await fetchJson('/api/search', {
-      q: `{ trace:id =~ "${some.map(({ id }) => id.padStart(32, '0')).join('|')}" && ${condition} } | select(${SERVICE})`,
+      q: `{ trace:id =~ ${literal(some.map(({ id }) => id.padStart(32, '0')).join('|'))} && ${condition} } | select(${SERVICE})`,
       limit: some.length,
       spss: 1,
       start: Math.floor(minOf(some.map(({ startMs }) => startMs / 1000))),

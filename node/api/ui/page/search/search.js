@@ -39,7 +39,6 @@ import {
   durationLiteral,
   durationsOf,
   FAILED,
-  hasFilter,
   marksSpans,
   onlyFilter,
   queryOf,
@@ -48,7 +47,7 @@ import {
   slowestFirst,
   soughtText,
   withFilter,
-  withoutFilter,
+  withoutFilters,
   withoutHints,
 } from '../core/traceql.js';
 
@@ -104,7 +103,9 @@ const spanOrders = (columns) => ({
 export function open(root, state, context) {
   const typed = queryOf(state.q ?? '');
   const { query, columns } = isMetrics(typed) ? { query: typed, columns: [] } : splitColumns(withoutHints(typed));
-  const isRunning = hasFilter(query.replace(/span:running\s*=\s*true/, RUNNING), RUNNING) && !!onlyFilter(query);
+  const conditions = onlyFilter(query);
+  const running = conditions?.filter((part) => /^span:running\s*=\s*true$/.test(part)) ?? [];
+  const isRunning = running.length > 0;
   const sought = soughtText(query);
   /** Whether the last column shows the matched spans instead of the services. */
   const showsMatches = isRunning || sought !== undefined;
@@ -113,7 +114,6 @@ export function open(root, state, context) {
   const defaultSort = isRunning || /slowest\s*=\s*true/.test(typed.slice(withoutHints(typed).length)) ? 'took' : 'started';
   const wanted = windowOf(state, searchWindow(state.q));
   const window = allowed(wanted, 'search');
-  const conditions = onlyFilter(query);
   context.title(query === '{ }' ? 'Search' : query);
 
   /** Underlines the position of a query error. @type {typeof errorView} */
@@ -174,7 +174,7 @@ export function open(root, state, context) {
 
   const plot = scatterPlot(
     (fromMs, toMs, low, high) => {
-      let q = (conditions ?? []).filter((part) => part.startsWith('trace:duration')).reduce(withoutFilter, query);
+      let q = withoutFilters(query, (conditions ?? []).filter((part) => part.startsWith('trace:duration')));
       if (low > 0) q = withFilter(q, `trace:duration >= ${durationLiteral(low)}`);
       if (high < Infinity) q = withFilter(q, `trace:duration <= ${durationLiteral(high)}`);
       ask(q, between(fromMs, toMs));
@@ -233,7 +233,7 @@ export function open(root, state, context) {
   const tools = el(
     'div.tools',
     button('Errors', toggleErrors, { 'aria-pressed': !!failure }),
-    button('Running', () => ask((isRunning ? withoutFilter : withFilter)(query, RUNNING), { sort: null }), { 'aria-pressed': isRunning }),
+    button('Running', () => ask(isRunning ? withoutFilters(query, running) : withFilter(query, RUNNING), { sort: null }), { 'aria-pressed': isRunning }),
     button('Slower than p95', () =>
       attempt(problems, async () => {
         const { spans, field } = durationsOf(query);
@@ -530,7 +530,7 @@ export function open(root, state, context) {
   async function nothing() {
     const alone = conditions && conditions.length > 1 ? conditions.slice(0, ASKED_MAX) : [];
     const [last, ...others] = await Promise.all([query, ...alone.map((one) => `{ ${one} }`)].map(nearest));
-    const apart = (conditions ?? []).reduce(inSameTrace, '{ }');
+    const apart = (conditions ?? []).map((one) => `{ ${one} }`).join(' && ');
     const matchesApart = alone.length > 0 && others.every(Boolean) && (await nearest(apart));
     return el(
       'div.nothing',

@@ -14,7 +14,7 @@ import { tokens } from '../core/traceql.js';
 const CURVES_MAX = 20;
 
 /** Whether the answer of a query is numbers over time and not traces. @param {string} query */
-export const isMetrics = (query) => tokens(query).some(({ text }) => /^(rate|compare|.*_over_time)$/.test(text));
+export const isMetrics = (query) => tokens(query).some(({ text }) => /^(rate|compare|\w+_over_time)$/.test(text));
 
 /** The unit of a query's values. Arithmetic between series has none. @param {string} query */
 export function formatOf(query) {

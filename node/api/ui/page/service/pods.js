@@ -12,7 +12,7 @@ import { clock, count, inSeconds } from '../core/format.js';
 import { maxOf } from '../core/lists.js';
 import { totalOf } from '../core/metrics.js';
 import { inService, requestsOf, unhealthyFirst } from '../core/requests.js';
-import { equals, withFilter } from '../core/traceql.js';
+import { equals, escapeRegex, literal, withFilter } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
 
 const POD = ['resource.k8s.pod.name', 'resource.host.name', 'resource.service.instance.id'];
@@ -66,7 +66,7 @@ export function podsPanel(id, rangeOf, mark) {
     function groups(key, fields) {
       const all = Array.from(Map.groupBy(rows, key), ([name, own]) => {
         const isHash = fields === RELEASE && !own[0].release;
-        const condition = isHash ? `${POD[0]} =~ ".*-${name}-.*"` : `(${fields.map((field) => equals(field, name)).join(' || ')})`;
+        const condition = isHash ? `${POD[0]} =~ ${literal(`.*-${escapeRegex(name)}-.*`)}` : `(${fields.map((field) => equals(field, name)).join(' || ')})`;
         const q = withFilter(requestsOf(`{ ${inService(id)} }`, own[0]), condition);
         return { name, own, points: sum(own), q, share: together(own) };
       });

@@ -10,7 +10,7 @@ import { button, el, replace } from '../core/dom.js';
 import { count, inSeconds, percent } from '../core/format.js';
 import { failedOf, keyOf, total } from '../core/metrics.js';
 import { FAILURE, measure } from '../core/requests.js';
-import { equals, withFilter } from '../core/traceql.js';
+import { equals, labelIs, withFilter } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
 import { textOf, toTrace } from '../trace/spans.js';
 
@@ -24,7 +24,7 @@ const COLUMNS = { Statement: '', 'Total time': 'number', Share: 'number', Calls:
 /** The whole statement of a match, which only its trace has. @param {string} q @param {Window} window */
 async function wholeText(q, { params }) {
   const { traces: [found] = [] } = await fetchJson('/api/search', { q, limit: 1, spss: 1, ...params });
-  const answer = found && (await fetchJson(`/api/v2/traces/${found.traceID}`, { q: `{ span:id = "${found.spanSet.spans[0].spanID}" }` }));
+  const answer = found && (await fetchJson(`/api/v2/traces/${found.traceID}`, { q: `{ ${equals('span:id', found.spanSet.spans[0].spanID)} }` }));
   const texts = toTrace(answer?.trace ?? {}).spans.flatMap(({ sent }) => STATEMENT.map((key) => textOf(sent.attributes, key)));
   return texts.find(Boolean) ?? 'No trace with this statement is in the window any more.';
 }
@@ -52,7 +52,7 @@ export function statementsPanel(spans, scopeOf) {
     const costliest = times.series.toSorted((a, b) => (b.value ?? 0) - (a.value ?? 0));
     await show(
       costliest.map(({ labels, value: seconds = 0 }) => () => {
-        const q = withFilter(called, equals(ID, labels[ID]));
+        const q = withFilter(called, labelIs(ID, labels[ID]));
         const calls = countsById.get(labels[ID]) ?? [];
         return [
           textCell(labels[TEXT] ?? '', q, part),

@@ -4,7 +4,7 @@
 
 /** @import { AnyValue, KeyValue } from './spans.js' */
 import { indentedJson } from '../core/json.js';
-import { attribute, literal } from '../core/traceql.js';
+import { attribute, literal, scalarOf } from '../core/traceql.js';
 
 /** Conditions with longer values would not fit into a URL. */
 const CONDITION_CHARS_MAX = 1000;
@@ -70,15 +70,8 @@ export function attributesContain(attributes, text) {
  * @returns {string | undefined}
  */
 export function condition(scope, { key, value = {} }, operator = '=') {
-  const text = value.stringValue !== undefined ? literal(value.stringValue) : numberOrBool(value);
-  if (text === undefined || text.length > CONDITION_CHARS_MAX) return undefined;
-  return `${attribute(scope, key)} ${operator} ${text}`;
-}
-
-/** @param {AnyValue} value */
-function numberOrBool({ intValue, doubleValue, boolValue }) {
-  if (boolValue !== undefined) return String(boolValue);
-  const number = intValue ?? doubleValue;
-  if (number === undefined || !Number.isFinite(Number(number))) return undefined;
-  return String(number);
+  const scalar = scalarOf(value);
+  const hasLiteral = typeof scalar !== 'number' || Number.isFinite(scalar);
+  if (!hasLiteral || literal(scalar).length > CONDITION_CHARS_MAX) return undefined;
+  return `${attribute(scope, key)} ${operator} ${literal(scalar)}`;
 }

@@ -13,7 +13,7 @@ import { fetchJson } from '../core/api_client.js';
 import { idOf } from '../core/format.js';
 import { BY_OPERATION, queryMetrics, operationOf } from '../core/metrics.js';
 import { textOf } from './spans.js';
-import { rootIs } from '../core/traceql.js';
+import { equals, rootIs } from '../core/traceql.js';
 import { SPAN } from './tree.js';
 
 /** @typedef {{p50: number, p95: number}} Usual Nanoseconds. */
@@ -131,7 +131,7 @@ export async function usualTrace(trace, root, median) {
  */
 export async function linksTo(trace, spanId) {
   const { start, after } = around(trace);
-  const q = `{ link:traceID = "${idOf(trace.spans[0]?.sent.traceId)}" && link:spanID = "${spanId}" } | select(resource.service.name)`;
+  const q = `{ ${equals('link:traceID', idOf(trace.spans[0]?.sent.traceId))} && ${equals('link:spanID', spanId)} } | select(resource.service.name)`;
   /** @type {{ traces?: { traceID: string, spanSets?: { spans: any[] }[] }[] }} */
   const { traces = [] } = await fetchJson('/api/search', { q, limit: 20, spss: 3, start, end: after });
   return traces.flatMap(({ traceID, spanSets }) =>

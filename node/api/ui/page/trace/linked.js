@@ -11,6 +11,7 @@ import { el, replace, svg } from '../core/dom.js';
 import { count, counted, duration, idOf, shortId } from '../core/format.js';
 import { maxOf, minOf } from '../core/lists.js';
 import { allowed } from '../core/time_range.js';
+import { equals } from '../core/traceql.js';
 import { go, href, windowOf } from '../core/url_state.js';
 import { follow, HOP_TRACES_MAX, HOPS_MAX, linksOf, rowsBeyond } from './linked_traces.js';
 import { nanosSince, toTrace } from './spans.js';
@@ -24,7 +25,7 @@ async function searchLinking(hops) {
   const start = Math.floor(minOf(hops.map(({ trace }) => Number(trace.base))) / 1e9) - SKEW_SECONDS;
   const end = Math.ceil(maxOf(hops.map(({ trace }) => Number(trace.base) + trace.end)) / 1e9) + AFTER_SECONDS;
   const { seconds } = allowed(windowOf({ start: `${start}`, end: `${end}` }), 'search');
-  const q = `{ ${hops.map(({ id }) => `link:traceID = "${id}"`).join(' || ')} }`;
+  const q = `{ ${hops.map(({ id }) => equals('link:traceID', id)).join(' || ')} }`;
   /** @type {{ traces?: { traceID: string }[], lack: string }} */
   const { traces = [], lack } = await fetchJson('/api/search', {
     q,

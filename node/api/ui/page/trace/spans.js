@@ -7,6 +7,7 @@
  */
 
 import { FAILURE_REASON } from '../core/requests.js';
+import { EXACT_CHARS_MAX } from '../core/traceql.js';
 
 /** @typedef {{key: string, value?: AnyValue}} KeyValue */
 /**
@@ -73,7 +74,8 @@ const ADDED = [ROLE, FAILURE_REASON, CRITICAL_PATH, SELF_TIME];
 export function toTrace({ resourceSpans = [] }) {
   /** @type {Span[]} */
   const spans = resourceSpans.flatMap(({ resource = {}, scopeSpans = [] }) => {
-    const service = textOf(resource.attributes, 'service.name');
+    // The views copy the name into a key for each span. Filters use only the start of so long a name anyway.
+    const service = textOf(resource.attributes, 'service.name').slice(0, EXACT_CHARS_MAX + 1).toWellFormed();
     return scopeSpans.flatMap(({ scope = {}, spans = [] }) =>
       spans.map(({ attributes, ...rest }) => {
         const failure = textOf(attributes, FAILURE_REASON);

@@ -23,7 +23,7 @@ import { criticalPath } from './critical_path.js';
 import { attempt } from '../components/error_view.js';
 import { toTrace } from './spans.js';
 import { hasNeverEnded, runningText } from '../core/running.js';
-import { idAsValue, marksSpans } from '../core/traceql.js';
+import { equals, idAsValue, marksSpans } from '../core/traceql.js';
 import { rootOf, SPAN, toRows } from './tree.js';
 import { matchesOf, operation, unusualRows, usualOf, usualTrace } from './baseline.js';
 import { Viewer } from './viewer.js';
@@ -86,7 +86,7 @@ async function download(id) {
 /** @param {string} id */
 function showKeepRule(id) {
   const { retention, thin_after } = settings;
-  const rule = `- '{ trace:id = "${id}" }'`;
+  const rule = `- '{ ${equals('trace:id', id)} }'`;
   const advice = thin_after
     ? `Add this line under keep in the limits before the trace is ${thin_after} old. The trace then stays for ${retention}.`
     : `This line alone keeps nothing, because all traces are deleted after ${retention}. Add it under keep in the limits, ` +
@@ -98,7 +98,7 @@ function showKeepRule(id) {
 async function openAsSpanId(span) {
   if (!/^[\da-f]{16}$/i.test(span)) return false;
   const since = `${settings.search_range_max_seconds}s`;
-  const { traces = [] } = await fetchJson('/api/search', { q: `{ span:id = "${span}" }`, limit: 1, spss: 1, since });
+  const { traces = [] } = await fetchJson('/api/search', { q: `{ ${equals('span:id', span)} }`, limit: 1, spss: 1, since });
   // A root span may have the id of its trace, which has then just arrived.
   const isFound = traces.length > 0 && traces[0].traceID !== span;
   if (isFound) go({ trace: traces[0].traceID, span }, { push: false });

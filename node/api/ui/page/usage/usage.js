@@ -9,7 +9,7 @@ import { fetchJson, pause } from '../core/api_client.js';
 import { button, el, replace, table } from '../core/dom.js';
 import { clock, count, counted, inSeconds, percent, short, size } from '../core/format.js';
 import { maxOf } from '../core/lists.js';
-import { equals, serviceIs } from '../core/traceql.js';
+import { attribute, equals, serviceIs, withFilter } from '../core/traceql.js';
 import { between, go, href } from '../core/url_state.js';
 import { cumulative, daily, forecast } from './curves.js';
 
@@ -20,7 +20,17 @@ const WAIT_MS = 5000;
 /** Rows of a table until all are asked for. */
 const ROWS = 12;
 /** The node names in parentheses all that is no attribute, service or span name. @param {string} name */
-const isNamed = (name) => !/^\(.*\)$/.test(name);
+const isNamed = (name) => !/^\(.*\)$/s.test(name);
+
+/** The spans with an attribute. @param {string} name Its scope, a dot, and its key without quotes */
+export function attributeFilter(name) {
+  const dot = name.indexOf('.');
+  return `{ ${attribute(name.slice(0, dot), name.slice(dot + 1))} != nil }`;
+}
+
+/** @param {string} service @param {string} name */
+export const spanNameFilter = (service, name) =>
+  [isNamed(service) ? serviceIs(service) : '', isNamed(name) ? equals('name', name) : ''].reduce(withFilter, '{ }');
 
 /** @type {Record<string, string>} */
 const WAITING = {
@@ -86,18 +96,13 @@ function breakdownOf({ isSampled, spansRead, attributes, services, spanNames }, 
   /** @param {Child} text @param {string | false} address */
   const link = (text, address) => (address ? el('a.cut', { href: address }, text) : el('span.cut.soft', text));
   /** @param {Share} share */
-  const attribute = ({ name }) => {
-    const field = /^[\w.]+$/.test(name) ? name : name.replace(/\.(.*)/s, (_, key) => `.${JSON.stringify(key)}`);
-    return link(name, isNamed(name) && href({ q: `{ ${field} != nil }` }));
-  };
+  const attributeName = ({ name }) => link(name, isNamed(name) && href({ q: attributeFilter(name) }));
   /** @param {Share} share */
   const spanName = ({ name, service }) =>
-    service === undefined
-      ? link(name, false)
-      : link(serviceLabel(service, name), href({ q: `{ ${isNamed(service) ? `${serviceIs(service)} && ` : ''}${equals('name', name)} }` }));
+    service === undefined ? link(name, false) : link(serviceLabel(service, name), href({ q: spanNameFilter(service, name) }));
   return [
     el('p.soft', isSampled ? `Estimated from a sample of ${count(spansRead)} spans.` : 'Counted in all blocks.', ' Sizes are after compression.'),
-    bars('Attribute', attributes, total, attribute),
+    bars('Attribute', attributes, total, attributeName),
     el(
       'div.two',
       bars('Service', services, total, ({ name }) => (isNamed(name) ? link(serviceLabel(name), href({ service: name })) : link(name, false))),
