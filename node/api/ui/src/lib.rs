@@ -88,6 +88,7 @@ files![
     "map/layout.js",
     "map/map.js",
     "map/namespaces.js",
+    "map/vertex.js",
     "overview/charts.js",
     "overview/error_groups.js",
     "overview/live_screen.js",

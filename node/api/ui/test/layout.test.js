@@ -54,3 +54,8 @@ test('in a tall drawing a service stays level with its callees', () => {
   const { places } = layout(calls, new Set());
   for (const name of 'abcde') assert.equal(places.get(name)?.row, places.get(`${name}2`)?.row);
 });
+
+test('a line to a service with a line break in its name has its columns', () => {
+  const calls = ['ab', 'bc', 'ac'].map(([from, to]) => ({ from, to: to.replace('c', 'c\nd') }));
+  assert.deepEqual(Array.from(layout(calls, new Set()).places.values(), ({ column }) => column), [0, 1, 1, 2]);
+});

@@ -7,11 +7,12 @@ import './browser.js';
 import { endsOf, quickPart, ratesOf } from '../page/core/counts.js';
 import { inEnvironment } from '../page/core/environment.js';
 import { shortIds, unhealthyFirst } from '../page/core/requests.js';
-import { callOf, serviceAt, servicesIn } from '../page/map/calls.js';
+import { callOf, servicesIn } from '../page/map/calls.js';
 import { collapsed } from '../page/map/namespaces.js';
 import { forLongestTraces } from '../page/overview/screen_counts.js';
 import { releaseOf, rollouts } from '../page/service/pods.js';
 import { frameStarts } from '../page/endpoint/call_tree.js';
+import { serviceAt, vertexOf } from '../page/map/vertex.js';
 
 test('the environment narrows every filter, and its name stays a value', () => {
   const is = String.raw`(resource.deployment.environment.name = "a\"}" || resource.deployment.environment = "a\"}")`;
@@ -42,6 +43,10 @@ test('only services that share a name are told apart by their namespaces', () =>
   const rows = ['api', 'mail'].map((peer) => ({ service: 'api', namespace: 'shop', type: 'service', peer, peerNamespace: 'billing' }));
   const callees = rows.map((row) => serviceAt(callOf(row, '{ }', shortIds(servicesIn(rows))).to));
   assert.deepEqual(callees, [{ service: 'api', namespace: 'billing' }, { service: 'mail' }]);
+});
+
+test('a tab in the name of a service does not make it a database', () => {
+  for (const id of [{ service: 'a\tmysql' }, { service: '␛t\t', namespace: '\t' }]) assert.deepEqual(serviceAt(vertexOf(id)), id);
 });
 
 test('services outside the open namespace become their namespace', () => {

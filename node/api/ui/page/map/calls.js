@@ -1,6 +1,6 @@
 /**
- * The calls between services, from the node's counts, with the queries that find their spans. A vertex is a service, or a name and a
- * type with a tab between them. Links cross traces, so the waits and sources of consumers with links take scans, which come later.
+ * The calls between services, from the node's counts, with the queries that find their spans. Links cross traces, so the waits and
+ * sources of consumers with links take scans, which come later.
  */
 
 /** @import { Counts, Row } from '../core/counts.js' */
@@ -22,6 +22,7 @@ import { ERRORS_BAD, FAILURE, measure, shortIds, unhealthyFirst } from '../core/
 import { allowed } from '../core/time_range.js';
 import { labelIs, serviceIs, withFilter } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
+import { isAt, partsOf, serviceAt, toVertex, vertexOf } from './vertex.js';
 
 const NEIGHBOURS = 8;
 const WAIT = 'quantile_over_time(link:wait, 0.95)';
@@ -35,21 +36,6 @@ const textsOf = (labels, names) => names.map((name) => (labels[name] === 'nil' ?
 
 /** @param {string[]} keys @param {string} test */
 const anyOf = (keys, test) => keys.map((key) => `span.${key} ${test}`).join(' || ');
-
-/** A service's vertex has an empty type, if it needs a namespace. @param {ServiceId} id */
-export const vertexOf = ({ service, namespace }) => (namespace === undefined ? service : `${service}\t\t${namespace}`);
-
-/** The inverse of `vertexOf`. Any other vertex is the `service` as a whole. @param {string} vertex @returns {ServiceId} */
-export function serviceAt(vertex) {
-  const [service, type, namespace] = vertex.split('\t');
-  return type === '' ? { service, namespace } : { service: vertex };
-}
-
-/** Whether a vertex is this service, or one of its name. @param {string} vertex @param {ServiceId} id */
-export function isAt(vertex, { service, namespace }) {
-  const own = serviceAt(vertex);
-  return own.service === service && (namespace === undefined || namespace === (own.namespace ?? namespace));
-}
 
 /** @param {Row} row @returns {ServiceId} */
 const calleeOf = ({ peer, peerNamespace }) => ({ service: peer, namespace: peerNamespace });
@@ -74,8 +60,8 @@ export const servicesIn = (rows) => [...rows, ...rows.filter(({ type }) => type 
 export function callOf(row, filter, idOf = shortIds([])) {
   const { type, peer, system } = row;
   const service = vertexOf(idOf(row));
-  const database = peer ? `${peer}\t${system || type}` : `${system}\t${type}`;
-  const untraced = type === 'database' ? database : `${peer}\t${type === 'host' ? 'outside' : 'queue'}`;
+  const database = peer ? toVertex(peer, system || type) : toVertex(system ?? '', type);
+  const untraced = type === 'database' ? database : toVertex(peer, type === 'host' ? 'outside' : 'queue');
   const vertex = type === 'service' ? vertexOf(idOf(calleeOf(row))) : untraced;
   const [from, to] = type === 'consumes' ? [vertex, service] : [service, vertex];
   return {
@@ -134,8 +120,8 @@ export async function loadCalls(only, window, show, others = Promise.resolve([])
     /** @type {Call[]} */
     const calls = [];
     for (const consumer of busiest(await seriesOf(`${unnamed} | count_over_time() by (${SERVICE})`))) {
-      const to = consumer.labels[SERVICE];
-      const [own, by] = [withFilter(unnamed, labelIs(SERVICE, to)), [SERVICE, 'kind', ...QUEUES]];
+      const to = toVertex(textsOf(consumer.labels, [SERVICE])[0]);
+      const [own, by] = [withFilter(unnamed, labelIs(SERVICE, consumer.labels[SERVICE])), [SERVICE, 'kind', ...QUEUES]];
       for (const { labels } of busiest(await seriesOf(`${own} ->> { } | count_over_time() by (${by})`))) {
         const [service, kind, ...queues] = textsOf(labels, by);
         const source = `{ ${by.map((name) => labelIs(name, labels[name])).join(' && ')} }`;
@@ -144,7 +130,8 @@ export async function loadCalls(only, window, show, others = Promise.resolve([])
         const [counts, ...quantiles] = await Promise.all(stages.map((stage) => seriesOf(`${q} | ${stage}`)));
         const [p95, wait] = quantiles.map((series) => (series[0]?.value ?? NaN) * 1e9);
         // A linked consumer names the queue that it read, not one that it wrote to.
-        const from = kind !== 'consumer' && queues.some(Boolean) ? `${queues.find(Boolean)}\tqueue` : service;
+        const queue = kind !== 'consumer' && queues.find(Boolean);
+        const from = queue ? toVertex(queue, 'queue') : toVertex(service);
         if (total(counts) > 0 && from !== to)
           calls.push({ from, to, q, failed, calls: total(counts), errors: total(failedOf(counts)) / total(counts), p95, wait });
       }
@@ -158,7 +145,7 @@ export async function loadCalls(only, window, show, others = Promise.resolve([])
   ]);
   const isPart = part.seconds < window.seconds;
   if (isPart && linked.length > 0) lacks.push(`calls that only links show are those of the newest ${inSeconds(part.seconds)}`);
-  const waits = valuesBy(waited, ({ labels }) => `${firstLabel(labels, QUEUES)[1]}\tqueue\n${labels[SERVICE]}`);
+  const waits = valuesBy(waited, ({ labels }) => `${toVertex(firstLabel(labels, QUEUES)[1], 'queue')}\n${toVertex(String(labels[SERVICE]))}`);
   const withWaits = counted.map((call) => ({ ...call, wait: (waits.get(`${call.from}\n${call.to}`) ?? NaN) * 1e9 }));
   show(merged([...withWaits, ...linked].map((call) => ({ ...call, isRecentWait: isPart }))), answer, true);
   return lacks;
@@ -194,7 +181,7 @@ export function merged(calls) {
 
 /** @param {string} vertex */
 export function vertexLabel(vertex) {
-  const [name, type, namespace] = vertex.split('\t');
+  const [name, type, namespace] = partsOf(vertex);
   if (type === 'namespace') return [name, el('span.soft', ` ${type}`)];
   return type
     ? [el('a', { href: href({ peer: name, type }) }, name), el('span.soft', ` ${type}`)]

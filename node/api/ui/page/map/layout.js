@@ -44,7 +44,7 @@ export function layout(calls, roots) {
     const first = (distance.get(from) ?? 0) + 1;
     return [from, ...Array.from({ length: Math.max(0, (distance.get(to) ?? 0) - first) }, (_, at) => `${to}\n${first + at}`), to];
   });
-  const columns = [...Map.groupBy(new Set(ways.flat()), (name) => distance.get(name) ?? Number(name.split('\n')[1]))].sort(
+  const columns = [...Map.groupBy(new Set(ways.flat()), (name) => distance.get(name) ?? Number(name.split('\n').at(-1)))].sort(
     ([a], [b]) => a - b,
   );
   /** @param {string[]} items */

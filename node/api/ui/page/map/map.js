@@ -21,10 +21,11 @@ import { withProgress } from '../components/panel.js';
 import { pagedTable, refresh } from '../components/tables.js';
 import { ERRORS_BAD, inService, shortIds } from '../core/requests.js';
 import { allowed, rangeNote } from '../core/time_range.js';
-import { byHealth, callCells, callColumns, hasWait, isAt, loadCalls, serviceAt, servicesIn, vertexLabel, vertexOf } from './calls.js';
+import { byHealth, callCells, callColumns, hasWait, loadCalls, servicesIn, vertexLabel } from './calls.js';
 import { attempt, partialNotice } from '../components/error_view.js';
 import { maxOf } from '../core/lists.js';
 import { withFilter } from '../core/traceql.js';
+import { isAt, partsOf, serviceAt, vertexOf } from './vertex.js';
 
 const WINDOW = '15m';
 /** Only the unhealthy and the busiest calls are drawn; more lines cannot be told apart. A part of a large map fans out more. */
@@ -119,7 +120,7 @@ export function open(root, state, context) {
 
   /** The first click on a service shows its neighbours, the second its traces. @param {string} vertex */
   function linkOf(vertex) {
-    const [name, type] = vertex.split('\t');
+    const [name, type] = partsOf(vertex);
     if (type === 'namespace') return { title: namespaceName(name), href: href({ ...whole, namespace: name }) };
     const { service, namespace } = read();
     if (service === undefined || !isAt(vertex, { service, namespace })) return { title: vertex, href: href({ ...whole, ...serviceAt(vertex) }) };
@@ -194,7 +195,7 @@ export function open(root, state, context) {
 }
 
 /** Whether a vertex is this service or peer. @param {string} vertex @param {string} [name] */
-const isNamed = (vertex, name) => vertex.split('\t')[0] === name;
+const isNamed = (vertex, name) => partsOf(vertex)[0] === name;
 
 /** Whether a call lies between the users and a cause. @param {Call} call @param {Cause[]} causes */
 const isOnWay = ({ from, to }, causes) => causes.some(({ path }) => path.some((name, at) => isNamed(from, name) && isNamed(to, path[at + 1])));
@@ -255,7 +256,7 @@ function drawing(calls, services, causes, room, link) {
   const nodes = vertices.map((name) => {
     const { failed = 0, requests = 0 } = services.get(name) ?? {};
     const [x, y] = at(name);
-    const [label, type = '', namespace] = name.split('\t');
+    const [label, type = '', namespace] = partsOf(name);
     const waits = calls.filter((call) => call.from === name && hasWait(call)).map(({ wait = 0 }) => wait);
     const isCause = causes.some(({ service }) => isNamed(name, service));
     return el(

@@ -7,7 +7,8 @@ import { el } from '../core/dom.js';
 import { count, counted, percent } from '../core/format.js';
 import { ERRORS_BAD, unhealthyFirst } from '../core/requests.js';
 import { href } from '../core/url_state.js';
-import { merged, serviceAt } from './calls.js';
+import { merged } from './calls.js';
+import { serviceAt, toVertex } from './vertex.js';
 
 /** @typedef {{ name: string, namespace: string, requests: number, failed: number }} Service */
 
@@ -27,7 +28,7 @@ export function collapsed(calls, services, open) {
   /** Beside an open namespace, another is drawn once as a caller and once as a callee. @param {string} vertex @param {string} side */
   function end(vertex, side) {
     const namespace = services.get(vertex)?.namespace;
-    return namespace === undefined || namespace === open ? vertex : `${namespace}\tnamespace\t${open === undefined ? '' : side}`;
+    return namespace === undefined || namespace === open ? vertex : toVertex(namespace, 'namespace', open === undefined ? '' : side);
   }
   const kept = open === undefined ? calls.filter(({ from, to }) => services.has(from) && services.has(to)) : calls;
   return merged(

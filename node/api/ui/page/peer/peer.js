@@ -13,9 +13,10 @@ import { endsOf, loadCounts, ratesOf, together } from '../core/counts.js';
 import { el, replace } from '../core/dom.js';
 import { perSecond } from '../core/format.js';
 import { shortIds } from '../core/requests.js';
-import { escapeRegex, literal, serviceIs, withFilter } from '../core/traceql.js';
+import { equals, escapeRegex, literal, serviceIs, withFilter } from '../core/traceql.js';
 import { between, go, href, windowOf } from '../core/url_state.js';
 import { byHealth, callCells, callColumns, callOf, loadCalls, servicesIn, vertexLabel } from '../map/calls.js';
+import { toVertex } from '../map/vertex.js';
 import { errorsPanel } from '../overview/error_groups.js';
 import { statementsPanel } from '../service/statements.js';
 
@@ -24,8 +25,7 @@ const CURVES_MAX = 8;
 const ROWS = 10;
 /** Naming the callers lets a scan skip the traces of other services. More would make the URL too long. */
 const NAMED_MAX = 20;
-/** @type {Record<string, string>} */
-const KINDS = { outside: 'External host', queue: 'Queue', database: 'Database' };
+const KINDS = new Map(Object.entries({ outside: 'External host', queue: 'Queue', database: 'Database' }));
 
 /** The spans of all calls to one peer. Pure. @param {Row[]} rows */
 export function peerFilter(rows) {
@@ -33,9 +33,9 @@ export function peerFilter(rows) {
   const services = [...new Set(rows.map(({ service }) => serviceIs(service)))];
   const condition =
     {
-      database: `span:peerType = "database" && span:peer = ${literal([system, peer].filter(Boolean).join('://'))}`,
+      database: `span:peerType = "database" && ${equals('span:peer', [system, peer].filter(Boolean).join('://'))}`,
       host: `span:peerType = "host" && span:peer =~ ${literal(`${escapeRegex(peer)}(:\\d+)?`)}`,
-    }[type] ?? `span:peerType =~ "produces|consumes" && span:peer = ${literal(peer)}`;
+    }[type] ?? `span:peerType =~ "produces|consumes" && ${equals('span:peer', peer)}`;
   return withFilter(services.length <= NAMED_MAX ? `{ ${services.join(' || ')} }` : '{ }', condition);
 }
 
@@ -78,14 +78,14 @@ function rateChart(counts, rows, q) {
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
   const { peer = '', type = '' } = state;
-  const vertex = `${peer}\t${type}`;
+  const vertex = toVertex(peer, type);
   const whole = windowOf(state);
   context.title(peer);
   attempt(root, async () => {
     const counts = await loadCounts('call', whole, { steps: STEPS });
     const idOf = shortIds(servicesIn(counts.rows));
     const rows = counts.rows.filter((row) => callOf(row, '{ }')[row.type === 'consumes' ? 'from' : 'to'] === vertex);
-    const head = el('div.trace-head', el('h1', peer), el('span.soft', KINDS[type] ?? `Database (${type})`));
+    const head = el('div.trace-head', el('h1', peer), el('span.soft', KINDS.get(type) ?? `Database (${type})`));
     if (rows.length === 0) return void replace(root, head, el('div.nothing', nothingIn(whole)));
 
     const q = peerFilter(rows);
