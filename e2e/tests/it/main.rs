@@ -75,5 +75,6 @@ mod ui_agents;
 mod ui_async;
 mod ui_causes;
 mod ui_counts;
+mod ui_filters;
 mod ui_sign_in;
 mod ui_trace;

@@ -40,6 +40,8 @@ test('a condition has the type of its value', () => {
     [{ key: 'a', value: { arrayValue: {} } }, undefined],
     [{ key: 'a', value: { stringValue: 'x'.repeat(60_000) } }, undefined],
     [{ key: 'a' }, undefined],
+    [{ key: 'a\0', value: { boolValue: true } }, undefined],
+    [{ value: { boolValue: true } }, 'span."" = true'],
   ];
   for (const [attribute, expected] of cases) assert.equal(condition('span', attribute), expected);
   assert.equal(condition('resource', { key: 'a', value: { intValue: 1 } }, '!='), 'resource.a != 1');

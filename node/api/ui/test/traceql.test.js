@@ -240,9 +240,11 @@ test('a label without an exact literal gives a wider condition', () => {
     ['.a', 'ab… [9,999 bytes; whole in its trace]', '(.a >= "ab" && .a < "ac")'],
     ['.a', '\u{10FFFF}'.repeat(2000), `.a >= "${'\u{10FFFF}'.repeat(500)}"`],
     ['.a', scalarOf({ doubleValue: 'NaN' }), '.a != nil'],
-    ['.a', scalarOf({ arrayValue: {} }), '.a != nil'],
     ['.a', 'nil', '(.a = nil || .a = "nil")'],
     ['.a', undefined, '.a = nil'],
+    ['.a', '[9007199254740993,"b",null]', String.raw`(.a = "[9007199254740993,\"b\",null]" || (.a = 9007199254740993 && .a = "b" && .a != nil))`],
+    ['name', '[1]', 'name = "[1]"'],
+    ['rootServiceName', 'unknown_service', '(rootServiceName = "unknown_service" || !(rootServiceName != ""))'],
     ['name', 'nil', 'name = "nil"'],
     ['llm:cost', 'nil', 'llm:cost = nil'],
   ]) {

@@ -112,7 +112,7 @@ function withLists(node) {
 }
 
 /** @param {KeyValue[]} attributes @returns {Map<string, any>} */
-const valuesOf = (attributes = []) => new Map(attributes.map(({ key, value }) => [key, toPlain(value)]));
+const valuesOf = (attributes = []) => new Map(attributes.map(({ key = '', value }) => [key, toPlain(value)]));
 
 /** Messages that came as an event each. @param {Span} span @param {RegExp} pattern of event names; captures the role */
 function fromEvents({ sent: { events = [] } }, pattern) {

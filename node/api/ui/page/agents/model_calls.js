@@ -44,7 +44,7 @@ export function modelOf(span) {
 const STEP_KEYS = new Set([...names.LLM_KIND, ...names.LLM_MODEL, ...names.LLM_TOOL]);
 
 /** Whether a span is any step of an agent: a model call, a tool call, or a span that wraps them. @param {Span} span */
-export const isStep = ({ sent }) => !!sent.attributes?.some(({ key }) => STEP_KEYS.has(key));
+export const isStep = ({ sent }) => !!sent.attributes?.some(({ key = '' }) => STEP_KEYS.has(key));
 
 /** A regular expression would backtrack over a long name once for each `*`. @param {string} pattern @param {string} text */
 function matchesGlob(pattern, text) {

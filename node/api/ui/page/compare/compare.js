@@ -51,7 +51,7 @@ const signed = (ns) => (ns === 0 ? '0' : `${ns > 0 ? '+' : '−'}${duration(Math
 
 /** The statement of a call to a database, or the message of an error. @param {import('../trace/spans.js').Span} span */
 function gist({ sent }) {
-  const statement = sent.attributes?.find(({ key }) => STATEMENT.includes(key))?.value?.stringValue;
+  const statement = sent.attributes?.find(({ key = '' }) => STATEMENT.includes(key))?.value?.stringValue;
   return [statement, sent.status?.message].filter(Boolean).join(': ');
 }
 

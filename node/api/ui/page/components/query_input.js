@@ -10,7 +10,7 @@ import { fetchJson, pause } from '../core/api_client.js';
 import { el, replace, set } from '../core/dom.js';
 import { store, stored } from '../core/format.js';
 import { allowed } from '../core/time_range.js';
-import { ANY_ATTRIBUTE, aroundNextCondition, attribute, literal, placeAt, tokens } from '../core/traceql.js';
+import { ANY_ATTRIBUTE, aroundNextCondition, attribute, isQueryable, literal, placeAt, tokens } from '../core/traceql.js';
 
 /** @import { Place } from '../core/traceql.js' */
 
@@ -61,19 +61,19 @@ const withComputed = (names) => [...new Map([...names, ...COMPUTED])];
 export async function attributeNames(params) {
   /** @type {{ scopes?: { name: string, tags: string[] }[] }} */
   const { scopes = [] } = await fetchJson('/api/v2/search/tags', params);
-  return scopes.flatMap(({ name: scope, tags }) => tags.map((tag) => (scope === 'intrinsic' ? [tag, ''] : [attribute(scope, tag), scope])));
+  return scopes.flatMap(({ name: scope, tags }) =>
+    tags.filter(isQueryable).map((tag) => (scope === 'intrinsic' ? [tag, ''] : [attribute(scope, tag), scope])),
+  );
 }
 
 /** @param {string} name @param {Record<string, string | number>} params @returns {Promise<Proposal[]>} */
 export async function attributeValues(name, params) {
+  // The node decodes the name twice, as some clients encode it twice.
+  const encoded = encodeURIComponent(name.replaceAll('%', '%25'));
   /** @type {{ tagValues?: { type: string, value: string }[] }} */
-  const { tagValues = [] } = await fetchJson(`/api/v2/search/tag/${encodeURIComponent(name)}/values`, params);
-  return tagValues.flatMap(({ type, value }) => {
-    if (type === 'string') return [[literal(value), '']];
-    if (type === 'int') return [[literal(BigInt(value)), type]];
-    if (type === 'float') return Number.isFinite(Number(value)) ? [[literal(Number(value)), type]] : [];
-    return [[value, type]];
-  });
+  const { tagValues = [] } = await fetchJson(`/api/v2/search/tag/${encoded}/values`, params);
+  const comparable = tagValues.filter(({ type, value }) => type !== 'float' || Number.isFinite(Number(value)));
+  return comparable.map(({ type, value }) => (type === 'string' ? [literal(value), ''] : [value, type]));
 }
 
 /**

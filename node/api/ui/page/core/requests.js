@@ -3,7 +3,7 @@
 /** @import { Window } from './url_state.js' */
 import { queryMetrics } from './metrics.js';
 import { allowed } from './time_range.js';
-import { equals, escapeRegex, literal, serviceIs, withFilter } from './traceql.js';
+import { equals, escapeRegex, isBlank, literal, serviceIs, withFilter } from './traceql.js';
 
 export const REQUEST = 'span:role = "request"';
 export const FAILURE = 'span:failed = true';
@@ -29,9 +29,9 @@ export const callsOf = (spans) => withFilter(spans, 'span:role = "call" && span:
 /** The condition on a service's spans. @param {ServiceId} id */
 export function inService({ service, namespace }) {
   if (namespace === undefined) return serviceIs(service);
-  const value = namespace ? literal(namespace) : 'nil';
-  const bySecond = `resource.k8s.namespace.name = nil && resource.service.namespace = ${value}`;
-  return `${serviceIs(service)} && ${namespace ? `(resource.k8s.namespace.name = ${value} || (${bySecond}))` : bySecond}`;
+  const [first, second] = ['resource.k8s.namespace.name', 'resource.service.namespace'];
+  if (!namespace) return `${serviceIs(service)} && ${isBlank(first)} && ${isBlank(second)}`;
+  return `${serviceIs(service)} && (${equals(first, namespace)} || (${isBlank(first)} && ${equals(second, namespace)}))`;
 }
 
 /**

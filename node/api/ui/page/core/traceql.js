@@ -6,6 +6,8 @@
  * work on `tokens`, so they never look into a string, a quoted key or a comment.
  */
 
+import { Digits, parseJson } from './json.js';
+
 /** A text in double quotes. It may be unclosed, so that a match never fails and is never tried again from a later quote. */
 const QUOTED = String.raw`"[^"\\]*(?:\\.?[^"\\]*)*"?`;
 const QUOTED_TEXTS = new RegExp(QUOTED, 'gs');
@@ -160,6 +162,9 @@ const CUT_NOTE = /… \[[\d,]+ bytes; whole in its trace\]$/;
 /** Longer texts, and those that were cut, are selected by their first `PREFIX_CHARS`, so that a query with twenty of them fits. */
 export const EXACT_CHARS_MAX = 2048;
 const PREFIX_CHARS = 500;
+/** Traces and searches have this name also for a service without one. */
+const UNKNOWN_SERVICE = 'unknown_service';
+const SERVICE_NAMES = new Set(['resource.service.name', 'rootServiceName']);
 
 /**
  * The condition on the spans whose field has this value. It is wider for a value without an exact literal.
@@ -172,6 +177,7 @@ export function equals(field, value) {
     const isInexact = value.length > EXACT_CHARS_MAX || CUT_NOTE.test(value);
     if (isInexact) return startsWith(field, value.replace(CUT_NOTE, ''));
     if (ENUMS.test(field)) return `${field} = ${value}`;
+    if (value === UNKNOWN_SERVICE && SERVICE_NAMES.has(field)) return `(${field} = ${literal(value)} || !(${field} != ""))`;
   }
   return `${field} = ${literal(value)}`;
 }
@@ -195,16 +201,40 @@ const FREE_TEXT = /\.|^(llm:(model|provider|tool|conversation|user)|event:name|s
 /** TraceQL refuses `= nil` for the service name. @param {string} field */
 const isAbsent = (field) => (field.endsWith('service.name') ? `!(${field} != nil)` : `${field} = nil`);
 
+/** The fields whose value may be a list. */
+const UNTYPED = /\.|^llm:(conversation|user)$/;
+/** A list is selected by this many of its items. */
+const ITEMS_MAX = 4;
+
+/** The condition on a list with these items, of which `null` stands for NaN. @param {string} field @param {unknown[]} items */
+function hasItems(field, items) {
+  /** @param {any} item @returns {Value} */
+  const valueOf = (item) => {
+    if (item instanceof Digits) return /^-?\d+$/.test(`${item}`) ? BigInt(`${item}`) : Number(`${item}`);
+    return typeof item === 'object' ? NaN : item;
+  };
+  return items.slice(0, ITEMS_MAX).map((item) => equals(field, valueOf(item))).join(' && ');
+}
+
 /**
- * The condition on the spans of a series. A field without a value has no label, or the same one as the text "nil".
+ * The condition on the spans of a series. Labels are ambiguous: a field without a value has none or "nil", and a list has its JSON.
  * @param {string} field
  * @param {Value | undefined} label
  */
 export function labelIs(field, label) {
   if (label === undefined) return OPTIONAL.test(field) ? isAbsent(field) : `!(${field} != nil)`;
-  if (label !== 'nil' || !OPTIONAL.test(field)) return equals(field, label);
-  return FREE_TEXT.test(field) ? `(${isAbsent(field)} || ${equals(field, label)})` : isAbsent(field);
+  const asSent = equals(field, label);
+  if (label === 'nil' && OPTIONAL.test(field)) return FREE_TEXT.test(field) ? `(${isAbsent(field)} || ${asSent})` : isAbsent(field);
+  const items = typeof label === 'string' && label.startsWith('[') && UNTYPED.test(field) ? (parseJson(label) ?? []) : [];
+  return items.length > 0 ? `(${asSent} || (${hasItems(field, items)}))` : asSent;
 }
+
+/**
+ * The condition on a resource's name that the node counts as empty: it is absent, empty, no text, or longer than 256 bytes. TraceQL
+ * cannot count bytes, so all names with more than 64 characters meet it.
+ * @param {string} field
+ */
+export const isBlank = (field) => `!(${field} > "" && ${field} =~ ".{1,64}")`;
 
 /** The node's percentiles are exact to 2 %. */
 const PERCENTILE_MARGIN = 0.98;
@@ -270,11 +300,14 @@ export function unquoted(token) {
 /** A field without the quotes of its key. @param {string} field */
 export const unquotedField = (field) => field.replace(QUOTED_TEXTS, unquoted);
 
-/** @param {string} service @param {string} [of] The field that holds the service name */
-export const serviceIs = (service, of = 'resource.service.name') => equals(of, service);
+/** @param {string} service */
+export const serviceIs = (service) => (service ? equals('resource.service.name', service) : isBlank('resource.service.name'));
 
 /** Spans of traces that begin with this operation. @param {{ service: string, name: string }} root */
-export const rootIs = ({ service, name }) => `${serviceIs(service, 'rootServiceName')} && ${equals('rootName', name)}`;
+export function rootIs({ service, name }) {
+  const named = equals('rootName', name);
+  return service ? `${equals('rootServiceName', service)} && ${named}` : named;
+}
 
 /** A TraceQL duration literal, rounded down. @param {number} seconds */
 export function durationLiteral(seconds) {
@@ -290,6 +323,9 @@ export function durationLiteral(seconds) {
  */
 export const attribute = (scope, name) =>
   `${scope}.${/^[\p{L}\p{N}_.:/@-]+$/u.test(name) ? name : `"${name.replace(/["\\]/g, '\\$&')}"`}`;
+
+/** Whether a query can name this key or field. The node refuses a NUL in a query, and a key has no escape for it. @param {string} name */
+export const isQueryable = (name) => !name.includes('\0');
 
 /** The places of a query's filters, with their braces. @param {string} query */
 export function filtersOf(query) {
@@ -439,7 +475,11 @@ const OPERATORS = ['=', '!=', '=~', '!~', '>', '>=', '<', '<='];
  * @property {string} before The conditions typed before this one, as a query that may be unfinished
  */
 
-/** The end of the token at the caret. A quote that was just opened would reach into the next condition. @param {string} query @param {number} caret */
+/**
+ * The end of the token at the caret. A quote that was just opened would reach into the next condition.
+ * @param {string} query
+ * @param {number} caret
+ */
 function endOfTyped(query, caret) {
   const all = tokens(query);
   const hasOpenQuote = isUnclosed(all.at(-1)?.text ?? '');

@@ -16,7 +16,7 @@ import { count, inSeconds, percent, perSecond } from '../core/format.js';
 import { maxOf, minOf } from '../core/lists.js';
 import { queryMetrics, total } from '../core/metrics.js';
 import { FAILURE, measure } from '../core/requests.js';
-import { atLeast, labelIs, splitSymptom } from '../core/traceql.js';
+import { atLeast, isQueryable, labelIs, splitSymptom } from '../core/traceql.js';
 import { go, href, read } from '../core/url_state.js';
 import { resultKey } from './columns.js';
 import { inSameSpan } from './filters.js';
@@ -84,7 +84,7 @@ async function audienceOf(query, names, { params }) {
   /** @type {{ traces?: { spanSets: { spans: import('./matched.js').MatchedSpan[] }[] }[] }} */
   const { traces = [] } = await fetchJson('/api/search', { q: `(${query}) && ${any} | ${any}`, limit: TRACES_MAX, spss: 20, ...params });
   const keys = new Set(
-    traces.flatMap(({ spanSets }) => spanSets[0].spans.flatMap(({ attributes = [] }) => attributes.map(({ key }) => key))),
+    traces.flatMap(({ spanSets }) => spanSets[0].spans.flatMap(({ attributes = [] }) => attributes.map(({ key = '' }) => key))),
   );
   return sought.filter((name) => keys.has(resultKey(name)));
 }
@@ -95,7 +95,8 @@ export async function showBreakdown(place, query, window) {
   /** @param {string} stage */
   const seriesOf = async (stage) => (await queryMetrics(`${population} | ${stage}`, window.params)).series;
   const affected = symptom || `${FAILURE} || ${atLeast('duration', total(await seriesOf('quantile_over_time(duration, 0.95)')))}`;
-  const [counts, known] = await Promise.all([seriesOf(`compare({ ${affected} }, ${VALUES_MAX})`), attributeNames(window.params)]);
+  const [compared, known] = await Promise.all([seriesOf(`compare({ ${affected} }, ${VALUES_MAX})`), attributeNames(window.params)]);
+  const counts = compared.filter(({ labels }) => Object.keys(labels).every(isQueryable));
   const audience = await audienceOf(
     query,
     known.map(([name]) => name),

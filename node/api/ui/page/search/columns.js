@@ -64,7 +64,7 @@ export function cellOf(row, field) {
   if (own) return own[1](row) ?? '';
   const wanted = resultKey(field);
   // Fields of two scopes may share a key; the cell then has both values.
-  const values = ownValues(field, (row.matched[0].attributes ?? []).filter(({ key }) => key === wanted).map(({ value }) => value));
+  const values = ownValues(field, (row.matched[0].attributes ?? []).filter(({ key = '' }) => key === wanted).map(({ value }) => value));
   const text = values.map(plainText).join(', ');
   return (values[0]?.intValue ?? values[0]?.doubleValue) !== undefined && Math.abs(Number(text)) < 1e15 ? Number(text) : text;
 }

@@ -30,7 +30,7 @@ export function excerpt(value, wanted) {
 /** @param {MatchedSpan[]} spans @param {string} wanted */
 export function matchedValues(spans, wanted) {
   const all = spans.flatMap(({ attributes = [] }) =>
-    attributes.map(({ key, value }) => ({ key, parts: excerpt(plainText(value), wanted) })),
+    attributes.map(({ key = '', value }) => ({ key, parts: excerpt(plainText(value), wanted) })),
   );
   // The node also lists the attributes of the query's other conditions.
   const marked = all.filter(({ parts }) => parts[1]);

@@ -24,6 +24,19 @@ const [NEW_MIN, BACK_MIN] = [5, 20];
 /** The version, else the hash of the pod's template. @param {Row} row */
 export const releaseOf = ({ pod, release }) => release || (/-([a-z\d]{8,10})-[a-z\d]{5}$/.exec(pod)?.[1] ?? '');
 
+/** @param {string[]} fields @param {string} value */
+const anyEquals = (fields, value) => `(${fields.map((field) => equals(field, value)).join(' || ')})`;
+
+/** The condition on the spans of a row's pod. @param {Row} row */
+export const podIs = ({ pod }) => anyEquals(POD, pod);
+
+/** The same for its release. @param {Row} row */
+export function releaseIs(row) {
+  if (row.release) return anyEquals(RELEASE, row.release);
+  const pattern = literal(`.*-${escapeRegex(releaseOf(row))}-.*`);
+  return `(${POD.map((field) => `${field} =~ ${pattern}`).join(' || ')})`;
+}
+
 /** @param {Row[]} rows */
 const sum = (rows) => (rows[0]?.counts ?? []).map((_, at) => rows.reduce((all, { counts }) => all + counts[at], 0));
 
@@ -62,12 +75,10 @@ export function podsPanel(id, rangeOf, mark) {
     const startOf = (at) => (start + at * step) * 1000;
     mark(rollouts(rows).map(({ release, at }) => ({ ms: startOf(at), text: release })));
 
-    /** @param {(row: Row) => string} key @param {string[]} fields */
-    function groups(key, fields) {
+    /** @param {(row: Row) => string} key @param {(row: Row) => string} conditionOf */
+    function groups(key, conditionOf) {
       const all = Array.from(Map.groupBy(rows, key), ([name, own]) => {
-        const isHash = fields === RELEASE && !own[0].release;
-        const condition = isHash ? `${POD[0]} =~ ${literal(`.*-${escapeRegex(name)}-.*`)}` : `(${fields.map((field) => equals(field, name)).join(' || ')})`;
-        const q = withFilter(requestsOf(`{ ${inService(id)} }`, own[0]), condition);
+        const q = withFilter(requestsOf(`{ ${inService(id)} }`, own[0]), conditionOf(own[0]));
         return { name, own, points: sum(own), q, share: together(own) };
       });
       return all.filter(({ name }) => name);
@@ -80,7 +91,7 @@ export function podsPanel(id, rangeOf, mark) {
       el('time', points[0] > 0 ? 'from the start' : clock(startOf(points.findIndex(Boolean)))),
       el('time', clock(endsOf(counts, points)[points.findLastIndex(Boolean)] ?? startOf(0))),
     ];
-    const byPod = groups(({ pod }) => pod, POD);
+    const byPod = groups(({ pod }) => pod, podIs);
     await pods.show(
       unhealthyFirst(byPod, ({ share }) => [share.failed, share.count]).map((pod) => () => [
         el('a.cut', { href: href({ q: pod.q }), title: pod.name }, pod.name),
@@ -89,7 +100,7 @@ export function podsPanel(id, rangeOf, mark) {
         ...cells(pod),
       ]),
     );
-    const newestFirst = groups(releaseOf, RELEASE).sort((a, b) => b.points.findIndex(Boolean) - a.points.findIndex(Boolean));
+    const newestFirst = groups(releaseOf, releaseIs).sort((a, b) => b.points.findIndex(Boolean) - a.points.findIndex(Boolean));
     await releases.show(
       newestFirst.map((one) => () => [
         el(

@@ -4,7 +4,7 @@
 
 /** @import { AnyValue, KeyValue } from './spans.js' */
 import { indentedJson } from '../core/json.js';
-import { attribute, literal, scalarOf } from '../core/traceql.js';
+import { attribute, equals, isQueryable, literal, scalarOf } from '../core/traceql.js';
 
 /** Conditions with longer values would not fit into a URL. */
 const CONDITION_CHARS_MAX = 1000;
@@ -33,7 +33,7 @@ export function plainText(value) {
 export function toPlain(value = {}) {
   const { arrayValue, kvlistValue } = value;
   if (arrayValue) return (arrayValue.values ?? []).map((each) => toPlain(each));
-  if (kvlistValue) return Object.fromEntries((kvlistValue.values ?? []).map(({ key, value }) => [key, toPlain(value)]));
+  if (kvlistValue) return Object.fromEntries((kvlistValue.values ?? []).map(({ key = '', value }) => [key, toPlain(value)]));
   const plain = value.stringValue ?? value.bytesValue ?? value.boolValue ?? value.intValue ?? value.doubleValue ?? '';
   return typeof plain === 'number' ? String(plain) : plain;
 }
@@ -58,20 +58,24 @@ export function readable(text) {
  * @returns {boolean}
  */
 export function attributesContain(attributes, text) {
-  return !!attributes?.some(({ key, value }) => key.toLowerCase().includes(text) || plainText(value).toLowerCase().includes(text));
+  return !!attributes?.some(({ key = '', value }) => key.toLowerCase().includes(text) || plainText(value).toLowerCase().includes(text));
 }
 
 /**
  * An attribute as a condition of TraceQL, with the type that it was sent with: `span.http.status = 200`. Undefined for
- * values that cannot be compared: lists, maps, bytes and very long texts.
+ * values that cannot be compared: lists, maps, bytes and very long texts; and for a key that no query can name.
  * @param {'span' | 'resource' | 'event' | 'link' | 'instrumentation'} scope
  * @param {KeyValue} attribute
  * @param {'=' | '!='} [operator]
  * @returns {string | undefined}
  */
-export function condition(scope, { key, value = {} }, operator = '=') {
+export function condition(scope, { key = '', value = {} }, operator = '=') {
   const scalar = scalarOf(value);
   const hasLiteral = typeof scalar !== 'number' || Number.isFinite(scalar);
-  if (!hasLiteral || literal(scalar).length > CONDITION_CHARS_MAX) return undefined;
-  return `${attribute(scope, key)} ${operator} ${literal(scalar)}`;
+  if (!hasLiteral || !isQueryable(key) || literal(scalar).length > CONDITION_CHARS_MAX) return undefined;
+  const field = attribute(scope, key);
+  const found = equals(field, scalar);
+  if (operator === '=') return found;
+  const isWider = found.startsWith('(');
+  return isWider ? `!${found}` : `${field} != ${literal(scalar)}`;
 }

@@ -238,7 +238,8 @@ export function details(view, on) {
  */
 function attributeRows(scope, attributes, filter) {
   const rows = attributes.map((attribute, at) => {
-    const text = plainText(attribute.value);
+    const { key = '', value } = attribute;
+    const text = plainText(value);
     const filters = FILTERS.map(([label, operator]) => {
       const wanted = scope && condition(scope, attribute, operator);
       return wanted && button(label, () => filter(wanted));
@@ -246,8 +247,8 @@ function attributeRows(scope, attributes, filter) {
     return el(
       `div.attribute.${text.length > SHORT_CHARS_MAX ? 'long' : ''}`,
       { role: 'row', tabindex: at === 0 ? 0 : -1 },
-      el('span.key', { role: 'rowheader' }, breakable(attribute.key)),
-      el('span.value', { role: 'gridcell' }, shownValue(attribute.key, text)),
+      el('span.key', { role: 'rowheader' }, breakable(key)),
+      el('span.value', { role: 'gridcell' }, shownValue(key, text)),
       el('span.actions', { role: 'gridcell' }, copyButton(text, 'copy'), filters),
     );
   });

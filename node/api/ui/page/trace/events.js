@@ -29,7 +29,7 @@ export function events(view, on) {
     open: on.enter,
     fill(index) {
       const { row, event, time } = all[index];
-      const attributes = (event.attributes ?? []).map(({ key, value }) => `${key}=${plainText(value).slice(0, 200)}`);
+      const attributes = (event.attributes ?? []).map(({ key = '', value }) => `${key}=${plainText(value).slice(0, 200)}`);
       return [
         { class: isException(event) ? 'failed' : '' },
         `+${duration(time)}`,

@@ -9,7 +9,7 @@
 import { FAILURE_REASON } from '../core/requests.js';
 import { EXACT_CHARS_MAX } from '../core/traceql.js';
 
-/** @typedef {{key: string, value?: AnyValue}} KeyValue */
+/** @typedef {{key?: string, value?: AnyValue}} KeyValue An empty key is left out. */
 /**
  * @typedef {object} AnyValue OTLP's AnyValue in JSON: one of these, or none for an empty value.
  * @property {string} [stringValue]
@@ -82,7 +82,7 @@ export function toTrace({ resourceSpans = [] }) {
         const path = attributes?.findLast(({ key }) => key === CRITICAL_PATH)?.value?.arrayValue;
         const selfTime = attributes?.findLast(({ key }) => key === SELF_TIME)?.value;
         return {
-          sent: { ...rest, attributes: attributes?.filter(({ key }) => !ADDED.includes(key)) },
+          sent: { ...rest, attributes: attributes?.filter(({ key = '' }) => !ADDED.includes(key)) },
           resource,
           scope,
           service,
@@ -136,12 +136,15 @@ export function nanosSince(base) {
 }
 
 /**
- * The attribute `key` if it is a string, else "".
+ * The attribute `key` if it is a string or an integer, as the node reads names; else "".
  * @param {KeyValue[] | undefined} attributes
  * @param {string} key
  */
-export const textOf = (attributes, key) => attributes?.find((pair) => pair.key === key)?.value?.stringValue ?? '';
+export function textOf(attributes, key) {
+  const { stringValue, intValue = '' } = attributes?.find((pair) => pair.key === key)?.value ?? {};
+  return stringValue ?? String(intValue);
+}
 
 /** An exception that came as a log record has a name of its own. @param {SpanEvent} event */
 export const isException = ({ name, attributes = [] }) =>
-  name === 'exception' || attributes.some(({ key }) => key.startsWith('exception.'));
+  name === 'exception' || attributes.some(({ key = '' }) => key.startsWith('exception.'));

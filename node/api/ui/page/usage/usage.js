@@ -9,7 +9,7 @@ import { fetchJson, pause } from '../core/api_client.js';
 import { button, el, replace, table } from '../core/dom.js';
 import { clock, count, counted, inSeconds, percent, short, size } from '../core/format.js';
 import { maxOf } from '../core/lists.js';
-import { attribute, equals, serviceIs, withFilter } from '../core/traceql.js';
+import { attribute, equals, isQueryable, serviceIs, withFilter } from '../core/traceql.js';
 import { between, go, href } from '../core/url_state.js';
 import { cumulative, daily, forecast } from './curves.js';
 
@@ -96,7 +96,7 @@ function breakdownOf({ isSampled, spansRead, attributes, services, spanNames }, 
   /** @param {Child} text @param {string | false} address */
   const link = (text, address) => (address ? el('a.cut', { href: address }, text) : el('span.cut.soft', text));
   /** @param {Share} share */
-  const attributeName = ({ name }) => link(name, isNamed(name) && href({ q: attributeFilter(name) }));
+  const attributeName = ({ name }) => link(name, isNamed(name) && isQueryable(name) && href({ q: attributeFilter(name) }));
   /** @param {Share} share */
   const spanName = ({ name, service }) =>
     service === undefined ? link(name, false) : link(serviceLabel(service, name), href({ q: spanNameFilter(service, name) }));
