@@ -1,6 +1,7 @@
 /** Tests that the work of each view grows in proportion to a trace of any shape, and that no span is lost. */
 
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import test from 'node:test';
 
 import './browser.js';
@@ -125,4 +126,9 @@ test('the links of a trace are not read again for each trace that it links to', 
 test('a price is matched in one pass over a long name', () => {
   const prices = ['*a*a*a*b', 'a*aa*a', 'A*'].map((model) => ({ model }));
   assert.deepEqual(['a'.repeat(2e6), 'aaa', 'ba'].map((model) => priceOf(model, prices)?.model), ['a*aa*a', 'A*', undefined]);
+});
+
+test('no style makes an element look at all its earlier siblings', () => {
+  const rules = readFileSync(new URL('../page/page.css', import.meta.url), 'utf8').replace(/\/\*.*?\*\//gs, '');
+  assert.equal(/.* ~ .*/.exec(rules)?.[0], undefined);
 });
