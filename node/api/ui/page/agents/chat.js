@@ -23,6 +23,8 @@ const [DIALOGUE_CHARS_MAX, OTHER_CHARS_MAX] = [2000, 300];
 /** Spans listed below a tool call. */
 const BELOW_MAX = 8;
 const INDENTS_MAX = 6;
+/** Models without a price that are named. */
+const UNPRICED_MAX = 20;
 /** A trace's conversation is searched this long before and after it. */
 const CONVERSATION_MS = 86_400_000;
 
@@ -34,8 +36,11 @@ export function usageText(usage) {
 }
 
 /** @param {string[]} models */
-export const unpricedNotice = (models) =>
-  models.length > 0 && el('p.warning', `No price for ${models.join(', ')}. Set prices in `, el('code', 'limits.defaults.prices'), '.');
+export function unpricedNotice(models) {
+  const named = models.slice(0, UNPRICED_MAX).map((model) => model.slice(0, OTHER_CHARS_MAX));
+  const more = models.length > UNPRICED_MAX ? ` and ${count(models.length - UNPRICED_MAX)} more` : '';
+  return models.length > 0 && el('p.warning', `No price for ${named.join(', ')}${more}. Set prices in `, el('code', 'limits.defaults.prices'), '.');
+}
 
 /** @param {Row[]} calls */
 export function droppedNotice(calls) {
