@@ -77,6 +77,7 @@ for (const shape of Object.keys(SHAPES)) {
         const operations = byOperation({ rows, path: criticalPath(rows) });
         const listed = operations.reduce((sum, one) => sum + one.spans, 0);
         assert.deepEqual([own.length, listed, findText(rows, 'op').length], [count, count, count]);
+        assert.ok(rows.every((row) => row.children.every(({ parent }) => parent === row)));
         assert.ok(firstFailure(own));
         unusualRows(rows, new Map());
       };
