@@ -10,7 +10,6 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
 
-use globset::{Glob, GlobSet, GlobSetBuilder};
 use prost::Message as _;
 use twox_hash::XxHash64;
 use wire::tempopb::Trace;
@@ -18,11 +17,12 @@ use wire::tempopb::common::v1::any_value::Value;
 use wire::tempopb::common::v1::{AnyValue, ArrayValue, KeyValue};
 use wire::tempopb::trace::v1::Span;
 
+use self::patterns::Patterns;
+
+mod patterns;
 #[cfg(test)]
 mod tests;
 
-/// Maximum number of attribute patterns in one request.
-pub(crate) const PATTERNS_MAX: usize = 16;
 /// The default minimum number of leaves in a folded group.
 const SPANS_MIN: usize = 5;
 /// The default number of ancestor levels that are folded above the leaves.
@@ -38,7 +38,7 @@ const BUCKETS_MILLIS: [u32; 11] = [5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5
 #[derive(Clone, Debug)]
 pub(crate) struct Pruning {
     /// The attributes whose values must be equal within a group. If empty, attributes are ignored.
-    group_by_attributes: GlobSet,
+    group_by_attributes: Patterns,
     spans_min: usize,
     /// `None`: up to the root.
     parent_levels: Option<u32>,
@@ -74,18 +74,8 @@ impl Pruning {
         spans_min: Option<i64>,
         parent_levels: Option<i64>,
     ) -> Result<Self, String> {
-        let patterns = group_by.unwrap_or_default().split(',').map(str::trim);
-        let invalid = |error: globset::Error| format!("invalid span_pruning_group_by: {}", error.kind());
-        let mut group_by_attributes = GlobSetBuilder::new();
-        for (count, pattern) in patterns.filter(|pattern| !pattern.is_empty()).enumerate() {
-            if count == PATTERNS_MAX {
-                return Err(format!(
-                    "invalid span_pruning_group_by: more than {PATTERNS_MAX} patterns"
-                ));
-            }
-            group_by_attributes.add(Glob::new(pattern).map_err(invalid)?);
-        }
-        let group_by_attributes = group_by_attributes.build().map_err(invalid)?;
+        let group_by_attributes = Patterns::parse(group_by.unwrap_or_default())
+            .map_err(|flaw| format!("invalid span_pruning_group_by: {flaw}"))?;
         let spans_min = match spans_min {
             None => SPANS_MIN,
             Some(count @ 2..) => usize::try_from(count).unwrap_or(usize::MAX),
@@ -178,7 +168,7 @@ impl Pruning {
     fn values<'a>(&self, span: &'a Span) -> Vec<(&'a str, Vec<u8>)> {
         let mut values: Vec<(&str, Vec<u8>)> = Vec::new();
         for pair in &span.attributes {
-            if self.group_by_attributes.is_match(&pair.key) {
+            if self.group_by_attributes.matches(&pair.key) {
                 let value = pair.value.as_ref().map(AnyValue::encode_to_vec);
                 values.push((&pair.key, value.unwrap_or_default()));
             }
@@ -303,7 +293,8 @@ fn new_id(group: &Group, spans: &[&Span], ids: &mut HashSet<Vec<u8>>) -> Vec<u8>
         if id != [0; 8] && ids.insert(id.to_vec()) {
             return id.to_vec();
         }
-        id.hash(&mut hasher);
+        // Groups of spans with equal ids would otherwise all try the same sequence of ids.
+        group.spans[0].hash(&mut hasher);
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use wire::tempopb::trace::v1::{ResourceSpans, ScopeSpans, Status};
 
+use super::patterns::PATTERNS_MAX;
 use super::*;
 
 fn pruning(group_by: &str, spans_min: i64, parent_levels: i64) -> Pruning {
@@ -299,4 +300,21 @@ proptest! {
             prop_assert!(!before.contains(&span.parent_span_id) || after.contains(&span.parent_span_id));
         }
     }
+}
+
+#[test]
+fn groups_of_equal_span_ids_do_not_probe_each_others_ids() {
+    let same = span(1, 0, "a", 1);
+    let spans = [&same; 3];
+    let group = |at| Group {
+        spans: vec![at],
+        longest: at,
+        id: Vec::new(),
+        parent: Vec::new(),
+    };
+    let mut taken = HashSet::new();
+    new_id(&group(0), &spans, &mut taken);
+    let second = new_id(&group(1), &spans, &mut taken.clone());
+    let third = new_id(&group(2), &spans, &mut taken);
+    assert_ne!(second, third);
 }
