@@ -17,6 +17,7 @@ mod pick;
 mod survey;
 mod time;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use model::TraceId;
@@ -32,7 +33,7 @@ use backend::querier::TraceSources;
 
 pub(crate) use self::counts::{NamedDuration, parse_counts, parse_request_gauges};
 pub(crate) use self::incidents::{IncidentFilter, parse_incidents};
-pub(crate) use compare::{parse_changes, parse_compare};
+pub(crate) use compare::{Canary, parse_changes, parse_compare};
 pub(crate) use ignored::ignored_header;
 pub(crate) use metrics::{Shape, bounds, flag, long_scan_advice, parse_metrics, parse_scrape, window_of};
 pub(crate) use pick::{parse_classify, parse_pick, parse_pruning};
@@ -430,7 +431,7 @@ fn check_cost(query: &str, rules: &Rules<'_>) -> Result<(), ApiError> {
     let is_default = max == query::limits::QUERY_BYTES_MAX;
     if query.len() > max && !(is_default && query::counted_bytes(query) <= max) {
         return Err(refuse(format!(
-            "invalid q: query expression is {} bytes long, more than {max}",
+            "invalid q: query expression is {} bytes long, more than {max} (query.expression_bytes_max)",
             query.len()
         )));
     }
@@ -599,6 +600,7 @@ fn quoted(text: &str) -> String {
 /// Parses `key=value key2="quoted value" key3`; a bare key has an empty value.
 fn logfmt(text: &str) -> Result<Vec<(String, String)>, ApiError> {
     let mut pairs: Vec<(String, String)> = Vec::new();
+    let mut keys = HashSet::new();
     let mut rest = text.trim_start();
     let position = |rest: &str| text.len() - rest.len() + 1;
     while !rest.is_empty() {
@@ -639,7 +641,7 @@ fn logfmt(text: &str) -> Result<Vec<(String, String)>, ApiError> {
                 (value.to_owned(), after)
             }
         };
-        if pairs.iter().any(|(known, _)| known == key) {
+        if !keys.insert(key) {
             return Err(refuse(format!("invalid tags: tag {} has been set twice", excerpt(key))));
         }
         pairs.push((key.to_owned(), value));

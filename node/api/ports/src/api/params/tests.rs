@@ -184,7 +184,7 @@ fn q_excludes_tags_and_is_limited_in_length() {
     assert_eq!(long(131_072), Ok(()));
     assert_eq!(
         long(131_073),
-        Err("invalid q: query expression is 131073 bytes long, more than 131072".into())
+        Err("invalid q: query expression is 131073 bytes long, more than 131072 (query.expression_bytes_max)".into())
     );
 }
 
@@ -466,4 +466,12 @@ fn value_parameters() {
     assert_eq!(values("limit=5&q=%7B+.a%3D&start=1&end=2").unwrap().values_max, 5);
     assert_eq!(values("limit=0").unwrap().values_max, NAMES_UNLIMITED);
     assert!(values("limit=x").is_err());
+}
+
+/// Comparing each tag with all earlier ones would take 2 · 10¹⁰ steps.
+#[test]
+fn a_repeated_tag_is_found_among_as_many_as_a_url_holds() {
+    let tags = String::from_iter((0..200_000).map(|number| format!("{number:x} ")));
+    let refusal = logfmt(&format!("{tags} 0")).unwrap_err();
+    assert_eq!(refusal.message, "invalid tags: tag 0 has been set twice");
 }
