@@ -71,6 +71,21 @@ pub fn otlp_logs(bytes: &[u8]) {
     }
 }
 
+/// A tree is no deeper than the limit, and has no more values than were counted in its text.
+pub fn json_tree(bytes: &[u8]) {
+    let Ok(tree) = crate::json::parse(bytes) else { return };
+    let mut values = 0;
+    let mut level = vec![&tree];
+    for _ in 0..=crate::json::DEPTH_MAX {
+        let items = level.iter().copied().filter_map(serde_json::Value::as_array).flatten();
+        let objects = level.iter().copied().filter_map(serde_json::Value::as_object);
+        level = items.chain(objects.flat_map(serde_json::Map::values)).collect();
+        values += level.len();
+    }
+    assert!(level.is_empty());
+    assert!(values == 0 || crate::json::check_values(bytes, values - 1).is_err());
+}
+
 pub fn jaeger_strategies(bytes: &[u8]) {
     if let Ok(strategies) = jaeger::sampling::Strategies::parse(bytes, 0.5) {
         assert!(strategies.to_json("shop").contains("strategyType"));

@@ -18,6 +18,7 @@ mod dependencies;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod jaeger;
+pub mod json;
 pub mod logs;
 pub mod otlp;
 pub mod plan;
@@ -80,8 +81,11 @@ impl From<Malformed> for Error {
 
 impl From<serde_json::Error> for Error {
     fn from(error: serde_json::Error) -> Self {
-        // The part before "expected" quotes the input, which may be large or private.
         let text = error.to_string();
+        if text.starts_with("recursion limit exceeded") {
+            return Self::Malformed(format!("the JSON is nested deeper than {}", json::DEPTH_MAX));
+        }
+        // The part before "expected" quotes the input, which may be large or private.
         let start = text.rfind(", expected ").map_or(0, |at| at + 2);
         Self::Malformed(format!("invalid JSON: {}", &text[start..]))
     }

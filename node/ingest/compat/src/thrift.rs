@@ -188,7 +188,7 @@ impl<'a> Reader<'a> {
     fn skip_nested(&mut self, ty: Type, depth: usize) -> Result<()> {
         let depth = depth
             .checked_sub(1)
-            .ok_or_else(|| invalid("values are nested too deeply"))?;
+            .ok_or_else(|| invalid(&format!("values are nested deeper than {DEPTH_MAX}")))?;
         match ty {
             Type::Bool => self.bool().map(drop),
             Type::Byte => self.array::<1>().map(drop),

@@ -2,6 +2,7 @@
 //!
 //! [`segment`] maps segment documents to spans. X-Ray's query API is not implemented: its console cannot be pointed elsewhere.
 
+mod outline;
 mod segment;
 
 use serde::Deserialize;

@@ -148,7 +148,9 @@ fn split_attributes(text: &[u8]) -> Option<(&str, Vec<OwnedAttribute>)> {
     let (text, dropped) = text.rsplit_once('|')?;
     dropped.parse::<u32>().ok()?;
     let (head, json) = text.split_at(text.find("|{")?);
-    let members: serde_json::Map<_, _> = serde_json::from_str(&json[1..]).ok()?;
+    let Ok(serde_json::Value::Object(members)) = crate::json::parse(&json.as_bytes()[1..]) else {
+        return None;
+    };
     let attributes = members.into_iter().map(|(key, json)| {
         let value = match json {
             serde_json::Value::Array(items) => model::Value::Array(items.into_iter().map(scalar).collect()),

@@ -10,16 +10,22 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::{Log, Process, Reference, Span};
+use crate::json::{check_values, each_element};
 use crate::otlp::{Attribute, RequestBuilder, Value};
 use crate::{Converted, Error, Result};
+
+/// Maximum JSON values of a span, and of all processes: [`crate::ITEMS_MAX`] tags have a quarter of that.
+const VALUES_MAX: usize = 1 << 20;
 
 /// Go writes an empty list as `null`.
 type List<T> = Option<Vec<T>>;
 
 #[derive(Deserialize)]
-struct JsonTrace {
-    spans: List<Box<RawValue>>,
-    processes: BTreeMap<String, JsonProcess>,
+struct JsonTrace<'a> {
+    #[serde(borrow)]
+    spans: Option<&'a RawValue>,
+    #[serde(borrow)]
+    processes: &'a RawValue,
 }
 
 #[derive(Deserialize)]
@@ -132,9 +138,12 @@ impl From<JsonTag> for Tag {
 
 /// Converts one element of a response's `data`.
 pub fn from_json_trace(text: &[u8], bytes_max: usize) -> Result<Converted> {
-    let trace: JsonTrace = serde_json::from_str(&wire::json::repaired(text))?;
+    let text = wire::json::repaired(text);
+    let trace: JsonTrace<'_> = serde_json::from_str(&text)?;
+    check_values(trace.processes.get().as_bytes(), VALUES_MAX)?;
+    let processes: BTreeMap<String, JsonProcess> = serde_json::from_str(trace.processes.get())?;
     let (mut builder, mut resources) = (RequestBuilder::new(bytes_max), BTreeMap::new());
-    for (id, process) in &trace.processes {
+    for (id, process) in &processes {
         let process = Process {
             service_name: process.service_name.as_bytes(),
             tags: attributes(&process.tags),
@@ -142,6 +151,7 @@ pub fn from_json_trace(text: &[u8], bytes_max: usize) -> Result<Converted> {
         resources.insert(id, process.resource(&mut builder)?);
     }
     let push = |span: &RawValue, builder: &mut RequestBuilder| {
+        check_values(span.get().as_bytes(), VALUES_MAX)?;
         let span: JsonSpan = serde_json::from_str(span.get())?;
         let resource = resources
             .get(&span.process_id)
@@ -169,10 +179,10 @@ pub fn from_json_trace(text: &[u8], bytes_max: usize) -> Result<Converted> {
         };
         builder.push(*resource, &span.to_otlp())
     };
-    for span in trace.spans.iter().flatten() {
+    each_element(trace.spans.map_or("[]", RawValue::get), |span| {
         let pushed = push(span, &mut builder);
-        builder.skip_invalid(pushed)?;
-    }
+        builder.skip_invalid(pushed)
+    })?;
     builder.finish_valid()
 }
 

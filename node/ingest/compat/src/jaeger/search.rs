@@ -2,16 +2,18 @@
 
 use query::field::PRECEDENCE;
 
-use crate::Result;
 use crate::otlp::{SpanKind, kind_of};
 use crate::plan::{HOUR, Plan, Search, invalid, window};
 use crate::traceql::{self, all, any, string};
+use crate::{Error, Result};
 
 /// Jaeger's defaults.
 const LIMIT: u32 = 100;
 const LOOKBACK: u64 = 48 * HOUR;
 pub(super) const DEPENDENCIES_LOOKBACK: u64 = 24 * HOUR;
 const TAGS_MAX: usize = 32;
+/// Keys and values together. The query repeats a key up to 90 times, so one that is too long is not even written.
+const TAGS_BYTES_MAX: usize = query::limits::QUERY_BYTES_MAX;
 
 /// Search criteria, all of which must be met by a single span. Times are in nanoseconds. Empty text and zero mean
 /// "any".
@@ -30,6 +32,12 @@ pub(super) struct Criteria {
 impl Criteria {
     pub(super) fn search(self, now_unix_nanos: u64) -> Result<Search> {
         traceql::check_tag_count(self.tags.len(), TAGS_MAX)?;
+        let tags_bytes: usize = self.tags.iter().map(|(key, value)| key.len() + value.len()).sum();
+        if tags_bytes > TAGS_BYTES_MAX {
+            return Err(Error::Malformed(format!(
+                "the tags of a search may have at most {TAGS_BYTES_MAX} bytes"
+            )));
+        }
         let given = |number: Option<u64>| number.filter(|number| *number != 0);
         let mut conditions = Vec::new();
         conditions.extend((!self.service.is_empty()).then(|| service_is(&self.service)));
@@ -63,7 +71,9 @@ fn tag(key: &str, value: &str) -> String {
 
 /// A JSON object of tags, as both HTTP APIs accept it.
 pub(super) fn parse_tags(json: &str) -> Option<Vec<(String, String)>> {
-    let tags: serde_json::Map<_, _> = serde_json::from_str(json).ok()?;
+    let Ok(serde_json::Value::Object(tags)) = crate::json::parse(json.as_bytes()) else {
+        return None;
+    };
     let text = |value: serde_json::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     Some(tags.into_iter().map(|(key, value)| (key, text(value))).collect())
 }

@@ -12,10 +12,13 @@ use serde_json::Value as Json;
 use serde_json::value::RawValue;
 
 use super::DOCUMENT_BYTES_MAX;
+use super::outline::{self, DEPTH_MAX, Part};
+use crate::json::{self, tree};
 use crate::otlp::{Attribute, RequestBuilder, ResourceId, Span, SpanKind, Status, Value};
 use crate::{Converted, Error, Result};
 
-const DEPTH_MAX: usize = 64;
+/// Maximum JSON values of a merged document. X-Ray limits a whole trace to 500 KB, which holds fewer.
+const VALUES_MAX: usize = 1 << 18;
 
 /// JSON pointers and the attributes that they become.
 type Names = &'static [(&'static str, &'static str)];
@@ -49,19 +52,29 @@ const AWS_RESOURCE: Names = &[
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Segment<'a> {
+    #[serde(deserialize_with = "tree")]
     name: Json,
+    #[serde(deserialize_with = "tree")]
     id: Json,
+    #[serde(deserialize_with = "tree")]
     trace_id: Json,
+    #[serde(deserialize_with = "tree")]
     parent_id: Json,
+    #[serde(deserialize_with = "tree")]
     r#type: Json,
+    #[serde(deserialize_with = "tree")]
     namespace: Json,
     #[serde(borrow)]
     start_time: Option<&'a RawValue>,
     #[serde(borrow)]
     end_time: Option<&'a RawValue>,
+    #[serde(deserialize_with = "tree")]
     in_progress: Json,
+    #[serde(deserialize_with = "tree")]
     error: Json,
+    #[serde(deserialize_with = "tree")]
     fault: Json,
+    #[serde(deserialize_with = "tree")]
     throttle: Json,
     #[serde(deserialize_with = "lenient")]
     cause: Json,
@@ -73,6 +86,7 @@ struct Segment<'a> {
     aws: Json,
     #[serde(deserialize_with = "lenient")]
     service: Json,
+    #[serde(deserialize_with = "tree")]
     origin: Json,
     #[serde(deserialize_with = "lenient")]
     user: Json,
@@ -82,6 +96,7 @@ struct Segment<'a> {
     links: Json,
     #[serde(borrow)]
     metadata: Option<&'a RawValue>,
+    /// Empty, unless it is something else than a list: [`outline`] has taken the elements.
     #[serde(borrow)]
     subsegments: Option<&'a RawValue>,
 }
@@ -90,8 +105,8 @@ struct Segment<'a> {
 /// segment nor its subsegments.
 fn lenient<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Json, D::Error> {
     let text = <&RawValue>::deserialize(deserializer)?.get();
-    Ok(serde_json::from_str(text).unwrap_or_else(|_| {
-        let value = |raw: &RawValue| serde_json::from_str(raw.get()).unwrap_or_else(|_| Json::from(raw.get()));
+    Ok(json::parse(text.as_bytes()).unwrap_or_else(|_| {
+        let value = |raw: &RawValue| json::parse(raw.get().as_bytes()).unwrap_or_else(|_| Json::from(raw.get()));
         let members = serde_json::from_str::<BTreeMap<String, &RawValue>>(text);
         members.map_or(Json::Null, |members| {
             members.into_iter().map(|(name, raw)| (name, value(raw))).collect()
@@ -107,6 +122,8 @@ struct Document {
     invalid: u64,
     /// The reason for the first invalid part.
     flaw: Option<Error>,
+    /// By depth, the parent id for the subsegments of the last segment and of those around it.
+    ancestors: Vec<SpanId>,
 }
 
 /// Parses `1-6553f100-000102030405060708090a0b`.
@@ -132,9 +149,12 @@ pub(super) fn convert(text: &str, bytes_max: usize) -> Result<Converted> {
     from_document(text, bytes_max)
 }
 
-/// Converts a document of any size, as X-Ray's query API returns it: merged with the subsegments that were sent alone.
+/// Converts a document of any length, as X-Ray's query API returns it: merged with the subsegments that were sent alone.
 pub fn from_document(text: &str, bytes_max: usize) -> Result<Converted> {
-    let mut segment: Segment<'_> = serde_json::from_str(text)?;
+    json::check_values(text.as_bytes(), VALUES_MAX)?;
+    let parts = outline::split(text)?;
+    let own_text = parts[0].text();
+    let mut segment: Segment<'_> = serde_json::from_str(&own_text)?;
     let mut builder = RequestBuilder::new(bytes_max);
     let mut document = Document {
         trace_id: trace_id(&segment.trace_id).ok_or_else(|| Error::malformed("trace_id is missing or invalid"))?,
@@ -143,8 +163,12 @@ pub fn from_document(text: &str, bytes_max: usize) -> Result<Converted> {
         spans: 0,
         invalid: 0,
         flaw: None,
+        ancestors: Vec::new(),
     };
-    document.add(&segment, SpanId::default(), 0)?;
+    document.add(&segment)?;
+    for part in &parts[1..] {
+        document.add_subsegment(part)?;
+    }
     if let Some(flaw) = document.flaw.filter(|_| document.spans == 0) {
         return Err(flaw);
     }
@@ -156,31 +180,38 @@ pub fn from_document(text: &str, bytes_max: usize) -> Result<Converted> {
 }
 
 impl Document {
-    /// Adds a segment and its subsegments. Fails only at the size limit.
-    fn add(&mut self, segment: &Segment<'_>, enclosing: SpanId, depth: usize) -> Result<()> {
-        match self.add_span(segment, enclosing, depth) {
+    /// Fails only at the size limit.
+    fn add_subsegment(&mut self, part: &Part<'_>) -> Result<()> {
+        let is_in_unreadable_part = part.depth > self.ancestors.len();
+        if is_in_unreadable_part {
+            return Ok(());
+        }
+        self.ancestors.truncate(part.depth);
+        if part.depth > DEPTH_MAX {
+            self.skip(Error::malformed(format!(
+                "subsegments are nested deeper than {DEPTH_MAX}"
+            )));
+            return Ok(());
+        }
+        match serde_json::from_str(&part.text()) {
+            Ok(segment) => self.add(&segment)?,
+            Err(flaw) => self.skip(flaw.into()),
+        }
+        Ok(())
+    }
+
+    /// Adds a segment below the current ancestors, and makes it the last of them. Fails only at the size limit.
+    fn add(&mut self, segment: &Segment<'_>) -> Result<()> {
+        let enclosing = self.ancestors.last().copied().unwrap_or_default();
+        match self.add_span(segment, enclosing, self.ancestors.len()) {
             Ok(()) => self.spans += 1,
             Err(error @ Error::TooLarge { .. }) => return Err(error),
             Err(flaw) => self.skip(flaw),
         }
-        let children = segment
-            .subsegments
-            .map(|list| serde_json::from_str::<Vec<&RawValue>>(list.get()));
-        let children = children.unwrap_or(Ok(Vec::new())).unwrap_or_else(|flaw| {
-            self.skip(flaw.into());
-            Vec::new()
-        });
-        for child in children {
-            match serde_json::from_str(child.get()) {
-                Ok(child) if depth < DEPTH_MAX => {
-                    self.add(&child, span_id(&segment.id).unwrap_or(enclosing), depth + 1)?
-                }
-                Ok(_) => self.skip(Error::malformed(format!(
-                    "subsegments are nested deeper than {DEPTH_MAX}"
-                ))),
-                Err(flaw) => self.skip(flaw.into()),
-            }
+        if segment.subsegments.is_some_and(|list| !list.get().starts_with('[')) {
+            self.skip(Error::malformed("subsegments is not a list"));
         }
+        self.ancestors.push(span_id(&segment.id).unwrap_or(enclosing));
         Ok(())
     }
 

@@ -10,11 +10,12 @@ use std::marker::PhantomData;
 
 use model::{SpanId, TraceId};
 use serde::Deserialize;
-use serde::de::{self, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{self, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::v1::{Annotation, BinaryAnnotation, SpanV1};
 use super::{Endpoint, Span, Text};
+use crate::json::{Elements, each_element};
 use crate::otlp::{RequestBuilder, kind_of};
 use crate::{Converted, Error, ITEMS_MAX, Result};
 
@@ -101,18 +102,6 @@ fn convert(body: &[u8], bytes_max: usize, push: Push) -> Result<Converted> {
         builder.skip_invalid(pushed)
     })?;
     builder.finish_valid()
-}
-
-/// Passes each element of a JSON list to `visit`, up to the first error.
-fn each_element<'a, T: Deserialize<'a>>(text: &'a str, mut visit: impl FnMut(T) -> Result<()>) -> Result<()> {
-    let (mut json, mut visited) = (serde_json::Deserializer::from_str(text), Ok(()));
-    let each = |element| {
-        visited = visit(element);
-        visited.is_ok()
-    };
-    let read = json.deserialize_seq(Elements(each, PhantomData::<T>));
-    visited?;
-    Ok(read.and_then(|()| json.end())?)
 }
 
 #[derive(Default, Deserialize)]
@@ -246,22 +235,6 @@ impl<'de> Deserialize<'de> for Number {
             text => text.parse().or_else(|_| text.parse().map(|float: f64| float as u64)),
         };
         number.map(Self).map_err(|_| de::Error::custom("expected a number"))
-    }
-}
-
-/// Passes each element of a list to a function, until the function returns false.
-struct Elements<T, F>(F, PhantomData<T>);
-
-impl<'de, T: Deserialize<'de>, F: FnMut(T) -> bool> Visitor<'de> for Elements<T, F> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<(), A::Error> {
-        while list.next_element()?.is_some_and(&mut self.0) {}
-        Ok(())
     }
 }
 

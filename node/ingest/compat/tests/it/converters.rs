@@ -323,7 +323,7 @@ fn errors_for_malformed_requests_name_the_cause() {
             "a length exceeds",
         ),
         (zipkin::from_thrift_v1, b"\x0c\xff\xff\xff\xff", "a length exceeds"),
-        (jaeger::from_thrift, &nested(17), "nested too deeply"),
+        (jaeger::from_thrift, &nested(17), "nested deeper than 16"),
         (jaeger::from_thrift, b"\0more", "bytes follow"),
         (
             jaeger::from_datagram,

@@ -40,6 +40,11 @@ fn jaeger_json() {
 }
 
 #[test]
+fn json_tree() {
+    replay("json_tree", fuzzing::json_tree, ROUNDS, Vec::new);
+}
+
+#[test]
 fn xray_segments() {
     replay("xray_segments", fuzzing::xray_segments, ROUNDS, Vec::new);
 }

@@ -4,6 +4,7 @@
 
 mod converters;
 mod corpus;
+mod json;
 mod logs;
 mod queries;
 #[path = "../../../../testing/fuzz/replay.rs"]

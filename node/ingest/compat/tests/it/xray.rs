@@ -240,6 +240,24 @@ fn invalid_and_oversized_documents_are_refused() {
     );
 }
 
+#[test]
+fn subsegments_find_their_parent_around_unreadable_ones() {
+    let times = r#""start_time":1,"end_time":2"#;
+    let document = format!(
+        r#"{{ "subsegments" : [
+            {{"subs\u0065gments":[ 7 , {{"id":"c",{times}}} ], "id":"b",{times}}} ,
+            {{"id":"d",{times},"name":1e999,"subsegments":[{{"id":"e",{times}}}]}},
+            {{"subsegments":[{{"id":"f",{times},"subsegments":{{}}}}]}}
+        ] , "id":"a","trace_id":"{TRACE}",{times} }} "#
+    );
+    assert_eq!(convert(&document).unwrap().skipped, [("invalid_segment", 4)]);
+    let (_, spans) = otlp(&document);
+    let last_digit = |id: &Value| id.as_str().map_or("", |id| &id[15..]).to_owned();
+    let edges = spans.as_array().unwrap().iter();
+    let edges = edges.map(|span| format!("{}>{}", last_digit(&span["parentSpanId"]), last_digit(&span["spanId"])));
+    assert_eq!(Vec::from_iter(edges), [">a", "a>b", "b>c", "a>f"]);
+}
+
 proptest! {
     #[test]
     fn times_are_exact_wherever_the_decimal_point_is(nanos in 1_000_000_000_000_000_000..u64::MAX, point in 1..19usize) {
