@@ -1,15 +1,16 @@
 //! The response encoders' view of a stored trace: a flat list of spans, and attribute values as text or JSON.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message as _;
 use query::value::Static;
-use serde_json::json;
+use serde::{Serialize, Serializer};
 use wire::tempopb::Trace;
 use wire::tempopb::common::v1::any_value::Value;
-use wire::tempopb::common::v1::{AnyValue, InstrumentationScope, KeyValue};
+use wire::tempopb::common::v1::{InstrumentationScope, KeyValue};
 use wire::tempopb::trace::v1::Span;
 
 use crate::otlp::{SpanKind, Status, span_id_of, trace_id_of};
@@ -24,6 +25,8 @@ pub(crate) const UNKNOWN_SERVICE: &str = "unknown_service";
 pub(crate) struct StoredSpan<'a> {
     /// The position of its resource in the trace.
     pub(crate) resource_index: usize,
+    /// The position of its scope among those of all resources.
+    pub(crate) scope_index: usize,
     pub(crate) service: &'a str,
     resource: &'a [KeyValue],
     scope: Option<&'a InstrumentationScope>,
@@ -36,6 +39,7 @@ pub(crate) fn decode(trace: &[u8]) -> Result<Trace> {
 
 pub(crate) fn spans(trace: &Trace) -> Vec<StoredSpan<'_>> {
     let mut all = Vec::new();
+    let mut scope_index = 0;
     for (resource_index, group) in trace.resource_spans.iter().enumerate() {
         let resource = group.resource.as_ref().map_or(&[][..], |resource| &resource.attributes);
         let service = find_string(resource, "service.name").unwrap_or(UNKNOWN_SERVICE);
@@ -43,11 +47,13 @@ pub(crate) fn spans(trace: &Trace) -> Vec<StoredSpan<'_>> {
             let scope = scoped.scope.as_ref();
             all.extend(scoped.spans.iter().map(|span| StoredSpan {
                 resource_index,
+                scope_index,
                 service,
                 resource,
                 scope,
                 span,
             }));
+            scope_index += 1;
         }
     }
     all
@@ -131,29 +137,43 @@ fn nested_text(nested: Option<&Value>) -> String {
             let member = |pair: &KeyValue| format!("{}:{}", Static::str(&pair.key), nested_text(value(pair)));
             format!("{{{}}}", Vec::from_iter(map.values.iter().map(member)).join(","))
         }
-        scalar => to_json(scalar).to_string(),
+        scalar => json_text(&Json(scalar)),
     }
 }
 
-pub(crate) fn json_object(attributes: &[KeyValue]) -> serde_json::Value {
-    let member = |attribute: &KeyValue| (attribute.key.clone(), to_json(value(attribute)));
-    attributes.iter().map(member).collect()
+/// The attributes as the text of a JSON object, sorted by key.
+pub(crate) fn json_object(attributes: &[KeyValue]) -> String {
+    json_text(&members(attributes))
 }
 
-fn to_json(value: Option<&Value>) -> serde_json::Value {
-    match value {
-        None => json!(null),
-        Some(Value::StringValue(text)) => json!(text),
-        Some(Value::BoolValue(flag)) => json!(flag),
-        Some(Value::IntValue(int)) => json!(int),
-        Some(Value::DoubleValue(double)) => json!(double),
-        Some(Value::BytesValue(bytes)) => json!(STANDARD.encode(bytes)),
-        Some(Value::ArrayValue(list)) => list
-            .values
-            .iter()
-            .map(|AnyValue { value }| to_json(value.as_ref()))
-            .collect(),
-        Some(Value::KvlistValue(map)) => json_object(&map.values),
+fn json_text(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("all keys are strings")
+}
+
+fn members(attributes: &[KeyValue]) -> BTreeMap<&str, Json<'_>> {
+    attributes
+        .iter()
+        .map(|pair| (pair.key.as_str(), Json(value(pair))))
+        .collect()
+}
+
+/// Writes a value without building a `serde_json::Value`, which takes a hundred times the bytes of a small map.
+struct Json<'a>(Option<&'a Value>);
+
+impl Serialize for Json<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            None => serializer.serialize_unit(),
+            Some(Value::StringValue(text)) => text.serialize(serializer),
+            Some(Value::BoolValue(flag)) => flag.serialize(serializer),
+            Some(Value::IntValue(int)) => int.serialize(serializer),
+            Some(Value::DoubleValue(double)) => double.serialize(serializer),
+            Some(Value::BytesValue(bytes)) => STANDARD.encode(bytes).serialize(serializer),
+            Some(Value::ArrayValue(list)) => {
+                serializer.collect_seq(list.values.iter().map(|item| Json(item.value.as_ref())))
+            }
+            Some(Value::KvlistValue(map)) => members(&map.values).serialize(serializer),
+        }
     }
 }
 
@@ -172,7 +192,7 @@ pub(crate) fn span_id_text(id: &[u8]) -> String {
 /// Appends a JSON array. The size is checked after each element, because resources and scopes are repeated in every span.
 pub(crate) fn write_array(
     out: &mut Vec<u8>,
-    elements: impl Iterator<Item = impl serde::Serialize>,
+    elements: impl Iterator<Item = impl Serialize>,
     bytes_max: usize,
 ) -> Result<()> {
     out.push(b'[');

@@ -8,11 +8,16 @@ use std::net::IpAddr;
 
 use model::tree::{Node, distinct_ids};
 use serde::Serialize;
+use wire::tempopb::common::v1::KeyValue;
 
 use crate::Result;
 use crate::otlp::{SpanKind, Status, span_id_of, trace_id_of};
 use crate::stored::{self, PEER_SERVICE, StoredSpan, json_object, span_id_text, trace_id_text};
 
+/// Longer tags are no address, port or flag. A resource's tag is tested for each span, and leading zeros are valid.
+const FIELD_BYTES_MAX: usize = 64;
+
+type Tag<'a> = (Cow<'a, str>, Cow<'a, str>);
 type Tags<'a> = BTreeMap<Cow<'a, str>, Cow<'a, str>>;
 
 #[derive(Serialize)]
@@ -70,9 +75,51 @@ pub(super) fn to_json(trace: &[u8], bytes_max: usize) -> Result<Vec<u8>> {
     let trace = stored::decode(trace)?;
     let spans = stored::spans(&trace);
     let clients = clients_of_shared_spans(&spans);
+    let shared = SharedTags::of(&spans);
     let mut out = Vec::new();
-    stored::write_array(&mut out, spans.iter().map(|span| json_span(span, &clients)), bytes_max)?;
+    stored::write_array(
+        &mut out,
+        spans.iter().map(|span| json_span(span, &clients, &shared)),
+        bytes_max,
+    )?;
     Ok(out)
+}
+
+/// The attributes of resources and scopes as text, by their index. Each is converted once: a span may override a large one,
+/// and then the limit on the answer would not bound the work.
+#[derive(Default)]
+struct SharedTags<'a> {
+    resources: HashMap<usize, Tags<'a>>,
+    scopes: HashMap<usize, Tags<'a>>,
+}
+
+impl<'a> SharedTags<'a> {
+    fn of(spans: &[StoredSpan<'a>]) -> Self {
+        let mut shared = Self::default();
+        for span in spans {
+            shared
+                .resources
+                .entry(span.resource_index)
+                .or_insert_with(|| span.resource_attributes().map(tag).collect());
+            shared
+                .scopes
+                .entry(span.scope_index)
+                .or_insert_with(|| span.scope_attributes().iter().map(tag).collect());
+        }
+        shared
+    }
+
+    /// The tags of the span's resource, then those of its scope.
+    fn of_span(&self, span: &StoredSpan<'_>) -> impl Iterator<Item = Tag<'_>> {
+        let tags = self.resources[&span.resource_index]
+            .iter()
+            .chain(&self.scopes[&span.scope_index]);
+        tags.map(|(key, text)| (Cow::Borrowed(&**key), Cow::Borrowed(&**text)))
+    }
+}
+
+fn tag(attribute: &KeyValue) -> Tag<'_> {
+    (Cow::from(&attribute.key), stored::text(attribute))
 }
 
 type SpansById<'a> = HashMap<&'a [u8], &'a StoredSpan<'a>>;
@@ -102,14 +149,17 @@ fn clients_of_shared_spans<'a>(spans: &'a [StoredSpan<'a>]) -> SpansById<'a> {
     shared.collect()
 }
 
-fn json_span<'a>(stored: &'a StoredSpan<'a>, clients: &SpansById<'a>) -> JsonSpan<'a> {
+fn json_span<'a>(stored: &'a StoredSpan<'a>, clients: &SpansById<'a>, shared: &'a SharedTags<'_>) -> JsonSpan<'a> {
     let span = stored.span;
     let client = clients.get(&span.span_id[..]).copied();
     let ids = client.unwrap_or(stored);
     let parent = &ids.span.parent_span_id;
     let parent = clients.get(&parent[..]).map_or(parent, |client| &client.span.span_id);
-    let mut tags = tags(stored);
-    let peer: String = take(&mut tags, &PEER_SERVICE).unwrap_or_default();
+    let mut tags = tags(stored, shared);
+    let peer = PEER_SERVICE
+        .iter()
+        .find_map(|key| tags.remove(*key))
+        .unwrap_or_default();
     let annotations = span.events.iter().map(|event| Annotation {
         timestamp: event.time_unix_nano / 1000,
         value: match &event.attributes[..] {
@@ -142,12 +192,10 @@ fn json_span<'a>(stored: &'a StoredSpan<'a>, clients: &SpansById<'a>) -> JsonSpa
     }
 }
 
-fn tags<'a>(stored: &StoredSpan<'a>) -> Tags<'a> {
-    let attributes = stored.resource_attributes().chain(stored.scope_attributes());
+fn tags<'a>(stored: &StoredSpan<'a>, shared: &'a SharedTags<'_>) -> Tags<'a> {
     let mut tags = Tags::new();
-    for attribute in attributes.chain(&stored.span.attributes) {
-        tags.insert(Cow::from(&attribute.key), stored::text(attribute));
-    }
+    tags.extend(shared.of_span(stored));
+    tags.extend(stored.span.attributes.iter().map(tag));
     // Lens shows a failure for any value of this tag.
     if tags.get("error").is_some_and(|value| value == "false") {
         tags.remove("error");
@@ -179,9 +227,8 @@ fn tags<'a>(stored: &StoredSpan<'a>) -> Tags<'a> {
 
 /// Removes and returns the first of these tags that has the wanted type.
 fn take<T: std::str::FromStr>(tags: &mut Tags<'_>, keys: &[&str]) -> Option<T> {
-    let (key, value) = keys
-        .iter()
-        .find_map(|key| Some((*key, tags.get(*key)?.parse().ok()?)))?;
+    let parsed = |key: &str| tags.get(key).filter(|text| text.len() <= FIELD_BYTES_MAX)?.parse().ok();
+    let (key, value) = keys.iter().find_map(|key| Some((*key, parsed(key)?)))?;
     tags.remove(key);
     Some(value)
 }

@@ -172,3 +172,23 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn long_tags_are_refused_before_they_are_repeated() {
+    let url = format!("/api/traces?service=a&tag={}:1", "k".repeat(128 << 10));
+    let error = plan(&request(&url)).unwrap_err();
+    assert_eq!(error.to_string(), "the tags of a search may have at most 131072 bytes");
+}
+
+/// Converting the resource's list for each span would take 10¹⁰ steps, for an answer of 2 MB.
+#[test]
+fn a_large_attribute_of_the_resource_is_converted_once_for_zipkin() {
+    let attribute = |value: Value| json!([{"key": "k", "value": value}]);
+    let own = attribute(json!({"intValue": 1}));
+    let span = json!({"traceId": "1".repeat(32), "spanId": "1".repeat(16), "attributes": own});
+    let resource = json!({"attributes": attribute(json!({"arrayValue": {"values": vec![json!({}); 500_000]}}))});
+    let trace = json!({"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": vec![span; 20_000]}]}]});
+    let trace = wire::json::export_request(trace.to_string().as_bytes()).unwrap();
+    let spans: Value = serde_json::from_slice(&encode("/api/v2/trace/1", &trace, 4 << 20).unwrap()).unwrap();
+    assert_eq!(spans[19_999]["tags"], json!({"k": "1"}));
+}
