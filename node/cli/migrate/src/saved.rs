@@ -63,7 +63,10 @@ pub fn read_until(
     is_cancelled: &dyn Fn() -> bool,
     each: &mut dyn FnMut(Item) -> bool,
 ) {
-    let inflatable = Cell::new(inflated_bytes_max);
+    let inflatable = InflateBudget {
+        bytes_max: inflated_bytes_max,
+        bytes_left: Cell::new(inflated_bytes_max),
+    };
     let mut reader = Reader {
         each,
         is_cancelled,
@@ -99,8 +102,7 @@ pub(crate) fn is_auxiliary(path: &str) -> bool {
 struct Reader<'a> {
     each: &'a mut dyn FnMut(Item) -> bool,
     is_cancelled: &'a dyn Fn() -> bool,
-    /// Bytes that may still be decompressed.
-    inflatable: &'a Cell<u64>,
+    inflatable: &'a InflateBudget,
     /// The archive's member that is being read, as a prefix of messages.
     member: String,
     has_spans: bool,
@@ -125,7 +127,7 @@ impl Reader<'_> {
             // The second is a skippable frame, with which pzstd begins.
             [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
                 let mut decoder = zstd::stream::read::Decoder::with_buffer(input)?;
-                decoder.window_log_max(self.inflatable.get().max(1).ilog2().clamp(23, 27))?;
+                decoder.window_log_max(self.inflatable.bytes_left.get().max(1).ilog2().clamp(23, 27))?;
                 self.inflated(&mut decoder, depth)
             }
             [b'P', b'K', 3, 4, ..] => self.zip(&mut input, depth),
@@ -149,8 +151,8 @@ impl Reader<'_> {
     }
 
     fn inflated(&mut self, decoder: &mut dyn Read, depth: u32) -> Result<()> {
-        let left = self.inflatable;
-        self.layer(&mut Inflating { decoder, left }, depth + 1)
+        let budget = self.inflatable;
+        self.layer(&mut Inflating { decoder, budget }, depth + 1)
     }
 
     /// Messages after their length as four big-endian bytes, as `vivace export` and the Collector's file exporter write
@@ -239,19 +241,29 @@ impl Read for Cancellable<'_> {
     }
 }
 
+/// The bytes that all layers of a file together may decompress.
+struct InflateBudget {
+    bytes_max: u64,
+    bytes_left: Cell<u64>,
+}
+
 /// Counts decompressed bytes against the limit.
 struct Inflating<'a> {
     decoder: &'a mut dyn Read,
-    left: &'a Cell<u64>,
+    budget: &'a InflateBudget,
 }
 
 impl Read for Inflating<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let damaged = |error| io::Error::other(format!("cannot decompress: {error}"));
         let length = self.decoder.read(buffer).map_err(damaged)?;
-        let left = self.left.get().checked_sub(length as u64);
-        self.left
-            .set(left.ok_or_else(|| io::Error::other("the file is too large when decompressed"))?);
+        let InflateBudget { bytes_max, bytes_left } = self.budget;
+        let too_large = || {
+            io::Error::other(format!(
+                "the file is too large when decompressed: more than {bytes_max} bytes"
+            ))
+        };
+        bytes_left.set(bytes_left.get().checked_sub(length as u64).ok_or_else(too_large)?);
         Ok(length)
     }
 }

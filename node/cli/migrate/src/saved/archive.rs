@@ -31,9 +31,10 @@ impl Reader<'_> {
                 8 => Box::new(DeflateDecoder::new(&mut *input)),
                 _ => bail!("this kind of zip archive is not supported: unpack it first"),
             };
-            let (mut member, left) = (CrcReader::new(member), self.inflatable);
+            let mut member = CrcReader::new(member);
+            let budget = self.inflatable;
             let decoder = &mut member;
-            self.member(&name, &mut Inflating { decoder, left }, depth)?;
+            self.member(&name, &mut Inflating { decoder, budget }, depth)?;
             let found = u64::from(member.crc().sum());
             drop(member);
             if has_descriptor {

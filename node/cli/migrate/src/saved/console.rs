@@ -2,30 +2,67 @@
 //!
 //! Ids, kinds and status codes keep their spelling, which [`super::otlp_json`] understands.
 
+use serde::ser::SerializeMap as _;
+use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
+
+/// Maximum JSON values of a span, which is parsed into a tree. Go prints five for each attribute.
+pub(super) const VALUES_MAX: usize = 65_536;
 
 /// Python prints `NaN` and `Infinity` bare. Each is parsed as an object with this key.
 const NOT_FINITE: &str = "$notFinite";
 
-/// One `ResourceSpans` with the span; `None` if `text` is no such span.
-pub(super) fn to_resource_spans(text: &str) -> Option<Value> {
+/// The JSON of one `ResourceSpans` with the span; `None` if `text` is no such span.
+pub(super) fn to_resource_spans(text: &str) -> Option<String> {
     let text = wire::json::repaired_with(text.as_bytes(), [&format!("{{\"{NOT_FINITE}\":\""), "\"}"]);
-    let span: Value = serde_json::from_str(&text).ok()?;
-    if span["SpanContext"].is_object() {
-        of_go(&span)
+    let printed = compat::json::parse(text.as_bytes()).ok()?;
+    let converted = if printed["SpanContext"].is_object() {
+        of_go(&printed)?
     } else {
-        of_python(&span)
-    }
+        of_python(&printed)?
+    };
+    let span = serde_json::to_string(&converted.span).ok()?;
+    let attributes = serde_json::to_string(&converted.resource).ok()?;
+    let scope = converted.scope;
+    Some(format!(
+        r#"{{"resource":{{"attributes":{attributes}}},"scopeSpans":[{{"scope":{scope},"spans":[{span}]}}]}}"#
+    ))
 }
 
-fn of_python(span: &Value) -> Option<Value> {
+struct Converted<'a> {
+    resource: Attributes<'a>,
+    scope: Value,
+    span: Span<'a>,
+}
+
+#[derive(Serialize)]
+struct Span<'a> {
+    #[serde(flatten)]
+    own: Message<'a>,
+    events: Vec<Message<'a>>,
+    links: Vec<Message<'a>>,
+}
+
+/// A span, an event or a link. Its attributes are converted while they are written, because in OTLP's form a tree of
+/// them would be several times as large.
+#[derive(Serialize)]
+struct Message<'a> {
+    #[serde(flatten)]
+    fields: Value,
+    attributes: Attributes<'a>,
+}
+
+fn of_python(span: &Value) -> Option<Converted<'_>> {
     let id = |id: &Value| id.as_str().map(|id| id.trim_start_matches("0x").to_owned());
-    let event = |event: &Value| json!({"name": event["name"], "timeUnixNano": nanos(&event["timestamp"]), "attributes": attributes(&event["attributes"])});
-    let link = |link: &Value| {
-        let (trace, span) = (id(&link["context"]["trace_id"]), id(&link["context"]["span_id"]));
-        json!({"traceId": trace, "spanId": span, "attributes": attributes(&link["attributes"])})
-    };
-    let converted = json!({
+    let events = items(&span["events"]).map(|event| Message {
+        fields: json!({"name": event["name"], "timeUnixNano": nanos(&event["timestamp"])}),
+        attributes: Attributes(&event["attributes"]),
+    });
+    let links = items(&span["links"]).map(|link| Message {
+        fields: json!({"traceId": id(&link["context"]["trace_id"]), "spanId": id(&link["context"]["span_id"])}),
+        attributes: Attributes(&link["attributes"]),
+    });
+    let fields = json!({
         "traceId": id(&span["context"]["trace_id"])?,
         "spanId": id(&span["context"]["span_id"])?,
         "parentSpanId": id(&span["parent_id"]),
@@ -34,22 +71,32 @@ fn of_python(span: &Value) -> Option<Value> {
         "startTimeUnixNano": nanos(&span["start_time"])?,
         "endTimeUnixNano": nanos(&span["end_time"]),
         "status": {"code": span["status"]["status_code"], "message": span["status"]["description"]},
-        "attributes": attributes(&span["attributes"]),
-        "events": Vec::from_iter(items(&span["events"]).map(event)),
-        "links": Vec::from_iter(items(&span["links"]).map(link)),
     });
-    // Versions before 1.12 print the resource's attributes alone.
-    let resource = span["resource"].get("attributes").unwrap_or(&span["resource"]);
-    Some(json!({"resource": {"attributes": attributes(resource)}, "scopeSpans": [{"spans": [converted]}]}))
+    Some(Converted {
+        // Versions before 1.12 print the resource's attributes alone.
+        resource: Attributes(span["resource"].get("attributes").unwrap_or(&span["resource"])),
+        scope: Value::Null,
+        span: Span {
+            own: Message {
+                fields,
+                attributes: Attributes(&span["attributes"]),
+            },
+            events: events.collect(),
+            links: links.collect(),
+        },
+    })
 }
 
-fn of_go(span: &Value) -> Option<Value> {
-    let event = |event: &Value| json!({"name": event["Name"], "timeUnixNano": nanos(&event["Time"]), "attributes": attributes(&event["Attributes"])});
-    let link = |link: &Value| {
-        let context = &link["SpanContext"];
-        json!({"traceId": context["TraceID"], "spanId": context["SpanID"], "attributes": attributes(&link["Attributes"])})
-    };
-    let converted = json!({
+fn of_go(span: &Value) -> Option<Converted<'_>> {
+    let events = items(&span["Events"]).map(|event| Message {
+        fields: json!({"name": event["Name"], "timeUnixNano": nanos(&event["Time"])}),
+        attributes: Attributes(&event["Attributes"]),
+    });
+    let links = items(&span["Links"]).map(|link| Message {
+        fields: json!({"traceId": link["SpanContext"]["TraceID"], "spanId": link["SpanContext"]["SpanID"]}),
+        attributes: Attributes(&link["Attributes"]),
+    });
+    let fields = json!({
         "traceId": span["SpanContext"]["TraceID"].as_str()?,
         "spanId": span["SpanContext"]["SpanID"].as_str()?,
         "traceState": span["SpanContext"]["TraceState"],
@@ -59,17 +106,22 @@ fn of_go(span: &Value) -> Option<Value> {
         "startTimeUnixNano": nanos(&span["StartTime"])?,
         "endTimeUnixNano": nanos(&span["EndTime"]),
         "status": {"code": span["Status"]["Code"], "message": span["Status"]["Description"]},
-        "attributes": attributes(&span["Attributes"]),
-        "events": Vec::from_iter(items(&span["Events"]).map(event)),
-        "links": Vec::from_iter(items(&span["Links"]).map(link)),
     });
     let scope = span
         .get("InstrumentationScope")
         .unwrap_or(&span["InstrumentationLibrary"]);
-    Some(json!({
-        "resource": {"attributes": attributes(&span["Resource"])},
-        "scopeSpans": [{"scope": {"name": scope["Name"], "version": scope["Version"]}, "spans": [converted]}],
-    }))
+    Some(Converted {
+        resource: Attributes(&span["Resource"]),
+        scope: json!({"name": scope["Name"], "version": scope["Version"]}),
+        span: Span {
+            own: Message {
+                fields,
+                attributes: Attributes(&span["Attributes"]),
+            },
+            events: events.collect(),
+            links: links.collect(),
+        },
+    })
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
@@ -81,29 +133,73 @@ fn nanos(time: &Value) -> Option<String> {
 }
 
 /// Python prints an object, and Go a list of keys with typed values.
-fn attributes(printed: &Value) -> Vec<Value> {
-    let of_python = printed.as_object().into_iter().flatten();
-    let of_python = of_python.map(|(key, value)| json!({"key": key, "value": any_value(value, false)}));
-    let of_go = items(printed).map(|pair| {
-        let is_float = pair["Value"]["Type"]
-            .as_str()
-            .is_some_and(|kind| kind.starts_with("FLOAT"));
-        json!({"key": pair["Key"], "value": any_value(&pair["Value"]["Value"], is_float)})
-    });
-    of_python.chain(of_go).collect()
+struct Attributes<'a>(&'a Value);
+
+#[derive(Serialize)]
+struct KeyValue<'a> {
+    key: Value,
+    value: AnyValue<'a>,
 }
 
-fn any_value(value: &Value, is_float: bool) -> Value {
-    match value {
-        Value::Null => json!({}),
-        Value::Bool(_) => json!({"boolValue": value}),
-        Value::Number(number) if number.is_i64() && !is_float => json!({"intValue": number.to_string()}),
-        Value::Number(_) => json!({"doubleValue": value}),
-        Value::String(_) => json!({"stringValue": value}),
-        Value::Array(items) => {
-            json!({"arrayValue": {"values": Vec::from_iter(items.iter().map(|item| any_value(item, is_float)))}})
+struct AnyValue<'a> {
+    printed: &'a Value,
+    is_float: bool,
+}
+
+/// An `ArrayValue` or a `KeyValueList`.
+#[derive(Serialize)]
+struct List<T> {
+    values: T,
+}
+
+impl Serialize for Attributes<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let of_python = self.0.as_object().into_iter().flatten().map(|(key, printed)| KeyValue {
+            key: key.as_str().into(),
+            value: AnyValue {
+                printed,
+                is_float: false,
+            },
+        });
+        let of_go = items(self.0).map(|pair| KeyValue {
+            key: pair["Key"].clone(),
+            value: AnyValue {
+                printed: &pair["Value"]["Value"],
+                is_float: pair["Value"]["Type"]
+                    .as_str()
+                    .is_some_and(|kind| kind.starts_with("FLOAT")),
+            },
+        });
+        serializer.collect_seq(of_python.chain(of_go))
+    }
+}
+
+impl Serialize for AnyValue<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { printed, is_float } = *self;
+        let mut object = serializer.serialize_map(None)?;
+        match printed {
+            Value::Null => {}
+            Value::Bool(flag) => object.serialize_entry("boolValue", flag)?,
+            Value::Number(number) if number.is_i64() && !is_float => {
+                object.serialize_entry("intValue", &number.to_string())?
+            }
+            Value::Number(number) => object.serialize_entry("doubleValue", number)?,
+            Value::String(text) => object.serialize_entry("stringValue", text)?,
+            Value::Array(items) => {
+                let values = Vec::from_iter(items.iter().map(|printed| AnyValue { printed, is_float }));
+                object.serialize_entry("arrayValue", &List { values })?;
+            }
+            Value::Object(members) if members.contains_key(NOT_FINITE) => {
+                object.serialize_entry("doubleValue", &printed[NOT_FINITE])?
+            }
+            Value::Object(_) => object.serialize_entry(
+                "kvlistValue",
+                &List {
+                    values: Attributes(printed),
+                },
+            )?,
         }
-        Value::Object(members) if members.contains_key(NOT_FINITE) => json!({"doubleValue": value[NOT_FINITE]}),
-        Value::Object(_) => json!({"kvlistValue": {"values": attributes(value)}}),
+        object.end()
     }
 }

@@ -17,7 +17,6 @@ use std::io::BufRead;
 
 use anyhow::Result;
 use compat::Converted;
-use serde_json::Value;
 use wire::json::repaired;
 
 use super::scanner::{Scanner, Syntax};
@@ -114,7 +113,7 @@ fn list(scanner: &mut Scanner<'_>, reader: &mut Reader<'_>, depth: u32) -> Resul
 
 fn value(scanner: &mut Scanner<'_>, reader: &mut Reader<'_>, depth: u32) -> Result<()> {
     if depth > DEPTH_MAX {
-        return Err(scanner.error("the JSON is nested too deeply"));
+        return Err(scanner.error(&format!("lists and envelopes are nested deeper than {DEPTH_MAX}")));
     }
     if scanner.enter(b'[')? {
         return list(scanner, reader, depth);
@@ -201,12 +200,13 @@ fn object(scanner: &mut Scanner<'_>, reader: &mut Reader<'_>, depth: u32) -> Res
         scanner.line = line;
         return log_events(&mut scanner, reader);
     }
-    if let Some(resource) = keys
-        .is_console_span
-        .then(|| console::to_resource_spans(object))
-        .flatten()
-    {
-        return resource_spans(format!("[{resource}]").as_bytes(), line, reader);
+    if keys.is_console_span {
+        if let Err(error) = compat::json::check_values(object.as_bytes(), console::VALUES_MAX) {
+            return reader.problem(&format!("line {line}: {error}"));
+        }
+        if let Some(resource) = console::to_resource_spans(object) {
+            return resource_spans(format!("[{resource}]").as_bytes(), line, reader);
+        }
     }
     let converted = if keys.has_processes {
         compat::jaeger::from_json_trace(object.as_bytes(), TRACE_BYTES_MAX)
@@ -249,7 +249,7 @@ fn log_events(scanner: &mut Scanner<'_>, reader: &mut Reader<'_>) -> Result<()> 
 impl Keys {
     /// Records a member. Returns its text if it says that the source left data out.
     fn note(&mut self, key: &[u8], value: &[u8]) -> Option<String> {
-        let parsed = || serde_json::from_slice::<Value>(value.get(..NOTE_BYTES_MAX).unwrap_or(value));
+        let parsed = || compat::json::parse(value.get(..NOTE_BYTES_MAX).unwrap_or(value));
         match key {
             b"processes" => self.has_processes = true,
             b"traceId" => self.has_zipkin_trace_id = true,

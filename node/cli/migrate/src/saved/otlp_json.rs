@@ -239,7 +239,7 @@ fn convert(message: &'static Message, text: &str) -> Result<Vec<u8>> {
         text.len() <= REWRITTEN_BYTES_MAX,
         "larger than 2 MiB, and not in OTLP's own form"
     );
-    let mut json = serde_json::from_str(&wire::json::repaired(text.as_bytes())).map_err(compat::Error::from)?;
+    let mut json = compat::json::parse(wire::json::repaired(text.as_bytes()).as_bytes())?;
     conform(message, &mut json);
     Ok(wire::json::read(message, json.to_string().as_bytes(), Dialect::Otlp)?)
 }

@@ -13,7 +13,7 @@ const VALUE_BYTES_MAX: usize = 4 * crate::import::TRACE_BYTES_MAX;
 #[error("line {line}: {reason}")]
 pub(super) struct Syntax {
     line: u64,
-    reason: &'static str,
+    reason: String,
 }
 
 pub(super) struct Scanner<'a> {
@@ -27,9 +27,12 @@ impl<'a> Scanner<'a> {
         Self { input, line: 1 }
     }
 
-    pub(super) fn error(&self, reason: &'static str) -> anyhow::Error {
-        let line = self.line;
-        Syntax { line, reason }.into()
+    pub(super) fn error(&self, reason: &str) -> anyhow::Error {
+        Syntax {
+            line: self.line,
+            reason: reason.to_owned(),
+        }
+        .into()
     }
 
     /// The next byte that is no white space; `None` at the end. Byte order marks between concatenated files, and DOS's

@@ -313,7 +313,7 @@ fn what_is_left_out_is_reported_and_costs_nothing_else() {
             "cut short",
         ),
         (gzip(line.as_bytes())[..40].into(), 0, "cannot decompress"),
-        (gzip(&vec![b' '; 1 << 25]), 0, "too large when decompressed"),
+        (gzip(&vec![b' '; 1 << 25]), 0, "too large when decompressed: more than "),
         (damaged, 1, "checksum"),
         (
             tar(&[("README", b"hello"), ("t.json", line.as_bytes())]),
@@ -326,6 +326,28 @@ fn what_is_left_out_is_reported_and_costs_nothing_else() {
         let lines = lines(&file);
         assert!(
             lines.len() == spans + 1 && lines[..spans] == vec![SPAN; spans] && lines[spans].contains(problem),
+            "{problem}: {lines:?}"
+        );
+    }
+}
+
+#[test]
+fn json_with_too_many_values_is_left_out_before_it_is_parsed() {
+    let mut console = python_console();
+    console["attributes"]["list"] = json!(vec![0; 65_536]);
+    let mut jaeger = jaeger();
+    jaeger["spans"][0]["logs"] = json!(vec![0; 1 << 20]);
+    let xray = json!({"id": "de", "trace_id": "1-6553f100-000102030405060708090a0b", "user": vec![0; 1 << 18]});
+    let nested = (0..17).fold(otlp_json(), |inner, _| json!([inner]));
+    for (document, problem) in [
+        (console, "more than 65536 values"),
+        (jaeger, "more than 1048576 values"),
+        (xray, "more than 262144 values"),
+        (nested, "nested deeper than 16"),
+    ] {
+        let lines = lines(format!("{document}\n{}", otlp_json()).as_bytes());
+        assert!(
+            lines.len() == 2 && lines[0] == SPAN && lines[1].contains(problem),
             "{problem}: {lines:?}"
         );
     }
