@@ -30,7 +30,7 @@ use regex::bytes::{RegexSet, RegexSetBuilder};
 use settings::{NodeSettings, Problem, RedactRule};
 
 pub use self::hash::Keys;
-pub use self::request::{Hit, with_resource};
+pub use self::request::{EditError, Hit, with_resource};
 use self::rule::{Action, Rule};
 pub use self::search::{Purpose, Rewritten, rewrite, without_secrets};
 pub use self::warnings::warnings;

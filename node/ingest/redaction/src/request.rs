@@ -10,11 +10,37 @@ use model::Value;
 use model::otlp::edit::{self, Edit, Editor, Message, Place, edit_fields, string_value};
 use model::otlp::read_key_value;
 use model::ownership::{self, FIXED_KEYS_FIELD, VIEW_KEYS_FIELD};
-use model::proto::{Malformed, write_bytes};
+use model::proto::{Fields, Malformed, write_bytes};
+use model::value::field;
 
 use crate::Redactor;
 use crate::hash::hash;
 use crate::rule::{Action, redact_text};
+
+/// Maximum bytes of the joined keys of all values inside maps, for each byte of a request. Rules are matched against
+/// these, so a long key above many members would cost their product.
+const JOINED_KEYS_RATIO_MAX: usize = 32;
+/// Maximum members of the lists and maps that are hashed in one request, as many as ingest accepts. A member of two
+/// bytes takes fifty times that while it is hashed.
+const HASHED_MEMBERS_MAX: usize = 2_000_000;
+/// Maximum bytes that a grant adds to the resources of one request, each of which may be sent as two bytes.
+const ADDED_BYTES_MAX: usize = 64 << 20;
+
+/// Why a request cannot be edited. It must not be stored then, because it may hold anything.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum EditError {
+    #[error("the request is not valid OTLP: {0}")]
+    Malformed(#[from] Malformed),
+    #[error(
+        "the keys of nested values, each joined with those above it, have more than {JOINED_KEYS_RATIO_MAX} times the \
+         bytes of the request: use shorter keys"
+    )]
+    JoinedKeys,
+    #[error("the request has more than {HASHED_MEMBERS_MAX} values to hash: send smaller batches")]
+    HashedMembers,
+    #[error("the grant adds more than {ADDED_BYTES_MAX} bytes to the request's resources: send smaller batches")]
+    AddedBytes,
+}
 
 /// One application of a rule.
 #[derive(Debug, Clone, Copy)]
@@ -70,13 +96,15 @@ struct RequestEditor<'a, 'r, F> {
     rules_by_key: Memo<'a, Option<usize>>,
     /// Whether the fate of the current attribute depends on its scope, which the memos do not know.
     depends_on_scope: bool,
+    joined_key_bytes_left: usize,
+    hashed_members_left: usize,
+    /// The first limit that was exceeded. The walk takes an error inside a value for a flaw of that value alone.
+    exceeded: Option<EditError>,
 }
 
 impl Redactor {
     /// The redacted request; `None` if no rule has changed it.
-    ///
-    /// Errors: the bytes are not OTLP. They must not be stored then, because they may hold anything.
-    pub fn request(&self, request: &[u8], on_hit: impl FnMut(Hit<'_>)) -> Result<Option<Vec<u8>>, Malformed> {
+    pub fn request(&self, request: &[u8], on_hit: impl FnMut(Hit<'_>)) -> Result<Option<Vec<u8>>, EditError> {
         let mut editor = RequestEditor {
             redactor: self,
             on_hit,
@@ -84,8 +112,12 @@ impl Redactor {
             kept_texts: Memo::new(request, 1_024),
             rules_by_key: Memo::new(request, 1_024),
             depends_on_scope: false,
+            joined_key_bytes_left: request.len().saturating_mul(JOINED_KEYS_RATIO_MAX),
+            hashed_members_left: HASHED_MEMBERS_MAX,
+            exceeded: None,
         };
-        edit::edit(Message::Request, request, &mut editor)
+        let edited = edit::edit(Message::Request, request, &mut editor)?;
+        editor.exceeded.map_or(Ok(edited), Err)
     }
 
     fn may_match(&self, text: &[u8]) -> bool {
@@ -132,6 +164,15 @@ impl<F: FnMut(Hit<'_>)> RequestEditor<'_, '_, F> {
 
 impl<'a, F: FnMut(Hit<'_>)> Editor<'a> for RequestEditor<'a, '_, F> {
     fn attribute(&mut self, place: &Place, key: &'a [u8], value: &'a [u8]) -> Result<Edit, Malformed> {
+        if place.top_key().is_none() {
+            match self.joined_key_bytes_left.checked_sub(place.path().len()) {
+                Some(left) => self.joined_key_bytes_left = left,
+                None => self.exceeded = self.exceeded.or(Some(EditError::JoinedKeys)),
+            }
+        }
+        if self.exceeded.is_some() {
+            return Ok(Edit::Remove);
+        }
         let rules = &self.redactor.rules;
         let memo_key = place.top_key().filter(|_| place.is_decided_by_key());
         self.depends_on_scope &= place.top_key().is_none();
@@ -152,6 +193,14 @@ impl<'a, F: FnMut(Hit<'_>)> Editor<'a> for RequestEditor<'a, '_, F> {
             Action::Drop => Edit::Remove,
             Action::Replace(with) => Edit::Replace(string_value(with.as_bytes())),
             Action::Hash => {
+                let Some(left) = self
+                    .hashed_members_left
+                    .checked_sub(member_count(value, Value::DEPTH_MAX))
+                else {
+                    self.exceeded = Some(EditError::HashedMembers);
+                    return Ok(Edit::Remove);
+                };
+                self.hashed_members_left = left;
                 let mut hashed = Vec::new();
                 // A value that is too deep to be read becomes empty.
                 let plain = Value::from_any_value(value).unwrap_or(Value::Empty);
@@ -197,13 +246,32 @@ impl<'a, F: FnMut(Hit<'_>)> Editor<'a> for RequestEditor<'a, '_, F> {
     }
 }
 
+/// The members of the lists and maps in an `AnyValue` message, down to `depth` levels. Malformed parts have none.
+fn member_count(value: &[u8], depth: usize) -> usize {
+    let Some(depth) = depth.checked_sub(1) else { return 0 };
+    let items = contents(value, field::ARRAY).flat_map(|list| contents(list, 1));
+    let pairs = contents(value, field::KV_LIST).flat_map(|map| contents(map, 1));
+    let in_pair = |pair| contents(pair, 2).map(|value| member_count(value, depth)).sum::<usize>();
+    let below = items.map(|item| member_count(item, depth)).chain(pairs.map(in_pair));
+    below.map(|count| 1 + count).sum()
+}
+
+/// The contents of each length-delimited field with this number.
+fn contents(message: &[u8], number: u32) -> impl Iterator<Item = &[u8]> {
+    let mut fields = Fields::new(message);
+    let entries = std::iter::from_fn(move || fields.next_field().ok()?);
+    entries
+        .filter(move |entry| entry.number == number)
+        .filter_map(|entry| entry.bytes().ok())
+}
+
 /// The request with these attributes in every resource, instead of any that the sender has under their keys. They come first,
 /// so that no limit on the number of attributes removes them. Their keys and `view_keys` become the resource's owner keys.
 pub fn with_resource(
     request: &[u8],
     fixed: &BTreeMap<String, String>,
     view_keys: &[String],
-) -> Result<Vec<u8>, Malformed> {
+) -> Result<Vec<u8>, EditError> {
     let mut first = Vec::new();
     for (key, value) in fixed {
         write_bytes(
@@ -211,6 +279,11 @@ pub fn with_resource(
             1,
             &model::value::key_value(key.as_bytes(), &Value::String(value.clone())),
         );
+    }
+    let mut added = first.clone();
+    ownership::list_keys(&mut added, fixed.keys(), view_keys);
+    if contents(request, 1).count().saturating_mul(added.len()) > ADDED_BYTES_MAX {
+        return Err(EditError::AddedBytes);
     }
     let is_fixed = |pair| Ok(str::from_utf8(read_key_value(pair)?.key).is_ok_and(|key| fixed.contains_key(key)));
     let edited = edit_fields(request, |spans| {

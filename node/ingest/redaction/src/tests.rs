@@ -382,3 +382,38 @@ fn an_unknown_key_of_an_llm_library_loses_its_text_and_keeps_its_numbers() {
     };
     assert_eq!(redactor.request(&of("hi"), |_| {}), Ok(Some(of("gone"))));
 }
+
+#[test]
+fn a_long_key_above_many_members_is_refused() {
+    let redactor = redactor("{named: header-credentials}");
+    let members = map(&vec![("authorization", Value::Int(1)); 1_000]);
+    let below = |key_bytes| request("a", &[(&"k".repeat(key_bytes), members.clone())]);
+    assert_eq!(redactor.request(&below(256), |_| {}), Ok(None));
+    assert_eq!(redactor.request(&below(10_000), |_| {}), Err(EditError::JoinedKeys));
+}
+
+#[test]
+fn members_are_counted_before_they_are_hashed() {
+    let in_list = |count| {
+        let value = map(&[("list", Value::Array(vec![Value::Empty; count]))]);
+        let resource = message(&[(1, &key_value(b"a", &value))]);
+        message(&[(1, &message(&[(1, &resource)]))])
+    };
+    let redactor = redactor("{attribute: a, with: hash}");
+    assert!(redactor.request(&in_list(1_999_999), |_| {}).is_ok());
+    assert_eq!(
+        redactor.request(&in_list(2_000_000), |_| {}),
+        Err(EditError::HashedMembers)
+    );
+}
+
+#[test]
+fn a_grant_does_not_multiply_a_request_of_empty_resources() {
+    let fixed = [("team".to_owned(), "x".repeat(1_000))].into();
+    let resources = |count| message(&[(1, b"")]).repeat(count);
+    assert!(with_resource(&resources(10_000), &fixed, &[]).is_ok());
+    assert_eq!(
+        with_resource(&resources(70_000), &fixed, &[]),
+        Err(EditError::AddedBytes)
+    );
+}

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::proto::Malformed;
+use redaction::EditError;
 
 use super::{INLINE_BYTES_MAX, Receiver};
 use access::Sender;
@@ -14,7 +14,7 @@ use telemetry::metrics::RedactionLabels;
 impl Receiver {
     /// The OTLP request as it may be stored, and the number of outlines that it had. `permit` covers `message`, and grows if the request does.
     ///
-    /// Errors: the rules or their key cannot be read, or the request is not OTLP.
+    /// Errors: the rules or their key cannot be read, or the request is not OTLP or too costly to edit.
     pub(super) async fn edit(
         &self,
         sender: &Sender,
@@ -33,7 +33,7 @@ impl Receiver {
             return Ok((message, outlines));
         }
         let (bytes, rules) = (message.len(), redactor.as_ref().map(Arc::clone));
-        let work = move || -> Result<_, Malformed> {
+        let work = move || -> Result<_, EditError> {
             let message = match has_owner {
                 true => redaction::with_resource(&message, &fixed.unwrap_or_default(), &view_keys.unwrap_or_default())?
                     .into(),
@@ -48,8 +48,7 @@ impl Receiver {
         } else {
             self.cpu.run(work).await?
         };
-        let (message, hits) =
-            edited.map_err(|error| ApiError::new(Kind::Rejected, format!("the request is not valid OTLP: {error}")))?;
+        let (message, hits) = edited.map_err(|error| ApiError::new(Kind::Rejected, error.to_string()))?;
         permit.grow(message.len().saturating_sub(bytes))?;
         let labels = redactor.iter().flat_map(|redactor| redactor.labels());
         for (rule, count) in labels.zip(hits).filter(|(_, count)| *count > 0) {
