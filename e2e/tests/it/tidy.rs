@@ -150,7 +150,16 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     (
         "vivace-access",
-        &["api-error", "model", "net", "process", "query", "settings", "telemetry"],
+        &[
+            "api-error",
+            "compat",
+            "model",
+            "net",
+            "process",
+            "query",
+            "settings",
+            "telemetry",
+        ],
     ),
     (
         "vivace-object-store-client",

@@ -15,7 +15,7 @@ use http::header::{AUTHORIZATION, HeaderValue};
 use http::{HeaderMap, HeaderName};
 
 /// Maximum length of the header's value.
-const BYTES_MAX: usize = 8 << 10;
+pub(super) const BYTES_MAX: usize = 8 << 10;
 /// Shorter tokens could be guessed from their digest, so they are never looked up.
 pub const TOKEN_BYTES_MIN: usize = 32;
 /// The prefix of tokens that Vivace generates.
@@ -39,8 +39,10 @@ pub struct PresentedToken {
 pub enum CredentialError {
     /// Several headers that differ.
     Several,
-    /// An unsupported scheme, or a token of invalid length or encoding.
+    /// An unsupported scheme, or a token that is too short or wrongly encoded.
     Malformed,
+    /// A header value of more than 8 KiB, such as a JWT that lists many groups.
+    TooLong,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,7 +80,7 @@ fn find<T>(
             return match scheme(value) {
                 Some(_) => read(value, consume).map(Some),
                 None if value.len() <= BYTES_MAX => consume(value, false).map(Some),
-                None => Err(CredentialError::Malformed),
+                None => Err(CredentialError::TooLong),
             };
         }
     }
@@ -128,7 +130,7 @@ fn read<T>(
     consume: impl FnOnce(&[u8], bool) -> Result<T, CredentialError>,
 ) -> Result<T, CredentialError> {
     if value.len() > BYTES_MAX {
-        return Err(CredentialError::Malformed);
+        return Err(CredentialError::TooLong);
     }
     match scheme(value) {
         Some((scheme, b' ', rest)) => token(scheme, rest, consume),
@@ -370,12 +372,12 @@ mod tests {
             TOKEN,
             &format!("Token {TOKEN}"),
             &format!("Digest username=\"{TOKEN}\", realm=\"x\""),
-            &format!("Bearer {}", "x".repeat(BYTES_MAX)),
         ] {
             assert_eq!(parse(&[value]), Err(CredentialError::Malformed), "{value}");
         }
         let longest = "x".repeat(BYTES_MAX - "Bearer ".len());
         assert!(parse(&[&format!("Bearer {longest}")]).is_ok());
+        assert_eq!(parse(&[&format!("Bearer {longest}x")]), Err(CredentialError::TooLong));
     }
 
     proptest! {

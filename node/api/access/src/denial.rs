@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use settings::Role;
 
 use super::AccessRequest;
+use super::credential::BYTES_MAX;
 use api_error::{ApiError, Kind};
 use net::grpc::is_call;
 
@@ -43,6 +44,8 @@ pub(super) enum Denial {
     Unverifiable(&'static str),
     /// The request has several credentials.
     Several,
+    /// The credential is too long to be read.
+    TooLong,
     /// The grant has expired.
     Expired(Timestamp),
     /// The grant lacks this role.
@@ -71,6 +74,7 @@ impl Denial {
             Self::Invalid(reason) | Self::Unverifiable(reason) => reason,
             Self::NoMatchingGrant(_) => "no grant matches this JWT or certificate",
             Self::Several => "several credentials",
+            Self::TooLong => "credential is too long",
             Self::Expired(_) => "credential has ended",
             Self::Role(_) => "role",
             Self::Tenant => "tenant",
@@ -91,7 +95,9 @@ impl Denial {
     pub(super) fn refusal(self, request: AccessRequest<'_>) -> ApiError {
         let challenges: &[_] = match self {
             Self::Missing => &MISSING_CHALLENGES,
-            Self::Invalid(_) | Self::NoMatchingGrant(_) | Self::Several | Self::Expired(_) => &INVALID_CHALLENGES,
+            Self::Invalid(_) | Self::NoMatchingGrant(_) | Self::Several | Self::TooLong | Self::Expired(_) => {
+                &INVALID_CHALLENGES
+            }
             Self::Role(_) | Self::Tenant | Self::Views => &INSUFFICIENT_CHALLENGES,
             Self::NoTenant | Self::Unverifiable(_) | Self::Header(_) => &[],
         };
@@ -103,6 +109,10 @@ impl Denial {
             }
             Self::Invalid(_) | Self::NoMatchingGrant(_) => ApiError::new(Kind::Unauthenticated, INVALID_TEXT),
             Self::Several => ApiError::new(Kind::Unauthenticated, "several different Authorization headers"),
+            Self::TooLong => ApiError::new(
+                Kind::Unauthenticated,
+                format!("credential is longer than {BYTES_MAX} bytes"),
+            ),
             Self::Expired(end) => ApiError::new(Kind::Unauthenticated, format!("credential ended at {end}")),
             Self::Role(Role::Write) => ApiError::new(Kind::Forbidden, "credential may not write"),
             Self::Role(Role::Read) => ApiError::new(Kind::Forbidden, "credential may not read"),

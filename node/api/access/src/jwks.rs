@@ -6,8 +6,8 @@
 use aws_lc_rs::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use compat::json::Tree;
 use serde::Deserialize;
-use serde_json::Value;
 
 /// Maximum size of a key set.
 pub(super) const BYTES_MAX: usize = 256 << 10;
@@ -78,7 +78,7 @@ impl KeySet {
     pub fn parse(json: &[u8]) -> Result<Self, &'static str> {
         #[derive(Deserialize)]
         struct Set {
-            keys: Vec<Value>,
+            keys: Vec<Tree>,
         }
         if json.len() > BYTES_MAX {
             return Err("the key set has more than 256 KiB");
@@ -112,7 +112,7 @@ impl KeySet {
 
 impl Key {
     /// `None` if the key is malformed or not for a supported signature algorithm.
-    fn parse(json: Value) -> Option<Self> {
+    fn parse(Tree(json): Tree) -> Option<Self> {
         let key: Jwk = serde_json::from_value(json).ok()?;
         let verifies = |operations: &Vec<String>| operations.iter().any(|operation| operation == "verify");
         if key.usage.is_some_and(|usage| usage != "sig") || !key.key_ops.as_ref().is_none_or(verifies) {
@@ -204,7 +204,7 @@ pub(super) fn algorithm(name: &str) -> Option<Algorithm> {
 mod tests {
     //! Tests which keys of a set are usable, and for which algorithms.
 
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -219,7 +219,7 @@ mod tests {
 
     #[test]
     fn a_key_verifies_only_the_algorithms_that_it_declares() {
-        let algorithms = |changes: Value| Key::parse(key(changes)).map(|key| key.algorithms);
+        let algorithms = |changes: Value| Key::parse(Tree(key(changes))).map(|key| key.algorithms);
         assert_eq!(algorithms(json!({})), Some(vec![Algorithm::RS256]));
         assert_eq!(algorithms(json!({"alg": "PS384"})), Some(vec![Algorithm::PS384]));
         assert_eq!(algorithms(json!({"alg": null})), Some(RSA.to_vec()));

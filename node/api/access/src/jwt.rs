@@ -201,7 +201,10 @@ fn claim<'c>(claims: &'c Claims, name: &str) -> Option<&'c Value> {
 }
 
 fn object(part: &str) -> Option<Map<String, Value>> {
-    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
+    match compat::json::parse(&URL_SAFE_NO_PAD.decode(part).ok()?) {
+        Ok(Value::Object(members)) => Some(members),
+        _ => None,
+    }
 }
 
 fn time(claims: &Claims, name: &str) -> Result<Option<Timestamp>, &'static str> {

@@ -152,6 +152,7 @@ impl Policy {
             Ok(Some(presented)) => self.by_digest.get(&presented.digest).ok_or(Denial::Invalid(UNKNOWN)),
             Ok(None) => self.anonymous.as_ref().ok_or(Denial::Missing),
             Err(CredentialError::Several) => Err(Denial::Several),
+            Err(CredentialError::TooLong) => Err(Denial::TooLong),
             Err(CredentialError::Malformed) => Err(Denial::Invalid(UNKNOWN)),
         }
     }

@@ -116,7 +116,8 @@ impl Access {
         }
         let (issuer, settings) = self.sign_in_issuer(&code.issuer)?;
         let Ok(_permit) = issuer.provider.exchanges.try_acquire() else {
-            return Err(ApiError::new(Kind::Throttled, "too many sign-ins at once: try again"));
+            let message = format!("too many sign-ins at once, more than {EXCHANGES_MAX}: try again");
+            return Err(ApiError::new(Kind::Throttled, message));
         };
         let Endpoints { token, http, .. } = self.endpoints(&issuer, &settings).await?;
         let failed = |problem: String| unavailable(&issuer, &problem);

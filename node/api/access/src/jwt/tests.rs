@@ -252,3 +252,10 @@ fn grants_match_on_subject_and_claims() {
     }
     assert_eq!(texts(claims, "groups").collect::<Vec<_>>(), ["dev", "ops"]);
 }
+
+#[test]
+fn json_in_a_string_of_the_claims_stays_text() {
+    let claims = json!({"a": {"$serde_json::private::RawValue": "[]"}});
+    let parsed = object(&URL_SAFE_NO_PAD.encode(claims.to_string()));
+    assert_eq!(parsed.as_ref(), claims.as_object());
+}
