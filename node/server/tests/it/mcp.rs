@@ -258,6 +258,14 @@ async fn initialization_listings_and_errors_follow_the_protocol() {
     let url = format!("http://{}/api/mcp", server.api);
     let broken = new_client().post(url).body("{").send().await.unwrap();
     assert_eq!(broken.json::<Value>().await.unwrap()["error"]["code"], -32700);
+    let large = json!({"jsonrpc": "2.0", "id": vec![0; 4_096], "method": "ping"});
+    let response = server
+        .post_json("/api/mcp", &large)
+        .await
+        .json::<Value>()
+        .await
+        .unwrap();
+    assert_eq!(response["error"]["message"], "the JSON has more than 4096 values");
 }
 
 #[tokio::test]

@@ -25,6 +25,9 @@ use backend::api_error::{ApiError, Kind};
 const INSTRUCTIONS: &str = "Traces of a distributed system. Look for attribute names and values before writing TraceQL; \
     docs-traceql explains the language.";
 
+/// Maximum JSON values of a message, whose tree is held while its query waits. A tool's call has about ten.
+const VALUES_MAX: usize = 4_096;
+
 const PARSE_ERROR: i32 = -32_700;
 const INVALID_REQUEST: i32 = -32_600;
 const METHOD_NOT_FOUND: i32 = -32_601;
@@ -92,8 +95,9 @@ impl Api {
         if !self.settings.query.mcp_enabled {
             return Err(ApiError::new(Kind::NotFound, "404 page not found"));
         }
-        let Ok(message) = serde_json::from_slice::<Value>(body) else {
-            return Ok(reply(Value::Null, Err(Failure(PARSE_ERROR, "not JSON".to_owned()))));
+        let message = match compat::json::check_values(body, VALUES_MAX).and_then(|()| compat::json::parse(body)) {
+            Ok(message) => message,
+            Err(error) => return Ok(reply(Value::Null, Err(Failure(PARSE_ERROR, error.to_string())))),
         };
         let (id, method) = (message.get("id").cloned(), message["method"].as_str());
         let (Some(method), true) = (method, message["jsonrpc"] == "2.0") else {
