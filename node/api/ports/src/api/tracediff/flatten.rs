@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, HashMap};
 
 use query::value::{SpanKind, Status};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use serde_json::Value;
+use serde_json::value::{RawValue, to_raw_value};
 use wire::tempopb::Trace;
+use wire::tempopb::common::v1::KeyValue;
 use wire::tempopb::common::v1::any_value::Value as Any;
-use wire::tempopb::common::v1::{AnyValue, KeyValue};
 use wire::tempopb::trace::v1::Span;
 
 use super::Warning;
@@ -37,7 +38,27 @@ pub(super) struct FlatSpan {
     /// `None` if a timestamp is missing or the span ends before it starts.
     pub(super) duration_nanos: Option<i64>,
     pub(super) status: &'static str,
-    pub(super) attributes: BTreeMap<String, Value>,
+    pub(super) attributes: BTreeMap<String, Shown>,
+}
+
+/// A value in the JSON of a diff.
+#[derive(Clone, Debug, Serialize)]
+#[serde(untagged)]
+pub(super) enum Shown {
+    Scalar(Value),
+    /// A list or a map, with sorted keys. As a [`Value`], a small map would take a hundred times its bytes.
+    Nested(Box<RawValue>),
+}
+
+impl Shown {
+    fn of(pair: &KeyValue) -> Self {
+        let plain = Plain::of(pair);
+        let shown = match plain.0 {
+            Some(Any::ArrayValue(_) | Any::KvlistValue(_)) => to_raw_value(&plain).map(Self::Nested),
+            _ => serde_json::to_value(plain).map(Self::Scalar),
+        };
+        shown.expect("all keys are strings")
+    }
 }
 
 #[derive(Debug)]
@@ -190,7 +211,7 @@ fn flat_span(of: (&str, &Span), parent: Option<Identity>, path: Vec<usize>) -> F
         attributes: span
             .attributes
             .iter()
-            .map(|pair| (pair.key.clone(), pair.value.as_ref().map_or(Value::Null, plain)))
+            .map(|pair| (pair.key.clone(), Shown::of(pair)))
             .collect(),
     }
 }
@@ -213,21 +234,33 @@ fn text_of<'a>(mut attributes: impl Iterator<Item = &'a KeyValue>, key: &str) ->
     }
 }
 
-fn plain(value: &AnyValue) -> Value {
-    match &value.value {
-        None => Value::Null,
-        Some(Any::StringValue(text)) => text.as_str().into(),
-        Some(Any::BoolValue(value)) => (*value).into(),
-        Some(Any::IntValue(value)) => (*value).into(),
-        // JSON has no NaN or infinities, so they become strings.
-        Some(Any::DoubleValue(value)) => {
-            serde_json::Number::from_f64(*value).map_or_else(|| value.to_string().into(), Value::Number)
+/// An attribute's value as JSON, without OTLP's type names.
+struct Plain<'a>(Option<&'a Any>);
+
+impl<'a> Plain<'a> {
+    fn of(pair: &'a KeyValue) -> Self {
+        Self(pair.value.as_ref().and_then(|value| value.value.as_ref()))
+    }
+}
+
+impl Serialize for Plain<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            None => serializer.serialize_unit(),
+            Some(Any::StringValue(text)) => text.serialize(serializer),
+            Some(Any::BoolValue(flag)) => flag.serialize(serializer),
+            Some(Any::IntValue(int)) => int.serialize(serializer),
+            Some(Any::DoubleValue(double)) if double.is_finite() => double.serialize(serializer),
+            // JSON has no NaN or infinities, so they become strings.
+            Some(Any::DoubleValue(double)) => serializer.collect_str(double),
+            Some(Any::ArrayValue(items)) => {
+                serializer.collect_seq(items.values.iter().map(|item| Plain(item.value.as_ref())))
+            }
+            Some(Any::KvlistValue(pairs)) => {
+                let members = pairs.values.iter().map(|pair| (&pair.key, Plain::of(pair)));
+                BTreeMap::from_iter(members).serialize(serializer)
+            }
+            Some(Any::BytesValue(bytes)) => hex(bytes).serialize(serializer),
         }
-        Some(Any::ArrayValue(items)) => items.values.iter().map(plain).collect(),
-        Some(Any::KvlistValue(pairs)) => {
-            let pair = |pair: &KeyValue| (pair.key.clone(), pair.value.as_ref().map_or(Value::Null, plain));
-            Value::Object(pairs.values.iter().map(pair).collect())
-        }
-        Some(Any::BytesValue(bytes)) => hex(bytes).into(),
     }
 }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::Warning;
-use super::flatten::{FlatSpan, FlatTrace, Identity, Side};
+use super::flatten::{FlatSpan, FlatTrace, Identity, Shown, Side};
 
 const DURATION_RELATIVE: f64 = 0.2;
 const DURATION_NANOS: f64 = 1e6;
@@ -76,8 +76,8 @@ pub(super) struct Place {
 struct Change {
     op: &'static str,
     target: Target,
-    before: Value,
-    after: Value,
+    before: Shown,
+    after: Shown,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -122,7 +122,8 @@ impl Modified {
     /// 1 if the span's status changed to an error, -1 if it changed from an error, otherwise 0.
     pub(super) fn error_change(&self) -> i32 {
         let status = self.changes.iter().find(|change| change.target.name == "status");
-        match status.map(|change| (change.before == "error", change.after == "error")) {
+        let is_error = |shown: &Shown| matches!(shown, Shown::Scalar(word) if word == "error");
+        match status.map(|change| (is_error(&change.before), is_error(&change.after))) {
             Some((false, true)) => 1,
             Some((true, false)) => -1,
             _ => 0,
@@ -251,8 +252,8 @@ fn field_changes(before: &FlatSpan, after: &FlatSpan) -> Vec<Change> {
             name,
             ..Target::default()
         },
-        before,
-        after,
+        before: Shown::Scalar(before),
+        after: Shown::Scalar(after),
     };
     let mut changes = Vec::new();
     let differs = match (before.duration_nanos, after.duration_nanos) {
@@ -288,14 +289,22 @@ fn attribute_changes(before: &FlatSpan, after: &FlatSpan) -> Vec<Change> {
                     key: key.clone(),
                     ..Target::default()
                 },
-                before: old.cloned().unwrap_or(Value::Null),
-                after: new.cloned().unwrap_or(Value::Null),
+                before: old.cloned().unwrap_or(Shown::Scalar(Value::Null)),
+                after: new.cloned().unwrap_or(Shown::Scalar(Value::Null)),
             })
         })
         .collect()
 }
 
-fn differs(key: &str, old: &Value, new: &Value) -> bool {
+fn differs(key: &str, old: &Shown, new: &Shown) -> bool {
+    match (old, new) {
+        (Shown::Scalar(old), Shown::Scalar(new)) => scalar_differs(key, old, new),
+        (Shown::Nested(old), Shown::Nested(new)) => old.get() != new.get(),
+        _ => true,
+    }
+}
+
+fn scalar_differs(key: &str, old: &Value, new: &Value) -> bool {
     match (old.as_f64(), new.as_f64()) {
         (Some(a), Some(b)) if SIZES.iter().any(|end| key.ends_with(end)) => !is_close(a, b, SIZE_RELATIVE, 0.0),
         // An integer equals a float of the same value.

@@ -251,3 +251,24 @@ fn traces_whose_paths_or_names_repeat_beyond_the_limit_are_refused() {
     let below_long_name = |spans| shaped(spans, &"n".repeat(1 << 20), |id| u32::from(id > 1));
     assert_eq!([3, 32].map(below_long_name), [Ok(()), Err(Kind::AnswerTooLarge)]);
 }
+
+#[test]
+fn nested_values_are_held_as_text_and_compared_in_any_order() {
+    let with_map = |values: [KeyValue; 2]| {
+        let map = Any::KvlistValue(wire::tempopb::common::v1::KeyValueList { values: values.into() });
+        trace(&[("shop", vec![with(span(1, 0, "GET /", 0, 100), "k", map)])])
+    };
+    let a = || pair("a", Any::DoubleValue(f64::NAN));
+    let b = |int| pair("b", Any::IntValue(int));
+    let base = with_map([b(1), a()]);
+    let flat = flatten::flatten(&base, "base").unwrap();
+    assert!(
+        matches!(&flat.spans[0].attributes["k"], flatten::Shown::Nested(text) if text.get() == r#"{"a":"NaN","b":1}"#)
+    );
+    assert_eq!(
+        diff(&base, &with_map([a(), b(1)]), "trace-patch-v0")["modified"],
+        json!([])
+    );
+    let patch = diff(&base, &with_map([a(), b(2)]), "trace-patch-v0");
+    assert_eq!(patch["modified"][0]["changes"][0]["after"], json!({"a": "NaN", "b": 2}));
+}
