@@ -15,6 +15,7 @@ mod text;
 mod write;
 
 pub use export::{ExportRequest, export};
+pub(crate) use lexer::DEPTH_MAX;
 pub use logs::logs_request;
 pub use read::read;
 pub use text::{as_utf8, repaired, repaired_with};

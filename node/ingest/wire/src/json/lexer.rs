@@ -11,7 +11,7 @@ use crate::error::JsonReason;
 
 /// Maximum nesting depth of objects and arrays. An attribute nested to [`crate::ingest::VALUE_DEPTH_MAX`] takes four
 /// levels of JSON per level of value.
-pub(super) const DEPTH_MAX: usize = 160;
+pub(crate) const DEPTH_MAX: usize = 160;
 
 /// How invalid Unicode in strings is handled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

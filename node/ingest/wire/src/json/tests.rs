@@ -353,9 +353,9 @@ fn texts_that_are_not_json_are_refused() {
 fn nesting_is_limited() {
     let nested = |levels: usize| format!(r#"{{"x":{}{}}}"#, "[".repeat(levels), "]".repeat(levels));
     for (levels, fits) in [
-        (lexer::DEPTH_MAX - 2, true),
-        (lexer::DEPTH_MAX - 1, true),
-        (lexer::DEPTH_MAX, false),
+        (DEPTH_MAX - 2, true),
+        (DEPTH_MAX - 1, true),
+        (DEPTH_MAX, false),
         (1_000_000, false),
     ] {
         assert_eq!(export_request(nested(levels).as_bytes()).is_ok(), fits, "{levels}");
@@ -411,4 +411,20 @@ proptest! {
             prop_assert!(canonical(&read(&table::TRACE, &text, dialect).unwrap()) == bytes);
         }
     }
+}
+
+#[test]
+fn the_deepest_value_that_ingest_keeps_is_written_in_a_response() {
+    let within = |numbers: &[u32], message: Vec<u8>| {
+        numbers.iter().rfold(message, |inner, number| {
+            let mut outer = Vec::new();
+            model::proto::write_bytes(&mut outer, *number, &inner);
+            outer
+        })
+    };
+    let maps = (1..ingest::VALUE_DEPTH_MAX).fold(Vec::new(), |value, _| within(&[6, 1, 2], value));
+    // The trace, resource spans, scope spans, a span, an event, an attribute and its value.
+    let response = within(&[1, 1, 2, 2, 11, 3, 2], maps);
+    let table = <crate::tempopb::TraceByIdResponse as crate::tempopb::Tabled>::TABLE;
+    assert_eq!(write(table, &response, Dialect::Tempo, &mut Vec::new()), Ok(()));
 }

@@ -10,11 +10,12 @@ use std::ptr;
 use model::proto::{Entry, Fields, Malformed};
 
 use super::{Dialect, base64};
+use crate::ingest::VALUE_DEPTH_MAX;
 use crate::schema::{Field, Kind, Message, Shape};
 
-/// Deeper messages are refused; ingested data is at most half as deep.
-const DEPTH_MAX: usize = 100;
 const ASKED_EVERY_BYTES: usize = 64 << 10;
+/// Deeper messages are refused. Each level of an ingested map takes three messages, and fewer than 16 enclose a value.
+const DEPTH_MAX: usize = 3 * VALUE_DEPTH_MAX + 16;
 
 /// Appends the JSON of `bytes`, a protobuf `message`.
 pub fn write(message: &'static Message, bytes: &[u8], dialect: Dialect, out: &mut Vec<u8>) -> Result<(), Malformed> {
