@@ -27,7 +27,7 @@ use crate::frame::Blob;
 use crate::json::{self, Dialect};
 use crate::tempopb::{PartialStatus, TraceByIdMetrics, table};
 
-pub use shared::separate_shared_ids;
+pub use shared::{separate_shared_ids, with_separate_ids};
 
 /// A trace under construction.
 #[derive(Debug)]

@@ -11,12 +11,12 @@ use std::time::Duration;
 use migrate::saved::{self, Item};
 use model::proto::Malformed;
 use model::{ShardId, TenantId, otlp};
-use prost::Message as _;
 use tokio_util::sync::CancellationToken;
-use wire::assemble::{HashedBlob, TraceAssembler, separate_shared_ids};
+use wire::assemble::{HashedBlob, TraceAssembler, with_separate_ids};
 use wire::frame::BatchHash;
 use wire::ingest::{IngestLimits, scan};
-use wire::tempopb::{self, Trace};
+use wire::json::Dialect;
+use wire::tempopb::table;
 
 use super::Api;
 use super::answer::EncodedAnswer;
@@ -34,12 +34,13 @@ const OTLP_BYTES_MAX: usize = 10 << 20;
 const TRACES_MAX: usize = 1_000;
 const PROBLEMS_SHOWN: usize = 3;
 const TOO_MUCH: &str = "only the first 1,000 traces and 10 MiB of spans are shown: `vivace import file` takes all";
+const BUSY: &str = "this node converts one file at a time, and was busy with others for 60 s: send it again";
 const TOO_SLOW: &str = "the file was not converted within 30 s: `vivace import file` has no time limit";
 
 impl Api {
     pub(super) async fn trace_file(&self, body: Received) -> Result<EncodedAnswer, ApiError> {
         let turn = tokio::time::timeout(UPLOAD_TIME_MAX, Arc::clone(&self.file_turn).acquire_owned()).await;
-        let turn = turn.map_err(|_| ApiError::new(Kind::Throttled, "this node is busy with other files"))?;
+        let turn = turn.map_err(|_| ApiError::new(Kind::Throttled, BUSY))?;
         let file = read_bounded(body, FILE_BYTES_MAX, UPLOAD_TIME_MAX).await?;
         // The turn lasts as long as the work, even if the client leaves.
         let converting = self
@@ -81,9 +82,8 @@ fn convert(mut file: &[u8], abandoned: &CancellationToken) -> Result<Vec<u8>, Ap
     let mut json = br#"{"traces":["#.to_vec();
     for trace in traces {
         let classified = backend::querier::with_verdicts(&trace.finish().bytes, &query::budget::Budget::default())?;
-        let mut trace = Trace::decode(classified.as_slice()).map_err(|error| refuse(error.to_string()))?;
-        separate_shared_ids(&mut trace);
-        json.extend(tempopb::to_json(&trace));
+        let separated = with_separate_ids(&classified).map_err(invalid)?.unwrap_or(classified);
+        wire::json::write(&table::TRACE, &separated, Dialect::Tempo, &mut json).map_err(invalid)?;
         json.push(b',');
     }
     json.pop();
@@ -96,6 +96,10 @@ fn convert(mut file: &[u8], abandoned: &CancellationToken) -> Result<Vec<u8>, Ap
         .bytes(),
     );
     Ok(json)
+}
+
+fn invalid(error: Malformed) -> ApiError {
+    refuse(format!("invalid OTLP: {error}"))
 }
 
 /// Validates and repairs the spans as ingest does, whatever their age, and groups them by trace.
@@ -116,7 +120,7 @@ fn assemble(request: &[u8], problems: &mut Vec<String>) -> Result<Vec<TraceAssem
         let scopes = Vec::from_iter((0..contents.scope_count()).map(|at| HashedBlob::new(contents.scope(at))));
         for span in contents.spans() {
             let span = span?;
-            let invalid = |error: Malformed| refuse(format!("invalid OTLP: {error}"));
+
             let id = otlp::read_span(span.span, |_| Ok(())).map_err(invalid)?.trace_id;
             // Each trace repeats its resources, so the traces may be larger than the request.
             if bytes > 2 * OTLP_BYTES_MAX || (traces.len() == TRACES_MAX && !places.contains_key(id)) {
