@@ -423,6 +423,16 @@ impl Api {
         }
     }
 
+    /// The refusals of a body as a diff and as a trial of rules, for the fuzzer.
+    pub(crate) async fn refusals_of_posted(&self, body: &[u8]) -> Vec<ApiError> {
+        let headers = HeaderMap::new();
+        let answers = [
+            self.trace_diff(&headers, body).await,
+            self.try_rules(&headers, body).await,
+        ];
+        answers.into_iter().filter_map(Result::err).collect()
+    }
+
     async fn search(
         &self,
         headers: &HeaderMap,

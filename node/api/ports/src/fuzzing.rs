@@ -17,7 +17,8 @@ use wire::inflate::Encoding;
 
 use crate::api::Api;
 use crate::api::params::{
-    Params, Rules, parse_changes, parse_compare, parse_pruning, parse_search, parse_tags, parse_trace, parse_values,
+    Canary, Params, Rules, parse_changes, parse_compare, parse_pruning, parse_search, parse_tags, parse_trace,
+    parse_values,
 };
 use crate::api::route::route;
 use crate::api::streaming::request;
@@ -305,4 +306,21 @@ pub fn mcp_message(bytes: &[u8]) {
         assert_eq!(answer["jsonrpc"], "2.0");
         assert!(answer["result"].is_object() != answer["error"].is_object());
     }
+}
+
+/// The JSON body of a POST, read as each route's struct. A refusal of a diff or a trial of rules
+/// must not be an internal error.
+pub fn posted_json(bytes: &[u8]) {
+    let body = wire::json::repaired(bytes);
+    drop(serde_json::from_str::<admin_protocol::Command>(&body));
+    drop(serde_json::from_str::<Canary>(&body));
+    drop(serde_json::from_str::<access::sign_in::AuthorizationCode>(&body));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+    let refusals = runtime
+        .expect("a runtime without sockets")
+        .block_on(API.refusals_of_posted(body.as_bytes()));
+    assert!(
+        refusals.iter().all(|refusal| refusal.kind != Kind::Internal),
+        "{refusals:?}"
+    );
 }

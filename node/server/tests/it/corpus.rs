@@ -71,6 +71,11 @@ fn authorization_header() {
 }
 
 #[test]
+fn posted_json() {
+    replay("posted_json", fuzzing::posted_json, 1_000, Vec::new);
+}
+
+#[test]
 fn jwt() {
     replay("jwt", fuzzing::jwt, 5_000, Vec::new);
 }

@@ -1,0 +1,5 @@
+//! Fuzzes `ports::fuzzing::posted_json`; the corpus is replayed by an ordinary test.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| ports::fuzzing::posted_json(bytes));
