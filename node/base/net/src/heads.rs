@@ -325,7 +325,7 @@ fn with_reason(written: &[u8]) -> Option<Vec<u8>> {
         ("HTTP/1.1 414 ", TOO_LONG),
         (
             "HTTP/1.1 431 ",
-            "the head of the request is too large: more than 128 headers, or too many bytes",
+            "the head of the request is too large: more than 128 headers, or more than 408 KiB",
         ),
     ]
     .into_iter()

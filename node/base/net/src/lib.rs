@@ -83,6 +83,8 @@ const PING_AFTER: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of headers in an HTTP/1 request. The request line has the limits of [`long_query`].
 const HEADERS_MAX: usize = 128;
+/// The buffer that an HTTP/1 head must fit in. It is hyper's default, set here because the refusal names it.
+const HTTP1_BUFFER_BYTES: usize = 408 << 10;
 /// Maximum header size of an HTTP/2 request, as RFC 9113 (6.5.2) counts it: names, values, and 32 bytes per field.
 const HEADER_BYTES_MAX: usize = 64 << 10;
 /// The header limit given to h2. Beyond it h2 sends a bare 431; up to it the response gives a reason.
@@ -319,6 +321,7 @@ fn builder(limits: &ConnectionLimits) -> auto::Builder<TokioExecutor> {
     http.http1()
         .timer(TokioTimer::new())
         .header_read_timeout(IDLE_TIMEOUT)
+        .max_buf_size(HTTP1_BUFFER_BYTES)
         .max_headers(HEADERS_MAX);
     http.http2()
         .timer(TokioTimer::new())

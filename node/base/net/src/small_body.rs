@@ -40,7 +40,10 @@ where
             Err(ApiError::new(Kind::TooLarge, message))
         }
         Ok(Err(_)) => Err(ApiError::new(Kind::Rejected, "request body is cut short")),
-        Err(_) => Err(ApiError::new(Kind::TooSlow, "request body arrives too slowly")),
+        Err(_) => {
+            let message = format!("request body arrives too slowly: it may take {time_max:?}");
+            Err(ApiError::new(Kind::TooSlow, message))
+        }
     }
 }
 

@@ -2,7 +2,10 @@
 //!
 //! `api_error` derives HTTP status, gRPC code and metric label from [`Kind`], in one place.
 
+use model::limit::Grouped;
 use model::proto::Malformed;
+
+use crate::ingest::{DISTINCT_MAX, NODES_MAX};
 
 /// How the caller should handle an [`Error`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -124,7 +127,7 @@ pub enum JsonReason {
     #[error("field {0} is given twice")]
     Duplicate(&'static str),
     /// Nested deeper than accepted.
-    #[error("nested too deeply")]
+    #[error("nested deeper than {}", crate::json::DEPTH_MAX)]
     TooDeep,
 }
 
@@ -166,6 +169,19 @@ impl Error {
 
     /// The message and those of its causes in one line, for the client.
     pub fn to_client_text(&self) -> String {
+        // The variant cannot say which of the two counts was exceeded.
+        if let Self::Otlp {
+            source: Malformed::TooMany,
+            ..
+        } = self
+        {
+            return format!(
+                "the request has more than {} attributes and list members, or more than {} different resources or scopes: \
+                 send smaller batches",
+                Grouped(NODES_MAX as u64),
+                Grouped(DISTINCT_MAX as u64)
+            );
+        }
         let mut text = self.to_string();
         let mut cause = std::error::Error::source(self);
         while let Some(inner) = cause {

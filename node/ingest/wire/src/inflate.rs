@@ -136,10 +136,12 @@ pub fn inflate(encoding: Encoding, body: Bytes, limits: &InflateLimits) -> Resul
             let window_log = usize::BITS - limits.bytes_max.saturating_sub(1).leading_zeros();
             // Exporters commonly use windows of up to 8 MiB even for small bodies. Above that, a window never needs to
             // be larger than the body.
+            let window_log = window_log.clamp(23, 27);
             stream
-                .window_log_max(window_log.clamp(23, 27))
+                .window_log_max(window_log)
                 .map_err(|e| sink.decompress_error(e))?;
-            sink.drain(stream)?;
+            sink.drain(stream)
+                .map_err(|error| with_window_limit(error, window_log))?;
         }
         Encoding::Snappy if !framed_snappy => sink.snappy_block(input)?,
         Encoding::Snappy | Encoding::SnappyFramed => sink.drain(snap::read::FrameDecoder::new(input))?,
@@ -156,6 +158,17 @@ pub fn inflate(encoding: Encoding, body: Bytes, limits: &InflateLimits) -> Resul
         }
     }
     Ok(sink.out.into())
+}
+
+/// Names the limit in zstd's refusal of a frame's window, which the library reports only as text.
+fn with_window_limit(error: Error, window_log: u32) -> Error {
+    match error {
+        Error::Decompress { encoding, source } if source.to_string().contains("too much memory") => Error::Decompress {
+            encoding,
+            source: io::Error::other(format!("a frame's window is larger than {} bytes", 1_u64 << window_log)),
+        },
+        other => other,
+    }
 }
 
 /// Records a read past the end of the input, because the LZ4 decoder accepts a frame that lacks its end mark.

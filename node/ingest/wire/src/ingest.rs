@@ -160,7 +160,10 @@ const REPEATED_BYTES_MAX: usize = 256 << 20;
 
 /// Maximum number of distinct resources in one request, and also of distinct scopes. Real requests have tens; without a
 /// bound, a request of tiny resources would grow tenfold in memory.
-const DISTINCT_MAX: usize = 1 << 17;
+pub(crate) const DISTINCT_MAX: usize = 1 << 17;
+
+/// The default of [`IngestLimits::nodes_max`], which no setting changes.
+pub(crate) const NODES_MAX: usize = 2_000_000;
 
 /// Estimated bytes per span, to preallocate the rows. Spans are seldom smaller.
 const ROW_BODY_BYTES_GUESS: usize = 256;

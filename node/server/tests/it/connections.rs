@@ -199,7 +199,7 @@ async fn heads_that_are_too_large_are_refused() {
             "{count}: {response}"
         );
         assert_eq!(
-            response.ends_with("more than 128 headers, or too many bytes"),
+            response.ends_with("more than 128 headers, or more than 408 KiB"),
             status == "431",
             "{response}"
         );

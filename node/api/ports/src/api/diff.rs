@@ -1,7 +1,7 @@
 //! The trace diff endpoint: parses the request, fetches both traces, and passes them to [`crate::api::tracediff`].
 
 use ::http::HeaderMap;
-use model::TraceId;
+use model::{Limit, TraceId};
 use prost::Message as _;
 use query::source::TimeRange;
 use serde::Deserialize;
@@ -74,7 +74,8 @@ impl Api {
         // Both are held at once, so they share one trace's size limit.
         let bytes_max = caller.limits.trace_bytes_max.bytes();
         if (base.trace.len() + compared.trace.len()) as u64 > bytes_max {
-            let message = format!("the two traces together exceed max size (max bytes: {bytes_max})");
+            let limit = Limit::new("trace_bytes_max", bytes_max);
+            let message = format!("the two traces together exceed max size (max bytes: {bytes_max}), {limit}");
             return Err(ApiError::new(Kind::AnswerTooLarge, message));
         }
         let unreadable = |error: &dyn std::fmt::Display| {
@@ -110,7 +111,9 @@ impl Api {
         }
         if found.is_cut {
             let bytes_max = caller.limits.trace_bytes_max.bytes();
-            let message = format!("trace {id} exceeds max size (max bytes: {bytes_max}), and parts are not compared");
+            let limit = Limit::new("trace_bytes_max", bytes_max);
+            let message =
+                format!("trace {id} exceeds max size (max bytes: {bytes_max}), {limit}, and parts are not compared");
             return Err(ApiError::new(Kind::AnswerTooLarge, message));
         }
         Ok(found)

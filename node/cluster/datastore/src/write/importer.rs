@@ -83,7 +83,12 @@ impl Importer {
     }
 
     pub(crate) async fn import(&self, tenant: TenantId, body: Bytes) -> Result<Receipt, ApiError> {
-        let busy = |_| ApiError::new(Kind::Throttled, "this node is busy with another import request");
+        let busy = |_| {
+            ApiError::new(
+                Kind::Throttled,
+                "this node takes one import request at a time, and is busy with another",
+            )
+        };
         let _running = self.running.try_acquire().map_err(busy)?;
         self.ring
             .check_feature_level(feature_level::IMPORTS_AND_THINNING, "an import")?;

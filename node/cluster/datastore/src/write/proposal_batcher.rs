@@ -26,7 +26,7 @@ use shard::command::ShardCommand;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
-use wire::frame::{EntryBuilder, EntryStream, SubBatch};
+use wire::frame::{ENTRY_BODY_BYTES_MAX, EntryBuilder, EntryStream, SubBatch};
 
 use super::pacing::{Pacing, RequestSize, Stage};
 use super::state_machine::ShardMachine;
@@ -227,7 +227,8 @@ impl Task {
         let mut builder = EntryBuilder::default();
         for sub_batch in &sub_batches {
             if builder.push(sub_batch.clone()).is_err() {
-                let refusal = ApiError::new(Kind::TooLarge, "the batch does not fit in one log entry");
+                let message = format!("the batch does not fit in one log entry of {ENTRY_BODY_BYTES_MAX} bytes");
+                let refusal = ApiError::new(Kind::TooLarge, message);
                 return Err(WriteError::Refused(refusal));
             }
         }

@@ -292,3 +292,13 @@ fn encodings_are_parsed_from_header_values() {
     assert_eq!(known("br").unwrap_err().kind(), Kind::UnknownEncoding);
     assert_eq!(known("gzip, zstd").unwrap_err().kind(), Kind::UnknownEncoding);
 }
+
+#[test]
+fn the_refusal_of_a_zstd_window_names_the_limit() {
+    // An empty frame without a content size, whose header asks for a window of 1 GiB.
+    let frame = Bytes::from_static(b"\x28\xb5\x2f\xfd\x00\xa0\x01\x00\x00");
+    let text = inflate(Encoding::Zstd, frame, &InflateLimits::default())
+        .unwrap_err()
+        .to_client_text();
+    assert!(text.ends_with("window is larger than 67108864 bytes"), "{text}");
+}

@@ -56,7 +56,7 @@ impl Default for IngestLimits {
             key_bytes_max: 256,
             value_bytes_max: 2 << 20,
             span_bytes_max: 3 << 20,
-            nodes_max: 2_000_000,
+            nodes_max: super::NODES_MAX,
             oversize: Oversize::Truncate,
             oldest_unix_nanos: 0,
             received_unix_nanos: 0,

@@ -148,7 +148,7 @@ pub(crate) fn parse_scrape(params: &Params, rules: &Rules<'_>) -> Result<(String
     if !is_valid || name.len() > METRIC_NAME_BYTES_MAX {
         let name = excerpt(name);
         return Err(refuse(format!(
-            "invalid name: {name:?} is not a metric name such as checkout_seconds"
+            "invalid name: {name:?} is not a metric name such as checkout_seconds, of at most {METRIC_NAME_BYTES_MAX} bytes"
         )));
     }
     let delay = params.duration_nanos("delay")?.unwrap_or(SCRAPE_DELAY_NANOS);

@@ -460,6 +460,21 @@ fn nesting_and_the_number_of_values_are_limited() {
 }
 
 #[test]
+fn the_refusal_of_too_many_values_names_the_limits() {
+    let values = vec![Default::default(); 2_000_000];
+    let attributes = vec![pair("k", Value::ArrayValue(ArrayValue { values }))];
+    let body = body_of(vec![Span { attributes, ..span() }]);
+    let text = scan(&body, &IngestLimits::default(), one_shard)
+        .map(drop)
+        .unwrap_err()
+        .to_client_text();
+    assert!(
+        text.contains("2,000,000 attributes") && text.contains("131,072 different"),
+        "{text}"
+    );
+}
+
+#[test]
 fn distinct_resources_are_limited() {
     for (count, accepted) in [
         (DISTINCT_MAX - 1, true),
