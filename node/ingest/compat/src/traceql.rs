@@ -87,12 +87,23 @@ pub(crate) fn tag(scopes: &[Scope], key: &str, value: &str) -> String {
         let equals = |value: &str| format!("{field} = {}", string(value));
         alternatives.push(equals(value));
         alternatives.extend(hex.as_deref().map(equals));
+        alternatives.extend(non_finite(&field, value));
         if !elements.is_empty() {
             let each = Vec::from_iter(elements.iter().map(|element| equals(element)));
             alternatives.push(format!("({})", each.join(" && ")));
         }
     }
     any(alternatives)
+}
+
+/// The condition for a shown number that has no literal in TraceQL.
+fn non_finite(field: &Field, shown: &str) -> Option<String> {
+    match shown {
+        "inf" => Some(format!("{field} > {}", Static::Float(f64::MAX))),
+        "-inf" => Some(format!("{field} < {}", Static::Float(f64::MIN))),
+        "NaN" => Some(format!("({field} != nil && !({field} = {field}))")),
+        _ => None,
+    }
 }
 
 /// The first elements of a list that is shown as JSON. TraceQL can only ask whether a list holds a value.

@@ -117,7 +117,7 @@ impl<'r> Rewriter<'r> {
             return;
         }
         if is_pattern(op) {
-            let escaped: Vec<_> = forms.iter().map(|form| regex_syntax::escape(form)).collect();
+            let escaped: Vec<_> = forms.iter().map(|form| query::regex_literal(form)).collect();
             let (Spelt { before, after, .. }, choice) = (spelt, escaped.join("|"));
             forms = BTreeSet::from([match escaped.len() {
                 1 => format!("{before}{choice}{after}"),

@@ -120,7 +120,7 @@ pub fn parse(text: &str) -> Result<ast::Query> {
 /// assert_eq!(query::any_value_search("ORD-4711 (\"a\")"), r#"{ .* =~ ".*ORD-4711 \\(\"a\"\\).*" }"#);
 /// ```
 pub fn any_value_search(text: &str) -> String {
-    search_containing(&escaped(text))
+    search_containing(&regex_literal(text))
 }
 
 /// A word also begins after the escape of a separator in a URL or in JSON. The index has such a word together with the escape's
@@ -148,10 +148,15 @@ pub fn whole_word_search(text: &str) -> String {
     let is_in_word = |c: char| c.is_ascii_alphanumeric();
     let before = if text.starts_with(is_in_word) { WORD_START } else { "" };
     let after = if text.ends_with(is_in_word) { r"\b" } else { "" };
-    search_containing(&format!("{before}{}{after}", escaped(text)))
+    search_containing(&format!("{before}{}{after}", regex_literal(text)))
 }
 
-fn escaped(text: &str) -> String {
+/// The part of a regular expression that matches exactly `text`. [`value::Static`] then quotes the whole pattern.
+///
+/// ```
+/// assert_eq!(query::regex_literal("GET /v1.0/{id}"), r"GET /v1\.0/\{id\}");
+/// ```
+pub fn regex_literal(text: &str) -> String {
     let with_backslash = |c| r"\.+*?()|[]{}^$".contains(c).then_some('\\').into_iter().chain([c]);
     text.chars().flat_map(with_backslash).collect()
 }

@@ -19,6 +19,8 @@ const TAG_SCOPES: [Scope; 3] = [Scope::Span, Scope::Resource, Scope::Instrumenta
 const LIMIT: u32 = 10;
 /// Maximum terms of an `annotationQuery`. Each term repeats the service's pattern, and a query may have 16 patterns.
 const TERMS_MAX: usize = 10;
+/// A longer name is matched by its beginning, so that its patterns fit the limits of a query.
+const NAME_CHARS_MAX: usize = 1_000;
 
 /// Plans a GET. `lookback_nanos` applies to a request without a time range.
 pub fn plan(request: &Request, lookback_nanos: u64, autocomplete_keys: &[String]) -> Result<Plan> {
@@ -80,7 +82,12 @@ fn peer_fields() -> [Field; 2] {
 }
 
 fn any_case(field: &Field, name: &str) -> String {
-    format!("{field} =~ {}", string(&format!("(?i:{})", regex_syntax::escape(name))))
+    let start = String::from_iter(name.chars().take(NAME_CHARS_MAX));
+    let rest = if start.len() < name.len() { ".*" } else { "" };
+    // `İ` is the one letter whose lower case is two characters, which a pattern does not fold. A cut may fall between them.
+    let whole_letters = start.strip_suffix('i').filter(|_| !rest.is_empty()).unwrap_or(&start);
+    let letters = query::regex_literal(whole_letters).replace("i\u{307}", "(?:i\u{307}|İ)");
+    format!("{field} =~ {}", string(&format!("(?i:{letters}){rest}")))
 }
 
 /// Each criterion may be met by a different span of the service.
