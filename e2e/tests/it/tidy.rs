@@ -18,10 +18,11 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("vivace-model", &["conventions"]),
     ("vivace-settings", &["conventions"]),
     ("vivace-boxed", &[]),
+    ("vivace-quoting", &[]),
     ("vivace-self-tracing", &[]),
     ("vivace-admin-protocol", &["settings", "usage"]),
     // The usage report, which the operator reads too.
-    ("vivace-usage", &[]),
+    ("vivace-usage", &["quoting"]),
     ("vivace-wire", &["model"]),
     // The WAL is independent of spans.
     ("vivace-wal", &["seeded-bugs"]),
@@ -75,7 +76,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     // A client of nodes and of other tracing systems.
     (
         "vivace-migrate",
-        &["admin-protocol", "boxed", "compat", "model", "wire"],
+        &["admin-protocol", "boxed", "compat", "model", "quoting", "wire"],
     ),
     (
         "vivace-incidents",
@@ -85,6 +86,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "model",
             "object-store-client",
             "process",
+            "quoting",
             "settings",
             "shard",
             "wire",
@@ -245,6 +247,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "peer",
             "process",
             "query",
+            "quoting",
             "redaction",
             "self-tracing",
             "settings",
@@ -304,6 +307,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "object-store-client",
             "process",
             "query",
+            "quoting",
             "redaction",
             "settings",
             "shard",
@@ -360,6 +364,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "admin-protocol",
             "crds",
             "query",
+            "quoting",
             "redaction",
             "self-tracing",
             "settings",

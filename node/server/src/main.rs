@@ -12,7 +12,7 @@ use access::exposure::Exposure;
 use anyhow::Context as _;
 use clap::Parser as _;
 use commands::cli::{Cli, Command, StandaloneArgs};
-use commands::output::Output;
+use commands::output::{Escaped, Output, eprint_line};
 use context::NodeContext;
 use datastore::Node;
 use object_store_client::folder_move::FolderMove;
@@ -29,19 +29,20 @@ fn main() {
     if let Err(error) = outcome {
         // Print only the message: supervisors show a node's last line, which must not be an "Error:" prefix or a
         // RUST_BACKTRACE stack.
-        eprintln!("{error:#}");
+        eprint_line(error);
         std::process::exit(1);
     }
 }
 
 fn run(command: Command) -> anyhow::Result<()> {
-    let out = &mut Output(std::io::stdout());
+    let unescaped = &mut Output(std::io::stdout());
+    let out = &mut Escaped(Output(std::io::stdout()));
     match command {
         Command::Version => Ok(writeln!(out, "vivace {} ({})", telemetry::VERSION, server::REVISION)?),
-        Command::Completions { shell } => Ok(out.write_all(&Cli::completions(shell))?),
+        Command::Completions { shell } => Ok(unescaped.write_all(&Cli::completions(shell))?),
         Command::Token(args) => commands::token::command(args, out, &mut std::io::stderr()),
         Command::Admin(args) => runtime()?.block_on(commands::admin::command(args, out)),
-        Command::Query(args) => runtime()?.block_on(commands::query::command(args, out)),
+        Command::Query(args) => runtime()?.block_on(commands::query::command(args, unescaped)),
         Command::Incidents(args) => runtime()?.block_on(commands::incidents::command(args, out)),
         Command::Notify(args) => runtime()?.block_on(commands::incidents::notify(args, out)),
         Command::Calltree(args) => runtime()?.block_on(commands::survey::call_tree(args, out)),

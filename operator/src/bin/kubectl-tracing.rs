@@ -12,6 +12,7 @@ use futures::{AsyncBufReadExt as _, TryStreamExt as _};
 use k8s_openapi::api::core::v1::{ConfigMap, Event, PersistentVolumeClaim, Pod};
 use kube::api::{Api, ApiResource, DynamicObject, ListParams, LogParams, Patch, PatchParams, PostParams};
 use kube::{Client, ResourceExt as _};
+use quoting::{shell, terminal};
 use serde::Serialize;
 use serde_json::{Value, json};
 use vivace_operator::cluster::tenants::tenant_id;
@@ -187,7 +188,11 @@ async fn main() -> anyhow::Result<()> {
         output: args.output,
         kube: args.kube,
     };
-    print!("{}", Box::pin(session.run(args.command)).await?);
+    // Logs, conditions and reports quote text from spans and servers.
+    match Box::pin(session.run(args.command)).await {
+        Ok(text) => print!("{}", terminal::lines(&text)),
+        Err(error) => bail!("{}", terminal::lines(&format!("{error:?}"))),
+    }
     Ok(())
 }
 
@@ -433,7 +438,8 @@ impl Session {
         let has_tenants = auth.is_none_or(|auth| auth.mode == AuthMode::Header);
         if has_tenants && tenant.is_none() {
             bail!(
-                "{cluster} has several tenants: name a TracingTenant, `kubectl tracing tenants {cluster}` shows them"
+                "{cluster} has several tenants: name a TracingTenant, `kubectl tracing tenants {}` shows them",
+                shell::word(cluster)
             );
         }
         let of_tenant = tenant.as_ref().filter(|_| has_tenants);
@@ -593,7 +599,7 @@ impl Session {
             let all = found.iter().map(|pod| async move {
                 let mut lines = pods.log_stream(pod, params).await?.lines();
                 while let Some(line) = lines.try_next().await? {
-                    println!("{pod:<width$}  {line}");
+                    println!("{pod:<width$}  {}", terminal::line(&line));
                 }
                 anyhow::Ok(())
             });

@@ -2,6 +2,7 @@
 //! contents. It takes only the key `token` from a Secret, because a user's own Secret has no other.
 
 use clap::ValueEnum;
+use quoting::shell;
 
 use crate::ledger::{METRICS, READ, WRITE};
 use crate::names;
@@ -245,9 +246,11 @@ containers:
 }
 
 fn curl(target: &Target) -> String {
-    let Target { cluster, namespace, .. } = target;
+    // A TracingTenant names its cluster in free text, which its reader may not be allowed to look up.
+    let namespace = shell::word(&target.namespace);
+    let service = shell::word(&format!("service/{}", names::query(&target.cluster)));
     let (read_in, read) = target.secret(READ);
-    let map = target.authority();
+    let [read_in, read, map] = [read_in, &read, &target.authority()].map(shell::word);
     let port = names::QUERY;
     // The certificate is not valid for localhost, so curl keeps the Service's name and uses `--connect-to`.
     let (url, options) = match target.encryption {
@@ -258,17 +261,16 @@ fn curl(target: &Target) -> String {
             );
             let authority = target.for_authority(&authority);
             (
-                format!("https://{}:{port}", target.hosts.query),
+                shell::word(&format!("https://{}:{port}", target.hosts.query)),
                 format!(" --connect-to ::localhost:{port}{authority}"),
             )
         }
     };
     format!(
-        "# In another terminal: kubectl port-forward -n {namespace} service/{service} {port}
+        "# In another terminal: kubectl port-forward -n {namespace} {service} {port}
 kubectl get secret -n {read_in} {read} -o go-template='header = \"Authorization: Bearer {{{{.data.token | base64decode}}}}\"' |
   curl --config -{options} {url}/api/search
-",
-        service = names::query(cluster)
+"
     )
 }
 
@@ -280,6 +282,23 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
+
+    #[test]
+    fn the_name_of_a_cluster_adds_no_command() {
+        let (cluster, namespace) = ("main\nid #", "a; id");
+        let target = Target {
+            cluster: cluster.to_owned(),
+            namespace: namespace.to_owned(),
+            hosts: Hosts::of(cluster, namespace, ClientTlsMode::SelfSigned),
+            otlp_http: 4318,
+            only_grpc: None,
+            encryption: Encryption::Known,
+            tenant: Some(("web".to_owned(), "shop".to_owned())),
+        };
+        let text = text(&target, Client::Curl);
+        assert_eq!(text.lines().count(), 3, "{text}");
+        assert!(text.contains(" -n 'a; id' $'service/main\\012id #"), "{text}");
+    }
 
     #[test]
     fn each_client_configuration_refers_to_its_own_secret() {

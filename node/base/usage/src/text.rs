@@ -1,5 +1,7 @@
 //! The usage report as tables for a terminal, and sizes and periods as people read them.
 
+use quoting::terminal;
+
 use crate::{Breakdown, Budget, BudgetState, Report, Share, Totals};
 
 /// Longer names are cut.
@@ -65,18 +67,20 @@ fn table(header: &[&str], left: usize, rows: Vec<Vec<String>>) -> String {
 }
 
 /// The table printer of all commands. Each column is as wide as its widest cell; the first `left` columns are aligned
-/// to the left, the others to the right.
+/// to the left, the others to the right. Cells are escaped for a terminal.
 pub fn columns(rows: &[impl AsRef<[String]>], left: usize) -> String {
+    let escaped = |cells: &[String]| Vec::from_iter(cells.iter().map(|cell| terminal::line(cell)));
+    let rows = Vec::from_iter(rows.iter().map(|row| escaped(row.as_ref())));
     let mut widths: Vec<usize> = Vec::new();
-    for row in rows {
-        widths.resize(widths.len().max(row.as_ref().len()), 0);
-        for (width, cell) in widths.iter_mut().zip(row.as_ref()) {
+    for row in &rows {
+        widths.resize(widths.len().max(row.len()), 0);
+        for (width, cell) in widths.iter_mut().zip(row) {
             *width = cell.chars().count().max(*width);
         }
     }
     let mut text = String::new();
-    for row in rows {
-        let cells = row.as_ref().iter().zip(&widths).enumerate();
+    for row in &rows {
+        let cells = row.iter().zip(&widths).enumerate();
         let cells = cells.map(|(column, (cell, width))| match column < left {
             true => format!("{cell:<width$}"),
             false => format!("{cell:>width$}"),
@@ -87,10 +91,8 @@ pub fn columns(rows: &[impl AsRef<[String]>], left: usize) -> String {
     text
 }
 
-/// A name that a sender chose, without the control characters that a terminal would obey.
-fn printable(name: &str) -> String {
-    let visible = |character: char| if character.is_control() { '?' } else { character };
-    name.chars().map(visible).take(NAME_CHARS_MAX).collect()
+fn shortened(name: &str) -> String {
+    name.chars().take(NAME_CHARS_MAX).collect()
 }
 
 /// The report, with the first `rows_max` entries of each breakdown.
@@ -188,19 +190,19 @@ fn breakdown(tenant: &str, breakdown: &Breakdown, total: u64, rows_max: usize) -
     };
     let attribute = |share: &Share| {
         let largest = share.services.first();
-        let largest = largest.map(|service| format!("{} ({})", printable(&service.name), percent(service.bytes)));
-        vec![printable(&share.name), largest.unwrap_or_default()]
+        let largest = largest.map(|service| format!("{} ({})", shortened(&service.name), percent(service.bytes)));
+        vec![shortened(&share.name), largest.unwrap_or_default()]
     };
     let attributes = rows(&breakdown.attributes, &attribute);
     text.push_str(&table(&["ATTRIBUTE", "MOST FROM", "STORED", "SHARE"], 2, attributes));
     text.push('\n');
-    let services = rows(&breakdown.services, &|share| vec![printable(&share.name)]);
+    let services = rows(&breakdown.services, &|share| vec![shortened(&share.name)]);
     text.push_str(&table(&["SERVICE", "STORED", "SHARE", "SPANS"], 1, services));
     if !breakdown.span_names.is_empty() {
         let name = |share: &Share| {
             vec![
-                printable(&share.name),
-                printable(share.service.as_deref().unwrap_or("")),
+                shortened(&share.name),
+                shortened(share.service.as_deref().unwrap_or("")),
             ]
         };
         let names = rows(&breakdown.span_names, &name);
@@ -277,7 +279,7 @@ mod tests {
             "shop: an hour of spans exceeds its budget (100 B), so it deletes nothing. Raise it to at least 2.00 KiB",
             "estimated from a sample of 7 spans",
             "span.db.statement  checkout (31.0 %)   200 B  40.0 %\n",
-            "check?out   500 B  100.0 %      9\n",
+            "check\\u001bout   500 B  100.0 %      9\n",
         ] {
             assert!(text.contains(part), "{part}\n{text}");
         }

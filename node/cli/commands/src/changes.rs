@@ -50,7 +50,7 @@ pub async fn command(args: ChangesArgs, out: &mut dyn Write) -> i32 {
         Ok(Verdict::Changed) => 1,
         Ok(_) => 3,
         Err(error) => {
-            eprintln!("{error:#}");
+            crate::output::eprint_line(error);
             2
         }
     }
@@ -72,8 +72,7 @@ async fn run(args: ChangesArgs, out: &mut dyn Write) -> anyhow::Result<Verdict> 
         Output::Json => writeln!(out, "{}", serde_json::to_string_pretty(&changes)?)?,
         Output::Text => {
             for line in lines(&changes, &node.url) {
-                // Names and messages come from spans, so control characters must not reach the terminal.
-                writeln!(out, "{}", line.replace(char::is_control, " "))?;
+                writeln!(out, "{}", quoting::terminal::line(&line))?;
             }
         }
     }

@@ -66,7 +66,7 @@ pub async fn command(args: CompareArgs, out: &mut dyn Write) -> i32 {
         Ok(Verdict::Fail) => 1,
         Ok(_) => 3,
         Err(error) => {
-            eprintln!("{error:#}");
+            crate::output::eprint_line(error);
             2
         }
     }
@@ -79,8 +79,7 @@ async fn run(args: &CompareArgs, out: &mut dyn Write) -> anyhow::Result<Verdict>
         Output::Json => writeln!(out, "{}", serde_json::to_string_pretty(&answer)?)?,
         Output::Text => {
             for line in lines(&answer, &node.url) {
-                // Names and messages come from spans, so control characters must not reach the terminal.
-                writeln!(out, "{}", line.replace(char::is_control, " "))?;
+                writeln!(out, "{}", quoting::terminal::line(&line))?;
             }
         }
     }

@@ -79,7 +79,7 @@ fn table(listing: &Listing) -> String {
             instant(record.start),
             record.end.map_or_else(|| "open".to_owned(), instant),
             record.impact.affected.to_string(),
-            record.cause.message.replace(char::is_control, " "),
+            record.cause.message.clone(),
         ]
     });
     usage::text::columns(&Vec::from_iter([heading].into_iter().chain(rows)), columns)

@@ -330,6 +330,7 @@ async fn report_first_retry(plans: Vec<Plan>, tally: Arc<Tally>) {
     } else {
         ""
     };
+    let why = quoting::terminal::line(&why);
     eprintln!("{clear}{endpoint}: {why}; every request is sent again for up to {retry_for:?}");
 }
 

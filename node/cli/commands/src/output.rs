@@ -1,8 +1,33 @@
-//! Standard output of the commands.
+//! Standard output and standard error of the commands.
 //!
-//! Owns [`Output`].
+//! Commands print text from spans, files and servers, which must not control the terminal. [`Escaped`] and [`eprint_line`] escape
+//! all but its line breaks. A command that lays out such text in lines or columns escapes it first, with [`terminal::line`].
 
+use std::fmt::Display;
 use std::io::{ErrorKind, Result, Write};
+
+use quoting::terminal;
+
+/// Prints a message, or an error with its causes, on standard error.
+pub fn eprint_line(message: impl Display) {
+    eprintln!("{}", terminal::lines(&format!("{message:#}")));
+}
+
+/// A writer of text for a terminal. Each write must consist of whole characters.
+#[derive(Debug)]
+pub struct Escaped<W>(pub W);
+
+impl<W: Write> Write for Escaped<W> {
+    fn write(&mut self, bytes: &[u8]) -> Result<usize> {
+        let text = terminal::lines(&String::from_utf8_lossy(bytes));
+        self.0.write_all(text.as_bytes())?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        self.0.flush()
+    }
+}
 
 /// A writer that ignores a broken pipe, as when the output is piped to `head`. Later output is dropped without an
 /// error, because a command that also changes something must not stop half-way.
@@ -38,6 +63,13 @@ mod tests {
         fn flush(&mut self) -> Result<()> {
             Err(self.0.into())
         }
+    }
+
+    #[test]
+    fn only_line_breaks_reach_the_terminal() {
+        let mut out = Escaped(Vec::new());
+        writeln!(out, "a\u{1b}]0;title\u{7}\nb\u{202e}").unwrap();
+        assert_eq!(out.0, b"a\\u001b]0;title\\u0007\nb\\u202e\n");
     }
 
     #[test]

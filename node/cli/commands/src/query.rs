@@ -19,12 +19,14 @@ use query::answer::Order;
 use query::ast::{Body, Hint};
 use query::shorthand::trace_id_in;
 use query::value::Static;
+use quoting::terminal;
 use settings::Period;
 use wire::tempopb;
 
 use self::text::{find_pairs_or_text, find_text, mentions};
 use super::api_client::{ApiClient, Fetched, escape};
 use crate::connect::ConnectArgs;
+use crate::output::eprint_line;
 use crate::time_arg;
 
 #[derive(Debug, Clone, Args)]
@@ -170,7 +172,7 @@ fn slowest_first(text: &str) -> String {
     query.to_string()
 }
 
-/// Sends the query and prints the result.
+/// Sends the query and prints the result. The result has colours, so `out` must not escape it again.
 ///
 /// Errors: the node's error message, or why it is unreachable. An incomplete answer is printed and is then an error, so
 /// that no script takes it for the whole; lists of names and values, which `--limit` cuts, only get a note.
@@ -219,7 +221,7 @@ pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::R
     match (missing, operation) {
         (None, _) => {}
         (Some(_), Operation::Tags(_) | Operation::Values(_)) if args.output == Output::Text => {}
-        (Some(missing), Operation::Tags(_) | Operation::Values(_)) => eprintln!("incomplete: {missing}"),
+        (Some(missing), Operation::Tags(_) | Operation::Values(_)) => eprint_line(format!("incomplete: {missing}")),
         (Some(_), _) if args.output == Output::Text => anyhow::bail!("the answer is incomplete"),
         (Some(missing), _) => anyhow::bail!("the answer is incomplete: {missing}"),
     }
@@ -267,23 +269,11 @@ fn missing(operation: &Operation, response: &Fetched, is_json: bool) -> Option<S
         .or(response.missing.clone())
 }
 
-/// Escapes the controls that JSON allows raw and a terminal may obey. They occur only within strings.
-fn escape_c1(json: &str) -> String {
-    let mut escaped = String::with_capacity(json.len());
-    for letter in json.chars() {
-        match letter {
-            '\u{7f}'..='\u{9f}' => escaped.extend(format!("\\u{:04x}", u32::from(letter)).chars()),
-            _ => escaped.push(letter),
-        }
-    }
-    escaped
-}
-
-/// Pretty-prints JSON; other text is returned unchanged.
+/// Pretty-prints JSON for a terminal; other text is only escaped.
 pub(super) fn indented(body: &[u8]) -> String {
     match serde_json::from_slice::<serde_json::Value>(body) {
-        Ok(json) => escape_c1(&format!("{json:#}\n")),
-        Err(_) => String::from_utf8_lossy(body).into_owned(),
+        Ok(json) => terminal::lines(&format!("{json:#}\n")),
+        Err(_) => terminal::lines(&String::from_utf8_lossy(body)),
     }
 }
 
@@ -322,7 +312,7 @@ fn print(operation: &Operation, response: Fetched, screen: Screen) -> anyhow::Re
 
 fn with_notes(mut text: String, notes: Option<String>) -> String {
     if let Some(notes) = notes {
-        text.push_str(&format!("\nincomplete: {notes}\n"));
+        text.push_str(&format!("\nincomplete: {}\n", terminal::line(&notes)));
     }
     text
 }

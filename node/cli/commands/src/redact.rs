@@ -105,7 +105,7 @@ pub async fn command(args: RedactArgs, out: &mut dyn std::io::Write) -> anyhow::
         let mut places = Vec::from_iter(places);
         places.sort_by_key(|(_, (hits, _))| std::cmp::Reverse(*hits));
         for (place, (hits, example)) in places.iter().take(PLACES_MAX) {
-            writeln!(out, "{hits:>9}  {}{example}", place.escape_debug())?;
+            writeln!(out, "{hits:>9}  {}{example}", quoting::terminal::line(place))?;
         }
         if places.len() > PLACES_MAX {
             writeln!(out, "{:>9}  and {} more places", "", places.len() - PLACES_MAX)?;

@@ -86,8 +86,7 @@ async fn run(
         Output::Json => out.write_all(indented(&fetched.body).as_bytes())?,
         Output::Text => {
             for line in lines(&fetched.body)? {
-                // Names and statements come from spans, so control characters must not reach the terminal.
-                writeln!(out, "{}", line.replace(char::is_control, " "))?;
+                writeln!(out, "{}", quoting::terminal::line(&line))?;
             }
         }
     }

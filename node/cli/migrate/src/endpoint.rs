@@ -186,7 +186,7 @@ impl Endpoint {
             }
             let pause = backoff.next_pause();
             if pause >= Duration::from_secs(1) {
-                eprintln!("{error:#}; retrying");
+                eprintln!("{}", quoting::terminal::line(&format!("{error:#}; retrying")));
             }
             tokio::time::sleep(pause).await;
         }
@@ -221,16 +221,13 @@ impl Endpoint {
     }
 }
 
-/// The `message` of a JSON error, or else the text itself, without control characters and truncated for a terminal.
+/// The `message` of a JSON error, or else the text itself, escaped and truncated for a terminal.
 fn message(body: &[u8]) -> String {
     let json: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
     let text = json["message"]
         .as_str()
         .map_or_else(|| String::from_utf8_lossy(body), Into::into);
-    text.chars()
-        .filter(|c| !c.is_control())
-        .take(MESSAGE_CHARS_MAX)
-        .collect()
+    quoting::terminal::line(&String::from_iter(text.trim().chars().take(MESSAGE_CHARS_MAX)))
 }
 
 /// The reasons why a node's answer lacks stored spans. Spans that it has refused are not missing, and no retry brings them.

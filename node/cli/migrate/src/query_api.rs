@@ -156,7 +156,10 @@ impl Source {
             };
             match Client::new(self.protocol, api).search(None, window, 1).await {
                 Ok(_) => pass.unlisted_before = before,
-                Err(error) => eprintln!("cannot search without a service: {error:#}"),
+                Err(error) => eprintln!(
+                    "{}",
+                    quoting::terminal::line(&format!("cannot search without a service: {error:#}"))
+                ),
             }
         }
         Ok(pass)

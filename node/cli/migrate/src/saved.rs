@@ -217,7 +217,9 @@ impl Reader<'_> {
         );
         // Parts of the text come from the file, and it is shown on a terminal.
         let text = self.member.chars().chain(text.chars());
-        self.emit(Item::Problem(text.filter(|c| !c.is_control()).take(500).collect()))
+        self.emit(Item::Problem(quoting::terminal::line(&String::from_iter(
+            text.take(500),
+        ))))
     }
 
     fn emit(&mut self, item: Item) -> Result<()> {

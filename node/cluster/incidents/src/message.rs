@@ -147,7 +147,7 @@ fn inert(text: &str) -> String {
     ];
     REPLACED
         .iter()
-        .fold(text.replace(char::is_control, " "), |text, (from, to)| {
+        .fold(text.replace(quoting::terminal::is_hidden, " "), |text, (from, to)| {
             text.replace(from, to)
         })
 }

@@ -57,12 +57,7 @@ fn facts(record: &Record) -> Vec<Fact> {
 }
 
 pub fn markdown(record: &Record) -> String {
-    let line = |Fact { name, value }| {
-        format!(
-            "- **{name}:** `{}`\n",
-            value.replace('`', "'").replace(char::is_control, " ")
-        )
-    };
+    let line = |Fact { name, value }| format!("- **{name}:** {}\n", quoting::markdown::code(&value));
     format!(
         "## Incident {}\n\n{}",
         record.id,
@@ -164,6 +159,13 @@ mod tests {
         });
         assert_eq!(html(&record).matches("&lt;script&gt;").count(), 3);
         assert!(!html(&record).contains("<script"));
-        assert!(markdown(&record).contains("- **Root cause:** `'<script> # @all`\n"));
+        assert!(markdown(&record).contains("- **Root cause:** `` `<script>\\n# @all ``\n"));
+    }
+
+    #[test]
+    fn the_filter_keeps_its_backticks() {
+        let mut record = Record::default();
+        record.cause.filter = r#"name = "load `order`""#.to_owned();
+        assert!(markdown(&record).contains(r#"``{ name = "load `order`" }``"#));
     }
 }

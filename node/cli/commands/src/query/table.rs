@@ -2,7 +2,9 @@
 
 use std::fmt::Write as _;
 
+use query::field::{Field, scope_from_word};
 use query::value::Static;
+use quoting::terminal;
 use wire::tempopb::common::v1::any_value::Value;
 use wire::tempopb::common::v1::{AnyValue, KeyValue};
 use wire::tempopb::{SearchResponse, SearchTagValuesV2Response, SearchTagsV2Response, Span};
@@ -97,7 +99,7 @@ pub(super) fn print_matches(found: &SearchResponse, wanted: &str) -> String {
     if rows.is_empty() {
         return format!(
             "nothing found: no attribute, name or status message contains {}\n",
-            Static::str(wanted)
+            terminal::line(&Static::str(wanted).to_string())
         );
     }
     table(&["TRACE", "START", "ROOT SERVICE", "MATCH"], &rows)
@@ -106,8 +108,8 @@ pub(super) fn print_matches(found: &SearchResponse, wanted: &str) -> String {
 /// The first occurrence of `wanted` with its surroundings.
 fn excerpt(value: &str, wanted: &str) -> String {
     let (before, rest) = value.split_at(value.find(wanted).unwrap_or(0));
-    let before = clip(&String::from_iter(before.chars().rev()), CONTEXT_CHARS);
-    String::from_iter(before.chars().rev()) + &clip(rest, wanted.chars().count() + CONTEXT_CHARS)
+    let before = clip(&String::from_iter(terminal::line(before).chars().rev()), CONTEXT_CHARS);
+    String::from_iter(before.chars().rev()) + &clip(rest, terminal::line(wanted).chars().count() + CONTEXT_CHARS)
 }
 
 fn span_row(span: &Span) -> Vec<String> {
@@ -143,14 +145,16 @@ fn text(value: &AnyValue) -> String {
     }
 }
 
+/// One line for each name, as a query spells it.
 pub(super) fn print_tags(found: &SearchTagsV2Response) -> String {
     let mut out = String::new();
     for scope in &found.scopes {
         for tag in &scope.tags {
-            let _ = match scope.name.as_str() {
-                "intrinsic" => writeln!(out, "{tag}"),
-                name => writeln!(out, "{name}.{tag}"),
+            let field = match scope_from_word(&scope.name) {
+                Some(scope) => Field::attribute(Some(scope), tag).to_string(),
+                None => tag.clone(),
             };
+            let _ = writeln!(out, "{}", terminal::line(&field));
         }
     }
     out

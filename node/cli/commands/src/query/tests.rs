@@ -325,3 +325,22 @@ fn series_are_curves_with_numbers() {
 fn json_output_has_no_raw_control_characters() {
     assert_eq!(indented("\"a\u{9b}31m\"".as_bytes()), "\"a\\u009b31m\"\n");
 }
+
+#[test]
+fn names_of_attributes_are_printed_as_traceql_without_control_characters() {
+    let scope = |name: &str, tags: &[&str]| tempopb::SearchTagsV2Scope {
+        name: name.to_owned(),
+        tags: tags.iter().map(|tag| (*tag).to_owned()).collect(),
+    };
+    let found = tempopb::SearchTagsV2Response {
+        scopes: vec![
+            scope("intrinsic", &["span:name"]),
+            scope("span", &["a.b", "a b", "\u{1b}[2J"]),
+        ],
+        ..Default::default()
+    };
+    assert_eq!(
+        table::print_tags(&found),
+        "span:name\nspan.a.b\nspan.\"a b\"\nspan.\\u001b[2J\n"
+    );
+}

@@ -11,6 +11,7 @@ use wire::tempopb::SearchResponse;
 
 use super::{Operation, Output, QueryArgs, counted, has_traces, json_of, request, table};
 use crate::api_client::{ApiClient, Fetched};
+use crate::output::eprint_line;
 use crate::time_arg;
 
 const PROTOBUF: &str = "application/protobuf";
@@ -33,7 +34,7 @@ pub(super) async fn find_pairs_or_text(
         if found.missing.is_some() || has_traces(&found, args.output == Output::Json) {
             return Ok((search, found));
         }
-        eprintln!("no span matches {filter}; looking for the text in all values");
+        eprint_line(format!("no span matches {filter}; looking for the text in all values"));
     }
     find_text(node, text, args, accept).await
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt::Write as _;
 
+use quoting::terminal;
 use wire::tempopb::Trace;
 use wire::tempopb::common::v1::any_value::Value;
 use wire::tempopb::trace::v1::{ResourceSpans, Span};
@@ -196,12 +197,13 @@ fn width(text: &str) -> usize {
 }
 
 pub(super) fn widest(texts: impl IntoIterator<Item = impl AsRef<str>>) -> usize {
-    texts.into_iter().map(|text| width(text.as_ref())).max().unwrap_or(0)
+    let widths = texts.into_iter().map(|text| width(&terminal::line(text.as_ref())));
+    widths.max().unwrap_or(0)
 }
 
-/// Truncates text to `columns` characters with an ellipsis, and replaces control characters with spaces.
+/// Truncates text to `columns` characters with an ellipsis, and escapes it for a terminal.
 pub(super) fn clip(text: &str, columns: usize) -> String {
-    let text: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
+    let text = terminal::line(text);
     if width(&text) <= columns {
         return text;
     }

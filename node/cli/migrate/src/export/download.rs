@@ -55,7 +55,7 @@ impl Export {
             // The first error is the one to report; an abandoned upload is not visible.
             let _ = file.abort().await;
             ensure!(attempt < ATTEMPTS, error);
-            eprintln!("{error:#}; retrying");
+            eprintln!("{}", quoting::terminal::line(&format!("{error:#}; retrying")));
             attempt += 1;
         };
         let contents = contents_in(&tail);

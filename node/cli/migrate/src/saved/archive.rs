@@ -83,7 +83,7 @@ impl Reader<'_> {
     /// Reads a member to its end. A problem in its contents costs that member alone.
     fn member(&mut self, name: &str, contents: &mut dyn Read, depth: u32) -> Result<()> {
         if !is_auxiliary(name) {
-            let outer = std::mem::replace(&mut self.member, format!("{}: ", name.escape_debug()));
+            let outer = std::mem::replace(&mut self.member, format!("{name}: "));
             if let Err(error) = self.layer(contents, depth + 1) {
                 self.problem(&format!("{error:#}"))?;
             }

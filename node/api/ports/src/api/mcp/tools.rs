@@ -364,7 +364,7 @@ impl Api {
             Answer::CallTree(tree) => tree.lines(),
             Answer::Instrumentation(report) => report.lines(),
         };
-        let lines = Vec::from_iter(lines.iter().map(|line| line.replace(char::is_control, " ")));
+        let lines = Vec::from_iter(lines.iter().map(|line| quoting::terminal::line(line)));
         text(lines.join("\n").into_bytes(), &answer.stats.missing)
     }
 
