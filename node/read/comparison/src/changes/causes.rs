@@ -166,6 +166,9 @@ pub(super) fn suspects<'a>(
         };
         let is_taken = |evidence: &mut Evidence<'_>| links.takes(evidence, service);
         let mut evidence: Vec<_> = rest.extract_if(.., is_taken).collect();
+        if evidence.is_empty() {
+            break;
+        }
         let impact = evidence.iter().map(|evidence| evidence.impact).sum();
         // A caller's own trouble says more than one of its links.
         let telling = |one: &Evidence<'_>| {
@@ -400,7 +403,11 @@ impl<'a> Links<'a> {
         links.waits.extend(timeouts);
         for one in evidence.iter().filter(|one| one.effect.measure.is_time()) {
             let trend = match (one.effect.measure, one.other) {
-                (Measure::Transit, Some(caller)) => links.transit.entry((caller, one.service)).or_default(),
+                // A caller without a service name has a link too.
+                (Measure::Transit, caller) => {
+                    let link = (caller.unwrap_or_default(), one.service);
+                    links.transit.entry(link).or_default()
+                }
                 (_, peer) => {
                     links
                         .waits
