@@ -12,8 +12,6 @@ use query::value::Static;
 
 pub use self::fact::{Fact, Measure, PeerKind, Spans};
 pub(crate) use self::fact::{NO_ADDRESS, PLACES};
-pub(crate) use self::folding::loose_name_condition;
-pub use self::folding::name_condition;
 
 /// Longer names and messages are truncated.
 pub(crate) const TEXT_BYTES_MAX: usize = 256;

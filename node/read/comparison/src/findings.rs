@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 
 use conventions::is_generic_name;
 
-use query::value::Static;
-
 use crate::answer::{Finding, Kind, Sides, rounded};
+use crate::conditions::{all_of, name_is, operation_is, parent_service_is, service_is};
 use crate::details::Clue;
 use crate::differences::{Difference, MEDIAN, Rules, Subject};
-use crate::facts::{Fact, Measure, name_condition};
+use crate::facts::{Fact, Measure};
 use crate::statistics::{Count, quantile};
 
 const FINDINGS_MAX: usize = 20;
@@ -198,36 +197,12 @@ impl<'a> Effect<'a> {
             .iter()
             .any(|part| texts.iter().any(|text| text.contains(part)));
         let [caller, callee] = self.link(service);
-        let service = first_name([fact.service(), callee]);
-        let name = first_name([fact.name(), &operation.name]);
-        let spans = format!(
-            "resource.service.name = {} && {}",
-            Static::str(service),
-            name_condition("name", name)
-        );
-        let (kind, filter) = match self.measure {
-            Measure::Failed => {
-                let requests = format!(
-                    "resource.service.name = {} && {}",
-                    Static::str(service),
-                    name_condition("span:operation", name)
-                );
-                (Kind::Errors, format!("{requests} && span:failed = true"))
-            }
-            Measure::Error => (Kind::Errors, format!("{spans} && span:failed = true")),
-            Measure::Calls | Measure::Retries | Measure::Awaited | Measure::Missing | Measure::Steps => {
-                (Kind::Calls, spans)
-            }
-            Measure::Tokens => (Kind::Tokens, spans),
-            Measure::Transit => {
-                let [caller, callee] = [caller, service].map(Static::str);
-                let link = format!("resource.service.name = {callee} && parent.resource.service.name = {caller}");
-                (Kind::Time, link)
-            }
-            Measure::Attribute | Measure::Route | Measure::Place => {
-                (Kind::Attribute, format!("{} = {}", fact.name(), fact.detail()))
-            }
-            _ => (Kind::Time, spans),
+        let kind = match self.measure {
+            Measure::Failed | Measure::Error => Kind::Errors,
+            Measure::Calls | Measure::Retries | Measure::Awaited | Measure::Missing | Measure::Steps => Kind::Calls,
+            Measure::Tokens => Kind::Tokens,
+            Measure::Attribute | Measure::Route | Measure::Place => Kind::Attribute,
+            _ => Kind::Time,
         };
         let (what, detail) = match self.measure {
             Measure::Transit => (format!("from {caller}"), String::new()),
@@ -247,14 +222,14 @@ impl<'a> Effect<'a> {
             message,
             operation: operation.name.clone(),
             caller: operation.caller.clone(),
-            service: service.to_owned(),
+            service: first_name([fact.service(), callee]).to_owned(),
             what,
             detail,
             old: rounded(values[0]),
             new: rounded(values[1]),
             times: (values[0] > 0.0).then(|| rounded(values[1] / values[0])),
             confidence: rounded(confidence),
-            filter,
+            filter: self.filter(rules, service),
             requests: Sides {
                 old: [old.hits, old.of],
                 new: [new.hits, new.of],
@@ -262,6 +237,31 @@ impl<'a> Effect<'a> {
             traces: self.traces.clone(),
             effects: Vec::new(),
             clue: rules.is_rollout().then(|| Clue::of(self)),
+        }
+    }
+
+    /// A TraceQL condition for the affected spans. `service` is the service of a rollout.
+    fn filter(&self, rules: &Rules<'_>, service: &str) -> String {
+        let (fact, operation) = (self.fact, self.difference.table.operation);
+        // In a selection, each fact names its own service, and the operation is the name of the root span.
+        let is_selection = rules.subject == Subject::Selection;
+        let [caller, callee] = self.link(service);
+        let failed = matches!(self.measure, Measure::Failed | Measure::Error).then(|| "span:failed = true".to_owned());
+        match (fact, fact.spans()) {
+            // Both texts were printed as TraceQL when the fact was made.
+            (Fact::Attribute { key, value }, _) => format!("{key} = {value}"),
+            (Fact::Transit { caller, .. }, _) if is_selection => {
+                all_of([service_is(callee), parent_service_is(caller)])
+            }
+            (Fact::Transit { .. } | Fact::TransitIn, _) => all_of([service_is(callee), parent_service_is(caller)]),
+            (_, Some(spans)) if is_selection => {
+                all_of([service_is(&spans.service), Some(name_is(&spans.name)), failed])
+            }
+            (_, None) if is_selection => all_of([service_is(callee), Some(name_is(&operation.name)), failed]),
+            (_, Some(spans)) if spans.name != operation.name => {
+                all_of([service_is(callee), Some(name_is(&spans.name)), failed])
+            }
+            _ => all_of([service_is(callee), operation_is(&operation.name), failed]),
         }
     }
 

@@ -20,6 +20,7 @@ pub mod answer;
 mod cache;
 pub mod changes;
 mod codec;
+pub mod conditions;
 mod critical_path;
 mod details;
 mod differences;

@@ -6,7 +6,10 @@
 mod access;
 mod admin;
 mod agents;
+#[path = "../../../testing/texts/any_text.rs"]
+mod any_text;
 mod api;
+mod built_filters;
 mod classification;
 mod client_certificates;
 mod clocks;

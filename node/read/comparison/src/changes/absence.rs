@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use query::source::TimeRange;
-use query::value::Static;
 
 use super::Observed;
 use super::answer::{Cause, Note, NoteKind, Symptom};
 use super::onset::Course;
 use super::traffic::{Fall, Key, Traffic};
 use crate::answer::{Kind, Sides, rounded};
-use crate::facts::{Fact, Measure, Request, Requests, name_condition};
+use crate::conditions::{all_of, operation_is, service_is};
+use crate::facts::{Fact, Measure, Request, Requests};
 use crate::findings::{number, short};
 use crate::statistics::quantile;
 use crate::{MINUTE, SECOND, between, is_within};
@@ -221,10 +221,7 @@ impl Absence {
             .iter()
             .flat_map(|(_, entry)| &entry.rows)
             .filter(|row| is_within(before, row.start_unix_nanos));
-        let mut filter = format!("resource.service.name = {}", Static::str(service));
-        if !is_whole {
-            filter += &format!(" && {}", name_condition("name", name));
-        }
+        let filter = all_of([service_is(service), operation_is(name).filter(|_| !is_whole)]);
         let cause = Cause {
             service: service.clone(),
             kind: Kind::Calls,

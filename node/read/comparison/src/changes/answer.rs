@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
-use query::value::Static;
 use serde::{Deserialize, Serialize};
 
 use super::anomaly::Anomaly;
 use super::onset::Course;
 use crate::answer::{Answer, Kind, Outcome, Sides};
+use crate::conditions::{all_of, any_of, service_is};
 use crate::details::Clue;
 
 /// "Old" is the time before, and "new" the window.
@@ -134,7 +134,7 @@ impl Cause {
                 "{}: {change}; the details were removed by erasure or retention",
                 self.service
             ),
-            filter: format!("resource.service.name = {}", Static::str(&self.service)),
+            filter: self.filter_of_services(),
             service: take(&mut self.service),
             environment: take(&mut self.environment),
             namespace: take(&mut self.namespace),
@@ -147,6 +147,17 @@ impl Cause {
             path: take(&mut self.path),
             ..Self::default()
         };
+    }
+
+    /// A filter that names only services. A peer that sends no spans is seen in those of the services before it.
+    fn filter_of_services(&self) -> String {
+        let own = service_is(&self.service);
+        if own.as_ref().is_none_or(|own| self.filter.starts_with(own)) {
+            return all_of([own]);
+        }
+        let names = BTreeSet::from_iter(self.path.iter().chain([&self.service]));
+        let services: Option<Vec<String>> = names.into_iter().map(|name| service_is(name)).collect();
+        all_of([services.map(any_of)])
     }
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use counts::definitions::CONSUMER;
 use query::SearchPlan;
+use query::limits::QUERY_BYTES_MAX;
 
 use super::absence::{absences, has_entries};
 use super::anomaly::{Anomaly, Harm};
@@ -20,6 +21,7 @@ use super::seasonality::EarlierDays;
 use super::{scan, search_for, seconds_between};
 use crate::SECOND;
 use crate::answer::{Kind, Sides, rounded};
+use crate::conditions::any_of;
 use crate::findings::{number, short};
 use crate::scan::{Scan, Stride};
 use crate::store::Store;
@@ -191,8 +193,11 @@ impl<S: Store> Diagnoser<'_, S> {
 
     /// Scans of the window and the baseline of the first anomaly, for the traces that meet one of the conditions.
     fn scans(&self, lead: &Anomaly, window: Range<u64>, conditions: &BTreeSet<String>) -> query::Result<Vec<Scan>> {
-        let any = Vec::from_iter(conditions.iter().map(|condition| format!("({condition})"))).join(" || ");
-        let own = self.history.selecting(&lead.scope.environment, &any);
+        let in_environment = |condition: &str| self.history.selecting(&lead.scope.environment, condition);
+        let narrow = in_environment(&any_of(conditions.iter().cloned()));
+        // Many long names may exceed the size of a query.
+        let is_usable = !conditions.is_empty() && narrow.len() <= QUERY_BYTES_MAX;
+        let own = if is_usable { narrow } else { in_environment("true") };
         let search = match self.search {
             // Not every search can be an operand.
             Some(asked) => search_for(&format!("({}) && {own}", asked.text())).or_else(|_| search_for(asked.text()))?,

@@ -9,13 +9,13 @@ use std::sync::LazyLock;
 use counts::definitions::CONSUMER;
 use counts::{Breakdown, Key, Plan, Series, Service, Sum, Table, Tally, bucket_nanos};
 use model::weight::ONE;
-use query::value::Static;
 use serde::{Deserialize, Serialize};
 
 use super::sampling::{SCANNED_SPANS, observe};
 use super::{Question, search_for};
 use crate::SECOND;
-use crate::facts::{Measure, Operation, loose_name_condition, name_condition};
+use crate::conditions::{SERVICE, all_of, any_of, equals, is_unnamed, may_be, operation_is, service_is};
+use crate::facts::{Measure, Operation};
 use crate::store::Store;
 
 /// Two earlier runs of an hourly job fit into this time.
@@ -74,37 +74,33 @@ impl Scope {
 
     /// A TraceQL condition for its spans, in any environment.
     pub(super) fn filter(&self) -> String {
-        self.condition_with(|name| name_condition("name", name))
+        let operation = self.operation.as_ref().and_then(|(_, name)| operation_is(name));
+        all_of([service_is(&self.service), self.namespace_condition(), operation])
     }
 
     /// A cheaper [`Scope::filter`] that may select more spans, for a scan.
     pub(super) fn condition(&self) -> String {
-        self.condition_with(loose_name_condition)
+        let unless_empty = |field: &str, name: &str| (!name.is_empty()).then(|| may_be(field, name));
+        let operation = self.operation.as_ref().and_then(|(_, name)| unless_empty("name", name));
+        all_of([
+            unless_empty(SERVICE, &self.service),
+            self.namespace_condition(),
+            operation,
+        ])
     }
 
-    fn condition_with(&self, of_name: fn(&str) -> String) -> String {
-        let mut condition = format!("resource.service.name = {}", Static::str(&self.service));
-        if !self.namespace.is_empty() {
-            condition += &format!(
-                " && {}",
-                resource_condition(&counts::definitions::NAMESPACE, &self.namespace)
-            );
-        }
-        if let Some((_, name)) = &self.operation {
-            condition += &format!(" && {}", of_name(name));
-        }
-        condition
+    fn namespace_condition(&self) -> Option<String> {
+        (!self.namespace.is_empty()).then(|| resource_condition(&counts::definitions::NAMESPACE, &self.namespace))
     }
 }
 
-/// A TraceQL condition: one of these attributes has the value, or none is present if the value is empty.
-pub(super) fn resource_condition(keys: &[&str], value: &str) -> String {
-    let (value, joint) = match value {
-        "" => ("nil".to_owned(), " && "),
-        _ => (Static::str(value).to_string(), " || "),
-    };
-    let conditions = Vec::from_iter(keys.iter().map(|key| format!("resource.{key} = {value}")));
-    format!("({})", conditions.join(joint))
+/// A TraceQL condition: one of these attributes has the value, or none has a name if the value is empty.
+fn resource_condition(keys: &[&str], value: &str) -> String {
+    let fields = keys.iter().map(|key| format!("resource.{key}"));
+    match value {
+        "" => all_of(fields.map(|field| Some(is_unnamed(&field)))),
+        _ => any_of(fields.map(|field| equals(&field, value))),
+    }
 }
 
 pub(super) struct History {

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use conventions::{ID, OTHER, folded_names};
+use conventions::folded_names;
 use hashbrown::HashMap;
-use query::value::Static;
 
 use super::{Fact, Operation, Request, Requests, Sums};
 
@@ -90,41 +89,5 @@ impl Requests {
             .map(|(service, names)| (service, folded_names(&names)))
             .filter(|(_, names)| !names.is_empty())
             .collect()
-    }
-}
-
-/// A TraceQL condition for at least the spans of this name or pattern. Unlike [`name_condition`], it needs neither classification
-/// nor a regular expression, of which a query may have only a few.
-pub(crate) fn loose_name_condition(name: &str) -> String {
-    let before_id = name.split_once(ID).map(|(prefix, _)| prefix);
-    let Some(prefix) = before_id.or(name.strip_suffix(OTHER)) else {
-        return name_condition("name", name);
-    };
-    let last = format!("{prefix}{}", char::MAX);
-    format!("name >= {} && name < {}", Static::str(prefix), Static::str(&last))
-}
-
-/// The TraceQL condition for the spans whose `field` has this name, which may be a pattern.
-pub fn name_condition(field: &str, name: &str) -> String {
-    match name.strip_suffix(OTHER) {
-        Some(prefix) => {
-            let escaped = prefix.replace(|c: char| !c.is_alphanumeric() && !matches!(c, '/' | ' '), ".");
-            format!("{field} =~ {}", Static::str(&format!("{escaped}.*")))
-        }
-        None if name.contains(ID) => format!("span:operationPattern = {}", Static::str(name)),
-        None => format!("{field} = {}", Static::str(name)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn one_query_can_select_many_patterns() {
-        let names = (0..24).flat_map(|number| [format!("GET /v{number}/{ID}/cart"), format!("job{number} {OTHER}")]);
-        let conditions = Vec::from_iter(names.map(|name| format!("({})", loose_name_condition(&name))));
-        assert!(conditions[0].starts_with(r#"(name >= "GET /v0/" && name < "GET /v0/"#));
-        query::parse(&format!("{{ {} }}", conditions.join(" || "))).unwrap();
     }
 }

@@ -4,9 +4,12 @@
 
 mod absences;
 mod agents;
+#[path = "../../../../testing/texts/any_text.rs"]
+mod any_text;
 mod caching;
 mod changes;
 mod everyday;
+mod filters;
 mod fixture;
 mod ground_truth;
 mod incidents;

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use comparison::conditions::{all_of, any_of, equals, may_be};
 use counts::{Callees, Key, Peer, Service, Table, Tally, Text, peer_label};
-use query::value::Static;
 use serde_json::json;
 
 use super::rows::{Writer, number};
 use super::services::{Chosen, Namespaces, in_any_environment};
 
-/// Keeps a filter short enough for a URL, if a service's unanswered calls went to many addresses.
+/// Keeps a filter short enough for a URL, if a service's unanswered calls went to many addresses. Further ones are found by their type.
 const ALTERNATIVES_MAX: usize = 20;
 
 /// The calls of one edge.
@@ -30,13 +30,12 @@ impl<'a> Edge<'a> {
             Some(callee) if call.peer != Peer::Consumed => {
                 _ = self.peers.insert(peer_is(Peer::Service.word(), callee.name()))
             }
-            _ if self.peers.len() < ALTERNATIVES_MAX => {
-                self.peers.insert(peer_is(
-                    call.peer.word(),
-                    &peer_label(call.peer, &call.name, &call.detail),
-                ));
+            _ => {
+                let own = call_is(call);
+                let has_room = self.peers.len() < ALTERNATIVES_MAX || self.peers.contains(&own);
+                self.peers
+                    .insert(if has_room { own } else { type_is(call.peer.word()) });
             }
-            _ => {}
         }
         if call.other.is_none() && tally.failed > 0 {
             self.unanswered = self.unanswered.max(Some((tally.failed_weight, call)));
@@ -44,17 +43,12 @@ impl<'a> Edge<'a> {
     }
 
     fn filter(&self, edge: &Key, namespaces: &Namespaces<'_>) -> String {
-        let any = |conditions: Vec<String>| match conditions.as_slice() {
-            [only] => only.clone(),
-            // In TraceQL, `&&` and `||` have the same precedence.
-            _ => format!("(({}))", conditions.join(") || (")),
-        };
         let mut sides = Vec::new();
         if !self.peers.is_empty() {
             sides.push(format!(
                 "{} && {}",
                 namespaces.condition(&edge.service),
-                any(self.peers.iter().cloned().collect())
+                any_of(self.peers.iter().cloned())
             ));
         }
         if let Some(callee) = edge.other.as_ref().filter(|_| self.lacks_client_spans) {
@@ -64,16 +58,29 @@ impl<'a> Edge<'a> {
                 peer_is("caller", edge.service.name())
             ));
         }
-        any(sides)
+        any_of(sides)
     }
 }
 
+fn type_is(peer_type: &str) -> String {
+    equals("span:peerType", peer_type)
+}
+
 fn peer_is(peer_type: &str, peer: &str) -> String {
-    format!(
-        "span:peerType = {} && span:peer = {}",
-        Static::str(peer_type),
-        Static::str(peer)
-    )
+    format!("{} && {}", type_is(peer_type), equals("span:peer", peer))
+}
+
+/// The condition on calls by the name that their spans give the peer.
+fn call_is(call: &Key) -> String {
+    let label = peer_label(call.peer, &call.name, &call.detail);
+    let peer = match call.peer {
+        // Counts drop the names of their rarest keys.
+        _ if label.is_empty() => None,
+        // The label is a span's name, which may have been folded.
+        Peer::Unnamed => Some(may_be("span:peer", &label)),
+        _ => Some(equals("span:peer", &label)),
+    };
+    all_of([Some(type_is(call.peer.word())), peer])
 }
 
 /// The row of an edge, which adds up environments and the ports of a host. `None` for a service's calls to itself.

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use comparison::conditions::{SERVICE, any_of, equals, is_unnamed};
 use counts::definitions::NAMESPACE;
 use counts::{Key, Service, Table};
-use query::value::Static;
 
 /// The services that a request asks about. `None` is any.
 #[derive(Clone, Copy)]
@@ -35,9 +35,8 @@ pub(super) fn in_any_environment(service: &Service) -> Service {
 
 pub(super) fn name_is(name: &str) -> String {
     match name {
-        // TraceQL refuses `= nil` for the service's name.
-        "" => r#"!(resource.service.name != "")"#.to_owned(),
-        _ => format!("resource.service.name = {}", Static::str(name)),
+        "" => is_unnamed(SERVICE),
+        _ => equals(SERVICE, name),
     }
 }
 
@@ -55,29 +54,22 @@ impl<'a> Namespaces<'a> {
 
     /// A condition on the service's spans. It has the namespace only if the name needs it.
     pub(super) fn condition(&self, service: &Service) -> String {
-        let literal = |text: &str| {
-            if text.is_empty() {
-                Static::Nil
-            } else {
-                Static::str(text)
-            }
-        };
         let named = name_is(service.name());
-        let [first, second] = NAMESPACE;
-        match literal(service.namespace()) {
-            _ if self
-                .0
-                .get(service.name())
-                .is_none_or(|namespaces| namespaces.len() == 1) =>
-            {
-                named
-            }
-            Static::Nil => format!("{named} && resource.{first} = nil && resource.{second} = nil"),
-            own => {
-                format!(
-                    "{named} && (resource.{first} = {own} || (resource.{first} = nil && resource.{second} = {own}))"
-                )
-            }
+        let is_shared = self
+            .0
+            .get(service.name())
+            .is_some_and(|namespaces| namespaces.len() > 1);
+        if !is_shared {
+            return named;
         }
+        let [first, second] = NAMESPACE.map(|key| format!("resource.{key}"));
+        let in_namespace = match service.namespace() {
+            "" => format!("{} && {}", is_unnamed(&first), is_unnamed(&second)),
+            own => any_of([
+                equals(&first, own),
+                format!("{} && {}", is_unnamed(&first), equals(&second, own)),
+            ]),
+        };
+        format!("{named} && {in_namespace}")
     }
 }
