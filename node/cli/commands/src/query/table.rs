@@ -9,7 +9,7 @@ use wire::tempopb::common::v1::any_value::Value;
 use wire::tempopb::common::v1::{AnyValue, KeyValue};
 use wire::tempopb::{SearchResponse, SearchTagValuesV2Response, SearchTagsV2Response, Span};
 
-use super::tree::clip;
+use super::tree::{cell, clip};
 use super::{counted, time};
 
 /// Maximum width of a cell, except in the last column.
@@ -108,8 +108,8 @@ pub(super) fn print_matches(found: &SearchResponse, wanted: &str) -> String {
 /// The first occurrence of `wanted` with its surroundings.
 fn excerpt(value: &str, wanted: &str) -> String {
     let (before, rest) = value.split_at(value.find(wanted).unwrap_or(0));
-    let before = clip(&String::from_iter(terminal::line(before).chars().rev()), CONTEXT_CHARS);
-    String::from_iter(before.chars().rev()) + &clip(rest, terminal::line(wanted).chars().count() + CONTEXT_CHARS)
+    let before = clip(&String::from_iter(cell(before).chars().rev()), CONTEXT_CHARS);
+    String::from_iter(before.chars().rev()) + &clip(rest, cell(wanted).chars().count() + CONTEXT_CHARS)
 }
 
 fn span_row(span: &Span) -> Vec<String> {

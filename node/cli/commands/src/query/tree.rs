@@ -197,13 +197,18 @@ fn width(text: &str) -> usize {
 }
 
 pub(super) fn widest(texts: impl IntoIterator<Item = impl AsRef<str>>) -> usize {
-    let widths = texts.into_iter().map(|text| width(&terminal::line(text.as_ref())));
+    let widths = texts.into_iter().map(|text| width(&cell(text.as_ref())));
     widths.max().unwrap_or(0)
 }
 
-/// Truncates text to `columns` characters with an ellipsis, and escapes it for a terminal.
+/// The text as a table shows it. Statements and stack traces read better with spaces than with escaped line breaks.
+pub(super) fn cell(text: &str) -> String {
+    terminal::line(&text.replace(['\n', '\r', '\t'], " "))
+}
+
+/// Truncates a [`cell`] to `columns` characters with an ellipsis.
 pub(super) fn clip(text: &str, columns: usize) -> String {
-    let text = terminal::line(text);
+    let text = cell(text);
     if width(&text) <= columns {
         return text;
     }
