@@ -61,8 +61,8 @@ pub(crate) fn durations(min_nanos: Option<u64>, max_nanos: Option<u64>) -> Resul
 /// The condition for the service that is shown as `name`, given the condition on its attribute.
 pub(crate) fn shown_service(name: &str, condition: String) -> String {
     match name {
-        // TraceQL refuses `= nil` for the service.
-        UNKNOWN_SERVICE => any([condition, format!("!({} != nil)", service())]),
+        // The name is also shown for an attribute that is absent, empty or no text.
+        UNKNOWN_SERVICE => any([condition, format!(r#"!({} > "")"#, service())]),
         _ => condition,
     }
 }

@@ -119,6 +119,16 @@ async fn get(node: &Running, path: &str, parameters: &[(&str, &str)]) -> Value {
     serde_json::from_str(&text).unwrap()
 }
 
+/// The node refuses parameters with NUL. Only TraceQL has an escape for it.
+fn can_ask(parameters: &[(&str, &str)]) -> bool {
+    parameters.iter().all(|(_, value)| !value.contains('\0'))
+}
+
+/// Whether a search can be asked, and does not list the trace.
+async fn is_missed(node: &Running, path: &str, parameters: &[(&str, &str)], id: &str) -> bool {
+    can_ask(parameters) && !get(node, path, parameters).await.to_string().contains(id)
+}
+
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
@@ -144,7 +154,7 @@ async fn misses_of_counts(node: &Running) -> Vec<String> {
             ("service", text(&row["service"])),
             ("operation", text(&row["operation"])),
         ];
-        if named.iter().any(|(_, name)| !name.is_empty()) {
+        if can_ask(&named) && named.iter().any(|(_, name)| !name.is_empty()) {
             let tree = get(node, "/api/calltree", &named).await;
             if tree["groups"][0]["requests"].as_f64() < row["count"].as_f64() {
                 misses.push(format!("the call tree of {named:?}"));
@@ -170,7 +180,7 @@ async fn misses_of_searches(node: &Running, id: &str) -> Vec<String> {
     ];
     let mut misses = Vec::new();
     // Jaeger's search needs a service.
-    if !service.is_empty() && !get(node, "/jaeger/api/traces", &jaeger).await.to_string().contains(id) {
+    if !service.is_empty() && is_missed(node, "/jaeger/api/traces", &jaeger, id).await {
         misses.push(format!("Jaeger: {jaeger:?}"));
     }
 
@@ -182,11 +192,7 @@ async fn misses_of_searches(node: &Running, id: &str) -> Vec<String> {
         ("spanName", text(&root["name"])),
         ("limit", "100"),
     ];
-    if !get(node, "/zipkin/api/v2/traces", &zipkin)
-        .await
-        .to_string()
-        .contains(id)
-    {
+    if is_missed(node, "/zipkin/api/v2/traces", &zipkin, id).await {
         misses.push(format!("Zipkin: {zipkin:?}"));
     }
     misses
