@@ -23,7 +23,9 @@ use std::sync::Arc;
 use model::TraceId;
 use query::answer::Place;
 use query::ast::Body;
+use query::field::Field;
 use query::source::TimeRange;
+use query::value::Static;
 use query::{SearchPlan, SearchRequest};
 use settings::query::QuerySettings;
 use settings::{Limits, Period};
@@ -564,37 +566,25 @@ fn legacy_query(
 }
 
 fn tag_filter(key: &str, value: &str) -> String {
-    let mut pattern = format!("(?i).*{}.*", regex_syntax::escape(value));
+    let mut pattern = format!("(?i).*{}.*", query::regex_literal(value));
     // Clients put `C:\temp\new` between quotes without escaping it, so these characters also match their escapes.
     for (character, either) in [('\n', r"(\n|\\n)"), ('\r', r"(\r|\\r)"), ('\t', r"(\t|\\t)")] {
         pattern = pattern.replace(character, either);
     }
+    let pattern = Static::str(&pattern);
+    let field = Field::attribute(None, key);
     match key {
-        "name" => format!("{{ name =~ {} }}", quoted(&pattern)),
-        "root.name" => format!("{{ rootName =~ {} }}", quoted(&pattern)),
-        "root.service.name" => format!("{{ rootServiceName =~ {} }}", quoted(&pattern)),
+        "name" => format!("{{ name =~ {pattern} }}"),
+        "root.name" => format!("{{ rootName =~ {pattern} }}"),
+        "root.service.name" => format!("{{ rootServiceName =~ {pattern} }}"),
         "status.code" if ["ok", "error", "unset"].contains(&value) => format!("{{ status = {value} }}"),
         // The attribute may have either type. A number must be equal; `> ""` restricts the pattern to strings, since
         // only they compare with a string.
         _ if value.parse::<f64>().is_ok_and(f64::is_finite) || value == "true" || value == "false" => {
-            format!(
-                "{{ .{0} =~ {1} && .{0} > \"\" || .{0} = {value} }}",
-                name(key),
-                quoted(&pattern)
-            )
+            format!("{{ {field} =~ {pattern} && {field} > \"\" || {field} = {value} }}")
         }
-        _ => format!("{{ .{} =~ {} }}", name(key), quoted(&pattern)),
+        _ => format!("{{ {field} =~ {pattern} }}"),
     }
-}
-
-/// An attribute's name in TraceQL's quotes.
-fn name(text: &str) -> String {
-    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
-}
-
-/// A TraceQL string literal, which cannot hold a raw line break.
-fn quoted(text: &str) -> String {
-    name(text).replace('\n', "\\n")
 }
 
 /// Parses `key=value key2="quoted value" key3`; a bare key has an empty value.

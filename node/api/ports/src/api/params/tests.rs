@@ -191,24 +191,24 @@ fn q_excludes_tags_and_is_limited_in_length() {
 #[test]
 fn tags_become_a_query_that_parses() {
     for (query, expected) in [
-        ("tags=service.name%3Dcart", r#"{ ."service.name" =~ "(?i).*cart.*" }"#),
+        ("tags=service.name%3Dcart", r#"{ .service.name =~ "(?i).*cart.*" }"#),
         (
             "tags=a%3Db%20c%3D%22d%20e%22",
-            r#"{ ."a" =~ "(?i).*b.*" } && { ."c" =~ "(?i).*d e.*" }"#,
+            r#"{ .a =~ "(?i).*b.*" } && { .c =~ "(?i).*d e.*" }"#,
         ),
         (
             "tags=http.status_code%3D500",
-            r#"{ ."http.status_code" =~ "(?i).*500.*" && ."http.status_code" > "" || ."http.status_code" = 500 }"#,
+            r#"{ .http.status_code =~ "(?i).*500.*" && .http.status_code > "" || .http.status_code = 500 }"#,
         ),
         (
             "tags=error%3Dtrue",
-            r#"{ ."error" =~ "(?i).*true.*" && ."error" > "" || ."error" = true }"#,
+            r#"{ .error =~ "(?i).*true.*" && .error > "" || .error = true }"#,
         ),
         // A string literal cannot hold a raw line break, but an attribute name can.
-        ("tags=a%3D%22b%5Cnc%22", r#"{ ."a" =~ "(?i).*b(\\n|\\\\n)c.*" }"#),
+        ("tags=a%3D%22b%5Cnc%22", r#"{ .a =~ "(?i).*b(\\n|\\\\n)c.*" }"#),
         (
             r#"tags=a="App\Http\u00e4\users""#,
-            r#"{ ."a" =~ "(?i).*App\\\\Httpä\\\\users.*" }"#,
+            r#"{ .a =~ "(?i).*App\\\\Httpä\\\\users.*" }"#,
         ),
         ("tags=name%3DGET%20%2Fa", r#"invalid"#),
         ("tags=name%3D%22GET%20%2Fa.b%22", r#"{ name =~ "(?i).*GET /a\\.b.*" }"#),
@@ -219,7 +219,7 @@ fn tags_become_a_query_that_parses() {
         ("tags=status.code%3Derror", "{ status = error }"),
         (
             "tags=status.code%3D2",
-            r#"{ ."status.code" =~ "(?i).*2.*" && ."status.code" > "" || ."status.code" = 2 }"#,
+            r#"{ .status.code =~ "(?i).*2.*" && .status.code > "" || .status.code = 2 }"#,
         ),
         (
             "minDuration=100ms&maxDuration=1.5s",
@@ -227,16 +227,16 @@ fn tags_become_a_query_that_parses() {
         ),
         (
             "tags=a%3Db&minDuration=1us",
-            r#"{ ."a" =~ "(?i).*b.*" } && { traceDuration >= 1000ns }"#,
+            r#"{ .a =~ "(?i).*b.*" } && { traceDuration >= 1000ns }"#,
         ),
-        ("service.name=cart&limit=3", r#"{ ."service.name" =~ "(?i).*cart.*" }"#),
+        ("service.name=cart&limit=3", r#"{ .service.name =~ "(?i).*cart.*" }"#),
         (
             "service.name=cart&start=0&end=0",
-            r#"{ ."service.name" =~ "(?i).*cart.*" }"#,
+            r#"{ .service.name =~ "(?i).*cart.*" }"#,
         ),
         // A client that sends a time range is new enough to use `tags`.
         ("service.name=cart&start=1&end=2", "{ }"),
-        ("tags=a%3D%22%5C%22%5C%5C%22", r#"{ ."a" =~ "(?i).*\"\\\\.*" }"#),
+        ("tags=a%3D%22%5C%22%5C%5C%22", r#"{ .a =~ "(?i).*\"\\\\.*" }"#),
     ] {
         if expected == "invalid" {
             // `/a` alone would be a tag of its own.
@@ -263,7 +263,7 @@ fn grpc_tags_may_hold_any_text() {
     let expected = [
         "{ .\"a b=c\" =~ \"(?i).*é\u{7f}.*\" }",
         r#"{ ."quo\"ted" =~ "(?i).*new(\\n|\\\\n)line.*" }"#,
-        "{ .\"limit\" =~ \"(?i).*it's.*\" }",
+        "{ .limit =~ \"(?i).*it's.*\" }",
         r#"{ ."back\\slash" =~ "(?i).*C:\\\\x.*" }"#,
     ];
     assert_eq!(generated, expected.join(" && "));
