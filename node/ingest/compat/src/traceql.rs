@@ -108,7 +108,20 @@ fn non_finite(field: &Field, shown: &str) -> Option<String> {
 
 /// The first elements of a list that is shown as JSON. TraceQL can only ask whether a list holds a value.
 fn list_elements(shown: &str) -> Vec<String> {
-    let list: Vec<serde_json::Value> = serde_json::from_str(shown).unwrap_or_default();
+    let Ok(serde_json::Value::Array(list)) = crate::json::parse(shown.as_bytes()) else {
+        return Vec::new();
+    };
     let text = |element: &serde_json::Value| element.as_str().map_or_else(|| element.to_string(), str::to_owned);
     list.iter().take(LIST_ELEMENTS_MAX).map(text).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_in_the_strings_of_a_list_stays_text() {
+        let element = r#"{"$serde_json::private::RawValue":"1"}"#;
+        assert_eq!(list_elements(&format!("[{element}]")), [element]);
+    }
 }
