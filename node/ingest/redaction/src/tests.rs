@@ -417,3 +417,12 @@ fn a_grant_does_not_multiply_a_request_of_empty_resources() {
         Err(EditError::AddedBytes)
     );
 }
+
+#[test]
+fn a_pair_that_repeats_its_value_gets_one_replacement() {
+    let of_pair = |pair: &[u8]| message(&[(1, &message(&[(1, &message(&[(1, pair)]))]))]);
+    let secret = key_value(b"a", &text("secret"));
+    let repeated = [secret, message(&[(2, &message(&[(1, b"again")]))]).repeat(100)].concat();
+    let edited = redactor("{attribute: a, with: gone}").request(&of_pair(&repeated), |_| {});
+    assert_eq!(edited, Ok(Some(of_pair(&key_value(b"a", &text("gone"))))));
+}
