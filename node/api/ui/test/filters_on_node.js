@@ -178,8 +178,7 @@ async function checkCounts() {
     if (releaseOf(row)) await covers('release', requests(row, releaseIs(row)), row.count);
   }
   for (const row of (await loadCounts('call', window)).rows) {
-    // The node writes the filter of a call itself, and leaves out the services whose names it cannot count.
-    if (row.service && row.namespace) await covers('call', callOf(row, '{ }').q, row.count);
+    await covers('call', callOf(row, '{ }').q, row.count);
     await covers('peer', peerFilter([row]), row.count);
   }
 }
