@@ -232,7 +232,7 @@ async fn missing_data_and_the_cursor_are_in_the_trailers() {
         );
     }
     for method in ["SearchTagValues", "SearchTagValuesV2"] {
-        let expected = partial("there are more values than fit");
+        let expected = partial("there are more values than fit in `limit`, tag_values_bytes_max and query.tag_timeout");
         assert_eq!(trailers(&call(&server, method, &values).await), expected, "{method}");
     }
     let request = tempopb::QueryRangeRequest {

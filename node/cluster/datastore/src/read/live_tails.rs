@@ -380,9 +380,10 @@ impl LiveTails {
             if self.bytes() > self.bytes_max {
                 *slot.shard.lock() = None;
                 *held = None;
-                return Err(TailError::Permanent(
-                    "they are on another node, and too many to be read here".to_owned(),
-                ));
+                return Err(TailError::Permanent(format!(
+                    "they are on another node, and too many to be read here: more than {} bytes, half of the memory for live spans",
+                    self.bytes_max
+                )));
             }
             if mirror.reached >= applied {
                 // A mirror never drops and reloads its spans, so its head epoch is constant.

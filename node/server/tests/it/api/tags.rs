@@ -64,7 +64,7 @@ async fn tags_by_scope() {
     server.script.tag_names.lock().is_cut = true;
     assert_eq!(
         server.get("/api/search/tags", &[]).await.headers()["x-vivace-partial"],
-        "there are more names than fit"
+        "there are more names than fit in `limit` and query.tag_timeout"
     );
 }
 
