@@ -242,7 +242,8 @@ impl<'a> Effect<'a> {
 
     /// A TraceQL condition for the affected spans. `service` is the service of a rollout.
     fn filter(&self, rules: &Rules<'_>, service: &str) -> String {
-        let (fact, operation) = (self.fact, self.difference.table.operation);
+        let fact = self.fact;
+        let operation = self.difference.table.operation;
         // In a selection, each fact names its own service, and the operation is the name of the root span.
         let is_selection = rules.subject == Subject::Selection;
         let [caller, callee] = self.link(service);

@@ -41,8 +41,8 @@ compaction: {enabled: false}
 incidents: {enabled: false}
 storage: {read_cache: 0B}
 memory: {queries: 512MiB, in_flight: 256MiB, in_flight_per_shard: 128MiB, column_cache: 1MiB, block_cache: 1MiB, heads: 512MiB}
-query: {mcp_enabled: true, jaeger: {}, zipkin: {autocomplete_keys: [text]}, threads: 2,
-        search_timeout: 10m, metrics_timeout: 10m, trace_timeout: 10m, tag_timeout: 10m}
+query: {mcp_enabled: true, jaeger: {address: '127.0.0.1:0'}, zipkin: {autocomplete_keys: [text]}, threads: 2,
+        response_bytes_max: 64MiB, search_timeout: 10m, metrics_timeout: 10m, trace_timeout: 10m, tag_timeout: 10m}
 limits:
   defaults: {ingest_rate: 1GB, ingest_burst: 1GB, query_time_max: 10m}
   tenants: {blocks: {queries_memory_max: 24MiB}}

@@ -218,6 +218,11 @@ impl<'a, 'c> Reducer<'a, 'c> {
         rows.sort_unstable();
 
         let statements = reader.group(&statement_columns, &rows)?;
+        let statement_bytes = statements.values.iter().flatten().map(|value| match value {
+            Static::Str(statement) => statement.len(),
+            _ => 0,
+        });
+        let _statement_memory = label_memory.budget().reserve(statement_bytes.sum())?;
         let mut distinct = HashMap::new();
         let mut labels = HashMap::with_capacity(rows.len());
         for row in &rows {

@@ -88,7 +88,8 @@ prop_compose! {
 }
 
 fn batch(service: Option<&str>, pod: &str, parts: &SpanParts<'_>, attribute: Option<Vec<u8>>) -> Batch {
-    let (mut resource, mut span) = (Vec::new(), Vec::new());
+    let mut resource = Vec::new();
+    let mut span = Vec::new();
     for (key, text) in [("service.name", service), ("k8s.pod.name", Some(pod))] {
         if let Some(text) = text {
             write_bytes(
@@ -207,7 +208,8 @@ fn cut(text: &str) -> &str {
 }
 
 fn count(spans: &SpanTable, condition: &str) -> usize {
-    let (chunk, budget) = (TableChunk::new(spans), Budget::default());
+    let chunk = TableChunk::new(spans);
+    let budget = Budget::default();
     let matches = TraceReader::new(&chunk, &budget).matches(&search(&format!("{{ {condition} }}")));
     matches.unwrap().into_iter().filter(|is_match| *is_match).count()
 }
