@@ -166,7 +166,7 @@ calls! {
     Store { group: GroupKey, frame: Bytes, is_small: bool } -> TraceExcess = Request::Store { group, frame, is_small },
         Response::Done => TraceExcess::default(), Response::Stored(left_out) => left_out;
 
-    FindTrace { query: TraceQuery } -> TraceAnswer = Request::Trace(query), Response::Trace(answer) => answer;
+    FindTrace { query: Box<TraceQuery> } -> TraceAnswer = Request::Trace(query), Response::Trace(answer) => answer;
     ReadTail { group: GroupKey, after: LogIndex, upto: Option<LogIndex> } -> TailPage = Request::Tail { group, after, upto },
         Response::Tail { entries, reached, upto } => TailPage { entries, reached, upto };
     CopyTail { group: GroupKey, after: LogIndex } -> TailPage = Request::Copy { group, after },

@@ -39,7 +39,7 @@ pub enum PeerRequest {
     /// To the ring's leader: the index up to which the caller must apply the ring for a linearizable read (ReadIndex).
     RingIndex,
     /// To the leader of the trace's shard: look up one tenant's trace. [`TraceQuery::pick`] is not transmitted.
-    Trace(TraceQuery),
+    Trace(Box<TraceQuery>),
     /// To the leader of a generation: the committed entries above `after`, for a query that needs its live spans. The
     /// first page has no `upto`; the leader then confirms its commit index with a majority.
     Tail {
@@ -261,7 +261,7 @@ impl PeerRequest {
             },
             9 => Self::RemoteScan(reader.rest()),
             20 => Self::LiveScan(reader.rest()),
-            5 => Self::Trace(reader.trace_query()?),
+            5 => Self::Trace(Box::new(reader.trace_query()?)),
             6 => Self::Tail {
                 group: reader.group()?,
                 after: LogIndex(reader.bytes.u64()?),
@@ -624,7 +624,7 @@ mod tests {
                 },
                 after: LogIndex(3),
             },
-            PeerRequest::Trace(TraceQuery {
+            PeerRequest::Trace(Box::new(TraceQuery {
                 view: None,
                 tenants: [TenantId::single()].into(),
                 consistency: Consistency::Strict,
@@ -633,7 +633,7 @@ mod tests {
                 sources: TraceSources::Recent,
                 bytes_max: 9,
                 pick: None,
-            }),
+            })),
             PeerRequest::Tail {
                 group: GroupKey {
                     shard: ShardId(5),

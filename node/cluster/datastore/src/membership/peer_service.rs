@@ -144,7 +144,7 @@ impl PeerServiceParts {
             // All other requests are for shards.
             (_, None) => self.not_leader(None),
             (PeerRequest::Trace(request), Some(shards)) => {
-                let answer = shards.reader.find_trace_locally(request).await;
+                let answer = shards.reader.find_trace_locally(*request).await;
                 answer.map_or_else(PeerResponse::Refused, PeerResponse::Trace)
             }
             (PeerRequest::Tail { group, after, upto }, Some(shards)) => {

@@ -90,7 +90,7 @@ impl Reader {
             let leader = record.map(|record| (record.key(), self.router.target(record, tries)));
             let forwarded = match leader.filter(|(_, target)| *target != self.ring.node()) {
                 Some((key, target)) => tokio::select! {
-                    answer = peers.ask(target, FindTrace { query: query.clone() }, REQUEST_TIMEOUT) => answer.ok(),
+                    answer = peers.ask(target, FindTrace { query: Box::new(query.clone()) }, REQUEST_TIMEOUT) => answer.ok(),
                     // Stop waiting for a hanging node once another one leads.
                     _ = self.tails.shards.other_leader(key, target) => continue,
                 },
