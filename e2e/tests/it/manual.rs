@@ -375,12 +375,14 @@ fn query_times(name: &str) -> BTreeMap<(String, String), String> {
 fn readme_figures_match_the_manual() {
     let mut problems = Vec::new();
     for &(words, source, source_words) in HEADLINE_FIGURES {
-        let (written, measured) = (figure("README.md", words), figure(source, source_words));
+        let written = figure("README.md", words);
+        let measured = figure(source, source_words);
         if written != measured {
             problems.push(format!("{words:?} is {written}, but {measured} in {source}"));
         }
     }
-    let (times, measured_times) = (query_times("README.md"), query_times(PERFORMANCE));
+    let times = query_times("README.md");
+    let measured_times = query_times(PERFORMANCE);
     for (query, written) in &times {
         let measured = measured_times.get(query);
         if measured != Some(written) {

@@ -114,14 +114,3 @@ fn list_elements(shown: &str) -> Vec<String> {
     let text = |element: &serde_json::Value| element.as_str().map_or_else(|| element.to_string(), str::to_owned);
     list.iter().take(LIST_ELEMENTS_MAX).map(text).collect()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn json_in_the_strings_of_a_list_stays_text() {
-        let element = r#"{"$serde_json::private::RawValue":"1"}"#;
-        assert_eq!(list_elements(&format!("[{element}]")), [element]);
-    }
-}

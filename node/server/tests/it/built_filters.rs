@@ -114,7 +114,8 @@ async fn send(node: &Running, traces: &[Vec<Span>]) {
 async fn get(node: &Running, path: &str, parameters: &[(&str, &str)]) -> Value {
     let url = reqwest::Url::parse_with_params(&format!("http://{}{path}", node.http), parameters).unwrap();
     let response = new_client().get(url).send().await.unwrap();
-    let (status, text) = (response.status(), response.text().await.unwrap());
+    let status = response.status();
+    let text = response.text().await.unwrap();
     assert!(status.is_success(), "{path} {parameters:?}: {text}");
     serde_json::from_str(&text).unwrap()
 }
@@ -133,7 +134,7 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// What each filter of counts and each call tree misses.
+/// Descriptions of the filters of counts, and of the call trees, that miss their spans.
 async fn misses_of_counts(node: &Running) -> Vec<String> {
     let counts = async |by| get(node, "/api/counts", &[("by", by), ("since", "1h")]).await;
     let mut misses = Vec::new();

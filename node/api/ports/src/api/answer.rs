@@ -724,7 +724,9 @@ mod tests {
                     values_v2_message(&answer).encode_to_vec(),
                 ),
             ];
-            let expected = messages.map(|(table, message)| json(table, &message, ResponseFormat::Json).unwrap());
+            let held = HeldMemory::default();
+            let expected =
+                messages.map(|(table, message)| json(table, &message, ResponseFormat::Json, &held).unwrap().body);
             let written = [values_v1, values_v2].map(|encoder| encoder(&answer, ResponseFormat::Json).unwrap().body);
             let texts = [written, expected].map(|bodies| bodies.map(|body| String::from_utf8(body).unwrap()));
             assert_eq!(texts[0], texts[1]);

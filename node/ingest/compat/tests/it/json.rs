@@ -24,6 +24,10 @@ fn json_in_strings_stays_text() {
     let mut search = compat::fuzzing::request("/api/traces?service=a");
     search.parameters.push(("tags".to_owned(), text.clone()));
     assert!(jaeger::http_v1::plan(&search).is_err());
+    let mut of_list = compat::fuzzing::request("/api/v2/traces");
+    let term = format!("k={}", nested_in_strings());
+    of_list.parameters.push(("annotationQuery".to_owned(), term));
+    assert!(zipkin::api::plan(&of_list, 1, &[]).is_ok());
 
     let trace_id = "1-6553f100-000102030405060708090a0b";
     for member in ["name", "origin", "annotations"] {

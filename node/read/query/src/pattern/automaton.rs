@@ -220,7 +220,8 @@ mod tests {
         let automaton = Automaton::new(".*a.{500}").unwrap();
         let budget = Budget::default();
         let checks = Arc::new(AtomicUsize::new(0));
-        let (counter, cancelling) = (Arc::clone(&checks), budget.clone());
+        let counter = Arc::clone(&checks);
+        let cancelling = budget.clone();
         let cancels_at_third_check = budget.pausing(Arc::new(move || {
             if counter.fetch_add(1, Ordering::Relaxed) == 2 {
                 cancelling.cancel();
@@ -239,6 +240,6 @@ mod tests {
     #[test]
     fn groups_take_no_slots() {
         let automaton = Automaton::new(&"(a?)".repeat(2000)).unwrap();
-        assert_eq!(automaton.engines.captures_len(), 1);
+        assert_eq!(automaton.engines.group_info().slot_len(), 2);
     }
 }

@@ -349,7 +349,11 @@ fn series_count_towards_the_memory_limit() {
         let series_count = found.partial.finish(&plan, &budget).map(|set| set.series.len());
         series_count.map_err(|error| error.to_string())
     };
-    let needed = 5 * points * 24;
+    let unlimited = Budget::default();
+    found.partial.finish(&plan, &unlimited).unwrap();
+    let needed = unlimited.held_most();
+    let label_bytes = needed / 5 - points * 24;
+    assert!((1..200).contains(&label_bytes), "{label_bytes}");
     assert_eq!((finish(needed + 1), finish(needed)), (Ok(5), Ok(5)));
     let refused = format!("query exceeds query_memory_max: {} bytes of memory", needed - 1);
     assert!(finish(needed - 1).is_err_and(|error| error.starts_with(&refused)));

@@ -65,7 +65,8 @@ pub(super) async fn shared_with_blocks(
     }
 
     // One node joins a live trace with all its parts in the first batch, and follows a long trace from block to block.
-    let (mut candidates, mut next) = (near, first_batch(snapshot, window));
+    let mut candidates = near;
+    let mut next = first_batch(snapshot, window);
     next.retain(|record| is_in_ranges(&record) && examined.insert(record.id));
     loop {
         candidates.extend(read_filters(snapshot, &context.blocks, next, Probes::Any, missing).await);

@@ -55,7 +55,7 @@ async fn smaller_stages_give_the_same_answers() {
             let answer = search::metrics_query::measure(&snapshot, &plan, &context, None)
                 .await
                 .unwrap();
-            assert_eq!(answer.stats.missing, []);
+            assert!(answer.stats.missing.is_empty());
             counts.push(answer.partial.finish(&plan, &Budget::default()).unwrap().series[0].samples[0].1);
         }
         // The first two children have no root, and the last root has no child.

@@ -103,7 +103,8 @@ async fn a_client_that_disconnects_releases_its_query_permit() {
 #[tokio::test]
 async fn request_lines_that_are_too_long_are_refused() {
     let server = open("").await;
-    let (echo, search) = ("/api/echo?x=", "/api/search?x=");
+    let echo = "/api/echo?x=";
+    let search = "/api/search?start=1&end=2&x=";
     for (path, length, status, reason) in [
         (echo, 65_533, 200, "echo"),
         (echo, 65_534, 200, "echo"),
