@@ -261,7 +261,7 @@ fn grpc_tags_may_hold_any_text() {
     let params = Params::from_pairs(vec![("start", "1".into()), ("end", "2".into())]).with_tags(tags.to_vec());
     let generated = with_rules(|rules| parse_search(&params, rules)).unwrap().query;
     let expected = [
-        "{ .\"a b=c\" =~ \"(?i).*é\u{7f}.*\" }",
+        r#"{ ."a b=c" =~ "(?i).*é\u007f.*" }"#,
         r#"{ ."quo\"ted" =~ "(?i).*new(\\n|\\\\n)line.*" }"#,
         "{ .limit =~ \"(?i).*it's.*\" }",
         r#"{ ."back\\slash" =~ "(?i).*C:\\\\x.*" }"#,
