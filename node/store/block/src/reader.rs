@@ -62,9 +62,6 @@ impl From<&SectionSummary> for SectionLocation {
     }
 }
 
-/// Larger pages hold the repeated messages of an agent's run, whose readers charge what they expand.
-const PAGE_DECODING_BYTES_MAX: usize = 32 << 20;
-
 /// Columns of a row group to fetch.
 #[derive(Debug, Clone, Copy)]
 pub enum Columns<'a> {
@@ -301,26 +298,35 @@ impl RowGroup {
 
     /// The bytes of all fetched columns once they are decompressed.
     pub fn plain_bytes(&self) -> usize {
-        let chunks = self.fetched_chunks(Columns::All).into_iter();
+        let chunks = (0..self.index.schema().len()).filter_map(|column| self.fetched_chunk(column));
         let pages = chunks.flat_map(|chunk| chunk.dictionary.into_iter().chain(chunk.pages));
         pages.map(|page| page.plain as usize).sum()
     }
 
     /// The memory that decoding these columns takes for a moment, however few rows are wanted: a dictionary and a page.
+    /// A [streamed](RowGroup::is_streamed) column holds no whole page.
     pub fn decoding_bytes(&self, columns: Columns<'_>) -> usize {
-        let bytes = |chunk: &ChunkMeta| {
-            let largest_page = chunk.pages.iter().map(|page| page.plain as usize).max().unwrap_or(0);
-            largest_page.min(PAGE_DECODING_BYTES_MAX) + chunk.dictionary.as_ref().map_or(0, |page| page.plain as usize)
+        let is_streamed = |column: usize| {
+            let raw_fields = [Field::Tail, Field::Events].into_iter();
+            raw_fields
+                .filter(|field| field.ordinal() == column)
+                .any(|field| self.is_streamed(field))
         };
-        self.fetched_chunks(columns).iter().map(bytes).max().unwrap_or(0)
+        let bytes = |column: usize| {
+            let chunk = self.fetched_chunk(column).filter(|_| !is_streamed(column))?;
+            let largest_page = chunk.pages.iter().map(|page| page.plain as usize).max()?;
+            Some(largest_page + chunk.dictionary.map_or(0, |page| page.plain as usize))
+        };
+        let most = match columns {
+            Columns::All => (0..self.index.schema().len()).filter_map(bytes).max(),
+            Columns::Some(columns) => columns.iter().copied().filter_map(bytes).max(),
+        };
+        most.unwrap_or(0)
     }
 
-    fn fetched_chunks(&self, columns: Columns<'_>) -> Vec<ChunkMeta> {
-        let chunk = |column: usize| Some(self.index.chunk(self.group, column).filter(|_| self.has(&[column]))?.1);
-        match columns {
-            Columns::All => (0..self.index.schema().len()).filter_map(chunk).collect(),
-            Columns::Some(columns) => columns.iter().copied().filter_map(chunk).collect(),
-        }
+    fn fetched_chunk(&self, column: usize) -> Option<ChunkMeta> {
+        let (_, chunk) = self.index.chunk(self.group, column)?;
+        self.has(&[column]).then_some(chunk)
     }
 
     /// The error for corrupt bytes at offset `at` of a column's chunk.
