@@ -19,8 +19,8 @@ mod deduplicated;
 pub mod interner;
 mod owner_ids;
 mod prefix;
-pub mod span_index;
-mod sparse;
+mod span_index;
+pub mod sparse;
 mod streamed;
 
 #[cfg(test)]
