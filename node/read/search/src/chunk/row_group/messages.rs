@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use block::{Field, RowGroup};
 use model::Scope;
 use model::column::{Column, Dict, OwnedValues};
+use model::otlp::{self, span_field};
 use model::proto::Malformed;
 use model::table::RawRows;
 use query::source::{Chunk as _, ColumnRef};
@@ -43,8 +44,11 @@ impl RowGroupChunk {
             return Ok(tail);
         }
         let tail = self.fetch_fields(&[Field::Tail], |rows| {
-            rows.tail_attributes_where(|key| !is_history(key))
-        })?;
+            match self.fetch_context.budget.reserve(streamed_tail_bytes(rows)?) {
+                Ok(_decoding) => rows.tail_attributes_where(|key| !is_history(key)).map(Ok),
+                Err(refusal) => Ok(Err(refusal)),
+            }
+        })??;
         let of = |(key, columns): (&Vec<u8>, &Vec<Column>)| {
             key.len() + 64 + columns.iter().map(Column::heap_bytes).sum::<usize>()
         };
@@ -146,6 +150,21 @@ impl RowGroupChunk {
 /// flattened messages repeat as whole values, which a dictionary holds once.
 pub(super) fn is_history(key: &[u8]) -> bool {
     model::llm_messages::is_key(key) && !model::key_pattern::is_numbered(key)
+}
+
+/// The bytes of a streamed tail's values, without its histories. Any other tail is charged by the size of its pages.
+fn streamed_tail_bytes(row_group: &RowGroup) -> block::Result<usize> {
+    let mut bytes = 0;
+    if row_group.is_streamed(Field::Tail) {
+        row_group.each_row(Field::Tail, &(0..row_group.len() as u32), |_, fields| {
+            for pair in otlp::attributes(fields, span_field::ATTRIBUTES) {
+                let (key, value) = pair?;
+                bytes += if is_history(key) { 0 } else { value.len() };
+            }
+            Ok(())
+        })?;
+    }
+    Ok(bytes)
 }
 
 fn whole_messages(row_group: &RowGroup, field: Field) -> block::Result<Messages> {
