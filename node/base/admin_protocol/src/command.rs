@@ -43,6 +43,15 @@ pub enum Command {
     /// Record in the bucket that the nodes are about to stop on purpose, so that no rebuild takes them for lost. Nodes
     /// that go on running, or start again, remove the record.
     Hibernate,
+    /// Record the zones of members that have no `cluster.zone`; copies and votes then spread over them. Since version 0.5.
+    SetZones { zones: Vec<MemberZone> },
+}
+
+/// The zone in which a member runs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberZone {
+    pub member: RaftId,
+    pub zone: String,
 }
 
 /// The purpose of a drain.

@@ -14,7 +14,7 @@ mod signals;
 mod span_metrics;
 mod status;
 
-pub use command::{Command, DrainMode};
+pub use command::{Command, DrainMode, MemberZone};
 pub use ring::{LAG_MAX, Member, MemberState, RaftId, RingView, Role, Shard, Shards, TenantUse, Volume};
 use settings::{LimitSettings, NodeSettings};
 pub use signals::Signals;

@@ -30,6 +30,10 @@ pub struct NodeStatus {
     pub ready: bool,
     #[serde(default)]
     pub drain: Drain,
+    /// Whether the node keeps a zone from [`crate::Command::SetZones`]. One with `cluster.zone` restores that, and one
+    /// before version 0.5 clears it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accepts_zone: bool,
     /// Highest format level that the node supports.
     #[serde(default)]
     pub formats: u32,

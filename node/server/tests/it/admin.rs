@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use admin_protocol::{Command, Member, NodeStatus};
+use admin_protocol::{Command, Member, MemberZone, NodeStatus, RaftId};
 use backend::Backend;
 use commands::admin::{Action, AdminArgs, Mode};
 use commands::load::template::Templates;
@@ -376,4 +376,60 @@ async fn vivace_admin_reads_the_status_and_runs_commands() {
     assert!(joining.contains("listen.peer"), "{joining}");
     assert!(admin.run_cli(Action::Recover).await.unwrap_err().contains("majority"));
     admin.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copies_spread_over_the_zones_that_the_ring_is_told_and_a_restart_keeps_them() {
+    let bucket = tempfile::tempdir().unwrap();
+    let shape = cluster::Shape {
+        shards: 4,
+        ..cluster::LIVE
+    };
+    let mut members: Vec<cluster::Member> = Vec::new();
+    for _ in 0..4 {
+        let join = Vec::from_iter(members.first().map(|first| Arc::clone(&first.peer)));
+        let folder = tempfile::tempdir().unwrap();
+        members.push(cluster::start_with(folder, bucket.path(), &join, "127.0.0.1:0", shape).await);
+    }
+    let first = members[0].observer.clone();
+    cluster::until("all nodes have copies", async || {
+        first.is_settled(3) && first.members().len() == 4
+    })
+    .await;
+    let ids = Vec::from_iter(members.iter().map(|member| member.observer.node()));
+    let zones = ids.iter().zip(["a", "a", "b", "c"]).map(|(id, zone)| MemberZone {
+        member: RaftId(id.0),
+        zone: zone.to_owned(),
+    });
+    let command = json!(Command::SetZones { zones: zones.collect() });
+    cluster::until("the leader takes the command", async || {
+        for member in &members {
+            let request = new_client().post(format!("http://{}/admin/v1/command", member.admin));
+            if request
+                .body(command.to_string())
+                .send()
+                .await
+                .unwrap()
+                .status()
+                .is_success()
+            {
+                return true;
+            }
+        }
+        false
+    })
+    .await;
+
+    let (folder, peer) = members.pop().unwrap().stop().await;
+    members.push(cluster::start_with(folder, bucket.path(), &[], &peer, shape).await);
+    cluster::until("every shard has a copy in each zone", async || {
+        let ring = first.ring();
+        let mut shards = ring.state.map.shards.values();
+        first.is_settled(3) && shards.all(|shard| ids[2..].iter().all(|id| shard.members.contains(id)))
+    })
+    .await;
+    assert_eq!(&*first.ring().state.nodes[&ids[3]].zone, "c");
+    for member in members {
+        member.stop().await;
+    }
 }

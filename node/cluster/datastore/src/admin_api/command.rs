@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use admin_protocol::{Command, DrainMode};
+use admin_protocol::{Command, DrainMode, MemberZone};
 use catalog::GroupKey;
 use consensus::ring::{Body, NodeRecord, NodeState, RingCommandError};
 use consensus::{ConsensusError, Kind};
@@ -62,7 +62,21 @@ impl Admin {
             Command::Snapshot => self.snapshot().await,
             Command::ResetClock => self.reset_clock().await,
             Command::Hibernate => self.hibernate().await,
+            Command::SetZones { zones } => self.set_zones(zones).await,
         }
+    }
+
+    async fn set_zones(&self, zones: Vec<MemberZone>) -> Result<(), CommandError> {
+        // A record is replaced as a whole, so a follower's stale copy could undo a drain.
+        if !self.ring.group().is_leader() {
+            return Err(CommandError::NotLeader(self.ring.group().leader()));
+        }
+        for MemberZone { member, zone } in zones {
+            let mut record = self.record(NodeId(member.0))?;
+            record.zone = zone.into();
+            self.change(Body::PutNode(record)).await?;
+        }
+        Ok(())
     }
 
     async fn hibernate(&self) -> Result<(), CommandError> {

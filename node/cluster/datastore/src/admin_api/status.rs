@@ -58,6 +58,7 @@ impl Admin {
             raft_id: view.state.nodes.contains_key(&self.me()).then_some(me),
             ready: is_bootstrapped,
             drain: self.drain_state(&view),
+            accepts_zone: self.peers.is_some() && context.settings.cluster.zone.is_empty(),
             formats: feature_level::NEWEST,
             storage: self.storage(used_bytes),
             storage_probed_at: Timestamp::from_second(probed).ok().filter(|_| probed > 0),

@@ -6,7 +6,7 @@
 //! Invariants: no step takes effect on a stale view (`SetShardMap` carries the epoch that it was planned from); a node
 //! leaves the ring's Raft membership only after its record is deleted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -160,7 +160,8 @@ pub(crate) async fn discover(
     }
 }
 
-/// Updates this node's record in the ring if it is out of date: name, zone and address can change across restarts.
+/// Updates this node's record in the ring if it is out of date: name, zone and address can change across restarts. A node
+/// without `cluster.zone` keeps the zone of its record, which the admin command `setZones` may have set.
 pub(crate) async fn announce(ring: Arc<RingClient>, peers: PeerTransport, info: NodeInfo, stop: CancellationToken) {
     let mut views = ring.views();
     loop {
@@ -169,7 +170,9 @@ pub(crate) async fn announce(ring: Arc<RingClient>, peers: PeerTransport, info: 
         if let Some(known) = view.state.nodes.get(&identity.node) {
             let mut record = known.clone();
             record.pod = Arc::clone(&info.name);
-            record.zone = Arc::clone(&info.zone);
+            if !info.zone.is_empty() {
+                record.zone = Arc::clone(&info.zone);
+            }
             record.address = Arc::clone(&identity.address);
             record.feature_level = identity.feature_level;
             if record != *known
@@ -199,18 +202,19 @@ pub(crate) struct DesiredSettings {
     pub(crate) follow_nodes: bool,
 }
 
-/// The active nodes, and since when this node has seen just these.
+/// The active nodes with their zones, and since when this node has seen just these.
 struct ActiveNodes {
-    ids: Vec<NodeId>,
+    zones: BTreeMap<NodeId, Arc<str>>,
     since: Instant,
 }
 
 impl ActiveNodes {
     fn observe(&mut self, view: &RingView) {
         let active = view.state.nodes.values().filter(|node| node.state == NodeState::Active);
-        let ids: Vec<NodeId> = active.map(|node| node.id).collect();
-        if ids != self.ids {
-            (self.ids, self.since) = (ids, Instant::now());
+        let zones = active.map(|node| (node.id, Arc::clone(&node.zone))).collect();
+        if zones != self.zones {
+            self.zones = zones;
+            self.since = Instant::now();
         }
     }
 
@@ -221,7 +225,7 @@ impl ActiveNodes {
                 || status.silent.get(node).is_some_and(|silent| *silent < SILENT_MAX)
         };
         self.since.elapsed() >= STABLE_FOR
-            && self.ids.iter().all(answers)
+            && self.zones.keys().all(answers)
             && restarting_nodes(view).is_empty()
             && stalled_nodes(view).is_empty()
     }
@@ -231,8 +235,10 @@ impl ActiveNodes {
 /// ring.
 pub(crate) async fn run(ring: Arc<RingClient>, peers: PeerTransport, wanted: DesiredSettings, stop: CancellationToken) {
     let mut views = ring.views();
-    let (ids, since) = (Vec::new(), Instant::now());
-    let mut active = ActiveNodes { ids, since };
+    let mut active = ActiveNodes {
+        zones: BTreeMap::new(),
+        since: Instant::now(),
+    };
     loop {
         tokio::select! {
             is_running = tick_unless_stopped(POLL, &stop) => if !is_running { return },
@@ -333,9 +339,12 @@ async fn leader_step(ring: &RingClient, wanted: DesiredSettings, active: &Active
 fn next_map(view: &RingView, wanted: DesiredSettings, are_settled: bool) -> Option<Vec<ShardRecord>> {
     let (state, replicas) = (&view.state, wanted.replicas);
     if !wanted.follow_nodes || state.feature_level < feature_level::SCALE_OUT {
-        return placement::shard_map(state, replicas).or_else(|| placement::split(state, wanted.shards));
+        return placement::shard_map(state, replicas)
+            .or_else(|| are_settled.then(|| placement::spread_one(state))?)
+            .or_else(|| placement::split(state, wanted.shards));
     }
-    if placement::follows_nodes(state, replicas) {
+    let is_spread_due = are_settled && placement::has_crowded_shard(state);
+    if placement::follows_nodes(state, replicas) && !is_spread_due {
         return None;
     }
     let whole = are_settled.then(|| placement::repartition(state, replicas));

@@ -4,7 +4,7 @@
 //! - the same state gives the same plan, so a new leader of the ring continues where the old one stopped;
 //! - once a plan is carried out the next one is empty, so replicas never oscillate;
 //! - a node that is draining, lost or removed gets no replicas, and its replicas move elsewhere;
-//! - the replicas of a shard are spread over as many zones as possible;
+//! - the replicas of a shard are spread over as many zones as possible, also after a node has changed its zone;
 //! - with too few nodes for the replication factor, a group that has lost a member is left unchanged while it has a
 //!   majority, unless fewer replicas would tolerate more losses: two replicas that are both needed are safer than one;
 //! - no shard moves while [`MOVES_MAX`] generations are being retired, not counting those that have permanently lost
@@ -13,6 +13,7 @@
 //! Out of scope: executing a plan ([`super::members`]).
 
 mod repartition;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +22,7 @@ use consensus::ring::{HashRange, NodeRecord, NodeState, RingState, ShardMap, Sha
 use model::{Generation, NodeId, ShardId};
 
 pub(crate) use self::repartition::{follows_nodes, repartition};
+pub(crate) use self::zones::{has_crowded_shard, spread_one};
 
 /// No further shard is moved while this many generations wait for their last flush: each move forces an early flush.
 const MOVES_MAX: usize = 2;
@@ -258,7 +260,7 @@ fn spread<K: Ord>(nodes: &[&NodeRecord], count: usize, rank: impl Fn(&NodeRecord
 }
 
 /// Moves one replica from the most loaded node to the least loaded one, if their loads differ by two or more and the
-/// shard stays in as many zones.
+/// shard stays as well spread over the zones.
 fn rebalance_one<'a>(
     state: &'a RingState,
     active: &[&NodeRecord],
@@ -269,14 +271,6 @@ fn rebalance_one<'a>(
     if load.on(most.id) < load.on(fewest.id) + 2 {
         return None;
     }
-    let zone_of = |node: NodeId| state.nodes.get(&node).map(|record| &*record.zone);
-    let zones = |members: &BTreeSet<NodeId>| {
-        members
-            .iter()
-            .filter_map(|node| zone_of(*node))
-            .collect::<BTreeSet<_>>()
-            .len()
-    };
     let is_fully_active = |record: &ShardRecord| {
         let is_active = |node: &NodeId| active.iter().any(|active| active.id == *node);
         record.members.iter().all(is_active)
@@ -291,7 +285,7 @@ fn rebalance_one<'a>(
             members.insert(fewest.id);
             (record, members)
         })
-        .find(|(record, members)| zones(members) >= zones(&record.members))
+        .find(|(record, members)| zones::largest_share(state, members) <= zones::largest_share(state, &record.members))
 }
 
 fn reopen(next: &mut BTreeMap<ShardId, ShardRecord>, old: &ShardRecord, members: BTreeSet<NodeId>) {
@@ -428,9 +422,9 @@ mod tests {
     }
 
     /// Applies plans until none is left, retiring every sealed generation at once; returns the number of plans.
-    fn settle(state: &mut RingState, replicas: u32) -> usize {
+    pub(super) fn settle(state: &mut RingState, replicas: u32) -> usize {
         for round in 0..200 {
-            let Some(shards) = shard_map(state, replicas) else {
+            let Some(shards) = shard_map(state, replicas).or_else(|| spread_one(state)) else {
                 return round;
             };
             let epoch = state.map.epoch;
