@@ -1,35 +1,39 @@
-//! Durations and byte sizes in the notation of the resources: `14d`, `50Gi`.
+//! Durations and byte sizes in the notation of the resources: `14d`, `1h30m`, `50Gi`, `1.5Ti`.
 //!
 //! Owns [`Period`] and [`Size`]: text that the schema has already checked, with the arithmetic beside it. Text stays as
-//! it was written, so that it round-trips. One unit only ("90m", not "1h30m"): the schema's rules compare lengths of
-//! time in CEL, which has no days.
+//! it was written, so that it round-trips.
 
 use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
+use k8s_openapi::jiff::SpanRelativeTo;
+use k8s_openapi::jiff::fmt::friendly::SpanParser;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
-/// A length of time: a whole number and one of s, m, h, d, w. A day is 24 hours.
+/// A length of time: whole numbers with the units w, d, h, m and s, the largest first. A day is 24 hours.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Period(pub String);
 
-/// A number of bytes: a whole number with a unit of Kubernetes (Ki, Mi, Gi, Ti, Pi, k, M, G, T, P) or none.
+/// A number of bytes: a number with a unit of Kubernetes (Ki, Mi, Gi, Ti, Pi, k, M, G, T, P), or a whole number.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Size(pub String);
 
 /// Text that is not a quantity. It can only come from an object that was not validated.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a quantity: write a whole number and a unit, as in 14d or 50Gi")]
+#[error("{0:?} is not a quantity: write a number and a unit, as in 14d, 1h30m or 1.5Ti")]
 pub struct QuantityError(pub String);
 
-/// At most this many digits: 999,999 weeks still fit in 64 bits of nanoseconds' seconds, and in CEL's integers.
-const PERIOD_PATTERN: &str = "^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$";
-/// Twelve digits of Pi do not fit in 64 bits: [`Size::bytes`] refuses what the pattern lets through.
-const SIZE_PATTERN: &str = "^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$";
+/// Six digits at most: 999,999 weeks still fit in 64 bits of nanoseconds' seconds, and in CEL's integers.
+const PERIOD_PATTERN: &str = "^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?\
+                              ((0|[1-9][0-9]{0,5})s)?$";
+/// No size is zero, and a fraction needs a unit. Twelve digits of Pi do not fit in 64 bits: [`Size::bytes`] refuses what
+/// the pattern lets through.
+const SIZE_PATTERN: &str = "^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))\
+                            (Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$";
 
 impl Period {
     pub fn new(text: &str) -> Self {
@@ -38,18 +42,10 @@ impl Period {
 
     /// The length; an error for text that the schema would have refused.
     pub fn duration(&self) -> Result<Duration, QuantityError> {
-        let wrong = || QuantityError(self.0.clone());
-        let (number, unit) = split(&self.0);
-        let scale = match unit {
-            "s" => 1,
-            "m" => 60,
-            "h" => 3_600,
-            "d" => 86_400,
-            "w" => 604_800,
-            _ => return Err(wrong()),
-        };
-        let number: u64 = number.parse().map_err(|_| wrong())?;
-        number.checked_mul(scale).map(Duration::from_secs).ok_or_else(wrong)
+        let span = SpanParser::new().parse_span(&self.0).ok();
+        let length = span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
+        let length = length.and_then(|length| Duration::try_from(length).ok());
+        length.ok_or_else(|| QuantityError(self.0.clone()))
     }
 }
 
@@ -58,11 +54,13 @@ impl Size {
         Self(text.to_owned())
     }
 
-    /// The bytes; an error for text that the schema would have refused and for more than 64 bits.
+    /// The bytes, rounded up as by Kubernetes; an error for text that the schema would have refused and for more than 64 bits.
     pub fn bytes(&self) -> Result<u64, QuantityError> {
         let wrong = || QuantityError(self.0.clone());
-        let (number, unit) = split(&self.0);
-        let scale = match unit {
+        let (number, unit) = self
+            .0
+            .split_at(self.0.find(char::is_alphabetic).unwrap_or(self.0.len()));
+        let scale: u128 = match unit {
             "" => 1,
             "k" => 1_000,
             "M" => 1_000_000,
@@ -76,13 +74,12 @@ impl Size {
             "Pi" => 1 << 50,
             _ => return Err(wrong()),
         };
-        let number: u64 = number.parse().map_err(|_| wrong())?;
-        number.checked_mul(scale).ok_or_else(wrong)
+        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+        let digits: u64 = format!("{whole}{fraction}").parse().map_err(|_| wrong())?;
+        let places = u32::try_from(fraction.len()).map_err(|_| wrong())?;
+        let divisor = 10_u128.checked_pow(places).ok_or_else(wrong)?;
+        u64::try_from((u128::from(digits) * scale).div_ceil(divisor)).map_err(|_| wrong())
     }
-}
-
-fn split(text: &str) -> (&str, &str) {
-    text.split_at(text.bytes().take_while(u8::is_ascii_digit).count())
 }
 
 impl fmt::Display for Period {
@@ -105,7 +102,7 @@ impl JsonSchema for Period {
         "Period".into()
     }
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({"type": "string", "pattern": PERIOD_PATTERN, "maxLength": 7})
+        json_schema!({"type": "string", "pattern": PERIOD_PATTERN, "minLength": 2, "maxLength": 35})
     }
 }
 
@@ -117,7 +114,7 @@ impl JsonSchema for Size {
         "Size".into()
     }
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({"type": "string", "pattern": SIZE_PATTERN, "maxLength": 14})
+        json_schema!({"type": "string", "pattern": SIZE_PATTERN, "maxLength": 18})
     }
 }
 
@@ -128,13 +125,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn periods_have_one_unit() {
+    fn periods_add_up_their_units() {
         let seconds = |text: &str| Period::new(text).duration().map(|length| length.as_secs());
         assert_eq!(seconds("0s"), Ok(0));
         assert_eq!(seconds("90m"), Ok(5_400));
+        assert_eq!(seconds("1h30m"), Ok(5_400));
+        assert_eq!(seconds("1w1d1h1m1s"), Ok(694_861));
         assert_eq!(seconds("14d"), Ok(1_209_600));
         assert_eq!(seconds("999999w"), Ok(604_799_395_200));
-        for wrong in ["", "d", "14", "14D", "1h30m", "99999999999999999999s"] {
+        for wrong in ["", "d", "14", "14D", "30m1h", "-1h", "1y", "99999999999999999999s"] {
             assert!(seconds(wrong).is_err(), "{wrong}");
         }
     }
@@ -145,7 +144,9 @@ mod tests {
         assert_eq!(bytes("50Gi"), Ok(50 << 30));
         assert_eq!(bytes("20M"), Ok(20_000_000));
         assert_eq!(bytes("512"), Ok(512));
-        for wrong in ["", "Gi", "1.5Gi", "5GiB", "999999999999Pi"] {
+        assert_eq!(bytes("1.5Ti"), Ok(1_536 << 30));
+        assert_eq!(bytes("0.001Ki"), Ok(2));
+        for wrong in ["", "Gi", "1.5.1Gi", "5GiB", "999999999999Pi"] {
             assert!(bytes(wrong).is_err(), "{wrong}");
         }
     }

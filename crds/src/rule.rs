@@ -45,8 +45,9 @@ pub(crate) fn immutable(path: &str, absent: &str, message: &str) -> Rule {
 
 /// CEL for the seconds in a [`crate::Period`]: CEL's own durations know neither days nor weeks.
 pub(crate) fn seconds(field: &str) -> String {
-    format!(
-        "int({field}.substring(0, {field}.size() - 1)) * ({field}.endsWith('w') ? 604800 : {field}.endsWith('d') ? 86400 : \
-         {field}.endsWith('h') ? 3600 : {field}.endsWith('m') ? 60 : 1)"
-    )
+    let units = [('w', 604_800), ('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
+    // The leading zero stands for a unit that is absent.
+    let terms =
+        units.map(|(unit, seconds)| format!("int('0' + {field}.find('[0-9]+{unit}').find('[0-9]+')) * {seconds}"));
+    terms.join(" + ")
 }

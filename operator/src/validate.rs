@@ -29,7 +29,7 @@ use crate::cluster::{
     Cluster, DATA, Environment, Group, Lookups, PREFIX, Problem, checked, location, span_metrics, tenant_policy,
 };
 use crate::names;
-use crate::quantity::{millis, units};
+use crate::quantity::{millis, units, written};
 use crate::version::{
     has_links, has_safeguards, records_incidents, repairs_from_backups, supports_access_control, supports_backups,
 };
@@ -92,7 +92,12 @@ pub fn validate(
         resources: compute.resources,
         cpu_millis: compute.cpu_millis,
         memory_bytes: compute.memory_bytes,
-        volume: Quantity(volume.0),
+        // Kubernetes would keep a fraction of a byte.
+        volume: Quantity(if volume.0.contains('.') {
+            written(volume_bytes)
+        } else {
+            volume.0
+        }),
         volume_bytes,
         // Volume expansion is slow and may fail; a WAL quota for the desired size would fill the present volumes.
         disk_bytes: lookups

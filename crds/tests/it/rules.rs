@@ -645,13 +645,17 @@ fn types_and_bounds_are_validated() {
         "spec.retention.default: must be of type string"
     );
     assert_eq!(
-        refusals("{retention: {default: 1h30m}}").split(':').next(),
-        Some("spec.retention.default")
+        refusals("{retention: {default: 1h30m}, persistence: {size: 1.5Ti}}"),
+        ""
     );
-    assert_eq!(
-        refusals("{persistence: {size: 1.5Gi}}").split(':').next(),
-        Some("spec.persistence.size")
-    );
+    for period in ["''", "30m1h", "1h1h", "1.5h", "01h"] {
+        let refusal = refusals(&format!("{{upgrade: {{progressDeadline: {period}}}}}"));
+        assert!(refusal.starts_with("spec.upgrade.progressDeadline:"), "{period}");
+    }
+    for size in ["'1.5'", "0.0Ti", "1.Ti", ".5Ti", "0Ti"] {
+        let refusal = refusals(&format!("{{retention: {{maxBytes: {size}}}}}"));
+        assert!(refusal.starts_with("spec.retention.maxBytes:"), "{size}");
+    }
     assert_eq!(
         refusals("{topology: {zones: [a, b, c, a]}}"),
         "spec.topology.zones: has duplicate items"
