@@ -11,4 +11,4 @@ spec:
     type: S3
     s3: {bucket: traces, region: eu-west-1}
     credentials: {mode: NodeIdentity}
-  upgrade: {maintenanceWindow: {cron: "0 2 * * 6", duration: 4h}}
+  upgrade: {maintenanceWindow: {cron: "0 2 * * 6", duration: 4h, timeZone: Europe/Dublin}}

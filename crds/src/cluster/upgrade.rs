@@ -49,12 +49,16 @@ section! {
 /// A recurring time window.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MaintenanceWindow {
-    /// When it opens, in UTC: minute, hour, day of month, month, day of week. Required. Change: live.
+    /// When it opens, in timeZone: minute, hour, day of month, month, day of week. Required. Change: live.
     #[schemars(length(max = 128), regex(pattern = "^([0-9*,/-]+ ){4}[0-9*,/-]+$"))]
     pub cron: String,
     /// How long it stays open; a restart that has begun is finished. Change: live.
     #[serde(default = "two_hours")]
     pub duration: Period,
+    /// A name of the IANA time zone database, such as Europe/Berlin. Default: UTC. Change: live.
+    #[serde(default, rename = "timeZone", skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub time_zone: Option<String>,
 }
 
 fn two_hours() -> Period {
