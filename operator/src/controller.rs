@@ -49,7 +49,7 @@ use crate::parsed::Parsed;
 use crate::plan::{Plan, PlannedAction, plan};
 use crate::refusal;
 use crate::status::status_writer::{record_outcome, write_refusal, write_status, write_tenant_statuses};
-use crate::status::tenant_status::ClusterAbsence;
+use crate::status::tenant_status::{ClusterAbsence, ClusterState};
 use crate::status::{self, held_status, synced};
 use crate::storage_move;
 use crate::token::Token;
@@ -250,10 +250,11 @@ async fn converge(
     let plan = plan(cluster, observed, &mut Token::random).map_err(ReconcileError::Invalid)?;
     let applied = step("apply", apply(context, &plan)).await?;
     let status = status::after_apply(resource, &plan, &applied);
+    let for_tenants = ClusterState::new(cluster, observed, &status);
     if !step("status", write_status(context, api, resource, status)).await? {
         return Ok(Action::requeue(REQUEUE_CONFLICT));
     }
-    let tenants = write_tenant_statuses(context, &plan, &applied).await;
+    let tenants = write_tenant_statuses(context, &plan, &applied, for_tenants).await;
     if let Some(action) = &plan.decision.action {
         step("action", perform(context, api, &plan, action)).await?;
     }

@@ -21,7 +21,8 @@ use crate::plan::Plan;
 use crate::refusal::tolerate;
 use crate::status::events::{self, NewEvent};
 use crate::status::rollouts::publish_failures;
-use crate::status::{has_changed, refused_by_api, synced, tenant_status};
+use crate::status::tenant_status::{self, ClusterState};
+use crate::status::{has_changed, refused_by_api};
 
 /// Concurrent updates of tenants.
 const TENANT_WRITES_MAX: usize = 8;
@@ -120,8 +121,8 @@ pub(crate) async fn write_tenant_statuses(
     context: &Context,
     plan: &Plan<'_>,
     applied: &Applied<'_>,
+    state: ClusterState,
 ) -> Result<(), kube::Error> {
-    let (synced_nodes, _) = synced(plan.cluster, plan.observed);
     // Includes tenants without a verdict, which are being deleted with their spans retained.
     let tenants = plan
         .observed
@@ -129,8 +130,7 @@ pub(crate) async fn write_tenant_statuses(
         .candidates
         .iter()
         .map(|candidate| &candidate.tenant);
-    let updates =
-        Vec::from_iter(tenants.map(|tenant| update_tenant(context, plan, applied, tenant, synced_nodes).boxed()));
+    let updates = Vec::from_iter(tenants.map(|tenant| update_tenant(context, plan, applied, tenant, state).boxed()));
     futures::stream::iter(updates)
         .buffer_unordered(TENANT_WRITES_MAX)
         .try_collect()
@@ -142,7 +142,7 @@ async fn update_tenant(
     plan: &Plan<'_>,
     applied: &Applied<'_>,
     tenant: &TracingTenant,
-    synced_nodes: usize,
+    state: ClusterState,
 ) -> Result<(), kube::Error> {
     let Plan { cluster, observed, .. } = *plan;
     let verdict = cluster.tenants.verdicts.iter().find(|verdict| verdict.is_about(tenant));
@@ -155,7 +155,7 @@ async fn update_tenant(
         }
     }
     let Some(verdict) = verdict else { return Ok(()) };
-    let status = tenant_status::of_tenant(tenant, verdict, cluster, observed, applied, synced_nodes);
+    let status = tenant_status::of_tenant(tenant, verdict, cluster, observed, applied, state);
     write_tenant_status(context, tenant, &status).await
 }
 

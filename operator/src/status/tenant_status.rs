@@ -1,13 +1,14 @@
 //! The status of a TracingTenant: whether it is accepted, its effective limits, how many nodes have them. Pure.
 
-use crds::TracingTenant;
 use crds::cluster::access::AccessMode;
 use crds::cluster::security::AuthMode;
 use crds::tenant::TracingTenantStatus;
+use crds::{TracingClusterStatus, TracingTenant};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 
+use crate::admin::limits_hash;
 use crate::apply::{Applied, datasources};
 use crate::cluster::adoption::accepted_at;
 use crate::cluster::tenants::{self, Rejection, Verdict};
@@ -17,7 +18,7 @@ use crate::names;
 use crate::observe::state::Observed;
 use crate::plan::access::AccessState;
 use crate::status::conditions::{retention, writes};
-use crate::status::{Conditions, erasure, rollouts, span_metrics, usage};
+use crate::status::{Conditions, erasure, rollouts, span_metrics, synced, usage};
 
 /// Whether nodes accept the tenant's tokens and its other identities; `None` without access control.
 fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<(bool, &'static str, String)> {
@@ -95,14 +96,49 @@ pub fn without_cluster(tenant: &TracingTenant, absence: ClusterAbsence, now: Tim
     }
 }
 
-/// The status of one tenant after a reconciliation. `synced_nodes` have the current limits of all tenants.
+/// The reasons of `Ready` while the tenant's settings are in effect.
+const SYNCED: &str = "Synced";
+const UNAVAILABLE: &str = "ClusterUnavailable";
+const HIBERNATED: &str = "ClusterHibernated";
+
+/// The state of the cluster that all its tenants share.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClusterState {
+    /// The nodes that have the current limits of all tenants.
+    synced_nodes: usize,
+    /// Whether the nodes of all ready pods are among them. A node that is down reads the limits when it starts.
+    are_ready_nodes_synced: bool,
+    /// Whether the cluster is known to refuse spans.
+    is_unavailable: bool,
+}
+
+impl ClusterState {
+    pub fn new(cluster: &Cluster, observed: &Observed, status: &TracingClusterStatus) -> Self {
+        let wanted = limits_hash(&cluster.settings.limits);
+        let is_synced = |pod: &String| observed.nodes.get(pod).and_then(|node| node.limits.as_ref()) == Some(&wanted);
+        let (synced_nodes, _) = synced(cluster, observed);
+        let mut ready = observed
+            .pods
+            .iter()
+            .filter(|(_, pod)| pod.is_ready && !pod.is_terminating);
+        let mut conditions = status.conditions.iter();
+        let is_unavailable = conditions.any(|condition| condition.type_ == "Available" && condition.status == "False");
+        Self {
+            synced_nodes,
+            are_ready_nodes_synced: synced_nodes > 0 && !is_unavailable && ready.all(|(pod, _)| is_synced(pod)),
+            is_unavailable,
+        }
+    }
+}
+
+/// The status of one tenant after a reconciliation.
 pub fn of_tenant(
     tenant: &TracingTenant,
     verdict: &Verdict,
     cluster: &Cluster,
     observed: &Observed,
     applied: &Applied<'_>,
-    synced_nodes: usize,
+    state: ClusterState,
 ) -> TracingTenantStatus {
     let before = tenant.status.clone().unwrap_or_default();
     let generation = tenant.metadata.generation;
@@ -118,9 +154,13 @@ pub fn of_tenant(
     let have = if was_synced && is_unchanged {
         observed.nodes.values().filter(|node| node.limits.is_some()).count()
     } else {
-        synced_nodes
+        state.synced_nodes
     };
     let is_synced = of > 0 && have == of;
+    let was_in_effect = before.conditions.iter().any(|condition| {
+        condition.type_ == "Ready" && [SYNCED, UNAVAILABLE, HIBERNATED].contains(&condition.reason.as_str())
+    });
+    let is_in_effect = is_synced || state.are_ready_nodes_synced || (was_in_effect && is_unchanged);
     let datasource_uid = match applied.objects() {
         Some(objects) => {
             let mut datasources = objects.datasources.iter();
@@ -186,10 +226,19 @@ pub fn of_tenant(
                 None => erasure::condition(&mut conditions, cluster, observed, Some(&verdict.tenant_id)),
             }
             match invalid_rule.map(|problem| (false, "InvalidRule", problem)).or(tokens) {
+                _ if !is_in_effect => conditions.set("Ready", false, "Pushing", text),
                 // Ready includes the tokens, because automation that waits for it mounts the Secrets next.
-                Some((false, reason, text)) if is_synced => conditions.set("Ready", false, reason, text),
-                _ if is_synced => conditions.set("Ready", true, "Synced", "every node has the tenant's settings"),
-                _ => conditions.set("Ready", false, "Pushing", text),
+                Some((false, reason, text)) => conditions.set("Ready", false, reason, text),
+                _ if state.is_unavailable => {
+                    let reason = if cluster.spec.hibernated {
+                        HIBERNATED
+                    } else {
+                        UNAVAILABLE
+                    };
+                    let message = format!("TracingCluster {} accepts no spans: see its conditions", cluster.name);
+                    conditions.set("Ready", false, reason, message);
+                }
+                _ => conditions.set("Ready", true, SYNCED, "the nodes that serve have the tenant's settings"),
             }
         }
         Err((rejection, message)) => {

@@ -17,7 +17,7 @@ use vivace_operator::plan::access::AccessPlan;
 use vivace_operator::plan::certificates::CertificateRenewal;
 use vivace_operator::plan::{Plan, decide};
 use vivace_operator::status::events::between;
-use vivace_operator::status::tenant_status::of_tenant;
+use vivace_operator::status::tenant_status::{ClusterState, of_tenant};
 use vivace_operator::status::{self, by_type, has_changed};
 
 use crate::kubernetes::{Kubernetes, merge};
@@ -94,14 +94,13 @@ impl Operator {
         let reasons = between(&before, &status).into_iter().map(|event| event.reason);
         // Round-trip the status through JSON, as the API server does.
         self.resource.status = Some(serde_json::from_value(serde_json::to_value(&status).unwrap()).unwrap());
-        let (synced_nodes, _) = status::synced(&self.cluster, &self.observed);
         let of_tenant = of_tenant(
             &self.tenant,
             &verdict(),
             &self.cluster,
             &self.observed,
             &applied,
-            synced_nodes,
+            ClusterState::new(&self.cluster, &self.observed, &status),
         );
         self.tenant_writes += u32::from(has_changed(self.tenant.status.as_ref(), &of_tenant));
         let mut merged = serde_json::to_value(&self.tenant.status).unwrap();
