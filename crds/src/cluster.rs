@@ -241,7 +241,7 @@ pub struct TracingClusterSpec {
     pub service_account: ServiceAccount,
 
     /// Node settings that are merged over the operator's, in the form of the node's settings file. A last resort: it
-    /// shows as condition ConfigOverridden. Default: nothing. Change: live for limits, else rolling restart.
+    /// shows as condition ConfigOverridden. Its rules of redaction are added to those of limits.redact. Default: nothing. Change: live for limits, else rolling restart.
     #[serde(default)]
     #[schemars(schema_with = "free_form")]
     pub config: serde_json::Map<String, Value>,

@@ -15,6 +15,7 @@ use admin_protocol::feature_level;
 use crds::cluster::access::AccessMode;
 use crds::cluster::client_tls::ClientTlsMode;
 use crds::cluster::exposure::ZonePreference;
+use crds::cluster::security::AuthMode;
 use crds::cluster::storage::StorageType;
 use crds::{TracingCluster, TracingClusterSpec};
 use k8s_openapi::api::core::v1::ResourceRequirements;
@@ -120,6 +121,9 @@ pub fn validate(
         operator_namespace: environment.namespace.clone(),
     };
     cluster.settings = settings_of::settings_of(&cluster, lookups.redact_key_waits)?;
+    cluster
+        .tenants
+        .follow(&cluster.settings.limits, spec.auth.mode == AuthMode::Header);
     // The setting has no effect once the node has moved the blocks, and no restart depends on it.
     let folder = resource
         .status

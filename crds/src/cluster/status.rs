@@ -86,7 +86,7 @@ part! {
         /// Conditions of the cluster.
         #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
         conditions: Vec<Condition>,
-        /// Effective values, after the size preset and defaults.
+        /// Effective values, after the size preset, defaults and spec.config.
         effective: Option<Effective>,
         /// Desired pod count of each zone; changes only under an operation.
         #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
@@ -146,7 +146,7 @@ part! {
 }
 
 part! {
-    /// Effective values, after the size preset and defaults.
+    /// Effective values, after the size preset, defaults and spec.config.
     pub struct Effective {
         /// Size whose defaults were filled in.
         size: Option<ClusterSize>,
@@ -160,6 +160,9 @@ part! {
         image: Option<String>,
         /// How long spans are kept if a tenant sets no retention.
         retention: Option<String>,
+        /// The rules of redaction for all tenants, by their labels in metrics.
+        #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "atomic"))]
+        redact: Vec<String>,
         /// Folder in the bucket.
         prefix: Option<String>,
         /// Size of one volume.

@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt as _;
 use kube::core::{Selector, SelectorExt as _};
-use settings::{ByteSize, Limits, LimitsPatch};
+use settings::{ByteSize, LimitSettings, Limits, LimitsPatch};
 
 use crate::cluster::adoption::{self, StoredTenants};
 use crate::cluster::privacy;
@@ -443,6 +443,19 @@ fn effective(limits: &Limits, multitenancy: bool) -> TenantEffective {
 }
 
 impl Tenants {
+    /// Derives the tenants' effective limits again from the nodes' `limits`, which `spec.config` may have changed.
+    pub(crate) fn follow(&mut self, limits: &LimitSettings, multitenancy: bool) {
+        for verdict in &mut self.verdicts {
+            let Ok(shown) = &mut verdict.outcome else { continue };
+            let own = limits.tenants.get(&verdict.tenant_id).cloned().unwrap_or_default();
+            let mut limits = limits.defaults.patched(&own);
+            if verdict.is_leaving {
+                limits.retention = SHORTEST;
+            }
+            *shown = effective(&limits, multitenancy);
+        }
+    }
+
     /// Accepted tenants that are not being deleted.
     pub fn active(&self) -> impl Iterator<Item = &Verdict> {
         self.verdicts

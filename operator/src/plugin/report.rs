@@ -87,6 +87,10 @@ pub fn report(cluster: &TracingCluster, pods: &[Pod], events: &[Event]) -> Value
     });
     if let Some(status) = report["cluster"]["status"].as_object_mut() {
         status.remove("appliedSpec");
+        // A rule's label may be the name of an attribute.
+        if let Some(effective) = status.get_mut("effective").and_then(Value::as_object_mut) {
+            effective.remove("redact");
+        }
     }
     hidden.remove_from(&mut report);
     report["cluster"]["spec"] = spec;
@@ -263,6 +267,7 @@ spec:
   config: {storage: {s3: {endpoint: 'https://other.secret.example'}}}
 status:
   phase: Stalled
+  effective: {redact: [secret-attribute]}
   endpoints: {query: 'http://main-query.tracing.svc:3200'}
   conditions:
     - {type: StorageReady, status: 'False', reason: AccessDenied, lastTransitionTime: '2026-11-22T00:00:00Z', message:

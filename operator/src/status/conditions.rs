@@ -244,7 +244,8 @@ fn redaction_key_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, o
 
 fn config_condition(conditions: &mut Conditions<'_>, cluster: &Cluster) {
     if cluster.is_overridden {
-        let message = "spec.config is merged over the operator's settings; remove it when the field you need exists";
+        let message = "spec.config is merged over the operator's settings, and status.effective has the result; remove it when \
+                       the field you need exists";
         conditions.set("ConfigOverridden", true, "Overlay", message);
     }
 }

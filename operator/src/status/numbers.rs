@@ -8,6 +8,7 @@ use crds::cluster::status::{
 use crds::cluster::storage::{FOLDER, StorageType};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use redaction::{Keys, Redactor};
 
 use crate::admin::{self, StorageView, limits_hash};
 use crate::apply::Applied;
@@ -44,13 +45,16 @@ pub(super) fn selector(cluster: &Cluster) -> String {
 pub(super) fn effective(view: &ClusterView<'_>) -> Effective {
     let cluster = view.cluster;
     let small = |number: u32| i32::try_from(number).ok();
+    let limits = &cluster.settings.limits.defaults;
+    let redactor = Redactor::new(&limits.redact, Keys::default());
     Effective {
         size: Some(cluster.spec.size),
         replicas: small(view.replicas),
         replication_factor: small(cluster.replication_factor),
         voters: small(cluster.voters),
         image: Some(cluster.image.clone()),
-        retention: Some(cluster.tenants.defaults.retention.to_string()),
+        retention: Some(limits.retention.to_string()),
+        redact: redactor.iter().flat_map(Redactor::labels).map(str::to_owned).collect(),
         prefix: Some(cluster.prefix.clone()),
         volume_size: Some(cluster.volume.0.clone()),
         resources: Some(cluster.resources.clone()),

@@ -1,7 +1,7 @@
 //! Derives the nodes' settings from the spec, in the same type that the node parses.
 //!
 //! **Always holds:** the result has passed the node's own validation; a pod's wiring (folders, addresses, the bucket)
-//! is never taken from the raw overlay.
+//! is never taken from the raw overlay, which also removes no rule of redaction.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::PathBuf;
@@ -291,8 +291,12 @@ fn overlaid(
     }
     let mut merged = serde_json::to_value(&settings).expect("settings are maps of text, numbers and booleans");
     merge(&mut merged, overlay);
-    match serde_json::from_value(merged) {
-        Ok(settings) => settings,
+    match serde_json::from_value::<NodeSettings>(merged) {
+        Ok(mut overlaid) => {
+            let rules = &mut overlaid.limits.defaults.redact;
+            *rules = settings::redaction::inherit(&settings.limits.defaults.redact, rules);
+            overlaid
+        }
         Err(error) => {
             let message = format!("{error}; the node's example.yaml shows every setting");
             problems.push(Problem::new("spec.config", message));

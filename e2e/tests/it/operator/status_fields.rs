@@ -133,6 +133,7 @@ async fn manifests(harness: &Harness) -> Vec<Value> {
     solo["spec"]["rollouts"] = json!({"workloads": ["default/shop"]});
     let viewer = json!({"name": "viewer", "roles": ["Read"], "hide": ["user.email"]});
     solo["spec"]["auth"] = json!({"access": {"mode": "Observe", "grants": [viewer]}});
+    solo["spec"]["limits"] = json!({"redact": [{"attribute": "password"}]});
     solo["spec"]["grafana"] = json!({"sidecar": {"enabled": "Always"}});
     let rules =
         json!([{"name": "a", "attribute": "a", "with": "drop"}, {"pattern": "a{9}"}, {"named": "card-numbers"}]);
