@@ -7,6 +7,7 @@
 pub mod adoption;
 pub mod last_valid;
 pub mod locator;
+pub mod pod_template;
 pub(crate) mod ports;
 pub mod privacy;
 pub mod retention_rules;
@@ -158,8 +159,10 @@ pub struct Cluster {
     pub uid: String,
     pub generation: i64,
     pub annotations: BTreeMap<String, String>,
-    /// The original spec, for fields that are used unchanged.
+    /// The original spec, for fields that are used unchanged. Its pod template is the one in effect.
     pub spec: TracingClusterSpec,
+    /// The mistakes in the written pod template.
+    pub template_fault: Option<pod_template::Fault>,
     /// Set if `spec` is the last valid one instead of the written one.
     pub hold: Option<last_valid::Hold>,
     /// Never empty.

@@ -27,7 +27,8 @@ use crate::cluster::locator::Locator;
 use crate::cluster::sizes::{self, NodeCounts};
 use crate::cluster::tenants::resolve;
 use crate::cluster::{
-    Cluster, DATA, Environment, Group, Lookups, PREFIX, Problem, checked, location, span_metrics, tenant_policy,
+    Cluster, DATA, Environment, Group, Lookups, PREFIX, Problem, checked, location, pod_template, span_metrics,
+    tenant_policy,
 };
 use crate::names;
 use crate::quantity::{millis, units, written};
@@ -63,9 +64,10 @@ pub fn validate(
     let has_safeguards = has_safeguards(&version) && lookups.oldest_version.as_deref().is_none_or(has_safeguards);
     tenant_policy::carry_over(&mut tenants, spec, lookups, has_safeguards);
     let span_metrics = span_metrics::plan(spec, &tenants, candidates, &mut problems);
-    if !problems.is_empty() {
+    let pod_template = pod_template::choose(resource).map_err(|problem| problems.push(problem));
+    let Some(pod_template) = pod_template.ok().filter(|_| problems.is_empty()) else {
         return Err(problems);
-    }
+    };
 
     let credential_keys = lookups.credential_keys.as_ref();
     let shards = shards(resource, lookups);
@@ -73,7 +75,11 @@ pub fn validate(
         uid: resource.uid().unwrap_or_default(),
         generation: resource.metadata.generation.unwrap_or_default(),
         annotations: resource.annotations().clone(),
-        spec: spec.clone(),
+        spec: TracingClusterSpec {
+            pod_template: pod_template.template,
+            ..spec.clone()
+        },
+        template_fault: pod_template.fault,
         hold: None,
         groups: groups(resource),
         name,

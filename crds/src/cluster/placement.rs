@@ -178,7 +178,8 @@ section! {
     pub struct PodTemplate {
         /// Labels and annotations of the pods.
         metadata: PodMetadata = PodMetadata::default(),
-        /// Part of a Kubernetes PodSpec; lists of named items are merged by name. Default: nothing. Change: rolling restart.
+        /// Part of a Kubernetes PodSpec; lists of named items are merged by name. With a wrong type or a new unknown key,
+        /// the last good template stays in effect. Default: nothing. Change: rolling restart.
         #[schemars(schema_with = "free_form")]
         spec: Map<String, Value> = Map::new(),
     }

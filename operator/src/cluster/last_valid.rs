@@ -55,10 +55,15 @@ pub(crate) fn record(spec: &TracingClusterSpec) -> String {
     recorded.to_string()
 }
 
+/// The spec that `status.appliedSpec` records.
+pub(crate) fn recorded(resource: &TracingCluster) -> Option<TracingClusterSpec> {
+    serde_json::from_str(resource.status.as_ref()?.applied_spec.as_ref()?).ok()
+}
+
 /// The resource with its last valid spec, less the access that the written spec takes away. With `takes_changes`, changed
 /// grants and the namespace selector are the written ones, which may make the result invalid; otherwise such grants are left out.
 pub(crate) fn resource(written: &TracingCluster, takes_changes: bool) -> Option<Box<TracingCluster>> {
-    let mut spec: TracingClusterSpec = serde_json::from_str(written.status.as_ref()?.applied_spec.as_ref()?).ok()?;
+    let mut spec = recorded(written)?;
     let here = Locator::of(written);
     if location(Locator { spec: &spec, ..here }) != location(here) && !awaits_copy(written) {
         return None;

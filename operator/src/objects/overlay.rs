@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 
 use crate::names;
 
-/// Paths of the overlay that were ignored, or the error that made its whole `spec` invalid.
+/// Paths of the overlay that were ignored.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ignored(pub Vec<String>);
 
@@ -29,7 +29,8 @@ pub(super) fn apply(ours: PodTemplateSpec, overlay: &PodTemplate) -> (PodTemplat
         );
         match serde_json::from_value(spec) {
             Ok(spec) => merged.spec = Some(spec),
-            Err(error) => ignored.push(format!("spec: {error}")),
+            // Only a template that an earlier operator has applied, and dropped in the same way, is unreadable here.
+            Err(_) => ignored.push("spec".to_owned()),
         }
         restore_owned_fields(&ours, &mut merged, &mut ignored);
     }

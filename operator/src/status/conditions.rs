@@ -192,7 +192,7 @@ pub(super) fn conditions_of(
     span_metrics::condition(conditions, cluster, observed);
     autoscaling_condition(conditions, view);
     config_condition(conditions, cluster);
-    pod_template_condition(conditions, applied);
+    pod_template_condition(conditions, cluster, applied);
     health.phase()
 }
 

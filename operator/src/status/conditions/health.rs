@@ -4,7 +4,7 @@
 use crds::cluster::status::OperationKind;
 
 use super::storage::{NOT_CHECKED, fenced, storage_condition};
-use super::{Conditions, UNSEEN, certificates, writes};
+use super::{Conditions, UNSEEN, certificates, objects, writes};
 use crate::apply::Applied;
 use crate::observe::state::ObservedClaim;
 use crate::ownership;
@@ -70,7 +70,8 @@ impl<'a> Health<'a> {
             stall: name_conflict
                 .or(fenced)
                 .or(resize_refused)
-                .or_else(|| decision.stalled.clone()),
+                .or_else(|| decision.stalled.clone())
+                .or_else(|| objects::refused_template(view.cluster)),
             storage: storage_condition(view.observed, failed.as_ref().map(|(_, cause)| cause.as_str())),
             certificates: certificates::evaluate(view.cluster, view.observed, applied),
             pod_failure: failed.map(|(pod, cause)| format!("{pod}: {cause}")),

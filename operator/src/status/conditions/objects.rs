@@ -7,9 +7,11 @@ use kube::ResourceExt as _;
 use super::Conditions;
 use crate::apply::Applied;
 use crate::apply::datasources::verdict;
+use crate::cluster::Cluster;
 use crate::objects::delivery::Delivery;
 use crate::objects::sidecar::DATASOURCES;
 use crate::objects::{DiscoveredKinds, Objects};
+use crate::plan::Stall;
 
 /// Sets whether Grafana has its data sources. The condition is absent if no Grafana was discovered or configured.
 pub(super) fn grafana_condition(conditions: &mut Conditions<'_>, applied: &Applied<'_>) {
@@ -88,7 +90,26 @@ pub(super) fn refused_condition(conditions: &mut Conditions<'_>, applied: &Appli
     }
 }
 
-pub(super) fn pod_template_condition(conditions: &mut Conditions<'_>, applied: &Applied<'_>) {
+/// The stall of a cluster whose written pod template is not in effect.
+pub(super) fn refused_template(cluster: &Cluster) -> Option<Stall> {
+    let fault = cluster.template_fault.as_ref().filter(|fault| fault.is_refused)?;
+    Some(Stall {
+        reason: "PodTemplateInvalid",
+        message: format!(
+            "{:.700}. The pods keep their former template until you correct that",
+            fault.message
+        ),
+    })
+}
+
+pub(super) fn pod_template_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, applied: &Applied<'_>) {
+    if let Some(stall) = refused_template(cluster) {
+        return conditions.set("PodTemplateIgnored", true, stall.reason, stall.message);
+    }
+    if let Some(fault) = &cluster.template_fault {
+        let message = format!("{:.700}, and was left out: correct or remove it", fault.message);
+        return conditions.set("PodTemplateIgnored", true, "UnknownFields", message);
+    }
     let Some(objects) = applied.objects() else {
         return conditions.keep("PodTemplateIgnored");
     };
