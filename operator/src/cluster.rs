@@ -11,6 +11,7 @@ pub mod pod_template;
 pub(crate) mod ports;
 pub mod privacy;
 pub mod retention_rules;
+pub mod secrets;
 pub(crate) mod sizes;
 pub mod span_metrics;
 pub(crate) mod tenant_policy;

@@ -17,6 +17,7 @@ pub mod nodes;
 pub mod prefix_conflict;
 pub mod rollouts;
 pub mod room;
+pub mod secrets;
 pub mod service_accounts;
 pub mod state;
 pub mod store_pods;
@@ -139,6 +140,7 @@ pub async fn complete(
     let served = context.served.read().await.clone();
     let status = resource.status.as_ref();
     observed.external_state = Box::pin(lookup::external_state(client, cluster, served, status, observed.now)).await?;
+    observed.external_state.missing_secrets = Box::pin(secrets::missing(client, cluster)).await?;
     observed.external_state.room = Box::pin(room::find(client, cluster, observed)).await?;
     nodes::check_standalone_limits(cluster, context.nodes.clone(), observed).await;
     observed.rollouts = rollouts::read(context, resource, cluster, observed).await;

@@ -24,6 +24,7 @@ use kube::ResourceExt as _;
 use settings::NodeSettings;
 
 use crate::cluster::locator::Locator;
+use crate::cluster::secrets::StoreKeys;
 use crate::cluster::sizes::{self, NodeCounts};
 use crate::cluster::tenants::resolve;
 use crate::cluster::{
@@ -120,7 +121,7 @@ pub fn validate(
         has_safeguards,
         is_overridden: !spec.config.is_empty(),
         credentials_hash: lookups.credentials_hash.clone(),
-        has_session_token: credential_keys.is_some_and(|keys| keys.contains("session_token")),
+        has_session_token: credential_keys.is_some_and(|keys| keys.contains(StoreKeys::of_storage(spec).session_token)),
         has_backup_session_token: lookups.has_backup_session_token,
         assigns_ids: environment.assigns_ids,
         operator_version: environment.version.clone(),

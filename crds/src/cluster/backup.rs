@@ -100,6 +100,9 @@ pub struct BackupCredentials {
     /// Secret with the keys. S3: access_key_id and access_key_secret, and session_token for temporary keys. GCS: key.json.
     /// Azure: account_key. Required. Change: rolling restart; other keys in the same Secret are reloaded live.
     pub secret_ref: LocalReference,
+    /// The names of the keys in that Secret, if they are not the usual ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_keys: Option<super::storage::SecretKeys>,
 }
 
 fn storage_rules() -> Vec<Rule> {

@@ -156,6 +156,9 @@ section! {
         /// where there is one. GCS: key.json. Azure: account_key. Change: rolling restart; other keys in the same
         /// Secret are reloaded live with S3.
         secret_ref: Option<super::placement::LocalReference> = None,
+        /// The names of the keys in that Secret, if they are not the usual ones; with mode Static and only then.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        secret_keys: Option<SecretKeys> = None,
         /// IAM role that the ServiceAccount assumes. Required with S3 and mode WorkloadIdentity, and only then. Change: rolling restart.
         #[schemars(length(max = 2048), regex(pattern = "^arn:[^:]+:iam::[0-9]+:role/.+$"))]
         role_arn: Option<String> = None,
@@ -167,6 +170,37 @@ section! {
         /// ServiceAccount itself is granted access. Change: rolling restart.
         #[schemars(length(max = 320), regex(pattern = "^[^@]+@[^@]+$"))]
         gcp_service_account: Option<String> = None,
+    }
+}
+
+/// A key of a Secret, which is also the name of its file.
+const KEY_PATTERN: &str = "^[.]?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$";
+
+section! {
+    /// The names of the keys in a Secret with credentials for an object store.
+    #[derive(Eq)]
+    #[non_exhaustive]
+    pub struct SecretKeys {
+        /// The access key id of S3. Default: access_key_id. Change: rolling restart.
+        #[schemars(length(max = 253), regex(pattern = KEY_PATTERN))]
+        #[serde(skip_serializing_if = "Option::is_none")]
+        access_key_id: Option<String> = None,
+        /// The secret access key of S3. Default: access_key_secret. Change: rolling restart.
+        #[schemars(length(max = 253), regex(pattern = KEY_PATTERN))]
+        #[serde(skip_serializing_if = "Option::is_none")]
+        secret_access_key: Option<String> = None,
+        /// The session token of S3. Default: session_token, if the Secret has that key. Change: rolling restart.
+        #[schemars(length(max = 253), regex(pattern = KEY_PATTERN))]
+        #[serde(skip_serializing_if = "Option::is_none")]
+        session_token: Option<String> = None,
+        /// The service account key of GCS. Default: key.json. Change: rolling restart.
+        #[schemars(length(max = 253), regex(pattern = KEY_PATTERN))]
+        #[serde(skip_serializing_if = "Option::is_none")]
+        service_account_key: Option<String> = None,
+        /// The account key of Azure. Default: account_key. Change: rolling restart.
+        #[schemars(length(max = 253), regex(pattern = KEY_PATTERN))]
+        #[serde(skip_serializing_if = "Option::is_none")]
+        account_key: Option<String> = None,
     }
 }
 
@@ -237,6 +271,11 @@ fn storage_rules() -> Vec<Rule> {
             "secretRef",
             format!("{mode} == 'Static'"),
             "a Secret goes with credentials.mode Static, and only with it",
+        ),
+        only_with(
+            "secretKeys",
+            format!("{mode} == 'Static'"),
+            "the keys of a Secret go with credentials.mode Static, and only with it",
         ),
         only_with(
             "roleArn",

@@ -25,6 +25,7 @@ use kube::core::ObjectMeta;
 use super::overlay::{self, Ignored};
 use super::{ObjectInputs, account, client_tls, config_map, placement};
 use crate::cluster::locator::Locator;
+use crate::cluster::secrets::{CLIENT_SECRET, RECEIVER_URL};
 use crate::cluster::span_metrics::SECRETS as SPAN_METRICS;
 use crate::cluster::{
     BACKUP_CREDENTIALS, CREDENTIALS, Cluster, DATA, Group, NOTIFICATION_URLS, REDACT_KEY, TLS, ports,
@@ -504,7 +505,7 @@ fn issuer_authorities(cluster: &Cluster, mode: Option<i32>) -> Option<Volume> {
             secret: Some(SecretProjection {
                 name: issuer.sign_in.as_ref()?.client_secret_name.clone()?,
                 items: Some(vec![KeyToPath {
-                    key: "client-secret".to_owned(),
+                    key: CLIENT_SECRET.to_owned(),
                     path: client_secret_name(issuer),
                     mode: None,
                 }]),
@@ -531,7 +532,7 @@ fn notification_urls(cluster: &Cluster, mode: Option<i32>) -> Option<Volume> {
         secret: Some(SecretProjection {
             name: receiver.secret_name.clone(),
             items: Some(vec![KeyToPath {
-                key: "url".to_owned(),
+                key: RECEIVER_URL.to_owned(),
                 path: receiver.name.clone(),
                 mode: None,
             }]),

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::cluster::storage::{ConfigMapKey, CredentialsMode, StorageType};
+use crds::cluster::storage::{ConfigMapKey, CredentialsMode};
 use crds::{TracingCluster, TracingClusterSpec, TracingClusterStatus, TracingTenant};
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
@@ -19,6 +19,7 @@ use rustls::pki_types::pem::PemObject as _;
 use settings::LimitSettings;
 
 use crate::api::{config_map_value, list_visible, secret_value};
+use crate::cluster::secrets::{StoreKeys, references};
 use crate::cluster::span_metrics::{self, SecretFiles, Source};
 use crate::cluster::tenants::{self, Candidate};
 use crate::cluster::{Cluster, Lookups};
@@ -61,12 +62,7 @@ pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<L
         let secret = Api::<Secret>::namespaced(client.clone(), &namespace)
             .get_opt(&reference.name)
             .await?;
-        let needed: &[&str] = match storage.r#type {
-            StorageType::S3 => &["access_key_id", "access_key_secret"],
-            StorageType::GCS => &["key.json"],
-            StorageType::Azure => &["account_key"],
-            StorageType::Filesystem => &[],
-        };
+        let needed = StoreKeys::of_storage(&resource.spec).needed(storage.r#type);
         match secret {
             None => {
                 let message = format!(
@@ -92,7 +88,8 @@ pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<L
     }
     let backup = resource.spec.backup.as_ref();
     if let Some(keys) = backup.and_then(|backup| backup.storage.credentials.as_ref()) {
-        let token = secret_value(client, &namespace, &keys.secret_ref.name, "session_token").await?;
+        let key = StoreKeys::new(keys.secret_keys.as_ref()).session_token;
+        let token = secret_value(client, &namespace, &keys.secret_ref.name, key).await?;
         lookups.has_backup_session_token = token.is_some();
     }
     if let Some(name) = &resource.spec.limits.redact_key_secret_name {
@@ -213,17 +210,7 @@ fn hash(data: &BTreeMap<String, ByteString>) -> String {
 
 /// Whether a cluster depends on this Secret.
 pub(crate) fn depends_on(cluster: &TracingCluster, secret: &str) -> bool {
-    let spec = &cluster.spec;
     let name = cluster.name_any();
-    let credentials = spec
-        .storage
-        .credentials
-        .iter()
-        .flat_map(|credentials| &credentials.secret_ref);
-    let mut referenced = credentials
-        .chain(&spec.tls.secret_ref)
-        .chain(&spec.client_tls.ca_secret_ref)
-        .chain(&spec.client_tls.secret_ref);
     let own = [
         names::ca(&name),
         names::peer_tls(&name),
@@ -231,14 +218,9 @@ pub(crate) fn depends_on(cluster: &TracingCluster, secret: &str) -> bool {
         names::client_tls(&name),
         names::access(&name),
     ];
-    referenced.any(|reference| reference.name == secret)
-        || spec.grafana.api.iter().any(|api| api.token_secret_ref.name == secret)
-        || spec.limits.redact_key_secret_name.as_deref() == Some(secret)
-        || own.iter().any(|own| own == secret)
+    own.iter().any(|own| own == secret)
         || secret.starts_with(&names::cluster_token(&name, ""))
-        || span_metrics::sources("", "", spec, &[])
-            .values()
-            .any(|source| matches!(source, Source::Secret { name, .. } if name == secret))
+        || references(&cluster.spec).iter().any(|named| named.name == secret)
 }
 
 /// Reads the external state that a cluster's objects depend on.
@@ -256,9 +238,9 @@ pub(super) async fn external_state(
         shares_tokens_by_default: grafana::shares_tokens_by_default(client, cluster, &served).await?,
         prometheuses: monitoring::prometheuses(client, cluster, &served).await?,
         served,
-        room: None,
         store: store_pods::store(client, cluster).await?,
         receivers: store_pods::receivers(client, cluster).await?,
+        ..ExternalState::default()
     })
 }
 

@@ -25,6 +25,7 @@ use crate::observe::certificates::{CertificateSecrets, CertificateState};
 use crate::observe::client_tls::{ClientTlsSecrets, ClientTlsState};
 use crate::observe::rollouts::Subscriber;
 use crate::observe::room::Room;
+use crate::observe::secrets::MissingSecret;
 use crate::observe::service_accounts::ServiceAccountIssuer;
 use crate::observe::tokens::TokenSecrets;
 
@@ -196,7 +197,8 @@ pub struct ExternalState {
     pub grafanas: Grafanas,
     /// The data sources offer tokens to the Grafanas of all namespaces, since before version 0.3.
     pub shares_tokens_by_default: bool,
-    /// A free machine for a pod that shares one.
+    pub missing_secrets: Vec<MissingSecret>,
+    /// A free machine for a pod that should move.
     pub room: Option<Room>,
     /// The object store's own pods, as far as known.
     pub store: StorePods,

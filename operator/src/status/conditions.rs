@@ -16,7 +16,9 @@ use raft::raft_conditions;
 use super::{erasure, hibernation, span_metrics, synced};
 use crate::apply::Applied;
 use crate::cluster::Cluster;
+use crate::cluster::secrets::Reference;
 use crate::objects::delivery::Delivery;
+use crate::observe::secrets::MissingSecret;
 use crate::observe::state::Observed;
 use crate::plan::{ClusterView, Decision, deleted_claims};
 
@@ -183,6 +185,7 @@ pub(super) fn conditions_of(
     prometheus_condition(conditions, applied);
     refused_condition(conditions, applied);
     tenants_condition(conditions, cluster, observed);
+    secrets_condition(conditions, observed);
     redaction_key_condition(conditions, cluster, observed);
     retention::condition(conditions, observed, None);
     erasure::condition(conditions, cluster, observed, None);
@@ -231,6 +234,25 @@ fn autoscaling_condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>
             scaling.status.reason.clone().unwrap_or_default(),
         );
     }
+}
+
+fn secrets_condition(conditions: &mut Conditions<'_>, observed: &Observed) {
+    let missing = &observed.external_state.missing_secrets;
+    let Some(first) = missing.first() else { return };
+    let reason = if first.exists {
+        "SecretKeyMissing"
+    } else {
+        "SecretNotFound"
+    };
+    let remedies = missing.iter().map(|MissingSecret { reference, exists }| {
+        let Reference { field, name, keys } = reference;
+        match keys.join(" and ") {
+            keys if *exists => format!("add {keys} to Secret {name} of spec.{field}"),
+            keys if keys.is_empty() => format!("create Secret {name} of spec.{field}"),
+            keys => format!("create Secret {name} of spec.{field}, with {keys}"),
+        }
+    });
+    conditions.set("SecretsReady", false, reason, Vec::from_iter(remedies).join("; "));
 }
 
 fn redaction_key_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed) {

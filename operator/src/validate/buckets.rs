@@ -7,19 +7,22 @@ use crds::cluster::storage::{Credentials, CredentialsMode, Recovery, Storage, St
 use settings::backup::{AUTOMATIC, BackupSettings, RoleSettings};
 use settings::storage::{AzureSettings, FilesystemSettings, GcsSettings, S3Settings, StorageSettings};
 
+use crate::cluster::secrets::StoreKeys;
 use crate::cluster::{BACKUP_CREDENTIALS, CREDENTIALS, Cluster, Problem, period};
 use crate::version::{repairs_from_backups, supports_backups};
 
 /// The mounted Secret of static credentials.
-struct KeyFiles {
+struct KeyFiles<'a> {
     folder: &'static str,
+    names: StoreKeys<'a>,
     has_session_token: bool,
 }
 
-impl KeyFiles {
-    fn of(cluster: &Cluster) -> Self {
+impl<'a> KeyFiles<'a> {
+    fn of(cluster: &'a Cluster) -> Self {
         Self {
             folder: CREDENTIALS,
+            names: StoreKeys::of_storage(&cluster.spec),
             has_session_token: cluster.has_session_token,
         }
     }
@@ -43,10 +46,11 @@ pub(super) fn backup(cluster: &Cluster, problems: &mut Vec<Problem>) -> Option<B
         ..cluster.spec.storage.clone()
     };
     let mut keys = KeyFiles::of(cluster);
-    if target.credentials.is_some() {
+    if let Some(credentials) = &wanted.storage.credentials {
         storage.credentials = Some(Credentials::default());
         keys = KeyFiles {
             folder: BACKUP_CREDENTIALS,
+            names: StoreKeys::new(credentials.secret_keys.as_ref()),
             has_session_token: cluster.has_backup_session_token,
         };
     } else if target.r#type != cluster.spec.storage.r#type {
@@ -99,7 +103,7 @@ pub(super) fn for_version_0_4(backup: &BackupSettings) -> BackupSettings {
     known
 }
 
-fn bucket(wanted: &Storage, prefix: String, keys: &KeyFiles) -> StorageSettings {
+fn bucket(wanted: &Storage, prefix: String, keys: &KeyFiles<'_>) -> StorageSettings {
     let credentials = wanted.credentials.clone().unwrap_or_default();
     let file = |key: &str| {
         (credentials.mode == CredentialsMode::Static).then(|| PathBuf::from(format!("{}/{key}", keys.folder)))
@@ -122,9 +126,9 @@ fn bucket(wanted: &Storage, prefix: String, keys: &KeyFiles) -> StorageSettings 
                 endpoint: s3.endpoint.as_deref().map(|url| url.trim_end_matches('/').to_owned()),
                 allow_http: is_plain(&s3.endpoint),
                 virtual_hosted_style: !s3.force_path_style.unwrap_or(s3.endpoint.is_some()),
-                access_key_id_file: file("access_key_id"),
-                secret_access_key_file: file("access_key_secret"),
-                session_token_file: keys.has_session_token.then(|| file("session_token")).flatten(),
+                access_key_id_file: file(keys.names.access_key_id),
+                secret_access_key_file: file(keys.names.secret_access_key),
+                session_token_file: keys.has_session_token.then(|| file(keys.names.session_token)).flatten(),
                 kms_key_id: s3.kms_key_id.clone(),
             });
         }
@@ -132,7 +136,7 @@ fn bucket(wanted: &Storage, prefix: String, keys: &KeyFiles) -> StorageSettings 
             storage.r#type = settings::storage::StorageType::GCS;
             storage.gcs = wanted.gcs.as_ref().map(|gcs| GcsSettings {
                 bucket: gcs.bucket.clone(),
-                service_account_file: file("key.json"),
+                service_account_file: file(keys.names.service_account_key),
             });
         }
         StorageType::Azure => {
@@ -142,7 +146,7 @@ fn bucket(wanted: &Storage, prefix: String, keys: &KeyFiles) -> StorageSettings 
                 container: azure.container.clone(),
                 endpoint: azure.endpoint.clone(),
                 allow_http: is_plain(&azure.endpoint),
-                account_key_file: file("account_key"),
+                account_key_file: file(keys.names.account_key),
                 client_id: credentials.azure_client_id.clone(),
             });
         }
