@@ -24,6 +24,9 @@ pub mod status;
 pub mod storage;
 pub mod upgrade;
 
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::Toleration;
 use kube::CustomResource;
 use kube::core::Rule;
 use schemars::JsonSchema;
@@ -152,6 +155,21 @@ pub struct TracingClusterSpec {
     /// Zones and anti-affinity.
     #[serde(default)]
     pub topology: Topology,
+
+    /// Labels that a machine needs to run a node. Default: none. Change: rolling restart.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 32))]
+    pub node_selector: BTreeMap<String, String>,
+
+    /// Taints that the pods tolerate. Default: none. Change: rolling restart.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
+    pub tolerations: Vec<Toleration>,
+
+    /// PriorityClass of the pods. Default: that of Kubernetes. Change: rolling restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub priority_class_name: Option<String>,
 
     /// The Raft group for cluster membership.
     #[serde(default)]

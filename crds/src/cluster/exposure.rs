@@ -121,12 +121,30 @@ pub enum ServiceType {
 
 section! {
     /// The Service that clients use.
+    #[schemars(extend("x-kubernetes-validations" = rules([rule(
+        INVALID,
+        ".loadBalancerSourceRanges",
+        "restricts only a Service of type LoadBalancer: set that type, or use exposure.networkPolicy",
+        format!(
+            "size({}) == 0 || {} == 'LoadBalancer'",
+            value("self", "loadBalancerSourceRanges", "[]"),
+            value("self", "type", "'ClusterIP'")
+        ),
+    )])))]
     pub struct ClientService {
         /// Kind of Service. Change: live.
         r#type: ServiceType = ServiceType::ClusterIP,
         /// Class of the load balancer, with type LoadBalancer. Default: the cluster's. Change: live.
         #[schemars(length(min = 1, max = 253))]
         load_balancer_class: Option<String> = None,
+        /// Address ranges of the clients that the load balancer admits, such as 10.0.0.0/8. Default: all. Change: live.
+        #[schemars(
+            length(max = 64),
+            inner(length(max = 49), regex(pattern = "^[0-9a-fA-F:.]+/[0-9]{1,3}$")),
+            extend("x-kubernetes-list-type" = "set")
+        )]
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        load_balancer_source_ranges: Vec<String> = Vec::new(),
         /// Annotations, usually for the load balancer. Default: none. Change: live.
         #[schemars(extend("maxProperties" = 32))]
         annotations: BTreeMap<String, String> = BTreeMap::new(),

@@ -74,7 +74,10 @@ fn every_field_documents_its_default_and_change_effect() {
     for (kind, schema) in schemas() {
         each_property(&schema["properties"]["spec"], "spec", &mut |path, property| {
             // Types of Kubernetes describe themselves.
-            if path.contains("elector.") || path.contains("[].") && path.contains("etworkPolicy") {
+            let is_in_list = path.contains("[].");
+            if path.contains("elector.")
+                || is_in_list && (path.contains("etworkPolicy") || path.contains("tolerations"))
+            {
                 return;
             }
             let text = property["description"].as_str().unwrap_or_default();

@@ -31,12 +31,10 @@ pub(super) fn place(mut template: PodTemplateSpec, cluster: &Cluster) -> PodTemp
             .filter(|_| !is_overlaid)
             .map(|name| (ARCHITECTURE, name)),
     );
-    spec.node_selector = Some(
-        selector
-            .into_iter()
-            .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .collect(),
-    );
+    let own = spec.node_selector.get_or_insert_default();
+    for (key, value) in selector {
+        own.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+    }
     let is_preferred = cluster.spec.topology.host_anti_affinity == HostAntiAffinity::Preferred;
     if is_preferred && cluster.cpu_millis < ANTI_AFFINITY_CPU_MILLIS_MIN {
         let node_affinity = spec.affinity.take().and_then(|affinity| affinity.node_affinity);

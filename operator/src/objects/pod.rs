@@ -224,6 +224,9 @@ fn ours(cluster: &Cluster, group: &Group, given: &ObjectInputs) -> PodTemplateSp
                     .collect()
             }),
             affinity: Some(placement::affinity(cluster, group)),
+            node_selector: Some(cluster.spec.node_selector.clone()).filter(|labels| !labels.is_empty()),
+            tolerations: Some(cluster.spec.tolerations.clone()).filter(|tolerations| !tolerations.is_empty()),
+            priority_class_name: cluster.spec.priority_class_name.clone(),
             containers: vec![container(cluster, group)],
             volumes: Some(volumes(cluster)),
             ..PodSpec::default()

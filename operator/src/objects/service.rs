@@ -113,6 +113,8 @@ pub(super) fn build(cluster: &Cluster) -> Vec<Service> {
         );
         if exposed.r#type == ServiceType::LoadBalancer {
             spec.load_balancer_class.clone_from(&exposed.load_balancer_class);
+            let ranges = &exposed.load_balancer_source_ranges;
+            spec.load_balancer_source_ranges = (!ranges.is_empty()).then(|| ranges.clone());
         }
     }
     // Both carry TLS, which Istio's sidecar refuses on a port that is declared as HTTP. The declaration overrides the name.
