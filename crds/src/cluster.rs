@@ -12,6 +12,7 @@ pub mod exposure;
 pub mod grafana;
 pub mod incidents;
 pub mod links;
+pub mod metadata;
 pub mod observability;
 pub mod placement;
 pub mod policy;
@@ -250,7 +251,11 @@ pub struct TracingClusterSpec {
     #[serde(default)]
     pub exposure: Exposure,
 
-    /// Overlay for the pod template: affinity, tolerations, priority, more containers and volumes.
+    /// Labels and annotations of every object that the operator creates for this cluster.
+    #[serde(default)]
+    pub common_metadata: metadata::CommonMetadata,
+
+    /// Overlay for the pod template: affinity, variables, more containers and volumes.
     #[serde(default)]
     pub pod_template: PodTemplate,
 

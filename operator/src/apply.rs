@@ -33,7 +33,7 @@ use crate::apply::datasources::Provisioned;
 use crate::context::Context;
 use crate::objects::Objects;
 use crate::observe::certificates::CertificateState;
-use crate::ownership::{NameConflict, Owner};
+use crate::ownership::NameConflict;
 use crate::plan::Plan;
 use crate::plan::access::AccessState;
 use crate::plan::certificates::CertificateRenewal;
@@ -129,7 +129,7 @@ pub async fn apply<'a>(context: &Context, plan: &'a Plan<'_>) -> Result<Applied<
         tokens::write(client, cluster, read, writes, &mut applied.access, observed.now).await?;
     }
     // After the other Secret writes, which are conditional on the resource versions that were read.
-    kept_secrets::keep(client, &Owner::from(cluster.locator()), observed).await?;
+    kept_secrets::keep(client, cluster, observed).await?;
     applied.growth_refusal = claims::write(client, cluster, observed).await;
     let outcome = objects::apply(client, cluster, &plan.objects, &observed.external_state).await?;
     refused_pods::retry(client, &cluster.namespace, observed).await;

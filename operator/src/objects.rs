@@ -271,12 +271,38 @@ fn labelled(cluster: &Cluster, name: impl Into<String>, labels: &BTreeMap<String
 
 /// Metadata of a Secret that outlives the resource, and so has no owner (`apply::kept_secrets`).
 pub(crate) fn kept_metadata(cluster: &Cluster, name: String) -> ObjectMeta {
-    ObjectMeta {
+    let mut kept = ObjectMeta {
         labels: Some(names::kept_labels(&cluster.name)),
         annotations: Some(names::unpruned()),
         owner_references: None,
         ..metadata(cluster, name)
+    };
+    add_common_metadata(&mut kept, cluster);
+    kept
+}
+
+/// Adds `spec.commonMetadata` to an object that is otherwise complete; the object's own keys keep their values.
+pub(crate) fn add_common_metadata(metadata: &mut ObjectMeta, cluster: &Cluster) {
+    let common = &cluster.spec.common_metadata;
+    for (own, added) in [
+        (&mut metadata.labels, &common.labels),
+        (&mut metadata.annotations, &common.annotations),
+    ] {
+        for (key, value) in added {
+            let own = own.get_or_insert_default();
+            own.entry(key.clone()).or_insert_with(|| value.clone());
+        }
     }
+}
+
+/// The entries of `wanted` that `present` lacks, or has with another value.
+pub(crate) fn missing_entries(
+    wanted: &BTreeMap<String, String>,
+    present: Option<&BTreeMap<String, String>>,
+) -> BTreeMap<String, String> {
+    let mut missing = wanted.clone();
+    missing.retain(|key, value| present.and_then(|present| present.get(key)) != Some(value));
+    missing
 }
 
 pub(crate) fn opaque_secret(

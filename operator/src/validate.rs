@@ -65,6 +65,7 @@ pub fn validate(
     let has_safeguards = has_safeguards(&version) && lookups.oldest_version.as_deref().is_none_or(has_safeguards);
     tenant_policy::carry_over(&mut tenants, spec, lookups, has_safeguards);
     let span_metrics = span_metrics::plan(spec, &tenants, candidates, &mut problems);
+    check_common_metadata(spec, &mut problems);
     let pod_template = pod_template::choose(resource).map_err(|problem| problems.push(problem));
     let Some(pod_template) = pod_template.ok().filter(|_| problems.is_empty()) else {
         return Err(problems);
@@ -182,6 +183,27 @@ fn check_retained_volumes(resource: &TracingCluster, lookups: &Lookups, problems
             names::BLOCKS_AT
         );
         problems.push(Problem::new("spec.storage", message));
+    }
+}
+
+/// The operator finds its objects by these labels, and keeps its state in these annotations.
+fn check_common_metadata(spec: &TracingClusterSpec, problems: &mut Vec<Problem>) {
+    const OWN_LABELS: [&str; 6] = [
+        names::NAME,
+        names::INSTANCE,
+        names::COMPONENT,
+        names::PART_OF,
+        names::MANAGED_BY,
+        names::VERSION,
+    ];
+    let common = &spec.common_metadata;
+    for (part, entries) in [("labels", &common.labels), ("annotations", &common.annotations)] {
+        for key in entries.keys() {
+            if key.starts_with(crds::GROUP) || (part == "labels" && OWN_LABELS.contains(&key.as_str())) {
+                let field = format!("spec.commonMetadata.{part}.{key}");
+                problems.push(Problem::new(field, "belongs to the operator: choose another key"));
+            }
+        }
     }
 }
 

@@ -1,5 +1,5 @@
-//! The writes to volume claims that disrupt nothing: growth, the location of the blocks, and the annotations against
-//! pruning, which a StatefulSet's immutable claim template cannot bring.
+//! The writes to volume claims that disrupt nothing: growth, the location of the blocks, `spec.commonMetadata`, and the
+//! annotations against pruning, which a StatefulSet's immutable claim template cannot bring.
 //!
 //! **Always holds:** a refusal does not keep other objects from being written.
 
@@ -61,10 +61,11 @@ pub(super) async fn write(client: &Client, cluster: &Cluster, observed: &Observe
         if observed.saved.bootstrapped && !observed.nodes.is_empty() && claim.used_as.as_ref() != Some(&claim.uid) {
             annotations.insert(names::USED_AS.to_owned(), claim.uid.clone());
         }
-        if annotations.is_empty() {
+        if annotations.is_empty() && claim.missing_labels.is_empty() {
             continue;
         }
-        let annotated = json!({"metadata": {"uid": claim.uid, "annotations": annotations}});
+        let annotated =
+            json!({"metadata": {"uid": claim.uid, "labels": claim.missing_labels, "annotations": annotations}});
         if let Err(error) = patch(name, annotated).await {
             tracing::warn!(claim = name, error = message(&error), "cannot annotate a volume claim");
         }

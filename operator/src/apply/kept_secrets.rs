@@ -6,12 +6,15 @@
 //! same name adopts it by its labels ([`Owner::owns`]). A cluster's other Secrets are regenerated and carry the label
 //! of applied objects.
 
+use crds::cluster::metadata::CommonMetadata;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, PartialObjectMeta, Patch, PatchParams};
 use kube::{Client, Error, ResourceExt as _};
 use serde_json::json;
 
+use crate::cluster::Cluster;
 use crate::names;
+use crate::objects::missing_entries;
 use crate::observe::state::Observed;
 use crate::ownership::{self, Owner};
 use crate::refusal::tolerate;
@@ -30,9 +33,10 @@ fn selector(cluster: &str) -> String {
     )
 }
 
-/// Removes the owner reference that an earlier release put on the Secrets read in this run. Token Secrets are
-/// reconciled anyway.
-pub(super) async fn keep(client: &Client, owner: &Owner, observed: &Observed) -> Result<(), Error> {
+/// Removes the owner reference that an earlier release put on the Secrets read in this run, and gives them
+/// `spec.commonMetadata`. Token Secrets are reconciled anyway.
+pub(super) async fn keep(client: &Client, cluster: &Cluster, observed: &Observed) -> Result<(), Error> {
+    let owner = Owner::from(cluster.locator());
     let (between_nodes, for_clients) = (&observed.certificate_secrets, &observed.client_tls_secrets);
     let ledger = observed.token_secrets.as_ref().and_then(|read| read.stored.as_ref());
     let read = [
@@ -42,7 +46,7 @@ pub(super) async fn keep(client: &Client, owner: &Owner, observed: &Observed) ->
         &for_clients.certificate,
     ];
     for secret in read.into_iter().flatten().chain(ledger) {
-        release(client, owner, &secret.metadata).await?;
+        release(client, &owner, &secret.metadata, &cluster.spec.common_metadata).await?;
     }
     Ok(())
 }
@@ -50,7 +54,7 @@ pub(super) async fn keep(client: &Client, owner: &Owner, observed: &Observed) ->
 /// Removes the owner reference from all kept Secrets, before a resource is deleted with its volumes retained.
 pub(crate) async fn keep_all(client: &Client, owner: &Owner) -> Result<(), Error> {
     for secret in list(client, owner).await? {
-        release(client, owner, &secret.metadata).await?;
+        release(client, owner, &secret.metadata, &CommonMetadata::default()).await?;
     }
     Ok(())
 }
@@ -86,16 +90,20 @@ async fn list(client: &Client, owner: &Owner) -> Result<Vec<PartialObjectMeta<Se
 
 /// Removes the owner reference to this cluster, or to an earlier resource of the same name, and protects the Secret from
 /// pruning.
-async fn release(client: &Client, owner: &Owner, secret: &ObjectMeta) -> Result<(), Error> {
+async fn release(client: &Client, owner: &Owner, secret: &ObjectMeta, common: &CommonMetadata) -> Result<(), Error> {
     let owners = secret.owner_references.iter().flatten();
     let others: Vec<_> = owners.clone().filter(|owner| !ownership::is_cluster(owner)).collect();
-    let annotations = names::missing_unpruned(secret.annotations.as_ref());
-    if (others.len() == owners.count() && annotations.is_empty()) || !owner.owns(secret) {
+    let labels = missing_entries(&common.labels, secret.labels.as_ref());
+    let mut annotations = names::missing_unpruned(secret.annotations.as_ref());
+    annotations.extend(missing_entries(&common.annotations, secret.annotations.as_ref()));
+    let is_current = others.len() == owners.count() && labels.is_empty() && annotations.is_empty();
+    if is_current || !owner.owns(secret) {
         return Ok(());
     }
     let api = Api::<Secret>::namespaced(client.clone(), secret.namespace.as_deref().unwrap_or_default());
     let rest = (!others.is_empty()).then_some(others);
-    let patch = json!({"metadata": {"ownerReferences": rest, "annotations": annotations, "uid": secret.uid}});
+    let patch =
+        json!({"metadata": {"ownerReferences": rest, "labels": labels, "annotations": annotations, "uid": secret.uid}});
     let patched = api
         .patch_metadata(
             secret.name.as_deref().unwrap_or_default(),

@@ -19,7 +19,7 @@ use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::grafana::IMMUTABLE;
 use crate::objects::kinds::{INGRESS, all, is_optional, kind_of, resource_type, type_meta};
-use crate::objects::{DiscoveredKinds, Objects};
+use crate::objects::{DiscoveredKinds, Objects, add_common_metadata};
 use crate::observe::state::ExternalState;
 use crate::ownership::{CLAIM, NameConflict, Owner, advice};
 use crate::quantity;
@@ -59,7 +59,10 @@ pub(super) async fn apply(
     objects: &Objects,
     external: &ExternalState,
 ) -> Result<Outcome, kube::Error> {
-    let wanted = all(objects).map_err(kube::Error::SerdeError)?;
+    let mut wanted = all(objects).map_err(kube::Error::SerdeError)?;
+    for object in &mut wanted {
+        add_common_metadata(&mut object.metadata, cluster);
+    }
     let owner = Owner::from(cluster.locator());
     let mut applied = Outcome::default();
     let mut places: BTreeSet<(String, String)> = BTreeSet::new();
@@ -223,7 +226,8 @@ pub(crate) async fn apply_single(
     object: &impl serde::Serialize,
 ) -> Result<Result<String, NameConflict>, kube::Error> {
     let object = serde_json::to_value(object).and_then(serde_json::from_value::<DynamicObject>);
-    let object = object.map_err(kube::Error::SerdeError)?;
+    let mut object = object.map_err(kube::Error::SerdeError)?;
+    add_common_metadata(&mut object.metadata, cluster);
     let (kind, name) = (kind_of(&object), object.name_any());
     let api = Api::<DynamicObject>::namespaced_with(client.clone(), &cluster.namespace, &resource_type(&kind));
     let found = api.get_opt(&name).await?;

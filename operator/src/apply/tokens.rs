@@ -86,8 +86,9 @@ async fn put(api: &Api<Secret>, wanted: Secret, old: Option<Secret>) -> Result<(
             let labels = wanted.metadata.labels.unwrap_or_default();
             new.metadata.labels.get_or_insert_default().extend(labels);
             let annotations = wanted.metadata.annotations.into_iter().flatten();
+            let unpruned = names::unpruned();
             new.annotations_mut()
-                .extend(annotations.filter(|(key, _)| key.starts_with(crds::GROUP)));
+                .extend(annotations.filter(|(key, _)| !unpruned.contains_key(key)));
             if new.metadata.owner_references.is_none() {
                 let missing = names::missing_unpruned(new.metadata.annotations.as_ref());
                 new.annotations_mut().extend(missing);

@@ -12,7 +12,7 @@ use kube::ResourceExt as _;
 use settings::NodeSettings;
 
 use super::grafana::IMMUTABLE;
-use super::{config_map, config_map_of, job, metadata};
+use super::{add_common_metadata, config_map, config_map_of, job, metadata};
 use crate::cluster::Cluster;
 use crate::names;
 
@@ -51,6 +51,7 @@ pub fn build(cluster: &Cluster, has_pod: bool, settings_uid: &str) -> Job {
         uid: settings_uid.to_owned(),
         ..OwnerReference::default()
     }]);
+    add_common_metadata(&mut metadata, cluster);
     Job {
         metadata,
         spec: Some(JobSpec {

@@ -23,7 +23,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::core::ObjectMeta;
 
 use super::overlay::{self, Ignored};
-use super::{ObjectInputs, account, client_tls, config_map, placement};
+use super::{ObjectInputs, account, add_common_metadata, client_tls, config_map, placement};
 use crate::cluster::locator::Locator;
 use crate::cluster::secrets::{CLIENT_SECRET, RECEIVER_URL};
 use crate::cluster::span_metrics::SECRETS as SPAN_METRICS;
@@ -64,7 +64,8 @@ const TOKEN: &str = "/var/run/secrets/tracing.vivace.dev/token";
 /// The pod template of a group, its hash, and the ignored parts of the overlay.
 pub(super) fn template(cluster: &Cluster, group: &Group, given: &ObjectInputs) -> (PodTemplateSpec, String, Ignored) {
     let overlaid = |ours| {
-        let (template, ignored) = overlay::apply(ours, &cluster.spec.pod_template);
+        let (mut template, ignored) = overlay::apply(ours, &cluster.spec.pod_template);
+        add_common_metadata(template.metadata.get_or_insert_default(), cluster);
         let hash = hash(&template);
         (template, hash, ignored)
     };

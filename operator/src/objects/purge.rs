@@ -9,7 +9,7 @@ use k8s_openapi::api::batch::v1::{
 use k8s_openapi::api::core::v1::ServiceAccount;
 use kube::core::ObjectMeta;
 
-use super::{ObjectInputs, account, config_map, job, metadata};
+use super::{ObjectInputs, account, add_common_metadata, config_map, job, metadata};
 use crate::cluster::Cluster;
 use crate::names;
 
@@ -33,7 +33,7 @@ pub fn build(cluster: &Cluster, owner_id: &str) -> Job {
         on_pod_conditions: None,
     };
     Job {
-        metadata: for_purge(metadata(cluster, names::purge(&cluster.name))),
+        metadata: for_purge(metadata(cluster, names::purge(&cluster.name)), cluster),
         spec: Some(JobSpec {
             backoff_limit: Some(TRIES),
             active_deadline_seconds: Some(DEADLINE_SECONDS),
@@ -52,24 +52,25 @@ pub(crate) fn is_refused(job: &Job) -> bool {
 }
 
 /// Marks an object as existing for the purge alone, and removes its owner.
-fn for_purge(mut metadata: ObjectMeta) -> ObjectMeta {
+fn for_purge(mut metadata: ObjectMeta, cluster: &Cluster) -> ObjectMeta {
     metadata.owner_references = None;
     let labels = metadata.labels.get_or_insert_default();
     labels.insert(names::COMPONENT.to_owned(), names::PURGE.to_owned());
     metadata.annotations.get_or_insert_default().extend(names::unpruned());
+    add_common_metadata(&mut metadata, cluster);
     metadata
 }
 
 /// The nodes' ConfigMap without an owner, to recreate it if the garbage collector has deleted it.
 pub fn settings(cluster: &Cluster) -> k8s_openapi::api::core::v1::ConfigMap {
     let mut map = config_map::build(cluster, &ObjectInputs::default(), &[]);
-    map.metadata = for_purge(map.metadata);
+    map.metadata = for_purge(map.metadata, cluster);
     map
 }
 
 /// The nodes' ServiceAccount without an owner, for the same case; `None` if it is not the operator's.
 pub fn service_account(cluster: &Cluster) -> Option<ServiceAccount> {
     let mut account = account::build(cluster)?;
-    account.metadata = for_purge(account.metadata);
+    account.metadata = for_purge(account.metadata, cluster);
     Some(account)
 }

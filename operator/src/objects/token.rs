@@ -8,7 +8,7 @@ use kube::core::ObjectMeta;
 use settings::Role;
 
 use super::client_tls::{CA_KEY, CLIENT_FOLDER, ClientCa, ca_by_environment, ingest_url};
-use super::opaque_secret;
+use super::{add_common_metadata, opaque_secret};
 use crate::cluster::Cluster;
 use crate::ledger::Grant;
 use crate::names;
@@ -71,7 +71,7 @@ pub(crate) fn secret(cluster: &Cluster, grant: &Grant, token: &Token, ca: Option
     let mut annotations = BTreeMap::from([(names::REVOKED_FOR.to_owned(), grant.revoke.clone().unwrap_or_default())]);
     annotations.insert(names::GENERATED.to_owned(), fingerprint(token));
     annotations.extend(names::unpruned().into_iter().filter(|_| grant.is_kept));
-    let metadata = ObjectMeta {
+    let mut metadata = ObjectMeta {
         name: Some(grant.secret.clone()),
         namespace: Some(grant.namespace.clone()),
         labels: Some(labels),
@@ -79,5 +79,6 @@ pub(crate) fn secret(cluster: &Cluster, grant: &Grant, token: &Token, ca: Option
         owner_references: (!grant.is_kept).then(|| vec![grant.owner.clone()]),
         ..ObjectMeta::default()
     };
+    add_common_metadata(&mut metadata, cluster);
     opaque_secret(metadata, data)
 }

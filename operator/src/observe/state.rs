@@ -273,7 +273,9 @@ pub struct ObservedClaim {
     pub blocks_at: Option<String>,
     /// The uid under which the claim got that location.
     pub used_as: Option<String>,
-    /// The annotations against pruning that the claim lacks.
+    /// The labels of `spec.commonMetadata` that the claim lacks.
+    pub missing_labels: BTreeMap<String, String>,
+    /// Likewise its annotations, and those against pruning.
     pub missing_annotations: BTreeMap<String, String>,
     pub is_terminating: bool,
     /// The id of the removed node that used this claim.

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crds::cluster::metadata::CommonMetadata;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
@@ -15,7 +16,7 @@ use kube::{Client, ResourceExt as _};
 use crate::cluster::locator::Locator;
 use crate::cluster::sizes;
 use crate::names;
-use crate::objects::client_tls;
+use crate::objects::{client_tls, missing_entries};
 use crate::observe::machines;
 use crate::observe::state::{ObservedClaim, ObservedPod, ObservedSet, Pending};
 use crate::ownership::Owner;
@@ -54,7 +55,7 @@ pub(super) async fn read(client: &Client, cluster: Locator<'_>, now: Timestamp) 
     let mut causes = pending(client, namespace, &found_claims.items, now).await;
     let mut claims = BTreeMap::new();
     for claim in &found_claims.items {
-        let mut observed = observed_claim(claim);
+        let mut observed = observed_claim(claim, &cluster.spec.common_metadata);
         observed.pending = causes.remove(&claim.name_any());
         claims.insert(claim.name_any(), observed);
     }
@@ -204,7 +205,7 @@ const RESIZE_FAILURES: [&str; 4] = [
     "NodeResizeFailed",
 ];
 
-fn observed_claim(claim: &PersistentVolumeClaim) -> ObservedClaim {
+fn observed_claim(claim: &PersistentVolumeClaim, common: &CommonMetadata) -> ObservedClaim {
     let status = claim.status.as_ref();
     let capacity = status.and_then(|status| units(status.capacity.as_ref()?.get("storage")?));
     let condition = |name: &str| {
@@ -223,6 +224,11 @@ fn observed_claim(claim: &PersistentVolumeClaim) -> ObservedClaim {
     let state = status.and_then(|status| status.allocated_resource_statuses.as_ref()?.get("storage"));
     let state = state.filter(|state| RESIZE_FAILURES.contains(&state.as_str()));
     let resizing_since = condition("Resizing").and_then(|resizing| Some(resizing.last_transition_time.as_ref()?.0));
+    let mut missing_annotations = names::missing_unpruned(claim.metadata.annotations.as_ref());
+    missing_annotations.extend(missing_entries(
+        &common.annotations,
+        claim.metadata.annotations.as_ref(),
+    ));
     ObservedClaim {
         created_at: claim.creation_timestamp().map(|at| at.0),
         uid: claim.uid().unwrap_or_default(),
@@ -236,7 +242,8 @@ fn observed_claim(claim: &PersistentVolumeClaim) -> ObservedClaim {
         resize_error: error.or(state.cloned()),
         // No driver may have taken up the request.
         resizing_since: resizing_since.or_else(|| annotation(names::GROWN_AT)?.parse().ok()),
-        missing_annotations: names::missing_unpruned(claim.metadata.annotations.as_ref()),
+        missing_labels: missing_entries(&common.labels, claim.metadata.labels.as_ref()),
+        missing_annotations,
         is_terminating: claim.metadata.deletion_timestamp.is_some(),
         blocks_at: annotation(names::BLOCKS_AT),
         used_as: annotation(names::USED_AS),

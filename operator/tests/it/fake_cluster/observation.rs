@@ -62,6 +62,7 @@ impl FakeCluster {
                 uid: claim.uid.to_string(),
                 version: String::new(),
                 has_volume: true,
+                missing_labels: BTreeMap::new(),
                 blocks_at: None,
                 used_as: None,
                 missing_annotations: BTreeMap::new(),
