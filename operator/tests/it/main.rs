@@ -9,6 +9,7 @@ mod autoscale_weeks;
 mod backups;
 mod certificates;
 mod client_tls;
+mod declared;
 mod disruptions;
 mod fake_cluster;
 mod feature_levels;
