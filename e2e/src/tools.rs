@@ -63,6 +63,8 @@ pub enum Tool {
     OldestApiserver,
     Helm,
     Kubectl,
+    /// The version of Lua in which Argo CD's health checks are written.
+    Lua,
     KubeScheduler,
     Kubelet,
     KubeProxy,
@@ -110,7 +112,7 @@ enum Source {
 
 impl Tool {
     /// The usual tools: ready builds, which install in about two minutes.
-    pub const DEFAULT: [Self; 16] = [
+    pub const DEFAULT: [Self; 17] = [
         Self::Etcd,
         Self::KubeApiserver,
         Self::KubeControllers,
@@ -123,6 +125,7 @@ impl Tool {
         Self::NodePrograms,
         Self::Helm,
         Self::Kubectl,
+        Self::Lua,
         Self::Minio,
         Self::PackagedPrometheus,
         Self::Readers,
@@ -160,6 +163,7 @@ impl Tool {
             Self::KubeControllers => "kube-controller-manager",
             Self::Helm => "helm",
             Self::Kubectl => "kubectl",
+            Self::Lua => "lua",
             Self::KubeScheduler => "kube-scheduler",
             Self::Kubelet => "kubelet",
             Self::KubeProxy => "kube-proxy",
@@ -192,6 +196,7 @@ impl Tool {
             }
             Self::Etcd => ("packaged", Source::Debian(&["etcd-server"])),
             Self::PackagedPrometheus => ("packaged", Source::Debian(&["prometheus"])),
+            Self::Lua => ("packaged", Source::Debian(&["lua5.1"])),
             Self::Helm => ("4.2.0", Source::Conda("kubernetes-helm")),
             Self::Kubectl => ("1.34.3", Source::Conda("kubernetes-client")),
             Self::CoreDns => ("1.8.4", Source::Conda("coredns")),
@@ -262,6 +267,7 @@ impl Tool {
         match (self, self.package().source) {
             (Self::NodePrograms, _) => "usr/sbin/runc".into(),
             (Self::PackagedPrometheus, _) => "usr/bin/prometheus".into(),
+            (Self::Lua, _) => "usr/bin/lua5.1".into(),
             (Self::OidcProvider, _) => "node_modules/oidc-provider/lib/index.js".into(),
             (_, Source::Debian(_)) => Path::new("usr/bin").join(name),
             (_, Source::Conda(_)) => Path::new("env/bin").join(name),

@@ -4,6 +4,7 @@
 //! Each test runs many scenarios in sequence on one control plane, because starting it takes longer than the scenarios.
 
 mod access;
+mod argocd;
 mod chart;
 mod deletion;
 mod examples;

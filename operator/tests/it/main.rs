@@ -5,6 +5,7 @@
 mod access;
 mod alerts;
 mod api;
+mod argocd;
 mod autoscale_weeks;
 mod backups;
 mod certificates;
