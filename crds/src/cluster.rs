@@ -307,6 +307,7 @@ fn cluster_rules() -> Vec<Rule> {
     let zones = value("self", "topology.zones", "[]");
     let mode = value("self", "autoscaling.mode", "'Disabled'");
     let voters = value("self", "raft.voters", "1");
+    let is_on_volume = "(self.storage.type == 'Filesystem' || oldSelf.storage.type == 'Filesystem')";
     vec![
         rule(
             FORBIDDEN,
@@ -355,10 +356,10 @@ fn cluster_rules() -> Vec<Rule> {
         rule(
             FORBIDDEN,
             ".topology.zones",
-            "must be empty if it was at creation, and only then: the nodes' names depend on it",
+            "cannot change while the blocks are on the node's volume: move them into a bucket first",
             format!(
-                "(size({old}) == 0) == (size({zones}) == 0)",
-                old = value("oldSelf", "topology.zones", "[]")
+                "!{is_on_volume} || {} == {zones}",
+                value("oldSelf", "topology.zones", "[]")
             ),
         ),
         rule(
@@ -381,10 +382,15 @@ fn cluster_rules() -> Vec<Rule> {
                 )
             ),
         ),
-        immutable(
-            "persistence.storageClassName",
-            "''",
-            "is fixed at creation: volumes cannot change their class; replace nodes one by one instead",
+        rule(
+            FORBIDDEN,
+            ".persistence.storageClassName",
+            "cannot change while the blocks are on the node's volume: move them into a bucket first",
+            format!(
+                "!{is_on_volume} || {} == {}",
+                value("oldSelf", "persistence.storageClassName", "''"),
+                value("self", "persistence.storageClassName", "''")
+            ),
         ),
         immutable("persistence.accessModes", "['ReadWriteOnce']", "is fixed at creation"),
         crate::protective::redaction_stays(),

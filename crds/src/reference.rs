@@ -7,7 +7,8 @@ pub const PATH: &str = "docs/reference/resources.md";
 
 const INTRODUCTION: &str = "# Resources\n\nEvery field of `tracing.vivace.dev/v1alpha1`, generated from the schemas; \
     `kubectl explain` shows the same texts. [Configuring](../kubernetes/configure.md) lists the fields by task, and \
-    [Conditions](../kubernetes/conditions.md) explains `status.conditions`.\n";
+    [Conditions](../kubernetes/conditions.md) explains `status.conditions`. \
+    [Stability](support.md#the-resources) says which fields you may rely on.\n";
 
 /// The page, as Markdown.
 pub fn page() -> String {

@@ -8,7 +8,8 @@
 //! | missing or expiring certificates, also while the cluster is paused | [`ca`], [`client_ca`] |
 //! | token Secrets and the ledger, which records a token before the nodes' settings do | [`tokens`] |
 //! | the objects, the nodes' settings before their pods | [`objects`] |
-//! | volume claims: growth, and annotations | [`claims`] |
+//! | volume claims: growth, labels and annotations | [`claims`] |
+//! | annotations of pods that have a local volume | `local_volumes` |
 //! | Grafana's data sources, by its own API | [`grafana_api`] |
 //!
 //! The disruptive action is separate: [`action`] performs it after the status, which records the decision, is written.
@@ -21,6 +22,7 @@ pub mod client_ca;
 pub mod datasources;
 pub mod grafana_api;
 pub(crate) mod kept_secrets;
+mod local_volumes;
 pub mod objects;
 mod refused_pods;
 pub mod tenant_finalizer;
@@ -132,6 +134,7 @@ pub async fn apply<'a>(context: &Context, plan: &'a Plan<'_>) -> Result<Applied<
     kept_secrets::keep(client, cluster, observed).await?;
     applied.growth_refusal = claims::write(client, cluster, observed).await;
     let outcome = objects::apply(client, cluster, &plan.objects, &observed.external_state).await?;
+    local_volumes::protect(client, &cluster.namespace, observed).await;
     refused_pods::retry(client, &cluster.namespace, observed).await;
     for written in &outcome.written {
         tracing::info!(

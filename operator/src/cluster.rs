@@ -141,14 +141,14 @@ pub(crate) const PREFIX: &str = "spec.storage.prefix";
 /// The field of a name conflict.
 pub(crate) const NAME: &str = "metadata.name";
 
-/// The pods of one StatefulSet: one zone, or the whole cluster if the spec lists no zones.
+/// The pods of one StatefulSet: one zone of the spec, or the *pool*, whose pods may run in any zone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Group {
     /// The group's part of object names.
     pub name: String,
-    /// Value of the zone's label; `None` if the spec lists no zones.
+    /// Value of the zone's label; `None` for the pool.
     pub zone: Option<String>,
-    /// The zone has left the spec, and is still in the status.
+    /// The group has left the spec, and is still in the status.
     pub is_removed: bool,
 }
 
@@ -295,11 +295,6 @@ impl Cluster {
     /// The smallest node count that keeps the replication factor, the voters and one node per zone.
     pub fn floor(&self) -> u32 {
         let zones = u32::try_from(self.kept_groups().count()).unwrap_or(u32::MAX);
-        let zones = if self.groups.iter().any(|group| group.zone.is_some()) {
-            zones
-        } else {
-            1
-        };
         self.replication_factor.max(self.voters).max(zones)
     }
 

@@ -38,6 +38,9 @@ pub const PART_OF: &str = "app.kubernetes.io/part-of";
 pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 pub const VERSION: &str = "app.kubernetes.io/version";
 
+/// The label of a machine with its host name.
+pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";
+
 /// Label selector for the objects that the operator manages.
 pub const MANAGED_BY_US: &str = "app.kubernetes.io/managed-by=tracing-operator";
 
@@ -68,6 +71,10 @@ pub const RETRIED_AT: &str = "tracing.vivace.dev/retried-at";
 /// On a volume claim: its uid when it got [`BLOCKS_AT`]. A claim that a backup tool has recreated has another.
 pub const USED_AS: &str = "tracing.vivace.dev/used-as";
 pub const GROWN_AT: &str = "tracing.vivace.dev/grown-at";
+/// On a pod: `local` if its volume is tied to a machine, else `network`. It saves reading the volume again.
+pub const VOLUME_SCOPE: &str = "tracing.vivace.dev/volume-scope";
+/// On a pod with a local volume. Karpenter ignores the volume's affinity, and would consolidate the machine with it.
+pub const DO_NOT_DISRUPT: &str = "karpenter.sh/do-not-disrupt";
 pub const RETIRED: &str = "tracing.vivace.dev/retired";
 pub const RETIRED_AT: &str = "tracing.vivace.dev/retired-at";
 
@@ -181,6 +188,14 @@ pub fn group(cluster: &str, zone: &str) -> String {
         .unwrap_or_default()
         .trim_end_matches('-');
     format!("{kept}-{hash:04x}")
+}
+
+/// The names of the groups that a spec with these zones has.
+pub(crate) fn groups(cluster: &str, zones: &[String]) -> Vec<String> {
+    if zones.is_empty() {
+        return vec![POOL.to_owned()];
+    }
+    zones.iter().map(|zone| group(cluster, zone)).collect()
 }
 
 /// Name of a group's StatefulSet, which is also the prefix of its pod names.

@@ -58,9 +58,10 @@ use crate::token::Token;
 
 pub(crate) use config_map::FILE as SETTINGS_FILE;
 pub use overlay::Ignored;
-pub(crate) use pod::{client_secret_file, issuer_ca_file, service_account_keys, tls_secret};
+pub(crate) use pod::{client_secret_file, issuer_ca_file, pod_spec, service_account_keys, tls_secret};
 pub(crate) use policy::dns_names;
 pub use policy::{Evictions, disruption_budget};
+pub use stateful_set::ClaimTemplate;
 
 /// The optional third-party kinds that the API server serves, as `group/version/Kind`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -113,6 +114,10 @@ pub struct ObjectInputs {
     pub pods: Vec<u32>,
     /// Size in the claim template of each StatefulSet that exists: a template cannot be changed in place.
     pub templates: BTreeMap<String, Quantity>,
+    /// The rest of those claim templates.
+    pub claim_templates: BTreeMap<String, ClaimTemplate>,
+    /// Some machine has the label of `spec.topology.zoneKey`.
+    pub has_zones: bool,
     /// Hash of the pod template of each StatefulSet that exists.
     pub pod_hashes: BTreeMap<String, String>,
     pub served: DiscoveredKinds,

@@ -2,8 +2,9 @@
 //!
 //! [`observe`] reads the inputs of validation: referenced objects ([`lookup`]), certificates ([`certificates`],
 //! [`client_tls`]), the token ledger ([`tokens`]), StatefulSets with their pods and volumes (`workload`), and the nodes'
-//! status ([`nodes`]). [`complete`] adds the state that only a validated cluster can name: token Secrets, egress
-//! destinations ([`store_pods`]) and [`rollouts`]. All of it ends up in [`Observed`].
+//! status ([`nodes`]). [`complete`] adds the state that only a validated cluster can name: token Secrets, named
+//! [`secrets`], egress destinations ([`store_pods`]), machines ([`placement`], [`room`]) and [`rollouts`].
+//! All of it ends up in [`Observed`].
 //!
 //! **Always holds:** a failed read fails the run and is never treated as absence. Nodes are the exception: a node that
 //! does not answer after retries is absent from the result.
@@ -14,6 +15,7 @@ pub(crate) mod grafana;
 pub mod lookup;
 mod monitoring;
 pub mod nodes;
+pub mod placement;
 pub mod prefix_conflict;
 pub mod rollouts;
 pub mod room;
@@ -23,8 +25,10 @@ pub mod state;
 pub mod store_pods;
 pub mod tokens;
 pub(crate) mod workload;
+pub mod zones;
 
 mod machines;
+mod scheduler;
 
 use crds::TracingCluster;
 use crds::cluster::client_tls::ClientTlsMode;
@@ -141,6 +145,7 @@ pub async fn complete(
     let status = resource.status.as_ref();
     observed.external_state = Box::pin(lookup::external_state(client, cluster, served, status, observed.now)).await?;
     observed.external_state.missing_secrets = Box::pin(secrets::missing(client, cluster)).await?;
+    observed.external_state.placement = Box::pin(placement::read(client, cluster, observed)).await?;
     observed.external_state.room = Box::pin(room::find(client, cluster, observed)).await?;
     nodes::check_standalone_limits(cluster, context.nodes.clone(), observed).await;
     observed.rollouts = rollouts::read(context, resource, cluster, observed).await;

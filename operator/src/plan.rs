@@ -10,6 +10,7 @@
 //! | bootstrap | the founder forms the ring, the others join | names founder and seed addresses in the settings |
 //! | membership | the ring's leader admits learners and chooses voters | waits |
 //! | shards | move to new nodes, and away from drained or lost ones | drains a node, or declares it lost |
+//! | zones | spread copies and votes over their zones | tells the ring the zones of the pool's machines |
 //! | restart | one node at a time transfers its leaderships | drains the node, evicts its pod, undrains it |
 //! | removal | a drained or lost member leaves the ring | removes the member, then its pod and its volume |
 //!
@@ -36,8 +37,10 @@ pub mod deleted_claims;
 pub mod disruption_budget;
 pub mod growth;
 pub mod jwt;
+pub mod moves;
 pub mod resize;
 pub mod spread;
+pub mod storage_class;
 
 mod bootstrap;
 mod claims;
@@ -315,7 +318,11 @@ fn next_decision(view: &ClusterView<'_>) -> Decision {
     }
     let refresh = upgrade::refresh(view).or_else(|| claims::refresh(view));
     if let Some(action) = refresh.or_else(|| replace::forced_single(view)) {
-        return with_action(saved, "Refresh", action, observed);
+        // A recreated StatefulSet may be followed by moves to its storage class.
+        return Decision {
+            is_due: true,
+            ..with_action(saved, "Refresh", action, observed)
+        };
     }
     let next = match saved.operation.kind {
         OperationKind::None => return begin_next(view, saved),
@@ -324,7 +331,7 @@ fn next_decision(view: &ClusterView<'_>) -> Decision {
         OperationKind::ScaleDown => scale::down(view, &saved),
         OperationKind::Upgrade | OperationKind::Restart => upgrade::step(view, &saved),
         OperationKind::Replace => replace::step(view, &saved),
-        OperationKind::Move => spread::step(view, &saved),
+        OperationKind::Move => moves::step(view, &saved),
         OperationKind::Resize => resize::step(view, &saved),
         OperationKind::RotateCA => rotate::step(view, &saved),
     };
@@ -380,6 +387,12 @@ fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
             ..with_action(saved, "Undrain", action, view.observed)
         };
     }
+    if let Some(action) = membership::missing_zones(view) {
+        return Decision {
+            is_due: true,
+            ..with_action(saved, "SetZones", action, view.observed)
+        };
+    }
     if let Some((group, pods)) = bootstrap::surplus_member(view) {
         saved.groups.insert(group, pods);
         return save_only(
@@ -389,7 +402,10 @@ fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
     }
     if let Some(group) = scale::emptied_group(view) {
         saved.groups.remove(group);
-        return save_only(saved, format!("zone {group} has no nodes left"));
+        return Decision {
+            is_due: true,
+            ..save_only(saved, format!("group {group} has no nodes left"))
+        };
     }
     // In order of urgency. Volumes are expanded before nodes restart with settings that need the space.
     let candidates = [
@@ -402,7 +418,7 @@ fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
         upgrade::due(view),
         scale::down_due(view),
         claims::due(view),
-        spread::due(view),
+        moves::due(view),
     ];
     let (mut stalled, mut waits) = (None, None);
     for due in candidates {

@@ -224,20 +224,14 @@ fn node_counts(resource: &TracingCluster, problems: &mut Vec<Problem>) -> NodeCo
 
 /// `spec.topology`: one group per zone, or a single pool; then the groups that only the status still has.
 fn groups(resource: &TracingCluster) -> Vec<Group> {
-    let (cluster, zones) = (resource.name_any(), &resource.spec.topology.zones);
-    let group = |name: String, zone: Option<&String>, is_removed| Group {
+    let cluster = resource.name_any();
+    let zones = &resource.spec.topology.zones;
+    let kept = names::groups(&cluster, zones).into_iter().enumerate();
+    let mut groups = Vec::from_iter(kept.map(|(at, name)| Group {
         name,
-        zone: zone.cloned(),
-        is_removed,
-    };
-    if zones.is_empty() {
-        return vec![group(names::POOL.to_owned(), None, false)];
-    }
-    let mut groups = Vec::from_iter(
-        zones
-            .iter()
-            .map(|zone| group(names::group(&cluster, zone), Some(zone), false)),
-    );
+        zone: zones.get(at).cloned(),
+        is_removed: false,
+    }));
     let Some(status) = &resource.status else {
         return groups;
     };
@@ -246,7 +240,12 @@ fn groups(resource: &TracingCluster) -> Vec<Group> {
             // A group's name may be a shortened zone.
             let mut zones = status.members.iter().filter_map(|member| member.zone.as_ref());
             let zone = zones.find(|zone| names::group(&cluster, zone) == saved.name);
-            groups.push(group(saved.name.clone(), zone.or(Some(&saved.name)), true));
+            let is_pool = saved.name == names::POOL;
+            groups.push(Group {
+                name: saved.name.clone(),
+                zone: zone.or((!is_pool).then_some(&saved.name)).cloned(),
+                is_removed: true,
+            });
         }
     }
     groups

@@ -73,7 +73,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
   verbs: [get, update, patch]
 - apiGroups: [""]
   resources: [pods]
-  verbs: [get, list, watch, delete]
+  verbs: [get, list, watch, patch, delete]
 - apiGroups: [""]
   resources: [pods/eviction]
   verbs: [create]

@@ -83,8 +83,8 @@ section! {
         /// Label of a Kubernetes Node that names its zone. Change: immutable.
         #[schemars(length(min = 1, max = 317))]
         zone_key: String = "topology.kubernetes.io/zone".to_owned(),
-        /// Zones to spread nodes, voters and copies over. Default: none, all nodes in one pool. Change: live; the nodes of a
-        /// zone that is left out are drained once others have joined.
+        /// Zones to which the nodes are pinned, an equal share to each. Default: none, and the nodes spread over the zones of
+        /// the machines as far as these have room. Change: live; nodes are replaced one at a time.
         #[schemars(
             length(max = 9),
             inner(length(min = 1, max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")),
@@ -140,7 +140,8 @@ section! {
         /// allow expansion. Default: none, nothing grows. Change: live.
         #[serde(skip_serializing_if = "Option::is_none")]
         max_size: Option<Size> = None,
-        /// Storage class. Default: the cluster's default class. Change: immutable.
+        /// Storage class. Default: the cluster's default class. Change: live; with three copies or more, nodes get
+        /// volumes of the new class one at a time.
         #[schemars(length(min = 1, max = 253))]
         storage_class_name: Option<String> = None,
         /// Access modes of the volumes. Change: immutable.

@@ -110,7 +110,7 @@ part! {
         progressed_at: Option<Time>,
         /// When another running cluster was last seen to own the prefix; automatic recovery waits from here.
         owner_seen_at: Option<Time>,
-        /// The last attempt to move a node off a shared machine, while one is shared.
+        /// The last attempt to move a node to another machine, zone or storage class, while a move is needed.
         last_move: Option<MoveStatus>,
         /// Raft ids of permanently removed nodes; these ids never rejoin.
         #[schemars(length(max = 1000), extend("x-kubernetes-list-type" = "atomic"))]
@@ -268,7 +268,7 @@ part! {
     pub struct MemberStatus {
         /// Its pod.
         pod: String,
-        /// Its zone.
+        /// Its zone: that of topology.zones, or else that of its machine.
         zone: Option<String>,
         /// Its id in the ring; a new disk is a new id.
         #[serde(rename = "raftID")]
@@ -353,7 +353,7 @@ pub enum OperationKind {
     Replace,
     Resize,
     RotateCA,
-    /// A node leaves a machine that it shares with another.
+    /// A node moves to another machine, zone or storage class.
     Move,
 }
 
@@ -384,7 +384,7 @@ part! {
 }
 
 part! {
-    /// An attempt to move a node off a shared machine.
+    /// An attempt to move a node.
     pub struct MoveStatus {
         /// The node's pod.
         pod: String,

@@ -110,16 +110,10 @@ const CLUSTER: &[Case] = &[
         "{topology: {zoneKey: rack}}",
     ),
     changed(
-        "spec.topology.zones: must be empty if",
-        "{topology: {zones: [a, b, c]}}",
-        "{topology: {zones: [a, b, d]}}",
-        "{}",
-    ),
-    changed(
-        "spec.topology.zones: must be empty if",
-        "{}",
-        "{topology: {zones: []}}",
-        "{topology: {zones: [a, b, c]}}",
+        "spec.topology.zones: cannot change while",
+        "{size: demo, storage: {type: Filesystem}}",
+        "{size: demo, storage: {type: Filesystem}, topology: {zones: []}}",
+        "{size: demo, storage: {type: Filesystem}, topology: {zones: [a]}}",
     ),
     changed(
         "spec.raft.voters: may change by one step",
@@ -138,16 +132,25 @@ const CLUSTER: &[Case] = &[
         "{replicas: 2, replicationFactor: 1, storage: {type: Filesystem}}",
     ),
     changed(
-        "spec.persistence.storageClassName: is fixed",
-        "{persistence: {storageClassName: fast}}",
-        "{persistence: {storageClassName: fast, size: 30Gi}}",
-        "{persistence: {storageClassName: slow}}",
+        "spec.persistence.storageClassName: cannot change while",
+        "{size: demo, storage: {type: Filesystem}}",
+        "{size: demo, storage: {type: Filesystem}, persistence: {size: 30Gi}}",
+        "{size: demo, storage: {type: Filesystem}, persistence: {storageClassName: slow}}",
     ),
-    changed(
-        "spec.persistence.storageClassName: is fixed",
-        "{}",
-        "{persistence: {size: 30Gi}}",
-        "{persistence: {storageClassName: slow}}",
+    created(
+        "spec.exposure.service.loadBalancerSourceRanges: restricts only",
+        "{exposure: {service: {type: LoadBalancer, loadBalancerSourceRanges: [10.0.0.0/8, 'fd00::/8']}}}",
+        "{exposure: {service: {type: NodePort, loadBalancerSourceRanges: [10.0.0.0/8]}}}",
+    ),
+    created(
+        "spec.storage.credentials.secretKeys: the keys of a Secret",
+        "{storage: {type: S3, s3: {bucket: traces}, credentials: {secretRef: {name: a}, secretKeys: {accessKeyId: ID}}}}",
+        "{storage: {type: S3, s3: {bucket: traces}, credentials: {mode: NodeIdentity, secretKeys: {accessKeyId: ID}}}}",
+    ),
+    created(
+        "spec.retention.default: must be at least 1h",
+        "{retention: {default: 59m60s}}",
+        "{retention: {default: 0h59m59s}}",
     ),
     changed(
         "spec.persistence.accessModes: is fixed",

@@ -58,7 +58,8 @@ alerts!(
     ServiceChanged,
     SpanMetricsLate,
     SpansRefused,
-    SpansUnauthorized
+    SpansUnauthorized,
+    ZoneMajority
 );
 
 fn repository(path: &str) -> PathBuf {
@@ -556,6 +557,8 @@ fn lost_nodes_and_the_operators_findings_raise_their_alerts() {
         ("healthy", Some(0), &[Alert::NodeDown][..]),
         ("pod_pending", None, &[Alert::NodeDown, Alert::ClusterNotReady]),
         ("quorum_lost", Some(1), &[Alert::QuorumLost]),
+        ("zone_majority", Some(1), &[Alert::ZoneMajority]),
+        ("single_zone", Some(1), &[]),
         ("stalled", Some(1), &[Alert::ClusterStalled]),
         ("certificate_ends", Some(1), &[Alert::CertificateEnds]),
         ("runs_fail", Some(1), &[Alert::OperatorErrors]),

@@ -18,6 +18,7 @@ const INTERNAL: &[&str] = &[
     "blocks-at",
     "retried-at",
     "used-as",
+    "volume-scope",
     "cleanup",
     "cluster",
     "datasources",

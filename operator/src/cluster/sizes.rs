@@ -5,10 +5,13 @@ use std::collections::BTreeMap;
 use crds::cluster::autoscaling::AutoscalingMode;
 use crds::cluster::placement::{ClusterSize, Resources};
 use crds::cluster::security::TlsMode;
+use crds::cluster::storage::StorageType;
 use crds::{Size, TracingCluster, TracingClusterSpec};
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use kube::ResourceExt as _;
 
+use crate::names;
 use crate::quantity::millis;
 
 /// The defaults of one size.
@@ -105,11 +108,13 @@ impl NodeCounts {
         let scaling = &spec.autoscaling;
         let may_grow =
             scaling.mode == AutoscalingMode::Operator && scaling.max_replicas > 1 && spec.tls.mode != TlsMode::Disabled;
+        // Only a member of a ring can hand its shards to a successor.
+        let has_company = pods > 1 || may_grow || is_leaving_a_group(resource);
         Self {
             replicas,
             replication_factor,
             voters,
-            is_single: replicas == 1 && replication_factor == 1 && voters == 1 && pods <= 1 && !may_grow,
+            is_single: replicas == 1 && replication_factor == 1 && voters == 1 && !has_company,
         }
     }
 }
@@ -118,6 +123,14 @@ impl NodeCounts {
 fn pods(resource: &TracingCluster) -> u32 {
     let groups = resource.status.iter().flat_map(|status| &status.groups);
     groups.filter_map(|group| u32::try_from(group.pods).ok()).sum()
+}
+
+/// Whether a group that has left the spec still has pods. Blocks on a volume cannot follow to another group.
+fn is_leaving_a_group(resource: &TracingCluster) -> bool {
+    let kept = names::groups(&resource.name_any(), &resource.spec.topology.zones);
+    let mut saved = resource.status.iter().flat_map(|status| &status.groups);
+    resource.spec.storage.r#type != StorageType::Filesystem
+        && saved.any(|group| group.pods > 0 && !kept.contains(&group.name))
 }
 
 /// The desired node count, at least 1. An autoscaler starts from `current`: its last recommendation, or the pods.

@@ -10,7 +10,7 @@ use settings::{LimitSettings, NodeSettings, SpanMetricsSettings};
 
 use super::grafana::{Target, ui_links};
 use super::{ObjectInputs, config_map_of, metadata};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Group};
 use crate::names;
 
 /// Key of the settings file.
@@ -35,7 +35,7 @@ pub(super) fn build(cluster: &Cluster, given: &ObjectInputs, grafanas: &[Target]
 
 /// Hash of the settings that need a restart. Excluded: limits, access, span metrics and links (reloaded at runtime), bootstrap
 /// settings (used only by empty disks), the former folder of blocks, and listen address families (fixed for a pod).
-pub(super) fn static_hash(cluster: &Cluster) -> String {
+pub(super) fn static_hash(cluster: &Cluster, group: &Group) -> String {
     let mut settings = NodeSettings {
         limits: LimitSettings::default(),
         access: None,
@@ -44,6 +44,12 @@ pub(super) fn static_hash(cluster: &Cluster) -> String {
         ..cluster.settings.clone()
     };
     settings.cluster.join.clear();
+    // The founder has always been hashed. The pool keeps its own, so that adding zones does not restart the nodes that leave.
+    if let Some(founder) = &mut settings.cluster.founder
+        && group.zone.is_none()
+    {
+        *founder = names::founder(&cluster.name, &[]);
+    }
     settings.cluster.rebuild = false;
     settings.cluster.rebuild_without_root = false;
     settings.cluster.restore_from = None;

@@ -63,6 +63,14 @@ pub fn build(cluster: &Cluster, has_pod: bool, settings_uid: &str) -> Job {
     }
 }
 
+/// The pod of the only node. Its group may have left the spec since the move began.
+fn node(cluster: &Cluster) -> String {
+    match cluster.groups.iter().find(|group| group.is_removed) {
+        Some(group) => names::pod(&cluster.name, &group.name, 0),
+        None => names::founder(&cluster.name, &cluster.spec.topology.zones),
+    }
+}
+
 fn template(cluster: &Cluster, has_pod: bool) -> PodTemplateSpec {
     // No second pod can mount such a volume, so the node copies everything when it restarts.
     let is_exclusive = cluster.spec.persistence.access_modes == ["ReadWriteOncePod"];
@@ -75,7 +83,7 @@ fn template(cluster: &Cluster, has_pod: bool) -> PodTemplateSpec {
             ("data", _) if !is_exclusive => {
                 volume.empty_dir = None;
                 volume.persistent_volume_claim = Some(PersistentVolumeClaimVolumeSource {
-                    claim_name: names::claim(&names::founder(&cluster.name, &cluster.spec.topology.zones)),
+                    claim_name: names::claim(&node(cluster)),
                     read_only: None,
                 });
             }

@@ -347,6 +347,14 @@ fn of_status(cluster: &Cluster) -> Vec<Alert> {
             action: "Bring nodes back; kubectl tracing ring shows which are missing.",
         },
         Alert {
+            name: "VivaceZoneMajority",
+            severity: "warning",
+            held: "30m",
+            expression: has_condition("condition=\"ZoneRedundant\",status=\"False\",reason!=\"SingleZone\""),
+            summary: "One zone holds a majority of the copies or votes, so its loss would stop writes.",
+            action: "Condition ZoneRedundant of the TracingCluster names the zone, and what keeps a node from moving.",
+        },
+        Alert {
             name: "VivaceCertificateEnds",
             severity: "critical",
             held: "1h",

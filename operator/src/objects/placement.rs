@@ -1,4 +1,4 @@
-//! The scheduling of node pods: zone, CPU architecture, and spreading over machines.
+//! The scheduling of node pods: zone, CPU architecture, and spreading over zones and machines.
 
 use crds::cluster::placement::HostAntiAffinity;
 use k8s_openapi::api::core::v1::{
@@ -10,7 +10,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use crate::cluster::{Cluster, Group};
 use crate::names;
 
-const HOST: &str = "kubernetes.io/hostname";
 const ARCHITECTURE: &str = "kubernetes.io/arch";
 /// GKE Autopilot refuses pod anti-affinity below this CPU request.
 const ANTI_AFFINITY_CPU_MILLIS_MIN: u64 = 500;
@@ -42,17 +41,33 @@ pub(super) fn place(mut template: PodTemplateSpec, cluster: &Cluster) -> PodTemp
             node_affinity: Some(zone),
             ..Affinity::default()
         });
-        spec.topology_spread_constraints = (!overlay.contains_key("topologySpreadConstraints")).then(|| {
-            vec![TopologySpreadConstraint {
-                topology_key: HOST.to_owned(),
-                max_skew: 1,
-                when_unsatisfiable: "ScheduleAnyway".to_owned(),
-                label_selector: Some(own_pods(cluster)),
-                ..TopologySpreadConstraint::default()
-            }]
-        });
+        spec.topology_spread_constraints = (!overlay.contains_key("topologySpreadConstraints"))
+            .then(|| vec![preferred_spread(cluster, names::HOSTNAME)]);
     }
     template
+}
+
+/// Has the scheduler prefer the zone with the fewest nodes, unless the overlay has a constraint for zones.
+///
+/// A hard constraint would keep a pod from its volume wherever the volumes are spread unevenly. Call this only if machines
+/// have zones: the scheduler ignores all preferred constraints for a machine that lacks the label of one.
+pub(super) fn spread_over_zones(template: &mut PodTemplateSpec, cluster: &Cluster) {
+    let key = &cluster.spec.topology.zone_key;
+    let spec = template.spec.get_or_insert_default();
+    let constraints = spec.topology_spread_constraints.get_or_insert_default();
+    if constraints.iter().all(|constraint| constraint.topology_key != *key) {
+        constraints.push(preferred_spread(cluster, key));
+    }
+}
+
+fn preferred_spread(cluster: &Cluster, key: &str) -> TopologySpreadConstraint {
+    TopologySpreadConstraint {
+        topology_key: key.to_owned(),
+        max_skew: 1,
+        when_unsatisfiable: "ScheduleAnyway".to_owned(),
+        label_selector: Some(own_pods(cluster)),
+        ..TopologySpreadConstraint::default()
+    }
 }
 
 fn own_pods(cluster: &Cluster) -> LabelSelector {
@@ -78,7 +93,7 @@ pub(super) fn affinity(cluster: &Cluster, group: &Group) -> Affinity {
         preferred_during_scheduling_ignored_during_execution: None,
     });
     let apart = PodAffinityTerm {
-        topology_key: HOST.to_owned(),
+        topology_key: names::HOSTNAME.to_owned(),
         label_selector: Some(own_pods(cluster)),
         ..PodAffinityTerm::default()
     };

@@ -87,7 +87,17 @@ pub(super) fn template(cluster: &Cluster, group: &Group, given: &ObjectInputs) -
     if let Some(credentials) = &cluster.credentials_hash {
         annotate(&mut template, names::CREDENTIALS, credentials.clone());
     }
+    // Not hashed: a restart would not move a pod away from its volume.
+    if given.has_zones && group.zone.is_none() && !cluster.is_single {
+        placement::spread_over_zones(&mut template, cluster);
+    }
     (template, hash, ignored)
+}
+
+/// The pod that a node of this group gets at its next restart.
+pub(crate) fn pod_spec(cluster: &Cluster, group: &Group) -> PodSpec {
+    let (template, ..) = template(cluster, group, &ObjectInputs::default());
+    template.spec.unwrap_or_default()
 }
 
 /// The file with the public keys for ServiceAccount tokens. It is in the settings' ConfigMap, so a change restarts no
@@ -184,7 +194,7 @@ fn ours(cluster: &Cluster, group: &Group, given: &ObjectInputs) -> PodTemplateSp
     // Only settings that need a restart are hashed; the limits in the same file are read again while the node runs.
     let mut annotations = BTreeMap::from([(
         "tracing.vivace.dev/settings".to_owned(),
-        config_map::static_hash(cluster),
+        config_map::static_hash(cluster, group),
     )]);
     // Nodes reload S3 credentials at runtime; other stores need a restart.
     if let Some(hash) = &cluster.credentials_hash

@@ -1,4 +1,4 @@
-//! One StatefulSet per zone. Its update strategy is OnDelete, because the operator decides which pod restarts when.
+//! One StatefulSet per group. Its update strategy is OnDelete, because the operator decides which pod restarts when.
 
 use std::collections::BTreeMap;
 
@@ -10,9 +10,35 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::ObjectMeta;
 
 use super::overlay::Ignored;
-use super::{ObjectInputs, metadata, pod};
+use super::{ObjectInputs, metadata, missing_entries, pod};
 use crate::cluster::{Cluster, Group};
 use crate::names;
+
+/// The parts of a claim template that the spec decides, other than its size.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ClaimTemplate {
+    pub class: Option<String>,
+    pub labels: BTreeMap<String, String>,
+    pub annotations: BTreeMap<String, String>,
+}
+
+impl ClaimTemplate {
+    pub fn of(cluster: &Cluster) -> Self {
+        Self {
+            class: cluster.spec.persistence.storage_class_name.clone(),
+            labels: cluster.spec.common_metadata.labels.clone(),
+            annotations: cluster.spec.common_metadata.annotations.clone(),
+        }
+    }
+
+    /// Further labels and annotations do not count, because an admission webhook may add them to every new StatefulSet.
+    pub(crate) fn is_current(&self, cluster: &Cluster) -> bool {
+        let wanted = Self::of(cluster);
+        self.class == wanted.class
+            && missing_entries(&wanted.labels, Some(&self.labels)).is_empty()
+            && missing_entries(&wanted.annotations, Some(&self.annotations)).is_empty()
+    }
+}
 
 /// The StatefulSet of a group, the hash of its pod template, and the ignored parts of the overlay.
 pub(super) fn build(
@@ -66,17 +92,21 @@ fn claim(
     labels: BTreeMap<String, String>,
 ) -> PersistentVolumeClaim {
     let persistence = &cluster.spec.persistence;
-    // The API server refuses any change of a claim template: the existing size stays until the set is recreated.
+    // The API server refuses any change of a claim template: the existing one stays until the set is recreated.
+    let existing = given.claim_templates.get(set).cloned();
+    let mut template = existing.unwrap_or_else(|| ClaimTemplate::of(cluster));
+    template.labels.extend(labels);
     let size = given.templates.get(set).unwrap_or(&cluster.volume).clone();
     PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some("data".to_owned()),
-            labels: Some(labels),
+            labels: Some(template.labels),
+            annotations: Some(template.annotations).filter(|annotations| !annotations.is_empty()),
             ..ObjectMeta::default()
         },
         spec: Some(PersistentVolumeClaimSpec {
             access_modes: Some(persistence.access_modes.clone()),
-            storage_class_name: persistence.storage_class_name.clone(),
+            storage_class_name: template.class,
             resources: Some(VolumeResourceRequirements {
                 requests: Some([("storage".to_owned(), size)].into()),
                 limits: None,

@@ -1,29 +1,67 @@
-//! Decides from the API's fields whether a volume is lost with its machine.
+//! Decides from the API's fields whether a volume is tied to a machine, and lost with it.
 //!
 //! **Always holds:** a machine that is cordoned, not ready or cut off still counts. Only its Node's deletion, or the taint by
 //! which an administrator declares it out of service, takes it away. Whatever cannot be read is not lost. A volume of a
 //! zone is never lost: autoscalers leave a zone without machines until a pod needs one.
 
-use k8s_openapi::api::core::v1::{Node, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume};
+use k8s_openapi::api::core::v1::{Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume};
 use kube::Client;
 use kube::api::{Api, ListParams};
 
+use super::scheduler::is_selected;
 use crate::refusal::tolerate;
 
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 /// A volume that more machines can mount is not tied to those that are out of service.
 const MACHINES_MAX: u32 = 20;
 
+/// The machines that can mount a volume.
+#[derive(Debug, Clone)]
+pub(super) struct Reach {
+    /// `None` if every machine can.
+    pub(super) affinity: Option<NodeSelector>,
+}
+
+impl Reach {
+    /// The reach of the PersistentVolume `name`; `None` if that cannot be read.
+    pub(super) async fn read(client: &Client, name: &str) -> Result<Option<Self>, kube::Error> {
+        let volume = Api::<PersistentVolume>::all(client.clone()).get_opt(name).await;
+        Ok(tolerate(&[403], volume)?.flatten().map(|volume| Self {
+            affinity: volume.spec.and_then(|spec| spec.node_affinity?.required),
+        }))
+    }
+
+    /// Whether the volume is tied to single machines.
+    pub(super) fn is_local(&self) -> bool {
+        let affinity = self.affinity.as_ref();
+        affinity.is_some_and(|affinity| affinity.node_selector_terms.iter().all(names_machines))
+    }
+
+    pub(super) fn includes(&self, machine: &Node) -> bool {
+        is_selected(machine, self.affinity.as_ref())
+    }
+
+    /// The machines in reach, as far as `limit` for each term of the affinity allows.
+    pub(super) async fn machines(&self, client: &Client, limit: u32) -> Result<Vec<Node>, kube::Error> {
+        let api = Api::<Node>::all(client.clone());
+        let Some(affinity) = &self.affinity else {
+            return Ok(api.list(&ListParams::default().limit(limit)).await?.items);
+        };
+        let mut machines = Vec::new();
+        for term in &affinity.node_selector_terms {
+            machines.extend(api.list(&selection(term).limit(limit)).await?);
+        }
+        machines.retain(|machine| self.includes(machine));
+        Ok(machines)
+    }
+}
+
 /// Whether the PersistentVolume `name` is tied to machines of which none is left.
 pub(super) async fn has_none_for(client: &Client, name: &str) -> Result<bool, kube::Error> {
-    let volume = Api::<PersistentVolume>::all(client.clone()).get_opt(name).await;
-    let volume = tolerate(&[403], volume)?.flatten();
-    let Some(affinity) = volume.and_then(|volume| volume.spec?.node_affinity?.required) else {
+    let local = Reach::read(client, name).await?.filter(Reach::is_local);
+    let Some(affinity) = local.and_then(|reach| reach.affinity) else {
         return Ok(false);
     };
-    if !affinity.node_selector_terms.iter().all(names_machines) {
-        return Ok(false);
-    }
     for term in &affinity.node_selector_terms {
         let machines = Api::<Node>::all(client.clone()).list(&selection(term)).await;
         let Some(machines) = tolerate(&[403], machines)? else {

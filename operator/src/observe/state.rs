@@ -3,26 +3,28 @@
 //! Owns [`Observed`] and [`SavedState`]. Always holds: absence here means "not seen", never "not there"; only explicit
 //! evidence (a ring with a quorum, a claim that is lost) supports a conclusion. Not here: reading (`observe`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use admin_protocol::feature_level;
 use crds::TracingClusterStatus;
 use crds::cluster::status::{AutoscalingStatus, GroupStatus, MoveStatus, Operation, OperationKind};
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Toleration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::admin::{AccessView, NodeStatus, RaftId};
+use crate::admin::{AccessView, Member, NodeStatus, RaftId};
 use crate::cluster::adoption::StoredTenants;
 use crate::cluster::{Cluster, Lookups};
-use crate::objects::DiscoveredKinds;
 use crate::objects::client_tls::ClientCa;
 use crate::objects::endpoint::StorePods;
 use crate::objects::grafana::inventory::Grafanas;
 use crate::objects::prometheus::Prometheuses;
 use crate::objects::sidecar::Sidecars;
+use crate::objects::{ClaimTemplate, DiscoveredKinds};
 use crate::observe::certificates::{CertificateSecrets, CertificateState};
 use crate::observe::client_tls::{ClientTlsSecrets, ClientTlsState};
+use crate::observe::placement::Placement;
 use crate::observe::rollouts::Subscriber;
 use crate::observe::room::Room;
 use crate::observe::secrets::MissingSecret;
@@ -198,6 +200,7 @@ pub struct ExternalState {
     /// The data sources offer tokens to the Grafanas of all namespaces, since before version 0.3.
     pub shares_tokens_by_default: bool,
     pub missing_secrets: Vec<MissingSecret>,
+    pub placement: Placement,
     /// A free machine for a pod that should move.
     pub room: Option<Room>,
     /// The object store's own pods, as far as known.
@@ -213,6 +216,7 @@ pub struct ObservedSet {
     pub replicas: u32,
     /// Storage request of the claim template.
     pub template_bytes: Option<u64>,
+    pub claim_template: Option<ClaimTemplate>,
     /// Hash of the pod template.
     pub pod_hash: Option<String>,
     pub is_terminating: bool,
@@ -220,7 +224,7 @@ pub struct ObservedSet {
     pub refusal: Option<String>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct ObservedPod {
     pub uid: String,
     /// Hash of the template from which the pod was created.
@@ -236,6 +240,11 @@ pub struct ObservedPod {
     pub down_since: Option<Timestamp>,
     /// The Kubernetes node to which the pod is bound.
     pub machine: Option<String>,
+    pub tolerations: Vec<Toleration>,
+    /// The pod has the annotation [`crate::names::VOLUME_SCOPE`].
+    pub has_volume_scope: bool,
+    /// The pod has the annotation [`crate::names::DO_NOT_DISRUPT`], with any value.
+    pub has_disruption_choice: bool,
     /// No machine is left that could mount the pod's volume.
     pub is_volume_lost: bool,
     /// The pod has the annotation `retire`.
@@ -259,6 +268,9 @@ pub struct ObservedClaim {
     pub capacity_bytes: Option<u64>,
     /// The claim was bound, even if its volume is lost now.
     pub has_volume: bool,
+    /// The name of the PersistentVolume.
+    pub volume: Option<String>,
+    pub class: Option<String>,
     /// Why the claim is unbound.
     pub pending: Option<Pending>,
     /// The claim's phase is `Lost`: its volume no longer exists.
@@ -320,7 +332,8 @@ impl Observed {
     pub fn shared_machine(&self, cluster: &Cluster) -> Option<(&str, Vec<&str>)> {
         let copies = cluster.replication_factor as usize;
         // With a zone for each copy, the nodes of one machine share no shard.
-        if copies < 2 || cluster.spec.topology.zones.len() >= copies {
+        let zones: BTreeSet<&String> = self.members().flat_map(|member| &member.zone).collect();
+        if copies < 2 || cluster.spec.topology.zones.len().max(zones.len()) >= copies {
             return None;
         }
         let mut machines = BTreeMap::<&str, Vec<&str>>::new();
@@ -330,6 +343,13 @@ impl Observed {
             }
         }
         machines.into_iter().find(|(_, pods)| pods.len() * 2 > copies)
+    }
+
+    /// The members of the ring, if a leader with a quorum has answered.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Member> {
+        let views = self.nodes.values().filter_map(|node| node.view.as_ref());
+        let leader = views.filter(|view| view.has_quorum).max_by_key(|view| view.term);
+        leader.into_iter().flat_map(|view| &view.members)
     }
 
     /// Whether any pod has an IP. The pod watch reports when the first one gets it.

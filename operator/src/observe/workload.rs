@@ -16,7 +16,7 @@ use kube::{Client, ResourceExt as _};
 use crate::cluster::locator::Locator;
 use crate::cluster::sizes;
 use crate::names;
-use crate::objects::{client_tls, missing_entries};
+use crate::objects::{ClaimTemplate, client_tls, missing_entries};
 use crate::observe::machines;
 use crate::observe::state::{ObservedClaim, ObservedPod, ObservedSet, Pending};
 use crate::ownership::Owner;
@@ -154,6 +154,11 @@ fn observed_set(set: &StatefulSet) -> ObservedSet {
             .and_then(|replicas| u32::try_from(replicas).ok())
             .unwrap_or(1),
         template_bytes: template.and_then(requested),
+        claim_template: template.map(|template| ClaimTemplate {
+            class: class_name(template).map(str::to_owned),
+            labels: template.labels().clone(),
+            annotations: template.annotations().clone(),
+        }),
         pod_hash: spec.and_then(|spec| {
             let annotations = spec.template.metadata.as_ref()?.annotations.as_ref()?;
             annotations.get(names::POD_HASH).cloned()
@@ -234,6 +239,8 @@ fn observed_claim(claim: &PersistentVolumeClaim, common: &CommonMetadata) -> Obs
         uid: claim.uid().unwrap_or_default(),
         version: claim.resource_version().unwrap_or_default(),
         has_volume: has_volume(claim),
+        volume: volume_name(claim).map(str::to_owned),
+        class: class_name(claim).map(str::to_owned),
         pending: None,
         requested_bytes: requested(claim).unwrap_or_default(),
         capacity_bytes: capacity,
@@ -284,6 +291,14 @@ pub(crate) fn observed_pod(pod: &Pod) -> ObservedPod {
             .map(|at| at.0)
             .filter(|_| ready.is_none()),
         machine: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
+        tolerations: pod
+            .spec
+            .iter()
+            .flat_map(|spec| spec.tolerations.clone())
+            .flatten()
+            .collect(),
+        has_volume_scope: annotation(names::VOLUME_SCOPE).is_some(),
+        has_disruption_choice: annotation(names::DO_NOT_DISRUPT).is_some(),
         is_volume_lost: false,
         is_retire_wanted: annotation(names::RETIRE).as_deref() == Some("true"),
         ip: status

@@ -1,17 +1,24 @@
-//! Pending PersistentVolumeClaims: explains why they are unbound, and recreates those with an outdated spec.
+//! Claim templates and pending claims: recreates those with an outdated spec, and explains why a claim is unbound.
 //!
-//! Such claims hold no data, so no node is disrupted and no lock is needed. A claim cannot be changed and outlives its
-//! StatefulSet; so a claim that is older than its StatefulSet reflects an earlier spec.
+//! A StatefulSet is recreated around its pods, and a pending claim holds no data, so no node is disrupted and no lock is
+//! needed. A claim cannot be changed and outlives its StatefulSet; so a claim that is older than its StatefulSet reflects
+//! an earlier spec.
 
 use super::{ClusterView, Due, PlannedAction, Stall};
 use crate::names;
 use crate::observe::state::Pending;
 
-/// The next object to recreate: first the StatefulSet, if its template asks for another size, then the claim.
+/// The next object to recreate: first the StatefulSet, if its template has another class or metadata, or another size
+/// for a claim that is still to come; then a pending claim.
 pub(super) fn refresh(view: &ClusterView<'_>) -> Option<PlannedAction> {
     view.slots().iter().find_map(|slot| {
         let set_name = names::set(&view.cluster.name, &slot.group);
         let set = view.observed.sets.get(&set_name).filter(|set| !set.is_terminating)?;
+        let template = set.claim_template.as_ref();
+        if template.is_some_and(|template| !template.is_current(view.cluster)) {
+            let uid = set.uid.clone();
+            return Some(PlannedAction::OrphanSet { set: set_name, uid });
+        }
         let claim = view.claim(&slot.pod);
         let has_volume = match claim {
             Some(claim) => claim.has_volume,
@@ -43,8 +50,8 @@ pub(super) fn pending_reason(view: &ClusterView<'_>, pod: &str) -> Option<String
     let name = names::claim(pod);
     Some(match claim.pending.as_ref()? {
         Pending::NoClass(class) => format!(
-            "volume claim {name} gets no volume: there is no StorageClass {class}. Create it, or delete this TracingCluster and create it \
-             with another spec.persistence.storageClassName (`kubectl get storageclass` lists them)"
+            "volume claim {name} gets no volume: there is no StorageClass {class}. Create it, or write another \
+             spec.persistence.storageClassName (`kubectl get storageclass` lists them)"
         ),
         Pending::Provisioner(message) => format!("volume claim {name} gets no volume: {message}"),
     })

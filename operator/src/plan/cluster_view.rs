@@ -14,6 +14,7 @@ use crate::admin::{Member, NodeStatus, RaftId, RingView, Role, StorageProblem, S
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::tls_secret;
+use crate::observe::placement::Obstacle;
 use crate::observe::state::{Observed, ObservedClaim, ObservedPod, SavedState};
 use crate::plan::autoscale::{self, Scaling};
 
@@ -138,6 +139,17 @@ impl<'a> ClusterView<'a> {
         self.observed.claims.get(&names::claim(pod))
     }
 
+    /// Why the pod could not be scheduled again with its volume.
+    pub(super) fn obstacle(&self, pod: &str) -> Option<&'a Obstacle> {
+        self.observed.external_state.placement.obstacles.get(pod)
+    }
+
+    /// The zone of a slot's group, or else that of its pod's machine.
+    pub fn zone_of(&self, slot: &Slot) -> Option<String> {
+        let of_machine = || self.observed.external_state.placement.zones.get(&slot.pod).cloned();
+        slot.zone.clone().or_else(of_machine)
+    }
+
     /// Why a pod is missing or not running, as Kubernetes or the node reports it.
     pub fn not_running_reason(&self, slot: &Slot) -> Option<String> {
         let Some(pod) = self.pod(&slot.pod) else {
@@ -151,6 +163,16 @@ impl<'a> ClusterView<'a> {
                 "its volume is on a cordoned machine; it moves to a free one after spec.persistence.autoReplaceAfter"
                     .to_owned(),
             );
+        }
+        let room = self.observed.external_state.room.as_ref();
+        if pod.machine.is_none() && room.is_some_and(|room| room.pod == slot.pod && !room.keeps_spread) {
+            return Some(format!(
+                "its volume is on a cordoned machine, and a move to any free one would give a zone the majority. Uncordon the \
+                 machine or add one in its zone; to move the node anyway, kubectl annotate trc {} {}={}",
+                self.cluster.name,
+                names::FORCE_REMOVE,
+                slot.pod
+            ));
         }
         if self.is_volume_lost(&slot.pod) {
             return Some("its volume is lost, or no machine is left that could mount it".to_owned());
@@ -245,7 +267,7 @@ impl<'a> ClusterView<'a> {
         Some(self.pod(&slot.pod)?.hash.as_ref() == Some(wanted))
     }
 
-    /// Whether the pod's zone is no longer in the spec.
+    /// Whether the pod's group is no longer in the spec.
     pub(super) fn is_removed(&self, slot: &Slot) -> bool {
         let mut groups = self.cluster.groups.iter();
         groups.any(|group| group.name == slot.group && group.is_removed)
@@ -279,7 +301,7 @@ impl<'a> ClusterView<'a> {
             .external_state
             .room
             .as_ref()
-            .is_some_and(|room| room.pod == pod && !room.keeps_volume);
+            .is_some_and(|room| room.pod == pod && !room.keeps_volume && room.keeps_spread);
         let is_replicated = self.cluster.replication_factor >= 3 && self.voters().count() >= 3;
         has_room && is_replicated && self.pod(pod).is_some_and(|pod| pod.machine.is_none())
     }
@@ -299,7 +321,7 @@ impl<'a> ClusterView<'a> {
             }
         }
         saved.lost_since = lost;
-        saved.last_move = super::spread::last_move(self);
+        saved.last_move = super::moves::last_move(self);
         saved.owner_seen_at = super::rebuild::owner_seen_at(self);
         saved.shards = saved.shards.or(self.cluster.shards);
         saved.finalized_version = saved.finalized_version.or_else(|| self.version_at_enabled_level());

@@ -16,6 +16,7 @@ pub(super) fn object_inputs(cluster: &Cluster, observed: &Observed, access: &Acc
     let saved = &observed.saved;
     let mut pods = Vec::new();
     let (mut templates, mut pod_hashes) = (BTreeMap::new(), BTreeMap::new());
+    let mut claim_templates = BTreeMap::new();
     for group in &cluster.groups {
         let set = names::set(&cluster.name, &group.name);
         let seen = observed.sets.get(&set);
@@ -23,6 +24,9 @@ pub(super) fn object_inputs(cluster: &Cluster, observed: &Observed, access: &Acc
         pods.push(applied_pods(cluster, wanted, seen.map(|set| set.replicas)));
         if let Some(hash) = seen.and_then(|set| set.pod_hash.clone()) {
             pod_hashes.insert(set.clone(), hash);
+        }
+        if let Some(template) = seen.and_then(|set| set.claim_template.clone()) {
+            claim_templates.insert(set.clone(), template);
         }
         if let Some(bytes) = seen.and_then(|set| set.template_bytes) {
             let size = if bytes == cluster.volume_bytes {
@@ -37,6 +41,8 @@ pub(super) fn object_inputs(cluster: &Cluster, observed: &Observed, access: &Acc
     ObjectInputs {
         pods,
         templates,
+        claim_templates,
+        has_zones: external_state.placement.machine_zones > 0,
         pod_hashes,
         served: external_state.served,
         sidecars: external_state.sidecars,

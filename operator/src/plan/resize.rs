@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crds::cluster::status::OperationKind;
 
-use super::{ClusterView, Due, Next, PlannedAction};
+use super::{ClusterView, Due, Next, PlannedAction, storage_class};
 use crate::names;
 use crate::observe::state::{ObservedClaim, ObservedSet, SavedState};
 
@@ -26,8 +26,8 @@ fn old_templates<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = (&'a Str
         .filter(move |(_, set)| set.template_bytes.is_some_and(|bytes| bytes < wanted))
 }
 
-/// The claims that have not reached the desired size. A terminating or lost claim is not expanded; its replacement gets the
-/// new size.
+/// The claims that have not reached the desired size. A claim that is terminating, lost or of a former class is left out; its
+/// replacement gets the new size.
 fn small_claims<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = (String, &'a ObservedClaim)> {
     let bytes = view.cluster.volume_bytes;
     view.slots().iter().filter_map(move |slot| {
@@ -36,7 +36,7 @@ fn small_claims<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = (String, 
         let is_small = claim.capacity_bytes.is_some_and(|capacity| capacity < bytes);
         let waits_for_pod = claim.is_resize_pending && claim.resize_error.is_none();
         let is_behind = claim.requested_bytes < bytes || (is_small && !waits_for_pod);
-        (is_live && is_behind).then(|| (names::claim(&slot.pod), claim))
+        (is_live && is_behind && !storage_class::is_outdated(view, slot)).then(|| (names::claim(&slot.pod), claim))
     })
 }
 

@@ -3,7 +3,8 @@
 //! Scale-up: a group gets a pod, whose empty node joins and receives shards on its own. The lock is held only while
 //! groups grow, so that unschedulable pods block no other operation. Scale-down: the node is drained; once it has no
 //! vote and no shards it is removed from the ring, and only then does its group shrink. Until then, reverting the spec
-//! cancels the removal. A zone that has left the spec counts for nothing: its nodes are replaced first, then removed.
+//! cancels the removal. The nodes of a group that has left the spec are replaced one at a time: a successor
+//! joins, and then one of them is removed.
 
 use std::time::Duration;
 
@@ -23,23 +24,28 @@ const DRAIN_MAX: Duration = Duration::from_secs(2 * 3600);
 /// How long the volume of a removed node is kept.
 const CLAIM_GRACE: Duration = Duration::from_secs(3600);
 
-/// The pods in the spec's zones.
-fn kept_pods(view: &ClusterView<'_>, saved: &SavedState) -> u32 {
+/// The number of pods to add now. Ready pods of a removed group count, but for the one that is being replaced.
+fn missing_pods(view: &ClusterView<'_>, saved: &SavedState) -> u32 {
     let groups = view.cluster.kept_groups();
-    groups.filter_map(|group| saved.groups.get(&group.name)).sum()
+    let kept: u32 = groups.filter_map(|group| saved.groups.get(&group.name)).sum();
+    let is_staying = |slot: &&Slot| view.is_removed(slot) && view.is_pod_ready(&slot.pod);
+    let staying = view.slots().iter().filter(is_staying).skip(1).count();
+    let staying = u32::try_from(staying).unwrap_or(u32::MAX);
+    view.replicas.saturating_sub(kept).saturating_sub(staying)
 }
 
 pub(super) fn up_due(view: &ClusterView<'_>) -> Due {
-    let pods = kept_pods(view, &view.observed.saved);
-    if pods >= view.replicas || view.ring().is_none() {
+    let missing = missing_pods(view, &view.observed.saved);
+    if missing == 0 || view.ring().is_none() {
         return Due::No;
     }
     if let Some(stall) = next(view, &view.observed.saved).and_then(|next| volume_kept(view, &next.pod)) {
         return Due::Blocked(stall);
     }
+    let pods = view.observed.saved.pods();
     Due::begin(
         OperationKind::ScaleUp,
-        format!("from {pods} to {} nodes", view.replicas),
+        format!("from {pods} to {} nodes", pods + missing),
     )
 }
 
@@ -55,7 +61,7 @@ pub(super) fn up(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     let step = u32::try_from(cluster.spec.autoscaling.scale_up.max_step)
         .unwrap_or(1)
         .max(1);
-    let missing = view.replicas.saturating_sub(kept_pods(view, saved)).min(step);
+    let missing = missing_pods(view, saved).min(step);
     if missing == 0 {
         return Next::done(saved);
     }
@@ -81,11 +87,14 @@ pub(super) fn up(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     Next::Save("Grow", Box::new(grown))
 }
 
-/// The next pod to add: in the group with the fewest pods, the first such group on a tie.
+/// The next pod to add: in the group with the fewest pods. On a tie it is in the zone of the node that it replaces, so
+/// that the spread stays, or else in the first such group.
 fn next(view: &ClusterView<'_>, saved: &SavedState) -> Option<Slot> {
     let pods = |name: &str| saved.groups.get(name).copied().unwrap_or_default();
     let groups = view.cluster.kept_groups();
-    let least = groups.min_by_key(|group| pods(&group.name))?;
+    let replaced = scale_down_candidate(view).filter(|slot| view.is_removed(slot));
+    let zone = replaced.and_then(|slot| view.zone_of(slot));
+    let least = groups.min_by_key(|group| (pods(&group.name), group.zone != zone))?;
     let ordinal = pods(&least.name);
     Some(Slot {
         pod: names::pod(&view.cluster.name, &least.name, ordinal),

@@ -3,7 +3,8 @@
 //!
 //! One node at a time, each after the health gate: learners, then voters, the leader last. A broken, outdated pod goes
 //! first and skips the gate, or a bad release could never be replaced. The lock is released between two nodes, so that
-//! a more urgent operation can run. A node that does not become ready stops the rollout.
+//! a more urgent operation can run. A node that does not become ready stops the rollout, and a healthy one
+//! whose pod could not be scheduled again waits.
 
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use super::gate::Disruption;
 use super::{ClusterView, Due, Next, PlannedAction, Stall, Target, annotation, deleted_claims, gate, window};
 use crate::admin::{Command, Drain, DrainMode, Member, Role, StorageProblem, storage_problem_in};
 use crate::names;
+use crate::observe::placement::Obstacle;
 use crate::observe::state::{ObservedPod, SavedState};
 use crate::version;
 
@@ -81,6 +83,11 @@ fn is_broken(view: &ClusterView<'_>, slot: &Slot) -> bool {
         .is_some_and(|pod| !pod.is_ready && !pod.is_terminating)
 }
 
+/// Why a healthy pod could not be scheduled again. A broken one has nothing to lose.
+fn obstacle<'a>(view: &ClusterView<'a>, slot: &Slot) -> Option<&'a Obstacle> {
+    view.obstacle(&slot.pod).filter(|_| !is_broken(view, slot))
+}
+
 /// Whether the upgrade strategy wants this pod replaced.
 fn is_outdated(view: &ClusterView<'_>, slot: &Slot) -> bool {
     if view.is_current(slot) != Some(false) {
@@ -118,7 +125,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
         return Due::Blocked(stall);
     }
     let mut outdated: Vec<&Slot> = view.slots().iter().filter(|slot| is_outdated(view, slot)).collect();
-    outdated.sort_by_key(|slot| order(view, slot));
+    outdated.sort_by_key(|slot| (obstacle(view, slot).is_some(), order(view, slot)));
     let Some(next) = outdated.first() else {
         return Due::No;
     };
@@ -133,6 +140,13 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
             Ok(Some(_)) if view.needs_restart_for_storage(next) => {}
             Ok(Some(_)) => return Due::No,
             Err(message) => return Due::stall("MaintenanceWindowInvalid", message),
+        }
+        if let Some(Obstacle { cause, .. }) = obstacle(view, next) {
+            return Due::Waits(format!(
+                "{} is not restarted, because it could not start again: {cause}, and no other can take it with its volume. \
+                 Make that machine fit, drain it, or revert the change",
+                next.pod
+            ));
         }
         if super::resize::delays_restart(view) && !view.needs_restart_for_storage(next) {
             return Due::Waits(format!("{} is restarted when its volume has grown", next.pod));
@@ -195,7 +209,7 @@ pub(super) fn held(view: &ClusterView<'_>) -> Option<String> {
 }
 
 /// The stall for a version change that the skew policy forbids.
-fn blocked(view: &ClusterView<'_>) -> Option<Stall> {
+pub(super) fn blocked(view: &ClusterView<'_>) -> Option<Stall> {
     let wanted = &view.cluster.version;
     let versions = view.observed.nodes.values().map(|node| node.version.as_str());
     let running = versions.min_by_key(|text| version::order(text))?;
@@ -218,6 +232,8 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     }
     match view.is_current(slot) {
         Some(false) if deleted_claims::forbids_restart(view, &slot.pod) => Next::done(saved),
+        // A drain that has begun is then a stray one, which is cancelled.
+        Some(false) if obstacle(view, slot).is_some() => Next::done(saved),
         Some(false) => replace(view, saved, slot, &pod.uid),
         _ => wait_until_ready(view, saved, slot, pod),
     }

@@ -83,10 +83,12 @@ fn drop_addresses(spec: &mut TracingClusterSpec) {
     spec.exposure.ingress = Default::default();
     spec.exposure.gateway = Default::default();
     spec.exposure.route = Default::default();
-    spec.pod_template
-        .metadata
-        .annotations
-        .retain(|key, _| !key.starts_with("external-dns."));
+    for annotations in [
+        &mut spec.pod_template.metadata.annotations,
+        &mut spec.common_metadata.annotations,
+    ] {
+        annotations.retain(|key, _| !key.starts_with("external-dns."));
+    }
     if spec.tls.secret_ref.take().is_some() {
         spec.tls.mode = TlsMode::SelfSigned;
     }

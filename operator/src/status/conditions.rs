@@ -27,6 +27,7 @@ mod certificates;
 mod client_tls;
 mod health;
 mod objects;
+mod placement;
 mod raft;
 mod recovery;
 pub(super) mod retention;
@@ -177,6 +178,7 @@ pub(super) fn conditions_of(
     paused_condition(conditions, cluster);
     health.set_bootstrapped(conditions);
     raft_conditions(conditions, view);
+    placement::conditions(conditions, view);
     health.set_storage_ready(conditions);
     claims_condition(conditions, view);
     volumes::condition(conditions, cluster, observed, applied);

@@ -57,7 +57,7 @@ fn begun(operation: &Operation, status: &TracingClusterStatus) -> Option<NewEven
         (OperationKind::Upgrade, Some(version)) => one("UpgradeStarted", &format!("restarts with version {version}")),
         (OperationKind::Upgrade, None) => one("UpgradeStarted", "restarts with another version"),
         (OperationKind::Restart, _) => one("RestartStarted", "restarts with changed settings or resources"),
-        (OperationKind::Move, _) => one("MoveStarted", "moves to a machine of its own"),
+        (OperationKind::Move, _) => one("MoveStarted", "moves to another machine, zone or storage class"),
         (OperationKind::Replace, _) => one("ReplaceStarted", "gets a new volume"),
         (OperationKind::Resize, _) => all("ResizeStarted", "volumes grow"),
         (OperationKind::RotateCA, _) => all("CARotationStarted", "the certificate authority is renewed"),

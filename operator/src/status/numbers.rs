@@ -111,7 +111,7 @@ pub(super) fn members(view: &ClusterView<'_>, decision: &Decision, before: &[Mem
             };
             MemberStatus {
                 pod: slot.pod.clone(),
-                zone: slot.zone.clone(),
+                zone: view.zone_of(slot).or_else(|| member?.zone.clone()),
                 raft_id: member.map(|member| member.raft_id.to_string()),
                 state,
                 role: match member.map(|member| member.role) {

@@ -968,6 +968,21 @@ spec:
         cluster_name: main
         cluster_namespace: tracing
         severity: critical
+    - alert: VivaceZoneMajority
+      annotations:
+        description: >-
+          Condition ZoneRedundant of the TracingCluster names the zone, and what keeps a
+          node from moving.
+        runbook_url: >-
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacezonemajority
+        summary: One zone holds a majority of the copies or votes, so its loss would stop writes.
+      expr: >-
+        max(tracing_operator_cluster_condition{cluster_namespace="tracing",cluster_name="main",condition="ZoneRedundant",status="False",reason!="SingleZone"}) > 0
+      for: 30m
+      labels:
+        cluster_name: main
+        cluster_namespace: tracing
+        severity: warning
     - alert: VivaceCertificateEnds
       annotations:
         description: >-

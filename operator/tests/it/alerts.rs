@@ -215,6 +215,8 @@ async fn the_rules_and_the_metrics_of_the_operators_faults_are_recorded() {
         "healthy",
         "pod_pending",
         "quorum_lost",
+        "zone_majority",
+        "single_zone",
         "stalled",
         "certificate_ends",
         "runs_fail",
@@ -234,6 +236,11 @@ async fn the_rules_and_the_metrics_of_the_operators_faults_are_recorded() {
             "quorum_lost" => {
                 let views = observed.nodes.values_mut().filter_map(|node| node.view.as_mut());
                 views.for_each(|view| (view.leader, view.has_quorum) = (None, false));
+            }
+            "zone_majority" | "single_zone" => {
+                let placement = &mut observed.external_state.placement;
+                placement.zones = observed.pods.keys().map(|pod| (pod.clone(), "a".to_owned())).collect();
+                placement.machine_zones = if state == "single_zone" { 1 } else { 2 };
             }
             "runs_fail" => counters.failures.store(1, std::sync::atomic::Ordering::Relaxed),
             _ => {}
@@ -255,6 +262,7 @@ async fn the_rules_and_the_metrics_of_the_operators_faults_are_recorded() {
             "\"Ready\"",
             "\"Stalled\"",
             "\"QuorumHealthy\"",
+            "\"ZoneRedundant\"",
             "_pods{",
             "_expiry_",
             "_errors_total",

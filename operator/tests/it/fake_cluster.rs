@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::{SignedDuration, Timestamp};
 use vivace_operator::admin::{Drain, LAG_MAX, MemberState, RaftId, Role, Shards};
 use vivace_operator::names;
+use vivace_operator::objects::ClaimTemplate;
 use vivace_operator::observe::state::SavedState;
 
 /// A violated invariant.
@@ -51,6 +52,8 @@ struct Set {
     replicas: u32,
     template: String,
     template_bytes: u64,
+    claim_template: ClaimTemplate,
+    created_at: Timestamp,
 }
 
 #[derive(Debug, Clone)]
@@ -101,6 +104,7 @@ struct Claim {
     gone_since: Option<Timestamp>,
     is_terminating: bool,
     bytes: u64,
+    class: Option<String>,
     retired: Option<String>,
     retired_at: Option<Timestamp>,
 }
@@ -207,6 +211,8 @@ pub(crate) struct FakeCluster {
     /// Hibernation: every pod is deleted, and no disk.
     pub(crate) is_hibernated: bool,
     pub(crate) shared_machine: Option<SharedMachine>,
+    /// The claim template with which StatefulSets are created.
+    pub(crate) claim_template: ClaimTemplate,
     certificates: Certificates,
     /// The user has requested a CA rotation.
     is_rotation_requested: bool,
@@ -242,6 +248,7 @@ impl FakeCluster {
             is_bucket_unavailable: false,
             is_hibernated: false,
             shared_machine: None,
+            claim_template: ClaimTemplate::default(),
             certificates: Certificates::default(),
             is_rotation_requested: false,
             ring: Ring::default(),

@@ -39,11 +39,10 @@ pub(crate) struct Operator {
 
 impl Operator {
     pub(crate) async fn new() -> Self {
-        Box::pin(Self::converged()).await
+        Box::pin(Self::of(converged())).await
     }
 
-    async fn converged() -> Self {
-        let (cluster, hashes, mut observed) = converged();
+    pub(crate) async fn of((cluster, hashes, mut observed): (Cluster, BTreeMap<String, String>, Observed)) -> Self {
         observed.certificates = CertificateState {
             ca_not_after: Some("2031-11-22T00:00:00.123456789Z".parse().unwrap()),
             leaf_not_after: Some("2027-02-22T00:00:00.5Z".parse().unwrap()),

@@ -1,4 +1,4 @@
-//! A fake Kubernetes API server with the features that the operator needs: list by label, apply, replace and delete,
+//! A fake Kubernetes API server with the features that the operator needs: list by label and field, apply, replace and delete,
 //! with uids, resource versions, finalizers, owner references and terminating namespaces. The only controller is the
 //! garbage collector, so a StatefulSet gets no pods.
 
@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use axum::Router;
-use axum::extract::{RawQuery, State};
+use axum::extract::{Query, State};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use crds::TracingCluster;
 use kube::runtime::events::{Recorder, Reporter};
@@ -85,16 +85,35 @@ pub(crate) fn merge(into: &mut Value, from: &Value) {
     }
 }
 
-/// Whether an object matches a label selector such as `a=b,c!=d,e`.
-fn is_selected(object: &Value, selector: &str) -> bool {
-    let label = |key: &str| object["metadata"]["labels"][key].as_str();
+/// The selectors of a list request.
+#[derive(Debug, Default, serde::Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Selectors {
+    label_selector: String,
+    field_selector: String,
+}
+
+impl Selectors {
+    fn matches(&self, object: &Value) -> bool {
+        let label = |key: &str| object["metadata"]["labels"][key].as_str();
+        let field = |path: &str| object.pointer(&format!("/{}", path.replace('.', "/")))?.as_str();
+        is_selected(&self.label_selector, label) && is_selected(&self.field_selector, field)
+    }
+}
+
+/// Whether values match a selector such as `a=b,c!=d,e`, or one set such as `a in (b,c)`.
+fn is_selected<'a>(selector: &str, value_of: impl Fn(&str) -> Option<&'a str>) -> bool {
+    if let Some((key, set)) = selector.split_once(" in (") {
+        let mut values = set.trim_end_matches(')').split(',');
+        return values.any(|value| value_of(key) == Some(value));
+    }
     let mut terms = selector.split(',').filter(|term| !term.is_empty());
     terms.all(|term| match (term.split_once("!="), term.split_once('=')) {
-        (Some((key, value)), _) => label(key) != Some(value),
-        (_, Some((key, value))) => label(key) == Some(value),
+        (Some((key, value)), _) => value_of(key) != Some(value),
+        (_, Some((key, value))) => value_of(key) == Some(value),
         _ => term
             .strip_prefix('!')
-            .map_or(label(term).is_some(), |key| label(key).is_none()),
+            .map_or(value_of(term).is_some(), |key| value_of(key).is_none()),
     })
 }
 
@@ -130,12 +149,12 @@ impl Store {
         (StatusCode::CREATED, response)
     }
 
-    fn list(&self, key: &Key, selector: &str) -> String {
+    fn list(&self, key: &Key, selectors: &Selectors) -> String {
         let found = self.objects.iter().filter(|((group, namespace, resource, _), object)| {
             *group == key.0
                 && (key.1.is_empty() || *namespace == key.1)
                 && *resource == key.2
-                && is_selected(object, selector)
+                && selectors.matches(object)
         });
         let items: Vec<&Value> = found.map(|(_, object)| object).collect();
         json!({"kind": "List", "apiVersion": "v1", "metadata": {"resourceVersion": "1"}, "items": items}).to_string()
@@ -176,7 +195,7 @@ impl Store {
         &mut self,
         method: &Method,
         target: Target,
-        selector: &str,
+        selectors: &Selectors,
         is_apply: bool,
         body: &str,
     ) -> (StatusCode, String) {
@@ -199,7 +218,7 @@ impl Store {
             return refusal(StatusCode::FORBIDDEN, "denied");
         }
         if key.3.is_empty() {
-            return (StatusCode::OK, self.list(&key, selector));
+            return (StatusCode::OK, self.list(&key, selectors));
         }
         let Some(found) = self.objects.get(&key).cloned() else {
             return match is_apply && sent["metadata"]["uid"].is_null() {
@@ -246,13 +265,9 @@ impl Kubernetes {
         let respond = async |State(store): State<Arc<Mutex<Store>>>,
                              method: Method,
                              uri: Uri,
-                             RawQuery(query): RawQuery,
+                             Query(selectors): Query<Selectors>,
                              headers: HeaderMap,
                              body: String| {
-            let query = query.unwrap_or_default();
-            let selector = query.split('&').find_map(|pair| pair.strip_prefix("labelSelector="));
-            let selector = selector.unwrap_or_default().replace("%2F", "/").replace("%3D", "=");
-            let selector = selector.replace("%2C", ",").replace("%21", "!");
             let is_apply = headers
                 .get("content-type")
                 .is_some_and(|kind| kind.as_bytes().starts_with(b"application/apply"));
@@ -260,7 +275,7 @@ impl Kubernetes {
             store
                 .lock()
                 .unwrap()
-                .respond(&method, target, &selector, is_apply, &body)
+                .respond(&method, target, &selectors, is_apply, &body)
         };
         let server = Router::new().fallback(respond).with_state(store.clone());
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -314,7 +329,7 @@ impl Kubernetes {
         self.store
             .lock()
             .unwrap()
-            .respond(&Method::DELETE, target, "", false, "");
+            .respond(&Method::DELETE, target, &Selectors::default(), false, "");
     }
 
     pub(crate) fn get(&self, path: &str) -> Option<Value> {

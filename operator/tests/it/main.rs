@@ -29,6 +29,7 @@ mod monitoring;
 mod objects;
 mod orders;
 mod ownership;
+mod placement;
 mod platforms;
 mod protocols;
 mod recreated;

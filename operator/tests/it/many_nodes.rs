@@ -57,8 +57,10 @@ async fn each_claim_is_explained_by_its_own_latest_event() {
     let kubernetes = waiting_for_volumes(3).await;
     let event = |name: &str, ordinal: u32, minutes_ago: i64, message: &str| {
         let at = jiff::Timestamp::now() - jiff::SignedDuration::from_mins(minutes_ago);
-        let about = json!({"name": names::claim(&names::pod("shop", "node", ordinal))});
-        let object = json!({"involvedObject": about, "lastTimestamp": at, "message": message});
+        let about =
+            json!({"kind": "PersistentVolumeClaim", "name": names::claim(&names::pod("shop", "node", ordinal))});
+        let object =
+            json!({"involvedObject": about, "reason": "ProvisioningFailed", "lastTimestamp": at, "message": message});
         kubernetes.put(&format!("v1/a/events/{name}"), object);
     };
     event("a", 1, 1, "latest");

@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use crds::TracingCluster;
-use crds::cluster::status::{MemberStatus, OperationKind};
+use crds::cluster::status::OperationKind;
 use serde_json::{Value, json};
 use vivace_operator::cluster::tenants::Candidate;
 use vivace_operator::cluster::{Cluster, Lookups};
 use vivace_operator::names;
-use vivace_operator::objects::{ObjectInputs, build};
+use vivace_operator::objects::{ClaimTemplate, ObjectInputs, build};
 use vivace_operator::plan::{ClusterView, applied_pods, decide};
 use vivace_operator::validate::validate;
 
@@ -42,6 +42,7 @@ const TEXTS: &[&str] = &[
     "span.wrong",
     "7s",
     "404",
+    "10.0.0.0/8",
     "latest",
     "{ resource.wrong = 1 }",
     "sha256:0000000000000000000000000000000000000000000000000000000000000000",
@@ -49,6 +50,7 @@ const TEXTS: &[&str] = &[
 
 /// Specs with the sections that no example has.
 const MORE: &[&str] = &[
+    "{exposure: {service: {type: LoadBalancer, loadBalancerSourceRanges: [10.1.0.0/16]}}}",
     "{incidents: {receivers: [{name: a, type: Slack, secretName: a}]}}",
     "{backup: {storage: {type: GCS, gcs: {bucket: safe}, credentials: {secretRef: {name: a}}}}}",
     "{backup: {storage: {type: Azure, azure: {account: safe, container: safe}, credentials: {secretRef: {name: a}}}}}",
@@ -100,11 +102,6 @@ fn validated((cluster, tenant): &Resources, fake: &FakeCluster) -> Option<(Clust
     let mut resource: TracingCluster = serde_json::from_value(cluster.clone()).unwrap();
     let status = resource.status.insert(Default::default());
     fake.saved.write(status);
-    let zones = fake.saved.groups.keys().map(|zone| Some(zone.clone()));
-    status.members = Vec::from_iter(zones.map(|zone| MemberStatus {
-        zone,
-        ..MemberStatus::default()
-    }));
     let candidates = tenant.iter().map(|tenant| Candidate {
         tenant: serde_json::from_value(tenant.clone()).unwrap(),
         namespace_labels: BTreeMap::new(),
@@ -127,6 +124,7 @@ fn reconcile(resources: &Resources, fake: &mut FakeCluster) -> End {
         return End::Stalled;
     };
     fake.is_hibernated = cluster.spec.hibernated;
+    fake.claim_template = ClaimTemplate::of(&cluster);
     for tick in 0..TICKS_MAX {
         let mut observed = fake.observe();
         observed.is_spec_new = tick == 0;

@@ -9,6 +9,7 @@
 
 mod moves;
 mod recovery;
+mod replacements;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -19,7 +20,8 @@ use crds::cluster::storage::Recovery;
 use vivace_operator::admin::MemberState;
 use vivace_operator::cluster::{Cluster, Lookups};
 use vivace_operator::names;
-use vivace_operator::observe::state::Observed;
+use vivace_operator::objects::ClaimTemplate;
+use vivace_operator::observe::state::{Observed, SavedState};
 use vivace_operator::plan::{Decision, PlannedAction, applied_pods, approved_rebuild, decide};
 use vivace_operator::validate::validate;
 
@@ -76,6 +78,9 @@ struct DesiredState {
     zones: u32,
     template: String,
     volume: String,
+    class: Option<String>,
+    /// The groups in the status, which may have left the spec.
+    saved_groups: BTreeMap<String, u32>,
     /// The user's annotations on the resource.
     annotations: BTreeMap<String, String>,
     is_hibernated: bool,
@@ -95,6 +100,12 @@ impl DesiredState {
         cluster.metadata.annotations = Some(self.annotations.clone());
         cluster.spec.hibernated = self.is_hibernated;
         cluster.spec.storage.recovery = self.recovery;
+        cluster.spec.persistence.storage_class_name.clone_from(&self.class);
+        let saved = SavedState {
+            groups: self.saved_groups.clone(),
+            ..SavedState::default()
+        };
+        saved.write(cluster.status.insert(Default::default()));
         validate(&cluster, &Lookups::default(), &environment()).unwrap()
     }
 
@@ -144,6 +155,8 @@ impl Run {
             zones,
             template: "v1".to_owned(),
             volume: "20Gi".to_owned(),
+            class: None,
+            saved_groups: BTreeMap::new(),
             annotations: BTreeMap::new(),
             is_hibernated: false,
             recovery: Recovery::Manual,
@@ -162,6 +175,7 @@ impl Run {
     }
 
     fn cluster(&mut self) -> Rc<Cluster> {
+        self.desired.saved_groups.clone_from(&self.fake.saved.groups);
         match &self.cluster {
             Some((desired, cluster)) if *desired == self.desired => cluster.clone(),
             _ => {
@@ -281,6 +295,7 @@ impl Run {
         let observed = self.with_seeded_bug(observed);
         let cluster = self.cluster();
         self.fake.is_hibernated = cluster.spec.hibernated;
+        self.fake.claim_template = ClaimTemplate::of(&cluster);
         let hashes = self.desired.hashes(&cluster);
         let mut is_written = false;
         self.fake.is_rebuild_approved = approved_rebuild(&cluster, &observed).is_some();
@@ -517,7 +532,18 @@ impl Run {
 
 /// A settled cluster of three or more nodes: desired state, template hashes, and observed state.
 pub(crate) fn converged() -> (Cluster, BTreeMap<String, String>, Observed) {
+    outcome(Run::new(1, None))
+}
+
+/// Like [`converged`], for a cluster without zones.
+pub(crate) fn converged_pool(replicas: u32) -> (Cluster, BTreeMap<String, String>, Observed) {
     let mut run = Run::new(1, None);
+    run.desired.zones = 0;
+    run.desired.replicas = replicas;
+    outcome(run)
+}
+
+fn outcome(mut run: Run) -> (Cluster, BTreeMap<String, String>, Observed) {
     run.converge();
     let cluster = run.desired.cluster();
     let hashes = run.desired.hashes(&cluster);

@@ -252,11 +252,12 @@ fn pods_without_an_ip_are_not_polled_frequently() {
 
 #[test]
 fn a_node_leaves_its_volume_on_a_drained_machine_only_with_room_and_complete_copies() {
-    for (has_room, shards_behind, minutes, moves) in [
-        (true, 0, 31, true),
-        (true, 0, 29, false),
-        (false, 0, 31, false),
-        (true, 1, 31, false),
+    for (has_room, keeps_spread, shards_behind, minutes, moves) in [
+        (true, true, 0, 31, true),
+        (true, false, 0, 31, false),
+        (true, true, 0, 29, false),
+        (false, true, 0, 31, false),
+        (true, true, 1, 31, false),
     ] {
         let (mut cluster, hashes, mut observed) = converged();
         cluster.spec.persistence.auto_replace_after = crds::Period::new("30m");
@@ -266,6 +267,7 @@ fn a_node_leaves_its_volume_on_a_drained_machine_only_with_room_and_complete_cop
             pod,
             machine: "new".to_owned(),
             keeps_volume: false,
+            keeps_spread,
         });
         let members = observed
             .nodes
@@ -279,7 +281,7 @@ fn a_node_leaves_its_volume_on_a_drained_machine_only_with_room_and_complete_cop
         assert_eq!(
             matches!(action, Some(PlannedAction::DeleteClaim { .. })),
             moves,
-            "{has_room} {shards_behind} {minutes}"
+            "{has_room} {keeps_spread} {shards_behind} {minutes}"
         );
     }
 }

@@ -106,6 +106,7 @@ impl Scenario {
             created_at: None,
             replicas: self.pods,
             template_bytes: None,
+            claim_template: None,
             pod_hash: None,
             is_terminating: false,
             refusal: Some("no room".to_owned()),

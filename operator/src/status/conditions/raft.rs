@@ -1,9 +1,9 @@
-//! The conditions `QuorumHealthy`, `ReplicationHealthy` and `CopiesApart`, from the view of the ring's leader. Pure.
+//! The conditions `QuorumHealthy` and `ReplicationHealthy`, from the view of the ring's leader. Pure.
 
 use super::{Conditions, UNSEEN};
 use crate::admin::{Member, MemberState, RingView};
 use crate::cluster::Cluster;
-use crate::plan::{ClusterView, spread};
+use crate::plan::ClusterView;
 
 pub(super) fn raft_conditions(conditions: &mut Conditions<'_>, view: &ClusterView<'_>) {
     let cluster = view.cluster;
@@ -56,24 +56,6 @@ pub(super) fn raft_conditions(conditions: &mut Conditions<'_>, view: &ClusterVie
         }
     }
     replication(conditions, cluster, ring);
-    placement(conditions, view);
-}
-
-/// Warns if one machine may hold the majority of a shard's copies.
-fn placement(conditions: &mut Conditions<'_>, view: &ClusterView<'_>) {
-    if let Some((machine, pods)) = view.observed.shared_machine(view.cluster) {
-        let remedy = spread::room(view).map_or_else(str::to_owned, |room| {
-            format!(
-                "{} has room, and {} moves while all nodes are healthy",
-                room.machine, room.pod
-            )
-        });
-        let message = format!(
-            "machine {machine} runs {}, so its loss can take most copies of a shard: {remedy}",
-            pods.join(", ")
-        );
-        conditions.set("CopiesApart", false, "SharedMachine", message);
-    }
 }
 
 /// Sets whether every shard has the desired number of replicas.

@@ -17,6 +17,8 @@ impl FakeCluster {
             replicas: 0,
             template: template.to_owned(),
             template_bytes,
+            claim_template: self.claim_template.clone(),
+            created_at: self.now,
         });
         let before = set.replicas;
         set.template = template.to_owned();

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use vivace_operator::admin::{Command, DrainMode, Role};
+use vivace_operator::names;
 use vivace_operator::plan::PlannedAction;
 
 use super::{Claim, FakeCluster, Generation, RingMember, Violation};
@@ -155,6 +156,14 @@ impl FakeCluster {
         };
         if let Some((name, _)) = self.claims.iter().find(|(name, claim)| is_stray(name, claim)) {
             return Some(format!("{name} is unused and not retired"));
+        }
+        let class = &self.claim_template.class;
+        let has_former_class = |pod: &&String| {
+            let claim = self.claims.get(&names::claim(pod));
+            class.is_some() && claim.is_some_and(|claim| claim.class != *class)
+        };
+        if let Some(pod) = self.pods.keys().find(has_former_class) {
+            return Some(format!("{pod} has a volume of another class"));
         }
         if let Some((name, _)) = self
             .pods

@@ -26,6 +26,7 @@ impl FakeCluster {
             pod: pod.to_owned(),
             machine: "free".to_owned(),
             keeps_volume: shared.keeps_volume,
+            keeps_spread: true,
         })
     }
 
@@ -45,6 +46,9 @@ impl FakeCluster {
                 is_terminating: pod.is_terminating,
                 down_since: pod.down_since,
                 machine: (!is_volume_lost).then(|| format!("machine-of-{host}")),
+                tolerations: Vec::new(),
+                has_volume_scope: true,
+                has_disruption_choice: false,
                 is_volume_lost,
                 is_retire_wanted: false,
                 ip: None,
@@ -62,6 +66,8 @@ impl FakeCluster {
                 uid: claim.uid.to_string(),
                 version: String::new(),
                 has_volume: true,
+                volume: Some(claim.disk.to_string()),
+                class: claim.class.clone(),
                 missing_labels: BTreeMap::new(),
                 blocks_at: None,
                 used_as: None,
@@ -82,7 +88,8 @@ impl FakeCluster {
         let sets = self.sets.iter().map(|(name, set)| {
             let observed = ObservedSet {
                 uid: set.uid.to_string(),
-                created_at: None,
+                created_at: Some(set.created_at),
+                claim_template: Some(set.claim_template.clone()),
                 replicas: set.replicas,
                 template_bytes: Some(set.template_bytes),
                 pod_hash: Some(set.template.clone()),

@@ -6,7 +6,7 @@ use jiff::SignedDuration;
 use vivace_operator::admin::{LAG_MAX, MemberState, RaftId, Role};
 use vivace_operator::names;
 
-use super::{Claim, Disk, FakeCluster, Generation, Pod, Ring, RingMember, votes};
+use super::{Claim, Disk, FakeCluster, Generation, Pod, Ring, RingMember, Set, votes};
 
 impl FakeCluster {
     /// Advances Kubernetes and the nodes by one step.
@@ -45,15 +45,12 @@ impl FakeCluster {
     }
 
     fn tick_sets(&mut self) {
-        let wanted: Vec<(String, String, u64)> = self
+        let wanted: Vec<(String, Set)> = self
             .sets
             .iter()
-            .flat_map(|(name, set)| {
-                (0..set.replicas)
-                    .map(move |ordinal| (format!("{name}-{ordinal}"), set.template.clone(), set.template_bytes))
-            })
+            .flat_map(|(name, set)| (0..set.replicas).map(move |ordinal| (format!("{name}-{ordinal}"), set.clone())))
             .collect();
-        for (pod, template, bytes) in &wanted {
+        for (pod, set) in &wanted {
             if self.pods.contains_key(pod) {
                 continue;
             }
@@ -73,7 +70,8 @@ impl FakeCluster {
                         // An operator that recorded the previous volume's loss has yet to observe this one.
                         gone_since: self.saved.lost_since.contains_key(pod).then_some(self.now),
                         is_terminating: false,
-                        bytes: *bytes,
+                        bytes: set.template_bytes,
+                        class: set.claim_template.class.clone(),
                         retired: None,
                         retired_at: None,
                     };
@@ -83,7 +81,7 @@ impl FakeCluster {
             let uid = self.next_id();
             let created = Pod {
                 uid,
-                hash: template.clone(),
+                hash: set.template.clone(),
                 is_terminating: false,
                 starts_in: 2,
                 ready_since: None,

@@ -1,0 +1,91 @@
+//! Decides which node gets a volume of `spec.persistence.storageClassName` next. [`super::claims`] has recreated the
+//! StatefulSets with that class by then, and [`super::moves`] moves the node.
+//!
+//! **Always holds:** no volume is given up for a class that does not exist. Only a claim that is older than its StatefulSet
+//! is replaced, so one that a user or a webhook has given another class stays, and no node moves twice for one change.
+
+use super::{ClusterView, Due, Slot, moves};
+use crate::names;
+use crate::observe::state::ObservedSet;
+
+/// Why no node moves.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Hindrance {
+    ClassNotFound,
+    /// The spec allows no move now; the text is the remedy.
+    Spec(&'static str),
+    /// No machine would take any of the pods; the text is about the machine of one.
+    NoMachine(String),
+}
+
+impl Hindrance {
+    pub fn remedy(&self) -> String {
+        match self {
+            Self::ClassNotFound => "there is no such StorageClass. Create it, or correct \
+                                    spec.persistence.storageClassName (`kubectl get storageclass` lists them)"
+                .to_owned(),
+            Self::Spec(remedy) => (*remedy).to_owned(),
+            Self::NoMachine(cause) => format!("no machine would take the next pod, and {cause}"),
+        }
+    }
+}
+
+/// The slot's StatefulSet, if a claim that it creates now has the spec's class.
+fn current_set<'a>(view: &ClusterView<'a>, slot: &Slot) -> Option<&'a ObservedSet> {
+    let set = view.observed.sets.get(&names::set(&view.cluster.name, &slot.group))?;
+    let is_current = set.claim_template.as_ref()?.is_current(view.cluster);
+    (is_current && !set.is_terminating).then_some(set)
+}
+
+/// Whether the slot's volume is to be replaced by one of the spec's class.
+pub(super) fn is_outdated(view: &ClusterView<'_>, slot: &Slot) -> bool {
+    let wanted = &view.cluster.spec.persistence.storage_class_name;
+    let Some(claim) = view.claim(&slot.pod).filter(|claim| claim.has_volume) else {
+        return false;
+    };
+    let is_older = current_set(view, slot).is_none_or(|set| claim.created_at <= set.created_at);
+    wanted.is_some() && claim.class != *wanted && is_older && !view.is_removed(slot)
+}
+
+pub fn outdated<'a>(view: &'a ClusterView<'_>) -> Vec<&'a Slot> {
+    view.slots().iter().filter(|slot| is_outdated(view, slot)).collect()
+}
+
+/// The node to move; `None` if all have their class, or a StatefulSet is being recreated.
+pub fn next<'a>(view: &'a ClusterView<'_>) -> Result<Option<&'a Slot>, Hindrance> {
+    let outdated = outdated(view);
+    let Some(first) = outdated.first() else {
+        return Ok(None);
+    };
+    if view.observed.external_state.placement.lacks_storage_class {
+        return Err(Hindrance::ClassNotFound);
+    }
+    if let Some(remedy) = moves::deferral(view) {
+        return Err(Hindrance::Spec(remedy));
+    }
+    let obstacle = |slot: &Slot| view.obstacle(&slot.pod).filter(|obstacle| !obstacle.has_other_machine);
+    match outdated.iter().find(|slot| obstacle(slot).is_none()) {
+        Some(slot) => Ok(current_set(view, slot).map(|_| *slot)),
+        None => obstacle(first).map_or(Ok(None), |obstacle| Err(Hindrance::NoMachine(obstacle.cause.clone()))),
+    }
+}
+
+/// Describes the outdated volumes; `None` if there are none.
+pub fn progress(view: &ClusterView<'_>) -> Option<String> {
+    let class = view.cluster.spec.persistence.storage_class_name.as_ref()?;
+    let left = outdated(view).len();
+    (left > 0).then(|| format!("{left} of {} nodes await a volume of class {class}", view.slots().len()))
+}
+
+/// The wait of the outdated volumes while no node can move. A deferral by the spec is none.
+pub(super) fn wait(view: &ClusterView<'_>) -> Due {
+    let Some(progress) = progress(view) else { return Due::No };
+    match next(view) {
+        Ok(_) => Due::Waits(format!("{progress}; the next moves when all are healthy")),
+        Err(Hindrance::Spec(_)) => Due::No,
+        Err(hindrance @ Hindrance::NoMachine(_)) => Due::Waits(format!("{progress}: {}", hindrance.remedy())),
+        Err(hindrance @ Hindrance::ClassNotFound) => {
+            Due::stall("StorageClassNotFound", format!("{progress}: {}", hindrance.remedy()))
+        }
+    }
+}
