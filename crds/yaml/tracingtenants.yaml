@@ -329,13 +329,15 @@ spec:
                     type: object
                   ingestBurstBytes:
                     description: "Bytes that may arrive at once above the rate, at each node. Default: the cluster's. Change: live."
-                    maxLength: 14
-                    pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    maxLength: 18
+                    pattern: >-
+                      ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                     type: string
                   ingestBytesPerSecond:
                     description: "Decompressed OTLP bytes per second, of which each node accepts an equal part. Default: the cluster's. Change: live."
-                    maxLength: 14
-                    pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    maxLength: 18
+                    pattern: >-
+                      ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                     type: string
                   maxLiveTraces:
                     description: "Traces that may be live at once in one shard. Default: the cluster's. Change: live."
@@ -345,13 +347,16 @@ spec:
                     type: integer
                   maxSearchRange:
                     description: "Longest range of a search. Default: the cluster's. Change: live."
-                    maxLength: 7
-                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    maxLength: 35
+                    minLength: 2
+                    pattern: >-
+                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   maxTraceBytes:
                     description: "Bytes of one trace. Default: the cluster's. Change: live."
-                    maxLength: 14
-                    pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    maxLength: 18
+                    pattern: >-
+                      ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                     type: string
                   queryConcurrency:
                     description: "Queries that run at once on a node. Default: the cluster's. Change: live."
@@ -410,9 +415,11 @@ spec:
                 properties:
                   default:
                     description: "How long. Default: the cluster's retention.default; at most its retention.maximum. Change: live."
-                    maxLength: 7
+                    maxLength: 35
+                    minLength: 2
                     nullable: true
-                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    pattern: >-
+                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   erase:
                     description: "TraceQL searches; a trace that one of them finds is hidden, then removed from bucket and logs, which condition Erased reports. Name the attribute, not the secret. The cluster's queries apply too. Default: none. Change: live."
@@ -443,25 +450,28 @@ spec:
                     type: number
                   maxBytes:
                     description: "Size budget of this tenant: beyond it its oldest blocks are deleted, but never those of the last hour. Default: none. Change: live."
-                    maxLength: 14
-                    pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    maxLength: 18
+                    pattern: >-
+                      ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                     type: string
                   thinAfter:
                     description: "Age after which only the traces of keep and keepPercent remain; rates and percentiles still count all spans. A value that is not below the retention switches it off. Default: the cluster's. Change: live."
-                    maxLength: 7
+                    maxLength: 35
+                    minLength: 2
                     nullable: true
-                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    pattern: >-
+                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .default
                   message: "must be at least 1h: a wrong unit would delete everything"
                   reason: FieldValueInvalid
-                  rule: "!has(self.default) || (int(self.default.substring(0, self.default.size() - 1)) * (self.default.endsWith('w') ? 604800 : self.default.endsWith('d') ? 86400 : self.default.endsWith('h') ? 3600 : self.default.endsWith('m') ? 60 : 1)) >= 3600"
+                  rule: "!has(self.default) || (int('0' + self.default.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + self.default.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + self.default.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + self.default.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + self.default.find('[0-9]+s').find('[0-9]+')) * 1) >= 3600"
                 - fieldPath: .thinAfter
                   message: "must be at least 1h: a wrong unit would delete everything"
                   reason: FieldValueInvalid
-                  rule: "!has(self.thinAfter) || (int(self.thinAfter.substring(0, self.thinAfter.size() - 1)) * (self.thinAfter.endsWith('w') ? 604800 : self.thinAfter.endsWith('d') ? 86400 : self.thinAfter.endsWith('h') ? 3600 : self.thinAfter.endsWith('m') ? 60 : 1)) >= 3600"
+                  rule: "!has(self.thinAfter) || (int('0' + self.thinAfter.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + self.thinAfter.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + self.thinAfter.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + self.thinAfter.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + self.thinAfter.find('[0-9]+s').find('[0-9]+')) * 1) >= 3600"
                 - message: "default or erase or keep or keepPercent or thinAfter has no value: write one, or remove the key"
                   rule: >-
                     size(dyn(self)) == size([has(self.default), has(self.erase), has(self.keep),

@@ -485,8 +485,10 @@ spec:
                       cooldown:
                         default: 15m
                         description: "Time between two decisions to remove. Default: 15m. Change: live."
-                        maxLength: 7
-                        pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                        maxLength: 35
+                        minLength: 2
+                        pattern: >-
+                          ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                       enabled:
                         default: true
@@ -502,8 +504,10 @@ spec:
                       stabilization:
                         default: 30m
                         description: "How long the load must stay below the target. Default: 30m. Change: live."
-                        maxLength: 7
-                        pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                        maxLength: 35
+                        minLength: 2
+                        pattern: >-
+                          ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                     type: object
                   scaleUp:
@@ -512,8 +516,10 @@ spec:
                       cooldown:
                         default: 3m
                         description: "Time between two decisions to add. Default: 3m. Change: live."
-                        maxLength: 7
-                        pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                        maxLength: 35
+                        minLength: 2
+                        pattern: >-
+                          ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                       maxStep:
                         default: 3
@@ -525,8 +531,10 @@ spec:
                       stabilization:
                         default: 60s
                         description: "How long the load must stay above the target; rejected spans trigger a scale-up at once. Default: 60s. Change: live."
-                        maxLength: 7
-                        pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                        maxLength: 35
+                        minLength: 2
+                        pattern: >-
+                          ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                     type: object
                   targets:
@@ -546,8 +554,9 @@ spec:
                         type: integer
                       ingestBytesPerSecond:
                         description: "OTLP bytes per second, decompressed. Default: ignored. Change: live."
-                        maxLength: 14
-                        pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                        maxLength: 18
+                        pattern: >-
+                          ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                         type: string
                       memoryUtilization:
                         description: "Per cent of the memory limit. Default: ignored. Change: live."
@@ -579,13 +588,17 @@ spec:
                 properties:
                   interval:
                     description: "Time between two snapshots. Default: 1h. Change: rolling restart."
-                    maxLength: 7
-                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    maxLength: 35
+                    minLength: 2
+                    pattern: >-
+                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   maxAge:
                     description: "Age of the newest snapshot from which condition BackedUp is false and an alert fires. Default: three intervals. Change: live."
-                    maxLength: 7
-                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    maxLength: 35
+                    minLength: 2
+                    pattern: >-
+                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   restore:
                     description: "The snapshot with which this cluster begins: latest, or a name such as snapshot-12. Used only while its own prefix has no cluster. Default: none, it begins empty; with spec.storage.recovery Automatic, the latest if there is one. Change: live."
@@ -594,8 +607,10 @@ spec:
                     type: string
                   retention:
                     description: "How long a snapshot is kept after the next was made; an erasure takes this much longer. Default: 1d. Change: rolling restart."
-                    maxLength: 7
-                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    maxLength: 35
+                    minLength: 2
+                    pattern: >-
+                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   storage:
                     description: The backup's bucket, of any provider. Required.
@@ -627,6 +642,35 @@ spec:
                       credentials:
                         description: "Keys for this bucket. Default: the keys or the identity of spec.storage, which must then have the same type."
                         properties:
+                          secretKeys:
+                            description: The names of the keys in that Secret, if they are not the usual ones.
+                            properties:
+                              accessKeyId:
+                                description: "The access key id of S3. Default: access_key_id. Change: rolling restart."
+                                maxLength: 253
+                                pattern: ^[.]?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                                type: string
+                              accountKey:
+                                description: "The account key of Azure. Default: account_key. Change: rolling restart."
+                                maxLength: 253
+                                pattern: ^[.]?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                                type: string
+                              secretAccessKey:
+                                description: "The secret access key of S3. Default: access_key_secret. Change: rolling restart."
+                                maxLength: 253
+                                pattern: ^[.]?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                                type: string
+                              serviceAccountKey:
+                                description: "The service account key of GCS. Default: key.json. Change: rolling restart."
+                                maxLength: 253
+                                pattern: ^[.]?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                                type: string
+                              sessionToken:
+                                description: "The session token of S3. Default: session_token, if the Secret has that key. Change: rolling restart."
+                                maxLength: 253
+                                pattern: ^[.]?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                                type: string
+                            type: object
                           secretRef:
                             description: "Secret with the keys. S3: access_key_id and access_key_secret, and session_token for temporary keys. GCS: key.json. Azure: account_key. Required. Change: rolling restart; other keys in the same Secret are reloaded live."
                             properties:
@@ -748,8 +792,10 @@ spec:
                     type: string
                   verifyPeriod:
                     description: "The runs together read both copies of every object once in this time, and replace a damaged one. Default: 7d. Change: rolling restart."
-                    maxLength: 7
-                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    maxLength: 35
+                    minLength: 2
+                    pattern: >-
+                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                 required:
                 - storage
@@ -854,8 +900,28 @@ spec:
                   message: "clients present certificates only where there is TLS: set clientTls.mode"
                   reason: FieldValueForbidden
                   rule: "!has(self.clientCaRef) || (has(self.mode) ? self.mode : 'Disabled') != 'Disabled'"
+              commonMetadata:
+                description: >-
+                  Labels and annotations of every object that the operator creates for this
+                  cluster.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 1024
+                      type: string
+                    description: "Annotations. Default: none. Change: rolling restart; live for objects other than pods."
+                    maxProperties: 32
+                    type: object
+                  labels:
+                    additionalProperties:
+                      maxLength: 1024
+                      type: string
+                    description: "Labels. Default: none. Change: rolling restart; live for objects other than pods."
+                    maxProperties: 32
+                    type: object
+                type: object
               config:
-                description: "Node settings that are merged over the operator's, in the form of the node's settings file. A last resort: it shows as condition ConfigOverridden. Default: nothing. Change: live for limits, else rolling restart."
+                description: "Node settings that are merged over the operator's, in the form of the node's settings file. A last resort: it shows as condition ConfigOverridden. Its rules of redaction are added to those of limits.redact. Default: nothing. Change: live for limits, else rolling restart."
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               deletionPolicy:
@@ -1707,6 +1773,15 @@ spec:
                         maxLength: 253
                         minLength: 1
                         type: string
+                      loadBalancerSourceRanges:
+                        description: "Address ranges of the clients that the load balancer admits, such as 10.0.0.0/8. Default: all. Change: live."
+                        items:
+                          maxLength: 49
+                          pattern: ^[0-9a-fA-F:.]+/[0-9]{1,3}$
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: set
                       type:
                         default: ClusterIP
                         description: "Kind of Service. Default: ClusterIP. Change: live."
@@ -1716,6 +1791,11 @@ spec:
                         - LoadBalancer
                         type: string
                     type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .loadBalancerSourceRanges
+                      message: "restricts only a Service of type LoadBalancer: set that type, or use exposure.networkPolicy"
+                      reason: FieldValueInvalid
+                      rule: "size((has(self.loadBalancerSourceRanges) ? self.loadBalancerSourceRanges : [])) == 0 || (has(self.type) ? self.type : 'ClusterIP') == 'LoadBalancer'"
                 type: object
               grafana:
                 description: Grafana data sources and dashboards.
@@ -1937,8 +2017,10 @@ spec:
                       resyncPeriod:
                         default: 10m
                         description: "How often grafana-operator resynchronises them. Default: 10m. Change: live."
-                        maxLength: 7
-                        pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                        maxLength: 35
+                        minLength: 2
+                        pattern: >-
+                          ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                     type: object
                   publicUrl:
@@ -2144,13 +2226,15 @@ spec:
                     type: object
                   ingestBurstBytes:
                     description: "Bytes that may arrive at once above the rate, at each node; a single request larger than this is refused without retry. Default: the larger of 64Mi and ingestBytesPerSecond. Change: live."
-                    maxLength: 14
-                    pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    maxLength: 18
+                    pattern: >-
+                      ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                     type: string
                   ingestBytesPerSecond:
                     description: "Decompressed OTLP bytes per second that the cluster accepts from a tenant, each node an equal part; above it 429 with a retry delay. Default: 30M with auth.mode Header, else unlimited. Change: live."
-                    maxLength: 14
-                    pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    maxLength: 18
+                    pattern: >-
+                      ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                     type: string
                   maxLiveTraces:
                     description: "Traces of a tenant that may be live at once in one shard. Default: the node's, 100000. Change: live."
@@ -2160,27 +2244,32 @@ spec:
                     type: integer
                   maxSearchRange:
                     description: "Longest range of a search. Default: the node's, any. Change: live."
-                    maxLength: 7
-                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    maxLength: 35
+                    minLength: 2
+                    pattern: >-
+                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   maxTraceBytes:
                     default: 10Mi
                     description: "Bytes of one trace before further spans of it are refused. Default: 10Mi. Change: live."
-                    maxLength: 14
-                    pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    maxLength: 18
+                    pattern: >-
+                      ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                     type: string
                   maximum:
                     description: The highest limits that a TracingTenant may set.
                     properties:
                       ingestBurstBytes:
                         description: "Ceiling of ingestBurstBytes. Default: the larger of 64Mi and the ceiling of the rate, if that is set. Change: live."
-                        maxLength: 14
-                        pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                        maxLength: 18
+                        pattern: >-
+                          ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                         type: string
                       ingestBytesPerSecond:
                         description: "Ceiling of ingestBytesPerSecond. Default: no bound. Change: live."
-                        maxLength: 14
-                        pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                        maxLength: 18
+                        pattern: >-
+                          ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                         type: string
                       maxLiveTraces:
                         description: "Ceiling of maxLiveTraces. Default: no bound. Change: live."
@@ -2190,8 +2279,9 @@ spec:
                         type: integer
                       maxTraceBytes:
                         description: "Ceiling of maxTraceBytes. Default: no bound. Change: live."
-                        maxLength: 14
-                        pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                        maxLength: 18
+                        pattern: >-
+                          ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                         type: string
                       queryConcurrency:
                         description: "Ceiling of queryConcurrency. Default: no bound. Change: live."
@@ -2332,6 +2422,13 @@ spec:
                 maxItems: 32
                 type: array
                 x-kubernetes-list-type: atomic
+              nodeSelector:
+                additionalProperties:
+                  maxLength: 1024
+                  type: string
+                description: "Labels that a machine needs to run a node. Default: none. Change: rolling restart."
+                maxProperties: 32
+                type: object
               observability:
                 description: Monitoring and logging of the store itself.
                 properties:
@@ -2419,8 +2516,10 @@ spec:
                       interval:
                         default: 30s
                         description: "Time between two scrapes. Default: 30s. Change: live."
-                        maxLength: 7
-                        pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                        maxLength: 35
+                        minLength: 2
+                        pattern: >-
+                          ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                       labels:
                         additionalProperties:
@@ -2453,21 +2552,25 @@ spec:
                   autoReplaceAfter:
                     default: 30m
                     description: "How long a node may be without its volume, or wait for one on a drained machine, before the operator replaces it; 0s never. It does so only while everything the node held has another copy. Default: 30m. Change: live."
-                    maxLength: 7
-                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    maxLength: 35
+                    minLength: 2
+                    pattern: >-
+                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   maxSize:
                     description: "Size up to which a volume grows by itself, by half whenever it is three quarters full. The storage class must allow expansion. Default: none, nothing grows. Change: live."
-                    maxLength: 14
-                    pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    maxLength: 18
+                    pattern: >-
+                      ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                     type: string
                   size:
                     description: "Size of one node's volume; the log may take 60 % of it. Default: by size (demo 10Gi, small 20Gi, medium 50Gi, large 100Gi). Change: volumes grow in place, then a rolling restart; a smaller size applies to new volumes."
-                    maxLength: 14
-                    pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    maxLength: 18
+                    pattern: >-
+                      ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                     type: string
                   storageClassName:
-                    description: "Storage class. Default: the cluster's default class. Change: immutable."
+                    description: "Storage class. Default: the cluster's default class. Change: live; with three copies or more, nodes get volumes of the new class one at a time."
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -2489,7 +2592,7 @@ spec:
                   reason: FieldValueInvalid
                   rule: "!has(self.maxSize) || !quantity(self.maxSize).isLessThan(quantity(has(self.size) ? self.size : '1Gi'))"
               podTemplate:
-                description: "Overlay for the pod template: affinity, tolerations, priority, more containers and volumes."
+                description: "Overlay for the pod template: affinity, variables, more containers and volumes."
                 properties:
                   metadata:
                     description: Labels and annotations of the pods.
@@ -2510,10 +2613,15 @@ spec:
                         type: object
                     type: object
                   spec:
-                    description: "Part of a Kubernetes PodSpec; lists of named items are merged by name. Default: nothing. Change: rolling restart."
+                    description: "Part of a Kubernetes PodSpec; lists of named items are merged by name. With a wrong type or a new unknown key, the last good template stays in effect. Default: nothing. Change: rolling restart."
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
+              priorityClassName:
+                description: "PriorityClass of the pods. Default: that of Kubernetes. Change: rolling restart."
+                maxLength: 253
+                minLength: 1
+                type: string
               query:
                 description: Query APIs beside Tempo's.
                 properties:
@@ -2680,15 +2788,19 @@ spec:
                   default:
                     default: 14d
                     description: "Retention of tenants that set none. Default: 14d. Change: live."
-                    maxLength: 7
+                    maxLength: 35
+                    minLength: 2
                     nullable: true
-                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    pattern: >-
+                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   deleteGrace:
                     default: 6h
                     description: "Time between leaving the catalog and being deleted from the bucket; longer than the longest query. Default: 6h. Change: rolling restart."
-                    maxLength: 7
-                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    maxLength: 35
+                    minLength: 2
+                    pattern: >-
+                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   erase:
                     description: "TraceQL searches; a trace that one of them finds is hidden, then removed from bucket and logs, which condition Erased reports. Name the attribute, not the secret. Default: none. Change: live."
@@ -2719,39 +2831,45 @@ spec:
                     type: number
                   maxBytes:
                     description: "Size budget of all tenants together: beyond it the oldest blocks are deleted, but never those of the last hour. Default: none. Change: live."
-                    maxLength: 14
-                    pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    maxLength: 18
+                    pattern: >-
+                      ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                     type: string
                   maxBytesPerTenant:
                     description: "Size budget of each tenant. A TracingTenant may set a lower retention.maxBytes; a higher one is clamped. Default: none. Change: live."
-                    maxLength: 14
-                    pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    maxLength: 18
+                    pattern: >-
+                      ^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P))$
                     type: string
                   maximum:
                     description: "Longest retention of a TracingTenant; a longer one is clamped, which the tenant's status reports. Default: no bound. Change: live."
-                    maxLength: 7
-                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    maxLength: 35
+                    minLength: 2
+                    pattern: >-
+                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   thinAfter:
                     description: "Age after which only the traces of keep and keepPercent remain; rates and percentiles still count all spans. A value that is not below the retention switches it off. Default: all traces stay. Change: live."
-                    maxLength: 7
+                    maxLength: 35
+                    minLength: 2
                     nullable: true
-                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    pattern: >-
+                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .maximum
                   message: must not be below default
                   reason: FieldValueInvalid
-                  rule: "!has(self.maximum) || (int(self.maximum.substring(0, self.maximum.size() - 1)) * (self.maximum.endsWith('w') ? 604800 : self.maximum.endsWith('d') ? 86400 : self.maximum.endsWith('h') ? 3600 : self.maximum.endsWith('m') ? 60 : 1)) >= (int((has(self.default) ? self.default : '14d').substring(0, (has(self.default) ? self.default : '14d').size() - 1)) * ((has(self.default) ? self.default : '14d').endsWith('w') ? 604800 : (has(self.default) ? self.default : '14d').endsWith('d') ? 86400 : (has(self.default) ? self.default : '14d').endsWith('h') ? 3600 : (has(self.default) ? self.default : '14d').endsWith('m') ? 60 : 1))"
+                  rule: "!has(self.maximum) || (int('0' + self.maximum.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + self.maximum.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + self.maximum.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + self.maximum.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + self.maximum.find('[0-9]+s').find('[0-9]+')) * 1) >= (int('0' + (has(self.default) ? self.default : '14d').find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + (has(self.default) ? self.default : '14d').find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + (has(self.default) ? self.default : '14d').find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + (has(self.default) ? self.default : '14d').find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + (has(self.default) ? self.default : '14d').find('[0-9]+s').find('[0-9]+')) * 1)"
                 - fieldPath: .default
                   message: "must be at least 1h: a wrong unit would delete everything"
                   reason: FieldValueInvalid
-                  rule: "!has(self.default) || (int(self.default.substring(0, self.default.size() - 1)) * (self.default.endsWith('w') ? 604800 : self.default.endsWith('d') ? 86400 : self.default.endsWith('h') ? 3600 : self.default.endsWith('m') ? 60 : 1)) >= 3600"
+                  rule: "!has(self.default) || (int('0' + self.default.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + self.default.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + self.default.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + self.default.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + self.default.find('[0-9]+s').find('[0-9]+')) * 1) >= 3600"
                 - fieldPath: .thinAfter
                   message: "must be at least 1h: a wrong unit would delete everything"
                   reason: FieldValueInvalid
-                  rule: "!has(self.thinAfter) || (int(self.thinAfter.substring(0, self.thinAfter.size() - 1)) * (self.thinAfter.endsWith('w') ? 604800 : self.thinAfter.endsWith('d') ? 86400 : self.thinAfter.endsWith('h') ? 3600 : self.thinAfter.endsWith('m') ? 60 : 1)) >= 3600"
+                  rule: "!has(self.thinAfter) || (int('0' + self.thinAfter.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + self.thinAfter.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + self.thinAfter.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + self.thinAfter.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + self.thinAfter.find('[0-9]+s').find('[0-9]+')) * 1) >= 3600"
                 - message: "default or erase or keep or keepPercent or thinAfter has no value: write one, or remove the key"
                   rule: >-
                     size(dyn(self)) == size([has(self.default), has(self.deleteGrace),
@@ -2830,8 +2948,10 @@ spec:
                   interval:
                     default: 15s
                     description: "Time between two samples of a series, from 1s to 5m. Default: 15s. Change: live."
-                    maxLength: 7
-                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    maxLength: 35
+                    minLength: 2
+                    pattern: >-
+                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   maxLabelSets:
                     default: 10000
@@ -3080,6 +3200,37 @@ spec:
                         maxLength: 2048
                         pattern: ^arn:[^:]+:iam::[0-9]+:role/.+$
                         type: string
+                      secretKeys:
+                        description: >-
+                          The names of the keys in that Secret, if they are not the usual ones; with mode
+                          Static and only then.
+                        properties:
+                          accessKeyId:
+                            description: "The access key id of S3. Default: access_key_id. Change: rolling restart."
+                            maxLength: 253
+                            pattern: ^[.]?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                            type: string
+                          accountKey:
+                            description: "The account key of Azure. Default: account_key. Change: rolling restart."
+                            maxLength: 253
+                            pattern: ^[.]?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                            type: string
+                          secretAccessKey:
+                            description: "The secret access key of S3. Default: access_key_secret. Change: rolling restart."
+                            maxLength: 253
+                            pattern: ^[.]?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                            type: string
+                          serviceAccountKey:
+                            description: "The service account key of GCS. Default: key.json. Change: rolling restart."
+                            maxLength: 253
+                            pattern: ^[.]?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                            type: string
+                          sessionToken:
+                            description: "The session token of S3. Default: session_token, if the Secret has that key. Change: rolling restart."
+                            maxLength: 253
+                            pattern: ^[.]?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                            type: string
+                        type: object
                       secretRef:
                         description: "Secret with the keys, with mode Static and only then. S3: access_key_id, access_key_secret and session_token where there is one. GCS: key.json. Azure: account_key. Change: rolling restart; other keys in the same Secret are reloaded live with S3."
                         properties:
@@ -3213,6 +3364,10 @@ spec:
                   message: a Secret goes with credentials.mode Static, and only with it
                   reason: FieldValueForbidden
                   rule: "!has(self.credentials) || !has(self.credentials.secretRef) || ((has(self.credentials) && has(self.credentials.mode) ? self.credentials.mode : 'Static') == 'Static')"
+                - fieldPath: .credentials.secretKeys
+                  message: the keys of a Secret go with credentials.mode Static, and only with it
+                  reason: FieldValueForbidden
+                  rule: "!has(self.credentials) || !has(self.credentials.secretKeys) || ((has(self.credentials) && has(self.credentials.mode) ? self.credentials.mode : 'Static') == 'Static')"
                 - fieldPath: .credentials.roleArn
                   message: goes with type S3 and credentials.mode WorkloadIdentity, and only with them
                   reason: FieldValueForbidden
@@ -3249,14 +3404,18 @@ spec:
                   caDuration:
                     default: 1825d
                     description: "Lifetime of the operator's CA; it is rotated after 80 % of it, and both CAs are trusted meanwhile. Default: 1825d. Change: live, with the next CA."
-                    maxLength: 7
-                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    maxLength: 35
+                    minLength: 2
+                    pattern: >-
+                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   duration:
                     default: 90d
                     description: "Lifetime of a node's certificate. Default: 90d. Change: live, with the next certificate."
-                    maxLength: 7
-                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    maxLength: 35
+                    minLength: 2
+                    pattern: >-
+                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   issuerRef:
                     description: "cert-manager's issuer. Change: live."
@@ -3288,8 +3447,10 @@ spec:
                   renewBefore:
                     default: 30d
                     description: "How long before its expiry a certificate is renewed. Default: 30d. Change: live."
-                    maxLength: 7
-                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    maxLength: 35
+                    minLength: 2
+                    pattern: >-
+                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   secretRef:
                     description: "Secret with tls.crt, tls.key and ca.crt. Change: rolling restart; the Secret's content is reloaded live."
@@ -3315,11 +3476,56 @@ spec:
                 - fieldPath: .renewBefore
                   message: must be shorter than duration
                   reason: FieldValueInvalid
-                  rule: "(int((has(self.renewBefore) ? self.renewBefore : '30d').substring(0, (has(self.renewBefore) ? self.renewBefore : '30d').size() - 1)) * ((has(self.renewBefore) ? self.renewBefore : '30d').endsWith('w') ? 604800 : (has(self.renewBefore) ? self.renewBefore : '30d').endsWith('d') ? 86400 : (has(self.renewBefore) ? self.renewBefore : '30d').endsWith('h') ? 3600 : (has(self.renewBefore) ? self.renewBefore : '30d').endsWith('m') ? 60 : 1)) < (int((has(self.duration) ? self.duration : '90d').substring(0, (has(self.duration) ? self.duration : '90d').size() - 1)) * ((has(self.duration) ? self.duration : '90d').endsWith('w') ? 604800 : (has(self.duration) ? self.duration : '90d').endsWith('d') ? 86400 : (has(self.duration) ? self.duration : '90d').endsWith('h') ? 3600 : (has(self.duration) ? self.duration : '90d').endsWith('m') ? 60 : 1))"
+                  rule: "(int('0' + (has(self.renewBefore) ? self.renewBefore : '30d').find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + (has(self.renewBefore) ? self.renewBefore : '30d').find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + (has(self.renewBefore) ? self.renewBefore : '30d').find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + (has(self.renewBefore) ? self.renewBefore : '30d').find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + (has(self.renewBefore) ? self.renewBefore : '30d').find('[0-9]+s').find('[0-9]+')) * 1) < (int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+s').find('[0-9]+')) * 1)"
                 - fieldPath: .duration
                   message: must be shorter than caDuration
                   reason: FieldValueInvalid
-                  rule: "(int((has(self.duration) ? self.duration : '90d').substring(0, (has(self.duration) ? self.duration : '90d').size() - 1)) * ((has(self.duration) ? self.duration : '90d').endsWith('w') ? 604800 : (has(self.duration) ? self.duration : '90d').endsWith('d') ? 86400 : (has(self.duration) ? self.duration : '90d').endsWith('h') ? 3600 : (has(self.duration) ? self.duration : '90d').endsWith('m') ? 60 : 1)) < (int((has(self.caDuration) ? self.caDuration : '1825d').substring(0, (has(self.caDuration) ? self.caDuration : '1825d').size() - 1)) * ((has(self.caDuration) ? self.caDuration : '1825d').endsWith('w') ? 604800 : (has(self.caDuration) ? self.caDuration : '1825d').endsWith('d') ? 86400 : (has(self.caDuration) ? self.caDuration : '1825d').endsWith('h') ? 3600 : (has(self.caDuration) ? self.caDuration : '1825d').endsWith('m') ? 60 : 1))"
+                  rule: "(int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+s').find('[0-9]+')) * 1) < (int('0' + (has(self.caDuration) ? self.caDuration : '1825d').find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + (has(self.caDuration) ? self.caDuration : '1825d').find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + (has(self.caDuration) ? self.caDuration : '1825d').find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + (has(self.caDuration) ? self.caDuration : '1825d').find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + (has(self.caDuration) ? self.caDuration : '1825d').find('[0-9]+s').find('[0-9]+')) * 1)"
+              tolerations:
+                description: "Taints that the pods tolerate. Default: none. Change: rolling restart."
+                items:
+                  description: >-
+                    The pod this Toleration is attached to tolerates any taint that matches the
+                    triple <key,value,effect> using the matching operator <operator>.
+                  properties:
+                    effect:
+                      description: >-
+                        Effect indicates the taint effect to match. Empty means match all taint
+                        effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                      maxLength: 1024
+                      type: string
+                    key:
+                      description: >-
+                        Key is the taint key that the toleration applies to. Empty means match all
+                        taint keys. If the key is empty, operator must be Exists; this combination means to
+                        match all values and all keys.
+                      maxLength: 1024
+                      type: string
+                    operator:
+                      description: >-
+                        Operator represents a key's relationship to the value. Valid operators are
+                        Exists and Equal. Defaults to Equal. Exists is equivalent to wildcard for value, so
+                        that a pod can tolerate all taints of a particular category.
+                      maxLength: 1024
+                      type: string
+                    tolerationSeconds:
+                      description: >-
+                        TolerationSeconds represents the period of time the toleration (which must be
+                        of effect NoExecute, otherwise this field is ignored) tolerates the taint. By
+                        default, it is not set, which means tolerate the taint forever (do not evict). Zero
+                        and negative values will be treated as 0 (evict immediately) by the system.
+                      format: int64
+                      type: integer
+                    value:
+                      description: >-
+                        Value is the taint value the toleration matches to. If the operator is Exists,
+                        the value should be empty, otherwise just a regular string.
+                      maxLength: 1024
+                      type: string
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: atomic
               topology:
                 description: Zones and anti-affinity.
                 properties:
@@ -3338,7 +3544,7 @@ spec:
                     minLength: 1
                     type: string
                   zones:
-                    description: "Zones to spread nodes, voters and copies over. Default: none, all nodes in one pool. Change: live; the nodes of a zone that is left out are drained once others have joined."
+                    description: "Zones to which the nodes are pinned, an equal share to each. Default: none, and the nodes spread over the zones of the machines as far as these have room. Change: live; nodes are replaced one at a time."
                     items:
                       maxLength: 63
                       minLength: 1
@@ -3362,15 +3568,22 @@ spec:
                     description: "When rollouts may begin. Default: always. Change: live."
                     properties:
                       cron:
-                        description: "When it opens, in UTC: minute, hour, day of month, month, day of week. Required. Change: live."
+                        description: "When it opens, in timeZone: minute, hour, day of month, month, day of week. Required. Change: live."
                         maxLength: 128
                         pattern: ^([0-9*,/-]+ ){4}[0-9*,/-]+$
                         type: string
                       duration:
                         default: 2h
                         description: "How long it stays open; a restart that has begun is finished. Default: 2h. Change: live."
-                        maxLength: 7
-                        pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                        maxLength: 35
+                        minLength: 2
+                        pattern: >-
+                          ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                        type: string
+                      timeZone:
+                        description: "A name of the IANA time zone database, such as Europe/Berlin. Default: UTC. Change: live."
+                        maxLength: 64
+                        minLength: 1
                         type: string
                     required:
                     - cron
@@ -3392,8 +3605,10 @@ spec:
                   progressDeadline:
                     default: 30m
                     description: "How long any step of the operator may make no progress before the cluster is reported as stalled. Default: 30m. Change: live."
-                    maxLength: 7
-                    pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
+                    maxLength: 35
+                    minLength: 2
+                    pattern: >-
+                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   strategy:
                     default: Automatic
@@ -3441,9 +3656,9 @@ spec:
               reason: FieldValueForbidden
               rule: "(has(self.topology) && has(self.topology.zoneKey) ? self.topology.zoneKey : 'topology.kubernetes.io/zone') == (has(oldSelf.topology) && has(oldSelf.topology.zoneKey) ? oldSelf.topology.zoneKey : 'topology.kubernetes.io/zone')"
             - fieldPath: .topology.zones
-              message: "must be empty if it was at creation, and only then: the nodes' names depend on it"
+              message: "cannot change while the blocks are on the node's volume: move them into a bucket first"
               reason: FieldValueForbidden
-              rule: "(size((has(oldSelf.topology) && has(oldSelf.topology.zones) ? oldSelf.topology.zones : [])) == 0) == (size((has(self.topology) && has(self.topology.zones) ? self.topology.zones : [])) == 0)"
+              rule: "!(self.storage.type == 'Filesystem' || oldSelf.storage.type == 'Filesystem') || (has(oldSelf.topology) && has(oldSelf.topology.zones) ? oldSelf.topology.zones : []) == (has(self.topology) && has(self.topology.zones) ? self.topology.zones : [])"
             - fieldPath: .raft.voters
               message: "may change by one step of two at a time: 1, 3, 5, 7"
               reason: FieldValueInvalid
@@ -3453,9 +3668,9 @@ spec:
               reason: FieldValueForbidden
               rule: "self.storage.type != 'Filesystem' || ((has(self.replicas) ? self.replicas : ((has(self.size) ? self.size : 'small') == 'demo' ? 1 : 3)) == 1 && (has(self.replicationFactor) ? self.replicationFactor : ((has(self.size) ? self.size : 'small') == 'demo' ? 1 : 3)) == 1 && (has(self.autoscaling) && has(self.autoscaling.mode) ? self.autoscaling.mode : 'Disabled') == 'Disabled')"
             - fieldPath: .persistence.storageClassName
-              message: "is fixed at creation: volumes cannot change their class; replace nodes one by one instead"
+              message: "cannot change while the blocks are on the node's volume: move them into a bucket first"
               reason: FieldValueForbidden
-              rule: "(has(self.persistence) && has(self.persistence.storageClassName) ? self.persistence.storageClassName : '') == (has(oldSelf.persistence) && has(oldSelf.persistence.storageClassName) ? oldSelf.persistence.storageClassName : '')"
+              rule: "!(self.storage.type == 'Filesystem' || oldSelf.storage.type == 'Filesystem') || (has(oldSelf.persistence) && has(oldSelf.persistence.storageClassName) ? oldSelf.persistence.storageClassName : '') == (has(self.persistence) && has(self.persistence.storageClassName) ? self.persistence.storageClassName : '')"
             - fieldPath: .persistence.accessModes
               message: is fixed at creation
               reason: FieldValueForbidden
@@ -3487,14 +3702,16 @@ spec:
             - message: "auth or limits or retention has no value: write one, or remove the key"
               rule: >-
                 size(dyn(self)) == size([has(self.auth), has(self.autoscaling),
-                has(self.backup), has(self.clientTls), has(self.config), has(self.deletionPolicy),
-                has(self.exposure), has(self.grafana), has(self.hibernated), has(self.image),
-                has(self.incidents), has(self.limits), has(self.links), has(self.observability),
-                has(self.paused), has(self.persistence), has(self.podTemplate), has(self.query), has(self.raft),
+                has(self.backup), has(self.clientTls), has(self.commonMetadata), has(self.config),
+                has(self.deletionPolicy), has(self.exposure), has(self.grafana), has(self.hibernated),
+                has(self.image), has(self.incidents), has(self.limits), has(self.links),
+                has(self.nodeSelector), has(self.observability), has(self.paused), has(self.persistence),
+                has(self.podTemplate), has(self.priorityClassName), has(self.query), has(self.raft),
                 has(self.receivers), has(self.replicas), has(self.replicationFactor),
                 has(self.resources), has(self.retention), has(self.rollouts), has(self.serviceAccount),
                 has(self.size), has(self.spanMetrics), has(self.storage), has(self.tls),
-                has(self.topology), has(self.upgrade), has(self.version)].filter(isSet, isSet))
+                has(self.tolerations), has(self.topology), has(self.upgrade), has(self.version)].filter(isSet,
+                isSet))
           status:
             default:
               observedGeneration: -1
@@ -3720,7 +3937,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               effective:
-                description: Effective values, after the size preset and defaults.
+                description: Effective values, after the size preset, defaults and spec.config.
                 properties:
                   image:
                     description: Image of the nodes.
@@ -3730,6 +3947,14 @@ spec:
                     description: Folder in the bucket.
                     maxLength: 1024
                     type: string
+                  redact:
+                    description: The rules of redaction for all tenants, by their labels in metrics.
+                    items:
+                      maxLength: 1024
+                      type: string
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-list-type: atomic
                   replicas:
                     description: Nodes wanted.
                     format: int32
@@ -3869,7 +4094,9 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               lastMove:
-                description: The last attempt to move a node off a shared machine, while one is shared.
+                description: >-
+                  The last attempt to move a node to another machine, zone or storage class,
+                  while a move is needed.
                 properties:
                   at:
                     description: When the attempt began.
@@ -3975,7 +4202,7 @@ spec:
                       format: int64
                       type: integer
                     zone:
-                      description: Its zone.
+                      description: "Its zone: that of topology.zones, or else that of its machine."
                       maxLength: 1024
                       type: string
                   required:
