@@ -21,7 +21,7 @@ use vivace_e2e::stores::create_bucket;
 use vivace_e2e::tools::Tool;
 use vivace_image::Image;
 
-use super::scenarios::{Load, ScenarioContext, TENANT, machines, reverts};
+use super::scenarios::{Load, ScenarioContext, TENANT, machines, reverts, zones};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const CLUSTER: &str = "/apis/tracing.vivace.dev/v1alpha1/namespaces/default/tracingclusters/main";
@@ -169,6 +169,33 @@ async fn a_node_leaves_a_shared_machine_when_another_comes() {
     let logs = || read("tracing-system", "vivace-operator");
     let context = context_with_s3(&kubernetes, &s3, &logs);
     Box::pin(machines::with_a_shared_machine(&context, &mut kubernetes)).await;
+    kubernetes.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and Kubernetes"]
+async fn the_readmes_cluster_survives_the_loss_of_each_zone() {
+    let scratch = Scratch::new("real_node-zone-loss").unwrap();
+    let kubernetes = start(&scratch, &['a', 'b', 'c', 'a']).await;
+    let s3 = start_s3().await;
+    let logs = || logs(&kubernetes);
+    let context = context_with_s3(&kubernetes, &s3, &logs);
+    Box::pin(zones::each_zone_is_cut_off(&context, &kubernetes)).await;
+    kubernetes.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, Kubernetes and the last release's binary"]
+async fn a_cluster_of_the_last_release_gets_zones_and_another_storage_class() {
+    let former = Image::of(&full_image_name("vivace", "former"), &former_bin().unwrap()).unwrap();
+    let scratch = Scratch::new("real_node-zones").unwrap();
+    let mut kubernetes = start(&scratch, &['a', 'a', 'b']).await;
+    kubernetes.import(former).await.unwrap();
+    let s3 = start_s3().await;
+    let read = kubernetes.log_reader();
+    let logs = || read("tracing-system", "vivace-operator");
+    let context = context_with_s3(&kubernetes, &s3, &logs);
+    Box::pin(zones::zones_and_a_class_are_added(&context, &mut kubernetes)).await;
     kubernetes.stop().await.unwrap();
 }
 

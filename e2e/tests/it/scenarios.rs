@@ -11,6 +11,7 @@ mod load;
 pub(crate) mod machines;
 pub(crate) mod reverts;
 mod upgrade;
+pub(crate) mod zones;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

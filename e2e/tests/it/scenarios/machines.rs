@@ -16,7 +16,7 @@ use vivace_e2e::tools::Tool;
 use super::{CLUSTER, LONG_TIMEOUT, Load, PODS, ScenarioContext, TENANT, lifecycle};
 
 /// Runs a fault that ends with three copies, and reports on it.
-async fn scenario(context: &ScenarioContext<'_>, load: &Load, what: &str, fault: impl Future<Output = ()>) {
+pub(super) async fn scenario(context: &ScenarioContext<'_>, load: &Load, what: &str, fault: impl Future<Output = ()>) {
     let (began, mut said, mut restored) = (Instant::now(), Vec::<(u64, String)>::new(), Duration::ZERO);
     let watching = async {
         loop {
@@ -53,7 +53,7 @@ async fn scenario(context: &ScenarioContext<'_>, load: &Load, what: &str, fault:
     );
 }
 
-async fn begin(context: &ScenarioContext<'_>, seed: u64, spec: Value) -> (Arc<Ledger>, Load) {
+pub(super) async fn begin(context: &ScenarioContext<'_>, seed: u64, spec: Value) -> (Arc<Ledger>, Load) {
     let ledger = Arc::new(Ledger::new(Workload::starting_now(seed), [(0, TENANT.to_owned())]));
     let mut manifests = lifecycle::manifests(context);
     manifests[1]["spec"]["storage"]["prefix"] = json!(format!("run-{seed}"));
