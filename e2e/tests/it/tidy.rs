@@ -32,12 +32,16 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "vivace-block",
         &["classifier", "conventions", "counts", "model", "seeded-bugs"],
     ),
-    ("vivace-query", &["classifier", "conventions", "counts", "model"]),
+    (
+        "vivace-query",
+        &["classifier", "conventions", "counts", "fingerprint", "model"],
+    ),
     ("vivace-redaction", &["model", "query", "settings"]),
     // Protocols of other tracing systems: pure, without settings or storage.
     ("vivace-compat", &["model", "query", "wire"]),
     ("vivace-conventions", &[]),
-    ("vivace-classifier", &["conventions", "model"]),
+    ("vivace-fingerprint", &["conventions"]),
+    ("vivace-classifier", &["conventions", "fingerprint", "model"]),
     ("vivace-counts", &["classifier", "conventions", "model"]),
     ("vivace-span-metrics", &["conventions", "model", "settings"]),
     ("vivace-catalog", &["model", "seeded-bugs"]),
@@ -106,7 +110,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("vivace-summaries", &["block", "catalog", "counts", "model", "query"]),
     (
         "vivace-comparison",
-        &["classifier", "conventions", "counts", "model", "query"],
+        &["classifier", "conventions", "counts", "fingerprint", "model", "query"],
     ),
     (
         "vivace-lifecycle",

@@ -15,6 +15,11 @@ pub use name_limit::{NAMES_MAX, OTHER, VARIANTS_MAX, VariantCounter, folded_name
 pub use name_pattern::{ID, name_pattern};
 pub use status_code::{StatusCode, status_name};
 
+/// The classification rules of a tenant. With the built-in ones, each has a bit in a `u128`.
+pub const RULES_MAX: usize = 64;
+/// Their conditions on attributes, events and errors, likewise.
+pub const RULE_CONDITIONS_MAX: usize = 100;
+
 /// The other end of a call, by its service name or host.
 pub const PEER: [&str; 6] = [
     "service.peer.name",
@@ -35,6 +40,7 @@ pub const RPC_SERVICE: [&str; 1] = ["rpc.service"];
 pub const QUEUE: [&str; 2] = ["messaging.destination.name", "messaging.destination"];
 pub const DATABASE: [&str; 2] = ["db.system.name", "db.system"];
 pub const STATEMENT: [&str; 2] = ["db.query.text", "db.statement"];
+pub const COLLECTION: [&str; 2] = ["db.collection.name", "db.mongodb.collection"];
 /// The status of an HTTP or gRPC response.
 pub const STATUS: [&str; 5] = [
     "http.response.status_code",
@@ -77,14 +83,17 @@ pub fn url_host(url: &[u8]) -> Option<&[u8]> {
     authority.rsplit(|byte| *byte == b'@').next()
 }
 
+pub const METHODS: [&str; 9] = [
+    "GET", "HEAD", "POST", "PUT", "DELETE", "CONNECT", "OPTIONS", "TRACE", "PATCH",
+];
+
 /// Whether a span's name stands for many endpoints. HTTP spans without a route are named by their method alone, and
 /// catch-all routes by a wildcard.
 pub fn is_generic_name(name: &str) -> bool {
-    const METHODS: [&str; 10] = [
-        "GET", "HEAD", "POST", "PUT", "DELETE", "CONNECT", "OPTIONS", "TRACE", "PATCH", "HTTP",
-    ];
     let is_wildcard = |word: &str| word.ends_with("/*") || word.ends_with("/**") || word == "*";
-    let mut words = name.split_whitespace().filter(|word| !METHODS.contains(word));
+    let mut words = name
+        .split_whitespace()
+        .filter(|word| *word != "HTTP" && !METHODS.contains(word));
     words.all(is_wildcard)
 }
 

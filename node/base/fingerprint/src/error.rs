@@ -1,0 +1,200 @@
+//! The fingerprint of an error: its type, and the most informative of its messages.
+
+use conventions::{ERROR_MESSAGE, ERROR_TYPE, STATUS};
+
+use crate::message::{MESSAGE_BYTES_MAX, masked_message, without_colours};
+use crate::{Source, beginning};
+
+const MESSAGE_CHARS_MAX: usize = 200;
+const TYPE_BYTES_MAX: usize = 256;
+/// Words that say only that something has failed.
+const FILLERS: [&str; 23] = [
+    "a",
+    "an",
+    "the",
+    "of",
+    "with",
+    "has",
+    "http",
+    "code",
+    "status",
+    "type",
+    "error",
+    "errors",
+    "exception",
+    "failed",
+    "failure",
+    "occurred",
+    "unknown",
+    "unexpected",
+    "unhandled",
+    "internal",
+    "server",
+    "request",
+    "response",
+];
+/// With so many fillers, a single other word only names the library, as in `PostgreSQL error of type 'error' occurred`.
+const VAGUE_FILLERS_MIN: usize = 3;
+
+/// The texts of a span about its error. An absent one is empty.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct ErrorTexts<'a> {
+    pub exception_type: &'a str,
+    pub error_type: &'a str,
+    pub http_status: &'a str,
+    pub exception_message: &'a str,
+    pub status_message: &'a str,
+    pub error_message: &'a str,
+}
+
+impl<'a> ErrorTexts<'a> {
+    /// For each field in order: the places of its text, of which the first with a value counts.
+    pub fn sources() -> [Vec<Source>; 6] {
+        [
+            vec![Source::Event("exception.type")],
+            Source::of_span(&ERROR_TYPE),
+            Source::of_span(&STATUS[..2]),
+            vec![Source::Event("exception.message")],
+            vec![Source::StatusMessage],
+            Source::of_span(&ERROR_MESSAGE),
+        ]
+    }
+
+    /// From the texts at [`ErrorTexts::sources`].
+    pub fn new(texts: [&'a str; 6]) -> Self {
+        let [
+            exception_type,
+            error_type,
+            http_status,
+            exception_message,
+            status_message,
+            error_message,
+        ] = texts;
+        Self {
+            exception_type,
+            error_type,
+            http_status,
+            exception_message,
+            status_message,
+            error_message,
+        }
+    }
+
+    /// Whether the span has recorded an exception.
+    pub fn is_thrown(&self) -> bool {
+        !self.exception_type.is_empty() || !self.exception_message.is_empty()
+    }
+
+    /// Whether the texts say more than a response's status does.
+    pub fn tells_reason(&self) -> bool {
+        let has_type = Words::of(self.class()).informative > 0;
+        self.is_thrown() || has_type || Words::of(self.message()).informative > 0
+    }
+
+    /// The type and the message with `#` for its values, or the message alone if it names the type. Empty without either.
+    pub fn fingerprint(&self) -> String {
+        let class = self.class();
+        // The conventions make the status the type of an error that is no exception.
+        let is_http_error = (class.is_empty() || class == self.http_status)
+            && self.http_status.parse().is_ok_and(|code: u16| code >= 400);
+        let class = match is_http_error {
+            true => format!("HTTP {}", self.http_status),
+            false => without_colours(class),
+        };
+        let message = masked_message(without_type(self.message(), &class), MESSAGE_CHARS_MAX);
+        match (class.as_str(), message.as_str()) {
+            (_, "") => class,
+            _ if message.contains(&class) => message,
+            _ => format!("{class}: {message}"),
+        }
+    }
+
+    fn class(&self) -> &'a str {
+        let class = match self.exception_type {
+            "" => self.error_type,
+            thrown => thrown,
+        };
+        beginning(class, TYPE_BYTES_MAX)
+    }
+
+    fn message(&self) -> &'a str {
+        most_informative(&[self.exception_message, self.status_message, self.error_message])
+    }
+}
+
+/// Python and Java begin a message with the type, with or without its module.
+fn without_type<'m>(message: &'m str, class: &str) -> &'m str {
+    let short = class.rsplit(['.', '\\', ':']).next().unwrap_or(class);
+    let after = |name: &str| message.strip_prefix(name)?.strip_prefix(": ");
+    after(class).or_else(|| after(short)).unwrap_or(message)
+}
+
+struct Words {
+    informative: usize,
+    fillers: usize,
+}
+
+impl Words {
+    fn of(message: &str) -> Self {
+        let plain = without_colours(beginning(message, MESSAGE_BYTES_MAX));
+        let is_filler = |word: &&str| FILLERS.iter().any(|filler| filler.eq_ignore_ascii_case(word));
+        // Codes such as `40P01` are no words.
+        let words = plain.split(|c: char| !c.is_alphanumeric());
+        let words = words.filter(|word| !word.is_ascii() || word.starts_with(char::is_alphabetic));
+        let fillers = words.clone().filter(is_filler).count();
+        Self {
+            informative: words.count() - fillers,
+            fillers,
+        }
+    }
+}
+
+/// Whether a message gives a reason. `Internal Server Error` does not.
+pub fn is_informative(message: &str) -> bool {
+    let Words { informative, fillers } = Words::of(message);
+    informative > usize::from(fillers >= VAGUE_FILLERS_MIN)
+}
+
+/// The first of the messages that gives a reason, or else the first that is not empty.
+pub fn most_informative<'m>(messages: &[&'m str]) -> &'m str {
+    let mut present = messages.iter().copied().filter(|message| !message.is_empty());
+    let informative = present.clone().find(|message| is_informative(message));
+    informative.or_else(|| present.next()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_has_its_type_and_its_most_informative_message() {
+        let vague = "PostgreSQL error of type 'error' occurred (code: 40P01)";
+        for (texts, expected) in [
+            (["S3Error", "", "500", "no key a-17", "", ""], "S3Error: no key #"),
+            (["S3Error", "", "", "", "S3Error: try 2", ""], "S3Error: try #"),
+            (["db.Locked", "", "", "", "Locked: row 2", ""], "db.Locked: row #"),
+            (
+                ["KeyError", "", "", "'price'", "KeyError: 'price'", ""],
+                "KeyError: 'price'",
+            ),
+            (["", "503", "503", "", "", ""], "HTTP 503"),
+            (["", "", "200", "", "order 7 is gone", ""], "order # is gone"),
+            (["", "", "200", "", "", ""], ""),
+            (["", "", "", vague, "deadlock detected", ""], "deadlock detected"),
+            (["", "", "", vague, "", ""], vague),
+            (["", "", "", "EOF", "cannot load the profile", ""], "EOF"),
+            (["", "", "", "", "Internal Server Error", "disk full"], "disk full"),
+        ] {
+            assert_eq!(ErrorTexts::new(texts).fingerprint(), expected);
+        }
+    }
+
+    #[test]
+    fn the_name_of_a_status_is_no_reason() {
+        let with_message = |message| ErrorTexts::new(["", "500", "500", "", message, ""]).tells_reason();
+        assert_eq!(
+            ["", "internal_error", "HTTP 500", "no coupon"].map(with_message),
+            [false, false, false, true]
+        );
+    }
+}
