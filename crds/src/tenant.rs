@@ -167,7 +167,7 @@ section! {
         #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
         #[serde(skip_serializing_if = "Vec::is_empty")]
         redact: Vec<RedactRule> = Vec::new(),
-        /// Custom rules of health checks and failures. Replaces the cluster's overrides. Default: the cluster's. Change: live.
+        /// Corrections of what counts as a request, a call or a failure. Replaces the cluster's overrides. Default: the cluster's. Change: live.
         #[serde(skip_serializing_if = "Option::is_none")]
         classification: Option<Classification> = None,
     }

@@ -123,7 +123,7 @@ section! {
         #[schemars(length(max = 200), extend("x-kubernetes-list-type" = "atomic"))]
         #[serde(skip_serializing_if = "Vec::is_empty")]
         prices: Vec<ModelPrice> = Vec::new(),
-        /// Custom rules of health checks and failures. Default: the built-in rules. Change: live.
+        /// Corrections of what counts as a request, a call or a failure. Default: the built-in rules. Change: live.
         #[serde(skip_serializing_if = "Option::is_none")]
         classification: Option<Classification> = None,
     }

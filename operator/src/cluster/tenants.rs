@@ -15,6 +15,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt as _;
 use kube::core::{Selector, SelectorExt as _};
+use settings::classification::Classification;
 use settings::{ByteSize, LimitSettings, Limits, LimitsPatch};
 
 use crate::cluster::adoption::{self, StoredTenants};
@@ -396,6 +397,7 @@ fn limits(written: &TenantLimits) -> Result<LimitsPatch, (&'static str, String)>
     let rate = size("ingestBytesPerSecond", &written.ingest_bytes_per_second)?;
     let burst = size("ingestBurstBytes", &written.ingest_burst_bytes)?;
     let range = written.max_search_range.as_ref().map(read).transpose();
+    let classification = written.classification.as_ref().map(classification).transpose();
     Ok(LimitsPatch {
         ingest_rate: rate.map(Some),
         ingest_burst: burst.or_else(|| rate.map(|rate| rate.max(Limits::default().ingest_burst))),
@@ -403,18 +405,20 @@ fn limits(written: &TenantLimits) -> Result<LimitsPatch, (&'static str, String)>
         live_traces_max: count(written.max_live_traces),
         search_range_max: range.map_err(|message| ("maxSearchRange", message))?,
         queries_concurrent_max: count(written.query_concurrency),
-        classification: written.classification.clone().map(classification),
+        classification: classification.map_err(|message| ("classification", message))?,
         ..LimitsPatch::default()
     })
 }
 
-fn classification(written: crds::classification::Classification) -> settings::classification::Classification {
-    let mut overrides = settings::classification::Classification::default();
-    overrides.health_checks = written.health_checks;
-    overrides.not_health_checks = written.not_health_checks;
-    overrides.failure_codes = written.failure_codes;
-    overrides.success_codes = written.success_codes;
-    overrides
+/// The settings read the resource's names of the fields too. Errors: the problems that a node would refuse the section for.
+fn classification(written: &crds::classification::Classification) -> Result<Classification, String> {
+    let section: Classification = serde_json::to_value(written)
+        .and_then(serde_json::from_value)
+        .map_err(|error| error.to_string())?;
+    match section.validate() {
+        Ok(()) => Ok(section),
+        Err(problems) => Err(problems.to_string().replace("classification.", "").replace('\n', "; ")),
+    }
 }
 
 /// A size budget. The schema admits sizes beyond 64 bits, which no bucket reaches.

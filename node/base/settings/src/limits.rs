@@ -89,8 +89,8 @@ limits! {
         /// Prices of a million tokens for `llm:cost`, each with `model`, `input`, `output` and optionally `cached_input` and `cache_write`. The
         /// first whose `model` matches counts, and a tenant's list comes before the default one.
         prices: Vec<ModelPrice> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
-        /// Overrides of what counts as a health check or a failure: the lists `health_checks`, `not_health_checks`, `failure_codes`
-        /// and `success_codes`. A tenant's section replaces the default one.
+        /// Corrections of what counts as a request, a call or a failure: `rules`, and the lists `health_checks`, `not_health_checks`,
+        /// `failure_codes` and `success_codes`. A tenant's section replaces the default one.
         classification: Classification = Classification::default() => #[serde(skip_serializing_if = "is_unset")],
         /// Queries of this tenant that run at once on one node; more wait, then 429.
         queries_concurrent_max: u32 = 20,

@@ -245,3 +245,28 @@ fn own_and_inherited_limits_are_clamped_to_the_ceilings() {
         );
     }
 }
+
+#[test]
+fn every_field_of_a_classification_reaches_the_settings_and_a_bad_rule_is_named() {
+    let rule = "{name: a, match: {service: [a], scope: [b], name: [c], kind: server, attributes: {d: ['1']}, event: [e], error: [f]}, \
+                set: {role: health_check, failed: false, operationAttribute: g, peerAttribute: h, peerType: queue}}";
+    let section = format!(
+        "{{rules: [{rule}], healthChecks: [i], notHealthChecks: [j], failureCodes: ['429'], successCodes: ['501']}}"
+    );
+    let rendered = classification(&crate::test_yaml::parse(&section)).unwrap();
+    let expected = serde_json::json!({
+        "rules": [{
+            "name": "a",
+            "match": {
+                "service": ["a"], "scope": ["b"], "name": ["c"], "kind": "server", "attributes": {"d": ["1"]},
+                "event": ["e"], "error": ["f"],
+            },
+            "set": {"role": "health_check", "failed": false, "operation_attribute": "g", "peer_attribute": "h", "peer_type": "queue"},
+        }],
+        "health_checks": ["i"], "not_health_checks": ["j"], "failure_codes": ["429"], "success_codes": ["501"],
+    });
+    assert_eq!(serde_json::json!(rendered), expected);
+
+    let twice = classification(&crate::test_yaml::parse(&format!("{{rules: [{rule}, {rule}]}}")));
+    assert_eq!(twice.unwrap_err(), "rules[1].name: is the name of an earlier rule");
+}
