@@ -2185,7 +2185,7 @@ spec:
                 nullable: true
                 properties:
                   classification:
-                    description: "Custom rules of health checks and failures. Default: the built-in rules. Change: live."
+                    description: "Corrections of what counts as a request, a call or a failure. Default: the built-in rules. Change: live."
                     properties:
                       failureCodes:
                         description: "Status codes that are always failures, such as \"429\" or NOT_FOUND. Default: none. Change: live."
@@ -2211,6 +2211,143 @@ spec:
                           maxLength: 256
                           minLength: 1
                           type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      rules:
+                        description: "For each of a span's role, failure, operation and peer, the first matching rule that sets it decides. Default: none. Change: live."
+                        items:
+                          description: A rule that corrects the verdicts on the spans that it matches.
+                          properties:
+                            match:
+                              description: "The conditions that a span must meet. In each list, one pattern must match. Required. Change: live."
+                              minProperties: 1
+                              properties:
+                                attributes:
+                                  additionalProperties:
+                                    items:
+                                      maxLength: 1024
+                                      type: string
+                                    maxItems: 64
+                                    type: array
+                                  description: "By key: patterns for the value of a span attribute. Default: any. Change: live."
+                                  maxProperties: 64
+                                  type: object
+                                error:
+                                  description: "Patterns for the type or a message of an error or exception. Default: any. Change: live."
+                                  items:
+                                    maxLength: 256
+                                    minLength: 1
+                                    type: string
+                                  maxItems: 16
+                                  minItems: 1
+                                  type: array
+                                  x-kubernetes-list-type: atomic
+                                event:
+                                  description: "Patterns for the name of an event. Default: any. Change: live."
+                                  items:
+                                    maxLength: 256
+                                    minLength: 1
+                                    type: string
+                                  maxItems: 16
+                                  minItems: 1
+                                  type: array
+                                  x-kubernetes-list-type: atomic
+                                kind:
+                                  description: A span's kind.
+                                  enum:
+                                  - internal
+                                  - server
+                                  - client
+                                  - producer
+                                  - consumer
+                                  type: string
+                                name:
+                                  description: "Patterns for the span's name. Default: any. Change: live."
+                                  items:
+                                    maxLength: 256
+                                    minLength: 1
+                                    type: string
+                                  maxItems: 16
+                                  minItems: 1
+                                  type: array
+                                  x-kubernetes-list-type: atomic
+                                scope:
+                                  description: "Patterns for the name of the instrumentation scope. Default: any. Change: live."
+                                  items:
+                                    maxLength: 256
+                                    minLength: 1
+                                    type: string
+                                  maxItems: 16
+                                  minItems: 1
+                                  type: array
+                                  x-kubernetes-list-type: atomic
+                                service:
+                                  description: "Patterns for service.name. Default: any. Change: live."
+                                  items:
+                                    maxLength: 256
+                                    minLength: 1
+                                    type: string
+                                  maxItems: 16
+                                  minItems: 1
+                                  type: array
+                                  x-kubernetes-list-type: atomic
+                              type: object
+                            name:
+                              description: "The name by which a span's details and a dry run show the rule. Required. Change: live."
+                              maxLength: 256
+                              minLength: 1
+                              type: string
+                            set:
+                              description: "The verdicts that the span gets. Required. Change: live."
+                              minProperties: 1
+                              properties:
+                                failed:
+                                  description: "Whether the span has failed; false marks its error as expected. Default: unchanged. Change: live."
+                                  type: boolean
+                                operation:
+                                  description: "The name under which the request is counted. Default: unchanged. Change: live."
+                                  maxLength: 256
+                                  minLength: 1
+                                  type: string
+                                operationAttribute:
+                                  description: "The span attribute that has the operation. Default: unchanged. Change: live."
+                                  maxLength: 256
+                                  minLength: 1
+                                  type: string
+                                peer:
+                                  description: "The name of the call's host, database or queue. Default: unchanged. Change: live."
+                                  maxLength: 256
+                                  minLength: 1
+                                  type: string
+                                peerAttribute:
+                                  description: "The span attribute that has the peer. Default: unchanged. Change: live."
+                                  maxLength: 256
+                                  minLength: 1
+                                  type: string
+                                peerType:
+                                  description: The type of a call's peer.
+                                  enum:
+                                  - host
+                                  - database
+                                  - queue
+                                  type: string
+                                role:
+                                  description: A span's role.
+                                  enum:
+                                  - request
+                                  - call
+                                  - health_check
+                                  - detail
+                                  - connection
+                                  - poll
+                                  type: string
+                              type: object
+                          required:
+                          - match
+                          - name
+                          - set
+                          type: object
                         maxItems: 64
                         type: array
                         x-kubernetes-list-type: atomic
