@@ -1,19 +1,19 @@
 //! The attributes and events that the classifier reads, and the spans for which it needs each.
 //!
 //! Invariant: facts merge in any order, and [`Attribute::matters_to`] skips only values that cannot change a verdict. So columns
-//! and single values may be given in any order, provided that events come last.
+//! and single values may be given in any order, provided that events come last (`reading`).
 
 mod facts;
 mod signs;
 
-use conventions::{DATABASE, PEER, PORT, QUEUE, ROUTE, RPC_SERVICE, STATUS, URL};
-use model::column::{ColumnView, DictView, Rows, Values, slice_at};
+use conventions::{DATABASE, PEER, PORT, QUEUE, ROUTE, RPC_SERVICE, STATEMENT, STATUS, URL};
+use model::column::{DictView, Values, slice_at};
 use model::{Value, ValueRef};
 
 pub use self::facts::Facts;
-pub(crate) use self::facts::{Mark, Messaging};
-use crate::Classifier;
-use crate::libraries::ScopeQuirk;
+pub(crate) use self::facts::{Fact, Mark, Messaging};
+use crate::rule_table::RuleSet;
+use crate::rules::Rules;
 use crate::span::{CLIENT, CONSUMER, ERROR, INTERNAL, PRODUCER, Route, SERVER, Span, UNSET};
 
 /// How much of the verdicts a caller uses.
@@ -26,24 +26,34 @@ pub enum Extent {
 
 /// The place of a value in a span.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Source {
-    Span(&'static str),
+pub enum Source<'k> {
+    Span(&'k str),
     StatusMessage,
-    Event(&'static str),
+    Event(&'k str),
     EventName,
     /// Nanoseconds since the span's start.
     EventTime,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Meaning {
+pub(crate) enum Meaning {
+    /// Rules test it. This and the next two have an index into their table as their rank.
+    Condition,
+    /// Rules take an operation from it.
+    CopiedOperation,
+    CopiedPeer,
     HttpStatus,
     RpcStatus,
     /// Micrometer's `status` is an HTTP status only beside its `outcome`.
     Outcome,
     TaggedStatus,
     ErrorType,
+    /// OpenTracing's mark of a failure, which Envoy still uses.
+    ErrorTag,
     Database,
+    /// Shows that a call without a system or a host goes to a database.
+    DatabaseSign,
+    Statement,
     /// otelpgx names the preparation of a statement like the statement.
     Preparation,
     Broker,
@@ -53,6 +63,10 @@ enum Meaning {
     GraphQlOperation,
     GraphQlPath,
     Component,
+    /// The application of an Istio sidecar.
+    MeshService,
+    Route,
+    Method,
     Path,
     UserAgent,
     TemporaryQueue,
@@ -63,6 +77,8 @@ enum Meaning {
     Url,
     /// A gRPC call that got no connection has no address.
     FailedMethod,
+    /// The provider of a language model.
+    Provider,
     Port,
     Skipped,
     EventName,
@@ -80,8 +96,9 @@ const OF_REQUESTS: Keys = &[
     (Meaning::Outcome, &["outcome"]),
     (Meaning::TaggedStatus, &["status"]),
     (Meaning::ErrorType, &["error.type"]),
+    (Meaning::ErrorTag, &["error"]),
     (Meaning::Database, &DATABASE),
-    (Meaning::Database, &["jdbc.datasource.driver"]),
+    (Meaning::Database, &["jdbc.datasource.driver", "db.type"]),
     (Meaning::Preparation, &["pgx.prepare_stmt.name"]),
     (Meaning::Broker, &["messaging.system"]),
     (Meaning::Messaging, &["messaging.operation.type", "messaging.operation"]),
@@ -104,7 +121,10 @@ const OF_REQUESTS: Keys = &[
     (Meaning::GraphQlOperation, &["graphql.operation.type"]),
     (Meaning::GraphQlPath, &["graphql.field.path", "graphql.path"]),
     (Meaning::Component, &["component"]),
-    (Meaning::Path, &ROUTE),
+    (Meaning::MeshService, &["istio.canonical_service"]),
+    (Meaning::Route, ROUTE.split_at(1).0),
+    (Meaning::Method, &["http.request.method", "http.method"]),
+    (Meaning::Path, ROUTE.split_at(1).1),
     (
         Meaning::UserAgent,
         &["user_agent.original", "http.user_agent", "user_agent"],
@@ -126,13 +146,21 @@ const OF_PEERS: Keys = &[
     ),
     (Meaning::LogicalPeer, PEER.split_at(2).0),
     (Meaning::Host, PEER.split_at(2).1),
+    (Meaning::Host, &["out.host"]),
     (Meaning::Url, &URL),
     (Meaning::LogicalPeer, &RPC_SERVICE),
     (Meaning::FailedMethod, &["rpc.method"]),
+    (Meaning::Provider, &["gen_ai.provider.name", "gen_ai.system"]),
     (Meaning::Port, &PORT),
+    (
+        Meaning::DatabaseSign,
+        &["db.operation.name", "db.operation", "db.namespace", "db.name"],
+    ),
+    (Meaning::DatabaseSign, &STATEMENT),
+    (Meaning::Statement, &STATEMENT),
 ];
 
-const OF_OUTCOMES: [(Meaning, Source); 5] = [
+const OF_OUTCOMES: [(Meaning, Source<'static>); 5] = [
     (Meaning::Skipped, Source::StatusMessage),
     (Meaning::EventName, Source::EventName),
     (Meaning::EventTime, Source::EventTime),
@@ -142,58 +170,92 @@ const OF_OUTCOMES: [(Meaning, Source); 5] = [
 
 /// A value that the classifier reads.
 #[derive(Debug, Clone, Copy)]
-pub struct Attribute {
-    pub source: Source,
-    meaning: Meaning,
-    /// Of several attributes for one purpose, that of the lowest rank counts.
-    rank: u8,
+pub struct Attribute<'r> {
+    pub source: Source<'r>,
+    pub(crate) meaning: Meaning,
+    /// Of several attributes for one purpose, that of the lowest rank counts. A rule's text has the rank 0.
+    pub(crate) rank: u8,
 }
 
-impl Attribute {
-    /// In the order in which they are cheapest to give: a URL is parsed only for a span without a host.
-    pub fn all(extent: Extent) -> Vec<Self> {
-        let of_peers = if extent == Extent::All { OF_PEERS } else { &[] };
-        let lists = OF_REQUESTS.iter().chain(of_peers);
-        let of_spans = lists.flat_map(|(meaning, keys)| keys.iter().map(|key| (*meaning, Source::Span(key))));
-        let all = of_spans.chain(OF_OUTCOMES).zip(0..);
-        all.map(|((meaning, source), rank)| Self { source, meaning, rank })
+impl<'r> Attribute<'r> {
+    /// All that a classification by these rules may read. A source may repeat.
+    pub fn all(rules: &'r Rules, extent: Extent) -> Vec<Self> {
+        Self::of_conditions(rules, RuleSet::MAX)
+            .chain(Self::of_facts(rules, extent))
             .collect()
     }
 
-    pub fn key(self) -> Option<&'static str> {
+    /// The values that these rules test.
+    pub(crate) fn of_conditions(rules: &'r Rules, asked: RuleSet) -> impl Iterator<Item = Self> {
+        let all = rules.table().tests.iter().zip(0..);
+        all.filter(move |(tests, _)| tests.rules & asked != 0)
+            .map(|(tests, rank)| Self {
+                source: tests.source(),
+                meaning: Meaning::Condition,
+                rank,
+            })
+    }
+
+    /// In the order in which they are cheapest to give: a URL is parsed only for a span without a host.
+    pub(crate) fn of_facts(rules: &'r Rules, extent: Extent) -> Vec<Self> {
+        let copied = rules.table().copied_keys.iter().zip(0..).flat_map(|(key, rank)| {
+            let source = Source::Span(key);
+            [Meaning::CopiedOperation, Meaning::CopiedPeer].map(|meaning| Self { source, meaning, rank })
+        });
+        let of_peers = if extent == Extent::All { OF_PEERS } else { &[] };
+        let lists = OF_REQUESTS.iter().chain(of_peers);
+        let of_spans = lists.flat_map(|(meaning, keys)| keys.iter().map(|key| (*meaning, Source::Span(key))));
+        let built_in = of_spans.chain(OF_OUTCOMES).zip(1..);
+        copied
+            .chain(built_in.map(|((meaning, source), rank)| Self { source, meaning, rank }))
+            .collect()
+    }
+
+    pub fn key(self) -> Option<&'r str> {
         match self.source {
             Source::Span(key) | Source::Event(key) => Some(key),
             Source::StatusMessage | Source::EventName | Source::EventTime => None,
         }
     }
 
-    /// Whether its column is large and mostly not needed, so that it is not worth fetching ahead.
+    /// Whether its column is mostly not needed, so that it is not worth fetching ahead.
     pub fn is_rarely_needed(self) -> bool {
-        matches!(self.meaning, Meaning::Url | Meaning::Path | Meaning::Message)
-            || !matches!(self.source, Source::Span(_))
+        use Meaning::{Condition, DatabaseSign, Message, Method, Path, Statement, Url};
+        matches!(
+            self.meaning,
+            Condition | DatabaseSign | Message | Method | Path | Statement | Url
+        ) || !matches!(self.source, Source::Span(_))
     }
 
-    /// False only if no value could change a verdict.
-    #[inline]
-    pub fn matters_to(self, span: &Span) -> bool {
+    /// False only if no value could change a verdict. `reading` decides for the attributes of rules.
+    #[inline(always)]
+    pub(crate) fn matters_to(self, span: &Span) -> bool {
         let facts = &span.facts;
+        let may_call = || span.kind <= INTERNAL || span.is_client();
         match self.meaning {
-            Meaning::HttpStatus
+            Meaning::Condition
+            | Meaning::CopiedOperation
+            | Meaning::CopiedPeer
+            | Meaning::HttpStatus
             | Meaning::RpcStatus
             | Meaning::Outcome
             | Meaning::TaggedStatus
-            | Meaning::Component => true,
+            | Meaning::Component
+            | Meaning::MeshService => true,
             Meaning::GraphQlOperation | Meaning::GraphQlPath => span.kind <= SERVER,
-            Meaning::ErrorType => span.status == UNSET,
-            Meaning::Database => span.kind == CLIENT || span.kind <= INTERNAL,
-            Meaning::Broker | Meaning::Preparation => span.kind == CLIENT,
+            Meaning::ErrorType | Meaning::ErrorTag => span.status == UNSET,
+            Meaning::Database | Meaning::LogicalPeer | Meaning::Host => may_call(),
+            Meaning::DatabaseSign => span.is_client() && facts.database.text == 0 && facts.host.text == 0,
+            Meaning::Statement => facts.has(Mark::NestedInLibrary),
+            Meaning::Preparation => span.kind == CLIENT,
+            Meaning::Broker => span.is_client() || span.kind == PRODUCER,
             Meaning::Messaging | Meaning::Queue | Meaning::TemporaryQueue => span.kind != SERVER,
-            Meaning::Message => span.kind == CONSUMER && facts.messaging != Messaging::Process,
+            Meaning::Message => span.is_consumer() && facts.messaging != Messaging::Process,
+            Meaning::Method => span.kind == SERVER && span.name.route == Route::Absent,
             Meaning::Path => span.kind == SERVER && matches!(span.name.route, Route::Generic | Route::Absent),
-            Meaning::UserAgent => span.kind == SERVER,
-            Meaning::LogicalPeer | Meaning::Host => span.kind <= INTERNAL || span.kind == CLIENT,
-            Meaning::Url => span.kind == CLIENT && self.rank < facts.host.rank,
-            Meaning::Port => span.kind == CLIENT,
+            Meaning::Route | Meaning::UserAgent => span.kind == SERVER,
+            Meaning::Url => span.is_client() && self.rank < facts.host.rank,
+            Meaning::Port | Meaning::Provider => span.is_client(),
             Meaning::FailedMethod | Meaning::Skipped => span.kind == CLIENT && span.status == ERROR,
             Meaning::EventName => may_fail_by_event(span),
             Meaning::EventTime | Meaning::Escaped => facts.exceptions > 0,
@@ -204,62 +266,17 @@ impl Attribute {
 
 /// A response's code tells the outcome better than an exception does, which may have been handled.
 fn may_fail_by_event(span: &Span) -> bool {
-    let has_wrong_code = span.library.quirk == Some(ScopeQuirk::RecordsEscapeTwice);
     let may_be_request = match span.kind {
         SERVER | CONSUMER => true,
+        _ if span.is_declared_request() => true,
         CLIENT | PRODUCER => false,
         _ => span.is_root || span.facts.messaging == Messaging::Process || span.facts.has(Mark::GraphQlOperation),
     };
-    may_be_request && span.status == UNSET && (span.facts.code().is_none() || has_wrong_code)
-}
-
-impl Classifier {
-    /// Notes one value of a span.
-    pub fn value(&mut self, span: &mut Span, attribute: Attribute, value: ValueRef<'_>) {
-        if attribute.matters_to(span) {
-            self.fact(attribute, value).add_to(span);
-        }
-    }
-
-    /// Notes a column. `positions` has each row's position in `spans`, or a larger number.
-    pub fn column(&mut self, spans: &mut [Span], positions: &[u32], attribute: Attribute, column: ColumnView<'_>) {
-        let mut by_entry = match column.values {
-            Values::Dict { dict, .. } => vec![None; dict.len()],
-            _ => Vec::new(),
-        };
-        let mut by_number = hashbrown::HashMap::new();
-        for at in 0..column.values.len() {
-            let row = match column.rows {
-                Rows::All => at,
-                Rows::Sparse(rows) => rows[at] as usize,
-            };
-            let span = positions
-                .get(row)
-                .and_then(|position| spans.get_mut(*position as usize));
-            let Some(span) = span.filter(|span| attribute.matters_to(span)) else {
-                continue;
-            };
-            let mut read = || {
-                value_at(column.values, at)
-                    .map(|value| self.fact(attribute, value))
-                    .unwrap_or_default()
-            };
-            let fact = match column.values {
-                Values::Dict { ids, .. } if let Some(known) = by_entry.get_mut(ids[at] as usize) => {
-                    *known.get_or_insert_with(read)
-                }
-                Values::Int(numbers) if attribute.meaning == Meaning::Port => {
-                    *by_number.entry(numbers[at]).or_insert_with(read)
-                }
-                _ => read(),
-            };
-            fact.add_to(span);
-        }
-    }
+    may_be_request && span.status == UNSET && (span.facts.code().is_none() || span.ruled.records_escape_twice)
 }
 
 #[inline]
-fn value_at(values: Values<'_>, at: usize) -> Option<ValueRef<'_>> {
+pub(crate) fn value_at(values: Values<'_>, at: usize) -> Option<ValueRef<'_>> {
     Some(match values {
         Values::Dict { ids, dict } => {
             let id = Some(ids[at] as usize).filter(|id| *id < dict.len())?;

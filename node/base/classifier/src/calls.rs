@@ -3,17 +3,16 @@
 //! | an outgoing span inside another | counts |
 //! |---|---|
 //! | of the same sort, such as a driver's in an ORM's, or a sidecar's in an SDK's | the inner one: each is a round trip |
-//! | its transport, such as HTTP in a database call or a producer | the outer one |
-//! | any other | both |
+//! | its transport, such as HTTP in a database call or in a producer that names its broker or queue | the outer one |
+//! | another statement of the same library, one that a rule makes a call, or any other | both |
 
 use crate::attributes::Mark;
+use crate::rule::RuleRole;
 use crate::shape::Shape;
 use crate::span::Span;
 use crate::trees::{Layers, Links, Trees};
-use crate::verdict::{Call, Failure, Peer, Role};
-
-/// The earlier siblings among which a call's other layer is sought. Concurrent calls lie between the two.
-const SIBLINGS_MAX: usize = 8;
+use crate::twins::Siblings;
+use crate::verdict::{Basis, Call, Failure, Peer, Role};
 
 enum Nested {
     Layer,
@@ -21,11 +20,8 @@ enum Nested {
     Separate,
 }
 
-/// For each span, a linked list of the calls among its children, the latest first.
-struct Siblings {
-    last_child: Links,
-    previous: Links,
-    is_paired: Vec<bool>,
+fn is_declared_call(span: &Span) -> bool {
+    span.ruled.role == Some(RuleRole::Call)
 }
 
 impl Trees<'_> {
@@ -33,82 +29,101 @@ impl Trees<'_> {
         let count = self.spans.len();
         // The call that each span is, or is a part of.
         let mut calls = Links::new(count);
-        let mut siblings = Siblings {
-            last_child: Links::new(count),
-            previous: Links::new(count),
-            is_paired: vec![false; count],
-        };
+        let mut siblings = Siblings::new(count);
         let mut layers = Vec::new();
+        let mut prepares = false;
         for (at, span) in self.spans.iter().enumerate() {
+            prepares |= span.ruled.role == Some(RuleRole::Preparation);
             let outer = self.local_parents.get(at).and_then(|parent| calls.get(parent));
             let outer = outer.filter(|outer| self.starts_within(at, *outer));
             // While a database is down, its clients record no statement.
-            if self.shapes[at] == Shape::Connection && outer.is_none() && self.has_failed(at) {
+            let is_failed_connection = self.shapes[at] == Shape::Connection && outer.is_none() && self.has_failed(at);
+            if is_failed_connection {
                 self.shapes[at] = Shape::of_client(span);
+            }
+            // Not in `Shape::of`, so that no request depends on an attribute that names a peer.
+            if self.shapes[at] == Shape::Client && span.facts.host.text == 0 && span.facts.has(Mark::Database) {
+                self.shapes[at] = Shape::Database;
             }
             let shape = self.shapes[at];
             if !shape.is_outgoing() {
                 calls.set(at, outer.filter(|_| shape != Shape::Server && !shape.is_consuming()));
                 continue;
             }
-            let other_layer = match outer.map_or(Nested::Separate, |outer| self.nested(outer, at)) {
+            let pair = match outer.map_or(Nested::Separate, |outer| self.nested(outer, at)) {
                 Nested::Transport => {
                     calls.set(at, outer);
+                    self.verdicts[at].basis = Some(Basis::Transport);
                     continue;
                 }
-                Nested::Layer => outer,
-                Nested::Separate => self.twin(at, &mut siblings),
+                Nested::Layer => outer.map(|outer| Layers { outer, inner: at }),
+                Nested::Separate if is_declared_call(span) => None,
+                Nested::Separate => self.call_twin(at, &mut siblings),
             };
-            layers.extend(other_layer.map(|outer| Layers { outer, inner: at }));
+            layers.extend(pair);
             calls.set(at, Some(at));
-            self.verdicts[at].role = Role::Call;
-            self.verdicts[at].call = Some(call_of(span, shape));
+            let verdict = &mut self.verdicts[at];
+            verdict.role = Role::Call;
+            verdict.call = Some(call_of(span, shape));
+            verdict.basis = match is_failed_connection {
+                true => Some(Basis::FailedConnection),
+                false => (!is_declared_call(span)).then_some(Basis::OutgoingSpan),
+            };
+        }
+        layers.sort_by_key(|layers| layers.inner);
+        for &pair in &layers {
+            self.note_duplicate(pair);
+            if self.shapes[pair.inner] == Shape::Database {
+                self.verdicts[pair.inner].statement_at = Some(pair.outer as u32);
+            }
         }
         self.unwrap(&layers);
+        if prepares {
+            self.find_preparations();
+        }
         self.connect_services(&calls);
     }
 
     fn nested(&self, outer: usize, inner: usize) -> Nested {
-        let outer_host = self.spans[outer].facts.host;
-        let facts = &self.spans[inner].facts;
-        let is_other_host = outer_host.is_domain && facts.host.is_domain && outer_host.text != facts.host.text;
+        let [outer_span, span] = [outer, inner].map(|at| &self.spans[at]);
+        let [around, facts] = [&outer_span.facts, &span.facts];
+        let is_other_host = around.host.is_domain && facts.host.is_domain && around.host.text != facts.host.text;
+        let has_statements = around.statement != 0 && facts.statement != 0;
+        let is_other_statement =
+            has_statements && around.statement != facts.statement && outer_span.library == span.library;
+        let has_broker = around.queue.text != 0 || around.has(Mark::Broker);
         match (self.shapes[outer], self.shapes[inner]) {
+            _ if is_declared_call(span) => Nested::Separate,
             // An interceptor fetches a token, for example.
             (Shape::Remote, Shape::Remote) if is_other_host && !facts.has(Mark::Proxy) => Nested::Separate,
-            (outer, inner) if outer == inner || outer == Shape::Client => Nested::Layer,
+            // An ORM loads the relations of the rows that it has found.
+            (Shape::Database, Shape::Database) if is_other_statement => Nested::Separate,
+            (outer, inner) if outer == inner || outer == Shape::Client => match is_declared_call(outer_span) {
+                true => Nested::Transport,
+                false => Nested::Layer,
+            },
+            // A message bus runs a handler in its own process.
+            (Shape::Producer, _) if !has_broker => Nested::Separate,
             (_, Shape::Remote | Shape::Client) => Nested::Transport,
             _ => Nested::Separate,
         }
     }
 
-    /// The sibling in which another library has recorded the same call. An ORM that does not make its span the current one
-    /// leaves the driver's beside it.
-    fn twin(&self, at: usize, siblings: &mut Siblings) -> Option<usize> {
-        let parent = self.local_parents.get(at)?;
-        let span = &self.spans[at];
-        let latest = siblings.last_child.get(parent);
-        let is_twin = |earlier: &usize| {
-            let other = &self.spans[*earlier];
-            let encloses =
-                span.end_unix_nanos() <= other.end_unix_nanos() || span.start_unix_nanos == other.start_unix_nanos;
-            let has_same_peer = || match (self.shapes[*earlier], self.shapes[at]) {
-                (Shape::Database, Shape::Database) => other.facts.database.text == span.facts.database.text,
-                _ => false,
+    /// Gives each execution the statement that was prepared last among its siblings.
+    fn find_preparations(&mut self) {
+        let mut prepared = Links::new(self.spans.len());
+        for (at, span) in self.spans.iter().enumerate() {
+            let Some(parent) = self.local_parents.get(at) else {
+                continue;
             };
-            other.library != span.library && encloses && !siblings.is_paired[*earlier] && has_same_peer()
-        };
-        let twin = std::iter::successors(latest, |later| siblings.previous.get(*later))
-            .take(SIBLINGS_MAX)
-            .find(is_twin);
-        match twin {
-            Some(twin) => siblings.is_paired[twin] = true,
-            None if self.shapes[at] == Shape::Database => {
-                siblings.previous.set(at, latest);
-                siblings.last_child.set(parent, Some(at));
+            match span.ruled.role {
+                Some(RuleRole::Preparation) => prepared.set(parent, Some(at)),
+                Some(RuleRole::Execution) if let Some(preparation) = prepared.get(parent) => {
+                    self.verdicts[at].statement_at = Some(preparation as u32);
+                }
+                _ => {}
             }
-            None => {}
         }
-        twin
     }
 
     /// Joins each request to the call or the message that has caused it.
@@ -126,7 +141,9 @@ impl Trees<'_> {
             if let Some(sender) = sender.filter(|_| verdict.is_served() || is_first_of_service) {
                 let call = calls.get(sender).map(|call| self.deputies.get(call).unwrap_or(call));
                 let is_recorded = self.consumes(at, call) || call.is_some_and(|call| self.answers(at, call));
-                self.verdicts[at].stands_for_call = !is_recorded && self.spans[sender].service != span.service;
+                let is_work = !matches!(verdict.basis, Some(Basis::Instant | Basis::OpenConnection))
+                    && span.ruled.role != Some(RuleRole::Detail);
+                self.verdicts[at].stands_for_call = !is_recorded && is_work && self.service(sender) != self.service(at);
             }
         }
     }
@@ -145,7 +162,7 @@ impl Trees<'_> {
             && name != call.name
         {
             call.detail = name;
-            call.other = Some(self.spans[sending].service);
+            call.other = Some(self.service(sending));
             self.verdicts[at].call = Some(call);
         }
         call.name != 0 || call.detail != 0
@@ -153,7 +170,7 @@ impl Trees<'_> {
 
     /// Whether the span's service is the callee of `calling`.
     fn answers(&mut self, at: usize, calling: usize) -> bool {
-        let service = self.spans[at].service;
+        let service = self.service(at);
         let has_failed = self.verdicts[at].has_own_failure();
         let verdict = &mut self.verdicts[calling];
         let Some(call) = verdict.call.as_mut().filter(|_| self.shapes[calling].may_have_callee()) else {

@@ -1,16 +1,18 @@
 //! Decides what each span of a trace means: its role, whether it failed, and its peer. Pure.
 //!
 //! ```text
-//! spans as trees, with their attributes ─► shapes ─► own failures ─► requests ─► calls ─► a verdict for each span
+//! spans as trees ─► matching rules ─► facts of attributes ─► shapes, own failures ─► requests ─► calls ─► verdicts ─► errors' origins
 //! ```
 //! Instrumentation often records one request or call in several spans, its *layers*. One layer counts, and takes the failure and
-//! the names of the others. The general rules follow OpenTelemetry's semantic conventions, and `libraries` has the exceptions.
+//! the names of the others. The general rules follow OpenTelemetry's semantic conventions, and decide by evidence: scopes,
+//! statements, overlap in time and the mesh's identity. A [`Rule`] makes an exception: a tenant's, or one of `libraries`.
 //!
 //! Invariants:
 //! - Verdicts depend only on the trace and the [`Rules`], not on the order in which spans or attributes were given.
-//! - Roles depend only on the span's *segment*: the connected spans of its service. Other services contribute the caller and
-//!   the callee, so a view can remove them from stored counts, and a flush between two services changes no role. The exception
-//!   is an internal span at the top of a segment, which is a request only once its parent is known to be in another service.
+//! - Roles depend only on the spans of the span's own service. Other services contribute the caller and the callee, so a view
+//!   can remove them from stored counts. There are two exceptions. An internal span at the top of a *segment*, the connected
+//!   spans of a service, is a request only once its parent is known to be in another service. And the spans of a sidecar belong
+//!   to the segment of their application (`sidecars`).
 //! - The time is linear in the number of spans.
 //!
 //! A change to any verdict raises `rules::VERSION`. docs/query/classification.md has the rules for users.
@@ -20,14 +22,22 @@ mod calls;
 mod failure;
 mod health;
 mod libraries;
+pub mod origins;
+mod reading;
 mod requests;
+mod routes;
+mod rule;
+mod rule_table;
 mod rules;
+mod ruling;
 mod shape;
+mod sidecars;
 mod span;
 #[cfg(test)]
 mod tests;
 mod texts;
 mod trees;
+mod twins;
 mod verdict;
 
 use std::sync::Arc;
@@ -35,10 +45,16 @@ use std::sync::Arc;
 use model::ValueRef;
 
 pub use attributes::{Attribute, Extent, Facts, Source};
+pub use reading::Pass;
+pub use rule::{Conditions, Effects, PeerType, Rule, RuleRole, RuleText};
 pub use rules::{Overrides, Rules, RulesId, TenantRules};
+pub use ruling::Ruled;
 pub use span::{CLIENT, CONSUMER, ERROR, INTERNAL, Library, NO_PARENT, Name, PRODUCER, SERVER, Span};
-pub use verdict::{Call, Entry, Failure, Peer, Role, Verdict, peer_label};
+pub use verdict::{Basis, Call, Entry, Failure, Peer, Role, Verdict, peer_label};
 
+use rule_table::RuleSet;
+use ruling::{Rulings, set_at};
+use span::Route;
 use texts::{Numbered, Texts};
 use trees::Trees;
 
@@ -48,15 +64,22 @@ pub struct Classifier {
     rules: Arc<Rules>,
     texts: Texts,
     services: Numbered<Vec<Option<u32>>>,
+    rulings: Rulings,
 }
 
 impl Classifier {
     pub fn new(rules: Arc<Rules>) -> Self {
-        Self {
+        let mut classifier = Self {
             rules,
             texts: Texts::new(),
             services: Numbered::new(),
-        }
+            rulings: Rulings::new(),
+        };
+        // A span without a name, a scope or a service has their number 0.
+        classifier.name(b"");
+        classifier.library(b"");
+        classifier.service(&[]);
+        classifier
     }
 
     pub fn rules(&self) -> &Arc<Rules> {
@@ -76,9 +99,9 @@ impl Classifier {
         self.texts.get(number)
     }
 
-    /// The number of distinct texts, by which a caller bounds the memory.
+    /// The number of distinct texts and rulings, by which a caller bounds the memory.
     pub fn text_count(&self) -> usize {
-        self.texts.len()
+        self.texts.len() + self.rulings.all.len()
     }
 
     /// The number of the service that these resource attributes identify. The first is its name.
@@ -87,7 +110,16 @@ impl Classifier {
             .iter()
             .map(|value| value.map(|value| self.number(value)))
             .collect();
-        self.services.number(texts)
+        let service = self.services.number(texts);
+        if service as usize == self.rulings.by_service.len() {
+            let rules = self
+                .rules
+                .table()
+                .services
+                .accepting(self.service_name(service).as_bytes(), RuleSet::MAX);
+            self.rulings.by_service.push(rules);
+        }
+        service
     }
 
     /// By service: the texts of the values that [`Classifier::service`] got.
@@ -96,25 +128,49 @@ impl Classifier {
     }
 
     pub fn service_name(&self, service: u32) -> &str {
-        let name = self.services()[service as usize].first().copied().flatten();
-        self.text(name.unwrap_or(0))
+        self.text(self.service_text(service))
+    }
+
+    fn service_text(&self, service: u32) -> u32 {
+        let values = self.services().get(service as usize);
+        values.and_then(|values| *values.first()?).unwrap_or(0)
     }
 
     pub fn name(&mut self, name: &[u8]) -> Name {
         let number = self.texts.number(name);
-        Name::new(number, self.texts.get(number), &self.rules)
+        let text = self.texts.get(number);
+        let name = Name::new(number, text, &self.rules);
+        let names = &self.rules.table().names;
+        let among = match name.route {
+            Route::Absent => RuleSet::MAX,
+            _ => !self.rules.table().built_in,
+        };
+        set_at(
+            &mut self.rulings.by_name,
+            number,
+            names.accepting(text.as_bytes(), among),
+        );
+        name
     }
 
     /// `scope` is the name of an instrumentation scope.
     pub fn library(&mut self, scope: &[u8]) -> Library {
-        let number = self.texts.number(scope);
-        Library::new(number, self.texts.get(number))
+        let text = self.texts.number(scope);
+        let rules = self
+            .rules
+            .table()
+            .scopes
+            .accepting(self.texts.get(text).as_bytes(), RuleSet::MAX);
+        set_at(&mut self.rulings.by_scope, text, rules);
+        Library { text }
     }
 
-    /// A verdict for each span of some traces. Parents precede their children, and siblings ascend by start and id.
+    /// A verdict for each span of some traces, after [`Classifier::read`]. Parents precede their children, and siblings ascend by
+    /// start and id.
     pub fn classify(&self, spans: &[Span]) -> Vec<Verdict> {
-        let mut trees = Trees::new(spans, &self.rules);
+        let mut trees = Trees::new(spans, self);
         trees.find_requests();
+        trees.excuse_expected_errors();
         trees.find_calls();
         trees.verdicts
     }

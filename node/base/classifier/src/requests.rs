@@ -5,12 +5,16 @@
 //! | anything in a server span | the outer one, which has the time that the client has waited |
 //! | a poll in a consumer or a job | the outer one; the poll is a call |
 //! | a consumer in a poll or a batch; a server or consumer in a job | the inner one, of which there may be many |
+//! | one that a rule makes a request, or a job that starts long after the other has ended | both |
 
 use crate::attributes::{Mark, Messaging};
 use crate::shape::Shape;
-use crate::span::Route;
+use crate::span::{Route, SERVER};
 use crate::trees::{Layers, Links, Trees};
-use crate::verdict::{Call, Entry, Failure, Peer, Role};
+use crate::verdict::{Basis, Call, Entry, Failure, Peer, Role};
+
+/// An internal span that starts so long after its request has ended was queued. A task that only follows the response starts at once.
+const QUEUED_NANOS_MIN: u64 = 1_000_000_000;
 
 /// A span's ancestry within its segment.
 #[derive(Clone, Copy)]
@@ -31,6 +35,7 @@ struct Nesting {
 
 impl Trees<'_> {
     pub(crate) fn find_requests(&mut self) {
+        self.nest_server_twins();
         self.resolve_polls();
         let Nesting { wrapped, parts } = self.find_handlers();
         self.unwrap(&wrapped);
@@ -50,6 +55,7 @@ impl Trees<'_> {
             let has_message = has_sender || has_work[at] || span.has_links || span.facts.has(Mark::Message);
             if self.shapes[at] == Shape::Poll && !has_message {
                 self.shapes[at] = Shape::Connection;
+                self.verdicts[at].basis = Some(Basis::EmptyPoll);
             }
             if let Some(poll) = parent.filter(|parent| self.shapes[*parent] == Shape::Poll) {
                 match self.shapes[at] {
@@ -69,7 +75,7 @@ impl Trees<'_> {
             let parent = self.local_parents.get(at);
             let outer = parent.and_then(|parent| handlers.get(parent));
             let shape = self.shapes[at];
-            let is_job = shape == Shape::Internal && parent.is_none();
+            let is_job = shape == Shape::Internal && parent.is_none_or(|parent| self.was_queued(at, parent, outer));
             if is_job || shape == Shape::Server || shape.is_consuming() {
                 self.add_handler(at, outer, &mut nesting);
                 handlers.set(at, Some(at));
@@ -87,9 +93,33 @@ impl Trees<'_> {
         nesting
     }
 
+    #[inline]
+    fn was_queued(&self, at: usize, parent: usize, handler: Option<usize>) -> bool {
+        let span = &self.spans[at];
+        let is_long_after = |earlier: usize| {
+            span.start_unix_nanos
+                .saturating_sub(self.spans[earlier].end_unix_nanos())
+                >= QUEUED_NANOS_MIN
+        };
+        // An instrumentation's own steps may have an old context, but they are no `Shape::Internal`.
+        is_long_after(parent) && handler.is_none_or(is_long_after) && span.duration_nanos > 0
+    }
+
     fn add_handler(&mut self, at: usize, outer: Option<usize>, nesting: &mut Nesting) {
+        let span = &self.spans[at];
         let shape = self.shapes[at];
-        self.verdicts[at].role = Role::Request;
+        let parent = self.local_parents.get(at);
+        let follows_parent = parent.is_some_and(|parent| !self.starts_within(at, parent));
+        let verdict = &mut self.verdicts[at];
+        verdict.role = Role::Request;
+        verdict.is_detached = shape.is_consuming() || (follows_parent && span.kind != SERVER);
+        verdict.basis = match shape {
+            _ if span.is_declared_request() => None,
+            Shape::Server => Some(Basis::ServerSpan),
+            Shape::Internal if parent.is_some() => Some(Basis::QueuedJob),
+            Shape::Internal => Some(Basis::Job),
+            _ => Some(Basis::ConsumerSpan),
+        };
         if shape.is_consuming() {
             let name = self.spans[at].facts.queue.text;
             self.verdicts[at].call = Some(Call {
@@ -98,29 +128,56 @@ impl Trees<'_> {
                 ..Call::default()
             });
         }
-        let Some(outer) = outer else { return };
-        let layers = Layers { outer, inner: at };
-        let is_within = self.starts_within(at, outer);
-        match (self.shapes[outer], shape) {
+        // A rule that matches both layers of a request does not make two.
+        let is_layer_by_rule = |outer: &usize| {
+            let other = &self.spans[*outer];
+            span.kind == SERVER && other.kind == SERVER && other.ruled.ruling == span.ruled.ruling
+        };
+        if let Some(outer) = outer.filter(|outer| !span.is_declared_request() || is_layer_by_rule(outer)) {
+            self.nest(Layers { outer, inner: at }, nesting);
+        }
+    }
+
+    fn nest(&mut self, layers: Layers, nesting: &mut Nesting) {
+        let Layers { outer, inner } = layers;
+        let shape = self.shapes[inner];
+        let outer_span = &self.spans[outer];
+        let outer_shape = if outer_span.is_declared_request() {
+            Shape::Server
+        } else {
+            self.shapes[outer]
+        };
+        let is_within = self.starts_within(inner, outer);
+        let processes = outer_span.facts.messaging == Messaging::Process;
+        match (outer_shape, shape) {
             (Shape::Server, Shape::Server) if is_within => {
-                self.verdicts[at].role = Role::Detail;
+                self.verdicts[inner].role = Role::Detail;
+                self.verdicts[inner].basis = Some(Basis::InnerLayer);
+                self.note_duplicate(layers);
                 nesting.parts.push(layers);
                 // The parent may be the hop from a sidecar to its application.
-                if let Some(hop) = self.parent(at).filter(|parent| self.shapes[*parent].is_outgoing()) {
+                if let Some(hop) = self
+                    .local_parents
+                    .get(inner)
+                    .filter(|parent| self.shapes[*parent].is_outgoing())
+                {
                     self.shapes[hop] = Shape::Step;
                 }
             }
-            (Shape::Server, _) | (_, Shape::Poll) if is_within => {
-                self.verdicts[at].role = Role::Call;
+            (Shape::Server, Shape::Consumer) | (_, Shape::Poll) if is_within => {
+                let verdict = &mut self.verdicts[inner];
+                verdict.role = Role::Call;
+                verdict.basis = Some(Basis::MessageInRequest);
+                verdict.is_detached = false;
                 // A response's code tells whether the failure of a message was handled.
-                if shape == Shape::Consumer && self.spans[outer].facts.code().is_none() {
+                if shape == Shape::Consumer && outer_span.facts.code().is_none() {
                     nesting.parts.push(layers);
                 }
             }
-            (Shape::Consumer | Shape::Poll, Shape::Consumer)
-                if is_within || self.spans[outer].facts.messaging != Messaging::Process =>
-            {
-                self.verdicts[at].role = self.verdicts[outer].role;
+            (Shape::Consumer | Shape::Poll, Shape::Consumer) if is_within || !processes => {
+                self.verdicts[inner].role = self.verdicts[outer].role;
+                self.verdicts[inner].is_detached = self.verdicts[outer].role != Role::Call;
+                self.verdicts[inner].is_duplicate = processes && outer_span.library != self.spans[inner].library;
                 nesting.wrapped.push(layers);
             }
             (Shape::Internal, Shape::Server | Shape::Consumer) => nesting.wrapped.push(layers),
@@ -138,18 +195,27 @@ impl Trees<'_> {
                 self.fail(outer, Failure::InnerLayer);
             }
             let operation = self.verdicts[inner].operation;
-            let names_endpoint = is_server || self.spans[inner].facts.has(Mark::GraphQlOperation);
-            let lacks_name = self.spans[outer].name.route == Route::Generic || self.spans[outer].facts.has(Mark::Proxy);
-            if names_endpoint && lacks_name && operation.route != Route::Generic {
+            let [outer_span, inner_span] = [outer, inner].map(|at| &self.spans[at]);
+            let names_endpoint = is_server || inner_span.facts.has(Mark::GraphQlOperation);
+            let lacks_name = outer_span.name.route == Route::Generic || outer_span.facts.has(Mark::Proxy);
+            let is_better = (lacks_name && operation.route != Route::Generic) || inner_span.ruled.has_operation;
+            if names_endpoint && is_better && !outer_span.ruled.has_operation {
                 self.verdicts[outer].operation = operation;
+            }
+            if is_server && inner_span.is_health_check == Some(true) {
+                self.verdicts[outer].operation.is_health_check = Some(true);
             }
         }
     }
 
-    fn is_health_check(&self, at: usize) -> bool {
-        let operation = self.verdicts[at].operation;
-        let looks_like_probe = operation.route == Route::HealthCheck || self.spans[at].facts.has(Mark::Probe);
-        operation.is_health_check.unwrap_or(looks_like_probe)
+    fn mark_health_check(&mut self, at: usize) {
+        let span = &self.spans[at];
+        let verdict = &mut self.verdicts[at];
+        let decided = span.is_health_check.or(verdict.operation.is_health_check);
+        if decided.unwrap_or(verdict.operation.route == Route::HealthCheck || span.facts.has(Mark::Probe)) {
+            verdict.role = Role::HealthCheck;
+            verdict.basis = decided.is_none().then_some(Basis::HealthCheck);
+        }
     }
 
     /// Sets each span's caller, tells health checks from requests, and marks the requests that begin their traces.
@@ -170,15 +236,14 @@ impl Trees<'_> {
             });
             let remote_parent = self.parent(above.top as usize);
             self.verdicts[at].caller = match above.is_in_request {
-                true => Some(span.service),
-                false => remote_parent.map(|parent| self.spans[parent].service),
+                true => Some(self.service(at)),
+                false => remote_parent.map(|parent| self.service(parent)),
             };
             if !is_handler {
                 continue;
             }
-            if self.is_health_check(at) {
-                self.verdicts[at].role = Role::HealthCheck;
-            } else if !above.is_in_request {
+            self.mark_health_check(at);
+            if self.verdicts[at].role == Role::Request && !above.is_in_request {
                 // A browser or a load generator begins a trace with a call.
                 let begins_trace = |origin: Origin| !origin.is_in_request && self.spans[origin.top as usize].is_root;
                 let is_root = begins_trace(remote_parent.map_or(above, |parent| origins[parent]));
@@ -189,8 +254,9 @@ impl Trees<'_> {
                 };
             }
             // Children end first, so such a span is mostly a step of a request that is still on its way.
-            if self.shapes[at] == Shape::Internal && remote_parent.is_none() && !span.is_root {
+            if self.shapes[at] == Shape::Internal && self.parent(at).is_none() && !span.is_root {
                 self.verdicts[at].role = Role::Detail;
+                self.verdicts[at].basis = None;
             }
         }
     }

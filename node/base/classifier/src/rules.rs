@@ -1,15 +1,20 @@
-//! A tenant's overrides of the built-in rules, and the id by which stored counts name the rules that made them.
+//! A tenant's overrides together with the built-in rules, and the id by which stored counts name the rules that made them.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use conventions::StatusCode;
 use model::TenantId;
 use model::key_pattern::KeyPattern;
-use model::proto::{write_sized, write_varint};
+
+use crate::libraries;
+use crate::rule::{Rule, write_list};
+use crate::rule_table::{RuleTable, matches_any, patterns};
 
 /// The version of the built-in rules.
-const VERSION: u64 = 2;
+const VERSION: u64 = 3;
+
+static BUILT_IN: LazyLock<Rules> = LazyLock::new(|| Rules::new(&Overrides::default()));
 
 /// Equal ids mean equal verdicts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,19 +26,26 @@ impl RulesId {
 }
 
 /// Operations are patterns in which `*` stands for any text. Codes are read by [`StatusCode::parse`].
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Overrides<'a> {
-    pub health_checks: &'a [String],
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Overrides {
+    /// Take precedence over the lists. Those beyond [`conventions::RULES_MAX`] or [`conventions::RULE_CONDITIONS_MAX`] are ignored.
+    pub rules: Vec<Rule>,
+    pub health_checks: Vec<String>,
     /// Takes precedence over `health_checks`.
-    pub not_health_checks: &'a [String],
+    pub not_health_checks: Vec<String>,
     /// Takes precedence over `success_codes`.
-    pub failure_codes: &'a [String],
-    pub success_codes: &'a [String],
+    pub failure_codes: Vec<String>,
+    pub success_codes: Vec<String>,
 }
 
+/// Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Rules(Arc<Compiled>);
+
 #[derive(Debug)]
-pub struct Rules {
+struct Compiled {
     id: RulesId,
+    table: RuleTable,
     health_checks: Vec<KeyPattern>,
     not_health_checks: Vec<KeyPattern>,
     failure_codes: Vec<StatusCode>,
@@ -42,13 +54,14 @@ pub struct Rules {
 
 impl Default for Rules {
     fn default() -> Self {
-        Self::new(Overrides::default())
+        BUILT_IN.clone()
     }
 }
 
 impl Rules {
-    pub fn new(overrides: Overrides<'_>) -> Self {
+    pub fn new(overrides: &Overrides) -> Self {
         let Overrides {
+            rules,
             health_checks,
             not_health_checks,
             failure_codes,
@@ -56,41 +69,47 @@ impl Rules {
         } = overrides;
         let mut hashed = Vec::new();
         for list in [health_checks, not_health_checks, failure_codes, success_codes] {
-            let mut sorted = Vec::from_iter(list);
-            sorted.sort_unstable();
-            write_varint(&mut hashed, list.len() as u64);
-            sorted.iter().for_each(|text| write_sized(&mut hashed, text.as_bytes()));
+            write_list(&mut hashed, list);
         }
-        let patterns = |list: &[String]| list.iter().map(|pattern| KeyPattern::new(pattern)).collect();
+        rules.iter().for_each(|rule| rule.write(&mut hashed));
         let codes = |list: &[String]| list.iter().filter_map(|code| StatusCode::parse(code)).collect();
-        Self {
+        Self(Arc::new(Compiled {
             id: RulesId(twox_hash::XxHash3_64::oneshot_with_seed(VERSION, &hashed)),
+            table: RuleTable::new(rules, libraries::rules()),
             health_checks: patterns(health_checks),
             not_health_checks: patterns(not_health_checks),
             failure_codes: codes(failure_codes),
             success_codes: codes(success_codes),
-        }
+        }))
     }
 
     pub fn id(&self) -> RulesId {
-        self.id
+        self.0.id
+    }
+
+    /// Whether a rule can fail a span that has no [sign of a failure](crate::Classifier::failure_signs).
+    pub fn may_fail_any_span(&self) -> bool {
+        self.0.table.sets_failed(true)
+    }
+
+    pub(crate) fn table(&self) -> &RuleTable {
+        &self.0.table
     }
 
     /// `None`: the built-in rules decide.
     pub(crate) fn is_health_check(&self, operation: &str) -> Option<bool> {
-        let is_in = |patterns: &[KeyPattern]| patterns.iter().any(|pattern| pattern.matches(operation.as_bytes()));
-        if is_in(&self.not_health_checks) {
+        if matches_any(&self.0.not_health_checks, operation.as_bytes()) {
             return Some(false);
         }
-        is_in(&self.health_checks).then_some(true)
+        matches_any(&self.0.health_checks, operation.as_bytes()).then_some(true)
     }
 
     /// `None`: the built-in rules decide.
     pub(crate) fn is_failure(&self, code: StatusCode) -> Option<bool> {
-        if self.failure_codes.contains(&code) {
+        if self.0.failure_codes.contains(&code) {
             return Some(true);
         }
-        self.success_codes.contains(&code).then_some(false)
+        self.0.success_codes.contains(&code).then_some(false)
     }
 }
 

@@ -2,8 +2,9 @@
 
 use crate::attributes::{Facts, Messaging};
 use crate::health;
-use crate::libraries::{NAMES, NameQuirk, SCOPES, ScopeQuirk, look_up};
+use crate::rule::{PeerType, RuleRole};
 use crate::rules::Rules;
+use crate::ruling::Ruled;
 
 pub const NO_PARENT: u32 = u32::MAX;
 
@@ -22,6 +23,8 @@ pub const ERROR: u8 = 2;
 pub struct Span {
     /// The parent's position, which is before the span's own, or [`NO_PARENT`].
     pub parent: u32,
+    /// A number that only the spans of its trace have.
+    pub trace: u32,
     /// From [`crate::Classifier::service`].
     pub service: u32,
     pub name: Name,
@@ -35,13 +38,53 @@ pub struct Span {
     /// False for a span whose parent has not arrived.
     pub is_root: bool,
     pub has_links: bool,
+    /// [`crate::Classifier::read`] fills in this field and the rest.
     pub facts: Facts,
+    pub ruled: Ruled,
+    /// The name, or the one that a rule or the route gives the span.
+    pub operation: Name,
+    /// The decision of a tenant's rule.
+    pub is_health_check: Option<bool>,
 }
 
 impl Span {
     /// Whether [`Span::has_links`] matters, once the attributes are known.
+    #[inline]
     pub fn is_messaging(&self) -> bool {
-        self.kind == CONSUMER || self.facts.messaging != Messaging::Unknown || self.name.quirk == Some(NameQuirk::Send)
+        self.is_consumer()
+            || self.facts.messaging != Messaging::Unknown
+            || self.ruled.peer_type == Some(PeerType::Queue)
+    }
+
+    #[inline]
+    pub(crate) fn is_consumer(&self) -> bool {
+        self.kind == CONSUMER || self.ruled.role == Some(RuleRole::Poll)
+    }
+
+    /// Whether its kind or a rule says that it calls a peer.
+    #[inline]
+    pub(crate) fn is_client(&self) -> bool {
+        self.kind == CLIENT || matches!(self.ruled.role, Some(RuleRole::Call | RuleRole::Connection))
+    }
+
+    /// Whether a rule makes it a request or a health check, wherever it lies in its trace.
+    #[inline]
+    pub(crate) fn is_declared_request(&self) -> bool {
+        match self.ruled.role {
+            Some(RuleRole::Request) => true,
+            Some(RuleRole::HealthCheck) => !matches!(self.kind, SERVER | CONSUMER),
+            _ => false,
+        }
+    }
+
+    pub(crate) fn set_ruled_operation(&mut self, operation: Name) {
+        self.operation = operation;
+        self.ruled.has_operation = true;
+    }
+
+    pub(crate) fn set_ruled_peer(&mut self, text: u32) {
+        self.facts.set_peer(text);
+        self.ruled.has_peer = true;
     }
 
     pub(crate) fn end_unix_nanos(&self) -> u64 {
@@ -54,9 +97,8 @@ impl Span {
 pub struct Name {
     /// For [`crate::Classifier::text`].
     pub text: u32,
-    pub(crate) quirk: Option<NameQuirk>,
     pub(crate) route: Route,
-    /// The tenant's override.
+    /// The decision of the tenant's lists.
     pub(crate) is_health_check: Option<bool>,
 }
 
@@ -90,8 +132,6 @@ impl Name {
         };
         Self {
             text,
-            // A route or an RPC method may be called anything.
-            quirk: (route == Route::Absent).then(|| look_up(NAMES, name)).flatten(),
             route,
             is_health_check: rules.is_health_check(name),
         }
@@ -101,15 +141,5 @@ impl Name {
 /// The instrumentation scope that recorded a span.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Library {
-    text: u32,
-    pub(crate) quirk: Option<ScopeQuirk>,
-}
-
-impl Library {
-    pub(crate) fn new(text: u32, scope: &str) -> Self {
-        Self {
-            text,
-            quirk: look_up(SCOPES, scope),
-        }
-    }
+    pub(crate) text: u32,
 }

@@ -1,10 +1,12 @@
 //! The state of one classification, and the operations on layers that requests and calls share.
 
-use crate::failure::{is_excused, own_failure};
+use crate::Classifier;
+use crate::attributes::Mark;
+use crate::failure::{fails_by_list, is_excused, own_failure};
 use crate::rules::Rules;
-use crate::shape::Shape;
+use crate::shape::{Shape, is_open_connection};
 use crate::span::Span;
-use crate::verdict::{Call, Failure, Role, Verdict};
+use crate::verdict::{Basis, Call, Failure, Role, Verdict};
 
 /// JavaScript's SDK takes starts from a clock of whole milliseconds.
 const CLOCK_ERROR_NANOS: u64 = 2_000_000;
@@ -38,9 +40,11 @@ pub(crate) struct Layers {
 /// All lists are by position in `spans`.
 pub(crate) struct Trees<'a> {
     pub(crate) spans: &'a [Span],
-    rules: &'a Rules,
+    pub(crate) rules: &'a Rules,
+    /// The service that each span works for, which is not a sidecar's own. Empty without sidecars.
+    pub(crate) services: Vec<u32>,
     pub(crate) shapes: Vec<Shape>,
-    /// The parent, if it is in the same service.
+    /// The parent, if it is in the same service. A server span beside its outer layer has that one instead.
     pub(crate) local_parents: Links,
     pub(crate) verdicts: Vec<Verdict>,
     /// For a wrapper: the layer that tells its outcome. That is the last one that has failed, or else the last.
@@ -48,26 +52,49 @@ pub(crate) struct Trees<'a> {
 }
 
 impl<'a> Trees<'a> {
-    pub(crate) fn new(spans: &'a [Span], rules: &'a Rules) -> Self {
+    pub(crate) fn new(spans: &'a [Span], classifier: &'a Classifier) -> Self {
+        let rules = &*classifier.rules;
         let mut trees = Self {
             spans,
             rules,
+            services: Vec::new(),
             shapes: Vec::with_capacity(spans.len()),
             local_parents: Links::new(spans.len()),
             verdicts: Vec::with_capacity(spans.len()),
             deputies: Links::new(spans.len()),
         };
+        let mut has_mesh = false;
         for (at, span) in spans.iter().enumerate() {
             let parent = trees.parent(at).filter(|parent| spans[*parent].service == span.service);
             trees.local_parents.set(at, parent);
-            trees.shapes.push(Shape::of(span));
+            let mut shape = Shape::of(span);
+            let mut basis = None;
+            if shape == Shape::Step && is_open_connection(span) {
+                basis = Some(Basis::OpenConnection);
+            } else if shape == Shape::Internal && span.duration_nanos == 0 && parent.is_none() {
+                shape = Shape::Step;
+                basis = Some(Basis::Instant);
+            }
+            has_mesh |= span.facts.mesh_service != 0;
+            trees.shapes.push(shape);
             trees.verdicts.push(Verdict {
                 failure: own_failure(span, rules),
-                operation: span.name,
+                operation: span.operation,
+                basis,
+                ruling: span.ruled.ruling,
+                fails_by_list: fails_by_list(span, rules),
                 ..Verdict::default()
             });
         }
+        if has_mesh {
+            trees.adopt_sidecars(classifier);
+        }
         trees
+    }
+
+    #[inline]
+    pub(crate) fn service(&self, at: usize) -> u32 {
+        self.services.get(at).copied().unwrap_or(self.spans[at].service)
     }
 
     #[inline]
@@ -86,9 +113,17 @@ impl<'a> Trees<'a> {
 
     /// Gives a span the failure of a relative, unless it has an outcome of its own.
     pub(crate) fn fail(&mut self, at: usize, reason: Failure) {
-        if !is_excused(&self.spans[at], self.rules) {
+        let is_decided = self.spans[at].ruled.failed.is_some() || self.verdicts[at].has_expected_error;
+        if !is_decided && !is_excused(&self.spans[at], self.rules) {
             self.verdicts[at].failure.get_or_insert(reason);
         }
+    }
+
+    /// Notes that two spans record the same work. A proxy has good reason to, unlike a second library.
+    pub(crate) fn note_duplicate(&mut self, Layers { outer, inner }: Layers) {
+        let is_proxy = |at: usize| self.spans[at].facts.has(Mark::Proxy);
+        self.verdicts[inner].is_duplicate = !is_proxy(outer) && !is_proxy(inner);
+        self.verdicts[inner].outer_layer = Some(outer as u32);
     }
 
     /// Lets the inner layers count in place of the outer ones, which may each have several. `layers` ascend by `inner`.
@@ -99,6 +134,7 @@ impl<'a> Trees<'a> {
             }
         }
         for &Layers { outer, inner } in layers {
+            self.verdicts[inner].outer_layer = Some(outer as u32);
             if self.has_failed(outer) && self.deputies.get(outer) == Some(inner) {
                 self.fail(inner, Failure::OuterLayer);
             }
@@ -117,6 +153,7 @@ impl<'a> Trees<'a> {
                 role: Role::Detail,
                 call: None,
                 is_wrapper: true,
+                basis: Some(Basis::OuterLayer),
                 ..self.verdicts[outer]
             };
         }

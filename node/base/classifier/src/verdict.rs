@@ -4,7 +4,7 @@ use std::fmt;
 
 use conventions::StatusCode;
 
-use crate::span::Name;
+use crate::span::{CONSUMER, Name, SERVER, Span};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub enum Role {
@@ -35,7 +35,9 @@ pub enum Failure {
     Status,
     Code(StatusCode),
     ErrorType,
+    ErrorTag,
     Exception,
+    Rule,
     InnerLayer,
     OuterLayer,
     /// The only reason that comes from another service.
@@ -49,11 +51,60 @@ impl fmt::Display for Failure {
             Self::Code(code) => return code.fmt(f),
             Self::Status => "error status",
             Self::ErrorType => "error.type is set",
+            Self::ErrorTag => "error is true",
+            Self::Rule => "matches a rule",
             Self::Exception => "ended with an exception",
             Self::InnerLayer => "inner span failed",
             Self::OuterLayer => "outer span failed",
             Self::Callee => "callee failed",
         })
+    }
+}
+
+/// The general rule that has given a span its role.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Basis {
+    ServerSpan,
+    ConsumerSpan,
+    Job,
+    /// An internal span that starts long after the work that has queued it.
+    QueuedJob,
+    HealthCheck,
+    /// A message that is consumed as a part of a request.
+    MessageInRequest,
+    OutgoingSpan,
+    FailedConnection,
+    /// A layer inside it counts.
+    OuterLayer,
+    /// A layer around it counts.
+    InnerLayer,
+    Transport,
+    EmptyPoll,
+    /// A span without a duration, such as a log line.
+    Instant,
+    OpenConnection,
+    Sidecar,
+}
+
+impl Basis {
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::ServerSpan => "server-span",
+            Self::ConsumerSpan => "consumer-span",
+            Self::Job => "job",
+            Self::QueuedJob => "queued-job",
+            Self::HealthCheck => "health-check",
+            Self::MessageInRequest => "message-in-request",
+            Self::OutgoingSpan => "outgoing-span",
+            Self::FailedConnection => "failed-connection",
+            Self::OuterLayer => "outer-layer",
+            Self::InnerLayer => "inner-layer",
+            Self::Transport => "transport",
+            Self::EmptyPoll => "empty-poll",
+            Self::Instant => "instant",
+            Self::OpenConnection => "open-connection",
+            Self::Sidecar => "sidecar",
+        }
     }
 }
 
@@ -150,9 +201,35 @@ pub struct Verdict {
     pub stands_for_call: bool,
     /// A layer inside the span counts in its place.
     pub is_wrapper: bool,
+    /// The span handles a message or a queued job, for which its parent does not wait.
+    pub is_detached: bool,
+    /// The position of the next outer layer of the same request or call. It may be a sibling.
+    pub outer_layer: Option<u32>,
+    /// The span and `outer_layer` record the same work, so one of their libraries could be turned off.
+    pub is_duplicate: bool,
+    /// The position of the span that has the call's statement if the call itself lacks one.
+    pub statement_at: Option<u32>,
+    /// `None` for a plain step, and where a [`crate::Rule`] has set the role.
+    pub basis: Option<Basis>,
+    /// The span has only passed on an error that a rule marks as expected.
+    pub has_expected_error: bool,
+    pub(crate) ruling: u32,
+    /// The decision of the tenant's lists of codes.
+    pub(crate) fails_by_list: Option<bool>,
 }
 
 impl Verdict {
+    /// The `SpanKind` under which the span's request is counted. Counts take an incoming one for a request even without its parent.
+    pub fn request_kind(&self, span: &Span) -> u8 {
+        let is_job = span.kind != SERVER && (span.is_declared_request() || self.is_detached);
+        // Only a message's handler is both a request and an end of an edge, whatever its kind.
+        if is_job || self.call.is_some() {
+            CONSUMER
+        } else {
+            span.kind
+        }
+    }
+
     /// Whether the span's own service has seen a failure.
     pub fn has_own_failure(&self) -> bool {
         self.failure.is_some_and(|failure| failure != Failure::Callee)

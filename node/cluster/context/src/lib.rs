@@ -5,6 +5,7 @@
     reason = "the server reads clocks and random numbers and passes them to the other crates"
 )]
 
+pub mod classification;
 pub mod policies;
 pub mod protection;
 pub mod redactors;
@@ -16,7 +17,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
-use classifier::{Overrides, Rules, TenantRules};
+use classifier::TenantRules;
 use lifecycle::Erasures;
 use model::Clock;
 use settings::links::LinkSettings;
@@ -63,6 +64,7 @@ pub struct NodeContext {
     pub scheduling_delay: Arc<SchedulingDelay>,
     /// See [`process::cpu::background_runtime`]; `None` in tests.
     pub background_runtime: Option<tokio::runtime::Handle>,
+    classification: TenantRules,
 }
 
 impl std::fmt::Debug for NodeContext {
@@ -101,6 +103,7 @@ impl NodeContext {
             Arc::clone(&notices),
         );
         Self {
+            classification: classification::tenant_rules(Arc::clone(&limits)),
             limits,
             span_metrics,
             links: Arc::new(ArcSwap::from_pointee(settings.links.clone())),
@@ -122,22 +125,8 @@ impl NodeContext {
         }
     }
 
-    /// The tenants' rules for health checks and failures, which follow reloads of the limits.
+    /// The tenants' rules of classification, which follow reloads of the limits.
     pub fn classification_rules(&self) -> TenantRules {
-        classification_rules(Arc::clone(&self.limits))
+        self.classification.clone()
     }
-}
-
-/// See [`NodeContext::classification_rules`].
-pub fn classification_rules(limits: Arc<ArcSwap<LimitSettings>>) -> TenantRules {
-    TenantRules::new(move |tenant| {
-        let limits = limits.load();
-        let own = limits.classification(tenant.as_str());
-        Rules::new(Overrides {
-            health_checks: &own.health_checks,
-            not_health_checks: &own.not_health_checks,
-            failure_codes: &own.failure_codes,
-            success_codes: &own.success_codes,
-        })
-    })
 }

@@ -10,7 +10,7 @@
 use std::cmp::Reverse;
 use std::ops::Range;
 
-use classifier::{CLIENT, CONSUMER, PRODUCER, SERVER};
+use classifier::{CLIENT, PRODUCER, SERVER};
 use query::trace_reader::{NONE, TreeNode};
 
 /// A child that outlasts its parent by up to its duration divided by this still counts as awaited. Asynchronous code
@@ -25,6 +25,8 @@ pub(crate) struct Timing {
     pub(crate) kind: u64,
     /// Spans of one pod share a clock.
     pub(crate) pod: u64,
+    /// See [`classifier::Verdict::is_detached`].
+    pub(crate) is_detached: bool,
 }
 
 impl Timing {
@@ -32,9 +34,9 @@ impl Timing {
         self.start.saturating_add(self.duration)
     }
 
-    /// Whether the span handles a message, for which its parent does not wait.
+    /// Whether the span handles a message or a job, for which its parent does not wait.
     pub(crate) fn is_detached_from(&self, parent: &Self) -> bool {
-        self.kind as u8 == CONSUMER || (parent.kind as u8 == PRODUCER && self.pod != parent.pod)
+        self.is_detached || (parent.kind as u8 == PRODUCER && self.pod != parent.pod)
     }
 }
 
@@ -268,7 +270,7 @@ mod tests {
             let spans = Vec::from_iter((0..drawn.len() as u32).map(|row| TreeNode { row, parent: parent_of(row) }));
             let timing_of = |row: u32| {
                 let (_, start, duration, kind) = drawn[row as usize];
-                Timing { start, duration, kind, pod: u64::from(row % 3) }
+                Timing { start, duration, kind, pod: u64::from(row % 3), is_detached: kind == 5 }
             };
             let mut path = CriticalPath::default();
             path.load(&spans, timing_of, true);

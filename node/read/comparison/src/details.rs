@@ -13,7 +13,7 @@ use crate::facts::{Fact, Measure, Operation, Request, Requests};
 use crate::findings::{Effect, number};
 use crate::scan::{Sample, Scan};
 use crate::statistics::{Count, fisher};
-use crate::templates::without_numbers;
+use crate::templates::masked_message;
 
 /// The differences of one answer that get details.
 pub(crate) const CLUES_MAX: usize = 3;
@@ -148,10 +148,10 @@ impl Clue {
         let examples = affected.iter().flat_map(|row| all.facts_of(row, Measure::Example));
         let mut kinds: BTreeMap<String, Vec<&Fact>> = BTreeMap::new();
         for (fact, _) in examples.filter(|(fact, _)| fact.name() == self.fact.name()) {
-            kinds.entry(without_numbers(fact.detail())).or_default().push(fact);
+            kinds.entry(masked_message(fact.detail())).or_default().push(fact);
         }
         // A span of one name may fail in several ways, of which the fact is one.
-        let ending = without_numbers(self.fact.detail().rsplit(": ").next().unwrap_or_default());
+        let ending = masked_message(self.fact.detail().rsplit(": ").next().unwrap_or_default());
         let best = kinds
             .into_iter()
             .max_by_key(|(kind, facts)| (kind.contains(&ending), facts.len()));

@@ -1,15 +1,52 @@
-//! The templates of [`query::templates`], short enough for a sentence.
+//! The [`fingerprint`]s of errors and statements, short enough for a sentence.
+
+use fingerprint::{Source, StatementTexts};
+use model::Scope;
+use query::source::ColumnRef;
+use query::value::Static;
 
 /// Well below [`crate::facts::TEXT_BYTES_MAX`], because at that cut the length of an id would shift the end of a text.
 const CHARS_MAX: usize = 100;
 
-pub(crate) fn without_numbers(message: &str) -> String {
-    query::templates::without_numbers(message, CHARS_MAX)
+pub(crate) fn without_numbers(path: &str) -> String {
+    query::templates::without_numbers(path, CHARS_MAX)
 }
 
-/// A long statement loses its list of columns first, and then its end.
-pub(crate) fn without_literals(statement: &str) -> String {
-    let mut text = query::templates::without_literals(statement);
+pub(crate) fn masked_message(message: &str) -> String {
+    fingerprint::masked_message(message, CHARS_MAX)
+}
+
+/// The columns that [`statement`] takes the values of.
+pub(crate) fn statement_columns() -> Vec<ColumnRef> {
+    let column = |source| match source {
+        Source::Span(key) => ColumnRef::Attribute(Scope::Span, key.into()),
+        Source::Event(key) => ColumnRef::Attribute(Scope::Event, key.into()),
+        Source::StatusMessage => ColumnRef::StatusMessage,
+    };
+    StatementTexts::sources().into_iter().flatten().map(column).collect()
+}
+
+fn statement_texts(mut values: &[Static]) -> StatementTexts<'_> {
+    StatementTexts::new(StatementTexts::sources().map(|sources| {
+        let of_text = values.split_off(..sources.len()).unwrap_or_default();
+        let first = of_text.iter().find_map(|value| match value {
+            Static::Str(text) => Some(&**text),
+            _ => None,
+        });
+        first.unwrap_or_default()
+    }))
+}
+
+pub(crate) fn has_statement(values: &[Static]) -> bool {
+    values
+        .iter()
+        .take(conventions::STATEMENT.len())
+        .any(|value| matches!(value, Static::Str(_)))
+}
+
+/// Empty without a statement. A long one loses its list of columns first, and then its end.
+pub(crate) fn statement(values: &[Static]) -> String {
+    let mut text = statement_texts(values).fingerprint();
     let upper = text.to_ascii_uppercase();
     if let Some(from) = upper
         .find(" FROM ")
@@ -29,8 +66,9 @@ mod tests {
 
     #[test]
     fn a_long_statement_keeps_its_table() {
-        let statement = format!("select {} from t2 where id = 7", ["a.column"; 20].join(", "));
-        assert_eq!(without_literals(&statement), "select … from t2 where id = ?");
-        assert_eq!(without_literals(&"é".repeat(999)).chars().count(), 2 * CHARS_MAX + 1);
+        let shortened = |text: &str| statement(&[Static::str(text), Static::Nil]);
+        let long = format!("select {} from t2 where id = 7", ["a.column"; 20].join(", "));
+        assert_eq!(shortened(&long), "select … from t2 where id = ?");
+        assert_eq!(shortened(&"é".repeat(999)).chars().count(), 2 * CHARS_MAX + 1);
     }
 }

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use query::Result;
+use query::classification::Classified;
 use query::source::{Chunk, ColumnRef, Expected};
 use query::trace_reader::{NONE, TraceReader};
 
@@ -44,9 +45,15 @@ impl Timings {
         })
     }
 
-    pub(crate) fn of(&self, row: u32) -> Timing {
+    pub(crate) fn start(&self, row: u32) -> u64 {
+        self.starts[row as usize]
+    }
+
+    pub(crate) fn of(&self, row: u32, classified: &Classified) -> Timing {
+        let is_detached = classified.verdict(row).is_detached;
         let row = row as usize;
         Timing {
+            is_detached,
             start: self.starts[row],
             duration: self.durations[row],
             kind: self.kinds[row],
@@ -70,8 +77,9 @@ pub struct SpanTimes {
 /// By row. A trace's path begins at its root, or without one at the longest span whose parent is missing.
 ///
 /// Errors: as [`query::search_chunk`].
-pub fn span_times(chunk: &dyn Chunk, reader: &TraceReader<'_>) -> Result<Vec<SpanTimes>> {
+pub fn span_times(chunk: &dyn Chunk, reader: &TraceReader<'_>, classified: &Classified) -> Result<Vec<SpanTimes>> {
     let timings = Timings::read(chunk, reader)?;
+    let timing_of = |row| timings.of(row, classified);
     let mut by_row = vec![SpanTimes::default(); chunk.row_count()];
     let mut path = CriticalPath::default();
     let mut spans = Vec::new();
@@ -81,17 +89,17 @@ pub fn span_times(chunk: &dyn Chunk, reader: &TraceReader<'_>) -> Result<Vec<Spa
         let root = tops.max_by_key(|at| {
             (
                 matches!(reader.is_root(spans[*at].row), Ok(true)),
-                timings.of(spans[*at].row).duration,
+                timing_of(spans[*at].row).duration,
             )
         });
-        path.load(&spans, |row| timings.of(row), true);
+        path.load(&spans, timing_of, true);
         path.times();
         for ((span, critical_path), self_nanos) in spans
             .iter()
             .zip(path.segments(root.unwrap_or(0)))
             .zip(path.self_times())
         {
-            let self_nanos = (self_nanos < timings.of(span.row).duration).then_some(self_nanos);
+            let self_nanos = (self_nanos < timing_of(span.row).duration).then_some(self_nanos);
             by_row[span.row as usize] = SpanTimes {
                 self_nanos,
                 critical_path,

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use classifier::{Attribute, Call, Classifier, Extent, NO_PARENT, Peer, Source, Span, Verdict, peer_label};
+use classifier::{
+    Attribute, Call, Classifier, Conditions, Effects, Extent, NO_PARENT, Overrides, Peer, PeerType, Rule, RuleRole,
+    RuleText, Rules, Source, Span, Verdict, peer_label,
+};
 use counts::definitions::SERVICE_KEYS;
 use model::{Scope, ValueRef};
 
@@ -11,9 +14,10 @@ use crate::rowset::RowSet;
 use crate::source::{Chunk, ColumnRef, Expected};
 use crate::trace_reader::{NONE, TraceReader};
 use crate::value::Static;
+use crate::{impl_codec, impl_enum_codec};
 
 /// The working memory for each row of a chunk.
-pub(crate) const ROW_BYTES: usize = 256;
+pub(crate) const ROW_BYTES: usize = 288;
 /// The same for a row whose trace is not classified.
 const SKIPPED_ROW_BYTES: usize = 48;
 
@@ -24,6 +28,8 @@ pub struct Classified {
     verdicts: Vec<Verdict>,
     /// By row: an index into `verdicts`, or [`NONE`].
     positions: Vec<u32>,
+    /// By index into `verdicts`.
+    rows: Vec<u32>,
 }
 
 impl Default for Classified {
@@ -32,6 +38,7 @@ impl Default for Classified {
             classifier: Classifier::new(Arc::default()),
             verdicts: Vec::new(),
             positions: Vec::new(),
+            rows: Vec::new(),
         }
     }
 }
@@ -66,6 +73,21 @@ impl Classified {
     pub fn operation(&self, row: u32) -> &str {
         self.classifier.text(self.verdict(row).operation.text)
     }
+
+    /// The row of [`Verdict::outer_layer`].
+    pub fn outer_layer(&self, row: u32) -> Option<u32> {
+        Some(self.rows[self.verdict(row).outer_layer? as usize])
+    }
+
+    /// The row of [`Verdict::statement_at`].
+    pub fn statement_row(&self, row: u32) -> Option<u32> {
+        Some(self.rows[self.verdict(row).statement_at? as usize])
+    }
+
+    /// The classifier whose numbers the verdicts have.
+    pub fn classifier(&self) -> &Classifier {
+        &self.classifier
+    }
 }
 
 /// The classifier's input.
@@ -75,7 +97,7 @@ pub(crate) struct Presented {
     pub(crate) positions: Vec<u32>,
 }
 
-pub(crate) fn column_of(attribute: &Attribute) -> ColumnRef {
+pub(crate) fn column_of(attribute: &Attribute<'_>) -> ColumnRef {
     match attribute.source {
         Source::Span(key) => ColumnRef::Attribute(Scope::Span, key.into()),
         Source::Event(key) => ColumnRef::Attribute(Scope::Event, key.into()),
@@ -86,9 +108,13 @@ pub(crate) fn column_of(attribute: &Attribute) -> ColumnRef {
 }
 
 /// Each absent key would cost a pass over the attributes that have no column.
-pub(crate) fn possible_attributes(chunk: &dyn Chunk, extent: Extent) -> Result<Vec<Attribute>> {
+pub(crate) fn possible_attributes<'r>(
+    chunk: &dyn Chunk,
+    rules: &'r Rules,
+    extent: Extent,
+) -> Result<Vec<Attribute<'r>>> {
     let present = chunk.possible_attribute_keys(Scope::Span)?;
-    let mut attributes = Attribute::all(extent);
+    let mut attributes = Attribute::all(rules, extent);
     attributes.retain(|attribute| match attribute.source {
         Source::Span(wanted) => present.binary_search_by(|key| (**key).cmp(wanted)).is_ok(),
         _ => true,
@@ -97,7 +123,7 @@ pub(crate) fn possible_attributes(chunk: &dyn Chunk, extent: Extent) -> Result<V
 }
 
 /// The reads that [`TraceReader::present`] makes for most traces.
-pub(crate) fn expected_for(attributes: &[Attribute]) -> Expected {
+pub(crate) fn expected_for(attributes: &[Attribute<'_>]) -> Expected {
     use ColumnRef::{Duration, InstrumentationName, Kind, Name, Start, Status};
     let mut columns = vec![Start, Duration, Kind, Status, Name, InstrumentationName];
     columns.extend(SERVICE_KEYS.map(|key| ColumnRef::Attribute(Scope::Resource, key.into())));
@@ -114,14 +140,19 @@ pub(crate) fn expected_for(attributes: &[Attribute]) -> Expected {
 impl TraceReader<'_> {
     /// Classifies these traces by the budget's rules. Each is taken to be whole.
     pub fn classify(&self, ordinals: &[u32]) -> Result<Classified> {
-        let mut classifier = Classifier::new(self.ctx.budget.rules());
+        self.classify_by(self.ctx.budget.rules(), ordinals)
+    }
+
+    /// [`TraceReader::classify`] by other rules.
+    pub fn classify_by(&self, rules: Arc<Rules>, ordinals: &[u32]) -> Result<Classified> {
+        let mut classifier = Classifier::new(Arc::clone(&rules));
         if ordinals.is_empty() {
             return Ok(Classified {
                 classifier,
                 ..Classified::default()
             });
         }
-        let attributes = self.expect_attributes(Extent::All, Vec::new())?;
+        let attributes = self.expect_attributes(&rules, Extent::All, Vec::new())?;
         let rows = self.rows_of(ordinals)?;
         let _held = self
             .ctx
@@ -135,21 +166,28 @@ impl TraceReader<'_> {
                 .map(|values| classifier.service(&values_of(values))),
         );
         let mut service_of_row = resources.of_row;
-        for row in rows {
-            let entry = &mut service_of_row[row as usize];
+        for row in &rows {
+            let entry = &mut service_of_row[*row as usize];
             *entry = services[*entry as usize];
         }
-        let Presented { spans, positions } = self.present(&mut classifier, ordinals, &service_of_row, &attributes)?;
+        let Presented { spans, positions } =
+            self.present(&mut classifier, ordinals, &service_of_row, Extent::All, &attributes)?;
+        let mut rows_by_position = vec![NONE; spans.len()];
+        for row in rows {
+            rows_by_position[positions[row as usize] as usize] = row;
+        }
         Ok(Classified {
             verdicts: classifier.classify(&spans),
             classifier,
             positions,
+            rows: rows_by_position,
         })
     }
 
     /// Fetches the columns that [`TraceReader::classify`] needs for most traces.
     pub fn expect_classification(&self) -> Result<()> {
-        self.expect_attributes(Extent::All, Vec::new()).map(drop)
+        self.expect_attributes(&self.ctx.budget.rules(), Extent::All, Vec::new())
+            .map(drop)
     }
 
     /// The rows of these traces, ascending.
@@ -160,8 +198,13 @@ impl TraceReader<'_> {
     }
 
     /// The attributes that the chunk may have. Announces the reads of [`TraceReader::present`], together with `columns`.
-    pub(crate) fn expect_attributes(&self, extent: Extent, columns: Vec<ColumnRef>) -> Result<Vec<Attribute>> {
-        let attributes = possible_attributes(self.ctx.chunk, extent)?;
+    pub(crate) fn expect_attributes<'r>(
+        &self,
+        rules: &'r Rules,
+        extent: Extent,
+        columns: Vec<ColumnRef>,
+    ) -> Result<Vec<Attribute<'r>>> {
+        let attributes = possible_attributes(self.ctx.chunk, rules, extent)?;
         let mut expected = expected_for(&attributes);
         expected.columns.extend(columns);
         self.ctx.chunk.expect(&expected)?;
@@ -173,7 +216,8 @@ impl TraceReader<'_> {
         classifier: &mut Classifier,
         ordinals: &[u32],
         service_of_row: &[u32],
-        attributes: &[Attribute],
+        extent: Extent,
+        possible: &[Attribute<'_>],
     ) -> Result<Presented> {
         let mut rows = self.rows_of(ordinals)?;
         let Presented { mut spans, positions } = self.trees(ordinals, &rows, service_of_row)?;
@@ -194,13 +238,16 @@ impl TraceReader<'_> {
         for (span, code) in spans.iter_mut().zip(codes) {
             span.library = libraries.get(code as usize).copied().unwrap_or_default();
         }
-        for attribute in attributes {
-            if spans.iter().any(|span| attribute.matters_to(span)) {
-                for column in self.read_at(&column_of(attribute), &rows)?.iter() {
-                    classifier.column(&mut spans, &positions, *attribute, column.view());
+        classifier.read(&mut spans, extent, |pass| -> Result<()> {
+            for attribute in pass.attributes() {
+                if possible.iter().any(|one| one.source == attribute.source) && pass.needs(*attribute) {
+                    for column in self.read_at(&column_of(attribute), &rows)?.iter() {
+                        pass.column(&positions, *attribute, column.view());
+                    }
                 }
             }
-        }
+            Ok(())
+        })?;
         rows.retain(|row| spans[position(*row)].is_messaging());
         if !rows.is_empty() {
             self.values(&ColumnRef::LinkSpanId, &rows, &mut |row, _| {
@@ -237,6 +284,7 @@ impl TraceReader<'_> {
                     } else {
                         first + node.parent
                     },
+                    trace: *ordinal,
                     service: service_of_row[row],
                     start_unix_nanos: starts[index],
                     duration_nanos: if unfinished.contains(node.row) {
@@ -269,4 +317,19 @@ pub(crate) fn text_of(value: &Static) -> &[u8] {
         Static::Str(text) => text.as_bytes(),
         _ => &[],
     }
+}
+
+impl_codec! {
+    Overrides { rules, health_checks, not_health_checks, failure_codes, success_codes }
+    Rule { name, conditions, effects }
+    Conditions { services, scopes, names, kinds, attributes, events, errors }
+    Effects { role, failed, operation, peer, peer_type, records_escape_twice }
+}
+
+impl_enum_codec! {
+    RuleRole {
+        0: Request, 1: Call, 2: HealthCheck, 3: Detail, 4: Connection, 5: Poll, 6: Process, 7: Step, 8: Preparation, 9: Execution,
+    }
+    RuleText { 0: Fixed(text), 1: Attribute(key) }
+    PeerType { 0: Host, 1: Database, 2: Queue }
 }

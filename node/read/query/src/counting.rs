@@ -64,7 +64,9 @@ fn count_rows(
     budget: &Budget,
 ) -> Result<(Counts, Vec<TraceId>)> {
     let reader = TraceReader::new(chunk, budget);
-    let attributes = reader.expect_attributes(Breakdown::extent(&plan.breakdowns), vec![ColumnRef::TraceState])?;
+    let rules = budget.rules();
+    let extent = Breakdown::extent(&plan.breakdowns);
+    let attributes = reader.expect_attributes(&rules, extent, vec![ColumnRef::TraceState])?;
     let resources = reader.resources(&Vec::from_iter(resource_keys().map(Arc::from)))?;
     let may_count = Vec::from_iter(resources.values.iter().map(|values| may_count(plan, &values[0])));
     let traces = reader.traces()?;
@@ -89,7 +91,7 @@ fn count_rows(
         }
     }
 
-    let mut counter = Counter::new(Classifier::new(budget.rules()), &plan.breakdowns);
+    let mut counter = Counter::new(Classifier::new(Arc::clone(&rules)), &plan.breakdowns);
     let numbers = Vec::from_iter(
         resources
             .values
@@ -102,7 +104,7 @@ fn count_rows(
             .iter()
             .map(|resource| counter.service_of(numbers[*resource as usize])),
     );
-    let presented = reader.present(&mut counter.classifier, &whole, &service_of_row, &attributes)?;
+    let presented = reader.present(&mut counter.classifier, &whole, &service_of_row, extent, &attributes)?;
     let matches = filter.as_ref().map(|filter| reader.matches(filter)).transpose()?;
     let is_selected = matches.map(|matches| with_callers(&matches, &presented));
     rows.retain(|row| presented.positions[*row as usize] != NONE);

@@ -9,7 +9,7 @@ mod any_value;
 pub(crate) mod bound;
 pub(crate) mod context;
 pub(crate) mod elements;
-mod error_origin;
+mod errors;
 mod failure_signs;
 pub(crate) mod filter;
 pub(crate) mod llm;

@@ -163,7 +163,7 @@ intrinsics! {
     PeerType None, Some("span:peerType"), String;
     /// `trace` if a failure began at the span; `service` if it came from a callee and its service saw it here first.
     ErrorOrigin None, Some("span:errorOrigin"), String;
-    /// The type and message of an error, without numbers and ids.
+    /// The type and message of an error, without its values.
     Error None, Some("span:error"), String;
     /// A database statement without its literals.
     Statement None, Some("span:statement"), String;
@@ -209,7 +209,7 @@ impl Intrinsic {
         (Intrinsic::Role..=Intrinsic::ErrorOrigin).contains(&self)
     }
 
-    /// Whether the value is made by [`crate::templates`].
+    /// Whether the value is a [`fingerprint`].
     pub(crate) fn is_templated(self) -> bool {
         (Intrinsic::Error..=Intrinsic::StatementId).contains(&self)
     }
@@ -260,6 +260,7 @@ impl Intrinsic {
                 | TraceDuration
         ) || (self.is_llm() && self != LlmTool)
             || self.is_classified()
+            || self.is_templated()
     }
 
     /// Whether search results have a dedicated field for the intrinsic, so that it is not repeated as an attribute.

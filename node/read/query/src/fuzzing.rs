@@ -7,13 +7,16 @@ use crate::limits;
 use crate::source::TimeRange;
 use crate::{SearchPlan, SearchRequest};
 
-/// Reads a query, a field, shorthand and a statement. A parsed query must round-trip through printing, and be planned or rejected.
+/// Reads a query, a field, shorthand, a statement and an error's message. A parsed query must round-trip through printing, and be planned or rejected.
 pub fn traceql_parse(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     let _ = crate::parse_field(text);
     let _ = crate::shorthand::trace_id_in(text);
     let _ = crate::shorthand::filter_of(text);
-    let _ = crate::templates::without_literals(text);
+    for system in ["", "postgresql", "mysql", "redis", "mongodb"] {
+        let _ = fingerprint::StatementTexts::new([text, system, ""]).fingerprint();
+    }
+    let _ = fingerprint::ErrorTexts::new(["", "", "", text, "", ""]).fingerprint();
     let _ = crate::templates::without_numbers(text, 100);
     if crate::check_patterns(&[text]).is_err() {
         return;

@@ -9,7 +9,7 @@ mod keys;
 
 use std::collections::BTreeMap;
 
-use classifier::Attribute;
+use classifier::{Attribute, Rules};
 use counts::Breakdown;
 use counts::definitions::{SERVICE_KEYS, resource_keys};
 use model::Scope;
@@ -216,18 +216,25 @@ impl View {
         self.grants.iter().any(|(filter, _)| matches!(filter, Predicate::All))
     }
 
-    /// Whether these stored tables give the counts of the viewed spans: the grants select by the attributes of a
-    /// [`counts::Service`] alone, and hide none that is counted.
+    /// [`View::can_judge_counts_by`] the built-in rules.
+    #[deprecated(
+        since = "0.5.0",
+        note = "use `can_judge_counts_by`, which knows the attributes of a tenant's rules"
+    )]
     pub fn can_judge_counts(&self, breakdowns: &[Breakdown]) -> bool {
+        self.can_judge_counts_by(&Rules::default(), breakdowns)
+    }
+
+    /// Whether these stored tables give the counts of the viewed spans: the grants select by the attributes of a
+    /// [`counts::Service`] alone, and hide none that is counted or that the rules read.
+    pub fn can_judge_counts_by(&self, rules: &Rules, breakdowns: &[Breakdown]) -> bool {
         let mut selecting = self.written.iter().flat_map(|(spans, _)| owner_keys(spans));
         let of_resources =
             resource_keys().filter(|key| SERVICE_KEYS.contains(key) || breakdowns.contains(&Breakdown::Pods));
-        let mut counted = of_resources.chain(
-            Attribute::all(Breakdown::extent(breakdowns))
-                .into_iter()
-                .filter_map(Attribute::key),
-        );
-        selecting.all(|key| SERVICE_KEYS.contains(&key.as_str())) && !counted.any(|key| self.hides(key))
+        let read = Attribute::all(rules, Breakdown::extent(breakdowns));
+        let mut counted = Vec::from_iter(of_resources);
+        counted.extend(read.into_iter().filter_map(Attribute::key));
+        selecting.all(|key| SERVICE_KEYS.contains(&key.as_str())) && !counted.iter().any(|key| self.hides(key))
     }
 
     /// The filter for own spans, if it reads nothing but [`SERVICE_KEYS`].

@@ -18,6 +18,7 @@ const OWNER: u32 = 1;
 const MEMBERS: u32 = 2;
 
 /// `trace` is OTLP's `TracesData`. A detail gets no `span:role`, and only a failed span gets `span:failure`.
+/// `span:rules` names the rules that have decided, except for a plain step.
 /// `span:selfTime` and `span:criticalPath` are those of [`SpanTimes`]; the latter lists the start and end of each part.
 ///
 /// Errors: the trace is malformed; budget errors.
@@ -26,7 +27,7 @@ pub fn with_verdicts(trace: &[u8], budget: &Budget) -> query::Result<Vec<u8>> {
     let chunk = TableChunk::new(&table);
     let reader = TraceReader::new(&chunk, budget);
     let classified = reader.classify(&Vec::from_iter(0..table.traces().len() as u32))?;
-    let mut rows = (0..).zip(span_times(&chunk, &reader)?);
+    let mut rows = (0..).zip(span_times(&chunk, &reader, &classified)?);
     let mut annotate = |span: &[u8]| {
         let (
             row,
@@ -36,6 +37,7 @@ pub fn with_verdicts(trace: &[u8], budget: &Budget) -> query::Result<Vec<u8>> {
             },
         ) = rows.next().unwrap_or_default();
         let verdict = classified.verdict(row);
+        let rules = classified.classifier().rule_names(&verdict);
         let number = |nanos: u64| Value::Int(nanos.cast_signed());
         let attributes = [
             (
@@ -45,6 +47,10 @@ pub fn with_verdicts(trace: &[u8], budget: &Budget) -> query::Result<Vec<u8>> {
             (
                 "span:failure",
                 verdict.failure.map(|failure| Value::String(failure.to_string())),
+            ),
+            (
+                "span:rules",
+                (!rules.is_empty()).then(|| Value::String(rules.join(", "))),
             ),
             ("span:selfTime", self_nanos.map(number)),
             (

@@ -215,7 +215,8 @@ impl Reading<'_> {
         let mut records = Vec::from_iter(self.snapshot.blocks_in(window(self.plan)).cloned());
         records.sort_by_key(|record| Reverse(record.max_unix_nanos));
         let (mut unfit, mut allowance, view) = (Vec::new(), SCANNED_SPANS_MAX, self.context.view.as_ref());
-        if view.is_none_or(|view| view.can_judge_counts(&self.plan.breakdowns)) {
+        let rules = self.context.budget.for_tenant(&self.snapshot.tenant).rules();
+        if view.is_none_or(|view| view.can_judge_counts_by(&rules, &self.plan.breakdowns)) {
             let mut may_hold = may_hold_hidden(self.snapshot, self.context, &records).await.into_iter();
             let hidden = Vec::from_iter(records.extract_if(.., |_| may_hold.next() == Some(true)));
             unfit = Box::pin(self.add_tables(&records, true)).await?;

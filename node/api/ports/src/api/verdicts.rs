@@ -17,7 +17,7 @@ impl Api {
         let budget = answer
             .held
             .further_budget()
-            .with_rules(context::classification_rules(Arc::clone(&self.limits)))
+            .with_rules(context::classification::tenant_rules(Arc::clone(&self.limits)))
             .for_tenant(tenant);
         let classifying = tokio::task::spawn_blocking(move || {
             // The table of the spans, their verdicts and the new trace take about as much.

@@ -1,13 +1,14 @@
 //! The meaning of a span's attributes and events, in a few numbers.
 
 use conventions::{StatusCode, peer_name, split_port, url_host};
+use fingerprint::StatementTexts;
 use model::ValueRef;
 
 use super::{Attribute, Meaning};
 use crate::libraries::{
     CLIENT_EXCEPTIONS, DEFAULT_EXCHANGES, FAILURE_EVENTS, SKIPPED_MESSAGES, TEMPORARY_QUEUES, is_listed,
 };
-use crate::span::Span;
+use crate::span::{Name, Route, Span};
 use crate::{Classifier, health};
 
 /// Added to the rank of an IP address, which names a peer only if nothing else does.
@@ -20,6 +21,10 @@ const END_NANOS: u64 = 2_000_000;
 pub(crate) enum Mark {
     Outcome,
     ErrorType,
+    ErrorTag,
+    Database,
+    /// A client span whose parent or child is a client span of the same library.
+    NestedInLibrary,
     Preparation,
     Broker,
     Message,
@@ -49,12 +54,13 @@ pub(crate) enum Messaging {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Ranked {
     pub(crate) text: u32,
-    pub(super) rank: u8,
+    pub(crate) rank: u8,
     /// The text is a name in the DNS.
     pub(crate) is_domain: bool,
 }
 
 impl Default for Ranked {
+    #[inline]
     fn default() -> Self {
         Self {
             text: 0,
@@ -80,20 +86,42 @@ pub struct Facts {
     pub(crate) host: Ranked,
     pub(crate) database: Ranked,
     pub(crate) queue: Ranked,
+    pub(crate) method: Ranked,
+    pub(crate) route: u32,
+    pub(crate) mesh_service: u32,
+    /// A hash of the statement's fingerprint; 0 if it is not known.
+    pub(crate) statement: u32,
     port: Ranked,
     /// The port in the value that `host` comes from.
     port_of_host: u32,
     http_status: u16,
     tagged_status: u16,
     rpc_status: Option<u8>,
-    marks: u16,
+    marks: u32,
     pub(crate) messaging: Messaging,
     pub(crate) exceptions: u8,
 }
 
 impl Facts {
     pub(crate) fn has(&self, mark: Mark) -> bool {
-        self.marks & 1 << mark as u16 != 0
+        self.marks & 1 << mark as u32 != 0
+    }
+
+    pub(crate) fn set(&mut self, mark: Mark) {
+        self.marks |= 1 << mark as u32;
+    }
+
+    /// Names the peer, of whichever type it is, before all attributes.
+    pub(crate) fn set_peer(&mut self, text: u32) {
+        let name = Ranked {
+            text,
+            rank: 0,
+            is_domain: false,
+        };
+        self.host = name;
+        self.queue = name;
+        self.port = Ranked { text: 0, ..name };
+        self.port_of_host = 0;
     }
 
     /// The text of the port; 0 for HTTP's default ports, which only some libraries record.
@@ -122,7 +150,7 @@ impl Facts {
 
 /// The meaning of one value.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) enum Fact {
+pub(crate) enum Fact {
     #[default]
     Nothing,
     Mark(Mark),
@@ -136,17 +164,26 @@ pub(super) enum Fact {
         port: u32,
     },
     Port(Ranked),
+    Route {
+        text: u32,
+        is_probe: bool,
+    },
+    Method(Ranked),
+    MeshService(u32),
+    Statement(u32),
+    RuledOperation(Name),
+    RuledPeer(u32),
     Exception,
     EventAfterNanos(u64),
 }
 
 impl Fact {
     #[inline]
-    pub(super) fn add_to(self, span: &mut Span) {
+    pub(crate) fn add_to(self, span: &mut Span) {
         let facts = &mut span.facts;
         match self {
             Self::Nothing => {}
-            Self::Mark(mark) => facts.marks |= 1 << mark as u16,
+            Self::Mark(mark) => facts.set(mark),
             Self::Code(StatusCode::Http(code)) => facts.http_status = facts.http_status.max(code),
             Self::Code(StatusCode::Rpc(code)) => facts.rpc_status = facts.rpc_status.max(Some(code)),
             Self::TaggedStatus(code) => facts.tagged_status = facts.tagged_status.max(code),
@@ -159,21 +196,38 @@ impl Fact {
                     facts.port_of_host = port;
                 }
             }
+            Self::Route { text, is_probe } => {
+                facts.route = text;
+                if is_probe && matches!(span.name.route, Route::Generic | Route::Absent) {
+                    facts.set(Mark::Probe);
+                }
+            }
+            Self::Method(method) => _ = facts.method.offer(method),
+            Self::MeshService(name) => facts.mesh_service = name,
+            Self::Statement(hash) => facts.statement = facts.statement.max(hash),
+            Self::RuledOperation(operation) => span.set_ruled_operation(operation),
+            Self::RuledPeer(name) => span.set_ruled_peer(name),
             Self::Exception => facts.exceptions = facts.exceptions.saturating_add(1),
             Self::EventAfterNanos(nanos) => {
                 let is_at_end = span.duration_nanos.saturating_sub(nanos) <= END_NANOS.min(span.duration_nanos / 10);
-                facts.marks |= u16::from(is_at_end) << Mark::EventAtEnd as u16;
+                if is_at_end {
+                    facts.set(Mark::EventAtEnd);
+                }
             }
         }
     }
 }
 
 impl Classifier {
-    pub(super) fn fact(&mut self, attribute: Attribute, value: ValueRef<'_>) -> Fact {
+    pub(crate) fn fact(&mut self, attribute: Attribute<'_>, value: ValueRef<'_>) -> Fact {
+        use Meaning::{CopiedOperation, CopiedPeer, ErrorTag, Escaped, TemporaryQueue};
         let fact = match value {
+            ValueRef::Int(number) if matches!(attribute.meaning, CopiedOperation | CopiedPeer) => {
+                self.fact_of_text(attribute, &number.to_string())
+            }
             ValueRef::Int(number) => self.fact_of_number(attribute, number),
             ValueRef::Double(number) => self.fact_of_number(attribute, number as i64),
-            ValueRef::Bool(true) if matches!(attribute.meaning, Meaning::Escaped | Meaning::TemporaryQueue) => {
+            ValueRef::Bool(true) if matches!(attribute.meaning, ErrorTag | Escaped | TemporaryQueue) => {
                 self.fact_of_text(attribute, "true")
             }
             ValueRef::String(bytes) => {
@@ -185,7 +239,7 @@ impl Classifier {
         fact.unwrap_or_default()
     }
 
-    fn fact_of_number(&mut self, Attribute { meaning, rank, .. }: Attribute, number: i64) -> Option<Fact> {
+    fn fact_of_number(&mut self, Attribute { meaning, rank, .. }: Attribute<'_>, number: i64) -> Option<Fact> {
         Some(match meaning {
             Meaning::HttpStatus => Fact::Code(StatusCode::Http(number.try_into().ok()?)),
             Meaning::RpcStatus => Fact::Code(StatusCode::rpc(number)?),
@@ -197,7 +251,7 @@ impl Classifier {
         })
     }
 
-    fn fact_of_text(&mut self, attribute: Attribute, text: &str) -> Option<Fact> {
+    fn fact_of_text(&mut self, attribute: Attribute<'_>, text: &str) -> Option<Fact> {
         let Attribute { meaning, rank, .. } = attribute;
         let mark_if = |holds: bool, mark| holds.then_some(Fact::Mark(mark));
         match meaning {
@@ -210,6 +264,22 @@ impl Classifier {
                 Mark::Outcome,
             ),
             Meaning::ErrorType => mark_if(!text.eq_ignore_ascii_case("none"), Mark::ErrorType),
+            Meaning::ErrorTag => mark_if(text.eq_ignore_ascii_case("true"), Mark::ErrorTag),
+            Meaning::DatabaseSign => Some(Fact::Mark(Mark::Database)),
+            Meaning::Statement => {
+                let statement = StatementTexts::new([text, "", ""]).fingerprint();
+                Some(Fact::Statement(fingerprint::id(&statement) as u32))
+            }
+            Meaning::Route if conventions::is_generic_name(text) => None,
+            Meaning::Route => Some(Fact::Route {
+                text: self.texts.number(text.as_bytes()),
+                is_probe: health::is_path(text),
+            }),
+            Meaning::Method => Some(Fact::Method(self.ranked(rank, text))),
+            Meaning::MeshService => Some(Fact::MeshService(self.texts.number(text.as_bytes()))),
+            Meaning::CopiedOperation => Some(Fact::RuledOperation(self.name(text.as_bytes()))),
+            Meaning::CopiedPeer => Some(Fact::RuledPeer(self.texts.number(text.as_bytes()))),
+            Meaning::Condition => None,
             Meaning::Preparation => Some(Fact::Mark(Mark::Preparation)),
             Meaning::Broker => Some(Fact::Mark(Mark::Broker)),
             Meaning::Message => mark_if(text != "0", Mark::Message),
@@ -232,7 +302,7 @@ impl Classifier {
                 Some(Fact::Queue(self.ranked(rank, TEMPORARY_QUEUE)))
             }
             Meaning::Queue => Some(Fact::Queue(self.ranked(rank, text))),
-            Meaning::FailedMethod => Some(Fact::Host {
+            Meaning::FailedMethod | Meaning::Provider => Some(Fact::Host {
                 name: self.ranked(rank + ADDRESS_RANK, text),
                 port: 0,
             }),
@@ -241,7 +311,7 @@ impl Classifier {
         }
     }
 
-    fn host(&mut self, Attribute { meaning, rank, .. }: Attribute, address: &str) -> Fact {
+    fn host(&mut self, Attribute { meaning, rank, .. }: Attribute<'_>, address: &str) -> Fact {
         let (host, port) = split_port(address);
         let is_name = peer_name(address).is_some();
         Fact::Host {

@@ -2,9 +2,6 @@
 
 use model::Scope;
 use query::source::ColumnRef;
-use query::value::Static;
-
-use crate::templates::without_literals;
 
 pub(super) const SERVER: u64 = 2;
 pub(super) const CLIENT: u64 = 3;
@@ -23,15 +20,6 @@ pub(super) fn columns(more: impl IntoIterator<Item = ColumnRef>) -> Vec<ColumnRe
 
 pub(super) fn of_span(key: &str) -> ColumnRef {
     ColumnRef::Attribute(Scope::Span, key.into())
-}
-
-/// The statement among the values of [`conventions::STATEMENT`], without its literals; empty if there is none.
-pub(super) fn statement(values: &[Static]) -> String {
-    let found = values.iter().find_map(|value| match value {
-        Static::Str(text) => Some(without_literals(text)),
-        _ => None,
-    });
-    found.unwrap_or_default()
 }
 
 pub(super) fn millis(nanos: u64) -> f32 {

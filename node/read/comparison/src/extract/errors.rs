@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use conventions::{ERROR_MESSAGE, ERROR_TYPE, STATEMENT, STATUS, has_given_up, is_timeout, status_name};
-
+use conventions::{ERROR_MESSAGE, ERROR_TYPE, STATUS, has_given_up, is_timeout, status_name};
+use fingerprint::most_informative;
 use model::Scope;
 use model::llm::Step;
 use query::Result;
@@ -15,11 +15,11 @@ use query::source::ColumnRef;
 use query::trace_reader::{Groups, TreeNode};
 use query::value::Static;
 
-use super::columns::{columns, is_call, of_span, statement};
+use super::columns::{columns, is_call, of_span};
 use super::targets::Target;
 use super::{Extraction, Grain};
 use crate::facts::{Fact, NO_ADDRESS, Spans, first_text, text};
-use crate::templates::without_numbers;
+use crate::templates::{masked_message, statement, statement_columns};
 
 /// The errors of some failed spans.
 pub(super) struct Errors {
@@ -29,7 +29,7 @@ pub(super) struct Errors {
 }
 
 struct SpanError {
-    /// Type and message, without numbers.
+    /// Type and message, without values.
     template: String,
     /// The same as they were written. Only in a scan for details.
     example: String,
@@ -68,11 +68,14 @@ impl SpanError {
                 false => format!("{class}: {message}"),
             }
         };
-        let template = joined(&class, &without_numbers(&message));
+        let template = joined(&class, &masked_message(&message));
         let example = has_details.then(|| {
             joined(
                 &or(&thrown, &class),
-                or(&thrown_message, &message).lines().next().unwrap_or_default(),
+                most_informative(&[&thrown_message, &message])
+                    .lines()
+                    .next()
+                    .unwrap_or_default(),
             )
         });
         Self {
@@ -217,7 +220,7 @@ impl Extraction<'_> {
             described.push(of_event("exception.type"));
             if has_details {
                 described.push(of_event("exception.message"));
-                described.extend(STATEMENT.map(of_span));
+                described.extend(statement_columns());
             }
             groups = self.reader.group(&described, rows)?;
         }

@@ -46,6 +46,7 @@ impl Extraction<'_> {
             duration,
             kind: self.kinds[row as usize],
             pod: self.pod(row).0,
+            is_detached: self.classified.verdict(row).is_detached,
         }
     }
 

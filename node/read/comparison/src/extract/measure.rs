@@ -7,7 +7,7 @@ use query::source::{ColumnRef, Expected};
 use query::trace_reader::{Groups, NONE, TreeNode};
 use query::value::Static;
 
-use super::columns::{CLIENT, PRODUCER, columns, is_call, millis, of_span, statement};
+use super::columns::{CLIENT, PRODUCER, columns, is_call, millis};
 use super::errors::Errors;
 use super::layout::Callee;
 use super::span_facts::{Role, SpanFacts};
@@ -15,6 +15,7 @@ use super::targets::{Target, target_columns};
 use super::{Extraction, Grain};
 use crate::critical_path::{CriticalPath, OnPath};
 use crate::facts::{Fact, Sums, text};
+use crate::templates::{statement, statement_columns};
 
 /// The columns and facts that are read before the spans are walked.
 struct Inputs {
@@ -181,9 +182,7 @@ impl Extraction<'_> {
     /// By row: the `Statement` fact of a call to a database.
     fn statements(&mut self, rows: &[u32]) -> Result<Vec<Option<u32>>> {
         let calls = Vec::from_iter(rows.iter().copied().filter(|row| self.kinds[*row as usize] == CLIENT));
-        let groups = self
-            .reader
-            .group(&columns(conventions::STATEMENT.map(of_span)), &calls)?;
+        let groups = self.reader.group(&columns(statement_columns()), &calls)?;
         let fact = |values: &Vec<Static>| {
             let fact = Fact::Statement {
                 name: text(&values[1]),

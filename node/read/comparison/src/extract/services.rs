@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use classifier::{Peer, Role};
+use classifier::{Basis, Peer, Role};
 use hashbrown::HashMap;
 use query::trace_reader::TreeNode;
 use query::{Result, SearchPlan};
@@ -93,7 +93,10 @@ impl Extraction<'_> {
         Ok(match (verdict.role, parent) {
             (Role::Request, _) => true,
             (Role::HealthCheck, _) => false,
-            (_, Some(parent)) => self.is_remote(node.row, parent.row) && (is_call || !verdict.is_wrapper),
+            (_, Some(parent)) => {
+                let has_own_time = is_call || !verdict.is_wrapper || verdict.basis == Some(Basis::Sidecar);
+                has_own_time && self.is_remote(node.row, parent.row)
+            }
             // Only the calls of a browser or a load generator show that the first service is down.
             (_, None) => {
                 let calls_service = verdict.is_wrapper || verdict.call.is_some_and(|call| call.peer != Peer::Database);

@@ -1,12 +1,14 @@
 //! The instrumentation check: counts the common mistakes in spans, by service and name. [`Report`] is the JSON of `/api/instrumentation`.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use classifier::{CLIENT, Role, SERVER};
+use classifier::{Role, SERVER};
 use conventions::{is_generic_name, name_pattern};
 use model::Scope;
 use query::source::ColumnRef;
 use query::trace_reader::NONE;
+use query::value::Static;
 use query::view::FOREIGN_SCOPE;
 use query::{Result, impl_codec, impl_enum_codec};
 use serde::{Deserialize, Serialize};
@@ -56,7 +58,8 @@ impl Mistake {
                 "Add the instrumentation for the web framework or router. It sets http.route and adds the route to the name."
             }
             Self::Duplicate => {
-                "One operation is recorded twice. Vivace counts it once but stores both spans. Turn off one of the two libraries."
+                "One operation is recorded twice. Vivace stores both spans, and counts both if they are in separate traces. Turn off \
+                 one of the two libraries, or give its spans the role detail with a classification rule."
             }
         }
     }
@@ -122,13 +125,38 @@ struct Identity {
 }
 
 impl Identity {
-    /// Whether a span has the name of its parent, with or without the route.
-    fn repeats(&self, parent: &Self) -> bool {
-        let extends =
-            |long: &str, short: &str| is_generic_name(short) && long.starts_with(short.trim_start_matches("HTTP "));
-        self.service == parent.service
-            && (self.name == parent.name || extends(&self.name, &parent.name) || extends(&parent.name, &self.name))
+    fn library_or_name(&self) -> &str {
+        if self.library.is_empty() {
+            &self.name
+        } else {
+            &self.library
+        }
     }
+}
+
+/// The handler of a message, with a link to its sender. The fields are in the order by which [`outer_layers`] sorts.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct LinkedRequest<'a> {
+    /// A number for the trace that it links to.
+    link: u32,
+    service: &'a str,
+    start_unix_nanos: u64,
+    end_unix_nanos: Reverse<u64>,
+    library: &'a str,
+    trace: u32,
+    row: u32,
+}
+
+/// By row: the request of another library, in another trace, that encloses it and has the same sender. The classifier sees one
+/// trace at a time, so it counts both. Only pairs within one chunk are found.
+fn outer_layers(mut requests: Vec<LinkedRequest<'_>>) -> BTreeMap<u32, u32> {
+    requests.sort_unstable();
+    let pairs = requests.iter().zip(requests.iter().skip(1)).filter(|(outer, inner)| {
+        let has_same_sender = outer.link == inner.link && outer.service == inner.service;
+        let encloses = inner.end_unix_nanos.0 <= outer.end_unix_nanos.0;
+        has_same_sender && encloses && outer.library != inner.library && outer.trace != inner.trace
+    });
+    pairs.map(|(outer, inner)| (inner.row, outer.row)).collect()
 }
 
 impl Tallies {
@@ -154,6 +182,28 @@ impl Tallies {
         let kinds = reader.numbers(&ColumnRef::Kind)?;
         let starts = reader.numbers(&ColumnRef::Start)?;
         let durations = reader.numbers(&ColumnRef::Duration)?;
+
+        let is_message = |row: &u32| {
+            let verdict = classified.verdict(*row);
+            verdict.role == Role::Request && verdict.call.is_some()
+        };
+        let messages = Vec::from_iter(reader.rows_of(&matches.ordinals)?.into_iter().filter(is_message));
+        let links = reader.group(&[ColumnRef::LinkTraceId], &messages)?;
+        let traces = reader.traces()?;
+        let linked = messages.iter().filter_map(|&row| {
+            let at = row as usize;
+            let link = links.of_row[at];
+            (links.values[link as usize][0] != Static::Nil).then(|| LinkedRequest {
+                link,
+                service: &identity_of(at).service,
+                start_unix_nanos: starts[at],
+                end_unix_nanos: Reverse(starts[at].saturating_add(durations[at])),
+                library: &identity_of(at).library,
+                trace: traces.ordinals[at],
+                row,
+            })
+        });
+        let in_other_traces = outer_layers(linked.collect());
 
         let mut found = Self::default();
         let mut spans = Vec::new();
@@ -198,21 +248,19 @@ impl Tallies {
                 if is_served && is_generic_name(classified.operation(span.row)) {
                     note(Mistake::GenericName, &own.name)?;
                 }
-                let Some(parent) = spans.get(span.parent as usize).map(|parent| parent.row as usize) else {
-                    continue;
+                let both = |outer: u32| {
+                    [identity_of(outer as usize), own]
+                        .map(Identity::library_or_name)
+                        .join(" and ")
                 };
-                let is_layer = kinds[row] == kinds[parent]
-                    && matches!(kinds[row] as u8, SERVER | CLIENT)
-                    && durations[row] >= durations[parent] / 2;
-                if is_layer && own.repeats(identity_of(parent)) {
-                    let libraries = [identity_of(parent), own].map(|one| {
-                        if one.library.is_empty() {
-                            &*one.name
-                        } else {
-                            &one.library
-                        }
-                    });
-                    note(Mistake::Duplicate, &libraries.join(" and "))?;
+                if let Some(outer) = classified
+                    .outer_layer(span.row)
+                    .filter(|_| classified.verdict(span.row).is_duplicate)
+                {
+                    note(Mistake::Duplicate, &both(outer))?;
+                }
+                if let Some(outer) = in_other_traces.get(&span.row) {
+                    note(Mistake::Duplicate, &format!("{}, in separate traces", both(*outer)))?;
                 }
             }
         }
@@ -239,7 +287,7 @@ impl Tallies {
     /// Each kind of mistake has an equal share, so that a common one hides no other.
     fn keep_most_frequent(&mut self, count: usize) {
         let mut all = Vec::from_iter(std::mem::take(&mut self.tallies));
-        all.sort_by_key(|(_, tally)| std::cmp::Reverse(tally.spans));
+        all.sort_by_key(|(_, tally)| Reverse(tally.spans));
         let kinds = BTreeSet::from_iter(all.iter().map(|(key, _)| key.mistake)).len();
         let mut kept = BTreeMap::<Mistake, usize>::new();
         all.retain(|(key, _)| *kept.entry(key.mistake).and_modify(|kept| *kept += 1).or_default() < count / kinds);
@@ -268,7 +316,7 @@ impl Tallies {
                 fix: mistake.fix().to_owned(),
             },
         ));
-        findings.sort_by_key(|finding| (finding.mistake, std::cmp::Reverse(finding.spans)));
+        findings.sort_by_key(|finding| (finding.mistake, Reverse(finding.spans)));
         Report {
             spans: self.spans,
             is_sample,
@@ -300,5 +348,31 @@ impl Report {
             }));
         }
         lines
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_job_in_two_traces_has_one_sender_and_two_libraries() {
+        let request = |row: u32, link, library, time: std::ops::Range<u64>| LinkedRequest {
+            link,
+            service: "worker",
+            start_unix_nanos: time.start,
+            end_unix_nanos: Reverse(time.end),
+            library,
+            trace: row,
+            row,
+        };
+        let requests = vec![
+            request(0, 7, "active_job", 1..9),
+            request(1, 7, "sidekiq", 0..10),
+            request(2, 7, "sidekiq", 20..30),
+            request(3, 7, "sidekiq", 21..29),
+            request(4, 8, "active_job", 22..28),
+        ];
+        assert_eq!(outer_layers(requests), [(0, 1)].into());
     }
 }

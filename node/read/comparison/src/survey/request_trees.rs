@@ -1,13 +1,12 @@
 //! A bottom-k sample of requests, each reduced to a tree in which equal siblings are one branch.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use classifier::Role;
 use hashbrown::hash_map::Entry;
 use hashbrown::{HashMap, HashSet};
 use model::weight::{ONE, of_trace_state};
-use model::{Scope, SpanId, TraceId};
+use model::{SpanId, TraceId};
 use query::budget::{Budget, Reservation};
 use query::classification::Classified;
 use query::source::{Chunk, ColumnRef, Expected};
@@ -17,9 +16,9 @@ use query::{Result, impl_codec};
 use twox_hash::XxHash3_64;
 
 use super::Matches;
-use crate::critical_path::CriticalPath;
+use crate::critical_path::{CriticalPath, Timing};
 use crate::facts::text;
-use crate::templates::without_literals;
+use crate::templates::{has_statement, statement, statement_columns};
 use crate::timings::Timings;
 
 const REQUESTS_MAX: usize = 1000;
@@ -94,9 +93,28 @@ impl RequestSample {
     pub(super) fn of(chunk: &dyn Chunk, matches: &Matches<'_>, rank_max: u64, budget: &Budget) -> Result<Self> {
         let reader = &matches.reader;
         let timings = Timings::read(chunk, reader)?;
+        let traces = reader.traces()?;
+        let mut may_enter = vec![false; traces.ids.len()];
+        for row in (0..matches.is_match.len() as u32).filter(|row| matches.is_match[*row as usize]) {
+            let ordinal = traces.ordinals[row as usize] as usize;
+            may_enter[ordinal] |= rank_of(traces.ids[ordinal], timings.start(row)) <= rank_max;
+        }
+        let ordinals = Vec::from_iter(
+            matches
+                .ordinals
+                .iter()
+                .copied()
+                .filter(|ordinal| may_enter[*ordinal as usize]),
+        );
+        let classified = reader.classify(&ordinals)?;
         let mut subtrees = Vec::new();
-        for ordinal in &matches.ordinals {
-            subtrees.extend(subtrees_of(*ordinal, matches, &timings, rank_max)?);
+        for ordinal in ordinals {
+            subtrees.extend(subtrees_of(
+                ordinal,
+                matches,
+                |row| timings.of(row, &classified),
+                rank_max,
+            )?);
         }
         subtrees.sort_by_key(|subtree| subtree.rank);
         subtrees.truncate(REQUESTS_MAX);
@@ -104,7 +122,7 @@ impl RequestSample {
             return Ok(Self::default());
         }
         let label_memory = Reservation::new(budget);
-        let mut reducer = Reducer::new(chunk, reader, timings, &subtrees, &label_memory)?;
+        let mut reducer = Reducer::new(chunk, reader, timings, classified, &subtrees, &label_memory)?;
         Ok(Self {
             requests: subtrees
                 .iter()
@@ -142,7 +160,16 @@ impl RequestSample {
     }
 }
 
-fn subtrees_of(ordinal: u32, matches: &Matches<'_>, timings: &Timings, rank_max: u64) -> Result<Vec<Subtree>> {
+fn rank_of(trace: TraceId, start_unix_nanos: u64) -> u64 {
+    XxHash3_64::oneshot_with_seed(start_unix_nanos, &trace.0)
+}
+
+fn subtrees_of(
+    ordinal: u32,
+    matches: &Matches<'_>,
+    timing_of: impl Fn(u32) -> Timing,
+    rank_max: u64,
+) -> Result<Vec<Subtree>> {
     #[derive(Clone, Copy)]
     struct Place {
         subtree: usize,
@@ -154,14 +181,14 @@ fn subtrees_of(ordinal: u32, matches: &Matches<'_>, timings: &Timings, rank_max:
     let mut subtrees: Vec<Subtree> = Vec::new();
     let mut places: Vec<Option<Place>> = Vec::with_capacity(spans.len());
     for span in &spans {
-        let timing = timings.of(span.row);
+        let timing = timing_of(span.row);
         let awaiting = spans
             .get(span.parent as usize)
-            .filter(|parent| !timing.is_detached_from(&timings.of(parent.row)));
+            .filter(|parent| !timing.is_detached_from(&timing_of(parent.row)));
         let above = awaiting.and_then(|_| places[span.parent as usize]).or_else(|| {
             matches.is_match[span.row as usize].then(|| {
                 subtrees.push(Subtree {
-                    rank: XxHash3_64::oneshot_with_seed(timing.start, &trace.0),
+                    rank: rank_of(trace, timing.start),
                     ordinal,
                     spans: Vec::new(),
                 });
@@ -203,21 +230,28 @@ impl<'a, 'c> Reducer<'a, 'c> {
         chunk: &dyn Chunk,
         reader: &'a TraceReader<'c>,
         timings: Timings,
+        classified: Classified,
         subtrees: &[Subtree],
         label_memory: &Reservation,
     ) -> Result<Self> {
-        let statement_columns = conventions::STATEMENT.map(|key| ColumnRef::Attribute(Scope::Span, key.into()));
+        let statement_columns = statement_columns();
         chunk.expect(&Expected {
             columns: [&statement_columns[..], &[ColumnRef::TraceState, ColumnRef::SpanId]].concat(),
             ..Expected::default()
         })?;
-        let classified = reader.classify(&Vec::from_iter(BTreeSet::from_iter(
-            subtrees.iter().map(|subtree| subtree.ordinal),
-        )))?;
         let mut rows = Vec::from_iter(subtrees.iter().flat_map(|subtree| &subtree.spans).map(|span| span.row));
         rows.sort_unstable();
 
-        let statements = reader.group(&statement_columns, &rows)?;
+        let mut with_lenders = Vec::from_iter(
+            rows.iter()
+                .flat_map(|row| [Some(*row), classified.statement_row(*row)])
+                .flatten(),
+        );
+        with_lenders.sort_unstable();
+        with_lenders.dedup();
+        let statements = reader.group(&statement_columns, &with_lenders)?;
+        let group_of = |row: u32| statements.of_row[row as usize];
+        let lacks_statement = |row: u32| !has_statement(&statements.values[group_of(row) as usize]);
         let statement_bytes = statements.values.iter().flatten().map(|value| match value {
             Static::Str(statement) => statement.len(),
             _ => 0,
@@ -228,19 +262,19 @@ impl<'a, 'c> Reducer<'a, 'c> {
         for row in &rows {
             let service = &timings.pod(*row).service;
             let name = classified.operation(*row);
-            let group = statements.of_row[*row as usize];
+            let group = group_of(
+                classified
+                    .statement_row(*row)
+                    .filter(|_| lacks_statement(*row))
+                    .unwrap_or(*row),
+            );
             let label = match distinct.entry((service, name, group, classified.verdict(*row).call)) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(new) => {
-                    let statement = statements.values[group as usize]
-                        .iter()
-                        .find(|value| matches!(value, Static::Str(_)));
                     let label = Label {
                         service: service.clone(),
                         name: conventions::name_pattern(name).unwrap_or_else(|| name.to_owned()),
-                        statement: statement
-                            .map(|statement| without_literals(&statement.display()))
-                            .unwrap_or_default(),
+                        statement: statement(&statements.values[group as usize]),
                         peer: classified.peer(*row),
                     };
                     label_memory.budget().check()?;
@@ -275,8 +309,8 @@ impl<'a, 'c> Reducer<'a, 'c> {
         Ok(Request {
             rank: subtree.rank,
             trace: self.reader.traces()?.ids[subtree.ordinal as usize],
-            start_unix_nanos: self.timings.of(first).start,
-            duration_nanos: self.timings.of(first).duration,
+            start_unix_nanos: self.timings.start(first),
+            duration_nanos: self.timings.of(first, &self.classified).duration,
             release: self.timings.pod(first).label().to_owned(),
             weight: self.weights[&first] as f64 / ONE as f64,
             branches: self.branches(&subtree.spans)?,
@@ -284,7 +318,8 @@ impl<'a, 'c> Reducer<'a, 'c> {
     }
 
     fn branches(&mut self, spans: &[TreeNode]) -> Result<Vec<Branch>> {
-        self.path.load(spans, |row| self.timings.of(row), false);
+        self.path
+            .load(spans, |row| self.timings.of(row, &self.classified), false);
         let mut branches: Vec<Branch> = Vec::new();
         let mut latest_ends = Vec::new();
         let mut numbers = HashMap::new();
@@ -293,7 +328,7 @@ impl<'a, 'c> Reducer<'a, 'c> {
             let parent = branch_of_span.get(span.parent as usize).copied().unwrap_or(NONE);
             let label = &self.labels[&span.row];
             let verdict = self.classified.verdict(span.row);
-            let timing = self.timings.of(span.row);
+            let timing = self.timings.of(span.row, &self.classified);
             let number = *numbers.entry((parent, label)).or_insert(branches.len());
             if number == BRANCHES_MAX {
                 branches[parent as usize].own_nanos += time.own;

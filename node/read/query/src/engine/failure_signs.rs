@@ -2,10 +2,11 @@
 //!
 //! A trace has no failed span unless one of its rows has a *sign*: an error status, or a value that
 //! [`Classifier::failure_signs`] names. That also holds for each piece of a split trace, and for the parts of a span.
+//! With a rule that fails spans, only the statistics of a block tell which traces have none.
 
 use std::sync::Arc;
 
-use classifier::{Classifier, Extent};
+use classifier::{Classifier, Extent, Rules};
 
 use super::context::Context;
 use super::filter::match_field;
@@ -24,11 +25,15 @@ impl Context<'_> {
         if !self.chunk.may_fail_without_status() {
             return self.traces_of_rows(&self.error_rows()?);
         }
-        let name = format!("failure signs {:?}", self.budget.rules().id());
+        let rules = self.budget.rules();
+        if rules.may_fail_any_span() {
+            return Ok(RowSet::full(self.traces()?.ids.len()));
+        }
+        let name = format!("failure signs {:?}", rules.id());
         if let Some(cached) = self.chunk.recall(&name)?.and_then(|note| note.downcast_ref().cloned()) {
             return Ok(cached);
         }
-        let traces = self.traces_of_rows(&self.rows_with_signs()?)?;
+        let traces = self.traces_of_rows(&self.rows_with_signs(&rules)?)?;
         let bytes = size_of_val(traces.words());
         self.chunk.remember(&name, Arc::new(traces.clone()), bytes);
         Ok(traces)
@@ -40,8 +45,8 @@ impl Context<'_> {
         match_field(self, &status, &is_error, &RowSet::full(self.rows))
     }
 
-    fn rows_with_signs(&self) -> Result<RowSet> {
-        let mut attributes = possible_attributes(self.chunk, Extent::Requests)?;
+    fn rows_with_signs(&self, rules: &Arc<Rules>) -> Result<RowSet> {
+        let mut attributes = possible_attributes(self.chunk, rules, Extent::Requests)?;
         attributes.retain(|attribute| attribute.has_failure_signs());
         self.chunk.expect(&Expected {
             columns: attributes.iter().map(column_of).chain([ColumnRef::Status]).collect(),
@@ -50,7 +55,7 @@ impl Context<'_> {
         })?;
         let mut rows = self.error_rows()?;
         let reader = TraceReader::new(self.chunk, self.budget).uncached();
-        let mut classifier = Classifier::new(self.budget.rules());
+        let mut classifier = Classifier::new(Arc::clone(rules));
         for attribute in attributes {
             for column in reader.read(&column_of(&attribute))?.iter() {
                 let signs = classifier.failure_signs(attribute, column.view());

@@ -164,7 +164,7 @@ fn cost(predicate: &Predicate) -> u8 {
             _ => 2,
         },
         // After `span:failed`, which classifies only the traces with errors.
-        Predicate::Exists(field) if is_classified(field) => 6,
+        Predicate::Exists(field) if is_classified(field) || is_templated(field) => 6,
         Predicate::HasNoParentId | Predicate::IsRoot | Predicate::Exists(_) | Predicate::Linked(..) => 2,
         Predicate::Not(inner) => cost(inner),
         Predicate::And(parts) | Predicate::Or(parts) => parts.iter().map(cost).max().unwrap_or(0),
@@ -174,6 +174,10 @@ fn cost(predicate: &Predicate) -> u8 {
 
 pub(super) fn is_classified(field: &Field) -> bool {
     matches!(field.name, Name::Intrinsic(which, _) if which.is_classified())
+}
+
+fn is_templated(field: &Field) -> bool {
+    matches!(field.name, Name::Intrinsic(which, _) if which.is_templated())
 }
 
 pub(super) fn per_row(ctx: &Context<'_>, within: &RowSet, mut keep: impl FnMut(u32) -> Result<bool>) -> Result<RowSet> {

@@ -40,7 +40,7 @@ impl Expected {
                     self.columns.extend(attribute_columns(*scope, key))
                 }
                 Name::Intrinsic(which, _) if which.is_inherited() => self.columns.extend(source_columns(*which)),
-                Name::Intrinsic(which, _) if which.is_templated() => self.fields(&inputs_of(*which).concat()),
+                Name::Intrinsic(which, _) if which.is_templated() => self.fields(&inputs_of(*which)),
                 Name::Any(_) | Name::Intrinsic(Intrinsic::LinkWait, _) => {}
                 Name::Intrinsic(which, _) => self
                     .columns

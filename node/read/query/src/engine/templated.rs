@@ -1,94 +1,160 @@
-//! Reads `span:statement`, `span:statementID` and `span:error`, once for each distinct text among the rows that a query wants.
+//! Reads `span:statement`, `span:statementID` and `span:error`: [`fingerprint`]s, once for each distinct text among the rows that a
+//! query wants. A span without a text of its own may take another's, which the classifier names.
 
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use conventions::{ERROR_MESSAGE, ERROR_TYPE, STATEMENT, STATUS};
+use conventions::STATEMENT;
+use fingerprint::{ErrorTexts, Source, StatementTexts};
 use hashbrown::HashMap;
 use model::Scope;
-use twox_hash::XxHash3_64;
 
 use super::context::Context;
+use super::errors::failed_rows;
 use super::read::Reader;
 use crate::error::Result;
 use crate::field::{Field, Intrinsic};
-use crate::templates::{without_literals, without_numbers};
 use crate::value::Static;
 
 /// Below the length at which metrics cut a label, so that a label finds its spans.
 const STATEMENT_BYTES_MAX: usize = 2000;
-const MESSAGE_CHARS_MAX: usize = 200;
 /// Texts with literals rarely repeat, so remembering all of them would only cost memory.
 const REMEMBERED_MAX: usize = 1024;
 
 pub(crate) struct Templated<'c> {
     which: Intrinsic,
-    inputs: Vec<Vec<Reader<'c>>>,
-    known: RefCell<HashMap<Vec<Arc<str>>, Static>>,
+    texts: Texts<'c>,
+    /// By row: the row whose texts it takes.
+    lenders: HashMap<u32, u32>,
 }
 
-/// The inputs of an intrinsic. Each is the first of some fields that has a value.
-pub(crate) fn inputs_of(which: Intrinsic) -> Vec<Vec<Field>> {
-    let of_span = |keys: &[&str]| Vec::from_iter(keys.iter().map(|key| Field::attribute(Some(Scope::Span), key)));
-    let of_event = |key| vec![Field::attribute(Some(Scope::Event), key)];
-    match which {
-        Intrinsic::Error => vec![
-            [of_event("exception.type"), of_span(&ERROR_TYPE)].concat(),
-            of_span(&STATUS[..2]),
-            [
-                of_event("exception.message"),
-                vec![Field::intrinsic(Intrinsic::StatusMessage)],
-                of_span(&ERROR_MESSAGE),
-            ]
-            .concat(),
-        ],
-        _ => vec![of_span(&STATEMENT)],
+enum Texts<'c> {
+    Error(Box<TextReader<'c, Static, 6>>),
+    Statement(Box<TextReader<'c, Static, 3>>),
+}
+
+fn field_of(source: &Source) -> Field {
+    match source {
+        Source::Span(key) => Field::attribute(Some(Scope::Span), key),
+        Source::Event(key) => Field::attribute(Some(Scope::Event), key),
+        Source::StatusMessage => Field::intrinsic(Intrinsic::StatusMessage),
     }
+}
+
+/// The fields that an intrinsic is made from.
+pub(crate) fn inputs_of(which: Intrinsic) -> Vec<Field> {
+    let sources = match which {
+        Intrinsic::Error => ErrorTexts::sources().concat(),
+        _ => StatementTexts::sources().concat(),
+    };
+    sources.iter().map(field_of).collect()
 }
 
 impl<'c> Templated<'c> {
     pub(super) fn new(ctx: &Context<'c>, which: Intrinsic, rows: Option<&[u32]>) -> Result<Self> {
-        let readers = |fields: &Vec<Field>| fields.iter().map(|field| Reader::new(ctx, field, rows)).collect();
+        let lenders = match which {
+            Intrinsic::Error => {
+                let described = failed_rows(ctx, rows)?
+                    .into_iter()
+                    .map(|failed| (failed.row, failed.described_by));
+                described.filter(|(row, lender)| row != lender).collect()
+            }
+            _ => statement_lenders(ctx, rows)?,
+        };
+        let with_lenders = rows.map(|rows| {
+            let mut all = Vec::from_iter(rows.iter().chain(lenders.values()).copied());
+            all.sort_unstable();
+            all.dedup();
+            all
+        });
+        let rows = with_lenders.as_deref();
+        let texts = match which {
+            Intrinsic::Error => Texts::Error(TextReader::new(ctx, ErrorTexts::sources(), rows)?.into()),
+            _ => Texts::Statement(TextReader::new(ctx, StatementTexts::sources(), rows)?.into()),
+        };
+        Ok(Self { which, texts, lenders })
+    }
+
+    pub(super) fn read(&self, ctx: &Context<'c>, row: u32) -> Result<Static> {
+        let lender = self.lenders.get(&row).copied();
+        match &self.texts {
+            Texts::Error(reader) => reader.read(ctx, lender.unwrap_or(row), |texts| {
+                self.value(&ErrorTexts::new(texts).fingerprint())
+            }),
+            Texts::Statement(reader) => {
+                let read = |row| reader.read(ctx, row, |texts| self.value(&StatementTexts::new(texts).fingerprint()));
+                match (read(row)?, lender) {
+                    (Static::Nil, Some(lender)) => read(lender),
+                    (own, _) => Ok(own),
+                }
+            }
+        }
+    }
+
+    fn value(&self, text: &str) -> Static {
+        match self.which {
+            _ if text.is_empty() => Static::Nil,
+            Intrinsic::StatementId => Static::str(&format!("{:016x}", fingerprint::id(text))),
+            _ if text.len() > STATEMENT_BYTES_MAX => {
+                Static::str(&format!("{}…", &text[..text.floor_char_boundary(STATEMENT_BYTES_MAX)]))
+            }
+            _ => Static::str(text),
+        }
+    }
+}
+
+fn statement_lenders(ctx: &Context<'_>, rows: Option<&[u32]>) -> Result<HashMap<u32, u32>> {
+    let keys = ctx.chunk.possible_attribute_keys(Scope::Span)?;
+    if !keys.iter().any(|key| STATEMENT.contains(&&**key)) {
+        return Ok(HashMap::new());
+    }
+    let verdicts = ctx.verdict_table(rows)?;
+    let with_lender = |row: u32| Some((row, verdicts.statement_row(row)?));
+    Ok(match rows {
+        Some(rows) => rows.iter().copied().filter_map(with_lender).collect(),
+        None => (0..ctx.rows as u32).filter_map(with_lender).collect(),
+    })
+}
+
+/// Reads `N` texts of a row, and remembers the value that was computed from them.
+pub(super) struct TextReader<'c, T, const N: usize> {
+    /// For each text: the first of these that has a value counts.
+    inputs: Vec<Vec<Reader<'c>>>,
+    known: RefCell<HashMap<[Arc<str>; N], T>>,
+}
+
+impl<'c, T: Clone, const N: usize> TextReader<'c, T, N> {
+    pub(super) fn new(ctx: &Context<'c>, sources: [Vec<Source>; N], rows: Option<&[u32]>) -> Result<Self> {
+        let readers = |sources: &Vec<Source>| {
+            sources
+                .iter()
+                .map(|source| Reader::new(ctx, &field_of(source), rows))
+                .collect()
+        };
         Ok(Self {
-            which,
-            inputs: inputs_of(which).iter().map(readers).collect::<Result<_>>()?,
+            inputs: sources.iter().map(readers).collect::<Result<_>>()?,
             known: RefCell::default(),
         })
     }
 
-    pub(super) fn read(&self, ctx: &Context<'c>, row: u32) -> Result<Static> {
-        let texts = self
-            .inputs
-            .iter()
-            .map(|readers| first_text(ctx, readers, row))
-            .collect::<Result<Vec<_>>>()?;
+    /// `compute` must be the same function in every call.
+    pub(super) fn read(&self, ctx: &Context<'c>, row: u32, compute: impl FnOnce([&str; N]) -> T) -> Result<T> {
+        let mut texts: [Arc<str>; N] = std::array::from_fn(|_| Arc::default());
+        for (text, readers) in texts.iter_mut().zip(&self.inputs) {
+            *text = first_text(ctx, readers, row)?;
+        }
         let mut known = self.known.borrow_mut();
         if let Some(value) = known.get(&texts) {
             return Ok(value.clone());
         }
-        // A long statement takes milliseconds.
+        // A long statement takes a millisecond.
         ctx.budget.check()?;
         if known.len() >= REMEMBERED_MAX {
             known.clear();
         }
-        let value = self.value(&texts);
+        let value = compute(texts.each_ref().map(|text| &**text));
         known.insert(texts, value.clone());
         Ok(value)
-    }
-
-    fn value(&self, texts: &[Arc<str>]) -> Static {
-        let text = match texts {
-            [class, http_status, message] => error(class, http_status, message),
-            _ => without_literals(&texts[0]),
-        };
-        match self.which {
-            _ if text.is_empty() => Static::Nil,
-            Intrinsic::StatementId => Static::str(&format!("{:016x}", XxHash3_64::oneshot(text.as_bytes()))),
-            _ if text.len() > STATEMENT_BYTES_MAX => {
-                Static::str(&format!("{}…", &text[..text.floor_char_boundary(STATEMENT_BYTES_MAX)]))
-            }
-            _ => Static::str(&text),
-        }
     }
 }
 
@@ -106,36 +172,4 @@ fn first_text<'c>(ctx: &Context<'c>, readers: &[Reader<'c>], row: u32) -> Result
         }
     }
     Ok(Arc::default())
-}
-
-/// The type of an error and its message, unless the message names the type.
-fn error(class: &str, http_status: &str, message: &str) -> String {
-    // The conventions make the status the type of an error that is no exception.
-    let is_http_error =
-        (class.is_empty() || class == http_status) && http_status.parse().is_ok_and(|code: u16| code >= 400);
-    let class = if is_http_error {
-        &format!("HTTP {http_status}")
-    } else {
-        class
-    };
-    let masked = |text| without_numbers(text, MESSAGE_CHARS_MAX);
-    match message.split_once(class) {
-        Some((before, after)) => format!("{}{class}{}", masked(before), masked(after)),
-        None if message.is_empty() => class.to_owned(),
-        None => format!("{class}: {}", masked(message)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_error_keeps_the_digits_of_its_type_only() {
-        assert_eq!(error("S3Error", "500", "no key a-17"), "S3Error: no key #");
-        assert_eq!(error("S3Error", "", "S3Error: try 2"), "S3Error: try #");
-        assert_eq!(error("503", "503", ""), "HTTP 503");
-        assert_eq!(error("", "200", "order 7 is gone"), "order # is gone");
-        assert_eq!(error("", "200", ""), "");
-    }
 }

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use classifier::origins::Outcome;
 use classifier::{Call, Classifier, Entry, Extent, Failure, Peer, Role, Rules, Verdict, peer_label};
 use hashbrown::HashMap;
 use model::Value;
 use model::column::{Column, ColumnCow, Dict, OwnedValues};
 
 use super::context::Context;
-use super::error_origin::{self, Failed};
+use super::errors;
 use super::filter::is_classified;
 use super::physical::Physical;
 use crate::classification::{expected_for, possible_attributes};
@@ -59,6 +60,24 @@ pub(super) struct VerdictTable {
     ranks: Vec<u32>,
     /// For each row of `classified`: an index into `distinct`.
     ids: Vec<u32>,
+    /// [`Verdict::outer_layer`] of failed rows.
+    outer_layers: Relation,
+    /// [`Verdict::statement_at`].
+    statement_rows: Relation,
+}
+
+/// Some rows, ascending, each with another row.
+struct Relation(Vec<[u32; 2]>);
+
+impl Relation {
+    fn of(rows: impl Iterator<Item = u32>, other: impl Fn(u32) -> Option<u32>) -> Self {
+        Self(rows.filter_map(|row| Some([row, other(row)?])).collect())
+    }
+
+    fn get(&self, row: u32) -> Option<u32> {
+        let at = self.0.binary_search_by_key(&row, |[own, _]| *own).ok()?;
+        Some(self.0[at][1])
+    }
 }
 
 impl VerdictTable {
@@ -79,20 +98,27 @@ impl VerdictTable {
 
     fn heap_bytes(&self) -> usize {
         let of_rows = size_of_val(self.classified.words()) + size_of_val(&*self.ranks) + size_of_val(&*self.ids);
-        of_rows + self.distinct.iter().map(Labels::bytes).sum::<usize>()
+        let of_relations = size_of_val(&*self.outer_layers.0) + size_of_val(&*self.statement_rows.0);
+        of_rows + of_relations + self.distinct.iter().map(Labels::bytes).sum::<usize>()
     }
 
-    /// The row's trace must have a classified row.
-    fn failed(&self, row: u32) -> Failed {
-        if !self.classified.contains(row) {
-            return Failed::Nothing;
-        }
-        let labels = &self.distinct[self.id(row) as usize];
-        match labels.failure {
-            Some(_) if labels.role == Role::Request => Failed::Request,
-            Some(_) => Failed::Step,
-            None => Failed::Nothing,
-        }
+    /// The role, failure and outer layer of a failed row, the latter as a row. Its trace must have a classified row.
+    pub(super) fn failed(&self, row: u32) -> Option<Outcome> {
+        let labels = self
+            .classified
+            .contains(row)
+            .then(|| &self.distinct[self.id(row) as usize])?;
+        Some(Outcome {
+            role: labels.role,
+            failure: Some(labels.failure?),
+            outer_layer: self.outer_layers.get(row),
+            ..Outcome::default()
+        })
+    }
+
+    /// The row must be classified.
+    pub(super) fn statement_row(&self, row: u32) -> Option<u32> {
+        self.statement_rows.get(row)
     }
 }
 
@@ -185,23 +211,23 @@ impl<'c> Context<'c> {
             && reaches_the_classifier(filter)
             && filter.may_match(self.chunk)
             && !may_lack_signs;
-        if !is_likely || !self.cached_verdicts(&self.budget.rules())?.is_empty() {
+        let rules = self.budget.rules();
+        if !is_likely || !self.cached_verdicts(&rules)?.is_empty() {
             return Ok(Expected::default());
         }
         Ok(Expected {
             // The buckets of durations lie between the other columns, so a concurrent filter on them needs no request.
             filters_durations: true,
-            ..expected_for(&possible_attributes(self.chunk, Extent::All)?)
+            ..expected_for(&possible_attributes(self.chunk, &rules, Extent::All)?)
         })
     }
 
     /// The values are right for `rows`, or else for all.
     pub(crate) fn verdict_column(&self, which: Intrinsic, rows: Option<&[u32]>) -> Result<Physical<'c>> {
-        let table = self.verdict_table(rows)?;
         if which == Intrinsic::ErrorOrigin {
-            let traces = self.traces_at(rows)?;
-            return error_origin::column(self, &self.rows_of_traces(&traces)?, |row| table.failed(row));
+            return errors::origin_column(self, rows);
         }
+        let table = self.verdict_table(rows)?;
         let ids = match rows {
             Some(rows) => rows.iter().map(|row| table.id(*row)).collect(),
             None => table.ids.clone(),
@@ -223,7 +249,7 @@ impl<'c> Context<'c> {
     }
 
     /// The traces of `rows`, or else all.
-    fn traces_at(&self, rows: Option<&[u32]>) -> Result<RowSet> {
+    pub(super) fn traces_at(&self, rows: Option<&[u32]>) -> Result<RowSet> {
         let traces = self.traces()?;
         let Some(rows) = rows else {
             return Ok(RowSet::full(traces.ids.len()));
@@ -233,7 +259,7 @@ impl<'c> Context<'c> {
         Ok(found)
     }
 
-    fn verdict_table(&self, rows: Option<&[u32]>) -> Result<Arc<VerdictTable>> {
+    pub(super) fn verdict_table(&self, rows: Option<&[u32]>) -> Result<Arc<VerdictTable>> {
         let covers = |table: &Arc<VerdictTable>| table.covers(rows);
         if let Some(known) = self.verdicts.borrow().clone().filter(covers) {
             return Ok(known);
@@ -299,7 +325,12 @@ impl<'c> Context<'c> {
         }));
         let words = classified_rows.words().iter();
         let ranks = words.scan(0, |sum, word| Some(std::mem::replace(sum, *sum + word.count_ones())));
+        let failed = classified_rows
+            .iter()
+            .filter(|row| classified.verdict(*row).failure.is_some());
         Ok(VerdictTable {
+            outer_layers: Relation::of(failed, |row| classified.outer_layer(row)),
+            statement_rows: Relation::of(classified_rows.iter(), |row| classified.statement_row(row)),
             rules: Arc::clone(classified.classifier.rules()),
             distinct,
             ranks: ranks.collect(),

@@ -5,7 +5,7 @@ mod rules;
 
 use std::sync::Arc;
 
-use classifier::{Attribute, Classifier, Entry, Extent, NO_PARENT, Role, Source, Verdict};
+use classifier::{Classifier, Entry, Extent, NO_PARENT, Role, Source, Verdict};
 use counts::{Breakdown, Counts, Key, MINUTE_NANOS, Peer, Plan, Service, Table, Tally};
 use model::ValueRef;
 use model::weight::ONE;
@@ -124,8 +124,9 @@ fn classified<'a>(spans: &[&'a Sent], classifier: &mut Classifier) -> Vec<(&'a S
                 .filter(|span| is_child(span, sent))
                 .map(|span| (*span, order.len() as u32)),
         );
-        let mut span = classifier::Span {
+        let span = classifier::Span {
             parent,
+            trace: sent.trace.into(),
             service: sent.service.into(),
             name: classifier.name(sent.name.as_bytes()),
             start_unix_nanos: sent.start(),
@@ -139,15 +140,21 @@ fn classified<'a>(spans: &[&'a Sent], classifier: &mut Classifier) -> Vec<(&'a S
             is_root: sent.parent == 0,
             ..classifier::Span::default()
         };
-        for attribute in Attribute::all(Extent::All)
-            .into_iter()
-            .filter(|one| one.source == Source::Span(sent.attribute.0))
-        {
-            classifier.value(&mut span, attribute, ValueRef::String(sent.attribute.1.as_bytes()));
-        }
         order.push(sent);
         inputs.push(span);
     }
+    let Ok(()) = classifier.read(&mut inputs, Extent::All, |pass| {
+        for (position, sent) in (0..).zip(&order) {
+            for attribute in pass
+                .attributes()
+                .iter()
+                .filter(|one| one.source == Source::Span(sent.attribute.0))
+            {
+                pass.value(position, *attribute, ValueRef::String(sent.attribute.1.as_bytes()));
+            }
+        }
+        Ok::<_, std::convert::Infallible>(())
+    });
     order.into_iter().zip(classifier.classify(&inputs)).collect()
 }
 
@@ -179,7 +186,11 @@ fn naive(spans: &[Sent], step_minutes: u32, has_view: bool) -> Counts {
         let has_failed = verdict.failure.is_some();
         let is_orphan = verdict.entry == Some(Entry::Orphan);
         if verdict.role == Role::Request || (has_view && is_orphan) {
-            let kind = if verdict.call.is_some() { CONSUMER } else { span.kind };
+            let kind = if verdict.call.is_some() || verdict.is_detached {
+                CONSUMER
+            } else {
+                span.kind
+            };
             let request = Key {
                 kind,
                 is_orphan: verdict.role != Role::Request,

@@ -1,8 +1,9 @@
 //! Presents the rows of a batch to the [`counts::Counter`], in the order of their layout.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
-use classifier::{Attribute, Classifier, Extent, NO_PARENT, Rules, Source, Span};
+use classifier::{Attribute, Classifier, Extent, NO_PARENT, Pass, Rules, Source, Span};
 use counts::definitions::resource_keys;
 use counts::{Breakdown, Counter, Counts, MINUTE_NANOS, Observation};
 use hashbrown::HashMap;
@@ -27,9 +28,6 @@ const EVENT_ATTRIBUTES: u32 = 3;
 #[derive(Debug)]
 pub(super) struct RequestCounter {
     counter: Counter,
-    attributes: Vec<Attribute>,
-    /// The span attributes among them.
-    by_key: HashMap<&'static [u8], Attribute>,
     resource_keys: Vec<&'static str>,
     /// The counter's numbers by the section's ids of resources, which every batch of a merge brings again.
     resources: HashMap<u32, u32>,
@@ -37,15 +35,8 @@ pub(super) struct RequestCounter {
 
 impl RequestCounter {
     pub(super) fn new(rules: Arc<Rules>) -> Self {
-        let attributes = Attribute::all(Extent::All);
-        let with_key = |attribute: &Attribute| match attribute.source {
-            Source::Span(key) => Some((key.as_bytes(), *attribute)),
-            _ => None,
-        };
         Self {
             counter: Counter::new(Classifier::new(rules), &Breakdown::ALL),
-            by_key: attributes.iter().filter_map(with_key).collect(),
-            attributes,
             resource_keys: resource_keys().collect(),
             resources: HashMap::new(),
         }
@@ -55,8 +46,9 @@ impl RequestCounter {
     pub(super) fn add(&mut self, sources: &[RowsView<'_>], ids: &[Vec<u32>], layout: &Layout) -> Result<Vec<Failing>> {
         let mut spans = vec![Span::default(); layout.rows()];
         let mut observations = vec![Observation::default(); layout.rows()];
-        for ((rows, ids), base) in sources.iter().zip(ids).zip(bases(sources)) {
-            let positions = &layout.position[base as usize..][..rows.len()];
+        let positions_of = |(rows, base): (&RowsView<'_>, u32)| &layout.position[base as usize..][..rows.len()];
+        let positions = Vec::from_iter(sources.iter().zip(bases(sources)).map(positions_of));
+        for ((rows, ids), positions) in sources.iter().zip(ids).zip(&positions) {
             let mut names = vec![None; rows.names.len()];
             let mut libraries = vec![None; rows.scopes.len()];
             let mut resources = vec![None; ids.len()];
@@ -102,8 +94,20 @@ impl RequestCounter {
                     observation.weight = weight;
                 }
             }
-            self.add_attributes(rows, positions, &mut spans);
+            for row in rows.links.rows {
+                if let Some(span) = spans.get_mut(positions[*row as usize] as usize) {
+                    span.has_links = true;
+                }
+            }
         }
+        for (slot, trace) in layout.traces.iter().zip(0..) {
+            let of_trace = spans.iter_mut().take(slot.end as usize).skip(slot.start as usize);
+            of_trace.for_each(|span| span.trace = trace);
+        }
+        let Ok(()) = self.counter.classifier.read(&mut spans, Extent::All, |pass| {
+            give_attributes(pass, sources, &positions);
+            Ok::<_, Infallible>(())
+        });
         self.counter.count(&spans, &observations);
         let of_group = |group: &Group| {
             let pieces = layout
@@ -125,44 +129,6 @@ impl RequestCounter {
             Failing::WithErrorStatus
         } else {
             Failing::Any
-        }
-    }
-
-    fn add_attributes(&mut self, rows: &RowsView<'_>, positions: &[u32], spans: &mut [Span]) {
-        let classifier = &mut self.counter.classifier;
-        for_each_span(rows.links, positions, spans, |span, _| span.has_links = true);
-        for_each_span(rows.tail, positions, spans, |span, tail| {
-            for (key, value) in attributes(tail, span_field::ATTRIBUTES).map_while(Result::ok) {
-                if let Some(attribute) = self.by_key.get(key)
-                    && let Ok(value) = ValueRef::from_any_value(value)
-                {
-                    classifier.value(span, *attribute, value);
-                }
-            }
-        });
-        for &attribute in &self.attributes {
-            match attribute.source {
-                Source::Span(key) => {
-                    for one in rows.attributes.iter().filter(|one| one.key == key.as_bytes()) {
-                        classifier.column(spans, positions, attribute, one.column);
-                    }
-                }
-                Source::StatusMessage => for_each_span(rows.status_message, positions, spans, |span, message| {
-                    classifier.value(span, attribute, ValueRef::String(message));
-                }),
-                Source::Event(_) | Source::EventName | Source::EventTime => {
-                    for_each_span(rows.events, positions, spans, |span, events| {
-                        if !attribute.matters_to(span) {
-                            return;
-                        }
-                        for event in members(events, span_field::EVENTS).map_while(Result::ok) {
-                            if let Some(value) = event_value(event, attribute.source, span.start_unix_nanos) {
-                                classifier.value(span, attribute, value);
-                            }
-                        }
-                    })
-                }
-            }
         }
     }
 
@@ -194,18 +160,68 @@ impl RequestCounter {
     }
 }
 
-/// Visits the laid-out spans that have a value in the column.
-fn for_each_span(
-    column: SparseView<'_>,
-    positions: &[u32],
-    spans: &mut [Span],
-    mut visit: impl FnMut(&mut Span, &[u8]),
-) {
-    for (row, value) in column.rows.iter().zip(column.text.iter()) {
-        if let Some(span) = spans.get_mut(positions[*row as usize] as usize) {
-            visit(span, value);
+/// `positions`: for each source, those of its rows.
+fn give_attributes(pass: &mut Pass<'_>, sources: &[RowsView<'_>], positions: &[&[u32]]) {
+    let mut by_key = HashMap::<&[u8], Vec<Attribute<'_>>>::new();
+    if sources.iter().any(|rows| !rows.tail.rows.is_empty()) {
+        for attribute in pass.attributes() {
+            if let Source::Span(key) = attribute.source {
+                by_key.entry(key.as_bytes()).or_default().push(*attribute);
+            }
         }
     }
+    for (rows, positions) in sources.iter().zip(positions) {
+        for (position, tail) in by_position(rows.tail, positions) {
+            if !pass.concerns(position) {
+                continue;
+            }
+            for (key, value) in attributes(tail, span_field::ATTRIBUTES).map_while(Result::ok) {
+                if let Some(of_key) = by_key.get(key)
+                    && let Ok(value) = ValueRef::from_any_value(value)
+                {
+                    of_key
+                        .iter()
+                        .for_each(|attribute| pass.value(position, *attribute, value));
+                }
+            }
+        }
+        for attribute in pass.attributes() {
+            give_column(pass, *attribute, rows, positions);
+        }
+    }
+}
+
+fn give_column(pass: &mut Pass<'_>, attribute: Attribute<'_>, rows: &RowsView<'_>, positions: &[u32]) {
+    match attribute.source {
+        Source::Span(key) => {
+            for one in rows.attributes.iter().filter(|one| one.key == key.as_bytes()) {
+                pass.column(positions, attribute, one.column);
+            }
+        }
+        Source::StatusMessage => {
+            for (position, message) in by_position(rows.status_message, positions) {
+                pass.value(position, attribute, ValueRef::String(message));
+            }
+        }
+        Source::Event(_) | Source::EventName | Source::EventTime => {
+            for (position, events) in by_position(rows.events, positions) {
+                if !pass.matters(attribute, position) {
+                    continue;
+                }
+                for event in members(events, span_field::EVENTS).map_while(Result::ok) {
+                    if let Some(value) = event_value(event, attribute.source, pass.start_unix_nanos(position)) {
+                        pass.value(position, attribute, value);
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The values of a column, with the positions of their rows.
+fn by_position<'v>(column: SparseView<'v>, positions: &[u32]) -> impl Iterator<Item = (u32, &'v [u8])> {
+    let positions = column.rows.iter().map(|row| positions[*row as usize]);
+    positions.zip(column.text.iter())
 }
 
 fn scope_name(blob: &[u8]) -> &[u8] {
@@ -219,7 +235,7 @@ fn scope_name(blob: &[u8]) -> &[u8] {
         .unwrap_or_default()
 }
 
-fn event_value(event: &[u8], source: Source, start_unix_nanos: u64) -> Option<ValueRef<'_>> {
+fn event_value<'e>(event: &'e [u8], source: Source<'_>, start_unix_nanos: u64) -> Option<ValueRef<'e>> {
     match source {
         Source::Event(wanted) => {
             let (_, value) = attributes(event, EVENT_ATTRIBUTES)

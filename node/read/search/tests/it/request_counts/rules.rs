@@ -12,8 +12,8 @@ struct Found {
 /// The blocks were written without this override.
 async fn with_429_as_failure(fixture: &Fixture, needs_same_rules: bool) -> Found {
     let rules = TenantRules::new(|_| {
-        Rules::new(Overrides {
-            failure_codes: &["429".to_owned()],
+        Rules::new(&Overrides {
+            failure_codes: vec!["429".to_owned()],
             ..Overrides::default()
         })
     });
