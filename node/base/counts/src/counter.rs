@@ -8,7 +8,7 @@ use classifier::{Classifier, Entry, Failure, Peer, Span, Verdict};
 use model::ValueRef;
 use model::log_buckets::NanosCodes;
 
-use crate::definitions::{CONSUMER, POD, SERVICE_KEYS, is_incoming};
+use crate::definitions::{POD, SERVICE_KEYS, is_incoming};
 use crate::key::{Key, Service, Text};
 use crate::table::{Cells, Table};
 use crate::tally::{Accumulator, bucket_of};
@@ -115,8 +115,7 @@ impl Counter {
 
     #[inline]
     fn add_request(&mut self, span: &Span, verdict: &Verdict, resource: Resource, sample: Sample) {
-        // Only a message's handler is both a request and an end of an edge, whatever its kind.
-        let kind = if verdict.call.is_some() { CONSUMER } else { span.kind };
+        let kind = verdict.request_kind(span);
         let plain = Key {
             service: span.service,
             kind,
