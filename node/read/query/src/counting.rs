@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use classifier::{CLIENT, Classifier, SERVER};
 use counts::definitions::resource_keys;
-use counts::{Breakdown, Counter, Counts, ExactSteps, Observation, Plan, RulesId, Table};
+use counts::{Breakdown, Counter, Counts, ExactSteps, Observation, Plan, Rules, RulesId, Table};
 use model::weight::{ONE, of_trace_state};
 use model::{ByteReader, TraceId};
 
@@ -159,9 +159,46 @@ fn with_callers(matches: &[bool], Presented { spans, positions }: &Presented) ->
 
 impl_codec! {
     CountsPlan { plan, filter }
-    Plan { start_minute, step_minutes, steps, exact, breakdowns, service, environment, needs_same_rules }
     ExactSteps { start_unix_nanos, end_unix_nanos, step_nanos }
     Counts { tables, is_lossy, rules }
+}
+
+/// In place of [`Plan::needs_same_rules`]: the sender's built-in rules follow. Version 0.4 writes 1, without them.
+const NEEDS_RULES: u8 = 2;
+
+/// A node refuses a plan that needs the same rules from a node with other built-in ones. The sender then counts the spans itself,
+/// so that a rolling upgrade is no change of traffic.
+impl Codec for Plan {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.start_minute.write(out);
+        self.step_minutes.write(out);
+        self.steps.write(out);
+        self.exact.write(out);
+        self.breakdowns.write(out);
+        self.service.write(out);
+        self.environment.write(out);
+        match self.needs_same_rules {
+            true => (NEEDS_RULES, Rules::default().id()).write(out),
+            false => false.write(out),
+        }
+    }
+
+    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        Ok(Self {
+            start_minute: Codec::read(from)?,
+            step_minutes: Codec::read(from)?,
+            steps: Codec::read(from)?,
+            exact: Codec::read(from)?,
+            breakdowns: Codec::read(from)?,
+            service: Codec::read(from)?,
+            environment: Codec::read(from)?,
+            needs_same_rules: match u8::read(from)? {
+                0 => false,
+                NEEDS_RULES if RulesId::read(from)? == Rules::default().id() => true,
+                _ => return Err(Malformed),
+            },
+        })
+    }
 }
 
 impl Codec for RulesId {
@@ -194,5 +231,25 @@ impl Codec for Table {
         let table = Self::decode(&mut reader).ok_or(Malformed)?;
         *from = reader.rest();
         Ok(table)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::{decode, encode};
+
+    #[test]
+    fn a_plan_that_needs_the_same_rules_is_refused_from_another_release() {
+        let strict = Plan {
+            needs_same_rules: true,
+            ..Plan::everything()
+        };
+        assert_eq!(decode(&encode(&strict)), Ok(strict));
+        let lenient = encode(&Plan::everything());
+        let with_ending = |ending: &[u8]| decode::<Plan>(&[&lenient[..lenient.len() - 1], ending].concat());
+        assert_eq!(with_ending(&[0]), Ok(Plan::everything()));
+        assert_eq!(with_ending(&[1]), Err(Malformed));
+        assert_eq!(with_ending(&[NEEDS_RULES, 7]), Err(Malformed));
     }
 }
