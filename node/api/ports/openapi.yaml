@@ -58,7 +58,7 @@ paths:
         - {name: keep_hierarchy, in: query, description: Also returns the ancestors of the matches., schema: &off {type: boolean, default: false}}
         - {name: match_depth, in: query, description: Levels of descendants of the matches; -1 is all., schema: {type: integer, minimum: -1, default: 0}}
         - {name: ancestor_depth, in: query, description: Levels of ancestors of the matches; -1 is all., schema: {type: integer, minimum: -1, default: -1}}
-        - {name: classify, in: query, description: "Adds the attributes `span:role`, `span:failure`, `span:selfTime` and `span:criticalPath` to the spans. The last lists the start and end of each part, in nanoseconds. Not with `q`.", schema: *off}
+        - {name: classify, in: query, description: "Adds the attributes `span:role`, `span:failure`, `span:rules`, `span:selfTime` and `span:criticalPath` to the spans. The last lists the start and end of each part, in nanoseconds. Not with `q`.", schema: *off}
         - {name: span_pruning, in: query, description: Folds similar sibling spans into one that summarises them., schema: *off}
         - {name: span_pruning_group_by, in: query, description: "Patterns of attribute keys, with commas, in which folded spans must agree.", schema: *text}
         - {name: span_pruning_min_spans, in: query, description: The smallest group that is folded., schema: &integer {type: integer}}
@@ -426,6 +426,14 @@ paths:
       responses: &plain
         "200": {description: Text., content: {text/plain: {}}}
         default: *error
+  /api/classification/try:
+    post:
+      tags: [A tenant's state]
+      operationId: tryClassification
+      summary: The counts of requests and calls by the current rules and by other ones; changes nothing
+      parameters: *surveyed
+      requestBody: {description: "The section `classification`, as in the settings.", required: true, content: *json}
+      responses: *object
   /metrics/spans:
     get: {tags: [A tenant's state], operationId: scrapeSpanMetrics, summary: This node's span metrics and service graph, parameters: [*tenant], responses: *scraped}
   /api/mcp:

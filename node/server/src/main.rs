@@ -47,6 +47,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Incidents(args) => runtime()?.block_on(commands::incidents::command(args, out)),
         Command::Notify(args) => runtime()?.block_on(commands::incidents::notify(args, out)),
         Command::Calltree(args) => runtime()?.block_on(commands::survey::call_tree(args, out)),
+        Command::Classification(command) => runtime()?.block_on(commands::survey::classification(command, out)),
         Command::Instrumentation(args) => runtime()?.block_on(commands::survey::instrumentation(args, out)),
         Command::Changes(args) => std::process::exit(runtime()?.block_on(commands::changes::command(args, out))),
         Command::Compare(args) => std::process::exit(runtime()?.block_on(commands::compare::command(args, out))),

@@ -391,7 +391,12 @@ impl Api {
             Route::CallTree => self.survey(Subject::CallTree, headers, query).await?,
             Route::Instrumentation => self.survey(Subject::Instrumentation, headers, query).await?,
             Route::Changes => self.changes(headers, &Params::parse(query)?).await?,
-            Route::TraceDiff | Route::TraceFile | Route::Mcp | Route::RetentionTrial | Route::SignInToken => {
+            Route::TraceDiff
+            | Route::TraceFile
+            | Route::Mcp
+            | Route::RetentionTrial
+            | Route::ClassificationTrial
+            | Route::SignInToken => {
                 return Err(ApiError::new(Kind::WrongMethod, "use POST"));
             }
             Route::Export => return Err(ApiError::new(Kind::Internal, "an export is streamed")),
@@ -430,6 +435,7 @@ impl Api {
             Route::AdminCommand => self.admin_command(&head.headers, &body).await,
             Route::SignInToken => self.sign_in_token(&body).await,
             Route::RetentionTrial => self.try_rules(&head.headers, &body).await,
+            Route::ClassificationTrial => self.try_classification(&head.headers, head.uri.query(), &body).await,
             _ => self.mcp(&head.headers, &body).await,
         }
     }
@@ -440,6 +446,7 @@ impl Api {
         let answers = [
             self.trace_diff(&headers, body).await,
             self.try_rules(&headers, body).await,
+            self.try_classification(&headers, None, body).await,
         ];
         answers.into_iter().filter_map(Result::err).collect()
     }

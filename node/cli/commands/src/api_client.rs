@@ -41,12 +41,16 @@ impl ApiClient {
         })
     }
 
-    pub(super) async fn get(&self, path: &str, parameters: &[(&str, String)], accept: &str) -> anyhow::Result<Fetched> {
+    pub(super) fn url_of(&self, path: &str, parameters: &[(&str, String)]) -> String {
         let query: Vec<String> = parameters
             .iter()
             .map(|(name, value)| format!("{name}={}", escape(value)))
             .collect();
-        let url = format!("{}{path}?{}", self.url, query.join("&"));
+        format!("{}{path}?{}", self.url, query.join("&"))
+    }
+
+    pub(super) async fn get(&self, path: &str, parameters: &[(&str, String)], accept: &str) -> anyhow::Result<Fetched> {
+        let url = self.url_of(path, parameters);
         self.send(self.client.get(&url).header("accept", accept)).await
     }
 

@@ -48,6 +48,9 @@ pub enum Command {
     Calltree(super::survey::SurveyArgs),
     /// Check spans for common mistakes of instrumentation.
     Instrumentation(super::survey::SurveyArgs),
+    /// Dry-run rules that correct what counts as a request, a call or a failure.
+    #[command(subcommand)]
+    Classification(super::survey::ClassificationCommand),
     /// Judge the newest version of a service by its traces.
     Compare(super::compare::CompareArgs),
     /// Administer a cluster through a node's admin API: members, drains, shard health.

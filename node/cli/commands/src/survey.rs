@@ -1,11 +1,15 @@
-//! `vivace calltree` and `vivace instrumentation`.
+//! `vivace calltree`, `vivace instrumentation` and `vivace classification try`.
 
 use std::io::Write;
+use std::path::PathBuf;
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use comparison::survey::call_tree::CallTree;
 use comparison::survey::instrumentation::Report;
+use comparison::survey::rule_trial;
 use settings::Period;
+use settings::classification::Classification;
+use settings::listen::SINGLE_TENANT;
 
 use super::api_client::ApiClient;
 use super::query::{Output, indented};
@@ -40,6 +44,17 @@ pub struct SurveyArgs {
     pub output: Output,
 }
 
+#[derive(Debug, Clone, Subcommand)]
+pub enum ClassificationCommand {
+    /// Count recent requests and calls by the current rules and by those of a file; changes nothing
+    Try {
+        /// A node's settings, a TracingCluster or TracingTenant, or a file with the section classification alone
+        file: PathBuf,
+        #[command(flatten)]
+        args: SurveyArgs,
+    },
+}
+
 /// Errors: the node's message; the answer is incomplete.
 #[boxed::future(?Send)]
 pub async fn call_tree(args: SurveyArgs, out: &mut dyn Write) -> anyhow::Result<()> {
@@ -47,7 +62,7 @@ pub async fn call_tree(args: SurveyArgs, out: &mut dyn Write) -> anyhow::Result<
         args.service.is_some(),
         "name a service, and optionally an endpoint: vivace calltree checkout 'POST /pay'"
     );
-    run("/api/calltree", args, out, |body| {
+    run("/api/calltree", args, None, out, |body| {
         Ok(serde_json::from_slice::<CallTree>(body)?.lines())
     })
     .await
@@ -56,8 +71,19 @@ pub async fn call_tree(args: SurveyArgs, out: &mut dyn Write) -> anyhow::Result<
 /// Errors: as [`call_tree`].
 #[boxed::future(?Send)]
 pub async fn instrumentation(args: SurveyArgs, out: &mut dyn Write) -> anyhow::Result<()> {
-    run("/api/instrumentation", args, out, |body| {
+    run("/api/instrumentation", args, None, out, |body| {
         Ok(serde_json::from_slice::<Report>(body)?.lines())
+    })
+    .await
+}
+
+/// Errors: as [`call_tree`]; the file has no valid rules.
+#[boxed::future(?Send)]
+pub async fn classification(command: ClassificationCommand, out: &mut dyn Write) -> anyhow::Result<()> {
+    let ClassificationCommand::Try { file, args } = command;
+    let section = Classification::read(&file, args.tenant.as_deref().unwrap_or(SINGLE_TENANT))?;
+    run("/api/classification/try", args, Some(section), out, |body| {
+        Ok(serde_json::from_slice::<rule_trial::Report>(body)?.lines())
     })
     .await
 }
@@ -65,6 +91,7 @@ pub async fn instrumentation(args: SurveyArgs, out: &mut dyn Write) -> anyhow::R
 async fn run(
     path: &str,
     args: SurveyArgs,
+    posted: Option<Classification>,
     out: &mut dyn Write,
     lines: fn(&[u8]) -> anyhow::Result<Vec<String>>,
 ) -> anyhow::Result<()> {
@@ -81,7 +108,13 @@ async fn run(
         ("end", args.end.map(|end| end.to_string())),
     ];
     let parameters = Vec::from_iter(given.into_iter().filter_map(|(name, value)| Some((name, value?))));
-    let fetched = node.get(path, &parameters, "application/json").await?;
+    let fetched = match posted {
+        Some(body) => {
+            node.send(node.client.post(node.url_of(path, &parameters)).json(&body))
+                .await?
+        }
+        None => node.get(path, &parameters, "application/json").await?,
+    };
     match args.output {
         Output::Json => out.write_all(indented(&fetched.body).as_bytes())?,
         Output::Text => {

@@ -2,20 +2,24 @@
 //!
 //! ```text
 //! chunks ─► Surveyor ─► Observations ─┬► call_tree::CallTree: where the time of an endpoint goes
-//!  other nodes' Observations ─┘       └► instrumentation::Report: mistakes in the spans that services send
+//!  other nodes' Observations ─┘       ├► instrumentation::Report: mistakes in the spans that services send
+//!                                     └► rule_trial::Report: the counts by other rules of classification
 //! ```
 //! Invariants: the memory is bounded whatever the number of spans; the requests of a call tree do not depend on the order of the chunks.
 
 pub mod call_tree;
 pub mod instrumentation;
 mod request_trees;
+pub mod rule_trial;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use classifier::{Overrides, Rules};
 use model::{SpanId, TraceId};
 use parking_lot::Mutex;
 use query::budget::Budget;
+use query::codec::{Codec, Malformed};
 use query::source::{Chunk, ColumnRef, TimeRange};
 use query::trace_reader::TraceReader;
 use query::{SearchPlan, impl_codec, impl_enum_codec};
@@ -33,10 +37,12 @@ pub const SPANS_PER_SCAN: u64 = 1_000_000;
 const REQUESTS_MIN: usize = 100;
 const CHECKED_SPANS_MIN: u64 = 1_000;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Subject {
     CallTree,
     Instrumentation,
+    /// A dry run of these overrides.
+    RuleTrial(Arc<Overrides>),
 }
 
 #[derive(Debug, Clone)]
@@ -53,6 +59,7 @@ pub struct Survey {
 pub struct Observations {
     requests: RequestSample,
     mistakes: Tallies,
+    trial: rule_trial::Tallies,
 }
 
 #[derive(Debug, Serialize)]
@@ -60,6 +67,7 @@ pub struct Observations {
 pub enum Answer {
     CallTree(CallTree),
     Instrumentation(Report),
+    RuleTrial(rule_trial::Report),
 }
 
 /// A span to look at.
@@ -78,11 +86,33 @@ impl Example {
     }
 }
 
-impl_enum_codec! { Subject { 0: CallTree, 1: Instrumentation } }
+impl_enum_codec! { Subject { 0: CallTree, 1: Instrumentation, 2: RuleTrial(overrides) } }
 impl_codec! {
     Survey { subject, search, window, stride, now_unix_nanos }
-    Observations { requests, mistakes }
     Example { trace, span }
+}
+
+/// Version 0.4 knows no trial, so an empty one is left out. Observations are always a whole message.
+impl Codec for Observations {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.requests.write(out);
+        self.mistakes.write(out);
+        if self.trial.spans > 0 {
+            self.trial.write(out);
+        }
+    }
+
+    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        Ok(Self {
+            requests: Codec::read(from)?,
+            mistakes: Codec::read(from)?,
+            trial: if from.is_empty() {
+                Default::default()
+            } else {
+                Codec::read(from)?
+            },
+        })
+    }
 }
 
 /// The finished spans of a chunk that match the search within the window.
@@ -98,6 +128,8 @@ struct Matches<'c> {
 #[derive(Debug)]
 pub struct Surveyor {
     pub survey: Survey,
+    /// The rules of [`Subject::RuleTrial`], or else the built-in ones.
+    proposed: Arc<Rules>,
     found: Mutex<Found>,
 }
 
@@ -111,6 +143,10 @@ struct Found {
 impl Surveyor {
     pub fn new(survey: Survey) -> Self {
         Self {
+            proposed: match &survey.subject {
+                Subject::RuleTrial(overrides) => Arc::new(Rules::new(overrides)),
+                Subject::CallTree | Subject::Instrumentation => Arc::default(),
+            },
             survey,
             found: Mutex::default(),
         }
@@ -151,6 +187,7 @@ impl Surveyor {
                 observations.requests = RequestSample::of(chunk, &matches, rank_max, budget)?;
             }
             Subject::Instrumentation => observations.mistakes = Tallies::of(&matches, self.survey.now_unix_nanos)?,
+            Subject::RuleTrial(_) => observations.trial = rule_trial::Tallies::of(&matches, &self.proposed)?,
         }
         self.merge(observations, budget)?;
         Ok(if self.survey.stride.skips_chunks() {
@@ -176,11 +213,9 @@ impl Surveyor {
         let found = &mut *self.found.lock();
         found.observations.requests.merge(more.requests);
         found.observations.mistakes.merge(more.mistakes);
-        let growth = found
-            .observations
-            .requests
-            .heap_bytes()
-            .saturating_sub(found.held_bytes);
+        found.observations.trial.merge(more.trial);
+        let bytes = found.observations.requests.heap_bytes() + found.observations.trial.heap_bytes();
+        let growth = bytes.saturating_sub(found.held_bytes);
         found.held_bytes += growth;
         budget.hold(growth)
     }
@@ -192,7 +227,8 @@ impl Surveyor {
     /// Whether a scan with a shorter stride would add little.
     pub fn has_enough(&self) -> bool {
         let observations = &self.found.lock().observations;
-        observations.requests.requests.len() >= REQUESTS_MIN || observations.mistakes.spans >= CHECKED_SPANS_MIN
+        let checked_spans = observations.mistakes.spans + observations.trial.spans;
+        observations.requests.requests.len() >= REQUESTS_MIN || checked_spans >= CHECKED_SPANS_MIN
     }
 
     /// Leaves the surveyor without observations.
@@ -201,9 +237,14 @@ impl Surveyor {
     }
 
     pub fn answer(&self) -> Answer {
-        let Observations { requests, mistakes } = self.take();
+        let Observations {
+            requests,
+            mistakes,
+            trial,
+        } = self.take();
         let skips_chunks = self.survey.stride.skips_chunks();
-        match self.survey.subject {
+        match &self.survey.subject {
+            Subject::RuleTrial(overrides) => Answer::RuleTrial(trial.report(overrides, skips_chunks)),
             Subject::CallTree => Answer::CallTree(CallTree::of(requests, &self.found.lock().densities, skips_chunks)),
             Subject::Instrumentation => Answer::Instrumentation(mistakes.report(skips_chunks)),
         }

@@ -163,3 +163,121 @@ async fn namespaces_tell_services_apart_and_an_environment_keeps_its_shared_call
     assert_eq!(rows(&node, "call", "env=staging").await, [""; 0]);
     node.stop().await;
 }
+
+const RULES: &str = "rules:
+  - {name: expected, match: {service: billing, error: '*'}, set: {failed: false}}
+  - {name: renamed, match: {kind: server, attributes: {http.route: '/offers/*'}}, set: {operation_attribute: http.route}}
+  - {name: broken, match: {name: 'Digest.*'}, set: {failed: true}}
+  - {name: unused, match: {scope: nothing}, set: {role: detail}}";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rules_reach_blocks_queries_and_details() {
+    let folder = tempfile::tempdir().unwrap();
+    let indented = RULES.replace('\n', "\n      ");
+    let settings = format!("flush: {{tail_age: 1s}}\nlimits:\n  defaults:\n    classification:\n      {indented}");
+    let node = start_with(folder.path(), &settings).await;
+    let range = send(&node).await;
+    node.wait_until_flushed().await;
+    let requests = [
+        "billing process invoices: 0 of 20",
+        "portal /offers/{id}: 2 of 20",
+        "pricing shop.Pricing/Quote: 2 of 20",
+        "reports Digest.send: 20 of 20",
+        "reviews query Reviews: 2 of 20",
+    ];
+    assert_eq!(rows(&node, "operation", &range).await, requests);
+    let found = node
+        .json(r#"/api/search?since=1h&q={ span:failure = "matches a rule" }"#)
+        .await;
+    let id = found["traces"][0]["traceID"].as_str().unwrap();
+    let trace = node.page(&format!("/api/v2/traces/{id}?classify=true")).await;
+    assert!(trace.contains("broken, job (built-in)"), "{trace}");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dry_run_has_the_counts_before_and_after_and_refuses_a_bad_rule() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start_with(folder.path(), "").await;
+    send(&node).await;
+    let file = folder.path().join("rules.yaml");
+    std::fs::write(&file, RULES).unwrap();
+    let section = settings::classification::Classification::read(&file, "").unwrap();
+    let post = || crate::test_server::new_client().post(format!("http://{}/api/classification/try", node.http));
+    let report: Value = post().json(&section).send().await.unwrap().json().await.unwrap();
+    let listed =
+        |field: &str, line: fn(&Value) -> String| Vec::from_iter(report[field].as_array().unwrap().iter().map(line));
+    let is_used = listed("rules", |rule| {
+        format!("{} {}", rule["name"], rule["example"].is_object())
+    });
+    assert_eq!(
+        is_used,
+        [
+            r#""expected" true"#,
+            r#""renamed" true"#,
+            r#""broken" true"#,
+            r#""unused" false"#
+        ]
+    );
+    let changes = listed("changes", |row| {
+        let counts = ["before", "after"].map(|when| format!("{} of {}", row[when]["failed"], row[when]["count"]));
+        format!("{}: {}", row["name"].as_str().unwrap(), counts.join(", then "))
+    });
+    let expected = [
+        "consumes events:paid: 2 of 20, then 0 of 20",
+        "process invoices: 2 of 20, then 0 of 20",
+        "/offers/{id}: 0 of 0, then 2 of 20",
+        "GET /offers/{id}: 2 of 20, then 0 of 0",
+        "Digest.send: 2 of 20, then 20 of 20",
+    ];
+    assert_eq!(changes, expected);
+
+    let without_condition = json!({"rules": [{"name": "a", "match": {}, "set": {"failed": true}}]});
+    let refusal = post().json(&without_condition).send().await.unwrap();
+    assert_eq!(refusal.status(), 400);
+    assert!(refusal.text().await.unwrap().contains("rules[0].match"));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_shows_the_error_of_its_handler_and_a_call_the_statement_that_was_prepared() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start_with(folder.path(), "").await;
+    let start = now_unix_nanos() as u64 - 60 * SECOND;
+    let span = |id: u64, name: &str, kind: u8, mut more: Value| {
+        let own = json!({
+            "traceId": format!("{:032x}", 1), "spanId": format!("{id:016x}"), "parentSpanId": format!("{:016x}", u8::from(id > 1)),
+            "name": name, "kind": kind, "startTimeUnixNano": (start + 10 * id).to_string(), "endTimeUnixNano": (start + 10 * id + 9).to_string(),
+        });
+        more.as_object_mut().unwrap().extend(own.as_object().unwrap().clone());
+        more
+    };
+    let spans = [
+        span(1, "POST /a", 2, json!({"status": {"code": 2}})),
+        span(
+            2,
+            "PDO::prepare",
+            3,
+            json!({"attributes": [{"key": "db.query.text", "value": {"stringValue": "SELECT 7"}}]}),
+        ),
+        span(3, "PDOStatement::execute", 3, json!({})),
+        span(
+            4,
+            "handler",
+            1,
+            json!({"status": {"code": 2, "message": "no coupon for ann@example.com"}}),
+        ),
+    ];
+    let body = json!({"resourceSpans": [{"scopeSpans": [{"scope": {"name": "io.opentelemetry.contrib.php.pdo"}, "spans": spans}]}]});
+    let post = crate::test_server::new_client().post(format!("http://{}/v1/traces", node.otlp_http));
+    assert_eq!(post.json(&body).send().await.unwrap().status(), 200);
+    for (role, field, expected) in [
+        ("request", "error", "no coupon for #"),
+        ("call", "statement", "SELECT ?"),
+    ] {
+        let query = format!(r#"{{ span:role = "{role}" }} | count_over_time() by (span:{field})"#);
+        let found = node.json(&format!("/api/metrics/query?since=1h&q={query}")).await;
+        assert_eq!(found["series"][0]["labels"][0]["value"]["stringValue"], expected);
+    }
+    node.stop().await;
+}

@@ -256,6 +256,7 @@ async fn check(nodes: u32, is_flushed: bool) {
         "these are not asked"
     );
     let refused = [
+        "/api/classification/try",
         "/api/retention/try",
         "/api/status/ingest",
         "/api/usage",

@@ -253,6 +253,10 @@ impl Question {
             self.within("/api/instrumentation", &[filter]),
             self.within("/api/export", &[filter]),
             Request::post(
+                "/api/classification/try",
+                json!({"rules": [{"name": "all", "match": {"name": "*"}, "set": {"role": "request"}}]}),
+            ),
+            Request::post(
                 "/api/retention/try",
                 json!({"keep": [format!("{} && {{ status = error }}", self.filter)]}),
             ),

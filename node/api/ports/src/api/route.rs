@@ -41,6 +41,7 @@ pub(crate) enum Route {
     TraceFile,
     Mcp,
     RetentionTrial,
+    ClassificationTrial,
     AdminStatus,
     AdminCommand,
     Ready,
@@ -95,6 +96,7 @@ static ROUTES: &[Route] = &[
     Route::TraceFile,
     Route::Mcp,
     Route::RetentionTrial,
+    Route::ClassificationTrial,
     Route::AdminStatus,
     Route::AdminCommand,
     Route::Ready,
@@ -203,6 +205,7 @@ impl Route {
                 | Self::TraceFile
                 | Self::Mcp
                 | Self::RetentionTrial
+                | Self::ClassificationTrial
                 | Self::AdminCommand
                 | Self::SignInToken
         )
@@ -257,6 +260,7 @@ impl Route {
             | Self::Incidents
             | Self::RequestsScrape
             | Self::RetentionTrial
+            | Self::ClassificationTrial
             | Self::TraceDiff
             | Self::TraceFile
             | Self::Mcp => &[Role::Read],
@@ -327,6 +331,7 @@ impl Route {
             Self::TraceFile => "/api/file",
             Self::Mcp => "/api/mcp",
             Self::RetentionTrial => "/api/retention/try",
+            Self::ClassificationTrial => "/api/classification/try",
             Self::AdminStatus => admin_protocol::STATUS_PATH,
             Self::AdminCommand => admin_protocol::COMMAND_PATH,
             Self::Ready => "/ready",

@@ -1,12 +1,13 @@
-//! `/api/calltree` and `/api/instrumentation`.
+//! `/api/calltree`, `/api/instrumentation` and `/api/classification/try`.
 
 use ::http::HeaderMap;
 use comparison::survey::Subject;
 use serde_json::json;
+use settings::classification::Classification;
 
 use super::Api;
 use super::answer::{EncodedAnswer, partial};
-use super::params::{Params, parse_survey};
+use super::params::{Params, parse_survey, refuse};
 use super::queries::Timeout;
 use super::query_log::Asked;
 use backend::api_error::ApiError;
@@ -28,6 +29,23 @@ impl Api {
         let mut answer = EncodedAnswer::json(body.to_string());
         answer.headers.extend(partial(&stats.missing));
         Ok(answer)
+    }
+
+    /// A dry run of the setting `classification` in the body.
+    pub(super) async fn try_classification(
+        &self,
+        headers: &HeaderMap,
+        query: Option<&str>,
+        body: &[u8],
+    ) -> Result<EncodedAnswer, ApiError> {
+        if self.caller(headers)?.tenants.len() > 1 {
+            return Err(refuse("rules are tried for one tenant at a time"));
+        }
+        let section: Classification =
+            serde_json::from_slice(body).map_err(|error| refuse(format!("invalid rules: {error}")))?;
+        section.validate().map_err(|problems| refuse(problems.to_string()))?;
+        let overrides = context::classification::overrides(&section);
+        self.survey(Subject::RuleTrial(overrides.into()), headers, query).await
     }
 
     pub(super) async fn run_survey(

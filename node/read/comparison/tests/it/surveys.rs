@@ -151,3 +151,49 @@ fn each_mistake_is_found_and_sound_spans_have_none() {
         ]
     );
 }
+
+#[test]
+fn a_request_waits_for_a_message_that_it_consumes_itself() {
+    let tree = call_tree(&[each_second(0..10, |_| {
+        "1 0 web server handler 0 100
+         2 1 web consumer process 1 99
+         3 2 web client put 2 97"
+            .to_owned()
+    })]);
+    assert_eq!(self_times(&tree, "put")[0], 95);
+}
+
+#[test]
+fn a_trial_adds_up_the_counts_of_all_nodes() {
+    let overrides = counts::Overrides {
+        health_checks: vec!["status".to_owned()],
+        ..counts::Overrides::default()
+    };
+    let table = |seconds| {
+        each_second(seconds, |at| {
+            format!("1 0 web server {} 0 9", ["status", "buy"][at as usize % 2])
+        })
+    };
+    let Answer::RuleTrial(report) = answer(
+        Subject::RuleTrial(overrides.into()),
+        "{ }",
+        &[table(0..4), table(4..10)],
+    ) else {
+        unreachable!()
+    };
+    let expected = [
+        "classified 10 spans",
+        "",
+        "  before  failed   after  failed",
+        "       0       0       5       0  web: health checks",
+        "       0       0       5       0    status",
+        "      10       0       5       0  web: requests",
+        "       5       0       0       0    status",
+    ];
+    assert_eq!(report.lines(), expected);
+}
+
+#[test]
+fn observations_without_a_trial_have_the_encoding_of_the_last_release() {
+    assert_eq!(encode(&comparison::survey::Observations::default()), [0, 0, 0]);
+}

@@ -149,6 +149,7 @@ pub(super) fn all(runner: &mut TestRunner, now: u64) -> Vec<Ask> {
             "/api/retention/try",
             json!({"erase": [format!("{{ .{SECRET} != nil }}")]}),
         ),
+        Ask::post("/api/classification/try", json!({"success_codes": [500]})),
         Ask::post(MCP, json!({"jsonrpc": "2.0", "id": 1, "method": "ping"})),
         Ask::tool("docs-traceql", json!({"name": "basic"})),
         Ask::tool("docs-config", json!({"name": "overview"})),

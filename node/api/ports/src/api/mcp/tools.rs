@@ -363,6 +363,7 @@ impl Api {
         let lines = match answer.found {
             Answer::CallTree(tree) => tree.lines(),
             Answer::Instrumentation(report) => report.lines(),
+            Answer::RuleTrial(report) => report.lines(),
         };
         let lines = Vec::from_iter(lines.iter().map(|line| quoting::terminal::line(line)));
         text(lines.join("\n").into_bytes(), &answer.stats.missing)

@@ -1,4 +1,4 @@
-//! Parameters of `/api/calltree` and `/api/instrumentation`.
+//! Parameters of `/api/calltree`, `/api/instrumentation` and `/api/classification/try`.
 
 use comparison::conditions::{all_of, operation_is, service_is};
 use comparison::scan::Stride;
@@ -14,15 +14,15 @@ pub(crate) fn parse_survey(subject: Subject, params: &Params, rules: &Rules<'_>)
     let operation = params.get("operation").and_then(operation_is);
     let is_named = service.is_some() || operation.is_some();
     let named = all_of([service, operation]);
-    let text = match (params.get("q"), subject) {
+    let text = match (params.get("q"), &subject) {
         (Some(text), _) if !is_named => text.to_owned(),
         (Some(_), _) => return Err(refuse("give either q, or service and operation")),
         (None, Subject::CallTree) if !is_named => {
             return Err(refuse("give the parameter service, or a TraceQL filter as q"));
         }
         (None, Subject::CallTree) => format!(r#"{{ {named} && span:role = "request" }}"#),
-        (None, Subject::Instrumentation) if !is_named => "{ }".to_owned(),
-        (None, Subject::Instrumentation) => format!("{{ {named} }}"),
+        (None, Subject::Instrumentation | Subject::RuleTrial(_)) if !is_named => "{ }".to_owned(),
+        (None, Subject::Instrumentation | Subject::RuleTrial(_)) => format!("{{ {named} }}"),
     };
     let search = search("q", &text, rules)?;
     if search.follows_links() {
