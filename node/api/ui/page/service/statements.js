@@ -5,7 +5,7 @@ import { attempt } from '../components/error_view.js';
 import { scanPanel } from '../components/scan_panel.js';
 import { pagedTable, shareLink } from '../components/tables.js';
 import { fetchJson } from '../core/api_client.js';
-import { ofSpan, STATEMENT } from '../core/conventions.js';
+import { STATEMENT } from '../core/conventions.js';
 import { button, el, replace } from '../core/dom.js';
 import { count, inSeconds, percent } from '../core/format.js';
 import { failedOf, keyOf, total } from '../core/metrics.js';
@@ -18,7 +18,8 @@ const TEXT = 'span:statement';
 /** Links name a statement by its hash, because proxies refuse long URLs. */
 const ID = 'span:statementID';
 const STATEMENTS_MAX = 500;
-const HAS_STATEMENT = `(${ofSpan(STATEMENT).join(' != nil || ')} != nil)`;
+/** A call may have its statement from another span, such as the one that prepared it. */
+const HAS_STATEMENT = `${ID} != nil`;
 const COLUMNS = { Statement: '', 'Total time': 'number', Share: 'number', Calls: 'number', Mean: 'number', Errors: 'number' };
 
 /** The whole statement of a match, which only its trace has. @param {string} q @param {Window} window */
@@ -26,7 +27,7 @@ async function wholeText(q, { params }) {
   const { traces: [found] = [] } = await fetchJson('/api/search', { q, limit: 1, spss: 1, ...params });
   const answer = found && (await fetchJson(`/api/v2/traces/${found.traceID}`, { q: `{ ${equals('span:id', found.spanSet.spans[0].spanID)} }` }));
   const texts = toTrace(answer?.trace ?? {}).spans.flatMap(({ sent }) => STATEMENT.map((key) => textOf(sent.attributes, key)));
-  return texts.find(Boolean) ?? 'No trace with this statement is in the window any more.';
+  return texts.find(Boolean) ?? 'No span with the whole statement was found in this window.';
 }
 
 /** @param {string} spans A filter @param {() => Promise<import('../components/scan_panel.js').Scope>} scopeOf */

@@ -187,6 +187,7 @@ export function details(view, on) {
         ),
         externalLinks(() => subjectOf(span)),
       ),
+      !!span.rules && el('p.soft.rules', `Classified by: ${span.rules}`),
       soFar === undefined && Number.isNaN(span.duration) ? el('p.warning', 'It ends before it starts, or lacks a time.') : usually(row),
       hasNeverEnded(soFar ?? 0) && el('p.warning', 'No end has arrived within a day: its process has died, or the end was lost.'),
       outcome(span),

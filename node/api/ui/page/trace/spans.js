@@ -52,6 +52,7 @@ import { EXACT_CHARS_MAX } from '../core/traceql.js';
  * @property {boolean} isFailed
  * @property {string} [failure] The node's reason for `isFailed`.
  * @property {string} [role] Empty for a detail.
+ * @property {string} [rules] The names of the rules that have decided its role and failure.
  * @property {number[]} [critical] From, to, from, to… since its start: its own parts of the critical path.
  * @property {number} [selfTime] The time in which no child ran, if that is less than its duration.
  * @property {boolean} [isForeign] Outside the reader's view: it has only ids, times, kind, service and `isFailed`.
@@ -66,9 +67,10 @@ import { EXACT_CHARS_MAX } from '../core/traceql.js';
 /** Running spans are drawn this much beyond all else. Drawn until now, one that began hours ago would leave no room for the others. */
 const RUNNING_MARGIN = 1.1;
 const ROLE = 'span:role';
+const RULES = 'span:rules';
 const CRITICAL_PATH = 'span:criticalPath';
 const SELF_TIME = 'span:selfTime';
-const ADDED = [ROLE, FAILURE_REASON, CRITICAL_PATH, SELF_TIME];
+const ADDED = [ROLE, RULES, FAILURE_REASON, CRITICAL_PATH, SELF_TIME];
 
 /** @param {{resourceSpans?: ResourceSpans[]}} trace With the node's verdicts, as `fetchTrace` gives it @returns {Trace} */
 export function toTrace({ resourceSpans = [] }) {
@@ -88,6 +90,7 @@ export function toTrace({ resourceSpans = [] }) {
           service,
           name: rest.name ?? '',
           role: textOf(attributes, ROLE),
+          rules: textOf(attributes, RULES),
           failure,
           critical: path && (path.values ?? []).map(({ intValue = 0 }) => Number(intValue)),
           selfTime: selfTime && Number(selfTime.intValue ?? 0),
