@@ -12,6 +12,7 @@ mod counter;
 pub mod definitions;
 mod edges;
 mod encoding;
+mod ends;
 mod grouping;
 mod key;
 mod plan;
@@ -27,7 +28,7 @@ pub use grouping::Grouping;
 pub use key::{Key, Service, Text};
 pub use plan::{ExactSteps, Plan, Visibility};
 pub use table::{Series, Sum, Table};
-pub use tally::{Tally, bucket_nanos};
+pub use tally::{LONG_NANOS, Tally, bucket_nanos, first_nanos_reaching};
 
 pub const MINUTE_NANOS: u64 = 60 * 1_000_000_000;
 pub const HOUR_MINUTES: u32 = 60;

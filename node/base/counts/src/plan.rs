@@ -215,10 +215,9 @@ impl Plan {
         };
         let fails = |key: &Key| key.has_failed_callee && key.other.as_ref().is_some_and(visibility.shows);
         let failed = table.series().filter(|series| fails(series.key)).flat_map(|series| {
-            series.points().map(move |(minute, mut tally)| {
-                (tally.failed, tally.failed_weight) = (tally.spans, tally.weight);
-                (series.key.clone(), minute, tally)
-            })
+            series
+                .points()
+                .map(move |(minute, tally)| (series.key.clone(), minute, tally.all_failed()))
         });
         sum.add_mapped(&failed.collect(), &mut key_of, step_of);
         sum.add_mapped(table, |key| key_of(key).filter(|_| !fails(key)), step_of);

@@ -2,8 +2,10 @@
 //!
 //! ```text
 //! failed << 1 | is weighted; if weighted: spans, failed weight, unit; per bucket: delta << 3 | min(units - 1, 7), [units - 8]
+//! if there are long failures: an entry beyond the last bucket; per bucket of theirs: bucket, weight
 //! ```
-//! All numbers are LEB128. The unit divides the weights of all buckets, so that a sampled cell is as small as any other.
+//! All numbers are LEB128. The unit divides the weights of all buckets, so that a sampled cell is as small as any other. Version
+//! 0.4 stops reading at the entry beyond the last bucket.
 
 use model::ByteReader;
 use model::log_buckets::{NanosCodes, representative};
@@ -14,6 +16,12 @@ use model::weight::ONE;
 const CODE_BASE: i32 = 48_962;
 /// Durations up to `i64::MAX` nanoseconds need 1,094 buckets.
 const BUCKETS: usize = 18 * 64;
+/// A span of this duration tends to end in a later minute than it starts.
+pub const LONG_NANOS: u64 = 30_000_000_000;
+
+fn is_long(bucket: u16) -> bool {
+    bucket >= bucket_of(NanosCodes::get(), LONG_NANOS.cast_signed())
+}
 
 #[inline]
 pub(crate) fn bucket_of(codes: NanosCodes, nanos: i64) -> u16 {
@@ -29,6 +37,20 @@ pub fn bucket_nanos(bucket: u16) -> f64 {
     }
 }
 
+/// The shortest duration whose bucket has a [`bucket_nanos`] of at least `nanos`.
+pub fn first_nanos_reaching(nanos: f64) -> u64 {
+    let codes = NanosCodes::get();
+    let mut range = 0..i64::MAX;
+    while !range.is_empty() {
+        let middle = range.start.midpoint(range.end);
+        match bucket_nanos(bucket_of(codes, middle)) >= nanos {
+            true => range.end = middle,
+            false => range.start = middle + 1,
+        }
+    }
+    range.start.cast_unsigned()
+}
+
 /// Some spans. Weights are in the fixed point of [`model::weight`]; sums saturate.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tally {
@@ -38,6 +60,8 @@ pub struct Tally {
     pub failed_weight: u64,
     /// Ascending buckets ([`bucket_nanos`]), whose weights add up to `weight`.
     pub histogram: Vec<(u16, u64)>,
+    /// The part of `histogram` that has failed after [`LONG_NANOS`] or more. Version 0.4 has not stored it.
+    pub long_failures: Vec<(u16, u64)>,
 }
 
 impl Tally {
@@ -56,33 +80,34 @@ impl Tally {
         let (mut tally, codes) = (Self::default(), NanosCodes::get());
         for (nanos, spans) in durations {
             let weight = weight.saturating_mul(spans);
-            tally.add_counts(
-                spans,
-                u64::from(has_failed) * spans,
-                weight,
-                u64::from(has_failed) * weight,
-            );
+            tally.add_counts(spans, 0, weight, 0);
             tally.histogram.push((bucket_of(codes, nanos), weight));
         }
-        tally.sort_buckets();
-        tally
+        sort_buckets(&mut tally.histogram);
+        if has_failed { tally.all_failed() } else { tally }
+    }
+
+    /// The same spans, if each had failed.
+    pub(crate) fn all_failed(self) -> Self {
+        Self {
+            failed: self.spans,
+            failed_weight: self.weight,
+            long_failures: self.long_spans().to_vec(),
+            ..self
+        }
+    }
+
+    /// The part of the histogram from [`LONG_NANOS`] on.
+    pub fn long_spans(&self) -> &[(u16, u64)] {
+        &self.histogram[self.histogram.partition_point(|(bucket, _)| !is_long(*bucket))..]
     }
 
     pub fn add(&mut self, other: &Tally) {
         self.add_counts(other.spans, other.failed, other.weight, other.failed_weight);
         self.histogram.extend(&other.histogram);
-        self.sort_buckets();
-    }
-
-    fn sort_buckets(&mut self) {
-        // The stable sort merges two ascending runs in linear time.
-        self.histogram.sort_by_key(|(bucket, _)| *bucket);
-        self.histogram.dedup_by(|next, kept| {
-            if next.0 == kept.0 {
-                kept.1 = kept.1.saturating_add(next.1);
-            }
-            next.0 == kept.0
-        });
+        self.long_failures.extend(&other.long_failures);
+        sort_buckets(&mut self.histogram);
+        sort_buckets(&mut self.long_failures);
     }
 
     #[inline]
@@ -135,6 +160,13 @@ impl Tally {
             }
             before = bucket;
         }
+        if !self.long_failures.is_empty() {
+            write_varint(out, (BUCKETS as u64) << 3);
+        }
+        for &(bucket, weight) in &self.long_failures {
+            write_varint(out, bucket.into());
+            write_varint(out, weight);
+        }
     }
 
     pub(crate) fn unpack(packed: &[u8]) -> Self {
@@ -159,9 +191,23 @@ impl Tally {
             all = all.saturating_add(units);
             each(bucket as u16, units.saturating_mul(unit));
         }
+        while let Some(bucket) = from.varint().filter(|bucket| *bucket < BUCKETS as u64) {
+            self.long_failures.push((bucket as u16, from.varint().unwrap_or(0)));
+        }
         let [spans, failed_weight, _] = weighted.unwrap_or([all, (head >> 1).saturating_mul(ONE), ONE]);
         self.add_counts(spans, head >> 1, all.saturating_mul(unit), failed_weight);
     }
+}
+
+fn sort_buckets(histogram: &mut Vec<(u16, u64)>) {
+    // The stable sort merges two ascending runs in linear time.
+    histogram.sort_by_key(|(bucket, _)| *bucket);
+    histogram.dedup_by(|next, kept| {
+        if next.0 == kept.0 {
+            kept.1 = kept.1.saturating_add(next.1);
+        }
+        next.0 == kept.0
+    });
 }
 
 fn gcd(a: u64, b: u64) -> u64 {
@@ -191,6 +237,9 @@ impl Accumulator {
         self.tally
             .add_counts(1, has_failed.into(), weight, u64::from(has_failed) * weight);
         add_to_bucket(&mut self.weights, &mut self.used, bucket, weight);
+        if has_failed && is_long(bucket) {
+            self.tally.long_failures.push((bucket, weight));
+        }
     }
 
     pub(crate) fn weight(&self) -> u64 {
@@ -215,6 +264,7 @@ impl Accumulator {
                 *word &= *word - 1;
             }
         }
+        sort_buckets(&mut tally.long_failures);
         let result = read(&tally);
         tally.histogram.clear();
         self.tally.histogram = tally.histogram;
@@ -243,8 +293,15 @@ mod tests {
         }
 
         #[test]
+        fn a_limit_on_buckets_is_one_on_durations(limit in 1.0..1e13_f64) {
+            let first = first_nanos_reaching(limit).cast_signed();
+            let reaches = |nanos| bucket_nanos(bucket_of(NanosCodes::get(), nanos)) >= limit;
+            prop_assert!(reaches(first) && !reaches(first - 1));
+        }
+
+        #[test]
         fn packed_tallies_add_up_like_unpacked_ones(
-            spans in prop::collection::vec((1..20_u64, 0..200_i64, any::<bool>(), prop_oneof![9 => Just(ONE), 1 => ONE..9 * ONE]), 0..20),
+            spans in prop::collection::vec((1..20_u64, prop_oneof![0..200_i64, 0..99_000_000_000_i64], any::<bool>(), prop_oneof![9 => Just(ONE), 1 => ONE..9 * ONE]), 0..20),
         ) {
             let (mut expected, mut sum) = (Tally::default(), Accumulator::new());
             for (count, nanos, has_failed, weight) in spans {

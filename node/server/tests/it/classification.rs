@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use crate::live_limits::now_unix_nanos;
 use crate::single_node::{Running, start_with};
+use crate::test_server::new_client;
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -154,7 +155,7 @@ async fn namespaces_tell_services_apart_and_an_environment_keeps_its_shared_call
         let attributes = labels.map(|(key, value)| json!({"key": key, "value": {"stringValue": value}}));
         json!({"resource": {"attributes": attributes}, "scopeSpans": [{"spans": [span]}]})
     };
-    let post = crate::test_server::new_client().post(format!("http://{}/v1/traces", node.otlp_http));
+    let post = new_client().post(format!("http://{}/v1/traces", node.otlp_http));
     let spans = json!({"resourceSpans": [span(1, "edge", ""), span(2, "shop", "prod")]});
     assert_eq!(post.json(&spans).send().await.unwrap().status(), 200);
     assert_eq!(node.json("/api/counts").await["rows"].as_array().unwrap().len(), 2);
@@ -203,7 +204,7 @@ async fn a_dry_run_has_the_counts_before_and_after_and_refuses_a_bad_rule() {
     let file = folder.path().join("rules.yaml");
     std::fs::write(&file, RULES).unwrap();
     let section = settings::classification::Classification::read(&file, "").unwrap();
-    let post = || crate::test_server::new_client().post(format!("http://{}/api/classification/try", node.http));
+    let post = || new_client().post(format!("http://{}/api/classification/try", node.http));
     let report: Value = post().json(&section).send().await.unwrap().json().await.unwrap();
     let listed =
         |field: &str, line: fn(&Value) -> String| Vec::from_iter(report[field].as_array().unwrap().iter().map(line));
@@ -269,7 +270,7 @@ async fn a_request_shows_the_error_of_its_handler_and_a_call_the_statement_that_
         ),
     ];
     let body = json!({"resourceSpans": [{"scopeSpans": [{"scope": {"name": "io.opentelemetry.contrib.php.pdo"}, "spans": spans}]}]});
-    let post = crate::test_server::new_client().post(format!("http://{}/v1/traces", node.otlp_http));
+    let post = new_client().post(format!("http://{}/v1/traces", node.otlp_http));
     assert_eq!(post.json(&body).send().await.unwrap().status(), 200);
     for (role, field, expected) in [
         ("request", "error", "no coupon for #"),
@@ -280,4 +281,39 @@ async fn a_request_shows_the_error_of_its_handler_and_a_call_the_statement_that_
         assert_eq!(found["series"][0]["labels"][0]["value"]["stringValue"], expected);
     }
     node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_failures_among_quick_successes_are_in_the_window_in_which_they_end() {
+    for is_flushed in [false, true] {
+        let folder = tempfile::tempdir().unwrap();
+        let node = start_with(folder.path(), if is_flushed { "flush: {tail_age: 1s}" } else { "" }).await;
+        let now = now_unix_nanos() as u64;
+        // In each second one request ends. Every fifth fails after ten minutes.
+        let spans = (1..=2_400_u64).map(|ago| {
+            let fails = ago % 5 == 0;
+            let end = now - ago * SECOND;
+            let start = end - if fails { 600 * SECOND } else { SECOND / 100 };
+            json!({
+                "traceId": format!("{ago:032x}"), "spanId": format!("{ago:016x}"), "name": "export", "kind": 2,
+                "startTimeUnixNano": start.to_string(), "endTimeUnixNano": end.to_string(),
+                "status": {"code": if fails { 2 } else { 0 }},
+            })
+        });
+        let request = json!({"resourceSpans": [{"scopeSpans": [{"spans": Vec::from_iter(spans)}]}]});
+        let sending = new_client().post(format!("http://{}/v1/traces", node.otlp_http));
+        sending.json(&request).send().await.unwrap().error_for_status().unwrap();
+        if is_flushed {
+            node.wait_until_flushed().await;
+        }
+        let gauges = node.page("/metrics/requests?window=5m").await;
+        let [all, failed] = ["vivace_service_requests{", "vivace_service_failed_requests{"].map(|name| {
+            let line = gauges.lines().find(|line| line.starts_with(name)).unwrap();
+            line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()
+        });
+        assert!((0.17..0.23).contains(&(failed / all)), "{gauges}");
+        let by_start = node.json("/api/counts?since=5m").await;
+        assert_eq!(by_start["all"]["failed"], 0, "{by_start}");
+        node.stop().await;
+    }
 }

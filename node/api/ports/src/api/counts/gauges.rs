@@ -1,12 +1,13 @@
 //! `/metrics/requests`: the counts of requests in sliding windows, as gauges for SLOs.
 //!
 //! A counter could not take back a span whose role changes when the rest of its trace arrives. A window is counted anew at each
-//! scrape, so it needs no state and equals `/api/counts` on every node.
+//! scrape, so it needs no state and is the same on every node. It has the requests that `/api/counts` has, and the long ones that
+//! started before it and ended in it.
 //!
 //! Invariant: the scrape fails if spans could not be read.
 
 use ::http::HeaderMap;
-use counts::{Key, Series, bucket_nanos};
+use counts::{Key, Plan, Series, Table, bucket_nanos};
 use model::weight::ONE;
 use query::reason::Code;
 use span_metrics::{Labels, Value};
@@ -15,7 +16,7 @@ use super::requests::requests_among;
 use crate::api::Api;
 use crate::api::answer::EncodedAnswer;
 use crate::api::params::{NamedDuration, Params, parse_request_gauges, refuse};
-use crate::api::queries::Timeout;
+use crate::api::queries::{Caller, Timeout};
 use crate::api::query_log::Asked;
 use crate::api::span_metrics::page;
 use crate::api::status::open_metrics;
@@ -32,36 +33,13 @@ impl Api {
     ) -> Result<EncodedAnswer, ApiError> {
         let caller = self.caller(headers)?;
         let wanted = parse_request_gauges(params, &self.rules(&caller))?;
+        let recent = self.count(&caller, wanted.last_day).await?;
+        let longest_nanos = recent.counts[recent.plan.breakdowns[0]].longest_nanos();
+        drop(recent);
         let mut gauges = Vec::new();
         for window in wanted.windows {
-            let asked = Asked::new(
-                "counts",
-                window.plan.service.clone(),
-                Some(query::counting::window(&window.plan)),
-            );
-            let asked = asked.with_stats(|answer: &mut CountsAnswer| &mut answer.stats);
-            let counting = self.querier.counts(CountsQuery {
-                view: caller.view.clone(),
-                tenants: caller.tenants.clone(),
-                consistency: caller.consistency,
-                limits: budget_limits(&caller.limits),
-                plan: window.plan,
-                filter: None,
-            });
-            let answer = self.run_queued(&caller, Timeout::Metrics, asked, counting).await?;
-            // An upgrade or an erasure must not stop the alerts.
-            if let Some(reason) = answer
-                .stats
-                .missing
-                .iter()
-                .find(|reason| reason.code != Code::Summarised)
-            {
-                return Err(ApiError::new(
-                    Kind::Unavailable,
-                    format!("the answer would be partial: {reason}"),
-                ));
-            }
-            let requests = requests_among(&answer.counts[answer.plan.breakdowns[0]], |_| true);
+            let ended = self.ended_in(&caller, window.plan, longest_nanos).await?;
+            let requests = requests_among(&ended, |_| true);
             let rows = requests.regroup(|key| {
                 Some(Key {
                     service: key.service.clone(),
@@ -81,6 +59,49 @@ impl Api {
         }
         gauges.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(open_metrics(page::write(&gauges, "")))
+    }
+
+    /// The requests that have ended in a window that ends now. `longest_nanos` is `None` if no request is long.
+    async fn ended_in(&self, caller: &Caller, window: Plan, longest_nanos: Option<u64>) -> Result<Table, ApiError> {
+        let breakdown = window.breakdowns[0];
+        let mut started = complete(self.count(caller, window).await?)?;
+        let mut ended = std::mem::take(&mut started.counts[breakdown]);
+        let start = started.plan.used_steps().start_unix_nanos;
+        for plan in longest_nanos.map_or_else(Vec::new, |nanos| started.plan.before(start, nanos)) {
+            let earlier = complete(self.count(caller, plan).await?)?;
+            ended.add(earlier.counts[breakdown].running_at(start, earlier.plan.used_steps()));
+        }
+        Ok(ended)
+    }
+
+    async fn count(&self, caller: &Caller, plan: Plan) -> Result<CountsAnswer, ApiError> {
+        let asked = Asked::new("counts", plan.service.clone(), Some(query::counting::window(&plan)));
+        let asked = asked.with_stats(|answer: &mut CountsAnswer| &mut answer.stats);
+        let counting = self.querier.counts(CountsQuery {
+            view: caller.view.clone(),
+            tenants: caller.tenants.clone(),
+            consistency: caller.consistency,
+            limits: budget_limits(&caller.limits),
+            plan,
+            filter: None,
+        });
+        self.run_queued(caller, Timeout::Metrics, asked, counting).await
+    }
+}
+
+/// An upgrade or an erasure must not stop the alerts, so counts without some names pass.
+fn complete(answer: CountsAnswer) -> Result<CountsAnswer, ApiError> {
+    match answer
+        .stats
+        .missing
+        .iter()
+        .find(|reason| reason.code != Code::Summarised)
+    {
+        Some(reason) => Err(ApiError::new(
+            Kind::Unavailable,
+            format!("the answer would be partial: {reason}"),
+        )),
+        None => Ok(answer),
     }
 }
 

@@ -101,6 +101,8 @@ pub(crate) struct Window {
 }
 
 pub(crate) struct RequestGauges {
+    /// Tells how long requests take, and so how long before a window those may start that end in it.
+    pub(crate) last_day: Plan,
     pub(crate) windows: Vec<Window>,
     pub(crate) thresholds: Vec<NamedDuration>,
 }
@@ -118,19 +120,25 @@ pub(crate) fn parse_request_gauges(params: &Params, rules: &Rules<'_>) -> Result
         environment: params.get("env").map(str::to_owned),
         ..Plan::everything()
     };
-    let window = |NamedDuration { name, nanos }| {
+    let latest = |nanos: u64| {
         let step_nanos = nanos.min(rules.now_unix_nanos);
         let steps = ExactSteps {
             start_unix_nanos: rules.now_unix_nanos - step_nanos,
             end_unix_nanos: rules.now_unix_nanos,
             step_nanos,
         };
-        Window {
-            name,
-            plan: plan.clone().covering(steps, 1),
-        }
+        plan.clone().covering(steps, 1)
+    };
+    let window = |NamedDuration { name, nanos }| Window {
+        name,
+        plan: latest(nanos),
     };
     Ok(RequestGauges {
+        last_day: Plan {
+            breakdowns: vec![Breakdown::Services],
+            exact: None,
+            ..latest(86_400 * NANOS)
+        },
         windows: durations(params, "window", DEFAULT_WINDOWS)?
             .into_iter()
             .map(window)
