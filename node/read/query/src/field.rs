@@ -169,6 +169,8 @@ intrinsics! {
     Statement None, Some("span:statement"), String;
     /// A hash of that, 16 hex digits.
     StatementId None, Some("span:statementID"), String;
+    /// Time from the end of the parent to the start of this span; 0 if they overlap, and nil if the parent is not in the trace.
+    Wait None, Some("span:wait"), Duration;
 }
 
 impl Intrinsic {
@@ -236,6 +238,7 @@ impl Intrinsic {
                 | LinkTraceId
                 | LinkSpanId
                 | LinkWait
+                | Wait
                 | Failure
                 | Entry
                 | Peer
@@ -258,6 +261,7 @@ impl Intrinsic {
                 | RootName
                 | RootService
                 | TraceDuration
+                | Wait
         ) || (self.is_llm() && self != LlmTool)
             || self.is_classified()
             || self.is_templated()

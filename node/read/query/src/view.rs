@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use classifier::{Attribute, Rules};
 use counts::Breakdown;
-use counts::definitions::{SERVICE_KEYS, resource_keys};
+use counts::definitions::{ENVIRONMENT, NAMESPACE, SERVICE_KEYS, resource_keys};
 use model::Scope;
 use model::key_pattern::KeyPattern;
 use model::otlp::edit::{self, Edit, Editor, Message, Place};
@@ -235,6 +235,13 @@ impl View {
         let mut counted = Vec::from_iter(of_resources);
         counted.extend(read.into_iter().filter_map(Attribute::key));
         selecting.all(|key| SERVICE_KEYS.contains(&key.as_str())) && !counted.iter().any(|key| self.hides(key))
+    }
+
+    /// Whether the grants select whole services, by their name, namespace or environment, and hide nothing that counts need.
+    pub fn is_of_whole_services(&self, rules: &Rules) -> bool {
+        let mut selecting = self.written.iter().flat_map(|(spans, _)| owner_keys(spans));
+        let is_of_service = |key: String| NAMESPACE.iter().chain(&ENVIRONMENT).any(|known| *known == key);
+        selecting.all(is_of_service) && self.can_judge_counts_by(rules, &[Breakdown::Services])
     }
 
     /// The filter for own spans, if it reads nothing but [`SERVICE_KEYS`].

@@ -422,6 +422,14 @@ impl<'c> Context<'c> {
         Ints::new(self.columns(&ColumnRef::Duration)?)
     }
 
+    /// The time from the end of one span to the start of another; 0 if they overlap.
+    pub(crate) fn nanos_between(&self, earlier: u32, later: u32) -> Result<i64> {
+        let starts = self.starts()?;
+        let (_, end) = start_and_end(starts.get(earlier), self.durations()?.get(earlier));
+        let nanos = starts.get(later).cast_unsigned().saturating_sub(end);
+        Ok(nanos.try_into().unwrap_or(i64::MAX))
+    }
+
     /// The durations of at least `rows`, or else of all.
     pub(crate) fn durations_at(&self, rows: Option<&[u32]>) -> Result<Ints<'c>> {
         if let Some(rows) = rows {

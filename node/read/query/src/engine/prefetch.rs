@@ -18,7 +18,7 @@ impl Expected {
         let mut columns = vec![ColumnRef::ParentSpanId];
         match which {
             Intrinsic::TraceId => return Self::default(),
-            Intrinsic::TraceDuration => columns.extend([ColumnRef::Start, ColumnRef::Duration]),
+            Intrinsic::TraceDuration | Intrinsic::Wait => columns.extend([ColumnRef::Start, ColumnRef::Duration]),
             Intrinsic::RootName => columns.extend([ColumnRef::Start, ColumnRef::Duration, ColumnRef::Name]),
             Intrinsic::RootService => columns.extend([ColumnRef::Start, ColumnRef::Duration, service_column()]),
             _ => {}

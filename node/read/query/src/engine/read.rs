@@ -225,7 +225,8 @@ fn computed(ctx: &Context<'_>, which: Intrinsic, row: u32) -> Result<Static> {
             let at = position as usize;
             let parent = tree.parent[at];
             match which {
-                Intrinsic::Parent if parent == NONE => Static::Nil,
+                Intrinsic::Parent | Intrinsic::Wait if parent == NONE => Static::Nil,
+                Intrinsic::Wait => Static::Duration(ctx.nanos_between(run.row(parent), row)?),
                 Intrinsic::Parent => span_id_value(ctx.span_id(run.row(parent))?),
                 Intrinsic::ChildCount => Static::Int(i64::from(tree.child_counts[at])),
                 Intrinsic::NestedSetLeft => Static::Int(tree.nested_set[at].0),

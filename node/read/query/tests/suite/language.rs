@@ -51,7 +51,7 @@ fn every_intrinsic_has_tempos_name() {
         link:traceID link:spanID instrumentation:name instrumentation:version span:running link:wait llm:model \
         llm:provider llm:inputTokens llm:outputTokens llm:cachedTokens llm:cost llm:tool llm:conversation llm:user \
         llm:cacheWriteTokens span:role span:failed span:failure span:operation span:operationPattern span:entry span:peer span:peerType \
-        span:errorOrigin span:error span:statement span:statementID";
+        span:errorOrigin span:error span:statement span:statementID span:wait";
     let names: Vec<&str> = names.split_whitespace().collect();
     assert_eq!(names.len(), Intrinsic::ALL.len());
     for (which, name) in Intrinsic::ALL.iter().zip(names) {

@@ -524,6 +524,10 @@ impl Trace {
             Intrinsic::SpanId => id(span.id),
             Intrinsic::ParentId => id(span.parent),
             Intrinsic::Parent => self.parents[at].map_or(vec![], |p| id(self.spans[p].id)),
+            Intrinsic::Wait => Vec::from_iter(self.parents[at].map(|p| {
+                let parent_end = self.spans[p].start + self.spans[p].duration.max(0) as u64;
+                Static::Duration(span.start.saturating_sub(parent_end) as i64)
+            })),
             Intrinsic::NestedSetLeft => vec![Static::Int(self.left[at])],
             Intrinsic::NestedSetRight => vec![Static::Int(self.right[at])],
             Intrinsic::NestedSetParent => vec![Static::Int(match self.parents[at] {

@@ -232,6 +232,8 @@ pub(crate) fn any_term() -> impl Strategy<Value = String> {
         "nestedSetLeft > 2",
         "nestedSetRight < 6",
         "span:childCount > 0",
+        "span:wait > 0",
+        "span:wait = nil",
         "parent = nil",
         "parent != nil",
         "span:parentID = nil",
