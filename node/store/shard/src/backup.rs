@@ -1,9 +1,9 @@
-//! Backups: incremental, consistent copies of a cluster's blocks and policies in another bucket.
+//! Backups: incremental, consistent copies of a cluster's blocks, policies and incidents in another bucket.
 //!
 //! ```text
 //! <backup>/backup-index/<number>.json         the snapshots that are kept; the newest intact file counts
 //! <backup>/backup-holds/<name>                a snapshot that is being restored
-//! <backup>/backup-data/snapshots/<uuid>/…     one snapshot's catalog, policies and record
+//! <backup>/backup-data/snapshots/<uuid>/…     one snapshot's catalog, policies, incidents and record
 //! <backup>/backup-data/l0/…, blocks/…         objects under the source's keys, shared between snapshots
 //! ```
 //! [`Backup::run`] makes a snapshot, [`Backup::verify`] reads one, and [`Backup::restore`] gives its catalog to a new cluster,
@@ -23,10 +23,11 @@
 
 mod expiry;
 mod holds;
+pub(crate) mod incident_files;
 mod index;
 mod registration;
 mod run;
-pub(crate) mod sealed_json;
+pub mod sealed_json;
 mod snapshot;
 mod verification;
 
@@ -180,12 +181,15 @@ impl Backup {
             .absorb(&CatalogView::of_announced(leftovers))
             .map_err(crate::Error::from)?;
 
+        let incident_files = incident_files::copy(&self.data().below(&snapshot.folder), target).await?;
+        let lost_incidents = snapshot.lost_incidents(incident_files);
+
         let resumed = begun.filter(|_| restore.number.is_none());
         let record = RestoreRecord {
             source: self.location.clone(),
             snapshot: Some(snapshot.number),
             passed_over: contents.passed_over.or(resumed.and_then(|begun| begun.passed_over)),
-            missing: snapshot.unlisted_losses.clone(),
+            missing: snapshot.unlisted_losses.iter().cloned().chain(lost_incidents).collect(),
             bytes: snapshot.bytes,
             ..RestoreRecord::default()
         };

@@ -79,6 +79,7 @@ async fn restore_once(
         copied.map_err(Error::store("copy", &from))
     });
     copies.buffer_unordered(COPIES_IN_FLIGHT).try_collect::<()>().await?;
+    crate::backup::incident_files::copy(source, target).await?;
 
     let record = RestoreRecord {
         source: source.path("").to_string(),

@@ -51,6 +51,8 @@ pub(crate) const IMPORTED_PREFIX: &str = "blocks/imported=";
 
 /// The key of the tenants' stored policies.
 pub const POLICIES_KEY: &str = "catalog/policies.json";
+/// Holds the files of the crate `incidents`.
+pub const INCIDENTS_FOLDER: &str = "incidents";
 
 /// The object's ETag, if the store returns one.
 pub type Tag = Option<Arc<str>>;

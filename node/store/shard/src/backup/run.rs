@@ -18,7 +18,7 @@ use model::BlockId;
 
 use super::index::Index;
 use super::snapshot::{self, Snapshot};
-use super::{Backup, BackupError, Defect, Registration, Result, Verification, encode_root, expiry};
+use super::{Backup, BackupError, Defect, Registration, Result, Verification, encode_root, expiry, incident_files};
 use crate::Error;
 use crate::incomplete_uploads::IncompleteUpload;
 use crate::rebuild::{RebuildOptions, Rebuilt, is_merged, rebuild};
@@ -190,6 +190,7 @@ impl Backup {
         snapshot.unlisted_losses = unlisted.map(Defect::to_string).collect();
         let root = encode_root(run.source.cluster, run.now_unix_nanos, &round.catalog).await;
         let policies = self.policies(run.source.store, &round.former).await?;
+        snapshot.incident_files = incident_files::copy(run.source.store, &data.below(&snapshot.folder)).await?;
         snapshot.write(&data, root, policies).await?;
 
         // An older snapshot may have the blocks that were merged into a lost one.
@@ -261,6 +262,7 @@ impl Backup {
             next_generation: rebuilt.next_generation.0,
             folder: format!("{}/{}", snapshot::FOLDERS, new_block_id()),
             policies_checksum: None,
+            incident_files: 0,
         };
         let is_newer = |newest: &&Snapshot| snapshot.is_behind(newest) && !run.accepts_loss;
         if let Some(newer) = former.newest().filter(is_newer) {

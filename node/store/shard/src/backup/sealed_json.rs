@@ -12,7 +12,7 @@ fn seal_of(content: &[u8]) -> String {
 }
 
 /// `value` is a struct with at least one field.
-pub(crate) fn encode(value: &impl Serialize) -> Bytes {
+pub fn encode(value: &impl Serialize) -> Bytes {
     let mut json = serde_json::to_vec(value).expect("a record has only text keys");
     json.pop();
     json.extend_from_slice(seal_of(&json).as_bytes());
@@ -20,8 +20,10 @@ pub(crate) fn encode(value: &impl Serialize) -> Bytes {
 }
 
 /// `None` if the bytes are damaged.
-pub(crate) fn decode<T: DeserializeOwned>(json: &[u8]) -> Option<T> {
-    let seal_at = memchr::memmem::rfind(json, MEMBER.as_bytes());
+pub fn decode<T: DeserializeOwned>(json: &[u8]) -> Option<T> {
+    // An object of version 0.4 may have a member of that name in another place.
+    let seal_at = json.len().checked_sub(seal_of(b"").len());
+    let seal_at = seal_at.filter(|at| json[*at..].starts_with(MEMBER.as_bytes()));
     let is_intact = seal_at.is_none_or(|at| json[at..] == *seal_of(&json[..at]).as_bytes());
     serde_json::from_slice(json).ok().filter(|_| is_intact)
 }

@@ -1,4 +1,4 @@
-//! A snapshot, and its folder in the backup: the catalog, the policies, and a copy of its entry in the index.
+//! A snapshot, and its folder in the backup: the catalog, the policies, the incidents, and a copy of its entry in the index.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use twox_hash::XxHash3_64;
 use super::{BackupError, Defect, sealed_json};
 use crate::catalog_checkpoint::Root;
 use crate::error::Result;
-use crate::store::{POLICIES_KEY, Store};
+use crate::store::{INCIDENTS_FOLDER, POLICIES_KEY, Store};
 use crate::transfer::Fault;
 
 /// Holds a folder for each snapshot.
@@ -46,6 +46,8 @@ pub struct Snapshot {
     /// Unknown in a snapshot of version 0.4, and absent without policies.
     #[serde(default)]
     pub(super) policies_checksum: Option<u64>,
+    #[serde(default)]
+    pub(super) incident_files: usize,
 }
 
 /// A snapshot with the files of its folder.
@@ -123,6 +125,15 @@ impl Snapshot {
             (Some(policies), Some(checksum)) => (XxHash3_64::oneshot(policies) != checksum).then_some(Fault::Damaged),
         };
         Ok(fault.map_or(Ok(policies), |fault| Err(self.defect(POLICIES_KEY, fault))))
+    }
+
+    /// A sentence, if fewer files of incidents were found in its folder than were copied there.
+    pub(super) fn lost_incidents(&self, found: usize) -> Option<String> {
+        let lost = self.incident_files.checked_sub(found).filter(|lost| *lost > 0)?;
+        Some(format!(
+            "{lost} of the files in {}/{INCIDENTS_FOLDER} are missing",
+            self.folder
+        ))
     }
 
     fn defect(&self, key: &str, fault: Fault) -> Defect {

@@ -502,3 +502,32 @@ async fn a_checkpoint_that_stops_a_run_is_marked_and_written_again() {
     site.snapshot().await;
     assert_eq!(site.restored(None).await, site.traces().await);
 }
+
+#[tokio::test]
+async fn a_snapshot_has_the_incidents_of_its_time_and_reports_their_loss() {
+    let site = Site::new().await;
+    let key = "incidents/a=archive.json";
+    let versions = ["first", "second"].map(|text| sealed_json::encode(&serde_json::json!({ "records": [text] })));
+    for version in &versions {
+        site.source.store.upload(key, version.clone()).await.unwrap();
+        site.snapshot().await;
+    }
+    let target = Fixture::new().store;
+    let restore = Restore {
+        number: Some(1),
+        target: &target,
+        cluster: 8,
+        now_unix_nanos: site.source.now(),
+        accepts_lost_policies: false,
+    };
+    site.backup.restore(restore).await.unwrap();
+    assert_eq!(target.get(key).await.unwrap(), versions[0]);
+
+    let data = site.backup.data();
+    let copy = format!("{}/{key}", site.backup.open(None).await.unwrap().snapshot.folder);
+    assert_eq!(site.backup.verify(None).await.unwrap(), [""; 0]);
+    flip(&data, &copy, 8 * 14).await;
+    assert!(site.backup.verify(None).await.unwrap()[0].contains(&copy));
+    data.delete(&copy).await.unwrap();
+    assert!(site.backup.verify(None).await.unwrap()[0].ends_with("are missing"));
+}

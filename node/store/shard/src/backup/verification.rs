@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use catalog::{CatalogView, ObjectRecord};
 use futures::{StreamExt as _, stream};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use super::{Backup, DATA, Result, index};
+use super::{Backup, DATA, Result, incident_files, index, sealed_json};
 use crate::transfer::{self, Fault, STREAMS};
 
 /// Every run may read this much, so a small backup is verified whole each time.
@@ -101,6 +102,14 @@ impl Backup {
         let checked: Vec<_> = checks.buffered(STREAMS).collect().await;
         defects.extend(checked.into_iter().flatten());
         findings.extend(defects.iter().map(|defect| format!("{DATA}/{defect}")));
+        let folder = data.below(&contents.snapshot.folder);
+        let keys = incident_files::keys(&folder).await?;
+        findings.extend(contents.snapshot.lost_incidents(keys.len()));
+        for key in keys.iter().filter(|key| !key.contains("=damaged")) {
+            if sealed_json::decode::<IgnoredAny>(&folder.get(key).await?).is_none() {
+                findings.push(format!("{DATA}/{}/{key} {}", contents.snapshot.folder, Fault::Damaged));
+            }
+        }
         findings.extend(contents.snapshot.unlisted_losses);
         Ok(findings)
     }
