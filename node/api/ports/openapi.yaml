@@ -370,6 +370,9 @@ paths:
       parameters:
         - {name: id, in: query, description: "Only this incident, with its example traces and as Markdown and HTML.", schema: *text}
         - {name: env, in: query, description: Only this environment., schema: *text}
+        - {name: service, in: query, description: Only incidents that lie in this service or affect it., schema: *text}
+        - {name: namespace, in: query, description: The namespace of that service., schema: *text}
+        - {name: pending, in: query, description: "`true` also lists the changes that are too young to open an incident.", schema: *text}
         - *start
         - *end
         - *since

@@ -273,6 +273,16 @@ pub struct CompareQuery<C = Compared> {
 /// A comparison of a window with the time before it.
 pub type ChangesQuery = CompareQuery<comparison::changes::Question>;
 
+/// A query for the records of incidents.
+#[derive(Debug, Clone)]
+pub struct IncidentsQuery {
+    pub tenant: TenantId,
+    pub view: OptionalView,
+    pub consistency: Consistency,
+    pub limits: Limits,
+    pub selection: incidents::Selection,
+}
+
 /// A query for a call tree or an instrumentation check.
 #[derive(Debug, Clone)]
 pub struct SurveyQuery {
@@ -373,8 +383,8 @@ pub trait Querier: Send + Sync + 'static {
     fn all_open_incidents(&self) -> BoxFuture<'_, Result<BTreeMap<TenantId, Vec<Incident>>, ApiError>> {
         Box::pin(async { Ok(BTreeMap::new()) })
     }
-    /// A tenant's open and past incidents, on any node.
-    fn incident_records(&self, _tenant: TenantId) -> BoxFuture<'_, Result<incidents::Listing, ApiError>> {
+    /// The records of incidents, on any node.
+    fn incident_records(&self, _query: IncidentsQuery) -> BoxFuture<'_, Result<incidents::Listing, ApiError>> {
         Box::pin(async { Ok(incidents::Listing::default()) })
     }
     fn trace_by_id(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>>;

@@ -21,6 +21,12 @@ pub struct IncidentsArgs {
     /// List only the incidents of this time before now [default: all]
     #[arg(long, conflicts_with = "id", value_name = "TIME", value_parser = time_arg::age)]
     since: Option<Period>,
+    /// List only the incidents that lie in this service or affect it
+    #[arg(long, conflicts_with = "id")]
+    service: Option<String>,
+    /// Also list the changes that are too young to open an incident
+    #[arg(long, conflicts_with = "id")]
+    pending: bool,
     /// Address of the query API
     #[arg(long, env = "VIVACE_QUERY_URL", default_value = "http://127.0.0.1:3200")]
     url: String,
@@ -55,6 +61,8 @@ pub async fn command(args: IncidentsArgs, out: &mut dyn Write) -> anyhow::Result
     let node = ApiClient::new(&args.url, args.tenant, &args.connect)?;
     let mut parameters = Vec::from_iter(args.since.map(|since| ("since", since.to_string())));
     parameters.extend(args.id.clone().map(|id| ("id", id)));
+    parameters.extend(args.service.map(|service| ("service", service)));
+    parameters.extend(args.pending.then(|| ("pending", "true".to_owned())));
     let body = node.get("/api/incidents", &parameters, "application/json").await?.body;
     let answer: serde_json::Value = serde_json::from_slice(&body)?;
     let report = |format: &str| answer[format].as_str().unwrap_or_default().to_owned();
@@ -64,6 +72,9 @@ pub async fn command(args: IncidentsArgs, out: &mut dyn Write) -> anyhow::Result
         Format::Text if args.id.is_some() => report("markdown"),
         Format::Text => table(&serde_json::from_slice(&body)?),
     };
+    if let Some(problem) = answer["detection"]["problem"].as_str() {
+        crate::output::eprint_line(format!("warning: {problem}"));
+    }
     Ok(out.write_all(text.as_bytes())?)
 }
 
@@ -77,7 +88,7 @@ fn table(listing: &Listing) -> String {
         [
             record.id.clone(),
             instant(record.start),
-            record.end.map_or_else(|| "open".to_owned(), instant),
+            record.end.map_or_else(|| record.state.word().to_owned(), instant),
             record.impact.affected.to_string(),
             record.cause.message.clone(),
         ]

@@ -6,6 +6,7 @@ mod compare;
 mod counts;
 mod erasure_status;
 mod export;
+mod incident_views;
 mod incidents;
 mod links;
 mod live_scans;

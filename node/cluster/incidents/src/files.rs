@@ -1,4 +1,7 @@
 //! The JSON objects below `incidents/` in the bucket. A tenant's name never has an unescaped `=` in a key.
+//!
+//! Each ends with a checksum. The leader renames a damaged one and goes on without it, so that it neither stops all alerts nor
+//! is overwritten.
 
 use std::collections::BTreeSet;
 
@@ -6,115 +9,234 @@ use anyhow::Context as _;
 use comparison::changes::Watch;
 use futures::TryStreamExt as _;
 use model::TenantId;
+use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
-use serde::{Deserialize, Serialize};
-use shard::store::Store;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use shard::backup::sealed_json;
+use shard::store::{INCIDENTS_FOLDER as FOLDER, Store};
 
-use crate::journal::{Archive, Journal, Policy};
+use crate::coverage::Coverage;
+use crate::journal::{ARCHIVED_MAX, Archive, Journal};
+use crate::listing::Listing;
+use crate::policy::Policy;
 use crate::record::Record;
 
-const FOLDER: &str = "incidents";
-const JOURNAL: &str = ".json";
-const ARCHIVE: &str = "=archive.json";
+const JSON: &str = ".json";
+const JOURNAL: &str = "";
+const ARCHIVE: &str = "=archive";
+/// Stands between the name of a damaged file and the unix second at which it was found.
+const DAMAGED: &str = "=damaged-";
+const COVERAGE: &str = "incidents/=coverage.json";
 /// Holds the unix second at which detection on a timer began.
 const RECORDED_SINCE: &str = "incidents/=since.json";
+const DAMAGE: &str = "a file of incidents is damaged, so records may be missing";
 
 #[derive(Debug)]
-pub struct Files(Store);
+pub struct Files {
+    store: Store,
+    /// The keys of the renamed files, as far as this node knows.
+    damaged: Mutex<BTreeSet<String>>,
+}
 
-/// The JSON of `/api/incidents`.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct Listing {
-    /// The latest first.
-    pub incidents: Vec<Record>,
-    /// Unix seconds. Earlier incidents may have no record; with `None` that holds for any time.
-    pub recorded_since: Option<u64>,
+/// A damaged file that was renamed.
+pub(crate) struct DamagedFile {
+    pub(crate) key: String,
+    /// `None` for a file of all tenants.
+    pub(crate) tenant: Option<TenantId>,
+    /// Unix seconds.
+    pub(crate) found: u64,
+}
+
+enum Content<T> {
+    Intact(T),
+    Absent,
+    Damaged(Vec<u8>),
+}
+
+impl<T> Content<T> {
+    fn intact(self) -> Option<T> {
+        match self {
+            Self::Intact(content) => Some(content),
+            Self::Absent | Self::Damaged(_) => None,
+        }
+    }
+
+    fn is_damaged(&self) -> bool {
+        matches!(self, Self::Damaged(_))
+    }
 }
 
 fn key(tenant: &TenantId, suffix: &str) -> String {
-    format!("{FOLDER}/{}{suffix}", tenant.path_segment())
+    format!("{FOLDER}/{}{suffix}{JSON}", tenant.path_segment())
 }
 
 fn tenant_of(key: &str) -> Option<TenantId> {
-    let (_, name) = key.split_once('/')?;
-    let segment = name.strip_suffix(ARCHIVE).or(name.strip_suffix(JOURNAL))?;
+    let (_, name) = key.strip_suffix(JSON)?.split_once('/')?;
+    let segment = name.split('=').next()?;
     TenantId::new(&percent_decode_str(segment).decode_utf8().ok()?).ok()
+}
+
+fn completed_journal(journal: Option<Journal>) -> Journal {
+    let mut journal = journal.unwrap_or_default();
+    journal.entries.iter_mut().for_each(|entry| entry.record.complete());
+    journal
+}
+
+fn completed_archive(archive: Option<Archive>) -> Archive {
+    let mut archive = archive.unwrap_or_default();
+    archive.records.iter_mut().for_each(Record::complete);
+    archive
 }
 
 impl Files {
     pub fn new(store: Store) -> Self {
-        Self(store)
+        Self {
+            store,
+            damaged: Mutex::default(),
+        }
     }
 
     /// The state of detection. Like [`Files::listing`], it obeys the policy before the leader has rewritten the file.
     #[boxed::future]
     pub async fn watch(&self, tenant: &TenantId, policy: &Policy, now: u64) -> anyhow::Result<Watch> {
-        let mut journal = self.journal(tenant).await?;
-        journal.enforce(policy, now);
+        let mut journal = completed_journal(self.read(&key(tenant, JOURNAL)).await?.intact());
+        journal.enforce(&policy.for_reader(), now);
         Ok(journal.watch)
     }
 
+    /// All records, pending ones too.
     #[boxed::future]
     pub async fn listing(&self, tenant: &TenantId, policy: &Policy, now: u64) -> anyhow::Result<Listing> {
-        // Records move from the journal to the archive, so this order misses none.
-        let mut journal = self.journal(tenant).await?;
-        let (mut archive, recorded_since) = futures::try_join!(self.archive(tenant), self.recorded_since())?;
-        journal.enforce(policy, now);
-        archive.enforce(policy);
+        // A run stores its records before its coverage, and records move from the journal to the archive. So this order misses none.
+        let (coverage, recorded_since) = futures::try_join!(self.read::<Coverage>(COVERAGE), self.recorded_since())?;
+        let journal = self.read(&key(tenant, JOURNAL)).await?;
+        let archive = self.read(&key(tenant, ARCHIVE)).await?;
+        let mut detection = match coverage {
+            Content::Intact(coverage) => coverage,
+            Content::Absent => Coverage::of_version_0_4(recorded_since, now),
+            Content::Damaged(_) => Coverage::default(),
+        }
+        .of(tenant, now);
+        if journal.is_damaged() || archive.is_damaged() {
+            detection.covered.clear();
+            detection.problem = Some(DAMAGE.to_owned());
+        }
+
+        let policy = policy.for_reader();
+        let mut journal = completed_journal(journal.intact());
+        let mut archive = completed_archive(archive.intact());
+        journal.enforce(&policy, now);
+        archive.enforce(&policy);
         archive.add(journal.entries.into_iter().map(|entry| entry.record).collect());
+        if let Some(oldest) = archive.records.get(ARCHIVED_MAX - 1) {
+            detection.forget_before(oldest.start);
+        }
+        let mut incidents = journal.pending;
+        incidents.append(&mut archive.records);
+        incidents.sort_by_key(|record| std::cmp::Reverse(record.start));
         Ok(Listing {
-            incidents: archive.records,
+            incidents,
             recorded_since,
+            detection: Some(detection),
         })
     }
 
+    /// The tenants that have files. Also learns which damaged files there are.
     pub(crate) async fn tenants(&self) -> anyhow::Result<BTreeSet<TenantId>> {
-        let keys: Vec<String> = self.0.list(FOLDER).map_ok(|(key, _)| key).try_collect().await?;
-        Ok(keys.iter().filter_map(|key| tenant_of(key)).collect())
+        let keys: Vec<String> = self.store.list(FOLDER).map_ok(|(key, _)| key).try_collect().await?;
+        let (damaged, intact): (BTreeSet<_>, BTreeSet<_>) = keys.into_iter().partition(|key| key.contains(DAMAGED));
+        *self.damaged.lock() = damaged;
+        Ok(intact.iter().filter_map(|key| tenant_of(key)).collect())
     }
 
-    pub(crate) async fn journal(&self, tenant: &TenantId) -> anyhow::Result<Journal> {
-        self.read(&key(tenant, JOURNAL)).await
+    pub(crate) fn damaged(&self) -> Vec<DamagedFile> {
+        let parse = |key: &String| {
+            let (_, time) = key.strip_suffix(JSON)?.rsplit_once(DAMAGED)?;
+            Some(DamagedFile {
+                key: key.clone(),
+                tenant: tenant_of(key),
+                found: time.parse().ok()?,
+            })
+        };
+        self.damaged.lock().iter().filter_map(parse).collect()
     }
 
-    pub(crate) async fn archive(&self, tenant: &TenantId) -> anyhow::Result<Archive> {
-        self.read(&key(tenant, ARCHIVE)).await
+    pub(crate) async fn delete_damaged(&self, file: &DamagedFile) -> anyhow::Result<()> {
+        self.store.delete(&file.key).await?;
+        self.damaged.lock().remove(&file.key);
+        Ok(())
+    }
+
+    pub(crate) async fn journal(&self, tenant: &TenantId, now: u64) -> anyhow::Result<Journal> {
+        Ok(completed_journal(self.load(&key(tenant, JOURNAL), now).await?))
+    }
+
+    pub(crate) async fn archive(&self, tenant: &TenantId, now: u64) -> anyhow::Result<Archive> {
+        Ok(completed_archive(self.load(&key(tenant, ARCHIVE), now).await?))
+    }
+
+    /// `None` if no leader of this version has run yet.
+    pub(crate) async fn coverage(&self, now: u64) -> anyhow::Result<Option<Coverage>> {
+        let coverage = self.load(COVERAGE, now).await?;
+        let was_damaged = self.damaged().iter().any(|file| file.tenant.is_none());
+        Ok(coverage.or(was_damaged.then(Coverage::default)))
     }
 
     pub(crate) async fn recorded_since(&self) -> anyhow::Result<Option<u64>> {
-        self.read(RECORDED_SINCE).await
+        Ok(self.read(RECORDED_SINCE).await?.intact())
     }
 
     pub(crate) async fn save_journal(&self, tenant: &TenantId, journal: &Journal) -> anyhow::Result<()> {
-        self.write(&key(tenant, JOURNAL), (!journal.is_empty()).then_some(journal))
+        self.save(&key(tenant, JOURNAL), (!journal.is_empty()).then_some(journal))
             .await
     }
 
     pub(crate) async fn save_archive(&self, tenant: &TenantId, archive: &Archive) -> anyhow::Result<()> {
-        self.write(&key(tenant, ARCHIVE), (!archive.records.is_empty()).then_some(archive))
+        self.save(&key(tenant, ARCHIVE), (!archive.records.is_empty()).then_some(archive))
             .await
     }
 
-    pub(crate) async fn save_recorded_since(&self, since: Option<u64>) -> anyhow::Result<()> {
-        self.write(RECORDED_SINCE, since).await
+    pub(crate) async fn save_coverage(&self, coverage: &Coverage) -> anyhow::Result<()> {
+        self.save(COVERAGE, Some(coverage)).await
     }
 
-    /// A damaged file counts as absent, so that it does not stop all alerts.
-    async fn read<T: Default + for<'de> Deserialize<'de>>(&self, key: &str) -> anyhow::Result<T> {
-        let Some(bytes) = self.0.get_optional(key).await? else {
-            return Ok(T::default());
+    pub(crate) async fn save_recorded_since(&self, since: Option<u64>) -> anyhow::Result<()> {
+        self.write(RECORDED_SINCE, since.map(|since| since.to_string().into_bytes()))
+            .await
+    }
+
+    async fn read<T: DeserializeOwned>(&self, key: &str) -> anyhow::Result<Content<T>> {
+        let Some(bytes) = self.store.get_optional(key).await? else {
+            return Ok(Content::Absent);
         };
-        let parsed = serde_json::from_slice(&bytes)
-            .inspect_err(|_| tracing::warn!(key, "a damaged file of incidents is ignored"));
-        Ok(parsed.unwrap_or_default())
+        Ok(sealed_json::decode(&bytes).map_or_else(|| Content::Damaged(bytes.into()), Content::Intact))
+    }
+
+    /// [`Files::read`] for the leader, which renames a damaged file.
+    async fn load<T: DeserializeOwned>(&self, key: &str, now: u64) -> anyhow::Result<Option<T>> {
+        let bytes = match self.read(key).await? {
+            Content::Damaged(bytes) => bytes,
+            other => return Ok(other.intact()),
+        };
+        let renamed = format!("{}{DAMAGED}{now}{JSON}", key.strip_suffix(JSON).unwrap_or(key));
+        self.write(&renamed, Some(bytes)).await?;
+        tracing::warn!(key, renamed, "a file of incidents is damaged");
+        self.damaged.lock().insert(renamed);
+        self.write(key, None).await?;
+        Ok(None)
+    }
+
+    async fn save(&self, key: &str, content: Option<&impl Serialize>) -> anyhow::Result<()> {
+        self.write(key, content.map(|content| sealed_json::encode(content).into()))
+            .await
     }
 
     /// `None` deletes the object.
-    async fn write(&self, key: &str, content: Option<impl Serialize>) -> anyhow::Result<()> {
-        let written = match content.map(|content| serde_json::to_vec(&content)).transpose()? {
-            Some(json) => self.0.upload(key, json.into()).await.map(drop),
-            None => self.0.delete(key).await,
+    async fn write(&self, key: &str, content: Option<Vec<u8>>) -> anyhow::Result<()> {
+        let written = match content {
+            Some(bytes) => self.store.upload(key, bytes.into()).await.map(drop),
+            None => self.store.delete(key).await,
         };
         written.context("incidents cannot be stored")
     }

@@ -1,39 +1,23 @@
 //! One tenant's incidents: the [`Journal`] of those that may still change, and the [`Archive`] of the others. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
-use comparison::changes::Watch;
+use comparison::changes::{Incident, Removal, Watch};
 use model::TenantId;
 use serde::{Deserialize, Serialize};
 use settings::incidents::NotificationReceiver;
-use twox_hash::XxHash3_64;
 
-use crate::record::Record;
+use crate::policy::{Applied, Policy};
+use crate::record::{Record, State};
+use crate::timeline::{Event, EventKind};
 
-/// Undelivered messages are given up this many seconds after the end of their incident.
+/// Undelivered messages are given up this many seconds after their incident was resolved.
 const RETRIED_FOR: u64 = 24 * 3_600;
 /// The journal keeps no more ended incidents for a receiver that is down.
 const ENTRIES_MAX: usize = 200;
-const ARCHIVED_MAX: usize = 1_000;
-
-/// What a tenant's retention and erasure allow to be stored.
-#[derive(Debug, Clone, Default)]
-pub struct Policy {
-    /// Unix seconds. Earlier spans have been deleted.
-    pub expired_before: u64,
-    pub has_blocks: bool,
-    /// The queries of `erase`.
-    pub erase: Vec<String>,
-}
-
-impl Policy {
-    pub(crate) fn erase_hashes(&self) -> BTreeSet<u64> {
-        self.erase
-            .iter()
-            .map(|rule| XxHash3_64::oneshot(rule.as_bytes()))
-            .collect()
-    }
-}
+pub(crate) const ARCHIVED_MAX: usize = 1_000;
+const FORMER_IDS_MAX: usize = 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -49,8 +33,10 @@ pub(crate) struct Journal {
     #[serde(flatten)]
     pub(crate) watch: Watch,
     pub(crate) entries: Vec<Entry>,
-    /// The hashes of the rules of `erase` under which the incidents were found.
-    erase_hashes: BTreeSet<u64>,
+    /// Apart from `entries`, because version 0.4 would notify of them.
+    #[serde(rename = "pendingRecords")]
+    pub(crate) pending: Vec<Record>,
+    erase_hashes: Applied,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -74,6 +60,19 @@ impl Entry {
             Some(known) => (known != present).then_some(present),
         }
     }
+
+    pub(crate) fn note_delivery(&mut self, receiver: &str, status: Status, now: u64) {
+        if self.delivered.insert(receiver.to_owned(), Some(status)) != Some(Some(status)) {
+            let kind = match status {
+                Status::Firing => EventKind::NotifiedOpen,
+                Status::Resolved => EventKind::NotifiedResolved,
+            };
+            self.record.timeline.add(Event {
+                name: receiver.to_owned(),
+                ..Event::new(now, kind)
+            });
+        }
+    }
 }
 
 impl Journal {
@@ -83,6 +82,7 @@ impl Journal {
 
     /// Takes the result of a run of detection.
     pub(crate) fn record(&mut self, tenant: &TenantId, watch: Watch, now: u64) {
+        let mut decided = self.record_pending(tenant, &watch, now);
         let mut current = BTreeSet::new();
         let mut incidents = Vec::from_iter(watch.incidents());
         incidents.sort_by_key(|incident| !incident.is_open);
@@ -91,30 +91,48 @@ impl Journal {
             if !current.insert(id.clone()) {
                 continue;
             }
-            match self.entries.iter_mut().find(|entry| entry.record.id == id) {
-                Some(entry) => entry.record.update(incident),
-                None if incident.is_open => {
-                    let mut record = Record {
-                        id,
-                        ..Record::default()
-                    };
-                    record.update(incident);
-                    self.entries.push(Entry {
-                        record,
-                        ..Entry::default()
-                    });
-                }
-                None => {}
+            if incident.is_open && !self.entries.iter().any(|entry| entry.record.id == id) {
+                let mut entry = Entry::default();
+                entry.record.id.clone_from(&id);
+                self.entries.push(entry);
+            }
+            let Some(Entry { record, .. }) = self.entries.iter_mut().find(|entry| entry.record.id == id) else {
+                continue;
+            };
+            record.update(incident);
+            for pending in
+                Vec::from_iter(decided.extract_if(.., |pending| incident.is_open && pending.shares_service(record)))
+            {
+                record.succeed(pending, now);
+            }
+            record.enter(if incident.is_open { State::Open } else { State::Resolved }, now);
+        }
+        for Entry { record, .. } in &mut self.entries {
+            if !current.contains(&record.id) {
+                record.enter(State::Resolved, now);
             }
         }
-        for entry in self
-            .entries
-            .iter_mut()
-            .filter(|entry| !current.contains(&entry.record.id))
-        {
-            entry.record.close(now);
-        }
         self.watch = watch;
+    }
+
+    /// Returns the records that are no longer pending. The others keep their ids.
+    fn record_pending(&mut self, tenant: &TenantId, watch: &Watch, now: u64) -> Vec<Record> {
+        let mut former = std::mem::take(&mut self.pending);
+        for change in watch.pending() {
+            let mut record = Record {
+                id: Record::id_of(tenant, &change.cause),
+                ..Record::default()
+            };
+            record.update(change);
+            if let Some(at) = former.iter().position(|known| known.shares_service(&record)) {
+                let known = former.remove(at);
+                record.id = known.id;
+                record.timeline = known.timeline;
+            }
+            record.enter(State::Pending, now);
+            self.pending.push(record);
+        }
+        former
     }
 
     /// Addresses each open incident to the receivers that match it, and forgets the receivers that were removed.
@@ -131,38 +149,29 @@ impl Journal {
         }
     }
 
-    /// Removes the text that the policy forbids. Which traces a new rule of `erase` matches is unknown here, so it affects all.
+    /// Removes the text that the policy forbids.
     pub(crate) fn enforce(&mut self, policy: &Policy, now: u64) {
-        let hashes = policy.erase_hashes();
-        let scrubbed_before = if hashes.is_subset(&self.erase_hashes) {
-            policy.expired_before
-        } else {
-            u64::MAX
-        };
-        let is_erasing = !hashes.is_empty();
-        self.erase_hashes = hashes;
-        let is_tenant_gone = !policy.has_blocks
-            && self
-                .watch
-                .incidents()
-                .iter()
-                .any(|incident| incident.cause.since < policy.expired_before);
+        let is_expired = |incident: &Incident| incident.cause.since < policy.expired_before;
+        let is_tenant_gone = !policy.has_blocks && self.watch.incidents().iter().any(is_expired);
         let has_ended = is_tenant_gone || self.watch.is_older_than(policy.expired_before);
         if has_ended {
             self.watch = Watch::default();
         }
-        self.watch.scrub_before(scrubbed_before);
-        if is_erasing {
-            self.watch = std::mem::take(&mut self.watch).without_details();
+        self.watch.expire_pending(now);
+        if self.watch.pending().is_empty() {
+            self.pending.clear();
         }
+        self.watch.scrub(|time| policy.removal(&time, &self.erase_hashes));
         for Entry { record, .. } in &mut self.entries {
             if has_ended {
-                record.close(now);
+                record.enter(State::Resolved, now);
             }
-            if record.start < scrubbed_before || (is_erasing && record.end.is_some()) {
-                record.scrub();
+            if let Some(removal) = policy.removal(&record.quoted_time(), &self.erase_hashes) {
+                // The message was kept only for the sake of the alert.
+                record.remove(if record.end.is_some() { Removal::All } else { removal });
             }
         }
+        self.erase_hashes = policy.applied_after(&self.erase_hashes);
     }
 
     /// Removes the records of the incidents that have ended, and that nobody has to be told of any more.
@@ -171,7 +180,8 @@ impl Journal {
         let is_finished = |entry: &mut Entry| {
             let Some(end) = entry.record.end else { return false };
             let is_announced = entry.delivered.keys().all(|receiver| entry.due(receiver).is_none());
-            let is_given_up = excess > 0 || end + RETRIED_FOR < now;
+            let resolved = entry.record.timeline.last_change().map_or(end, |event| event.time);
+            let is_given_up = excess > 0 || resolved + RETRIED_FOR < now;
             excess = excess.saturating_sub(1);
             is_announced || is_given_up
         };
@@ -182,18 +192,56 @@ impl Journal {
     }
 }
 
+impl Record {
+    /// Takes the place of a pending record.
+    fn succeed(&mut self, pending: Record, now: u64) {
+        let is_continued = self
+            .timeline
+            .last_change()
+            .is_some_and(|event| event.kind == EventKind::Opened);
+        if let Some(noticed) = pending.timeline.last_change().filter(|_| !is_continued) {
+            self.timeline.add(Event::new(noticed.time.min(now), EventKind::Pending));
+        }
+        if !self.has_id(&pending.id) && self.former_ids.len() < FORMER_IDS_MAX {
+            self.former_ids.push(pending.id);
+        }
+    }
+
+    fn quoted_time(&self) -> Range<u64> {
+        self.cause.since.min(self.start)..self.impact.until.max(self.start)
+    }
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub(crate) struct Archive {
     /// The latest first.
     pub(crate) records: Vec<Record>,
+    pub(crate) erase_hashes: Applied,
 }
 
 impl Archive {
-    /// A record replaces an earlier one with its id.
-    pub(crate) fn add(&mut self, records: Vec<Record>) {
-        self.records
-            .retain(|known| records.iter().all(|new| new.id != known.id));
+    /// A record continues an earlier one with its id, and replaces it.
+    pub(crate) fn add(&mut self, mut records: Vec<Record>) {
+        for record in &mut records {
+            for earlier in self
+                .records
+                .extract_if(.., |known| known.id == record.id)
+                .collect::<Vec<_>>()
+            {
+                earlier
+                    .timeline
+                    .events()
+                    .iter()
+                    .for_each(|event| record.timeline.add(event.clone()));
+                let ids = earlier.former_ids.into_iter().filter(|id| !record.has_id(id));
+                record.former_ids.extend(ids.collect::<Vec<_>>());
+                record.former_ids.truncate(FORMER_IDS_MAX);
+                if record.is_scrubbed {
+                    record.remove(Removal::All);
+                }
+            }
+        }
         self.records.extend(records);
         self.records.sort_by_key(|record| std::cmp::Reverse(record.start));
         self.records.truncate(ARCHIVED_MAX);
@@ -201,8 +249,11 @@ impl Archive {
 
     pub(crate) fn enforce(&mut self, policy: &Policy) {
         self.records.retain(|record| record.start >= policy.expired_before);
-        if !policy.erase.is_empty() {
-            self.records.iter_mut().for_each(Record::scrub);
+        for record in &mut self.records {
+            if policy.removal(&record.quoted_time(), &self.erase_hashes) == Some(Removal::All) {
+                record.remove(Removal::All);
+            }
         }
+        self.erase_hashes = policy.applied_after(&self.erase_hashes);
     }
 }

@@ -2,29 +2,42 @@
 //!
 //! ```text
 //! timer, or a scrape ─► Host::detect ─► journal ─► bucket ─► notifier ─► receivers
-//!                                          └► ended and announced ─► archive
+//!                            └► coverage   └► ended and announced ─► archive
+//! journal, archive, coverage ─► listing ─► a view's part of it ─► every screen, the command line and MCP
 //! ```
 //! Only the ring's leader runs the [`Monitor`] and writes. Every node reads the [`Files`].
 //!
 //! Invariants:
 //! - a record is in the bucket before a message about it is sent, and a delivery is noted afterwards, so each message arrives at
 //!   least once and with the same id, whoever leads;
-//! - a tenant without an anomaly has no journal, and costs no request for one;
-//! - text from spans is stored no longer than the spans' retention, and not beyond a new rule of `erase`;
+//! - a pending record is in no message and no gauge;
+//! - in a covered time every incident has a record, so that nothing else has to judge that time;
+//! - a tenant without a recent anomaly has no journal, and costs no request for one;
+//! - text from spans is stored no longer than the spans, and not beyond a rule of `erase` that may match it;
 //! - a receiver's address appears in no message, status or log line.
 
+mod coverage;
+mod example;
 mod files;
 mod journal;
+mod listing;
 mod message;
 mod monitor;
 mod notifier;
+mod policy;
 mod record;
 pub mod report;
+mod schedule;
 mod sender;
+mod timeline;
+mod view;
 
-pub use files::{Files, Listing};
-pub use journal::Policy;
-pub use monitor::{Host, Monitor, ROUND};
+pub use files::Files;
+pub use listing::{Listing, Selection};
+pub use monitor::{Detected, Host, Monitor};
 pub use notifier::Notifier;
-pub use record::Record;
+pub use policy::Policy;
+pub use record::{Record, State};
+pub use schedule::ROUND;
 pub use sender::Sender;
+pub use view::{Ownership, ServiceName};

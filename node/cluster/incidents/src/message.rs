@@ -74,7 +74,7 @@ impl Message<'_> {
         "message": cause.message,
         "startsAt": instant(*start),
         "endsAt": self.end().map(instant),
-        "impact": impact,
+        "impact": {"requests": impact.requests, "affected": impact.affected},
         "url": link,
         })
     }

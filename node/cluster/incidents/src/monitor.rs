@@ -1,34 +1,32 @@
-//! Runs detection for the tenants that have traffic, and keeps their journals, in memory and in the bucket.
+//! Runs detection for the tenants that have traffic, and keeps their journals and their coverage, in memory and in the bucket.
 //!
-//! A round takes the tenants that have waited longest, up to a fixed number, so its cost does not grow with the tenants. A scrape
-//! reads the last result, and runs detection itself only if the timer has none for it.
+//! A scrape reads the last result, and runs detection itself only if the timer has none for it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use comparison::changes::{Incident, Watch};
+use anyhow::anyhow;
+use comparison::changes::{Incident, Run, Watch};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use model::{Clock, TenantId, TraceId};
 use parking_lot::Mutex;
+use prost::Message as _;
 use settings::incidents::IncidentSettings;
+use wire::tempopb::Trace;
 
+use crate::coverage::{Attempt, Coverage};
+use crate::example::{Example, Exception};
 use crate::files::Files;
-use crate::journal::{Entry, Journal, Policy, Status};
-use crate::record::{Example, Record};
+use crate::journal::{Journal, Status};
+use crate::policy::Policy;
+use crate::record::{Record, State};
+use crate::schedule::{ArchiveState, ROUND, RUNS_MAX, Tenant, Term};
 
-/// The pause between two calls of [`Monitor::round`].
-pub const ROUND: Duration = Duration::from_secs(10);
 /// The shortest time between two runs for one tenant.
 const INTERVAL: Duration = Duration::from_secs(30);
-/// The runs of a round. Tenants with an anomaly go first, but leave half of them to the others.
-const RUNS_MAX: usize = 60;
 const CONCURRENT_RUNS: usize = 2;
-/// A sender may begin with a backlog, which looks like a drop in traffic until it has arrived.
-const FIRST_RUN_AFTER: Duration = Duration::from_secs(20);
-/// A tenant is watched for this long after its last span, so that a drop to no traffic is seen.
-const WATCHED_FOR: Duration = Duration::from_secs(30 * 60);
 /// The time that a run may spend on reading traces.
 const PATIENCE: Duration = Duration::from_secs(20);
 const EXAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -50,9 +48,17 @@ pub trait Host: Sync {
         tenant: &'a TenantId,
         watch: Watch,
         patience: Duration,
-    ) -> BoxFuture<'a, anyhow::Result<Watch>>;
+    ) -> BoxFuture<'a, anyhow::Result<Detected>>;
     /// A trace as protobuf.
     fn trace<'a>(&'a self, tenant: &'a TenantId, id: TraceId) -> BoxFuture<'a, Option<Vec<u8>>>;
+}
+
+/// The result of [`Host::detect`].
+#[derive(Debug, Default)]
+pub struct Detected {
+    pub run: Run,
+    /// The first reason why some spans could not be read.
+    pub missing: Option<String>,
 }
 
 pub struct Monitor {
@@ -65,112 +71,6 @@ pub struct Monitor {
 impl std::fmt::Debug for Monitor {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Monitor").finish_non_exhaustive()
-    }
-}
-
-/// All that the leader knows. Another leader may have written since an earlier term.
-struct Term {
-    number: u64,
-    tenants: Mutex<BTreeMap<TenantId, Arc<Tenant>>>,
-    recorded_since: Mutex<Option<u64>>,
-}
-
-pub(crate) struct Tenant {
-    pub(crate) id: TenantId,
-    term: u64,
-    /// As it is in the bucket.
-    journal: Mutex<Arc<Journal>>,
-    /// Held while the journal or the archive is changed.
-    writer: tokio::sync::Mutex<ArchiveState>,
-    schedule: Mutex<Schedule>,
-}
-
-/// Enough of an archive to tell whether a policy changes it.
-#[derive(Default)]
-struct ArchiveState {
-    /// The start of its oldest record; `None` if it has none.
-    oldest: Option<u64>,
-    erase_hashes: BTreeSet<u64>,
-}
-
-/// Durations are of the monotonic clock.
-#[derive(Default)]
-struct Schedule {
-    received: u64,
-    watched_until: Duration,
-    due: Duration,
-    /// The unix seconds in which a scrape gets the last result.
-    fresh: std::ops::Range<u64>,
-}
-
-impl Tenant {
-    pub(crate) fn journal(&self) -> Arc<Journal> {
-        Arc::clone(&self.journal.lock())
-    }
-}
-
-impl Term {
-    fn tenant(&self, id: &TenantId) -> Arc<Tenant> {
-        let new = || {
-            Arc::new(Tenant {
-                id: id.clone(),
-                term: self.number,
-                journal: Mutex::default(),
-                writer: Default::default(),
-                schedule: Mutex::default(),
-            })
-        };
-        Arc::clone(self.tenants.lock().entry(id.clone()).or_insert_with(new))
-    }
-
-    fn all(&self) -> Vec<Arc<Tenant>> {
-        self.tenants.lock().values().cloned().collect()
-    }
-
-    fn note_traffic(&self, received: &BTreeMap<TenantId, u64>, now: Duration) {
-        for (id, &count) in received {
-            let tenant = self.tenant(id);
-            let mut schedule = tenant.schedule.lock();
-            if schedule.received != count {
-                if schedule.watched_until <= now && tenant.journal().is_empty() {
-                    schedule.due = now + FIRST_RUN_AFTER;
-                }
-                schedule.received = count;
-                schedule.watched_until = now + WATCHED_FOR;
-            }
-        }
-    }
-
-    /// Forgets the tenants that only a scrape has named.
-    fn forget_unused(&self, received: &BTreeMap<TenantId, u64>, now: u64) {
-        self.tenants.lock().retain(|id, tenant| {
-            let has_archive = tenant
-                .writer
-                .try_lock()
-                .map_or(true, |archive| archive.oldest.is_some());
-            let is_in_use = Arc::strong_count(tenant) > 1 || tenant.schedule.lock().fresh.contains(&now);
-            is_in_use || has_archive || received.contains_key(id) || !tenant.journal().is_empty()
-        });
-    }
-
-    /// The tenants of this round, those with an anomaly first.
-    fn due(&self, now: Duration) -> Vec<Arc<Tenant>> {
-        let mut due = self.all();
-        due.retain(|tenant| tenant.schedule.lock().due <= now);
-        due.sort_by_cached_key(|tenant| tenant.schedule.lock().due);
-        let (unwell, healthy): (Vec<_>, Vec<_>) = due.into_iter().partition(|tenant| !tenant.journal().is_empty());
-        let watched = Vec::from_iter(
-            healthy
-                .into_iter()
-                .filter(|tenant| now < tenant.schedule.lock().watched_until),
-        );
-        let unwell_max = RUNS_MAX - watched.len().min(RUNS_MAX / 2);
-        unwell
-            .into_iter()
-            .take(unwell_max)
-            .chain(watched)
-            .take(RUNS_MAX)
-            .collect()
     }
 }
 
@@ -191,7 +91,7 @@ impl Monitor {
 
     /// Detects incidents, unless that is turned off, and applies retention and erasure.
     ///
-    /// Errors: the first of any tenant. The others have had their turn.
+    /// Errors: the first of any tenant, also of an earlier round if it has not had another turn. The others have had theirs.
     #[boxed::future]
     pub async fn round(&self, host: &dyn Host) -> anyhow::Result<()> {
         let Some(term) = self.term(host).await? else {
@@ -206,16 +106,14 @@ impl Monitor {
             let runs = Vec::from_iter(
                 term.due(self.clock.monotonic())
                     .into_iter()
-                    .map(|tenant| self.run_on_timer(host, tenant, rotation)),
+                    .map(|tenant| self.run_on_timer(host, &term, tenant, rotation)),
             );
             outcomes = futures::stream::iter(runs)
                 .buffer_unordered(CONCURRENT_RUNS)
                 .collect()
                 .await;
         }
-        if !self.settings.enabled || outcomes.iter().any(Result::is_ok) {
-            outcomes.push(self.note_coverage(&term).await);
-        }
+        let has_run = outcomes.iter().any(Result::is_ok);
         for tenant in term.all() {
             let mut archive = tenant.writer.lock().await;
             if archive.oldest.is_some() || !tenant.journal().is_empty() {
@@ -225,6 +123,9 @@ impl Monitor {
                 );
             }
         }
+        outcomes.push(self.review_damaged_files(host, &term).await);
+        outcomes.push(self.save_coverage(host, &term, has_run).await);
+        outcomes.extend(term.coverage.lock().problem().map(|problem| Err(anyhow!(problem))));
         term.forget_unused(&received, self.now());
         outcomes.into_iter().collect()
     }
@@ -242,9 +143,10 @@ impl Monitor {
         if !is_fresh() {
             let mut archive = tenant.writer.lock().await;
             if !is_fresh() {
-                self.run(host, &tenant, &mut archive, patience, SCRAPE_REUSED_FOR)
-                    .await?;
+                let now = self.now();
+                self.run(host, &term, &tenant, &mut archive, patience, INTERVAL).await?;
                 let mut schedule = tenant.schedule.lock();
+                schedule.fresh = now..now + SCRAPE_REUSED_FOR;
                 schedule.due = schedule.due.max(self.clock.monotonic() + AFTER_SCRAPE);
             }
         }
@@ -259,6 +161,16 @@ impl Monitor {
             .iter()
             .map(|tenant| (tenant.id.clone(), tenant.journal().watch.open_incidents()))
             .collect())
+    }
+
+    /// The notice on the damaged files; `None` unless this node leads.
+    pub fn damage(&self, host: &dyn Host) -> Option<String> {
+        let damaged = host.leading_term().map(|_| self.files.damaged())?;
+        let first = &damaged.first()?.key;
+        Some(format!(
+            "{} damaged files of incidents have been renamed, such as {first}: their records are missing. Delete them to end this notice",
+            damaged.len()
+        ))
     }
 
     pub(crate) async fn tenants(&self, host: &dyn Host) -> anyhow::Result<Vec<Arc<Tenant>>> {
@@ -276,7 +188,7 @@ impl Monitor {
         let mut archive = tenant.writer.lock().await;
         let mut journal = Journal::clone(&tenant.journal());
         if let Some(entry) = journal.entries.iter_mut().find(|entry| entry.record.id == id) {
-            entry.delivered.insert(receiver.to_owned(), Some(status));
+            entry.note_delivery(receiver, status, self.now());
         }
         self.commit(host, tenant, &mut archive, journal).await
     }
@@ -288,13 +200,17 @@ impl Monitor {
         let leading = host.leading_term();
         known.take_if(|term| Some(term.number) != leading);
         if let Some(number) = leading.filter(|_| known.is_none()) {
-            let recorded_since = Mutex::new(self.files.recorded_since().await?);
+            let ids = Vec::from_iter(self.files.tenants().await?);
+            let recorded_since = self.files.recorded_since().await?;
+            let stored = self.files.coverage(self.now()).await?;
+            let coverage = stored.clone();
             let term = Term {
                 number,
                 tenants: Mutex::default(),
-                recorded_since,
+                recorded_since: Mutex::new(recorded_since),
+                coverage: Mutex::new(coverage.unwrap_or_else(|| Coverage::of_version_0_4(recorded_since, self.now()))),
+                stored_coverage: Mutex::new(stored.unwrap_or_default()),
             };
-            let ids = Vec::from_iter(self.files.tenants().await?);
             for some in ids.chunks(RUNS_MAX) {
                 futures::future::try_join_all(Vec::from_iter(some.iter().map(|id| self.load(term.tenant(id))))).await?;
             }
@@ -304,15 +220,42 @@ impl Monitor {
     }
 
     async fn load(&self, tenant: Arc<Tenant>) -> anyhow::Result<()> {
-        let journal = self.files.journal(&tenant.id).await?;
+        let journal = self.files.journal(&tenant.id, self.now()).await?;
         *tenant.journal.lock() = Arc::new(journal);
         // An archive that seems expired is read by the next commit.
         tenant.writer.lock().await.oldest = Some(0);
         Ok(())
     }
 
-    async fn note_coverage(&self, term: &Term) -> anyhow::Result<()> {
-        if term.recorded_since.lock().is_some() != self.settings.enabled {
+    /// A damaged file may hold any text, so it goes with the spans of its time, and when an erasure may concern it.
+    async fn review_damaged_files(&self, host: &dyn Host, term: &Term) -> anyhow::Result<()> {
+        if self.files.damaged().is_empty() {
+            return Ok(());
+        }
+        for file in self.files.damaged() {
+            let Some(tenant) = &file.tenant else { continue };
+            term.coverage.lock().note_loss(tenant, file.found);
+            let policy = host.policy(tenant);
+            let may_be_erased = !policy.erase.is_empty() && (!policy.matched.is_empty() || policy.thinned_before > 0);
+            if may_be_erased || file.found < policy.expired_before {
+                self.files.delete_damaged(&file).await?;
+            }
+        }
+        // A user may have deleted one.
+        self.files.tenants().await.map(drop)
+    }
+
+    async fn save_coverage(&self, host: &dyn Host, term: &Term, has_run: bool) -> anyhow::Result<()> {
+        let expired_before = |tenant: &TenantId| host.policy(tenant).expired_before;
+        term.coverage.lock().prune(self.now(), expired_before);
+        let coverage = term.coverage.lock().clone();
+        if coverage != *term.stored_coverage.lock() {
+            anyhow::ensure!(host.leading_term() == Some(term.number), "the leader has changed");
+            self.files.save_coverage(&coverage).await?;
+            *term.stored_coverage.lock() = coverage;
+        }
+        let is_outdated = term.recorded_since.lock().is_some() != self.settings.enabled;
+        if is_outdated && (has_run || !self.settings.enabled) {
             let since = self.settings.enabled.then(|| self.now());
             self.files.save_recorded_since(since).await?;
             *term.recorded_since.lock() = since;
@@ -322,50 +265,63 @@ impl Monitor {
 
     /// `rotation` is the time in which every tenant has its turn.
     #[boxed::future]
-    async fn run_on_timer(&self, host: &dyn Host, tenant: Arc<Tenant>, rotation: Duration) -> anyhow::Result<()> {
+    async fn run_on_timer(
+        &self,
+        host: &dyn Host,
+        term: &Term,
+        tenant: Arc<Tenant>,
+        rotation: Duration,
+    ) -> anyhow::Result<()> {
         let mut archive = tenant.writer.lock().await;
         tenant.schedule.lock().due = self.clock.monotonic() + INTERVAL;
-        let outcome = self
-            .run(host, &tenant, &mut archive, PATIENCE, rotation.as_secs() * 3 / 2)
-            .await;
-        outcome.map_err(|error| error.context(format!("tenant {}", tenant.id)))
+        let now = self.now();
+        let outcome = self.run(host, term, &tenant, &mut archive, PATIENCE, rotation).await;
+        outcome.map_err(|error| error.context(format!("tenant {}", tenant.id)))?;
+        tenant.schedule.lock().fresh = now..now + rotation.as_secs() * 3 / 2;
+        Ok(())
     }
 
+    /// Runs detection, and notes the attempt in the coverage.
     #[boxed::future]
     async fn run(
         &self,
         host: &dyn Host,
+        term: &Term,
         tenant: &Tenant,
         archive: &mut ArchiveState,
         patience: Duration,
-        fresh_seconds: u64,
+        rotation: Duration,
     ) -> anyhow::Result<()> {
-        let now = self.now();
-        let policy = host.policy(&tenant.id);
-        let mut journal = Journal::clone(&tenant.journal());
-        journal.enforce(&policy, now);
-        let watch = host.detect(&tenant.id, journal.watch.clone(), patience).await?;
-        let known = journal.entries.len();
-        journal.record(
-            &tenant.id,
-            if policy.erase.is_empty() {
-                watch
-            } else {
-                watch.without_details()
-            },
-            now,
-        );
-        let new = Vec::from_iter(
-            journal.entries[known..]
-                .iter_mut()
-                .map(|Entry { record, .. }| add_examples(host, &tenant.id, record)),
-        );
-        tokio::time::timeout(EXAMPLE_TIMEOUT, futures::future::join_all(new))
-            .await
-            .ok();
-        self.commit(host, tenant, archive, journal).await?;
-        tenant.schedule.lock().fresh = now..now + fresh_seconds;
-        Ok(())
+        let mut attempt = Attempt {
+            time: self.now(),
+            rotation: rotation.as_secs(),
+            is_success: false,
+            has_baseline: false,
+            problem: None,
+        };
+        let outcome = async {
+            let mut journal = Journal::clone(&tenant.journal());
+            journal.enforce(&host.policy(&tenant.id), attempt.time);
+            let Detected { run, missing } = host.detect(&tenant.id, journal.watch.clone(), patience).await?;
+            anyhow::ensure!(!run.is_blind, missing.unwrap_or_default());
+            journal.record(&tenant.id, run.watch, attempt.time);
+            let records = journal.entries.iter_mut().map(|entry| &mut entry.record);
+            let adding = records.map(|record| add_examples(host, &tenant.id, record));
+            tokio::time::timeout(EXAMPLE_TIMEOUT, futures::future::join_all(Vec::from_iter(adding)))
+                .await
+                .ok();
+            self.commit(host, tenant, archive, journal).await?;
+            attempt.is_success = true;
+            attempt.has_baseline = run.has_baseline;
+            attempt.problem = missing.map(|reason| format!("detection runs without some spans: {reason}"));
+            Ok(())
+        };
+        let outcome = outcome.await;
+        if let Err(error) = &outcome {
+            attempt.problem = Some(format!("detection cannot run: {error:#}"));
+        }
+        term.coverage.lock().note(&tenant.id, attempt);
+        outcome
     }
 
     /// Stores a journal under the tenant's policy, if it differs from the stored one, and archives its finished records.
@@ -382,20 +338,22 @@ impl Monitor {
         journal.enforce(&policy, self.now());
         journal.route(&tenant.id, &self.settings.receivers);
         let finished = journal.take_finished(self.now());
-        let is_outdated =
-            |oldest: u64| oldest < policy.expired_before.max(1) || state.erase_hashes != policy.erase_hashes();
+        let is_rule_applicable = policy.is_searched || !policy.matched.is_empty();
+        let has_other_rules = state.erase_hashes != policy.applied_after(&state.erase_hashes)
+            || (is_rule_applicable && policy.has_new_rule(&state.erase_hashes));
+        let is_outdated = |oldest: u64| oldest < policy.expired_before.max(1) || has_other_rules;
         if !finished.is_empty() || state.oldest.is_some_and(is_outdated) {
-            let stored = self.files.archive(&tenant.id).await?;
+            let stored = self.files.archive(&tenant.id, self.now()).await?;
             let mut archive = stored.clone();
             archive.add(finished);
             archive.enforce(&policy);
-            // Saving an empty archive also deletes a damaged one.
-            if archive != stored || archive.records.is_empty() {
+            let stays_empty = archive.records.is_empty() && stored.records.is_empty();
+            if archive != stored && !stays_empty {
                 self.files.save_archive(&tenant.id, &archive).await?;
             }
             *state = ArchiveState {
                 oldest: archive.records.last().map(|record| record.start),
-                erase_hashes: policy.erase_hashes(),
+                erase_hashes: archive.erase_hashes,
             };
         }
         let stored = tenant.journal();
@@ -408,17 +366,21 @@ impl Monitor {
     }
 }
 
+/// Fetches the traces of an open record that lacks them.
 async fn add_examples(host: &dyn Host, tenant: &TenantId, record: &mut Record) {
-    for is_affected in [true, false] {
-        let id = if is_affected {
-            &record.cause.traces.new
-        } else {
-            &record.cause.traces.old
-        };
-        if let Some(parsed) = TraceId::parse_hex(id)
-            && let Some(trace) = host.trace(tenant, parsed).await
+    let traces = record.cause.traces.clone();
+    for (is_affected, id) in [(true, traces.new), (false, traces.old)] {
+        let is_known = record.examples.iter().any(|known| known.is_affected == is_affected);
+        if record.state == State::Open
+            && !is_known
+            && let Some(parsed) = TraceId::parse_hex(&id)
+            && let Some(encoded) = host.trace(tenant, parsed).await
+            && let Ok(trace) = Trace::decode(&*encoded)
         {
-            record.examples.extend(Example::of(id, is_affected, &trace));
+            record.examples.extend(Example::of(&id, is_affected, &trace));
+            if is_affected {
+                record.exception = Exception::of(&trace, &record.cause);
+            }
         }
     }
 }

@@ -7,7 +7,8 @@ use settings::incidents::ReceiverType;
 
 use crate::journal::{Entry, Status};
 use crate::message::Message;
-use crate::monitor::{Host, Monitor, Tenant};
+use crate::monitor::{Host, Monitor};
+use crate::schedule::Tenant;
 use crate::sender::Sender;
 
 const PAUSE: Duration = Duration::from_secs(1);

@@ -1,61 +1,106 @@
 //! The record of an incident, as it is stored and as `/api/incidents` returns it. Instants are unix seconds.
+//!
+//! ```text
+//! pending ─► open ─► resolved ─► open again, if its cause returns soon
+//!    └► forgotten
+//! ```
 
-use comparison::changes::{Cause, Chart, Incident};
+use comparison::changes::{AffectedService, Cause, Chart, Harm, Incident, Removal};
+use comparison::conditions::{all_of, any_of, service_is};
 use model::TenantId;
-use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
-use wire::tempopb::Trace;
-use wire::tempopb::common::v1::any_value::Value;
-use wire::tempopb::trace::v1::status::StatusCode;
-use wire::tempopb::trace::v1::{ResourceSpans, Span};
+
+use crate::example::{Example, Exception};
+use crate::timeline::{Event, EventKind, Timeline};
 
 const CHART_STEPS_MAX: usize = 180;
-const EXAMPLE_SPANS_MAX: usize = 25;
-const NAME_CHARS_MAX: usize = 100;
+/// The chart of one service is only shown to its view, and only the first services have one.
+const SERVICE_CHART_STEPS_MAX: usize = 60;
+const SERVICE_CHARTS_MAX: usize = 24;
+/// A filter names no more services, so that it fits into a link.
+const FILTERED_SERVICES_MAX: usize = 10;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum State {
+    /// The change is significant, and has not lasted long enough yet. Nobody is notified.
+    Pending,
+    #[default]
+    Open,
+    Resolved,
+}
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Record {
-    /// The start, a hyphen and a hash.
+    /// The onset, a hyphen and a hash.
     pub id: String,
+    /// The ids that it had while it was pending. They still find it.
+    pub former_ids: Vec<String>,
+    pub state: State,
+    /// Whether it is open although no more requests are affected, in case its cause returns.
+    pub is_recovering: bool,
     pub start: u64,
-    /// `None` while it is open.
+    /// `None` until it is resolved.
     pub end: Option<u64>,
     pub cause: Cause,
     pub impact: Impact,
     pub chart: Chart,
+    /// The nearest to the cause first.
+    pub services: Vec<AffectedService>,
+    pub exception: Option<Exception>,
+    pub timeline: Timeline,
     pub examples: Vec<Example>,
+    /// Whether erasure or retention has removed its texts.
+    pub is_scrubbed: bool,
 }
 
-/// The requests to the affected operations, from the start to the end.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The requests to the affected operations that started from the record's start until `until`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub struct Impact {
     pub requests: u64,
     pub affected: u64,
+    pub until: u64,
+    pub harm: Harm,
+    /// Otherwise `filter` finds exactly the affected requests in that time.
+    pub is_estimate: bool,
+    /// A TraceQL condition.
+    pub filter: String,
 }
 
-/// The outline of a trace, which stays when thinning deletes the trace.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct Example {
-    pub trace_id: String,
-    /// False for a trace of the baseline.
-    pub is_affected: bool,
-    pub span_count: usize,
-    /// The failed and the longest spans, by their start.
-    pub spans: Vec<ExampleSpan>,
+impl State {
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Pending => "pending",
+            Self::Open => "open",
+            Self::Resolved => "resolved",
+        }
+    }
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct ExampleSpan {
-    pub service: String,
-    pub name: String,
-    /// After the start of the trace.
-    pub offset_micros: u64,
-    pub duration_micros: u64,
-    pub is_error: bool,
+impl Impact {
+    /// The sum of the counted services.
+    pub(crate) fn of(services: &[AffectedService], until: u64) -> Self {
+        let counted = Vec::from_iter(services.iter().filter(|service| service.is_counted));
+        let filters = counted
+            .iter()
+            .take(FILTERED_SERVICES_MAX)
+            .map(|service| service.filter.clone());
+        Self {
+            requests: counted.iter().map(|service| service.count.requests).sum(),
+            affected: counted.iter().map(|service| service.count.affected).sum(),
+            until,
+            harm: counted.first().map(|service| service.harm).unwrap_or_default(),
+            is_estimate: counted.len() > FILTERED_SERVICES_MAX || counted.iter().any(|service| service.is_estimate),
+            filter: if counted.is_empty() {
+                String::new()
+            } else {
+                any_of(filters)
+            },
+        }
+    }
 }
 
 impl Record {
@@ -75,86 +120,115 @@ impl Record {
         )
     }
 
+    pub fn has_id(&self, id: &str) -> bool {
+        self.id == id || self.former_ids.iter().any(|former| former == id)
+    }
+
+    /// Takes the findings of a run of detection. The state is left to the caller.
     pub(crate) fn update(&mut self, incident: &Incident) {
-        let chart = &incident.chart;
-        self.start = incident.cause.since;
-        self.end = (!incident.is_open).then(|| incident.seen.max(self.start));
-        self.cause.clone_from(&incident.cause);
-        self.cause.until = self.end;
-        self.chart = chart.coarsened(CHART_STEPS_MAX);
-        let first = self.start.saturating_sub(chart.start) / 60;
-        let end = incident.seen.saturating_sub(chart.start).div_ceil(60);
-        let total = |minutes: &[u64]| minutes.iter().take(end as usize).skip(first as usize).sum();
-        self.impact = Impact {
-            requests: total(&chart.requests),
-            affected: total(&chart.affected),
+        let measured = &incident.measured;
+        let time = match measured.time.is_empty() {
+            true => incident.cause.since..incident.seen.max(incident.cause.since),
+            false => measured.time.clone(),
         };
+        self.start = time.start;
+        self.is_recovering = incident.is_open && incident.has_ended();
+        self.cause.clone_from(&incident.cause);
+        self.chart = incident.chart.coarsened(CHART_STEPS_MAX);
+        self.services.clone_from(&measured.services);
+        for (at, service) in self.services.iter_mut().enumerate() {
+            service.chart = match at < SERVICE_CHARTS_MAX {
+                true => service.chart.coarsened(SERVICE_CHART_STEPS_MAX),
+                false => Chart::default(),
+            };
+        }
+        // Version 0.4 has counted the incidents that it closed.
+        if !self.services.is_empty() || self.impact.until == 0 {
+            self.impact = Impact::of(&self.services, time.end);
+        }
+        incident
+            .rollouts
+            .iter()
+            .for_each(|one| self.timeline.add(Event::of_rollout(one)));
+        self.complete();
+        if self.is_scrubbed {
+            self.remove(Removal::All);
+        }
     }
 
-    pub(crate) fn close(&mut self, now: u64) {
-        self.end = self.end.or(Some(now.max(self.start)));
+    /// Changes the state, and notes that in the timeline.
+    pub(crate) fn enter(&mut self, state: State, now: u64) {
+        let kind = match state {
+            State::Pending => EventKind::Pending,
+            State::Open => EventKind::Opened,
+            State::Resolved => EventKind::Resolved,
+        };
+        if self.timeline.last_change().map(|event| event.kind) != Some(kind) {
+            self.timeline.add(Event::new(now, kind));
+        }
+        self.state = state;
+        self.is_recovering &= state == State::Open;
+        self.end = (state == State::Resolved).then_some(self.impact.until.max(self.start));
         self.cause.until = self.end;
     }
 
-    pub(crate) fn scrub(&mut self) {
-        self.cause.scrub();
-        self.examples.clear();
-    }
-}
-
-impl Example {
-    /// `None` if the encoded trace has no spans.
-    pub(crate) fn of(trace_id: &str, is_affected: bool, encoded: &[u8]) -> Option<Self> {
-        let trace = Trace::decode(encoded).ok()?;
-        let start = trace
-            .resource_spans
-            .iter()
-            .flat_map(spans_of)
-            .map(|span| span.start_time_unix_nano)
-            .min()?;
-        let clipped = |text: &str| text.chars().take(NAME_CHARS_MAX).collect();
-        let mut spans = Vec::new();
-        for batch in &trace.resource_spans {
-            let service = service_of(batch).unwrap_or_default();
-            spans.extend(spans_of(batch).map(|span| {
-                ExampleSpan {
-                    service: clipped(service),
-                    name: clipped(&span.name),
-                    offset_micros: (span.start_time_unix_nano - start) / 1_000,
-                    duration_micros: span.end_time_unix_nano.saturating_sub(span.start_time_unix_nano) / 1_000,
-                    is_error: span
-                        .status
-                        .as_ref()
-                        .is_some_and(|status| status.code == StatusCode::Error as i32),
-                }
-            }));
+    /// Derives the fields that version 0.4 has not stored.
+    pub(crate) fn complete(&mut self) {
+        let cause = &mut self.cause;
+        if cause.summary.is_empty() {
+            cause.summary.clone_from(&cause.message);
         }
-        let span_count = spans.len();
-        spans.sort_by_key(|span| std::cmp::Reverse((span.is_error, span.duration_micros)));
-        spans.truncate(EXAMPLE_SPANS_MAX);
-        spans.sort_by_key(|span| span.offset_micros);
-        Some(Self {
-            trace_id: trace_id.to_owned(),
-            is_affected,
-            span_count,
-            spans,
-        })
+        if cause.title.is_empty() {
+            cause.title = format!("Incident in {}", cause.service);
+        }
+        if self.end.is_some() {
+            self.state = State::Resolved;
+        }
+        if self.impact.until == 0 {
+            let charted = self.chart.start + self.chart.step * self.chart.requests.len() as u64;
+            self.impact.until = self.end.unwrap_or(charted).max(self.start);
+        }
+        if self.impact.filter.is_empty() {
+            self.impact.filter.clone_from(&cause.filter);
+            self.impact.is_estimate = true;
+        }
     }
-}
 
-fn spans_of(batch: &ResourceSpans) -> impl Iterator<Item = &Span> {
-    batch.scope_spans.iter().flat_map(|scope| &scope.spans)
-}
+    /// Whether the service has the cause, suffers from it, or passes it on. `namespace: None` stands for any.
+    pub fn concerns(&self, service: &str, namespace: Option<&str>) -> bool {
+        let cause = [(&self.cause.service, &self.cause.namespace)];
+        let affected = self.services.iter().map(|one| (&one.service, &one.namespace));
+        let mut namesakes = cause
+            .into_iter()
+            .chain(affected)
+            .filter(|(name, _)| *name == service)
+            .peekable();
+        match namesakes.peek() {
+            Some(_) => namesakes.any(|(_, own)| namespace.is_none_or(|wanted| wanted == own)),
+            None => self.cause.path.iter().any(|name| name == service),
+        }
+    }
 
-fn service_of(batch: &ResourceSpans) -> Option<&str> {
-    let attribute = batch
-        .resource
-        .as_ref()?
-        .attributes
-        .iter()
-        .find(|pair| pair.key == "service.name")?;
-    match attribute.value.as_ref()?.value.as_ref()? {
-        Value::StringValue(name) => Some(name),
-        _ => None,
+    /// Whether both are of one environment, and have an affected service in common.
+    pub(crate) fn shares_service(&self, other: &Self) -> bool {
+        let is_shared = |one: &AffectedService| other.concerns(&one.service, Some(&one.namespace));
+        self.cause.environment == other.cause.environment && self.services.iter().any(is_shared)
+    }
+
+    pub(crate) fn remove(&mut self, removal: Removal) {
+        self.cause.remove_details();
+        self.examples.clear();
+        self.exception = None;
+        if removal == Removal::Details {
+            return;
+        }
+        self.cause.scrub();
+        self.timeline.retain(|event| event.kind != EventKind::Release);
+        for service in &mut self.services {
+            service.filter = all_of([service_is(&service.service)]);
+        }
+        self.impact.filter.clear();
+        self.is_scrubbed = true;
+        self.complete();
     }
 }

@@ -1,15 +1,17 @@
 //! A record as a document for a postmortem: Markdown, or one HTML file without scripts and links. Pure.
 //!
-//! Invariant: text from spans is in a code span in Markdown, and escaped in HTML.
+//! Invariant: text from spans is in a code span or a code block in Markdown, and escaped in HTML.
 
-use comparison::changes::Chart;
+use comparison::changes::{Chart, RequestCount};
 
-use crate::record::{Example, Record};
+use crate::example::Example;
+use crate::record::Record;
 
+const SERVICES_MAX: usize = 20;
 const STYLE: &str = "body{font:15px/1.5 system-ui,sans-serif;max-width:60em;margin:2em auto;padding:0 1em}\
     table{width:100%;border-collapse:collapse}th,td{text-align:left;vertical-align:top;padding:.2em 1em .2em 0}\
     svg{width:100%;height:12em;border:solid #888;border-width:0 0 1px 1px}.axis{display:flex;justify-content:space-between}\
-    .bar{height:1em;min-width:1px;background:#48c}.error{background:#d33}";
+    pre{white-space:pre-wrap;overflow-wrap:anywhere}.bar{height:1em;min-width:1px;background:#48c}.error{background:#d33}";
 
 struct Fact {
     name: &'static str,
@@ -36,47 +38,95 @@ fn facts(record: &Record) -> Vec<Fact> {
         name,
         value: value.to_owned(),
     };
+    let estimate = if record.impact.is_estimate { " (estimated)" } else { "" };
     let mut facts = vec![
-        fact("Root cause", &cause.message),
+        fact("Title", &cause.title),
+        fact("State", record.state.word()),
+        fact(
+            if cause.is_unattributed { "Change" } else { "Root cause" },
+            &cause.summary,
+        ),
         fact("Service", &cause.service),
         fact("Environment", &cause.environment),
         fact("Namespace", &cause.namespace),
         fact("Start", &instant(record.start)),
         fact("End", &record.end.map_or_else(|| "still open".to_owned(), instant)),
-        fact("Impact", &impact(record)),
-        fact("Request path", &cause.path.join(" → ")),
+        fact("Impact", &(impact(record) + estimate)),
+        fact("Error", cause.error_message.as_deref().unwrap_or_default()),
+        fact("Statement", cause.statement.as_deref().unwrap_or_default()),
+        fact("Release", cause.release.as_deref().unwrap_or_default()),
     ];
+    let places = cause.confined_to.iter().map(|(key, place)| format!("{key} {place}"));
+    facts.extend(places.map(|place| fact("Confined to", &place)));
+    let inputs = cause.inputs.iter().map(|(key, value)| format!("{key}={value}"));
+    facts.extend(inputs.map(|input| fact("Input", &input)));
+    facts.push(fact("Request path", &cause.path.join(" → ")));
+    facts.extend(record.services.iter().take(SERVICES_MAX).map(|one| {
+        let RequestCount { requests, affected } = one.count;
+        let name = format!("{}/{}", one.namespace, one.service);
+        let name = name.strip_prefix('/').unwrap_or(&name);
+        fact(
+            "Affected service",
+            &format!("{name}: {affected} of {requests} requests"),
+        )
+    }));
     facts.extend(cause.effects.iter().map(|effect| fact("Effect", &effect.message)));
+    facts.extend(record.exception.iter().map(|thrown| {
+        let text = format!("{}: {} (in {})", thrown.r#type, thrown.message, thrown.service);
+        fact("Exception", text.trim_start_matches([':', ' ']))
+    }));
     facts.extend([
         fact("Affected trace", &cause.traces.new),
         fact("Normal trace", &cause.traces.old),
-        fact("TraceQL", &format!("{{ {} }}", cause.filter)),
+        fact("TraceQL", &format!("{{ {} }}", record.impact.filter)),
     ]);
     facts.retain(|fact| !fact.value.is_empty());
     facts
 }
 
+fn stack_trace(record: &Record) -> Option<&str> {
+    Some(record.exception.as_ref()?.stack_trace.as_str()).filter(|text| !text.is_empty())
+}
+
 pub fn markdown(record: &Record) -> String {
     let line = |Fact { name, value }| format!("- **{name}:** {}\n", quoting::markdown::code(&value));
-    format!(
-        "## Incident {}\n\n{}",
-        record.id,
-        String::from_iter(facts(record).into_iter().map(line))
-    )
+    let mut text = format!("## Incident {}\n\n", record.id);
+    text.extend(facts(record).into_iter().map(line));
+    if !record.timeline.events().is_empty() {
+        text += "\n### Timeline\n\n";
+    }
+    for event in record.timeline.events() {
+        text += &format!(
+            "- {}: {}\n",
+            instant(event.time),
+            quoting::markdown::code(&event.text())
+        );
+    }
+    if let Some(stack_trace) = stack_trace(record) {
+        text += "\n### Stack trace\n\n";
+        // No text can end an indented code block.
+        let indented = |line: &str| format!("    {}\n", quoting::terminal::line(&line.replace('\t', "    ")));
+        text.extend(stack_trace.lines().map(indented));
+    }
+    text
 }
 
 pub fn html(record: &Record) -> String {
     let id = escaped(&record.id);
-    let rows = String::from_iter(
-        facts(record)
-            .iter()
-            .map(|fact| format!("<tr><th>{}<td>{}\n", fact.name, escaped(&fact.value))),
-    );
+    let row = |name: &str, value: &str| format!("<tr><th>{name}<td>{}\n", escaped(value));
+    let rows = String::from_iter(facts(record).iter().map(|fact| row(fact.name, &fact.value)));
     let chart = chart(&record.chart);
-    let examples = String::from_iter(record.examples.iter().map(timeline));
+    let events = record.timeline.events().iter();
+    let mut events = String::from_iter(events.map(|event| row(&instant(event.time), &event.text())));
+    if !events.is_empty() {
+        events = format!("<h2>Timeline</h2><table>{events}</table>");
+    }
+    let stack_trace = stack_trace(record).map(|text| format!("<h2>Stack trace</h2><pre>{}</pre>\n", escaped(text)));
+    let stack_trace = stack_trace.unwrap_or_default();
+    let examples = String::from_iter(record.examples.iter().map(outline));
     format!(
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>Incident {id}</title><style>{STYLE}</style>\n\
-    <h1>Incident {id}</h1><table>{rows}</table>{chart}{examples}</html>\n"
+    <h1>Incident {id}</h1><table>{rows}</table>{chart}{events}{stack_trace}{examples}</html>\n"
     )
 }
 
@@ -106,7 +156,7 @@ fn chart(chart: &Chart) -> String {
     )
 }
 
-fn timeline(example: &Example) -> String {
+fn outline(example: &Example) -> String {
     let whole = example
         .spans
         .iter()
@@ -141,7 +191,7 @@ fn escaped(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::ExampleSpan;
+    use crate::example::{ExampleSpan, Exception};
 
     #[test]
     fn span_text_stays_text() {
@@ -152,12 +202,17 @@ mod tests {
             ..ExampleSpan::default()
         };
         let mut record = Record::default();
-        record.cause.message = hostile.to_owned();
+        record.cause.summary = hostile.to_owned();
+        record.exception = Some(Exception {
+            stack_trace: format!("```\n{hostile}"),
+            ..Exception::default()
+        });
         record.examples.push(Example {
             spans: vec![span],
             ..Example::default()
         });
-        assert_eq!(html(&record).matches("&lt;script&gt;").count(), 3);
+        assert_eq!(html(&record).matches("&lt;script&gt;").count(), 4);
+        assert!(markdown(&record).ends_with("\n\n    ```\n    `<script>\n    # @all\n"));
         assert!(!html(&record).contains("<script"));
         assert!(markdown(&record).contains("- **Root cause:** `` `<script>\\n# @all ``\n"));
     }
@@ -165,7 +220,7 @@ mod tests {
     #[test]
     fn the_filter_keeps_its_backticks() {
         let mut record = Record::default();
-        record.cause.filter = r#"name = "load `order`""#.to_owned();
+        record.impact.filter = r#"name = "load `order`""#.to_owned();
         assert!(markdown(&record).contains(r#"``{ name = "load `order`" }``"#));
     }
 }

@@ -7,7 +7,7 @@
 //! ```
 //! The sample is uniform for a given window. Alerts, and the lasting causes of an answer without a start, begin with counts:
 //! ```text
-//! history ─► detection ─► anomalies ─► seasonality ─► diagnosis: a sample of their traces, as above ─► grouping ─► watch
+//! history ─► detection ─► anomalies ─► seasonality ─► diagnosis: a sample of their traces, as above ─► grouping ─► watch ─► impact
 //! ```
 //! Time and errors count only where they arise: in a service's own spans, or on the link between a call and its callee.
 //! So a slow service does not make its callers suspects. [`causes`] decides which end of a link is at fault and ranks,
@@ -21,32 +21,42 @@ mod causes;
 mod chart;
 mod detection;
 mod diagnosis;
+mod disturbance;
 mod drops;
 mod fallout;
 mod grouping;
 mod history;
+mod impact;
 mod incident;
 mod inquiry;
 mod onset;
 mod peers;
+mod pending;
 mod ranking;
 mod releases;
 mod report;
+mod rollouts;
 mod sampling;
 mod seasonality;
+mod silence;
 mod traffic;
+mod unfinished;
 mod watch;
+mod wording;
 
 use std::sync::Arc;
 
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
 
+pub use self::anomaly::Harm;
 pub use self::answer::{Cause, Changes, Note, NoteKind, Symptom};
 use self::causes::Totals;
 pub use self::chart::Chart;
-pub use self::incident::{Impact, Incident};
-pub use self::watch::Watch;
+pub use self::impact::{AffectedService, Impact, RequestCount};
+pub use self::incident::{Incident, PresentImpact};
+pub use self::rollouts::Rollout;
+pub use self::watch::{Removal, Run, Watch};
 use crate::answer::{Kind, Outcome, Sides, Verdict, rounded};
 use crate::details::CLUES_MAX;
 use crate::differences::{Rules, Subject, Thresholds, differences};
@@ -155,7 +165,7 @@ impl Question {
                     .causes
                     .iter_mut()
                     .take(CLUES_MAX)
-                    .for_each(|cause| measure_since_onset(observed, windows, thresholds, cause));
+                    .for_each(|cause| measure_own_time(observed, windows, thresholds, cause));
                 changes
             }
             None => search(observed, self.end_unix_nanos, thresholds, steps),
@@ -201,25 +211,25 @@ fn after(start: u64, end: u64) -> Windows {
     }
 }
 
-/// Replaces the numbers of a cause that began late in the window, which its healthy part has diluted. The cause keeps its rank.
-fn measure_since_onset(observed: &Observed, windows: Windows, thresholds: &Thresholds, cause: &mut Cause) {
-    let TimeRange {
-        start_unix_nanos: start,
-        end_unix_nanos: end,
-    } = windows.new;
-    let is_late = cause.course.since > start + MINUTE.max((end - start) / 10);
-    if !is_late || cause.course.since >= end {
+/// Replaces the numbers of a cause that the healthy time before or after it has diluted. The cause keeps its rank.
+fn measure_own_time(observed: &Observed, windows: Windows, thresholds: &Thresholds, cause: &mut Cause) {
+    let window = windows.new;
+    let since = cause.course.since.max(window.start_unix_nanos);
+    let until = cause.course.until.unwrap_or(u64::MAX).min(window.end_unix_nanos);
+    let length = window.end_unix_nanos - window.start_unix_nanos;
+    if since >= until || length - (until - since) <= MINUTE.max(length / 10) {
         return;
     }
     let narrowed = Sides {
         old: windows.old,
-        new: between(cause.course.since, end),
+        new: between(since, until),
     };
     let mut found = compare(observed, narrowed, thresholds, LEVEL, false).causes.into_iter();
     if let Some(same) = found.find(|other| other.service == cause.service && other.kind == cause.kind) {
         *cause = Cause {
             impact: cause.impact,
             since: cause.since,
+            until: cause.until,
             course: cause.course,
             ..same
         };

@@ -33,8 +33,12 @@ pub trait Store: Sync {
     }
     /// Runs a plan of [`query::links`].
     fn collect(&self, plan: Arc<MetricsPlan>) -> impl Future<Output = Result<MetricsPartial, Self::Error>> + Send;
-    /// The counts of operations. Errors: also if some are missing.
+    /// The table of the plan's first breakdown. Errors: also if some counts are missing.
     fn counts(&self, plan: counts::Plan) -> impl Future<Output = Result<counts::Table, Self::Error>> + Send;
+    /// A store may answer without the data that it cannot read, instead of failing. This is the number of such answers so far.
+    fn partial_reads(&self) -> usize {
+        0
+    }
     /// A few spans in the form that queries read.
     fn chunk_of(spans: &SpanTable) -> impl Chunk;
     /// The budget of the query. Statistics end early once it is cancelled.

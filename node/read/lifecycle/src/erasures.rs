@@ -49,6 +49,13 @@ pub(crate) struct Findings {
     pub(crate) changed_at: Duration,
 }
 
+/// The result of [`Erasures::matched_times`].
+#[derive(Debug)]
+pub struct MatchedTimes {
+    pub times: TimeCoverage,
+    pub is_complete: bool,
+}
+
 /// The traces that one query hides.
 #[derive(Debug, Clone, Default)]
 pub struct Hiding {
@@ -127,6 +134,16 @@ impl Erasures {
         let is_in_effect = |query: &String| queries.contains(query);
         searched_from.is_none_or(|from| start_unix_nanos < from)
             && state.at_start.erase_rules(tenant.as_str()).iter().any(is_in_effect)
+    }
+
+    /// The times of the spans that the tenant's `erase` has matched, and whether it has found all.
+    pub fn matched_times(&self, tenant: &TenantId, queries: &[String]) -> MatchedTimes {
+        let state = self.0.lock();
+        let findings = state.findings.get(tenant).filter(|_| !queries.is_empty());
+        MatchedTimes {
+            times: findings.map(|findings| findings.times.clone()).unwrap_or_default(),
+            is_complete: queries.is_empty() || incomplete(findings, queries).is_none(),
+        }
     }
 
     /// Makes the scanner aware of a tenant, whose spans may all be live on other nodes.

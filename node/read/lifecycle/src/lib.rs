@@ -50,7 +50,7 @@ use settings::{LimitSettings, RetentionSettings};
 use shard::catalog_client::CatalogClient;
 
 pub use self::eraser::{Eraser, Erasure};
-pub use self::erasures::{ErasureStatus, Erasures, Hiding};
+pub use self::erasures::{ErasureStatus, Erasures, Hiding, MatchedTimes};
 pub use self::jobs::RuleJobs;
 pub use self::scanner::Scanner;
 pub use self::thinner::Thinner;

@@ -34,7 +34,7 @@ use backend::api_error::{ApiError, Kind};
 use backend::querier::TraceSources;
 
 pub(crate) use self::counts::{NamedDuration, parse_counts, parse_request_gauges};
-pub(crate) use self::incidents::{IncidentFilter, parse_incidents};
+pub(crate) use self::incidents::parse_incidents;
 pub(crate) use compare::{Canary, parse_changes, parse_compare};
 pub(crate) use ignored::ignored_header;
 pub(crate) use metrics::{Shape, bounds, flag, long_scan_advice, parse_metrics, parse_scrape, window_of};

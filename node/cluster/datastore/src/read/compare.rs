@@ -1,6 +1,7 @@
 //! Runs the scans of a comparison, all on one snapshot. The crate `comparison` decides which.
 //!
-//! Invariant: an incomplete scan is an error, so that no verdict rests on it.
+//! Invariant: an incomplete scan is an error, so that no verdict rests on it. Only detection goes on without the missing spans, and
+//! says so: a lost block must not hide an outage.
 
 use std::sync::Arc;
 
@@ -14,7 +15,9 @@ use comparison::rollout::Thresholds;
 use comparison::scan::{Collector, Sample, Scan};
 use comparison::selection::TRACES_MAX;
 use comparison::store::Store;
+use incidents::Detected;
 use model::TenantId;
+use parking_lot::Mutex;
 use query::metrics::{MetricsPartial, MetricsPlan};
 use query::reason::{Code, Reason};
 use query::source::TimeRange;
@@ -64,6 +67,8 @@ struct Comparison<'a> {
     series_max: usize,
     /// Reads fail from then on.
     deadline: Option<Instant>,
+    /// For detection: the first reason of each read that was incomplete.
+    partial_reads: Option<Arc<Mutex<Vec<Reason>>>>,
 }
 
 impl Reader {
@@ -86,6 +91,7 @@ impl Reader {
             requests_max: query.requests_max,
             series_max: limits.series_max,
             deadline: None,
+            partial_reads: None,
         };
         (comparison, cancel)
     }
@@ -131,12 +137,18 @@ impl Reader {
         query: &ChangesQuery,
         watch: Watch,
         deadline: Instant,
-    ) -> Result<Watch, ApiError> {
-        let (store, _cancel) = self.comparison(&snapshot, query, u64::MAX);
+    ) -> Result<Detected, ApiError> {
+        let (mut store, _cancel) = self.comparison(&snapshot, query, u64::MAX);
+        let partial_reads = Arc::clone(store.partial_reads.insert(Arc::default()));
         let mut traces = store.clone();
         traces.deadline = Some(deadline);
-        let advanced = Box::pin(watch.advance(&store, &traces, query.compared.end_unix_nanos)).await;
-        advanced.or_else(|stop| Err(ApiError::new(Kind::Unavailable, stop.into_answer()?.result.message)))
+        match Box::pin(watch.advance(&store, &traces, query.compared.end_unix_nanos)).await {
+            Ok(run) => Ok(Detected {
+                run,
+                missing: partial_reads.lock().first().map(Reason::to_string),
+            }),
+            Err(stop) => Err(ApiError::new(Kind::Unavailable, stop.into_answer()?.result.message)),
+        }
     }
 }
 
@@ -158,7 +170,7 @@ impl Store for Comparison<'_> {
                 let plan = RemotePlan::Requests(scan.clone(), collector.sampling());
                 let snapshot = self.in_time(self.snapshot.step(tenant, &plan, &context)).await??;
                 let scanning = Box::pin(search::compare::requests(&snapshot, scan, &collector, &context));
-                require_complete(self.in_time(scanning).await??)?;
+                self.accept(self.in_time(scanning).await??)?;
             }
         }
         let mut sample = collector.finish();
@@ -182,8 +194,12 @@ impl Store for Comparison<'_> {
         let (mut counts, mut stats) = self.in_time(counting).await??;
         // Older blocks without names only shorten the baseline. An erasure or an upgrade must not stop the alert.
         stats.missing.retain(|reason| reason.code != Code::Summarised);
-        require_complete(stats)?;
-        Ok(std::mem::take(&mut counts[counts::Breakdown::Operations]))
+        self.accept(stats)?;
+        Ok(std::mem::take(&mut counts[plan.breakdowns[0]]))
+    }
+
+    fn partial_reads(&self) -> usize {
+        self.partial_reads.as_ref().map_or(0, |reasons| reasons.lock().len())
     }
 
     fn budget(&self) -> query::budget::Budget {
@@ -208,6 +224,14 @@ impl Store for Comparison<'_> {
 }
 
 impl Comparison<'_> {
+    fn accept(&self, stats: ScanStats) -> Result<(), Stop> {
+        let Some(partial_reads) = &self.partial_reads else {
+            return require_complete(stats);
+        };
+        partial_reads.lock().extend(stats.missing.into_iter().next());
+        Ok(())
+    }
+
     async fn rollout(&self, question: &Question, thresholds: &Thresholds) -> Result<Answer, Stop> {
         let (window, filter) = (question.window, question.new.filter());
         let (mut inventory, step) = (Inventory::default(), RemotePlan::Pods(window, filter.cloned()));

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backend::api_error::{ApiError, Kind};
-use backend::querier::{ChangesQuery, Consistency, TraceQuery, TraceSources, budget_limits};
+use backend::querier::{
+    ChangesQuery, Consistency, IncidentsQuery, Querier as _, TraceQuery, TraceSources, budget_limits,
+};
 use comparison::changes::{Question, REQUESTS_MAX, Watch};
 use futures::future::BoxFuture;
-use incidents::{Host, Listing, Notifier, Policy, ROUND, Sender};
+use incidents::{Detected, Host, Listing, Notifier, Policy, ROUND, Sender};
 use model::{TenantId, TraceId};
 use shard::catalog_client::CatalogClient as _;
 use tokio::time::{Instant, sleep, timeout};
@@ -18,6 +20,10 @@ use super::reader::Reader;
 use crate::Background;
 
 const NOTICE: &str = "incidents";
+/// The parts below it are the timer and the receivers.
+const DAMAGE_PART: u64 = u64::MAX;
+/// A block's spans count as at most this many seconds older than its latest, so that a sender's wrong clock keeps no record.
+const BLOCK_SECONDS_MAX: u64 = 24 * 3_600;
 /// An answer goes without the open incidents if the bucket takes longer.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time for the counts, beyond that for traces.
@@ -40,6 +46,8 @@ impl Reader {
                 loop {
                     sleep(ROUND).await;
                     reader.report_incident_task(0, reader.incidents.round(&*reader).await);
+                    let damage = reader.incidents.damage(&*reader);
+                    reader.node_context.notices.set_of(NOTICE, DAMAGE_PART, damage);
                 }
             })
         });
@@ -62,7 +70,7 @@ impl Reader {
         let notices = &self.node_context.notices;
         let notice = outcome.err().map(|error| format!("{error:#}"));
         if notice.is_some() && notices.of(NOTICE, part).is_none() {
-            tracing::warn!(error = notice, "incidents are delayed; retrying");
+            tracing::warn!(error = notice, "incidents are delayed or incomplete; retrying");
         }
         notices.set_of(NOTICE, part, notice);
     }
@@ -81,15 +89,29 @@ impl Reader {
         loaded.ok().and_then(Result::ok).unwrap_or_default()
     }
 
-    pub(super) async fn list_incidents(&self, tenant: TenantId) -> Result<Listing, ApiError> {
-        if self.is_suspended(&tenant) {
+    pub(super) async fn list_incidents(&self, query: IncidentsQuery) -> Result<Listing, ApiError> {
+        let IncidentsQuery { tenant, selection, .. } = &query;
+        if self.is_suspended(tenant) {
             return Err(ApiError::new(Kind::Unavailable, "the tenant is suspended"));
         }
-        self.incidents
-            .files
-            .listing(&tenant, &self.policy(&tenant), self.incidents.now())
-            .await
-            .map_err(unavailable)
+        // Records tell of whole services, so for other views no time is recorded.
+        let rules = self.node_context.classification_rules().of(tenant);
+        if query
+            .view
+            .as_ref()
+            .is_some_and(|view| !view.is_of_whole_services(&rules))
+        {
+            return Ok(Listing::default());
+        }
+        let policy = self.policy(tenant);
+        let reading = self.incidents.files.listing(tenant, &policy, self.incidents.now());
+        let mut listing = reading.await.map_err(unavailable)?;
+        listing.incidents.retain(|record| selection.may_have(record));
+        if query.view.is_some() {
+            self.narrow_to_view(&query, &mut listing).await?;
+        }
+        listing.incidents.retain(|record| selection.has_service_of(record));
+        Ok(listing)
     }
 
     fn is_suspended(&self, tenant: &TenantId) -> bool {
@@ -125,17 +147,26 @@ impl Host for Reader {
             .kept_by_budget(tenant)
             .unwrap_or_else(|| limits.of(tenant.as_str()).retention.duration());
         let by_age = self.incidents.now().saturating_sub(retention.as_secs());
-        // While a safeguard delays the deletion of blocks, their incidents stay too.
-        let oldest_block = self
+        // A record stays as long as a block may have its spans. So grace periods and safeguards protect it too.
+        let oldest_span = self
             .ring
             .view()
             .blocks_of(tenant)
-            .map(|block| block.max_unix_nanos / SECOND)
+            .map(|block| {
+                (block.min_unix_nanos / SECOND).max((block.max_unix_nanos / SECOND).saturating_sub(BLOCK_SECONDS_MAX))
+            })
             .min();
+        let erase = limits.erase_rules(tenant.as_str());
+        let matched = self.erasures.matched_times(tenant, &erase);
+        let thinned_until = (!erase.is_empty()).then(|| self.thinned_until(tenant)).flatten();
+        let in_seconds = |&(start, end): &(u64, u64)| start / SECOND..end / SECOND + 1;
         Policy {
-            expired_before: oldest_block.map_or(by_age, |end| end.min(by_age)),
-            has_blocks: oldest_block.is_some(),
-            erase: limits.erase_rules(tenant.as_str()),
+            expired_before: oldest_span.map_or(by_age, |start| start.min(by_age)),
+            has_blocks: oldest_span.is_some(),
+            erase,
+            matched: matched.times.intervals().iter().map(in_seconds).collect(),
+            is_searched: matched.is_complete,
+            thinned_before: thinned_until.map_or(0, |nanos| nanos / SECOND + 1),
         }
     }
 
@@ -144,7 +175,7 @@ impl Host for Reader {
         tenant: &'a TenantId,
         watch: Watch,
         patience: Duration,
-    ) -> BoxFuture<'a, anyhow::Result<Watch>> {
+    ) -> BoxFuture<'a, anyhow::Result<Detected>> {
         Box::pin(async move {
             let query = ChangesQuery {
                 tenants: Arc::from([tenant.clone()]),

@@ -42,8 +42,8 @@ use backend::api_error::{ApiError, Kind};
 use backend::progress::OnProgress;
 use backend::querier::{
     ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, CountsAnswer, CountsQuery, ExportQuery, Incident,
-    MetricsAnswer, MetricsQuery, OptionalView, Querier, ScanStats, SearchAnswer, SearchQuery, SurveyAnswer,
-    SurveyQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, UsageQuery, ValuesAnswer, ValuesQuery,
+    IncidentsQuery, MetricsAnswer, MetricsQuery, OptionalView, Querier, ScanStats, SearchAnswer, SearchQuery,
+    SurveyAnswer, SurveyQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, UsageQuery, ValuesAnswer, ValuesQuery,
 };
 use context::NodeContext;
 use incidents::{Files, Listing, Monitor};
@@ -357,8 +357,8 @@ impl Querier for Reader {
         Box::pin(async { self.incidents.scrape_all(self).await.map_err(unavailable) })
     }
 
-    fn incident_records(&self, tenant: TenantId) -> BoxFuture<'_, Result<Listing, ApiError>> {
-        Box::pin(self.list_incidents(tenant))
+    fn incident_records(&self, query: IncidentsQuery) -> BoxFuture<'_, Result<Listing, ApiError>> {
+        Box::pin(self.list_incidents(query))
     }
 
     fn compare(&self, query: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>> {

@@ -1,5 +1,6 @@
 //! Tests of the monitor and the notifier, with scripted detection, a bucket in memory and a local webhook.
 
+use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
 
@@ -10,7 +11,10 @@ use settings::NodeSettings;
 use shard::store::Store;
 
 use super::*;
-use crate::{Notifier, Sender};
+use crate::coverage::Period;
+use crate::schedule::WATCHED_FOR;
+use crate::timeline::EventKind;
+use crate::{Listing, Notifier, Sender};
 
 const START: u64 = 1_800_000_000;
 const SECRET: &str = "ann@example.com";
@@ -24,6 +28,10 @@ struct Cluster {
     policy: Policy,
     /// Whether detection finds an open incident; `None` for no incident at all.
     is_open: Option<bool>,
+    is_pending: bool,
+    is_blind: bool,
+    /// Of the incident.
+    onset: u64,
     runs: Mutex<Vec<TenantId>>,
 }
 
@@ -44,17 +52,30 @@ impl Host for Cluster {
         self.policy.clone()
     }
 
-    fn detect<'a>(&'a self, tenant: &'a TenantId, watch: Watch, _: Duration) -> BoxFuture<'a, anyhow::Result<Watch>> {
+    fn detect<'a>(
+        &'a self,
+        tenant: &'a TenantId,
+        watch: Watch,
+        _: Duration,
+    ) -> BoxFuture<'a, anyhow::Result<Detected>> {
         self.runs.lock().push(tenant.clone());
         let message = watch.incidents().first().map_or(SECRET, |known| &known.cause.message);
         let found = self.is_open.map_or(json!({}), |is_open| {
             let incident = json!({
-                "service": "pay", "environment": "prod", "message": message,
-                "since": START, "seen": START + 60, "isOpen": is_open,
+                "service": if self.is_pending { "web" } else { "pay" }, "environment": "prod", "message": message,
+                "since": self.onset, "seen": self.onset + 60, "isOpen": is_open,
+                "measured": {"services": [{"service": "web", "isCounted": true}]},
             });
-            json!({"advanced": self.clock.unix_nanos() / 1_000_000_000, "incidents": [incident]})
+            let list = if self.is_pending { "pending" } else { "incidents" };
+            json!({"advanced": self.now(), list: [incident]})
         });
-        Box::pin(async { Ok(serde_json::from_value(found)?) })
+        let run = Run {
+            watch: serde_json::from_value(found).unwrap(),
+            has_baseline: true,
+            is_blind: self.is_blind,
+        };
+        let missing = self.is_blind.then(|| "a block is lost".to_owned());
+        Box::pin(async { Ok(Detected { run, missing }) })
     }
 
     fn trace<'a>(&'a self, _: &'a TenantId, _: TraceId) -> BoxFuture<'a, Option<Vec<u8>>> {
@@ -77,6 +98,9 @@ impl Cluster {
                 ..Policy::default()
             },
             is_open,
+            is_pending: false,
+            is_blind: false,
+            onset: START,
             runs: Mutex::default(),
         }
     }
@@ -96,13 +120,26 @@ impl Cluster {
         }
     }
 
+    fn now(&self) -> u64 {
+        self.clock.unix_nanos() / 1_000_000_000
+    }
+
+    async fn listing(&self) -> Listing {
+        let files = Files::new(self.store.clone());
+        files.listing(&tenant(0), &self.policy, self.now()).await.unwrap()
+    }
+
     async fn records(&self) -> Vec<Record> {
-        self.monitor()
-            .files
-            .listing(&tenant(0), &self.policy, START)
-            .await
-            .unwrap()
-            .incidents
+        self.listing().await.incidents
+    }
+
+    /// Opens an incident now, and resolves it.
+    async fn incident(&mut self, monitor: &Monitor) {
+        self.onset = self.now();
+        for is_open in [Some(true), Some(false), None] {
+            self.is_open = is_open;
+            self.rounds(monitor, 3).await;
+        }
     }
 
     async fn stores_secret(&self) -> bool {
@@ -112,6 +149,21 @@ impl Cluster {
             text += &String::from_utf8_lossy(&self.store.get(&key).await.unwrap());
         }
         text.contains(SECRET)
+    }
+}
+
+fn kinds_of(record: &Record) -> Vec<EventKind> {
+    record.timeline.events().iter().map(|event| event.kind).collect()
+}
+
+/// A rule whose only match has started at this time.
+fn erasure_of(time: u64) -> Policy {
+    Policy {
+        has_blocks: true,
+        erase: vec!["{ true }".to_owned()],
+        matched: vec![time..time + 1; 1],
+        is_searched: true,
+        ..Policy::default()
     }
 }
 
@@ -179,6 +231,13 @@ async fn a_receiver_gets_one_open_and_one_resolved_message_through_failures_and_
         ["firing", "firing", "resolved"]
     );
     assert!(bodies.iter().all(|body| body["id"] == record.id));
+    let expected = [
+        EventKind::Opened,
+        EventKind::NotifiedOpen,
+        EventKind::Resolved,
+        EventKind::NotifiedResolved,
+    ];
+    assert_eq!(kinds_of(record), expected);
 }
 
 #[tokio::test]
@@ -186,13 +245,9 @@ async fn retention_and_erasure_remove_span_text_also_without_detection() {
     let expired = Policy {
         expired_before: START + 1,
         has_blocks: true,
-        erase: Vec::new(),
+        ..Policy::default()
     };
-    let erasing = Policy {
-        expired_before: 0,
-        has_blocks: true,
-        erase: vec!["{ true }".to_owned()],
-    };
+    let erasing = erasure_of(START);
     for policy in [expired, erasing] {
         for stays_open in [true, false] {
             let mut cluster = Cluster::new(Some(true));
@@ -251,4 +306,119 @@ async fn without_the_timer_only_a_scrape_detects_and_version_0_3_reads_its_file(
     let file = cluster.store.get("incidents/team%280%29.json").await.unwrap();
     assert_eq!(serde_json::from_slice::<Watch>(&file).unwrap().open_incidents(), open);
     assert_eq!(open.len(), 1);
+}
+
+#[tokio::test]
+async fn a_pending_record_has_no_gauge_and_no_receiver_and_its_id_finds_the_incident() {
+    let mut cluster = Cluster::new(Some(true));
+    cluster.is_pending = true;
+    cluster.settings.incidents.receivers =
+        serde_json::from_value(json!([{"name": "all", "url_file": "/absent"}])).unwrap();
+    let monitor = cluster.monitor();
+    cluster.rounds(&monitor, 3).await;
+    let pending = cluster.records().await.remove(0);
+    assert_eq!(pending.state, State::Pending);
+    assert_eq!(monitor.scrape(&cluster, &tenant(0), PATIENCE).await.unwrap(), []);
+    for sender in Sender::all(&cluster.settings) {
+        // Any attempt would fail, because the receiver has no address.
+        Notifier::new(sender).deliver(&monitor, &cluster).await.unwrap();
+    }
+
+    cluster.is_pending = false;
+    cluster.rounds(&monitor, 3).await;
+    let [open] = &cluster.records().await[..] else {
+        panic!("one record is expected")
+    };
+    assert!(open.id != pending.id && open.has_id(&pending.id), "{open:?}");
+    assert_eq!(kinds_of(open), [EventKind::Pending, EventKind::Opened]);
+}
+
+#[tokio::test]
+async fn only_the_time_of_successful_runs_is_covered() {
+    let mut cluster = Cluster::new(None);
+    let monitor = cluster.monitor();
+    cluster.rounds(&monitor, 30).await;
+    let healthy = cluster.listing().await.detection.unwrap();
+    let start = START + 20;
+    assert_eq!(healthy.covered, [Period { start, end: None }]);
+
+    cluster.is_blind = true;
+    for _ in 0..60 {
+        monitor.round(&cluster).await.ok();
+        cluster.clock.advance(ROUND);
+    }
+    let blind = cluster.listing().await.detection.unwrap();
+    assert_eq!(blind.problem.unwrap(), "detection cannot run: a block is lost");
+    let end = healthy.last_run;
+    assert_eq!(blind.covered, [Period { start, end }]);
+
+    cluster.is_blind = false;
+    cluster.term += 1;
+    cluster.clock.advance(INTERVAL);
+    monitor.scrape(&cluster, &tenant(0), PATIENCE).await.unwrap();
+    cluster.rounds(&monitor, 3).await;
+    let again = cluster.listing().await.detection.unwrap();
+    assert_eq!(
+        Vec::from_iter(again.covered.iter().map(|period| period.end)),
+        [end, None]
+    );
+    assert_eq!(again.problem, None);
+}
+
+#[tokio::test]
+async fn an_erasure_changes_only_the_records_of_its_time() {
+    let mut cluster = Cluster::new(None);
+    let monitor = cluster.monitor();
+    cluster.incident(&monitor).await;
+    cluster.clock.advance(Duration::from_secs(3 * 3_600));
+    cluster.term += 1;
+    cluster.incident(&monitor).await;
+    let quotes = async |cluster: &Cluster| {
+        let records = cluster.records().await;
+        Vec::from_iter(records.iter().map(|record| record.cause.message == SECRET))
+    };
+    cluster.policy = Policy {
+        is_searched: false,
+        matched: Vec::new(),
+        ..erasure_of(START)
+    };
+    cluster.rounds(&monitor, 1).await;
+    assert_eq!(quotes(&cluster).await, [false, false], "hidden while the rule searches");
+    cluster.policy = erasure_of(START);
+    cluster.rounds(&monitor, 1).await;
+    cluster.policy = Policy::default();
+    assert_eq!(quotes(&cluster).await, [true, false]);
+}
+
+#[tokio::test]
+async fn a_damaged_file_is_kept_and_reported_and_detection_goes_on() {
+    let mut cluster = Cluster::new(None);
+    let monitor = cluster.monitor();
+    cluster.incident(&monitor).await;
+    let key = "incidents/team%280%29=archive.json";
+    let intact = cluster.store.get(key).await.unwrap();
+    let damaged = String::from_utf8_lossy(&intact).replacen("pay", "pax", 1);
+    cluster.store.upload(key, damaged.clone().into()).await.unwrap();
+    assert!(cluster.listing().await.detection.unwrap().problem.is_some());
+
+    cluster.term += 1;
+    cluster.incident(&monitor).await;
+    assert_eq!(cluster.records().await.len(), 1);
+    let renamed = monitor.files.damaged().remove(0).key;
+    assert_eq!(cluster.store.get(&renamed).await.unwrap(), damaged);
+    assert!(monitor.damage(&cluster).unwrap().contains(&renamed));
+    let covered = cluster.listing().await.detection.unwrap().covered;
+    assert!(covered[0].start >= cluster.onset, "{covered:?}");
+}
+
+#[tokio::test]
+async fn an_incident_that_was_open_in_a_backup_is_resolved_after_the_restore() {
+    let mut cluster = Cluster::new(Some(true));
+    cluster.rounds(&cluster.monitor(), 3).await;
+    cluster.clock.advance(Duration::from_secs(7_200));
+    cluster.is_open = None;
+    cluster.tenant_count = 0;
+    cluster.rounds(&cluster.monitor(), 1).await;
+    let record = cluster.records().await.remove(0);
+    assert_eq!((record.state, record.end), (State::Resolved, Some(START + 60)));
 }

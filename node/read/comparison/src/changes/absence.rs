@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use query::source::TimeRange;
 
 use super::Observed;
+use super::anomaly::Harm;
 use super::answer::{Cause, Note, NoteKind, Symptom};
 use super::onset::Course;
 use super::traffic::{Fall, Key, Traffic};
@@ -26,7 +27,6 @@ pub(super) const NONE: f64 = 0.01;
 const WITNESSES: usize = 10;
 /// Falls that begin within this time are one incident.
 const TOGETHER: u64 = MINUTE;
-pub(super) const SILENCE: &str = "; no other spans arrive either, so either the traffic or its export has stopped";
 /// The operations with the most requests that are judged.
 const ENTRIES_MAX: usize = 500;
 
@@ -129,7 +129,9 @@ pub(super) fn absences(
                 known.cause.effects.push(Symptom::from(one.cause));
             }
             None => {
-                one.cause.message.extend(one.is_silence.then_some(SILENCE));
+                if one.is_silence {
+                    one.cause.mark_as_silence();
+                }
                 incidents.push(one);
             }
         }
@@ -225,6 +227,8 @@ impl Absence {
         let cause = Cause {
             service: service.clone(),
             kind: Kind::Calls,
+            title: Harm::Absence.title(service),
+            summary: message.clone(),
             message,
             operation: if is_whole { String::new() } else { name.clone() },
             old: rounded(fall.rates[0]),

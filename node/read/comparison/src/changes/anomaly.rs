@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use counts::LONG_NANOS;
 use serde::{Deserialize, Serialize};
 
 use super::BASELINE;
@@ -10,6 +11,7 @@ use super::diagnosis::TOGETHER;
 use super::history::{Cell, History, Scope};
 use super::traffic::STEADY;
 use crate::SECOND;
+use crate::answer::Kind;
 
 /// The log-likelihood ratios at which an episode begins and ends.
 const RELAPSED: f64 = 7.0;
@@ -27,9 +29,10 @@ const UNUSED: u64 = 30 * 60;
 /// The present harm is that of this many minutes.
 const PRESENT: usize = 5;
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The way in which requests are affected.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Harm {
+pub enum Harm {
     #[default]
     Failure,
     Slowness,
@@ -37,6 +40,25 @@ pub(super) enum Harm {
     Lag,
     /// Requests stay away.
     Absence,
+}
+
+impl Harm {
+    pub fn kind(self) -> Kind {
+        match self {
+            Self::Failure => Kind::Errors,
+            Self::Slowness | Self::Lag => Kind::Time,
+            Self::Absence => Kind::Calls,
+        }
+    }
+
+    pub fn title(self, service: &str) -> String {
+        match self {
+            Self::Failure => format!("Errors in {service}"),
+            Self::Slowness => format!("High latency in {service}"),
+            Self::Lag => format!("Backlog at {service}"),
+            Self::Absence => format!("Traffic drop at {service}"),
+        }
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -129,6 +151,34 @@ impl Anomaly {
         self.episodes(line, true)
     }
 
+    /// Whether its last episode is over. Minutes whose hits are still running cannot show that.
+    pub(super) fn has_ended(&self, history: &History, line: &[Cell]) -> bool {
+        let onset = history.minute_of(self.since);
+        [self.finished_minutes(history, line), history.minutes()]
+            .into_iter()
+            .all(|end| self.course(&line[onset..end]).is_over)
+    }
+
+    /// The minutes of `line` whose hits have had the time to end. Waits are counted when they end, and missing requests never do.
+    fn finished_minutes(&self, history: &History, line: &[Cell]) -> usize {
+        let onset = history.minute_of(self.since);
+        let seconds = (Cell::sum(&line[onset..]).hit_millis() / 1e3) as u64;
+        match matches!(self.harm, Harm::Failure | Harm::Slowness) && seconds >= LONG_NANOS / SECOND {
+            true => history.minute_of(history.end.saturating_sub(seconds).max(self.since + 60)),
+            false => history.minutes(),
+        }
+    }
+
+    /// Whether it has had a hit in the latest minutes that can have one.
+    pub(super) fn is_present(&self, now: u64) -> bool {
+        let running_seconds = if self.harm == Harm::Lag {
+            0
+        } else {
+            (self.hit_millis / 1e3) as u64
+        };
+        !self.is_over && now < self.seen + running_seconds + SETTLED
+    }
+
     /// The episodes in minutes that begin healthy.
     pub(super) fn later_episodes(&self, line: &[Cell]) -> Vec<Range<usize>> {
         self.episodes(line, false).minutes
@@ -165,7 +215,8 @@ impl Anomaly {
     /// Brings its course and its present harm up to the end of `history`.
     pub(super) fn follow(&mut self, history: &History) {
         let Some(line) = self.line(history) else { return };
-        let (onset, end) = (history.minute_of(self.since), history.minutes());
+        let onset = history.minute_of(self.since);
+        let end = self.finished_minutes(history, &line);
         let present = end.saturating_sub(PRESENT).max(onset + usize::from(onset + 2 < end))..end;
         let seconds = history.seconds(present.clone());
         let counted = history.line(&history.operations, |key| self.scope.has(key), None);
@@ -175,8 +226,13 @@ impl Anomaly {
                 let come = Cell::sum(&line[from..]);
                 come.spans >= 10.0 && come.requests >= 1.5 * STEADY * self.usual * history.seconds(from..end)
             };
-            self.is_over |= (onset + 1..end).any(has_returned);
-            self.seen = if self.is_over { self.seen } else { history.end };
+            if !self.is_over {
+                self.is_over = (onset + 1..end).any(has_returned);
+                self.seen = match self.is_over {
+                    true => self.time_of_return(history, &line),
+                    false => history.end,
+                };
+            }
             self.is_serious = self.seen >= self.since + SILENT;
             (self.hit_rate, self.request_rate) = ((self.usual - requests / seconds).max(0.0), self.usual);
             self.span_rate = self
@@ -190,8 +246,11 @@ impl Anomaly {
         self.hit_rate = (present.share() - self.usual).max(0.0) * self.request_rate;
         let course = self.course(&line[onset..]);
         let harmed = &line[onset..onset + course.minutes.last().map_or(0, |episode| episode.end)];
-        self.seen = history.time_of(onset + harmed.len());
-        self.is_over = course.is_over || history.end >= self.seen + UNUSED;
+        // After a long stop or a restore, the history may begin after its last harm.
+        if !harmed.is_empty() {
+            self.seen = history.time_of(onset + harmed.len());
+        }
+        self.is_over = self.has_ended(history, &line) || history.time_of(end) >= self.seen + UNUSED;
 
         let excess = |cells: &[Cell]| (Cell::sum(cells).share() - self.usual).max(0.0);
         let outage = |at: usize| excess(&line[at..=at]) * history.seconds(at..at + 1);
@@ -202,6 +261,29 @@ impl Anomaly {
         let is_lasting =
             self.seen >= self.since + LASTED && (0..3).all(|part| excess(third(part)) > excess(harmed) / 4.0);
         self.is_serious |= (is_severe && self.seen >= self.since + SETTLED) || is_lasting;
+    }
+
+    /// The second at which the requests of an absence came back, by those of the two minutes around it.
+    fn time_of_return(&self, history: &History, line: &[Cell]) -> u64 {
+        let onset = history.minute_of(self.since);
+        let served_seconds =
+            |minute: usize| (line[minute].requests / self.usual).min(history.seconds(minute..minute + 1));
+        let mut lack = 0.0;
+        let lacks = (onset + 1..history.minutes()).map(|minute| {
+            let before = lack;
+            lack += history.seconds(minute..minute + 1) / 2.0 - served_seconds(minute);
+            (minute, before)
+        });
+        match lacks.max_by(|a, b| a.1.total_cmp(&b.1)) {
+            Some((minute, _)) => {
+                let served = served_seconds(minute - 1) + served_seconds(minute);
+                history
+                    .time_of(minute + 1)
+                    .saturating_sub(served as u64)
+                    .max(self.since)
+            }
+            None => self.seen,
+        }
     }
 
     /// The same harm, if it has come back since `after`.

@@ -32,6 +32,8 @@ pub struct Changes {
     pub missing: Vec<String>,
     /// One for each service, by how much of the added time and errors it explains.
     pub causes: Vec<Cause>,
+    /// Changes that are too young to be judged. Each names the service that shows it most, which may be a victim.
+    pub pending: Vec<Cause>,
     /// Changes from which nobody suffers, the latest first.
     pub notes: Vec<Note>,
 }
@@ -57,6 +59,14 @@ pub struct Cause {
     pub namespace: String,
     pub kind: Kind,
     pub message: String,
+    /// A few words that name only the service.
+    pub title: String,
+    /// The message without its shares, and without the parts that have a field of their own.
+    pub summary: String,
+    /// The error of the affected spans, as one of them has it.
+    pub error_message: Option<String>,
+    /// Whether the service only shows the change, and the root cause is unknown.
+    pub is_unattributed: bool,
     /// The operation in which it shows most.
     pub operation: String,
     /// The numbers of the message: time, calls or tokens per request, shares of the requests, or requests per second.
@@ -135,6 +145,8 @@ impl Cause {
                 self.service
             ),
             filter: self.filter_of_services(),
+            title: take(&mut self.title),
+            is_unattributed: self.is_unattributed,
             service: take(&mut self.service),
             environment: take(&mut self.environment),
             namespace: take(&mut self.namespace),
@@ -147,6 +159,15 @@ impl Cause {
             path: take(&mut self.path),
             ..Self::default()
         };
+    }
+
+    /// Drops all that was taken from single traces, but for the message.
+    pub fn remove_details(&mut self) {
+        self.effects.clear();
+        self.inputs.clear();
+        self.statement = None;
+        self.error_message = None;
+        self.traces = Sides::default();
     }
 
     /// A filter that names only services. A peer that sends no spans is seen in those of the services before it.
@@ -163,6 +184,7 @@ impl Cause {
 
 pub(super) struct Findings {
     pub(super) causes: Vec<Cause>,
+    pub(super) pending: Vec<Cause>,
     pub(super) notes: Vec<Note>,
 }
 

@@ -222,8 +222,11 @@ fn by_commonest_error(all: &Requests, window: TimeRange, rest: &mut Vec<Anomaly>
     Some(Cause {
         service: service.clone(),
         witnesses: [service.clone()].into(),
+        title: Harm::Failure.title(service),
         error: error.to_owned(),
+        error_message: (!error.is_empty()).then(|| error.to_owned()),
         is_symptom: false,
+        is_unattributed: false,
         path,
         anomalies,
         ..cause

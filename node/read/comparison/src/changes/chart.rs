@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::BASELINE;
-use super::anomaly::{Anomaly, Harm};
 use super::history::History;
+use super::impact::RequestCount;
 use crate::SECOND;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,45 +21,45 @@ pub struct Chart {
 }
 
 impl Chart {
-    /// Replaces the whole minutes that `history` has, and keeps the earlier ones.
-    pub(super) fn extend(&mut self, history: &History, onset: u64, anomalies: &[&Anomaly]) {
-        // Not every history has the waits of messages.
-        let Some(lines) = anomalies
-            .iter()
-            .map(|one| one.line(history))
-            .collect::<Option<Vec<_>>>()
-        else {
-            return;
-        };
+    /// Replaces the whole minutes that `history` has, and keeps the earlier ones. `counted` is by the minutes of `history`.
+    pub(super) fn extend(&mut self, history: &History, onset: u64, counted: &[RequestCount]) {
         self.start = onset.saturating_sub(BASELINE / SECOND) / 60 * 60;
         self.step = 60;
-        let kept = (history.start.saturating_sub(self.start) / 60) as usize;
-        let minutes = history.minute_of(self.start)..history.minute_of(history.end);
-        for values in [&mut self.requests, &mut self.affected] {
-            values.truncate(kept);
-            values.resize(kept + minutes.len(), 0);
-        }
-        for (anomaly, hits) in anomalies.iter().zip(lines) {
-            let counted = history.line(&history.operations, |key| anomaly.scope.has(key), None);
-            for (at, minute) in (kept..).zip(minutes.clone()) {
-                let arrived = counted[minute].requests;
-                let is_missing = anomaly.harm == Harm::Absence
-                    && history.time_of(minute + 1) > anomaly.since
-                    && history.time_of(minute) < anomaly.seen;
-                let requests = if is_missing {
-                    arrived.max(60.0 * anomaly.usual)
-                } else {
-                    arrived
-                };
-                let affected = if anomaly.harm == Harm::Absence {
-                    requests - arrived
-                } else {
-                    arrived * hits[minute].share()
-                };
-                self.requests[at] += requests.round() as u64;
-                self.affected[at] += affected.round() as u64;
+        let known_until = self.start + 60 * self.requests.len() as u64;
+        // Minutes that cannot be read any more keep their counts.
+        let from = history.start.max(self.start).max(history.whole_from.min(known_until)) / 60 * 60;
+        let replaced = &counted[history.minute_of(from)..history.minute_of(history.end).max(history.minute_of(from))];
+        let kept = ((from - self.start) / 60) as usize;
+        self.requests.resize(kept, 0);
+        self.affected.resize(kept, 0);
+        self.requests.extend(replaced.iter().map(|count| count.requests));
+        self.affected.extend(replaced.iter().map(|count| count.affected));
+    }
+
+    /// The step that has this time; `None` outside of the chart.
+    pub(super) fn at(&self, time: u64) -> Option<RequestCount> {
+        let at = time.checked_sub(self.start)?.checked_div(self.step)? as usize;
+        Some(RequestCount {
+            requests: *self.requests.get(at)?,
+            affected: *self.affected.get(at)?,
+        })
+    }
+
+    /// The sum of charts that have the same start and step.
+    pub fn sum<'a>(charts: impl IntoIterator<Item = &'a Self>) -> Self {
+        let mut sum = Self::default();
+        for chart in charts.into_iter().filter(|chart| chart.step > 0) {
+            sum.start = chart.start;
+            sum.step = chart.step;
+            for (all, own) in [
+                (&mut sum.requests, &chart.requests),
+                (&mut sum.affected, &chart.affected),
+            ] {
+                all.resize(all.len().max(own.len()), 0);
+                all.iter_mut().zip(own).for_each(|(all, own)| *all += own);
             }
         }
+        sum
     }
 
     /// The same chart in longer steps, without an incomplete last one.

@@ -6,13 +6,13 @@
 
 use std::ops::Range;
 
-use counts::{Series, Table, Tally};
+use counts::{Series, Service, Table, Tally};
 
-use super::SEARCHED;
 use super::anomaly::{Anomaly, Harm};
 use super::causes::felt_millis;
 use super::drops::{has_moved, traffic_drop};
 use super::history::{Cell, History, Scope};
+use super::{SEARCHED, silence};
 use crate::MINUTE;
 
 /// The log-likelihood ratio for a single operation. With independent requests, chance reaches it about once in two months.
@@ -59,23 +59,30 @@ struct ChangePoint {
 struct Detector<'a> {
     history: &'a History,
     evidence_min: f64,
+    /// By minute: whether it may be part of a baseline.
+    is_undisturbed: Vec<bool>,
 }
 
 /// The anomalies of the last hour: those that last, and then the serious ones that are over; the most certain first.
 pub(super) fn detect(history: &History) -> Vec<Anomaly> {
     let all = Vec::from_iter(history.operations.series());
-    let detector = Detector {
+    let evidence_min = EVIDENCE_MIN + (all.len().max(1) as f64).ln();
+    let detector_of = |service: &Service| Detector {
         history,
-        evidence_min: EVIDENCE_MIN + (all.len().max(1) as f64).ln(),
+        evidence_min,
+        is_undisturbed: history.undisturbed_minutes(&history.disturbed(service.environment(), Some(service.name()))),
     };
     let mut found = Vec::new();
     for of_service in all.chunk_by(|one, next| one.key.service == next.key.service) {
-        found.extend(detector.in_service(of_service));
+        found.extend(detector_of(&of_service[0].key.service).in_service(of_service));
     }
     for series in history.lags.iter().flat_map(Table::series) {
-        found.extend(detector.latency_rise(&Scope::of(series.key), Harm::Lag, &history.tallies(&series)));
+        let detector = detector_of(&series.key.service);
+        let tallies = detector.undisturbed(history.tallies(&series));
+        found.extend(detector.latency_rise(&Scope::of(series.key), Harm::Lag, &tallies));
     }
     found.sort_by(|a, b| b.evidence.total_cmp(&a.evidence));
+    silence::align_onsets(history, &mut found);
     found.truncate(ANOMALIES_MAX);
     found.retain_mut(|anomaly| {
         anomaly.follow(history);
@@ -89,6 +96,16 @@ pub(super) fn detect(history: &History) -> Vec<Anomaly> {
 }
 
 impl Detector<'_> {
+    /// Empties the minutes of the service's earlier incidents.
+    fn undisturbed<T: Default>(&self, mut minutes: Vec<T>) -> Vec<T> {
+        for (at, minute) in minutes.iter_mut().enumerate() {
+            if self.history.is_active[at] && !self.is_undisturbed[at] {
+                *minute = T::default();
+            }
+        }
+        minutes
+    }
+
     fn in_service(&self, operations: &[Series<'_>]) -> Vec<Anomaly> {
         let mut found = Vec::new();
         let mut drops = Vec::new();
@@ -103,8 +120,8 @@ impl Detector<'_> {
             if series.key.name.is_empty() || Cell::sum(&line).spans < SPANS_MIN + HITS_MIN {
                 continue;
             }
-            found.extend(self.rise(&scope, Harm::Failure, &line, FAILURES_MIN));
-            found.extend(self.latency_rise(&scope, Harm::Slowness, &tallies));
+            found.extend(self.rise(&scope, Harm::Failure, &self.undisturbed(line.clone()), FAILURES_MIN));
+            found.extend(self.latency_rise(&scope, Harm::Slowness, &self.undisturbed(tallies)));
             // Requests that match no route come and go with the bots that send them.
             if series.key.is_incoming() && !conventions::is_generic_name(&series.key.name) {
                 drops.extend(self.significant_drop(&scope, &line));
@@ -113,14 +130,16 @@ impl Detector<'_> {
         // Operations that are too rare to tell alone may tell together.
         let scope = Scope::of(operations[0].key).whole_service();
         if !found.iter().any(|anomaly| anomaly.harm == Harm::Failure) {
-            found.extend(self.rise(&scope, Harm::Failure, &total, FAILURES_MIN));
+            found.extend(self.rise(&scope, Harm::Failure, &self.undisturbed(total.clone()), FAILURES_MIN));
         }
         found.extend(self.significant_drop(&scope, &total).map_or(drops, |whole| vec![whole]));
         found
     }
 
     fn significant_drop(&self, scope: &Scope, line: &[Cell]) -> Option<Anomaly> {
-        traffic_drop(self.history, scope, line).filter(|anomaly| anomaly.evidence >= self.evidence_min)
+        let is_certain =
+            |anomaly: &Anomaly| anomaly.evidence >= self.evidence_min && !self.history.lacks_latest_spans();
+        traffic_drop(self.history, scope, line).filter(is_certain)
     }
 
     /// A percentile that has passed its limit. Limits come from the older half of the history, which a leak has not reached, and
@@ -152,7 +171,7 @@ impl Detector<'_> {
             .chain(against_recent)
             .map(|point| self.anomaly_at(scope, harm, line, &point));
         // An earlier episode that is over must not stand in for one that lasts.
-        let lasts = |anomaly: &Anomaly| !anomaly.course(&line[self.history.minute_of(anomaly.since)..]).is_over;
+        let lasts = |anomaly: &Anomaly| !anomaly.has_ended(self.history, line);
         anomalies
             .filter(|anomaly| anomaly.evidence >= self.evidence_min)
             .max_by_key(|anomaly| (lasts(anomaly), anomaly.evidence.to_bits()))
@@ -198,7 +217,10 @@ impl Detector<'_> {
 
     /// `before` is the sum of the baseline's minutes, and `after` that of all later ones.
     fn is_large_rise(&self, harm: Harm, baseline: &Range<usize>, before: &Cell, after: &Cell) -> bool {
-        let minutes = self.history.active(baseline.clone());
+        let minutes = self.is_undisturbed[baseline.clone()]
+            .iter()
+            .filter(|is_usable| **is_usable)
+            .count();
         if minutes < BASELINE_MIN || before.spans < SPANS_MIN {
             return false;
         }

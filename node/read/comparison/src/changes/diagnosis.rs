@@ -244,7 +244,7 @@ impl<S: Store> Diagnoser<'_, S> {
         scans.iter_mut().filter(|_| is_sparse).for_each(Scan::skip_split_traces);
         let mut observed = observe(store, store.sample(&scans).await?, &scans).await?;
         // Traces that take longer than a block is filled are all split, so the last of them are joined after all.
-        // Counts lack the durations of failures, so those have to be too many for the sample to miss by chance.
+        // Counts lack the durations of most failures, so those have to be too many for the sample to miss by chance.
         let may_be_long = match lead.harm {
             Harm::Failure => lead.seconds_for_hits() <= lead.seen.saturating_sub(from),
             _ => lead.hit_millis >= LONG_MILLIS,
@@ -260,6 +260,7 @@ impl<S: Store> Diagnoser<'_, S> {
             scans[0] = whole.remove(0);
             observed = observe(store, store.sample(&scans).await?, &scans).await?;
         }
+        self.history.clean_baseline(lead, &mut observed.requests);
         let round = Round {
             observed,
             windows,
@@ -331,13 +332,11 @@ impl<S: Store> Diagnoser<'_, S> {
             if is_silence && self.search.is_none() {
                 scans[1].stride = Stride::every(store.step(scans[1].window, SILENCE_SPANS));
             }
-            let observed = observe(store, store.sample(&scans).await?, &scans).await?;
-            let traffic = count(
-                store,
-                &[scans[1].window, scans[0].window],
-                Some(&lead.scope.environment),
-            )
-            .await?;
+            let mut observed = observe(store, store.sample(&scans).await?, &scans).await?;
+            history.clean_baseline(lead, &mut observed.requests);
+            let environment = &lead.scope.environment;
+            let traffic = count(store, &[scans[1].window, scans[0].window], Some(environment)).await?;
+            let traffic = traffic.without(&history.disturbed(environment, None));
             let group = group.to_vec();
             let judging = store.compute(move || {
                 let is_judged = |service: &str| group.iter().any(|one| one.scope.service == service);
@@ -356,7 +355,7 @@ impl<S: Store> Diagnoser<'_, S> {
                 anomalies: group.to_vec(),
                 ..lead.symptom()
             };
-            cause.message += super::absence::SILENCE;
+            cause.mark_as_silence();
             causes.push(cause);
         }
         for cause in &mut causes {
@@ -440,29 +439,24 @@ impl Anomaly {
         };
         let [old, new, limit] = [self.usual * 100.0, self.unusual * 100.0, self.limit.unwrap_or(0.0)].map(number);
         let shares = format!("in {new} % of requests instead of {old} %{of}");
-        let (kind, message) = match self.harm {
-            Harm::Failure => (Kind::Errors, format!("{service} fails {shares}")),
-            Harm::Slowness => (Kind::Time, format!("{service} takes over {limit} ms {shares}")),
-            Harm::Lag => (Kind::Time, format!("{service} begins over {limit} ms late {shares}")),
-            Harm::Absence => {
-                let amount = if self.hit_rate >= 0.95 * self.usual {
-                    "no"
-                } else {
-                    "few"
-                };
-                (
-                    Kind::Calls,
-                    format!(
-                        "{service} gets {amount} requests{of}: traffic dropped from {} per second",
-                        number(self.usual)
-                    ),
-                )
-            }
+        let change = match self.harm {
+            Harm::Failure => format!("{service} fails"),
+            Harm::Slowness => format!("{service} takes over {limit} ms"),
+            Harm::Lag => format!("{service} begins over {limit} ms late"),
+            Harm::Absence if self.hit_rate >= 0.95 * self.usual => format!("{service} gets no requests"),
+            Harm::Absence => format!("{service} gets few requests"),
+        };
+        let message = match self.harm {
+            Harm::Absence => format!("{change}{of}: traffic dropped from {} per second", number(self.usual)),
+            _ => format!("{change} {shares}"),
         };
         Cause {
             service: service.clone(),
-            kind,
+            kind: self.harm.kind(),
             message,
+            title: self.harm.title(service),
+            summary: change + &of,
+            is_unattributed: true,
             operation,
             old: rounded(self.usual),
             new: rounded(self.unusual),

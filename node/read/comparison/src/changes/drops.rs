@@ -23,6 +23,8 @@ const LATE: u64 = 30;
 struct Candidate<'a> {
     history: &'a History,
     line: &'a [Cell],
+    /// By minute: whether it may be part of the baseline.
+    is_undisturbed: Vec<bool>,
     /// From the onset to the last minute that is judged.
     minutes: Range<usize>,
     /// Requests per second.
@@ -34,7 +36,7 @@ struct Candidate<'a> {
 
 /// An abrupt drop of steady traffic in the last hour. The caller judges its evidence.
 pub(super) fn traffic_drop(history: &History, scope: &Scope, line: &[Cell]) -> Option<Anomaly> {
-    let found = Candidate::find(history, line).filter(|found| found.was_steady() && found.is_abrupt())?;
+    let found = Candidate::find(history, scope, line).filter(|found| found.was_steady() && found.is_abrupt())?;
     Some(Anomaly {
         usual: found.rate_before,
         evidence: found.evidence(),
@@ -43,14 +45,12 @@ pub(super) fn traffic_drop(history: &History, scope: &Scope, line: &[Cell]) -> O
 }
 
 impl<'a> Candidate<'a> {
-    fn find(history: &'a History, line: &'a [Cell]) -> Option<Self> {
+    fn find(history: &'a History, scope: &Scope, line: &'a [Cell]) -> Option<Self> {
         let first = history.is_active.iter().position(|is_active| *is_active)?;
         let searched = history.end.saturating_sub(SEARCHED / SECOND)..history.end.saturating_sub(LATE);
-        let fall = Traffic::of_minutes(history.start * SECOND, line).fall(
-            &[&Default::default()],
-            first,
-            seconds_between(searched),
-        )?;
+        let disturbed = history.disturbed(&scope.environment, None);
+        let traffic = Traffic::of_minutes(history.time_of(first) * SECOND, &line[first..]).without(&disturbed);
+        let fall = traffic.fall(&[&Default::default()], 0, seconds_between(searched))?;
         let [_, fallen] = fall.sides;
         let [rate_before, rate_after] = fall.rates;
         let minutes = history.minute_of(fallen.start_unix_nanos / SECOND)
@@ -61,6 +61,7 @@ impl<'a> Candidate<'a> {
         Some(Self {
             history,
             line,
+            is_undisturbed: history.undisturbed_minutes(&disturbed),
             minutes,
             rate_before,
             rate_after,
@@ -80,7 +81,7 @@ impl<'a> Candidate<'a> {
         let per_minute = 60.0 * self.rate_before;
         let before = Vec::from_iter(
             (0..self.minutes.start)
-                .filter(|at| self.history.is_active[*at])
+                .filter(|at| self.is_undisturbed[*at])
                 .map(|at| self.line[at]),
         );
         let length = ((2.0 * SPANS_MIN * self.weight / per_minute).ceil() as usize).max(3);

@@ -65,7 +65,9 @@ pub(super) fn merge(causes: &mut Vec<Cause>) {
                     .retain(|key, place| other.confined_to.get(key) == Some(place));
                 cause.absorb(other);
             }
-            cause.message = format!("{factor} affects several services: {}", cause.message);
+            for text in [&mut cause.message, &mut cause.summary] {
+                *text = format!("{factor} affects several services: {text}");
+            }
         }
         let follows = |other: &mut Cause| {
             let is_peer = other.anomalies.iter().all(|one| one.scope.service != other.service);

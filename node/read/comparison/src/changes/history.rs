@@ -11,7 +11,9 @@ use counts::{Breakdown, Key, Plan, Series, Service, Sum, Table, Tally, bucket_na
 use model::weight::ONE;
 use serde::{Deserialize, Serialize};
 
+use super::disturbance::Disturbance;
 use super::sampling::{SCANNED_SPANS, observe};
+use super::unfinished::running_requests;
 use super::{Question, search_for};
 use crate::SECOND;
 use crate::conditions::{SERVICE, all_of, any_of, equals, is_unnamed, may_be, operation_is, service_is};
@@ -19,11 +21,14 @@ use crate::facts::{Measure, Operation};
 use crate::store::Store;
 
 /// Two earlier runs of an hourly job fit into this time.
-const RECENT: u64 = 135 * 60;
+pub(super) const RECENT: u64 = 135 * 60;
 /// Counts tell what is usual once this many minutes have requests.
 pub(super) const KNOWN_MINUTES: usize = 15;
 /// Each environment needs a sample of its own, so lags are read for those with the most messages.
 const LAG_ENVIRONMENTS_MAX: usize = 3;
+
+/// Unreadable spans of these last minutes look like a drop in traffic.
+const LATEST_MINUTES: u64 = 5;
 
 /// Up to this many services are read one by one, each from its part of the summaries.
 const SERVICES_MAX: usize = 4;
@@ -114,11 +119,44 @@ pub(super) struct History {
     pub(super) lags: Option<Table>,
     /// By minute: whether the tenant has any request.
     pub(super) is_active: Vec<bool>,
+    /// By environment: the last minute with a request.
+    pub(super) last_minutes: BTreeMap<String, usize>,
+    pub(super) disturbances: Vec<Disturbance>,
+    /// The time from which no count is missing because it could not be read.
+    pub(super) whole_from: u64,
 }
 
 impl History {
+    /// With the requests that are estimated to be still running.
     pub(super) async fn recent<S: Store>(store: &S, end: u64) -> Result<Self, S::Error> {
-        Self::read(store, end.saturating_sub(RECENT)..end, &[], true).await
+        let partial_reads = store.partial_reads();
+        let mut history = Self::read(store, end.saturating_sub(RECENT)..end, &[], true).await?;
+        if store.partial_reads() > partial_reads {
+            let partial_reads = store.partial_reads();
+            let latest = (end / 60).saturating_sub(LATEST_MINUTES);
+            store.counts(plan(latest, LATEST_MINUTES + 1, 1)).await?;
+            history.whole_from = if store.partial_reads() > partial_reads {
+                end
+            } else {
+                latest * 60
+            };
+        }
+        let completing = store.compute(move || {
+            let running = Table::from_iter(running_requests(&history));
+            history.operations.add(running);
+            history
+        });
+        completing.await
+    }
+
+    pub(super) fn lacks_latest_spans(&self) -> bool {
+        self.whole_from >= self.end
+    }
+
+    /// Whether none of the latest spans could be read, so that nothing is known of the present.
+    pub(super) fn is_blind(&self) -> bool {
+        self.lacks_latest_spans()
+            && self.active(self.minute_of(self.end.saturating_sub(60 * LATEST_MINUTES))..self.minutes()) == 0
     }
 
     /// An earlier day can only excuse an anomaly, so the counts of other rules are better than none.
@@ -172,8 +210,13 @@ impl History {
             tables.into_iter().for_each(|table| sum.add_mapped(&table, scope, Some));
             let operations = sum.finish();
             let mut is_active = vec![false; minutes];
+            let mut last_minutes = BTreeMap::<String, usize>::new();
             for series in operations.series() {
                 let (first, last) = series.seen();
+                let of_environment = last_minutes
+                    .entry(series.key.service.environment().to_owned())
+                    .or_default();
+                *of_environment = (last as usize).max(*of_environment);
                 if is_active[first as usize..=last as usize].contains(&false) {
                     series.points().for_each(|(at, _)| is_active[at as usize] = true);
                 }
@@ -185,6 +228,9 @@ impl History {
                 services,
                 lags: None,
                 is_active,
+                last_minutes,
+                disturbances: Vec::new(),
+                whole_from: 0,
             }
         });
         building.await
@@ -235,14 +281,28 @@ impl History {
             .any(|series| series.key.service.environment() != environment)
     }
 
+    /// A TraceQL condition for the spans of an environment; `None` if there is no other.
+    pub(super) fn environment_is(&self, environment: &str) -> Option<String> {
+        self.has_other_environments(environment)
+            .then(|| resource_condition(&counts::definitions::ENVIRONMENT, environment))
+    }
+
+    /// A TraceQL condition that tells a service from its namesakes, and from all other services.
+    pub(super) fn service_is(&self, scope: &Scope) -> String {
+        let is_namesake = |other: &Service| other.name() == scope.service && other.namespace() != scope.namespace;
+        let has_namesake = self.services.iter().any(is_namesake);
+        all_of([
+            service_is(&scope.service),
+            has_namesake.then(|| resource_condition(&counts::definitions::NAMESPACE, &scope.namespace)),
+            self.environment_is(&scope.environment),
+        ])
+    }
+
     /// A TraceQL search for the spans of an environment that meet a condition.
     pub(super) fn selecting(&self, environment: &str, condition: &str) -> String {
-        match self.has_other_environments(environment) {
-            true => format!(
-                "{{ {} && ({condition}) }}",
-                resource_condition(&counts::definitions::ENVIRONMENT, environment)
-            ),
-            false => format!("{{ {condition} }}"),
+        match self.environment_is(environment) {
+            Some(of_environment) => format!("{{ {of_environment} && ({condition}) }}"),
+            None => format!("{{ {condition} }}"),
         }
     }
 
@@ -320,7 +380,8 @@ pub(super) struct Cell {
     pub(super) requests: f64,
     /// The weighted share of hits, times `spans`.
     pub(super) hits: f64,
-    /// The sum of the durations of `hits`; 0 for failures.
+    /// The hits whose durations are known, and the sum of those. Counts have the durations of long failures only.
+    timed_hits: f64,
     millis: f64,
 }
 
@@ -333,21 +394,26 @@ impl Cell {
             requests: tally.weighted(),
             ..Self::default()
         };
-        let Some(limit) = limit else {
-            cell.hits = tally.failed_weight as f64 * per_weight;
-            return cell;
-        };
         let millis = &*BUCKET_MILLIS;
-        let buckets = tally.histogram.iter().rev().map(|(bucket, weight)| {
+        let timed = if limit.is_some() {
+            &tally.histogram
+        } else {
+            &tally.long_failures
+        };
+        let buckets = timed.iter().rev().map(|(bucket, weight)| {
             (
                 millis[usize::from(*bucket).min(millis.len() - 1)],
                 *weight as f64 * per_weight,
             )
         });
-        for (millis, hits) in buckets.take_while(|(millis, _)| *millis >= limit) {
-            cell.hits += hits;
+        for (millis, hits) in buckets.take_while(|(millis, _)| *millis >= limit.unwrap_or(0.0)) {
+            cell.timed_hits += hits;
             cell.millis += hits * millis;
         }
+        cell.hits = match limit {
+            Some(_) => cell.timed_hits,
+            None => tally.failed_weight as f64 * per_weight,
+        };
         cell
     }
 
@@ -355,6 +421,7 @@ impl Cell {
         self.spans += other.spans;
         self.requests += other.requests;
         self.hits += other.hits;
+        self.timed_hits += other.timed_hits;
         self.millis += other.millis;
     }
 
@@ -373,9 +440,12 @@ impl Cell {
         (self.hits + 0.5) / (self.spans + 1.0)
     }
 
-    /// The mean duration of the hits.
+    /// The mean duration of the hits; 0 if few of them have a known one.
     pub(super) fn hit_millis(&self) -> f64 {
-        self.millis / self.hits.max(1e-9)
+        match 4.0 * self.timed_hits > self.hits {
+            true => self.millis / self.timed_hits,
+            false => 0.0,
+        }
     }
 
     /// The natural logarithm of the likelihood of its hits at this share, but for a constant.

@@ -7,14 +7,20 @@ use std::mem::take;
 
 use serde::{Deserialize, Serialize};
 
+use super::BASELINE;
 use super::anomaly::{Anomaly, Harm};
 use super::answer::{Cause, Symptom};
 use super::chart::Chart;
 use super::detection::ANOMALIES_MAX;
 use super::diagnosis::TOGETHER;
-use super::history::History;
+use super::disturbance::Disturbance;
+use super::history::{History, Scope};
+use super::impact::{Impact, Measurement, Suffering};
+use super::rollouts::{Rollout, rollouts};
+use crate::SECOND;
 use crate::answer::Kind;
 use crate::findings::number;
+use crate::store::Store;
 
 /// An incident stays open this long after its last harm, and longer once it has come back.
 const HELD: [u64; 2] = [230, 900];
@@ -24,6 +30,7 @@ const OPEN_MAX: u64 = 24 * 3_600;
 /// The same fault is a new incident when it spreads to this many times the requests.
 const SPREAD: f64 = 5.0;
 const MESSAGE_BYTES_MAX: usize = 500;
+const ROLLOUTS_MAX: usize = 10;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -32,7 +39,13 @@ pub struct Incident {
     #[serde(flatten)]
     pub cause: Cause,
     pub is_open: bool,
+    /// The sum of the charts of the services that `measured` counts.
     pub chart: Chart,
+    pub measured: Impact,
+    /// Of the service with the cause, or of the one that calls it.
+    pub rollouts: Vec<Rollout>,
+    /// Whether its harm had ended when `rollouts` were read; `None` before that.
+    had_ended_at_rollouts: Option<bool>,
     pub(super) has_relapsed: bool,
     /// Whether it only stands in for causes whose traces could not be read yet.
     pub(super) is_unexplained: bool,
@@ -47,9 +60,9 @@ pub struct Incident {
     impact: f64,
 }
 
-/// The requests that an incident affects.
+/// The requests that an incident affects at present.
 #[derive(Debug, Clone, Copy)]
-pub struct Impact {
+pub struct PresentImpact {
     pub per_second: f64,
     /// Their share of the requests to the affected operations.
     pub share: f64,
@@ -57,14 +70,17 @@ pub struct Impact {
 
 impl Incident {
     pub(super) fn of(mut cause: Cause, now: u64) -> Self {
-        cause
-            .message
-            .truncate(cause.message.floor_char_boundary(MESSAGE_BYTES_MAX));
+        for text in [&mut cause.message, &mut cause.summary, &mut cause.title] {
+            text.truncate(text.floor_char_boundary(MESSAGE_BYTES_MAX));
+        }
         cause.anomalies.iter_mut().for_each(|anomaly| anomaly.diagnosed = now);
         (cause.since, cause.hits, cause.clue) = (cause.since.min(now), Default::default(), None);
         Self {
             is_open: true,
             chart: Chart::default(),
+            measured: Impact::default(),
+            rollouts: Vec::new(),
+            had_ended_at_rollouts: None,
             has_relapsed: false,
             is_unexplained: false,
             seen: cause.until.unwrap_or(now),
@@ -78,50 +94,144 @@ impl Incident {
         }
     }
 
-    /// The anomalies nearest to the cause. Those of callers may outlast it for other reasons, and count the same requests again.
-    pub(super) fn nearest(&self) -> Vec<&Anomaly> {
-        let distance = |one: &Anomaly| match self.witnesses.contains(&one.scope.service) {
+    /// The number of services between an anomaly and the cause.
+    fn distance(&self, anomaly: &Anomaly) -> usize {
+        let service = &anomaly.scope.service;
+        match self.witnesses.contains(service) {
             true => 0,
             false => self
                 .cause
                 .path
                 .iter()
                 .rev()
-                .position(|service| *service == one.scope.service)
+                .position(|name| name == service)
                 .unwrap_or(usize::MAX),
-        };
-        let least = self.anomalies.iter().map(distance).min();
-        Vec::from_iter(self.anomalies.iter().filter(|one| Some(distance(one)) == least))
+        }
     }
 
-    /// The nearest anomalies, without those that count the same requests again.
-    fn distinct(&self) -> Vec<&Anomaly> {
-        let mut worst = self.nearest();
-        worst.sort_by(|a, b| a.scope.cmp(&b.scope).then(b.hit_rate.total_cmp(&a.hit_rate)));
-        worst.dedup_by(|one, kept| kept.scope == one.scope || kept.scope == one.scope.whole_service());
-        worst
+    /// The anomalies nearest to the cause. Those of callers may outlast it for other reasons, and count the same requests again.
+    pub(super) fn nearest(&self) -> Vec<&Anomaly> {
+        let least = self.anomalies.iter().map(|one| self.distance(one)).min();
+        Vec::from_iter(self.anomalies.iter().filter(|one| Some(self.distance(one)) == least))
+    }
+
+    /// Of the harms of some anomalies, the one that the cause describes best.
+    fn main_harm(&self, anomalies: &[&Anomaly]) -> Option<Harm> {
+        let fits = |harm: Harm| match self.cause.kind {
+            _ if self.is_absence => harm == Harm::Absence,
+            Kind::Errors => harm == Harm::Failure,
+            _ => matches!(harm, Harm::Slowness | Harm::Lag),
+        };
+        anomalies
+            .iter()
+            .map(|one| one.harm)
+            .min_by_key(|harm| (!fits(*harm), *harm))
+    }
+
+    /// Its anomalies by service, the counted services first, and then by their distance.
+    fn by_service(&self) -> Vec<Suffering<'_>> {
+        let nearest = self.nearest();
+        let counted_harm = self.main_harm(&nearest);
+        let mut all = Vec::from_iter(&self.anomalies);
+        all.sort_by_cached_key(|one| (self.distance(one), one.scope.clone()));
+        let mut services = Vec::new();
+        for anomalies in all.chunk_by(|one, next| one.scope.whole_service() == next.scope.whole_service()) {
+            let harm = self.main_harm(anomalies);
+            let mut anomalies = Vec::from_iter(anomalies.iter().copied().filter(|one| Some(one.harm) == harm));
+            anomalies.dedup_by(|one, kept| kept.scope == one.scope || kept.scope == one.scope.whole_service());
+            services.push(Suffering {
+                is_counted: harm == counted_harm && self.distance(anomalies[0]) == self.distance(nearest[0]),
+                anomalies,
+            });
+        }
+        services.sort_by_key(|service| !service.is_counted);
+        services
+    }
+
+    /// The anomalies that date its end. Requests that stayed away because of other harm return some time after it.
+    fn dating(&self) -> Vec<&Anomaly> {
+        let mut nearest = self.nearest();
+        let is_absence = self.main_harm(&nearest) == Some(Harm::Absence);
+        nearest.retain(|one| (one.harm == Harm::Absence) == is_absence);
+        nearest
+    }
+
+    /// Whether its harm is over. An open incident is then only held in case it comes back.
+    pub fn has_ended(&self) -> bool {
+        let dating = self.dating();
+        !self.is_open || (!dating.is_empty() && dating.iter().all(|one| one.is_over))
     }
 
     /// Its impact in the last five minutes.
-    pub fn present_impact(&self) -> Impact {
-        let anomalies = self.distinct();
+    pub fn present_impact(&self) -> PresentImpact {
+        let services = self.by_service();
+        let counted = services.iter().filter(|service| service.is_counted);
+        let anomalies = Vec::from_iter(counted.flat_map(|service| &service.anomalies));
         let per_second = anomalies.iter().fold(0.0, |sum, one| sum + one.hit_rate);
         let all: f64 = anomalies.iter().map(|one| one.request_rate).sum();
-        Impact {
+        PresentImpact {
             per_second,
             share: if all > 0.0 { per_second / all } else { 0.0 },
         }
     }
 
-    pub(super) fn extend_chart(&mut self, history: &History) {
-        let mut chart = take(&mut self.chart);
-        chart.extend(history, self.cause.since, &self.distinct());
-        self.chart = chart;
+    /// Counts its impact. Reads of `store` that fail only make that an estimate.
+    pub(super) async fn measure<S: Store>(&mut self, store: &S, history: &History) {
+        let Some(end) = self.dating().iter().map(|one| one.seen).max() else {
+            return;
+        };
+        let mut impact = take(&mut self.measured);
+        let measurement = Measurement {
+            store,
+            history,
+            services: self.by_service(),
+            time: self.cause.since..end,
+            has_ended: self.has_ended(),
+        };
+        impact.measure(&measurement, &self.chart).await;
+        self.chart = Chart::sum(impact.counted().map(|service| &service.chart));
+        self.measured = impact;
+    }
+
+    /// Reads the releases before its onset when it opens, and those since when its harm ends. A failed read is repeated.
+    pub(super) async fn add_rollouts<S: Store>(&mut self, store: &S, history: &History) {
+        let has_ended = Some(self.has_ended());
+        let Some(nearest) = self.nearest().first().map(|one| one.scope.clone()) else {
+            return;
+        };
+        if self.had_ended_at_rollouts == has_ended {
+            return;
+        }
+        let own = Scope {
+            namespace: self.cause.namespace.clone(),
+            service: self.cause.service.clone(),
+            ..nearest.clone()
+        };
+        let sends_spans = history.services.iter().any(|service| service.name() == own.service);
+        let time = self.cause.since.saturating_sub(BASELINE / SECOND).max(history.start)..history.end;
+        if let Ok(found) = rollouts(store, if sends_spans { &own } else { &nearest }, time).await {
+            self.rollouts.extend(found);
+            self.rollouts.sort();
+            self.rollouts.dedup();
+            self.rollouts.truncate(ROLLOUTS_MAX);
+            self.had_ended_at_rollouts = has_ended;
+        }
+    }
+
+    /// `None` while its harm lasts.
+    pub(super) fn disturbance(&self) -> Option<Disturbance> {
+        let harmed = self.anomalies.iter().filter(|one| one.harm != Harm::Absence);
+        self.has_ended().then(|| Disturbance {
+            environment: self.cause.environment.clone(),
+            services: harmed.map(|one| one.scope.service.clone()).collect(),
+            time: self.cause.since / 60 * 60..self.seen.next_multiple_of(60),
+        })
     }
 
     pub(super) fn scrub(&mut self) {
         self.cause.scrub();
         self.error.clear();
+        self.rollouts.clear();
     }
 
     /// Takes an anomaly of another operation of its service, whose traces then need not be read.
@@ -218,7 +328,7 @@ impl Incident {
     /// Its cause for an answer, with the present harm once the message is no longer new.
     pub(super) fn present_cause(&self, now: u64) -> Cause {
         let nearest = self.nearest();
-        let is_over = !self.is_open || (!nearest.is_empty() && nearest.iter().all(|one| one.is_over));
+        let is_over = self.has_ended();
         let mut cause = Cause {
             until: is_over.then_some(self.seen),
             anomalies: self.anomalies.clone(),

@@ -26,6 +26,7 @@ use super::causes::CAUSES_MAX;
 use super::detection::detect;
 use super::diagnosis::{Diagnoser, TOGETHER};
 use super::history::History;
+use super::pending::pending_changes;
 use super::sampling::{SCANNED_SPANS, add_details, count, observe, sample};
 use super::seasonality::EarlierDays;
 use super::traffic::{STEP, Traffic};
@@ -203,6 +204,7 @@ impl Question {
                 .chain(harmless.map(|cause| cause.into_note(""))),
         );
         changes.add_counted(counted.causes);
+        changes.pending = counted.pending;
         if changes.causes.is_empty() {
             Box::pin(add_absences(store, absences, &mut changes)).await;
             changes.start = changes.causes.first().map_or(changes.start, |cause| cause.since);
@@ -292,7 +294,7 @@ impl Question {
         watch: Watch,
         purpose: Purpose,
     ) -> Result<Findings, S::Error> {
-        let history = &Arc::new(history);
+        let history = &watch.with_disturbances(history);
         let search = self.search.as_deref();
         if !self.is_by_service() {
             let shared = Arc::clone(history);
@@ -300,6 +302,7 @@ impl Question {
             let found = Diagnoser { store, history, search }.diagnose(anomalies).await?;
             return Ok(Findings {
                 causes: found.causes,
+                pending: Vec::new(),
                 notes: Vec::new(),
             });
         }
@@ -311,9 +314,9 @@ impl Question {
                     .iter()
                     .any(|service| concerns(service) && matches::<S>(search, service))
             };
-            found
-                .causes
-                .retain(|cause| is_asked(&|service| cause.concerns(service)));
+            for causes in [&mut found.causes, &mut found.pending] {
+                causes.retain(|cause| is_asked(&|service| cause.concerns(service)));
+            }
             found
                 .notes
                 .retain(|note| is_asked(&|service| service.name() == note.service));
@@ -343,6 +346,14 @@ impl Question {
                 && may_concern::<S>(search, one, history)
                 && history.knows_time_before(one.since)
         });
+        let is_young = |one: &&Anomaly| !one.is_serious && one.is_present(history.end) && one.harm != Harm::Absence;
+        changes.pending = pending_changes(history, anomalies.iter().filter(is_young).cloned().collect());
+        if let Some(search) = search {
+            let asked = Vec::from_iter(history.services.iter().filter(|service| matches::<S>(search, service)));
+            changes
+                .pending
+                .retain(|change| asked.iter().any(|service| change.concerns(service)));
+        }
         let mut found = Diagnoser { store, history, search }.diagnose(anomalies).await?;
         found.causes.append(&mut found.unexplained);
         found.causes.retain(|cause| !cause.is_among(&changes.causes));

@@ -86,6 +86,15 @@ impl Changes {
                 message: cause.message.clone(),
             };
         }
+        if let Some(change) = self.pending.first().filter(|_| self.causes.is_empty()) {
+            self.result = Outcome {
+                verdict: Verdict::Inconclusive,
+                message: format!(
+                    "a change is pending: {}; it is too early to tell whether it lasts",
+                    change.message
+                ),
+            };
+        }
         if let Some(note) = self
             .notes
             .iter()
@@ -141,6 +150,7 @@ impl Cause {
             for message in messages.chain([&mut self.message]) {
                 *message = message.replacen(&format!(": {}", self.error), &format!(": {example}"), 1);
             }
+            self.error_message = Some(example);
         }
         let more = [
             details

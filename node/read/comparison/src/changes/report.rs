@@ -1,4 +1,4 @@
-//! Words the causes, each with its time, place, way to the users and effects.
+//! Makes the causes of an answer, each with its time, place, way to the users and effects.
 
 use super::fallout::{hits, silent_pods};
 use super::{Observed, Windows};
@@ -7,9 +7,11 @@ use std::collections::BTreeMap;
 use hashbrown::HashMap;
 
 use super::answer::{Cause, Note, NoteKind, Symptom};
-use super::causes::{Evidence, Suspect, is_saving, longest_lag};
+use super::causes::{Suspect, is_saving};
 use super::onset::Timeline;
+use super::wording::Wording;
 use crate::answer::{Sides, rounded};
+use crate::conditions::{all_of, operation_is, service_is};
 use crate::details::Clue;
 use crate::differences::Rules;
 use crate::facts::{Measure, Request, Requests};
@@ -130,7 +132,13 @@ fn cause(observed: &Observed, suspect: &Suspect<'_>, windows: Windows, rules: &R
         (Measure::Error, _) if is_confined(lead.service) => lead.service,
         _ => suspect.service,
     };
-    let (mut place, (mut message, values)) = (place_in(service), message(requests, lead, service));
+    let mut place = place_in(service);
+    let Wording {
+        title,
+        summary,
+        mut message,
+        values,
+    } = Wording::of(requests, lead, service);
     // Slow links to several services have a machine or a zone in common, but no pod.
     let others = suspect
         .evidence
@@ -200,6 +208,7 @@ fn cause(observed: &Observed, suspect: &Suspect<'_>, windows: Windows, rules: &R
     let database = lead.other.filter(|peer| observed.peers.is_database(peer));
     let explained = Vec::from_iter(others.clone().chain([effect]));
     let release = observed.releases.behind(requests, service, effect, course.since);
+    let error = Some(effect.fact.detail()).filter(|error| effect.measure == Measure::Error && !error.is_empty());
     Cause {
         witnesses: suspect
             .evidence
@@ -220,6 +229,9 @@ fn cause(observed: &Observed, suspect: &Suspect<'_>, windows: Windows, rules: &R
         service: service.to_owned(),
         kind: finding.kind,
         message,
+        title,
+        summary,
+        error_message: error.map(str::to_owned),
         operation: finding.operation,
         old,
         new,
@@ -228,20 +240,35 @@ fn cause(observed: &Observed, suspect: &Suspect<'_>, windows: Windows, rules: &R
         confined_to: place.places,
         path: path(requests, effect, service),
         confidence: finding.confidence,
-        filter: finding.filter,
+        filter: slow_requests(effect).unwrap_or(finding.filter),
         requests: finding.requests,
         traces: examples(requests, effect, finding.traces),
         effects: others.take(EFFECTS_MAX).map(|effect| symptom(effect, rules)).collect(),
         release,
         clue: Some(Clue::of(effect).with_load([windows.old, during].map(load))),
-        error: Some(effect.fact.detail())
-            .filter(|_| effect.measure == Measure::Error)
-            .unwrap_or_default()
-            .to_owned(),
+        error: error.unwrap_or_default().to_owned(),
         impact: suspect.impact,
         course,
         ..Cause::default()
     }
+}
+
+/// A condition for the requests that added calls or time have made longer. The names of their spans would not do, because other
+/// endpoints and healthy requests have those too.
+fn slow_requests(effect: &Effect<'_>) -> Option<String> {
+    if !matches!(effect.measure, Measure::Calls | Measure::Time | Measure::Own) {
+        return None;
+    }
+    let table = effect.difference.table;
+    let shortest = effect.hits.iter().map(|at| table.durations[*at]).reduce(f32::min)?;
+    let [usual, _] = effect.durations;
+    // The margin covers the rounding of a duration.
+    let millis = (f64::from(shortest) * 0.999).floor();
+    Some(all_of([
+        service_is(&table.operation.service),
+        operation_is(&table.operation.name),
+        (millis > usual).then(|| format!("duration >= {millis}ms")),
+    ]))
 }
 
 /// The typical affected trace, and a typical earlier one of the same endpoint.
@@ -282,79 +309,6 @@ fn examples(requests: &Requests, effect: &Effect<'_>, typical: Sides<String>) ->
             .map_or(typical.old, |row| row.trace.to_string()),
         new: affected.trace.to_string(),
     }
-}
-
-/// The message, and its numbers if they are not those of the effect.
-fn message(requests: &Requests, lead: &Evidence<'_>, service: &str) -> (String, Option<[f64; 2]>) {
-    let (effect, own) = (lead.effect, lead.service);
-    let (fact, operation) = (effect.fact, short(&effect.difference.table.operation.name));
-    let (span, [old, new]) = (short(fact.name()), [effect.old, effect.new].map(number));
-    let percents = [effect.old, effect.new].map(|share| number(share * 100.0));
-    let shares = format!("{} % of requests instead of {} %", percents[1], percents[0]);
-    let reason = match fact.detail().is_empty() {
-        true => String::new(),
-        false => format!(": {}", fact.detail()),
-    };
-    if let Some([timeout, usual]) = lead.timeout.map(|millis| millis.map(number)) {
-        let calls = format!("calls to {}, which usually take {usual} ms", fact.peer());
-        return (
-            format!("{own} has a new timeout of {timeout} ms for {calls}; they fail in {shares}{reason}"),
-            None,
-        );
-    }
-    let message = match effect.measure {
-        Measure::Lag => {
-            let millis = [effect.old, longest_lag(requests, effect)];
-            let ([old, new], queue) = (
-                millis.map(|millis| number(millis / 1e3)),
-                format!("the queue {}", fact.detail()),
-            );
-            let message = format!(
-                "messages wait up to {new} s instead of {old} in {} before {service} begins {operation}",
-                queue.trim_end()
-            );
-            return (message, Some(millis));
-        }
-        Measure::Transit if lead.is_queueing => {
-            let [caller, _] = effect.link("");
-            format!("{service} is busy: calls from {caller} wait {new} ms instead of {old} before it begins them")
-        }
-        Measure::Transit if own == service => {
-            let [caller, _] = effect.link("");
-            format!("calls from {caller} to {service} spend {new} ms on the way instead of {old}")
-        }
-        Measure::Transit => format!("calls from {service} to {own} spend {new} ms on the way instead of {old}"),
-        Measure::Time if own != service => format!("{service} takes {new} ms instead of {old} for {span} of {own}"),
-        Measure::Time | Measure::Own => {
-            let [before, after] = effect.durations.map(number);
-            let mut message = format!("{service} takes {after} ms instead of {before} for {operation}");
-            if effect.measure == Measure::Time && span != operation {
-                message += &format!(" ({new} ms in {span})");
-            }
-            return (message, Some(effect.durations));
-        }
-        Measure::Error => match lead.other.filter(|peer| *peer != own) {
-            Some(peer) => format!("calls from {own} to {peer} fail in {shares}{reason}"),
-            None => format!("{service} fails in {shares} for {operation}{reason}"),
-        },
-        Measure::Steps => format!("{service} calls a model {new} times instead of {old} for {operation}"),
-        Measure::Tokens => format!(
-            "{service} uses {new} {} tokens instead of {old} for {operation}",
-            fact.detail()
-        ),
-        Measure::Calls => {
-            let [before, after] = effect.durations.map(number);
-            let (span, calls) = (effect.span(), if effect.new == 1.0 { "call" } else { "calls" });
-            format!(
-                "{service} makes {new} {calls} of {span} instead of {old} for {operation}, and takes {after} ms instead of {before}"
-            )
-        }
-        _ => format!(
-            "{service} no longer calls {} for {operation}: missing in {shares}",
-            effect.span()
-        ),
-    };
-    (message, None)
 }
 
 fn symptom(effect: &Effect<'_>, rules: &Rules<'_>) -> Symptom {

@@ -91,15 +91,20 @@ impl<'a> Spike<'a> {
             .into_iter()
             .filter(|then| then.end + SHIFT <= since);
         let is_hourly = |then: &Range<u64>| (since - then.start + HOURLY_SHIFT) % HOUR <= 2 * HOURLY_SHIFT;
-        separate
-            .map(|then| {
-                if is_hourly(&then) {
-                    PERIODIC_SCORE
-                } else {
-                    IRREGULAR_SCORE
-                }
-            })
-            .sum()
+        let scope = &self.anomaly.scope;
+        let incidents = today.disturbed(&scope.environment, Some(&scope.service));
+        let was_incident = |then: &Range<u64>| {
+            incidents
+                .iter()
+                .any(|time| time.start < then.end && then.start < time.end)
+        };
+        let score = |then: Range<u64>| match is_hourly(&then) {
+            true => PERIODIC_SCORE,
+            // Two faults do not make a third one usual.
+            false if self.is_outage() && was_incident(&then) => 0,
+            false => IRREGULAR_SCORE,
+        };
+        separate.map(score).sum()
     }
 
     fn occurred_on(&self, day: &History, age: u64) -> bool {

@@ -1,6 +1,7 @@
 //! The number of requests to each operation over time, and the moment at which it falls.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use query::source::TimeRange;
 
@@ -18,11 +19,13 @@ const LEFT: f64 = 0.2;
 /// Requests were steady if no part of the baseline had less than this share of the mean.
 pub(super) const STEADY: f64 = 0.3;
 /// This many sampled requests have to be missing, for at least this long, after a baseline of at least that long.
-const MISSING_MIN: f64 = 25.0;
+pub(super) const MISSING_MIN: f64 = 25.0;
 const FALLEN_MIN: u64 = 20 * SECOND;
 const BASELINE_MIN: u64 = 30 * SECOND;
 /// A pause in the baseline counts from this length on, however long the requests have been missing now.
 const PAUSE: u64 = 5 * MINUTE;
+/// Steady requests may have had one pause of up to this part of their baseline, such as a restart. Jobs have more or longer ones.
+const PAUSED_MAX: f64 = 0.2;
 
 /// Service and span name.
 pub(super) type Key = (String, String);
@@ -150,6 +153,17 @@ impl Traffic {
         self
     }
 
+    /// Leaves out the steps that begin in these unix seconds.
+    pub(super) fn without(mut self, times: &[Range<u64>]) -> Self {
+        let is_kept = |start: &u64| !times.iter().any(|time| time.contains(&(start / SECOND)));
+        for values in self.counts.values_mut().chain([&mut self.weights]) {
+            let mut starts = self.starts.iter();
+            values.retain(|_| starts.next().is_some_and(is_kept));
+        }
+        self.starts.retain(is_kept);
+        self
+    }
+
     /// By position: the requests to these operations in all earlier steps.
     fn sums(&self, keys: &[&Key]) -> Vec<f64> {
         let counts = Vec::from_iter(keys.iter().filter_map(|key| self.counts.get(*key)));
@@ -226,8 +240,12 @@ impl Traffic {
         let weight = self.weights[onset - 1].max(self.weights[end - 1]);
         let enough = (MISSING_MIN * weight / before).ceil() as usize;
         let slice = enough.max(((end - onset) / 3).min(self.steps(PAUSE))).max(3);
-        let was_steady =
-            (from..=onset.checked_sub(slice)?.max(from)).all(|at| mean(at, onset.min(at + slice)) >= before * STEADY);
+        let slices = from..=onset.checked_sub(slice)?.max(from);
+        let mut pauses = slices.filter(|at| mean(*at, onset.min(at + slice)) < before * STEADY);
+        let paused = pauses
+            .next()
+            .map_or(0, |first| pauses.next_back().unwrap_or(first) + slice - first);
+        let was_steady = paused as f64 <= PAUSED_MAX * (onset - from) as f64;
         let lately = end
             .checked_sub(enough.max(self.steps(FALLEN_MIN)))
             .filter(|lately| *lately >= onset)?;

@@ -1,7 +1,7 @@
 //! The incidents of one tenant, for alerts: one for each cause while it lasts, with labels that stay the same.
 //!
 //! ```text
-//! counts ─► new anomaly ─► serious ─► not seasonal ─► cause in its traces ─► joins an incident, or opens one
+//! counts ─► new anomaly ─► pending ─► serious ─► not seasonal ─► cause in its traces ─► joins an incident, or opens one
 //!        └► anomalies of incidents ─► over for a while ─► closed ─► forgotten, or opened again by the same cause
 //! ```
 //! Traces are read once for each anomaly. From then on its counts alone tell whether it lasts, and how many requests it hits.
@@ -17,11 +17,13 @@ use serde::{Deserialize, Serialize};
 
 use super::anomaly::{Anomaly, Harm};
 use super::answer::{Findings, Note, NoteKind};
-use super::detection::{ANOMALIES_MAX, detect};
+use super::detection::{ANOMALIES_MAX, BASELINE_MIN, detect};
 use super::diagnosis::{Diagnoser, Diagnosis, TOGETHER};
-use super::history::History;
+use super::disturbance::Disturbance;
+use super::history::{History, RECENT};
 use super::incident::Incident;
 use super::inquiry::may_concern;
+use super::pending::pending_changes;
 use super::ranking::NOTES_MAX;
 use super::sampling::SCANNED_SPANS;
 use super::{SEARCHED, seconds_between};
@@ -30,6 +32,8 @@ use crate::store::Store;
 
 /// The onset of a silence has to stay in place for this long. It moves on if spans are only always late.
 const CONFIRMED: u64 = 120;
+/// It is pending once the onset has stayed in place for this long.
+const NOTICED: u64 = 50;
 const ONSET_ERROR: u64 = 20;
 /// The traces of a dismissed anomaly are read again after a quarter of its age, or after this time.
 const DISMISSED_MAX: u64 = 300;
@@ -41,6 +45,7 @@ const SMALL_SPANS_PER_MINUTE: u64 = 6_000;
 /// A watch that was not advanced for this long says nothing about the present.
 const STALE: u64 = 600;
 const INCIDENTS_MAX: usize = 10;
+const DISTURBANCES_MAX: usize = 100;
 
 /// The state between two runs of detection. It equals the default while there is nothing to remember.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -53,6 +58,28 @@ pub struct Watch {
     silences: Vec<Anomaly>,
     /// On the dismissed anomalies.
     notes: Vec<Note>,
+    /// The changes that may open an incident. They are found anew in each run, and version 0.4 ignores them.
+    pending: Vec<Incident>,
+    disturbances: Vec<Disturbance>,
+}
+
+/// The result of a run of detection.
+#[derive(Debug, Default)]
+pub struct Run {
+    pub watch: Watch,
+    /// Whether the tenant has had requests for long enough that a change would be found.
+    pub has_baseline: bool,
+    /// Whether none of the latest spans could be read. The watch is then as it was.
+    pub is_blind: bool,
+}
+
+/// The text that is removed from an incident.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Removal {
+    /// All that was taken from single traces. The message stays, because it is a label of the alert.
+    Details,
+    /// All but the names of services.
+    All,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -69,12 +96,23 @@ impl Watch {
         Vec::from_iter(self.incidents.iter().filter(|incident| incident.is_open).cloned())
     }
 
+    pub fn pending(&self) -> &[Incident] {
+        &self.pending
+    }
+
     /// The state at this time. `store` has the recent counts, and `traces` is read for everything else: it may fail, or run out of time.
     ///
     /// Errors: those of `store`.
-    pub async fn advance<S: Store>(self, store: &S, traces: &S, now_unix_nanos: u64) -> Result<Self, S::Error> {
+    pub async fn advance<S: Store>(self, store: &S, traces: &S, now_unix_nanos: u64) -> Result<Run, S::Error> {
         let now = now_unix_nanos / SECOND;
         let mut history = History::recent(store, now).await?;
+        if history.is_blind() {
+            return Ok(Run {
+                watch: self,
+                has_baseline: false,
+                is_blind: true,
+            });
+        }
         // Turns follow the clock, since a healthy tenant has no state.
         let is_small = history.operations.cell_count() < SMALL_CELLS
             && history.spans_per_active_minute() < SMALL_SPANS_PER_MINUTE
@@ -82,31 +120,54 @@ impl Watch {
         if is_small || now % LAGS_EVERY < 30 {
             history.add_lags(traces).await.ok();
         }
-        let history = Arc::new(history);
+        let history = self.with_disturbances(history);
+        let was_open = Vec::from_iter(self.open_incidents().into_iter().map(|incident| incident.cause.since));
         let mut watch = self.step(traces, &history, Purpose::Alert, None).await?;
-        for incident in watch.incidents.iter_mut().filter(|incident| incident.is_open) {
-            incident.extend_chart(&history);
+        for incident in &mut watch.incidents {
+            if incident.is_open || was_open.contains(&incident.cause.since) {
+                incident.measure(traces, &history).await;
+                incident.add_rollouts(traces, &history).await;
+            }
         }
-        let is_empty = watch.incidents.is_empty() && watch.dismissed.is_empty() && watch.silences.is_empty();
-        watch.advanced = if is_empty { 0 } else { now };
-        Ok(watch)
+        for change in &mut watch.pending {
+            change.measure(traces, &history).await;
+        }
+        watch.note_disturbances(now);
+        let is_quiet = [&watch.incidents, &watch.pending]
+            .iter()
+            .all(|incidents| incidents.is_empty())
+            && watch.dismissed.is_empty()
+            && watch.silences.is_empty();
+        watch.advanced = if is_quiet { 0 } else { now };
+        Ok(Run {
+            watch,
+            has_baseline: history.active(0..history.minutes()) > BASELINE_MIN,
+            is_blind: false,
+        })
     }
 
-    /// For a tenant that erases traces: drops all that was taken from single traces, but for the messages of open incidents.
-    #[must_use]
-    pub fn without_details(mut self) -> Self {
-        self.notes.clear();
-        self.incidents.retain(|incident| incident.is_open);
-        for Incident { cause, .. } in &mut self.incidents {
-            (cause.effects, cause.inputs, cause.statement, cause.traces) =
-                (Vec::new(), [].into(), None, Default::default());
-        }
-        self
+    pub(super) fn with_disturbances(&self, mut history: History) -> Arc<History> {
+        history.disturbances.clone_from(&self.disturbances);
+        Arc::new(history)
     }
 
-    /// Whether it was last advanced before this time, or is empty.
+    fn note_disturbances(&mut self, now: u64) {
+        for new in self.incidents.iter().filter_map(Incident::disturbance) {
+            let is_earlier_form = |known: &Disturbance| {
+                let has_same_start = known.environment == new.environment && known.time.start == new.time.start;
+                has_same_start && known.services.is_subset(&new.services)
+            };
+            self.disturbances.retain(|known| !is_earlier_form(known));
+            self.disturbances.push(new);
+        }
+        self.disturbances.retain(|known| now < known.time.end + RECENT);
+        self.disturbances.sort_by_key(|known| std::cmp::Reverse(known.time.end));
+        self.disturbances.truncate(DISTURBANCES_MAX);
+    }
+
+    /// Whether it has findings, and was last advanced before this time.
     pub fn is_older_than(&self, time: u64) -> bool {
-        self.advanced < time
+        (1..time).contains(&self.advanced)
     }
 
     /// The open incidents, and those that may still open again.
@@ -114,16 +175,27 @@ impl Watch {
         &self.incidents
     }
 
-    /// Drops the text that was taken from spans of before this time. An open incident stays, with a plain message.
-    pub fn scrub_before(&mut self, time: u64) {
-        self.notes.retain(|note| note.since >= time);
-        self.dismissed.retain(|anomaly| anomaly.seen >= time);
-        self.incidents
-            .retain(|incident| incident.is_open || incident.cause.since >= time);
-        self.incidents
-            .iter_mut()
-            .filter(|incident| incident.cause.since < time)
-            .for_each(Incident::scrub);
+    /// Forgets the pending changes if detection has not run for a while.
+    pub fn expire_pending(&mut self, now: u64) {
+        if self.advanced.abs_diff(now) >= STALE {
+            self.pending.clear();
+        }
+    }
+
+    /// Removes text that was taken from spans. `removal` gets the time of those spans. An open incident stays in any case.
+    pub fn scrub(&mut self, removal: impl Fn(std::ops::Range<u64>) -> Option<Removal>) {
+        let advanced = self.advanced;
+        self.notes.retain(|note| removal(note.since..advanced).is_none());
+        self.dismissed
+            .retain(|anomaly| removal(anomaly.since..anomaly.seen) != Some(Removal::All));
+        self.incidents.retain_mut(|incident| {
+            match removal(incident.cause.since..incident.seen) {
+                None => return true,
+                Some(Removal::Details) => incident.cause.remove_details(),
+                Some(Removal::All) => incident.scrub(),
+            }
+            incident.is_open
+        });
     }
 
     /// The part of it that tells of this time.
@@ -134,6 +206,7 @@ impl Watch {
             Self::default()
         };
         watch.incidents.retain(|incident| incident.cause.since <= time);
+        watch.pending.retain(|change| change.cause.since <= time);
         watch.notes.retain(|note| note.since <= time);
         watch
     }
@@ -151,21 +224,51 @@ impl Watch {
             self.incidents.retain_mut(|incident| incident.follow(&shared));
             // Traces of a large store take seconds to read, so an answer leaves that to the next run of detection.
             if purpose == Purpose::AnswerOfLargeStore && self.is_current(now) {
-                return (self, Vec::new());
+                return (self, None);
             }
             let mut anomalies = self.new_anomalies(&shared, purpose);
             anomalies.retain(|new| !self.incidents.iter_mut().any(|incident| incident.adopts(new, now)));
-            (self, anomalies)
+            (self, Some(anomalies))
         });
-        let (mut watch, mut anomalies) = detecting.await?;
+        let (mut watch, anomalies) = detecting.await?;
+        let Some(mut anomalies) = anomalies else {
+            return Ok(watch);
+        };
         anomalies.retain(|one| may_concern::<S>(search, one, history));
         let diagnoser = Diagnoser {
             store,
             history,
             search: None,
         };
-        watch.record(diagnoser.diagnose(anomalies).await?, now);
+        let is_current = purpose == Purpose::Alert || watch.is_current(now);
+        watch.record(diagnoser.diagnose(anomalies.clone()).await?, now);
+        anomalies.retain(|one| watch.is_pending(one, now, is_current));
+        watch.set_pending(history, anomalies);
         Ok(watch)
+    }
+
+    /// `is_current` is whether detection runs regularly, so that it can tell a silence from spans that are always late.
+    fn is_pending(&self, anomaly: &Anomaly, now: u64, is_current: bool) -> bool {
+        let open = self.incidents.iter().filter(|incident| incident.is_open);
+        let mut judged = open.flat_map(|incident| &incident.anomalies).chain(&self.dismissed);
+        let is_noticed = |first: &Anomaly| first.includes(anomaly) && first.seen + NOTICED <= now;
+        let may_be_late = anomaly.harm == Harm::Absence && is_current && !self.silences.iter().any(is_noticed);
+        anomaly.is_present(now) && !may_be_late && !judged.any(|one| one.includes(anomaly) && one.seen > anomaly.since)
+    }
+
+    fn set_pending(&mut self, history: &History, anomalies: Vec<Anomaly>) {
+        let mut former = std::mem::take(&mut self.pending);
+        for cause in pending_changes(history, anomalies).into_iter().take(INCIDENTS_MAX) {
+            let mut change = Incident::of(cause, history.end);
+            let is_same = |known: &&mut Incident| {
+                known.cause.since == change.cause.since && known.cause.filter == change.cause.filter
+            };
+            // The former result spares another scan of the first minute.
+            if let Some(known) = former.iter_mut().find(is_same) {
+                change.measured = std::mem::take(&mut known.measured);
+            }
+            self.pending.push(change);
+        }
     }
 
     fn is_current(&self, now: u64) -> bool {
@@ -262,6 +365,7 @@ impl Watch {
                 .iter()
                 .map(|incident| incident.present_cause(now))
                 .collect(),
+            pending: self.pending.iter().map(|change| change.present_cause(now)).collect(),
             notes: self.notes,
         }
     }

@@ -9,7 +9,7 @@ use comparison::rollout::Thresholds;
 use comparison::scan::{Collector, Sample, Scan};
 use comparison::store::Store;
 use counts::definitions::{ENVIRONMENT, NAMESPACE};
-use counts::{Key, Service, Tally};
+use counts::{Breakdown, Key, Service, Tally};
 use futures::FutureExt as _;
 use model::proto::{write_bytes, write_fixed64, write_varint_field};
 use model::weight::ONE;
@@ -109,7 +109,7 @@ impl Store for Tables<'_> {
                     .filter(|row| window.contains(&starts[*row as usize]))
                     .filter(is_request),
             );
-            let resource = [ENVIRONMENT[0], NAMESPACE[0], "service.name"]
+            let resource = [ENVIRONMENT[0], NAMESPACE[0], "service.name", "service.version"]
                 .map(|key| ColumnRef::Attribute(Scope::Resource, key.into()));
             let span = [ColumnRef::Attribute(Scope::Span, "weight".into())];
             let groups = reader.group(&[&resource[..], &[ColumnRef::Name], &span].concat(), &rows)?;
@@ -121,26 +121,26 @@ impl Store for Tables<'_> {
                         values[at].display()
                     }
                 };
-                let key = Key {
+                let mut key = Key {
                     service: Service::new(&text(0), &text(1), &text(2)),
-                    name: text(3).into(),
                     ..Key::default()
                 };
-                (key, text(4).parse().unwrap_or(1) * ONE)
+                match plan.breakdowns.contains(&Breakdown::Pods) {
+                    true => key.detail = text(3).into(),
+                    false => key.name = text(4).into(),
+                }
+                (key, text(5).parse().unwrap_or(1) * ONE)
             }));
             let mut sums: BTreeMap<_, Tally> = BTreeMap::new();
             for row in rows.into_iter().map(|row| row as usize) {
-                let (group, minute) = (
-                    groups.of_row[row] as usize,
-                    (starts[row] - window.start()) / (60 * SECOND),
-                );
+                let group = groups.of_row[row] as usize;
                 let (_, weight) = described[group];
                 let tally = Tally::of(
                     nanos[row] as i64,
                     classified.verdict(row as u32).has_own_failure(),
                     weight,
                 );
-                sums.entry((group, kinds[row] as u8, minute as u32 / plan.step_minutes))
+                sums.entry((group, kinds[row] as u8, plan.step_at(starts[row]).unwrap()))
                     .or_default()
                     .add(&tally);
             }

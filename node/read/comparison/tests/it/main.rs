@@ -15,6 +15,7 @@ mod ground_truth;
 mod incidents;
 mod misleading;
 mod planning;
+mod records;
 mod requests;
 mod sampling;
 mod selections;

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use comparison::changes::{Changes, Incident, NoteKind, Watch};
+use comparison::changes::{Changes, Incident, NoteKind, Removal, Watch};
 use comparison::rollout::Thresholds;
 use comparison::scan::{Sample, Scan};
 use comparison::store::Store;
@@ -39,7 +39,8 @@ fn polled<'a>(seconds: Range<u64>, spans: impl Fn(u64) -> Vec<&'a SpanTable>) ->
             .advance(&store, &store, NOW + at * SECOND)
             .now_or_never()
             .unwrap()
-            .unwrap();
+            .unwrap()
+            .watch;
         watch = serde_json::from_value(serde_json::to_value(&watch).unwrap()).unwrap();
         for open in watch.open_incidents() {
             let is_same = |(known, polls): &&mut Alert| {
@@ -94,7 +95,8 @@ fn an_incident_of_three_hours_is_open_once_stays_in_answers_and_ends() {
         .advance(&store, &store, NOW + 12_000 * SECOND)
         .now_or_never()
         .unwrap()
-        .unwrap();
+        .unwrap()
+        .watch;
     let answer = question(None, 12_000)
         .answer(&store, &Thresholds::default(), &watch)
         .now_or_never();
@@ -299,7 +301,7 @@ fn environments_are_judged_apart_and_an_incident_has_its_harm() {
         ["web fails in 50 % of requests instead of 0 % for Buy: broken; in staging"]
     );
     let incident = &all[0].0;
-    let comparison::changes::Impact {
+    let comparison::changes::PresentImpact {
         per_second: rate,
         share,
     } = incident.present_impact();
@@ -374,7 +376,8 @@ fn an_incident_of_version_0_2_keeps_its_labels_and_ends_with_its_fault() {
             .advance(&store, &store, NOW + at * SECOND)
             .now_or_never()
             .unwrap()
-            .unwrap();
+            .unwrap()
+            .watch;
         let labels = Vec::from_iter(
             watch
                 .open_incidents()
@@ -451,7 +454,7 @@ fn a_silence_of_many_services_is_read_once_and_says_once_that_nothing_arrives() 
     let (store, mut watch) = (Unreliable(tables, true, AtomicUsize::new(0)), Watch::default());
     for at in [ONSET + 120, ONSET + 270, ONSET + 300] {
         let advancing = watch.advance(&store, &store, NOW + at * SECOND);
-        watch = advancing.now_or_never().unwrap().unwrap();
+        watch = advancing.now_or_never().unwrap().unwrap().watch;
     }
     let [Incident { cause, .. }] = &watch.open_incidents()[..] else {
         panic!("{watch:?}")
@@ -479,7 +482,8 @@ fn an_incident_opens_while_traces_cannot_be_read_and_gives_way_to_its_cause() {
             .advance(&store, &store, NOW + at * SECOND)
             .now_or_never()
             .unwrap()
-            .unwrap();
+            .unwrap()
+            .watch;
         Vec::from_iter(watch.open_incidents().into_iter().map(|open| open.cause.message))
     });
     assert!(
@@ -572,7 +576,7 @@ fn one_sampled_error_names_no_cause_where_requests_have_always_failed() {
         is_large: false,
     });
     let advancing = Watch::default().advance(&store, &traces, NOW + 2_400 * SECOND);
-    let open = advancing.now_or_never().unwrap().unwrap().open_incidents();
+    let open = advancing.now_or_never().unwrap().unwrap().watch.open_incidents();
     assert_eq!(Vec::from_iter(open.iter().map(|open| &*open.cause.service)), ["web"]);
 }
 
@@ -632,13 +636,17 @@ fn an_erasure_leaves_only_the_message_of_an_open_incident() {
             buy(10, "user=bob")
         }
     });
+    let without_details = |mut watch: Watch| {
+        watch.scrub(|_| Some(Removal::Details));
+        watch
+    };
     let [open, closed] = [2_400, 3_000].map(|end| polled(ONSET..end, |_| vec![&spans]).1);
     let [before, after] =
-        [open.clone(), open.without_details()].map(|watch| answer(&spans, false, &watch, None, 2_340).causes.remove(0));
+        [open.clone(), without_details(open)].map(|watch| answer(&spans, false, &watch, None, 2_340).causes.remove(0));
     assert!(!before.inputs.is_empty() && !before.traces.new.is_empty(), "{before:?}");
     assert!(after.inputs.is_empty() && after.traces.new.is_empty(), "{after:?}");
     assert_eq!(after.message, before.message);
-    let quotes = [closed.clone(), closed.without_details()]
+    let quotes = [closed.clone(), without_details(closed)]
         .map(|watch| serde_json::to_string(&watch).unwrap().contains("user=ann"));
     assert_eq!(quotes, [true, false]);
 }

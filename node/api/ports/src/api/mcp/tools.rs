@@ -84,7 +84,15 @@ const COUNTS: &[(&str, bool, &str)] = &[
 /// The arguments of `list-incidents`, named like the parameters of `/api/incidents`.
 const INCIDENTS: &[(&str, bool, &str)] = &[
     ("env", false, "A deployment environment"),
+    ("service", false, "Only incidents that lie in this service or affect it"),
+    (
+        "pending",
+        false,
+        "true: also the changes that are too young to open an incident",
+    ),
     ("since", false, "A time before now, such as 24h"),
+    START,
+    END,
 ];
 
 /// The arguments of `call-tree` and `check-instrumentation`, named like the parameters of `/api/calltree`.
@@ -155,7 +163,7 @@ const TOOLS: [Tool; 15] = [
     ),
     (
         "list-incidents",
-        "The 20 latest recorded incidents, open and past, each with its root cause, impact and example traces.",
+        "The 20 latest recorded incidents, open and past, each with its state, root cause, impact, timeline, stack trace and example traces.",
         INCIDENTS,
     ),
     (
@@ -246,6 +254,7 @@ impl<'a> Arguments<'a> {
         match self.given?.get(name)? {
             Value::String(text) if !text.is_empty() => Some(text.clone()),
             Value::Number(number) => Some(number.to_string()),
+            Value::Bool(flag) => Some(flag.to_string()),
             _ => None,
         }
     }

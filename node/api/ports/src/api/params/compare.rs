@@ -84,10 +84,12 @@ pub(crate) fn parse_changes(params: &Params, rules: &Rules<'_>) -> Result<(chang
     refuse_unknown(params, &CHANGES_PARAMS)?;
     let window = window(params, rules)?;
     let has_start = params.get("start").or(params.get("since")).is_some();
+    let earliest_end = if has_start { window.start_unix_nanos + 1 } else { 0 };
     let question = changes::Question {
         search: params.get("q").map(|text| search("q", text, rules)).transpose()?,
         start_unix_nanos: has_start.then_some(window.start_unix_nanos),
-        end_unix_nanos: window.end_unix_nanos,
+        // The future has no requests yet, which would look like an outage.
+        end_unix_nanos: window.end_unix_nanos.min(rules.now_unix_nanos.max(earliest_end)),
         ago: params.duration_nanos("ago")?.filter(|ago| *ago > 0),
     };
     Ok((question, thresholds(params)?))
