@@ -1,8 +1,9 @@
-/** Tests of how incidents are merged and their ends found. */
+/** Tests of which times are analysed, and of how incidents are merged and their ends found. */
 
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
+import { activeCauses, gapsIn, isUnrecorded } from '../page/core/incidents.js';
 import { endOf, withCause } from '../page/incidents/analysis.js';
 
 test('an incident that two hours have seen is one, and open ones come first', () => {
@@ -15,4 +16,24 @@ test('the end is found to five minutes, also if the cause has come back since', 
   const end = await endOf(async (moment) => moment < 9000 || moment > 20_000, 1000, 30_000);
   assert.ok(end >= 8700 && end < 9000, `${end}`);
   assert.equal(await endOf(async () => true, 1000, 30_000), null);
+});
+
+test('only the time that detection has not covered is analysed', () => {
+  const covered = [{ start: 1000, end: 2000 }, { start: 3000, end: null }];
+  assert.deepEqual(gapsIn(covered, 0, 5000), [{ start: 2000, end: 3000 }, { start: 0, end: 1000 }]);
+  assert.deepEqual(gapsIn(covered, 3100, 9000), []);
+  assert.deepEqual(gapsIn(covered, 990, 2010), []);
+  assert.deepEqual(gapsIn([], 10, 20), [{ start: 10, end: 20 }]);
+});
+
+test('an analysis shows no cause of covered time, and none that has a record', () => {
+  const of = (service, since) => ({ service, kind: 'errors', since, until: null });
+  const shows = (cause) => isUnrecorded(cause, [{ cause: of('pay', 1100) }], [{ start: 1000, end: null }]);
+  assert.deepEqual([of('web', 900), of('web', 1200), of('pay', 900)].map(shows), [true, false, false]);
+});
+
+test('only a cause that lasts is marked', () => {
+  const of = (service, state, until, more) => ({ id: service, state, impact: { until }, cause: { service }, ...more });
+  const incidents = [of('open', 'open', 90), of('over', 'open', 50, { isRecovering: true }), of('young', 'pending', 100), of('later', 'resolved', 150)];
+  assert.deepEqual(activeCauses({ incidents, isCovered: true, end: 100 }), [{ service: 'open' }, { service: 'later' }]);
 });

@@ -24,7 +24,7 @@ export function externalLinks(subjectNow) {
   return place;
 }
 
-/** @param {import('./changes.js').Cause} cause @param {{ id?: string, end: number | null }} incident `end` is in Unix seconds */
+/** @param {import('../core/incidents.js').Cause} cause @param {{ id?: string, end: number | null }} incident `end` is in Unix seconds */
 export const incidentLinks = ({ service, since, confinedTo }, { id, end }) =>
   externalLinks(() => ({
     page: 'incident',

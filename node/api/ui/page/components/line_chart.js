@@ -15,6 +15,8 @@ import { roundValues } from './ticks.js';
 /** @typedef {{ ms: number, text: string, class?: string }} Mark A moment, such as that of a release */
 
 const TOOLTIP_LINES_MAX = 10;
+/** The label of a mark stands after it, in the time that it describes. Beyond this part of the width it stands before it, and points. */
+const ROOM_FOR_MARK = 0.88;
 
 /**
  * @param {string} label
@@ -96,8 +98,9 @@ export function lineChart(label, format, click, drag = (from, to) => go({ ...rea
   function drawMarks() {
     const drawn = marks.map(({ ms, text, class: name = '' }, at) => {
       const part = (ms - start) / (step * ends.length);
-      const props = { title: `${text}, ${clock(ms)}`, style: { left: `${part * 100}%`, '--row': at % 4 } };
-      return part >= 0 && part <= 1 && el(`div.moment.${name}.${part > 0.3 ? 'late' : ''}`, props, el('span.cut', text));
+      const props = { style: { left: `${part * 100}%`, width: `${(1 - part) * 100}%`, '--row': at % 4 } };
+      const hasRoom = part <= ROOM_FOR_MARK;
+      return part >= 0 && part <= 1 && el(`div.moment.${name}.${hasRoom ? '' : 'late'}`, props, el('span.cut', { title: `${text}, ${clock(ms)}` }, hasRoom ? text : `${text} →`));
     });
     replace(flags, drawn);
   }
@@ -113,7 +116,7 @@ export function lineChart(label, format, click, drag = (from, to) => go({ ...rea
     const values = roundValues(minOf(points), maxOf(points), format === size ? 1024 : 1000);
     range = { min: values[0], max: values[values.length - 1] };
     const ticks = values.map((value) => ({ at: heightOf(value, range) / 100, text: format(value) }));
-    draw(visible().map((line) => lineOf(line, range)), start, ends.at(-1) ?? 0, ticks);
+    draw(visible().map((line) => lineOf(line, range)), start, timeAt(1), ticks);
     const named = lines.filter(({ name }) => name);
     refresh(legend, named.map((line) => button([swatch(line), el('span.cut', line.name)], () => toggle(line.name), { 'aria-pressed': alone === line.name })));
   }

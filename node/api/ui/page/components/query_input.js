@@ -38,6 +38,7 @@ const COMPUTED = [
   ...ANY_ATTRIBUTE.map((name) => /** @type {Proposal} */ ([name, 'any attribute'])),
   ['span:running', 'has no end yet'],
   ['link:wait', 'since the linked span ended'],
+  ['span:wait', 'since the parent ended'],
 ];
 
 /** @param {Place} place @returns {Promise<Proposal[]>} */

@@ -57,7 +57,7 @@ export async function headerCounts(range) {
 }
 
 /** Steps of whole hours and three hours let the node read its rollups of hours and days. @param {number} seconds */
-const cellOf = (seconds) => (seconds >= 3 * 86400 ? 10800 : seconds > 86400 ? 3600 : 0);
+const cellOf = (seconds) => (seconds >= 3 * 86400 ? 10800 : seconds > 1.5 * 86400 ? 3600 : 0);
 
 /**
  * The part of a window that a panel scans: its newest spans, or the same object if all are few enough.

@@ -4,20 +4,20 @@
  * The node is asked what changed in each hour. A cause that outlasts its hour is followed against the time before its onset.
  */
 
-/** @import { Cause, Changes } from '../components/changes.js' */
-import { causeView } from '../components/changes.js';
+/** @import { Cause, Changes } from '../core/incidents.js' */
 import { partialNotice } from '../components/error_view.js';
-import { incidentLinks } from '../components/external_links.js';
 import { lineChart } from '../components/line_chart.js';
 import { panel } from '../components/panel.js';
 import { fetchJson } from '../core/api_client.js';
 import { el } from '../core/dom.js';
 import { inSeconds, perSecond } from '../core/format.js';
+import { incidentOf, isSameCause } from '../core/incidents.js';
 import { maxOf } from '../core/lists.js';
 import { stepOf, sum } from '../core/metrics.js';
 import { measure } from '../core/requests.js';
 import { splitSymptom } from '../core/traceql.js';
-import { between, go, href, LEAD_SECONDS, windowOf } from '../core/url_state.js';
+import { between, go, LEAD_SECONDS, windowOf } from '../core/url_state.js';
+import { cardWithChart } from './record.js';
 
 /** All times here are in seconds. */
 export const HOUR = 3600;
@@ -25,10 +25,6 @@ export const HOUR = 3600;
 const PROBE = 300;
 /** The baseline ends this long before the onset. */
 const MARGIN = 15;
-
-/** Whether both are of one service and kind, and overlap. Pure. @param {Cause} a @param {Cause} b */
-export const isSameCause = (a, b) =>
-  a.service === b.service && a.kind === b.kind && a.since <= (b.until ?? Infinity) && b.since <= (a.until ?? Infinity);
 
 /**
  * The causes with one more, the open ones first and then the latest. Those of one service and kind that overlap are one. Pure.
@@ -84,14 +80,7 @@ export function analysedView(cause, to) {
     return [];
   });
   card.load();
-  const when = until ? { start, end } : { start: since };
-  const links = el(
-    'p.links',
-    el('a', { href: href(when) }, 'Home at that time'),
-    el('a', { href: href({ service: cause.service, ...when }) }, cause.service),
-    incidentLinks(cause, { end: until }),
-  );
-  return el(`div.two.incident.${until ? 'past' : ''}`, el('div', causeView(cause, false, when), links), card.element);
+  return cardWithChart(incidentOf(cause, to), card.element);
 }
 
 export class Analysis {
@@ -119,12 +108,12 @@ export class Analysis {
     this.#searched.add(end);
   }
 
-  /** @param {boolean} findsNew Whether to look for further causes, or only for the ends of the known ones */
-  async extendToNow(findsNew) {
+  /** Looks for further causes, and for the ends of the known ones. */
+  async extendToNow() {
     const before = this.to;
     this.to = Math.floor(Date.now() / 1000);
     this.causes = await Promise.all(this.causes.map((cause) => this.#followed(cause, before)));
-    if (findsNew) for (let end = this.to; end > before; end -= HOUR) await this.#searchAt(end);
+    for (let end = this.to; end > before; end -= HOUR) await this.#searchAt(end);
   }
 
   /** Returns the verdict. @param {number} end */

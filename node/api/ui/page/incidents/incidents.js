@@ -1,48 +1,61 @@
-/** Open and past incidents: the node's records, and the analysis of the hours before it began to record. */
+/** Open and past incidents: the node's records, and the analysis of the times that detection has not covered. */
 
-/** @import { Cause } from '../components/changes.js' */
+/** @import { Cause, Detection } from '../core/incidents.js' */
 /** @import { IncidentRecord } from './record.js' */
 import { attempt, partialNotice } from '../components/error_view.js';
+import { detectionNote } from '../components/incident_card.js';
 import { withProgress } from '../components/panel.js';
-import { fetchJson, pause } from '../core/api_client.js';
+import { pause } from '../core/api_client.js';
 import { button, el, replace } from '../core/dom.js';
 import { counted } from '../core/format.js';
+import { gapsIn, isUnrecorded, loadRecords } from '../core/incidents.js';
 import { allowed } from '../core/time_range.js';
 import { edges, href, windowOf } from '../core/url_state.js';
-import { Analysis, analysedView, HOUR, isSameCause } from './analysis.js';
+import { Analysis, analysedView, HOUR } from './analysis.js';
 import { recordView, REFRESH_MS } from './record.js';
 
 /** Each incident has a chart, so a long list is drawn in parts. */
 const PAGE = 20;
 
-/** @typedef {{ cause: Cause, draw: () => HTMLElement }} Item */
+/** @typedef {{ cause: Cause, isPast: boolean, draw: () => HTMLElement }} Item */
 
 class IncidentList {
   element = el('div.overview');
   /** @type {IncidentRecord[]} */
   records = [];
+  /** @type {Detection | undefined} */
+  detection;
+  /** @type {Analysis[]} */
+  analyses = [];
+  /** Whether the reader has asked for an analysis of covered time, into which traces were imported. */
+  showsCovered = false;
   isSearching = true;
   #limit = PAGE;
   /** @type {WeakMap<Cause, HTMLElement>} */
   #views = new WeakMap();
 
-  /** @param {Analysis} analysis @param {boolean} isLive */
-  constructor(analysis, isLive) {
-    this.analysis = analysis;
+  /** @param {boolean} isLive */
+  constructor(isLive) {
     this.openTitle = isLive ? 'Open' : 'Open at the end of this window';
   }
 
   draw() {
-    const { causes, missing, unknownHours, to } = this.analysis;
-    const unrecorded = causes.filter((cause) => !this.records.some((record) => isSameCause(record.cause, cause)));
-    const items = [
-      ...this.records.map((record) => ({ cause: record.cause, draw: () => recordView(record) })),
-      ...unrecorded.map((cause) => ({ cause, draw: () => analysedView(cause, to) })),
-    ].sort((a, b) => b.cause.since - a.cause.since);
-    const lasting = items.filter(({ cause }) => !cause.until);
-    const past = items.filter(({ cause }) => cause.until);
-    const note = unknownHours > 0 && el('p.soft', `${counted(unknownHours, 'hour')} had too few traces to analyse.`);
-    replace(this.element, partialNotice(...missing), this.#section(this.openTitle, lasting), this.#section('Past', past), note);
+    const covered = this.showsCovered ? [] : (this.detection?.covered ?? []);
+    const analysed = this.analyses.flatMap(({ causes, to }, at) =>
+      causes
+        .filter((cause) => isUnrecorded(cause, this.records, covered))
+        .map((cause) => ({ cause, isPast: !!cause.until || at > 0, draw: () => analysedView(cause, to) })),
+    );
+    const recorded = this.records.map((record) => ({ cause: record.cause, isPast: record.state === 'resolved', draw: () => recordView(record) }));
+    const items = [...recorded, ...analysed].sort((a, b) => b.cause.since - a.cause.since);
+    const unknownHours = this.analyses.reduce((sum, analysis) => sum + analysis.unknownHours, 0);
+    replace(
+      this.element,
+      partialNotice(...this.analyses.flatMap(({ missing }) => [...missing])),
+      this.#section(this.openTitle, items.filter(({ isPast }) => !isPast)),
+      this.#section('Past', items.filter(({ isPast }) => isPast)),
+      el('p.soft', detectionNote(this.detection), unknownHours > 0 && `${counted(unknownHours, 'hour')} had too few traces to analyse.`),
+    );
   }
 
   /** @param {string} title @param {Item[]} items */
@@ -67,50 +80,56 @@ class IncidentList {
 export function open(root, state, context) {
   const window = windowOf(state, '24h');
   const start = Math.floor(edges(window)[0] / 1000);
-  const [analysableFrom, end] = edges(allowed(window)).map((ms) => Math.floor(ms / 1000));
-  const analysis = new Analysis(analysableFrom, end);
-  const list = new IncidentList(analysis, window.isLive);
+  const [analysableFrom, end] = edges(allowed(window)).map((ms) => Math.floor(Math.min(ms, Date.now()) / 1000));
+  const list = new IncidentList(window.isLive);
   const problems = el('div.problems');
   const earlier = el('a', { href: href({ incidents: '', start: start - window.seconds, end: start }) }, 'Earlier');
-  const analyseAll = button('Analyse traces', () => attempt(problems, () => analyseUntil(end)), {
+  const analyseAll = button('Analyse traces', () => attempt(problems, analyseWholeWindow), {
     title: 'Also finds incidents that have no record, such as those in imported traces',
   });
   const head = el('div.trace-head.part', el('h1', 'Incidents'), earlier, analyseAll);
   replace(root, problems, head, list.element);
   context.title('Incidents');
 
-  /** @returns {Promise<number | null>} The time since which incidents are recorded */
-  async function loadRecords() {
-    // Records belong to one tenant.
-    if (state.tenant?.includes('|')) return null;
-    const listing = await fetchJson('/api/incidents', { start, end: window.isLive ? undefined : end, env: state.env });
-    list.records = listing.incidents;
-    return listing.recordedSince;
+  async function loadList() {
+    const { incidents, detection } = await loadRecords(window);
+    list.records = /** @type {IncidentRecord[]} */ (incidents);
+    list.detection = detection;
   }
 
-  /** @param {number} last */
-  async function analyseUntil(last) {
-    const hours = Math.ceil((last - analysis.from) / HOUR);
+  /** The first analysis is that of the window's end, and is empty if detection has covered that. @param {{ start: number, end: number }[]} times The latest first */
+  async function analyse(times) {
+    const all = times[0]?.end === end ? times : [{ start: end, end }, ...times];
+    list.analyses = all.map((time) => new Analysis(time.start, time.end));
+    const hours = list.analyses.flatMap((analysis) =>
+      Array.from({ length: Math.ceil((analysis.to - analysis.from) / HOUR) }, (_, at) => ({ analysis, end: analysis.to - at * HOUR })),
+    );
     list.isSearching = true;
     await withProgress(head, async (onProgress) => {
-      for (let done = 0; done < hours; done += 1) {
-        onProgress(done, hours);
+      for (const [done, hour] of hours.entries()) {
+        onProgress(done, hours.length);
         list.draw();
-        await analysis.searchHour(last - done * HOUR);
+        await hour.analysis.searchHour(hour.end);
       }
     });
     list.isSearching = false;
     list.draw();
   }
 
+  function analyseWholeWindow() {
+    list.showsCovered = true;
+    return analyse([{ start: analysableFrom, end }]);
+  }
+
   attempt(problems, async () => {
-    await analyseUntil(Math.min(end, (await loadRecords()) ?? end));
+    await loadList();
+    await analyse(gapsIn(list.detection?.covered ?? [], analysableFrom, end));
     replace(problems);
     while (window.isLive) {
       do await pause(REFRESH_MS);
       while (document.hidden);
-      const isRecorded = (await loadRecords()) !== null;
-      await analysis.extendToNow(!isRecorded);
+      await loadList();
+      if (list.detection?.covered.at(-1)?.end !== null) await list.analyses[0].extendToNow();
       list.draw();
     }
   });

@@ -1,27 +1,28 @@
 /** One recorded incident. All of it comes from the record, so it looks the same after its spans are thinned. */
 
-/** @import { Cause } from '../components/changes.js' */
-import { causeView } from '../components/changes.js';
+/** @import { Detection, Incident } from '../core/incidents.js' */
 import { copyButton } from '../components/clipboard.js';
 import { saveFile } from '../components/download.js';
 import { attempt } from '../components/error_view.js';
 import { incidentLinks } from '../components/external_links.js';
+import { detectionNote, impactText, incidentCard, ownWindow, surroundings } from '../components/incident_card.js';
 import { lineChart } from '../components/line_chart.js';
 import { ApiError, fetchJson, pause } from '../core/api_client.js';
-import { button, el, replace } from '../core/dom.js';
-import { count, counted, duration, percent, perSecond } from '../core/format.js';
-import { between, go, href, LEAD_SECONDS } from '../core/url_state.js';
+import { button, el, replace, table } from '../core/dom.js';
+import { clock, count, duration, perSecond } from '../core/format.js';
+import { between, go, href } from '../core/url_state.js';
+
+/** @typedef {{ time: number, kind: string, name?: string, service?: string }} Event */
 
 /**
- * @typedef {object} IncidentRecord Instants are Unix seconds
+ * @typedef {object} RecordParts Instants are Unix seconds
  * @property {string} id
- * @property {number} start
- * @property {number | null} end
- * @property {Cause} cause
- * @property {{ requests: number, affected: number }} impact
  * @property {{ start: number, step: number, requests: number[], affected: number[] }} chart
+ * @property {Event[]} timeline
  * @property {Example[]} examples
  */
+
+/** @typedef {Incident & RecordParts} IncidentRecord */
 
 /**
  * @typedef {object} Example
@@ -31,14 +32,24 @@ import { between, go, href, LEAD_SECONDS } from '../core/url_state.js';
  * @property {{ service: string, name: string, offsetMicros: number, durationMicros: number, isError: boolean }[]} spans
  */
 
-export const REFRESH_MS = 30_000;
+export const REFRESH_MS = 10_000;
+
+/** @type {Record<string, (event: Event) => string>} */
+const EVENTS = {
+  release: ({ service, name }) => `${service} began to run the release ${name}`,
+  pending: () => 'Pending',
+  opened: () => 'Opened',
+  resolved: () => 'Resolved',
+  notifiedOpen: ({ name }) => `${name} was notified that it is open`,
+  notifiedResolved: ({ name }) => `${name} was notified that it is resolved`,
+};
 
 /** @param {IncidentRecord} record */
-function chartOf({ start, end, cause, chart }) {
+function chartOf({ start, end, impact, chart, timeline }) {
   const drawn = lineChart(
     'Requests',
     perSecond,
-    (first, last) => go({ q: `{ ${cause.filter} }`, ...between(first, last) }),
+    (first, last) => go({ q: `{ ${impact.filter} }`, ...between(first, last) }),
     (first, last) => go(between(first, last)),
   );
   /** @param {number[]} counts */
@@ -48,26 +59,55 @@ function chartOf({ start, end, cause, chart }) {
     { name: 'affected', points: rates(chart.affected), class: 'failed' },
   ];
   const ends = chart.requests.map((_, at) => (chart.start + (at + 1) * chart.step) * 1000);
-  drawn.mark([{ ms: start * 1000, text: 'onset', class: 'error' }, ...(end ? [{ ms: end * 1000, text: 'end' }] : [])]);
+  const releases = timeline.filter(({ kind }) => kind === 'release').map(({ time, name = '' }) => ({ ms: time * 1000, text: name }));
+  drawn.mark([{ ms: start * 1000, text: 'onset', class: 'error' }, ...(end ? [{ ms: end * 1000, text: 'end' }] : []), ...releases]);
   drawn.show(lines, ends);
   return el('section.part.card', el('h2', 'Requests'), drawn.element);
 }
 
-/** @param {IncidentRecord} record */
-export function recordView(record) {
-  const { id, start, end, cause, impact } = record;
-  const when = end ? { start: start - LEAD_SECONDS, end: end + LEAD_SECONDS } : { start, end: null };
-  const share = impact.requests > 0 ? ` (${percent(impact.affected / impact.requests)})` : '';
-  const links = el(
-    'p.links',
-    el('a', { href: href({ incident: id, since: null, start: null, end: null }) }, `Incident ${id}`),
+/** @param {Incident} incident @param {HTMLElement | false} chart */
+export function cardWithChart(incident, chart) {
+  const { id, end, cause } = incident;
+  const when = surroundings(incident);
+  const links = [
     el('a', { href: href(when) }, 'Home at that time'),
     el('a', { href: href({ service: cause.service, ...when }) }, cause.service),
     incidentLinks(cause, { id, end }),
-  );
-  const affected = el('p', `${count(impact.affected)} of ${counted(impact.requests, 'request')} affected${share}`);
-  return el(`div.two.incident.${end ? 'past' : ''}`, el('div', causeView(cause, false, when), affected, links), chartOf(record));
+  ];
+  return el('div.two.incident', incidentCard(incident, { links }), chart);
 }
+
+/** @param {IncidentRecord} record */
+export const recordView = (record) => cardWithChart(record, record.chart.requests.length > 1 && chartOf(record));
+
+/** @param {string} title @param {...import('../core/dom.js').Child} content */
+const section = (title, ...content) => el('section.part', el('h2', title), content);
+
+/** @param {IncidentRecord} record */
+function servicesView(record) {
+  const { services = [], cause } = record;
+  const rows = services.map((one) => [
+    [el('a', { href: href({ service: one.service, namespace: one.namespace || null, ...surroundings(record) }) }, one.service), el('span.soft', ` ${one.namespace}`)],
+    one.requests > 0 && el('a', { href: href({ q: `{ ${one.filter} }`, ...(one.harm === 'absence' ? surroundings(record) : ownWindow(record)) }) }, impactText(one)),
+  ]);
+  if (rows.length === 0) return cause.effects.length > 0 && section('Effects', el('ul', cause.effects.map(({ message }) => el('li', message))));
+  return section('Affected services', table('affected-services', { Service: '', Requests: '' }, rows));
+}
+
+/** @param {IncidentRecord} record */
+function timelineView({ start, impact, state, isRecovering, timeline }) {
+  const events = [
+    { time: start, text: 'First affected request' },
+    ...(state === 'resolved' || isRecovering ? [{ time: impact.until, text: 'Last affected request' }] : []),
+    ...timeline.filter(({ kind }) => kind in EVENTS).map((event) => ({ time: event.time, text: EVENTS[event.kind](event) })),
+  ];
+  const rows = events.sort((a, b) => a.time - b.time).map(({ time, text }) => [el('time', clock(time * 1000)), text]);
+  return section('Timeline', table('incident-timeline', { Time: '', Event: '' }, rows));
+}
+
+/** @param {IncidentRecord} record */
+const stackTraceView = ({ exception }) =>
+  exception?.stackTrace && section(`Stack trace in ${exception.service}`, el('pre.stack-trace', { tabindex: 0 }, el('code', exception.stackTrace)));
 
 /** @param {Example} example */
 function exampleView({ traceId, isAffected, spanCount, spans }) {
@@ -84,7 +124,7 @@ function exampleView({ traceId, isAffected, spanCount, spans }) {
   return el(
     'section.part',
     el('h2', el('a', { href: href({ trace: traceId }) }, isAffected ? 'Affected trace' : 'Normal trace')),
-    el('table', el('thead', el('tr', heads)), el('tbody', rows)),
+    el('div.table-scroll', el('table', el('thead', el('tr', heads)), el('tbody', rows))),
     spanCount > spans.length && el('p.soft', `These are the failed and the longest of its ${count(spanCount)} spans.`),
   );
 }
@@ -93,8 +133,8 @@ function exampleView({ traceId, isAffected, spanCount, spans }) {
 const missingView = (id) =>
   el(
     'p.part',
-    'There is no record of this incident. It has expired, or your access is limited to a view. ',
-    el('a', { href: href({ start: parseInt(id, 10) || null }) }, 'Analyse that time'),
+    'There is no record of this incident. It has expired, has ended while it was pending, or lies outside of your view. ',
+    el('a', { href: href({ start: parseInt(id, 10) || null }) }, 'Home at that time'),
   );
 
 /** @type {import('../start.js').Module['open']} */
@@ -103,19 +143,27 @@ export function open(root, { incident: id = '' }, context) {
   const place = el('div.overview');
   replace(root, problems, place);
   context.title(`Incident ${id}`);
+  const note = el('p.soft.range');
+  let drawn = '';
   attempt(problems, async () => {
     for (;;) {
-      /** @type {{ incident: IncidentRecord, markdown: string, html: string } | undefined} */
+      /** @type {{ incident: IncidentRecord, detection?: Detection, markdown: string, html: string } | undefined} */
       const found = await fetchJson('/api/incidents', { id }).catch((error) => {
         if (!(error instanceof ApiError && error.status === 404)) throw error;
       });
       if (!found) return replace(place, missingView(id));
-      const { incident, markdown, html } = found;
-      const title = el('h1', `${incident.end ? 'Resolved' : 'Open'} incident: ${incident.cause.service}`);
+      const { incident, detection, markdown, html } = found;
       const download = button('Download', () => saveFile(`incident-${incident.id}.html`, 'text/html', html));
-      const head = el('div.trace-head.part', title, copyButton(markdown, 'Copy as Markdown'), download);
-      replace(place, head, recordView(incident), el('div.two', incident.examples.map(exampleView)));
-      if (incident.end) return;
+      const head = el('div.trace-head.part', el('h1', `Incident ${incident.id}`), copyButton(markdown, 'Copy as Markdown'), download);
+      const isResolved = incident.state === 'resolved';
+      // Redrawing would lose the reader's selection and scroll position in a stack trace.
+      if (JSON.stringify(incident) !== drawn) {
+        const details = el('div.two', servicesView(incident), timelineView(incident));
+        replace(place, head, recordView(incident), note, details, stackTraceView(incident), el('div.two', incident.examples.map(exampleView)));
+        drawn = JSON.stringify(incident);
+      }
+      replace(note, !isResolved && detectionNote(detection));
+      if (isResolved) return;
       await pause(REFRESH_MS);
     }
   });

@@ -1,6 +1,6 @@
 /**
- * The calls between services, from the node's counts, with the queries that find their spans. Links cross traces, so the waits and
- * sources of consumers with links take scans, which come later.
+ * The calls between services, from the node's counts, with the queries that find their spans. Counts have no waits, and links cross
+ * traces. So the waits of consumers, and the sources of those with links, take scans, which come later.
  */
 
 /** @import { Counts, Row } from '../core/counts.js' */
@@ -26,9 +26,11 @@ import { isAt, partsOf, serviceAt, toVertex, vertexOf } from './vertex.js';
 
 const NEIGHBOURS = 8;
 const WAIT = 'quantile_over_time(link:wait, 0.95)';
+const WAIT_AFTER_PARENT = 'quantile_over_time(span:wait, 0.95)';
 /** Each consumer that names no queue costs a query, and each of its sources three. */
 const LINKED_MAX = 10;
 const QUEUES = ofSpan(QUEUE);
+const PARENT_QUEUES = QUEUES.map((field) => `parent.${field}`);
 const CONSUMED = 'kind = consumer && span:peerType = "consumes"';
 
 /** @param {Series['labels']} labels @param {string[]} names */
@@ -93,8 +95,10 @@ export async function loadCalls(only, window, show, others = Promise.resolve([])
   const lacks = [answer.lack];
   const linking = answer.linking.filter(({ service }) => service === (only.service ?? service));
   const filter = withFilter(only.q ?? '{ }', only.service === undefined ? '' : serviceIs(only.service));
-  show(counted, answer, linking.length === 0);
-  if (linking.length === 0) return lacks;
+  const consumes = answer.rows.some(({ type, service }) => type === 'consumes' && service === (only.service ?? service));
+  const needsScans = consumes || linking.length > 0;
+  show(counted, answer, !needsScans);
+  if (!needsScans) return lacks;
 
   const part = quickPart(allowed(window), answer);
   /** @param {string} q */
@@ -139,13 +143,26 @@ export async function loadCalls(only, window, show, others = Promise.resolve([])
     return calls;
   }
   const waiting = `${withFilter(filter, `kind = consumer && (${anyOf(QUEUE, '!= nil')})`)} | ${WAIT} by (${SERVICE}, ${QUEUES})`;
-  const [waited, linked] = await Promise.all([
+  /** A consumer that is the child of its producer is counted under the producer's name for the queue, if there is one. */
+  async function waitsOfChildren() {
+    const children = withFilter(filter, 'kind = consumer && parent.kind = producer');
+    const series = await seriesOf(`${children} | ${WAIT_AFTER_PARENT} by (${SERVICE}, ${PARENT_QUEUES})`);
+    const named = series.filter(({ labels }) => textsOf(labels, PARENT_QUEUES).some(Boolean));
+    if (named.length === series.length) return named;
+    const unnamed = withFilter(children, PARENT_QUEUES.map((field) => `${field} = nil`).join(' && '));
+    return [...(await seriesOf(`${unnamed} | ${WAIT_AFTER_PARENT} by (${SERVICE}, ${QUEUES})`)), ...named];
+  }
+  const [waitedAsChild, waited, linked] = await Promise.all([
+    consumes ? waitsOfChildren() : [],
     linking.some(({ queue }) => queue) ? seriesOf(waiting).catch(withoutLinks) : [],
     linking.some(({ queue }) => !queue) ? callsByLinks().catch(withoutLinks) : [],
   ]);
   const isPart = part.seconds < window.seconds;
   if (isPart && linked.length > 0) lacks.push(`calls that only links show are those of the newest ${inSeconds(part.seconds)}`);
-  const waits = valuesBy(waited, ({ labels }) => `${toVertex(firstLabel(labels, QUEUES)[1], 'queue')}\n${toVertex(String(labels[SERVICE]))}`);
+  const waits = valuesBy(
+    [...waitedAsChild, ...waited],
+    ({ labels }) => `${toVertex(firstLabel(labels, [...PARENT_QUEUES, ...QUEUES])[1], 'queue')}\n${toVertex(String(labels[SERVICE]))}`,
+  );
   const withWaits = counted.map((call) => ({ ...call, wait: (waits.get(`${call.from}\n${call.to}`) ?? NaN) * 1e9 }));
   show(merged([...withWaits, ...linked].map((call) => ({ ...call, isRecentWait: isPart }))), answer, true);
   return lacks;

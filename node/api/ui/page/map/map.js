@@ -5,16 +5,17 @@
  * Many services are shown by namespace. The calls are counted once, and choosing a namespace or a service only redraws them.
  */
 
-/** @import { Cause } from '../components/changes.js' */
+/** @import { Cause } from '../core/incidents.js' */
 /** @import { Call } from './layout.js' */
 import { go, href, read, windowOf } from '../core/url_state.js';
-import { changesLine, loadChanges } from '../components/changes.js';
+import { changesLine, loadFindings } from '../components/changes.js';
 import { queryInput } from '../components/query_input.js';
 import { colourOf } from '../components/colour.js';
 import { pause } from '../core/api_client.js';
 import { loadCounts, PATIENCE_MS } from '../core/counts.js';
 import { el, replace, set, svg } from '../core/dom.js';
 import { count, counted, duration, percent } from '../core/format.js';
+import { activeCauses } from '../core/incidents.js';
 import { layout } from './layout.js';
 import { collapsed, namespaceCards, namespaceName } from './namespaces.js';
 import { withProgress } from '../components/panel.js';
@@ -56,7 +57,7 @@ export function open(root, state, context) {
   context.title('Map');
   const window = windowOf(state, WINDOW);
   const firstCalls = Promise.withResolvers();
-  const changes = Promise.race([firstCalls.promise, pause(PATIENCE_MS)]).then(() => loadChanges(window, state.map ? filter : undefined));
+  const changes = Promise.race([firstCalls.promise, pause(PATIENCE_MS)]).then(() => loadFindings(window, state.map ? filter : undefined));
   const whole = { map: state.map ?? '' };
   const names = el('datalist', { id: 'services' });
   /** @type {HTMLInputElement} */
@@ -75,7 +76,7 @@ export function open(root, state, context) {
   let causes = [];
   changes.then(
     (found) => {
-      ({ causes } = found);
+      causes = activeCauses(found);
       if (causes.length > 0) draw();
     },
     () => {},

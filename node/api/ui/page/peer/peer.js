@@ -15,7 +15,7 @@ import { perSecond } from '../core/format.js';
 import { shortIds } from '../core/requests.js';
 import { equals, escapeRegex, literal, serviceIs, withFilter } from '../core/traceql.js';
 import { between, go, href, windowOf } from '../core/url_state.js';
-import { byHealth, callCells, callColumns, callOf, loadCalls, servicesIn, vertexLabel } from '../map/calls.js';
+import { byHealth, callCells, callColumns, callOf, hasWait, loadCalls, servicesIn, vertexLabel } from '../map/calls.js';
 import { toVertex } from '../map/vertex.js';
 import { errorsPanel } from '../overview/error_groups.js';
 import { statementsPanel } from '../service/statements.js';
@@ -48,18 +48,20 @@ function callsTable(title, calls, side) {
   return { element: el('section', el('h2', title), element), draw };
 }
 
-/** The consumers of a queue. Their waits take a scan each, and come later. @param {Call[]} calls @param {Counts} counts @param {string} queue @param {Window} window */
-function consumersPanel(calls, { linking }, queue, window) {
+/** The consumers of a queue. Their waits take a scan each, and come later. @param {Call[]} calls @param {Row[]} rows @param {Window} window */
+function consumersPanel(calls, rows, window) {
   const { element, draw } = callsTable('Consumers', calls, 'to');
-  const services = linking.filter((one) => one.queue === queue).slice(0, ROWS);
-  const note = calls.length > 0 && services.length === 0 && el('p.soft', 'Wait times need a span link from the consumer to the producer.');
+  const services = [...new Set(rows.filter(({ type }) => type === 'consumes').map(({ service }) => service))].slice(0, ROWS);
+  const note = el('p.soft.range');
   return panel('', [element, note], async () => {
     /** @param {Call[]} found */
     function addWaits(found) {
       for (const call of calls) Object.assign(call, found.filter(({ from, to }) => from === call.from && to === call.to).map(({ wait, isRecentWait }) => ({ wait, isRecentWait }))[0]);
       draw(calls);
     }
-    return (await Promise.all(services.map(({ service }) => loadCalls({ service }, window, addWaits)))).flat();
+    const lacks = await Promise.all(services.map((service) => loadCalls({ service }, window, addWaits)));
+    replace(note, calls.length > 0 && !calls.some(hasWait) && 'Wait times need the producer as the parent of the consumer, or a span link to it.');
+    return lacks.flat();
   });
 }
 
@@ -93,7 +95,7 @@ export function open(root, state, context) {
     const calls = rows.map((row) => callOf(row, '{ }', idOf));
     const callers = callsTable(type === 'queue' ? 'Producers' : 'Callers', calls.filter(({ to }) => to === vertex), 'from');
     const { count, failed } = together(rows);
-    const consumers = type === 'queue' ? [consumersPanel(calls.filter(({ from }) => from === vertex), counts, peer, whole)] : [];
+    const consumers = type === 'queue' ? [consumersPanel(calls.filter(({ from }) => from === vertex), rows, whole)] : [];
     const scans = [
       ...(rows[0].type === 'database' ? [statementsPanel(q, async () => ({ whole, counts, selected: count }))] : []),
       errorsPanel('Errors', q, '', async () => ({ whole, counts, selected: failed })),

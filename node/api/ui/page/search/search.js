@@ -28,7 +28,7 @@ import { button, closeButton, el, replace, set } from '../core/dom.js';
 import { count, counted, inSeconds, moment } from '../core/format.js';
 import { queryMetrics, stepOf } from '../core/metrics.js';
 import { nearest, nothingIn } from '../components/empty_state.js';
-import { changesLine, loadChanges } from '../components/changes.js';
+import { changesLine, loadFindings } from '../components/changes.js';
 import { attempt, partialNotice, errorView } from '../components/error_view.js';
 import { virtualList } from '../components/virtual_list.js';
 import { minOf } from '../core/lists.js';
@@ -274,7 +274,7 @@ export function open(root, state, context) {
     sidebar,
     panel,
   );
-  replace(root, note, chosenFilters, plot.element, !!state.start && changesLine(loadChanges(wanted)), tools, listTools, problems, body);
+  replace(root, note, chosenFilters, plot.element, !!state.start && changesLine(loadFindings(wanted)), tools, listTools, problems, body);
 
   /** @param {import('../core/url_state.js').Changes} changes */
   const change = (changes) => go({ ...read(), ...changes }, { push: false });

@@ -1,7 +1,7 @@
 /** The answer of a metrics query: curves, and a table with the value of each series over the whole window. */
 
 import { read, windowOf } from '../core/url_state.js';
-import { changesLine, loadChanges } from '../components/changes.js';
+import { changesLine, loadFindings } from '../components/changes.js';
 import { colourAt, colourOf, tone } from '../components/colour.js';
 import { lineChart } from '../components/line_chart.js';
 import { el, replace, table } from '../core/dom.js';
@@ -22,7 +22,7 @@ export function formatOf(query) {
   const at = words.findIndex((word) => /^(rate|\w+_over_time)$/.test(word));
   if (words.slice(at).some((word) => '*/^'.includes(word)) || /^[\s(]*\d/.test(query)) return short;
   if (words[at] === 'rate') return perSecond;
-  return words[at] !== 'histogram_over_time' && /^((span:|trace:)?duration|traceDuration|link:wait)$/.test(words[at + 2]) ? inSeconds : short;
+  return words[at] !== 'histogram_over_time' && /^((span:|trace:)?duration|traceDuration|(link|span):wait)$/.test(words[at + 2]) ? inSeconds : short;
 }
 
 /** @param {HTMLElement} root @param {string} q */
@@ -59,7 +59,7 @@ export async function showSeries(root, q) {
     note && el('p.soft', note),
     partialNotice(lack),
     el('div.series', plot.element),
-    !!read().start && changesLine(loadChanges(window)),
+    !!read().start && changesLine(loadFindings(window)),
     all.length > 0
       ? table(
           'values',
