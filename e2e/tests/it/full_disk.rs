@@ -11,10 +11,11 @@ use std::time::Duration;
 use serde_json::json;
 use vivace_e2e::client::{Otlp, Reply, Tempo};
 use vivace_e2e::ledger::Ledger;
-use vivace_e2e::process::{Node, Process};
+use vivace_e2e::process::Node;
 use vivace_e2e::spans::{Workload, mix, text};
 
-use crate::fixture::{Fixture, assert_retry_info, eventually, fixture, read_everything, send};
+use crate::faked_clock::FakedClock;
+use crate::fixture::{assert_retry_info, eventually, fixture, read_everything, send};
 
 const TENANT: &str = "single-tenant";
 const BATCH: u64 = 200;
@@ -152,29 +153,20 @@ async fn a_full_disk_refuses_writes_and_loses_nothing() {
     drop(disk);
 }
 
-/// The wall clock of one node, which Debian's libfaketime sets ahead.
-struct FakedClock {
-    file: PathBuf,
+/// A node's clock that is set ahead in steps.
+struct HurriedClock {
+    faked: FakedClock,
     ahead: Duration,
 }
 
-impl FakedClock {
+impl HurriedClock {
     /// Less than the ring takes for a jump.
     const STEP: Duration = Duration::from_secs(55 * 60);
-
-    fn new(fixture: &Fixture) -> Self {
-        let file = fixture.scratch.path().join("clock");
-        std::fs::write(&file, "+0\n").unwrap();
-        let ahead = Duration::ZERO;
-        Self { file, ahead }
-    }
 
     /// Returns when the ring's time has followed, so that two steps never add up to a jump.
     async fn step(&mut self, tempo: &Tempo) {
         self.ahead += Self::STEP;
-        let next = self.file.with_extension("new");
-        std::fs::write(&next, format!("+{}\n", self.ahead.as_secs())).unwrap();
-        std::fs::rename(next, &self.file).unwrap();
+        self.faked.set_ahead(self.ahead);
         let reached_unix_ms = self.workload().start_ns() / 1_000_000;
         eventually("the ring's time", 60, async || {
             let usage: serde_json::Value = tempo.json("/api/usage", &[]).await.unwrap();
@@ -186,34 +178,6 @@ impl FakedClock {
     fn workload(&self) -> Workload {
         let ahead_nanos = u64::try_from(self.ahead.as_nanos()).unwrap();
         Workload::new(self.ahead.as_secs(), Workload::starting_now(0).start_ns() + ahead_nanos)
-    }
-
-    async fn start(&self, fixture: &Fixture) -> Node {
-        let library = format!(
-            "/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1",
-            std::env::consts::ARCH
-        );
-        assert!(Path::new(&library).is_file(), "install Debian's libfaketime");
-        let mut command = fixture.options.command().await.unwrap();
-        command
-            .env("LD_PRELOAD", library)
-            .env("FAKETIME_TIMESTAMP_FILE", &self.file);
-        command.envs(
-            [
-                "FAKETIME_CACHE_DURATION",
-                "FAKETIME_DONT_FAKE_MONOTONIC",
-                "NO_FAKE_STAT",
-            ]
-            .map(|name| (name, "1")),
-        );
-        let process = Process::start("vivace", command, &fixture.options.log_dir).await;
-        let node = Node::from_process(process.unwrap()).await.unwrap();
-        let tempo = Tempo::new(&node.http_url(), None).unwrap();
-        eventually("the start", 240, async || {
-            tempo.ready().await.is_ok_and(|(status, _)| status.is_success())
-        })
-        .await;
-        node
     }
 }
 
@@ -229,8 +193,11 @@ async fn a_volume_that_blocks_have_filled_recovers_when_they_expire() {
     });
     let fixture = fixture("full_disk::retention", settings);
     let _disk = Disk::mount(&fixture.options.data_dir, 72);
-    let mut clock = FakedClock::new(&fixture);
-    let mut node = clock.start(&fixture).await;
+    let mut clock = HurriedClock {
+        faked: FakedClock::new(&fixture),
+        ahead: Duration::ZERO,
+    };
+    let mut node = clock.faked.start(&fixture).await;
     // The second time shows that the reserves are whole again, and has a crash while the volume is full.
     for crashes in [false, true] {
         fill_with_spans(&node, clock.workload()).await;
@@ -238,7 +205,7 @@ async fn a_volume_that_blocks_have_filled_recovers_when_they_expire() {
         assert!(!expiring.is_empty());
         if crashes {
             node.process.kill().await.unwrap();
-            node = clock.start(&fixture).await;
+            node = clock.faked.start(&fixture).await;
         }
         let tempo = Tempo::new(&node.http_url(), None).unwrap();
         let has_recovered =

@@ -18,6 +18,7 @@
 //! | `store_outage`, `store_refusals` | an unreachable or refusing object store | the binary; tools for some |
 //! | `tempo_clients` | the requests of Tempo's clients and Grafana | the binary |
 //! | `ui`, `ui_trace`, `ui_causes`, `ui_async`, `ui_sign_in`, `tutorial` | the web UI in a real browser | the binary, Chromium and its driver |
+//! | `ui_incidents` | the screens during consecutive faults | those, and libfaketime |
 //! | `operator` | the operator on etcd, kube-apiserver and kube-controller-manager | both binaries, tools |
 //! | `scenarios` | multi-node scenarios shared by `operator` and `real_node` | |
 //! | `real_node` | the operator on a full Kubernetes with kubelet and containerd | both binaries, tools, root |
@@ -42,6 +43,7 @@ mod bad_input;
 mod cluster;
 mod collector;
 mod crash;
+mod faked_clock;
 mod fixture;
 mod formats;
 mod four_commands;
@@ -77,5 +79,6 @@ mod ui_async;
 mod ui_causes;
 mod ui_counts;
 mod ui_filters;
+mod ui_incidents;
 mod ui_sign_in;
 mod ui_trace;
