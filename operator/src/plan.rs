@@ -202,7 +202,7 @@ pub struct Decision {
     pub stalled: Option<Stall>,
     /// An operation is due and starts once the nodes are ready.
     pub is_due: bool,
-    /// Why outdated pods are deliberately not updated.
+    /// Why outdated pods or volumes are deliberately not updated.
     pub held: Option<String>,
     /// When to reconcile again even without a watch event.
     pub requeue_after: Duration,
@@ -452,7 +452,7 @@ fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
     if let Some(action) = scale::surplus_claim(view) {
         return with_action(saved, "DeleteClaim", action, view.observed);
     }
-    let held = upgrade::held(view);
+    let held = upgrade::held(view).or_else(|| storage_class::held(view));
     let message = (stalled.as_ref().map(|stall: &Stall| stall.message.clone()))
         .or_else(|| waits.clone())
         .or_else(|| view.unsettled())

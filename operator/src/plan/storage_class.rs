@@ -77,7 +77,15 @@ pub fn progress(view: &ClusterView<'_>) -> Option<String> {
     (left > 0).then(|| format!("{left} of {} nodes await a volume of class {class}", view.slots().len()))
 }
 
-/// The wait of the outdated volumes while no node can move. A deferral by the spec is none.
+/// Describes the outdated volumes if the spec defers their replacement. The cluster is ready meanwhile.
+pub(super) fn held(view: &ClusterView<'_>) -> Option<String> {
+    let Err(Hindrance::Spec(remedy)) = next(view) else {
+        return None;
+    };
+    Some(format!("{}: {remedy}", progress(view)?))
+}
+
+/// The wait of the outdated volumes while no node can move, unless they are [`held`].
 pub(super) fn wait(view: &ClusterView<'_>) -> Due {
     let Some(progress) = progress(view) else { return Due::No };
     match next(view) {
