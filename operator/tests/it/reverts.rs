@@ -44,6 +44,7 @@ const TEXTS: &[&str] = &[
     "404",
     "10.0.0.0/8",
     "latest",
+    "0123456789abcdef0123456789abcdef",
     "{ resource.wrong = 1 }",
     "sha256:0000000000000000000000000000000000000000000000000000000000000000",
 ];
@@ -51,6 +52,8 @@ const TEXTS: &[&str] = &[
 /// Specs with the sections that no example has.
 const MORE: &[&str] = &[
     "{exposure: {service: {type: LoadBalancer, loadBalancerSourceRanges: [10.1.0.0/16]}}}",
+    "{version: 0.5.0, links: [{name: a, url: 'https://a'}], \
+     backup: {storage: {type: S3, s3: {bucket: safe}, role: {arn: 'arn:a'}}}}",
     "{incidents: {receivers: [{name: a, type: Slack, secretName: a}]}}",
     "{backup: {storage: {type: GCS, gcs: {bucket: safe}, credentials: {secretRef: {name: a}}}}}",
     "{backup: {storage: {type: Azure, azure: {account: safe, container: safe}, credentials: {secretRef: {name: a}}}}}",
