@@ -195,13 +195,17 @@ impl Run {
             return (version, observed, began);
         }
         let mut observed = self.fake.observe();
+        let mut began = self.fake.clone_without_log();
         if self.faults && self.rng.one_in(4) {
             // Some lists are older than others.
-            if let Some((_, old, _)) = &self.operators[operator].cached {
+            if let Some((_, old, earlier)) = &self.operators[operator].cached {
                 match self.rng.below(4) {
                     0 => observed.pods.clone_from(&old.pods),
                     1 => observed.claims.clone_from(&old.claims),
-                    2 => observed.nodes.clone_from(&old.nodes),
+                    2 => {
+                        observed.nodes.clone_from(&old.nodes);
+                        began.forget_unready_members_since(earlier);
+                    }
                     _ => observed.sets.clone_from(&old.sets),
                 }
             }
@@ -215,7 +219,7 @@ impl Run {
                 }
             }
         }
-        let observation = (self.fake.version, observed, self.fake.clone_without_log());
+        let observation = (self.fake.version, observed, began);
         self.operators[operator].cached = Some(observation.clone());
         observation
     }
@@ -457,7 +461,8 @@ impl Run {
             self.fake.tick();
             waited = self.follow_advice(waited);
             let is_idle = self.fake.saved.operation == Default::default();
-            if is_idle && self.fake.divergence(replicas, &self.desired.template).is_none() {
+            let has_former_group = self.cluster().groups.iter().any(|group| group.is_removed);
+            if is_idle && !has_former_group && self.fake.divergence(replicas, &self.desired.template).is_none() {
                 break;
             }
         }

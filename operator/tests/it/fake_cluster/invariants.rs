@@ -93,6 +93,14 @@ impl FakeCluster {
         violations
     }
 
+    /// Drops the members that have joined since `earlier` and are not ready: neither a ring view of that time nor their
+    /// pods show them, and they hold no data yet.
+    pub(crate) fn forget_unready_members_since(&mut self, earlier: &FakeCluster) {
+        let mut members = self.ring.members.clone();
+        members.retain(|member| earlier.member(member.id).is_some() || self.is_ready(&member.pod));
+        self.ring.members = members;
+    }
+
     pub(super) fn check_shrink(&mut self, set: &str, replicas: u32, before: u32, began: &FakeCluster) {
         if self.is_hibernated {
             return;
