@@ -31,7 +31,7 @@ pub struct Reason {
 pub enum Origin {
     /// The failure is the first of its branch of the trace.
     Trace,
-    /// It is only the first that its service has seen.
+    /// The failure is only the first that its service has seen.
     Service,
 }
 

@@ -9,7 +9,7 @@ struct Open {
     start: usize,
     /// The brackets before it in the same list.
     previous: Option<Range<usize>>,
-    /// It is a row of `VALUES`. Only the first row is kept, even if the others differ.
+    /// Whether the list is a row of `VALUES`. Only the first row is kept, even if the others differ.
     is_row: bool,
 }
 

@@ -25,7 +25,7 @@ pub struct Selection {
     pub end: u64,
     pub environment: Option<String>,
     pub service: Option<String>,
-    /// That of `service`.
+    /// The namespace of `service`.
     pub namespace: Option<String>,
     pub with_pending: bool,
 }

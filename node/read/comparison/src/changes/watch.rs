@@ -32,7 +32,7 @@ use crate::store::Store;
 
 /// The onset of a silence has to stay in place for this long. It moves on if spans are only always late.
 const CONFIRMED: u64 = 120;
-/// It is pending once the onset has stayed in place for this long.
+/// A silence is pending once its onset has stayed in place for this long.
 const NOTICED: u64 = 50;
 const ONSET_ERROR: u64 = 20;
 /// The traces of a dismissed anomaly are read again after a quarter of its age, or after this time.
