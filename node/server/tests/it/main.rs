@@ -25,6 +25,7 @@ mod distributed_queries;
 mod drilldown;
 mod erasure;
 mod health_checks;
+mod incident_views;
 mod issuer;
 mod jobs;
 mod jwt;
