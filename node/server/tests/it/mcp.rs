@@ -349,7 +349,8 @@ async fn get_trace_returns_the_compact_format() {
         "startTimeUnixNano": "5000000000",
         "services": {"cart": {"service.name": "cart"}},
         "spans": [{"spanId": "01".repeat(8), "service": "cart", "name": "GET /", "kind": "server",
-            "startMs": 0.0, "durationMs": 1.5, "attributes": {"span:role": "request", "span:criticalPath": [0, 1_500_000]}}],
+            "startMs": 0.0, "durationMs": 1.5,
+            "attributes": {"span:role": "request", "span:rules": "server-span (built-in)", "span:criticalPath": [0, 1_500_000]}}],
     });
     let (found, _) = tool(&server, "get-trace", json!({"trace_id": "abc"})).await;
     assert_eq!(serde_json::from_str::<Value>(&found).unwrap(), expected);

@@ -34,7 +34,7 @@ const CAUSES: [(Kind, &str); 20] = [
     (Kind::Errors, "GET /cart: fails"),
     (Kind::Errors, "GET /account/orders: fails"),
     (Kind::Errors, "POST /checkout: fails"),
-    (Kind::Errors, "upstream timed out after # ms"),
+    (Kind::Errors, "upstream timed out after #"),
     (Kind::Time, "GET /v1/products"),
     (Kind::Time, "render"),
     (Kind::Time, "in its own code"),
