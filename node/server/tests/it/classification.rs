@@ -167,7 +167,7 @@ async fn namespaces_tell_services_apart_and_an_environment_keeps_its_shared_call
 
 const RULES: &str = "rules:
   - {name: expected, match: {service: billing, error: '*'}, set: {failed: false}}
-  - {name: renamed, match: {service: portal, kind: server}, set: {operation: '/offers/{id}'}}
+  - {name: renamed, match: {name: 'GET /offers/*', kind: server}, set: {operation: '/offers/{id}'}}
   - {name: broken, match: {name: 'Digest.*'}, set: {failed: true}}
   - {name: unused, match: {scope: nothing}, set: {role: detail}}";
 
