@@ -119,7 +119,7 @@ section! {
     }
 }
 
-/// A span's kind.
+/// The span's kind. Default: any. Change: live.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -136,7 +136,7 @@ pub enum SpanKind {
     Consumer,
 }
 
-/// A span's role.
+/// The span's role. Default: unchanged. Change: live.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -155,7 +155,7 @@ pub enum SpanRole {
     Poll,
 }
 
-/// The type of a call's peer.
+/// The type of the peer. Default: unchanged. Change: live.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
