@@ -3049,7 +3049,8 @@ spec:
                                   type: array
                                   x-kubernetes-list-type: atomic
                                 kind:
-                                  description: A span's kind.
+                                  description: 'The span''s kind. Default: any. Change:
+                                    live.'
                                   enum:
                                   - internal
                                   - server
@@ -3132,14 +3133,16 @@ spec:
                                   minLength: 1
                                   type: string
                                 peerType:
-                                  description: The type of a call's peer.
+                                  description: 'The type of the peer. Default: unchanged.
+                                    Change: live.'
                                   enum:
                                   - host
                                   - database
                                   - queue
                                   type: string
                                 role:
-                                  description: A span's role.
+                                  description: 'The span''s role. Default: unchanged.
+                                    Change: live.'
                                   enum:
                                   - request
                                   - call
@@ -6481,7 +6484,8 @@ spec:
                                   type: array
                                   x-kubernetes-list-type: atomic
                                 kind:
-                                  description: A span's kind.
+                                  description: 'The span''s kind. Default: any. Change:
+                                    live.'
                                   enum:
                                   - internal
                                   - server
@@ -6564,14 +6568,16 @@ spec:
                                   minLength: 1
                                   type: string
                                 peerType:
-                                  description: The type of a call's peer.
+                                  description: 'The type of the peer. Default: unchanged.
+                                    Change: live.'
                                   enum:
                                   - host
                                   - database
                                   - queue
                                   type: string
                                 role:
-                                  description: A span's role.
+                                  description: 'The span''s role. Default: unchanged.
+                                    Change: live.'
                                   enum:
                                   - request
                                   - call

@@ -2254,7 +2254,7 @@ spec:
                                   type: array
                                   x-kubernetes-list-type: atomic
                                 kind:
-                                  description: A span's kind.
+                                  description: "The span's kind. Default: any. Change: live."
                                   enum:
                                   - internal
                                   - server
@@ -2326,14 +2326,14 @@ spec:
                                   minLength: 1
                                   type: string
                                 peerType:
-                                  description: The type of a call's peer.
+                                  description: "The type of the peer. Default: unchanged. Change: live."
                                   enum:
                                   - host
                                   - database
                                   - queue
                                   type: string
                                 role:
-                                  description: A span's role.
+                                  description: "The span's role. Default: unchanged. Change: live."
                                   enum:
                                   - request
                                   - call
