@@ -54,7 +54,9 @@ impl SpanError {
         let or = |first: &str, second: &str| if first.is_empty() { second } else { first }.to_owned();
         // The conventions make the status the type of an error that is no exception.
         let is_status = class == status || (class.is_empty() && thrown.is_empty() && message.is_empty());
-        let class = match is_status && status != "200" && !status.is_empty() {
+        // Envoy reports 0 if it got no response, and that is gRPC's OK.
+        let tells_nothing = ["", "0", "200"].contains(&status.as_str());
+        let class = match is_status && !tells_nothing {
             true => format!("status {}", status_name(&status)),
             false => or(&class, &thrown),
         };

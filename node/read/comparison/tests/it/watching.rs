@@ -650,3 +650,14 @@ fn an_erasure_leaves_only_the_message_of_an_open_incident() {
         .map(|watch| serde_json::to_string(&watch).unwrap().contains("user=ann"));
     assert_eq!(quotes, [true, false]);
 }
+
+#[test]
+fn a_failure_without_a_response_is_not_called_ok() {
+    let all = alerts(2_100, |at| {
+        buy(10, if at < ONSET { "" } else { "http.status_code=0 !" })
+    });
+    assert_eq!(
+        messages(&all),
+        ["web fails in 100 % of requests instead of 0 % for Buy"]
+    );
+}
