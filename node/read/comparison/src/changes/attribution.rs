@@ -18,7 +18,7 @@ use crate::{SECOND, between, is_within};
 /// A cause explains an anomaly if it lies at or below this share of its hits.
 const EXPLAINS: f64 = 0.25;
 /// Counts cannot tell a fault of fewer seconds that straddles two minutes from a longer, milder one.
-const BRIEF: u64 = 70;
+pub(super) const BRIEF: u64 = 70;
 /// The factors on times that are tried in turn. The counts have shown that something is slower, if not twice as slow.
 const TIMES: [f32; 2] = [2.0, 1.25];
 /// New pods may fail this share of an operation's requests while they start.

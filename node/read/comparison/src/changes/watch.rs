@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::anomaly::{Anomaly, Harm};
 use super::answer::{Findings, Note, NoteKind};
+use super::attribution::BRIEF;
 use super::detection::{ANOMALIES_MAX, BASELINE_MIN, detect};
 use super::diagnosis::{Diagnoser, Diagnosis, TOGETHER};
 use super::disturbance::Disturbance;
@@ -319,11 +320,13 @@ impl Watch {
         }
         self.notes
             .retain(|note| !self.dismissed.is_empty() && now < note.since + SEARCHED / SECOND);
-        self.dismissed
-            .extend(found.dismissed.into_iter().map(|anomaly| Anomaly {
-                diagnosed: now,
-                ..anomaly
-            }));
+        // An anomaly that began late in its first minute seems brief for this long, and stays pending.
+        let may_seem_brief = |one: &Anomaly| one.lasts(now) && now < one.since + 60 + BRIEF;
+        let dismissed = found.dismissed.into_iter().filter(|one| !may_seem_brief(one));
+        self.dismissed.extend(dismissed.map(|anomaly| Anomaly {
+            diagnosed: now,
+            ..anomaly
+        }));
         self.dismissed.truncate(ANOMALIES_MAX);
         self.notes
             .retain(|known| !found.notes.iter().any(|note| note.is_like(known)));

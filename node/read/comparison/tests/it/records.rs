@@ -56,7 +56,8 @@ fn buy(fails: bool) -> String {
 
 #[test]
 fn a_young_outage_is_pending_and_no_all_clear() {
-    let lines = |at| buy(at >= ONSET);
+    // After 90 seconds the counts call it serious, and its traces still brief.
+    let lines = |at| buy(at >= ONSET + 26);
     let watches = runs(ONSET..ONSET + 200, lines);
     let states = watches
         .iter()
@@ -66,19 +67,19 @@ fn a_young_outage_is_pending_and_no_all_clear() {
     assert_eq!(states, [[0, 0], [1, 0], [0, 1]]);
 
     let store = Tables {
-        tables: &[&each_second(0..ONSET + 30, lines)],
+        tables: &[&each_second(0..ONSET + 60, lines)],
         is_large: false,
     };
-    let asked = question(None, ONSET + 30);
-    let answer = asked.answer(&store, &Thresholds::default(), &watches[1]).now_or_never();
+    let asked = question(None, ONSET + 60);
+    let answer = asked.answer(&store, &Thresholds::default(), &watches[2]).now_or_never();
     let answer = serde_json::to_value(answer.unwrap().unwrap()).unwrap();
-    assert_eq!(answer["verdict"], "inconclusive", "{answer}");
+    assert_eq!(answer["result"]["verdict"], "inconclusive", "{answer}");
     assert_eq!(answer["pending"][0]["service"], "web");
 }
 
 #[test]
 fn the_impact_has_the_affected_requests_and_no_healthy_time() {
-    for outage in [ONSET + 25..ONSET + 290, ONSET + 58..ONSET + 242, ONSET..ONSET + 300] {
+    for outage in [ONSET + 25..ONSET + 290, ONSET + 58..ONSET + 250, ONSET..ONSET + 300] {
         let watches = runs(ONSET..ONSET + 900, |at| buy(outage.contains(&at)));
         let [incident] = &incidents(&watches)[..] else {
             panic!("{outage:?}")
