@@ -1,5 +1,6 @@
 //! The parts of example traces that a record keeps: their outlines, and the exception. They stay when thinning deletes the traces.
 
+use comparison::answer::Kind;
 use comparison::changes::Cause;
 use serde::{Deserialize, Serialize};
 use wire::tempopb::Trace;
@@ -97,7 +98,11 @@ impl Example {
 
 impl Exception {
     /// The exception with the cause's error, or else the one that was thrown first in a failed span. Callers throw theirs later.
+    /// A slow request may fail for any other reason, so only a cause of errors has one.
     pub(crate) fn of(trace: &Trace, cause: &Cause) -> Option<Self> {
+        if cause.kind != Kind::Errors {
+            return None;
+        }
         let error = cause.error_message.as_deref().unwrap_or_default();
         let mut candidates = Vec::new();
         for one in spans_of(trace) {
@@ -159,4 +164,60 @@ fn without_middle(stack_trace: &str) -> String {
     }
     let end = String::from_iter(stack_trace.chars().skip(length - STACK_CHARS_MAX / 2));
     format!("{}\n…\n{end}", clipped(stack_trace, STACK_CHARS_MAX / 2))
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::tempopb::common::v1::AnyValue;
+    use wire::tempopb::trace::v1::span::Event;
+    use wire::tempopb::trace::v1::{ResourceSpans, ScopeSpans, Status};
+
+    use super::*;
+
+    fn throwing(message: &str, time_unix_nano: u64) -> Span {
+        let attribute = KeyValue {
+            key: "exception.message".to_owned(),
+            value: Some(AnyValue {
+                value: Some(Value::StringValue(message.to_owned())),
+            }),
+        };
+        Span {
+            events: vec![Event {
+                name: "exception".to_owned(),
+                time_unix_nano,
+                attributes: vec![attribute],
+                ..Event::default()
+            }],
+            status: Some(Status {
+                code: StatusCode::Error as i32,
+                ..Status::default()
+            }),
+            ..Span::default()
+        }
+    }
+
+    #[test]
+    fn a_cause_of_errors_gets_its_own_exception_or_the_first_and_a_slow_one_gets_none() {
+        let scope = ScopeSpans {
+            spans: vec![throwing("later", 2), throwing("first", 1)],
+            ..ScopeSpans::default()
+        };
+        let trace = Trace {
+            resource_spans: vec![ResourceSpans {
+                scope_spans: vec![scope],
+                ..ResourceSpans::default()
+            }],
+        };
+        for (kind, error, expected) in [
+            (Kind::Errors, None, Some("first")),
+            (Kind::Errors, Some("Timeout: later"), Some("later")),
+            (Kind::Time, None, None),
+        ] {
+            let mut cause = Cause::default();
+            cause.kind = kind;
+            cause.error_message = error.map(str::to_owned);
+            let message = Exception::of(&trace, &cause).map(|exception| exception.message);
+            assert_eq!(message.as_deref(), expected);
+        }
+    }
 }
