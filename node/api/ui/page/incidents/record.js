@@ -33,6 +33,8 @@ import { between, go, href } from '../core/url_state.js';
  */
 
 export const REFRESH_MS = 10_000;
+/** The part of a chart's width at which the onset or the end stands at the latest. */
+const LAST_MARK = 0.8;
 
 /** @type {Record<string, (event: Event) => string>} */
 const EVENTS = {
@@ -52,13 +54,15 @@ function chartOf({ start, end, impact, chart, timeline }) {
     (first, last) => go({ q: `{ ${impact.filter} }`, ...between(first, last) }),
     (first, last) => go(between(first, last)),
   );
+  // Empty steps at the end leave room for the label of a late mark after it.
+  const length = Math.max(chart.requests.length, Math.ceil(((end ?? start) - chart.start) / chart.step / LAST_MARK));
   /** @param {number[]} counts */
-  const rates = (counts) => counts.map((value) => value / chart.step);
+  const rates = (counts) => Array.from({ length }, (_, at) => (at < counts.length ? counts[at] / chart.step : undefined));
   const lines = [
     { name: 'all', points: rates(chart.requests), class: 'accent' },
     { name: 'affected', points: rates(chart.affected), class: 'failed' },
   ];
-  const ends = chart.requests.map((_, at) => (chart.start + (at + 1) * chart.step) * 1000);
+  const ends = Array.from({ length }, (_, at) => (chart.start + (at + 1) * chart.step) * 1000);
   const releases = timeline.filter(({ kind }) => kind === 'release').map(({ time, name = '' }) => ({ ms: time * 1000, text: name }));
   drawn.mark([{ ms: start * 1000, text: 'onset', class: 'error' }, ...(end ? [{ ms: end * 1000, text: 'end' }] : []), ...releases]);
   drawn.show(lines, ends);
