@@ -8,6 +8,7 @@ use vivace_e2e::browser::{Browser, Options};
 use vivace_e2e::process::{Node, Process};
 
 use crate::fixture::{binary, fixture};
+use crate::ui_causes::text_of;
 
 const TUTORIAL: &str = include_str!("../../../docs/tutorial.md");
 
@@ -76,7 +77,8 @@ async fn the_tutorial_leads_to_the_slow_pod() {
     let pod = TUTORIAL.split("on pod ").nth(1).unwrap().lines().next().unwrap();
     let browser = Browser::start(folder, Options::default()).await.unwrap();
     browser.open(&url).await.unwrap();
-    browser.text(&format!("for Charge, on pod {pod}")).await.unwrap();
+    let card = text_of(&browser, ".cause", "High latency in payment").await;
+    assert!(card.contains(&format!("Pod {pod}")), "{card}");
     click(&browser, "Compare with a normal trace").await;
     let selected = "document.querySelector('.pair-row[aria-selected=true]')?.innerText.includes('Payment/Charge')";
     browser.until(selected).await.unwrap();
@@ -85,9 +87,7 @@ async fn the_tutorial_leads_to_the_slow_pod() {
     browser.until("document.querySelector('.row.found')").await.unwrap();
     click(&browser, "Group by").await;
     click(&browser, "k8s.pod.name").await;
-    let slow = format!(
-        "/{pod}\\s.*\\s2(\\.\\d+)? s$/m.test(document.querySelector('.panel').innerText.replace(/\\n\\t/g, ' '))"
-    );
-    browser.until(&slow).await.unwrap();
+    let busiest = text_of(&browser, ".breakdown tbody tr", "payment-").await;
+    assert!(busiest.starts_with(pod), "{busiest}");
     browser.end().await.unwrap();
 }

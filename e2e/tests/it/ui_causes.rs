@@ -230,7 +230,8 @@ async fn home_and_map_name_the_cause_of_a_delay() {
         "calls from web to pay spend 1002 ms on the way instead of 2",
     )
     .await;
-    assert!(cause.contains("Since ") && cause.contains("<b>Buy</b>"), "{cause}");
+    assert!(cause.contains("Since ") && cause.contains("90 of 90"), "{cause}");
+    browser.text("<b>Buy</b>").await.unwrap();
     let group = text_of(&browser, ".error-groups tbody", "ffffff").await;
     assert!(group.contains("no such host"), "{group}");
     let rate = text_of(&browser, ".card strong", "/s").await;
