@@ -173,3 +173,25 @@ async fn typed_text_is_found_in_any_attribute() {
     texts(&browser, ".proposals code", &["<<", "<<-", "&<<-"]).await;
     browser.end().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn a_queue_shows_the_wait_of_a_consumer_that_is_the_child_of_its_producer() {
+    let (node, browser, _fixture) = open_node("ui::children", json!({}), Options::default()).await;
+    let start = now() - 120_000 * MILLI;
+    for (service, kind, id, from) in [
+        ("shop", SpanKind::Producer, 1, 0),
+        ("store", SpanKind::Consumer, 2, 45_010),
+    ] {
+        let message = Span {
+            kind: kind as i32,
+            attributes: vec![text("messaging.destination.name", "orders")],
+            ..span((id, id - 1), "orders", start, (from, from + 10))
+        };
+        send(&node, service, vec![message]).await;
+    }
+    let page = format!("{}/?peer=orders&type=queue", node.http_url());
+    browser.open(&page).await.unwrap();
+    browser.text("45 s").await.unwrap();
+    browser.end().await.unwrap();
+}

@@ -145,7 +145,7 @@ export async function loadCalls(only, window, show, others = Promise.resolve([])
   const waiting = `${withFilter(filter, `kind = consumer && (${anyOf(QUEUE, '!= nil')})`)} | ${WAIT} by (${SERVICE}, ${QUEUES})`;
   /** A consumer that is the child of its producer is counted under the producer's name for the queue, if there is one. */
   async function waitsOfChildren() {
-    const children = withFilter(filter, 'kind = consumer && parent.kind = producer');
+    const children = withFilter(filter, 'kind = consumer && parent.span:kind = producer');
     const series = await seriesOf(`${children} | ${WAIT_AFTER_PARENT} by (${SERVICE}, ${PARENT_QUEUES})`);
     const named = series.filter(({ labels }) => textsOf(labels, PARENT_QUEUES).some(Boolean));
     if (named.length === series.length) return named;
