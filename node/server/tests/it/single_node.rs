@@ -481,14 +481,11 @@ async fn an_unmounted_object_directory_is_not_written_to() {
     );
     let node = start_with(data.path(), &settings).await;
     node.load(1).await;
-    // The first checkpoint follows the first block. A write under way fails, but may leave its file in the mount point.
-    let is_root = |path: &PathBuf| {
-        let name = path.strip_prefix(mounted.join("catalog/roots"));
-        name.is_ok_and(|name| name.to_string_lossy().parse::<u64>().is_ok())
-    };
+    // The first checkpoint and the reserve follow the first block. A write under way fails, but may leave its file in the
+    // mount point.
     let deadline = Instant::now() + Duration::from_secs(60);
-    while !files_below(&mounted).iter().any(is_root) {
-        assert!(Instant::now() < deadline, "no checkpoint was written");
+    while !mounted.join("catalog/reserve/7").is_file() {
+        assert!(Instant::now() < deadline, "the reserve's last piece was not written");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let before = files_below(&mounted);
