@@ -42,7 +42,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("vivace-conventions", &[]),
     ("vivace-fingerprint", &["conventions"]),
     ("vivace-classifier", &["conventions", "fingerprint", "model"]),
-    ("vivace-counts", &["classifier", "conventions", "model"]),
+    ("vivace-counts", &["classifier", "conventions", "fingerprint", "model"]),
     ("vivace-span-metrics", &["conventions", "model", "settings"]),
     ("vivace-catalog", &["model", "seeded-bugs"]),
     // Storage is independent of queries.
@@ -106,6 +106,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "shard",
             "wire",
         ],
+    ),
+    (
+        "vivace-error-groups",
+        &["comparison", "conventions", "counts", "fingerprint", "model"],
     ),
     ("vivace-summaries", &["block", "catalog", "counts", "model", "query"]),
     (
@@ -256,6 +260,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "compat",
             "context",
             "counts",
+            "error-groups",
             "incidents",
             "migrate",
             "model",
@@ -316,6 +321,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "consensus",
             "context",
             "datastore",
+            "error-groups",
             "incidents",
             "migrate",
             "model",

@@ -269,19 +269,67 @@ paths:
     get:
       tags: [Metrics queries]
       operationId: countRequests
-      summary: Requests, failures and percentiles by service, operation, pod or call, from summaries
+      summary: Requests, failures and percentiles by service, operation, pod, call or statement, and the slowest requests, from summaries
       parameters:
-        - {name: by, in: query, description: The subject of a row., schema: {type: string, enum: [service, operation, pod, call], default: service}}
+        - {name: by, in: query, description: The subject of a row., schema: {type: string, enum: [service, operation, pod, call, statement, slowest], default: service}}
         - {name: service, in: query, description: "Only this service, or the calls from and to it.", schema: *text}
         - {name: namespace, in: query, description: "Only the services of this namespace, likewise.", schema: *text}
-        - {name: operation, in: query, description: "With `by=operation`: only this one, with its curves in `all`.", schema: *text}
-        - {name: env, in: query, description: Only this environment., schema: *text}
+        - {name: operation, in: query, description: "With `by=operation` or `by=slowest`: only this one. The former has its curves in `all`.", schema: *text}
+        - {name: peer, in: query, description: "With `by=call` or `by=statement`: only this database, host or queue. The former has its curves in `all`.", schema: *text}
+        - &peerType {name: type, in: query, description: The type of `peer`., schema: {type: string, enum: [database, host, queue]}}
+        - &peerSystem {name: system, in: query, description: "The database system of `peer`, such as `postgresql`.", schema: *text}
+        - &onlyEnv {name: env, in: query, description: Only this environment., schema: *text}
         - {name: q, in: query, description: Only the spans that this TraceQL search finds. They are scanned., schema: *text}
         - {name: rows, in: query, description: "With `false`, the answer has only the totals.", schema: {type: boolean, default: true}}
+        - {name: limit, in: query, description: "The most rows: by default 500 with `by=statement`, and 100 with `by=slowest`.", schema: {type: integer, maximum: 1000}}
+        - &prefer {name: prefer, in: query, description: "With `summaries`, stored spans are scanned for precision only in a range with up to 50,000.", schema: {type: string, enum: [precision, summaries], default: precision}}
         - *start
         - *end
         - *since
-        - {name: step, in: query, description: "The length of a step, such as `1m`. Default: the whole range.", schema: *text}
+        - &countsStep {name: step, in: query, description: "The length of a step, such as `1m`. Default: the whole range.", schema: *text}
+        - *tenant
+        - *consistency
+      responses: *object
+  /api/errors:
+    get:
+      tags: [Metrics queries]
+      operationId: listErrors
+      summary: The error groups of a time range, each new, regressed or ongoing
+      parameters:
+        - &errorService {name: service, in: query, description: Only this service., schema: *text}
+        - &errorNamespace {name: namespace, in: query, description: Only the services of this namespace., schema: *text}
+        - *onlyEnv
+        - &origin {name: origin, in: query, description: "Counts a failure once in its `trace`, or once in each `service`.", schema: {type: string, enum: [trace, service], default: trace}}
+        - {name: operation, in: query, description: "Instead of `origin`: the failed requests of this endpoint.", schema: *text}
+        - {name: peer, in: query, description: "Instead of `origin`: the failed calls to this database, host or queue.", schema: *text}
+        - *peerType
+        - *peerSystem
+        - {name: status, in: query, description: "Only groups with one of these, such as `new,regressed`.", schema: *text}
+        - {name: limit, in: query, description: The most groups., schema: {type: integer, default: 100, maximum: 1000}}
+        - *prefer
+        - *start
+        - *end
+        - *since
+        - *countsStep
+        - *tenant
+        - *consistency
+      responses: *object
+  /api/errors/{id}:
+    get:
+      tags: [Metrics queries]
+      operationId: getError
+      summary: One error group, with its stack trace, endpoints and examples
+      parameters:
+        - {name: id, in: path, required: true, description: The group's id., schema: *text, example: 5d41402abc4b2a76}
+        - *errorService
+        - *errorNamespace
+        - *onlyEnv
+        - *origin
+        - *prefer
+        - *start
+        - *end
+        - *since
+        - *countsStep
         - *tenant
         - *consistency
       responses: *object

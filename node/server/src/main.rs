@@ -44,6 +44,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Token(args) => commands::token::command(args, out, &mut std::io::stderr()),
         Command::Admin(args) => runtime()?.block_on(commands::admin::command(args, out)),
         Command::Query(args) => runtime()?.block_on(commands::query::command(args, unescaped)),
+        Command::Errors(args) => runtime()?.block_on(commands::errors::command(args, out)),
         Command::Incidents(args) => runtime()?.block_on(commands::incidents::command(args, out)),
         Command::Notify(args) => runtime()?.block_on(commands::incidents::notify(args, out)),
         Command::Calltree(args) => runtime()?.block_on(commands::survey::call_tree(args, out)),

@@ -48,7 +48,7 @@ pub enum TraceSources {
 }
 
 /// The consistency level of a read.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub enum Consistency {
     /// Majorities confirm the map, the catalog and every leader. Unconfirmed data is still returned, and the answer is
     /// marked as partial.
@@ -246,6 +246,8 @@ pub struct CountsAnswer {
     pub counts: counts::Counts,
     /// The newest part of the range that is cheap to scan, in unix nanoseconds; `None` if all of it is.
     pub quick_scan: Option<std::ops::Range<u64>>,
+    /// Whether any scan of the range is cheap.
+    pub has_few_spans: bool,
     pub stats: ScanStats,
     pub held: HeldMemory,
 }
@@ -404,6 +406,7 @@ pub trait Querier: Send + Sync + 'static {
         let (counts, stats, held) = Default::default();
         Box::pin(async {
             Ok(CountsAnswer {
+                has_few_spans: true,
                 quick_scan: None,
                 plan: query.plan,
                 counts,

@@ -9,12 +9,14 @@
 
 mod admin;
 mod answer;
+mod coalescer;
 mod compare;
 pub(crate) mod compat;
 mod compression;
 mod consistency;
 mod counts;
 mod diff;
+mod errors;
 mod explain;
 mod export;
 mod incidents;
@@ -74,7 +76,7 @@ use access::tenant::Tenancy;
 use answer::{EncodedAnswer, Ids, ResponseFormat};
 use backend::admin::AdminService;
 use backend::api_error::{ApiError, Kind};
-use backend::querier::{Querier, ValuesAnswer};
+use backend::querier::{ChangesAnswer, Querier, ValuesAnswer};
 use context::NodeContext;
 use context::redactors::Redactors;
 use context::span_counters::SpanCounters;
@@ -117,6 +119,7 @@ pub struct Api {
     /// Encodes large answers, so that they do not delay ingest.
     pub(crate) encoding_pool: CpuPool,
     pub(crate) queue: query_queue::QueryQueue,
+    analyses: coalescer::Coalescer<compare::AnalysisKey, Result<ChangesAnswer, ApiError>>,
     span_counters: Arc<SpanCounters>,
     /// `None` without a node behind the port, as in tests.
     pub(crate) admin: Option<Arc<dyn AdminService>>,
@@ -154,6 +157,7 @@ impl Api {
             file_pool: cpu.with_own_limit(1),
             encoding_pool: cpu.with_own_limit(half),
             cpu,
+            analyses: coalescer::Coalescer::default(),
             queue: query_queue::QueryQueue::new(
                 context.settings.query.concurrent_max,
                 context.metrics.queued_queries.clone(),
@@ -388,6 +392,8 @@ impl Api {
             Route::MetricsInstant => self.metrics(Shape::Instant, headers, query, format).await?,
             Route::Compare => self.compare(headers, &Params::parse(query)?, &[]).await?,
             Route::Counts => Box::pin(self.counts(headers, &Params::parse(query)?)).await?,
+            Route::Errors => Box::pin(self.errors(headers, &Params::parse(query)?)).await?,
+            Route::ErrorGroup(id) => Box::pin(self.error_group(&id, headers, &Params::parse(query)?)).await?,
             Route::CallTree => self.survey(Subject::CallTree, headers, query).await?,
             Route::Instrumentation => self.survey(Subject::Instrumentation, headers, query).await?,
             Route::Changes => self.changes(headers, &Params::parse(query)?).await?,

@@ -276,7 +276,7 @@ fn may_fail_by_event(span: &Span) -> bool {
 }
 
 #[inline]
-pub(crate) fn value_at(values: Values<'_>, at: usize) -> Option<ValueRef<'_>> {
+pub fn value_at(values: Values<'_>, at: usize) -> Option<ValueRef<'_>> {
     Some(match values {
         Values::Dict { ids, dict } => {
             let id = Some(ids[at] as usize).filter(|id| *id < dict.len())?;

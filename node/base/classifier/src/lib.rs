@@ -44,7 +44,7 @@ use std::sync::Arc;
 
 use model::ValueRef;
 
-pub use attributes::{Attribute, Extent, Facts, Source};
+pub use attributes::{Attribute, Extent, Facts, Source, value_at};
 pub use reading::Pass;
 pub use rule::{Conditions, Effects, PeerType, Rule, RuleRole, RuleText};
 pub use rules::{Overrides, Rules, RulesId, TenantRules};

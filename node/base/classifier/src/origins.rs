@@ -27,7 +27,17 @@ pub struct Reason {
     pub is_thrown: bool,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+impl Reason {
+    /// `None` unless the texts tell one.
+    pub fn of(texts: &fingerprint::ErrorTexts<'_>) -> Option<Self> {
+        texts.tells_reason().then(|| Self {
+            id: fingerprint::id(&texts.fingerprint()),
+            is_thrown: texts.is_thrown(),
+        })
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Origin {
     /// The failure is the first of its branch of the trace.
     Trace,

@@ -17,7 +17,7 @@ const VERSION: u64 = 3;
 static BUILT_IN: LazyLock<Rules> = LazyLock::new(|| Rules::new(&Overrides::default()));
 
 /// Equal ids mean equal verdicts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct RulesId(pub u64);
 
 impl RulesId {

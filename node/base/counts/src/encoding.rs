@@ -5,7 +5,7 @@
 //! services; per service and value: 0, or its length + 1 and its bytes
 //! five length-prefixed streams:
 //!   per key    service delta, other service + 1, kind:u8, flags:u8, cells
-//!   per key    name, detail
+//!   per key    name, detail; with a subject: its flags:u8, statement id, text, span name, operation
 //!   per cell   time delta
 //!   per cell   length of its tally
 //!   per cell   packed tally
@@ -19,8 +19,13 @@ use hashbrown::HashMap;
 use model::ByteReader;
 use model::proto::{write_sized, write_varint};
 
-use crate::key::{Key, Service, Text};
-use crate::table::{Cell, Table};
+use crate::key::{Key, Labels, Service, Text};
+use crate::table::Table;
+use crate::{Origin, Subject};
+
+/// A bit of a key's flags.
+const HAS_SUBJECT: u8 = 64;
+const ORIGINS: [Option<Origin>; 3] = [None, Some(Origin::Trace), Some(Origin::Service)];
 
 impl Table {
     /// Appends the series whose positions `is_wanted` accepts.
@@ -53,10 +58,14 @@ impl Table {
             write_varint(&mut keys, number - std::mem::replace(&mut owner, number));
             write_varint(&mut keys, key.other.as_ref().map_or(0, |other| numbers[other] + 1));
             let flags = u8::from(key.is_root) | u8::from(key.has_links) << 1 | u8::from(key.has_failed_callee) << 2;
+            let flags = flags | if key.subject.is_some() { HAS_SUBJECT } else { 0 };
             keys.extend([key.kind, flags | (key.peer as u8) << 3 | u8::from(key.is_orphan) << 7]);
             write_varint(&mut keys, series.packed().len() as u64);
             write_sized(&mut texts, key.name.as_bytes());
             write_sized(&mut texts, key.detail.as_bytes());
+            if let Some(subject) = &key.subject {
+                write_subject(subject, &mut texts);
+            }
             for (time, packed) in series.packed() {
                 write_varint(&mut times, (time - std::mem::replace(&mut before, time)).into());
                 write_varint(&mut lengths, packed.len() as u64);
@@ -70,6 +79,11 @@ impl Table {
 
     /// `None` if the bytes are malformed. Memory is proportional to their length.
     pub fn decode(from: &mut ByteReader<'_>) -> Option<Table> {
+        Self::decode_where(from, |_| true)
+    }
+
+    /// [`Table::decode`] for the series that `is_wanted` accepts. The others cost no allocation.
+    pub fn decode_where(from: &mut ByteReader<'_>, is_wanted: impl Fn(Labels<'_>) -> bool) -> Option<Table> {
         let (resolution, earliest) = (from.varint32()?, from.varint32()?);
         let services: Vec<Service> = (0..from.varint()?).map(|_| read_service(from)).collect::<Option<_>>()?;
         let streams = [from.bytes()?, from.bytes()?, from.bytes()?, from.bytes()?];
@@ -78,37 +92,49 @@ impl Table {
             resolution,
             ..Table::default()
         };
-        table.cells.packed = from.bytes()?.to_vec();
-        let (mut owner, mut end) = (0_u32, 0);
+        let mut tallies = ByteReader::new(from.bytes()?);
+        let mut owner = 0_u32;
         while !keys.is_empty() {
             owner = owner.checked_add(keys.varint32()?)?;
-            let other = match keys.varint32()?.checked_sub(1) {
-                Some(number) => Some(services.get(number as usize)?.clone()),
-                None => None,
+            let labels = Labels {
+                service: services.get(owner as usize)?,
+                other: match keys.varint32()?.checked_sub(1) {
+                    Some(number) => Some(services.get(number as usize)?),
+                    None => None,
+                },
+                name: read_text(&mut texts)?,
+                detail: read_text(&mut texts)?,
             };
-            let ([kind, flags], mut time) = (keys.array()?, earliest);
+            let [kind, flags] = keys.array()?;
+            let subject = match flags & HAS_SUBJECT {
+                0 => None,
+                _ => Some(read_subject(&mut texts)?),
+            };
+            let is_wanted = is_wanted(labels);
+            let mut time = earliest;
             for at in 0..keys.varint().filter(|cells| *cells > 0)? {
                 time = time.checked_add(times.varint32().filter(|delta| *delta > 0 || at == 0)?)?;
-                let packed = end..end + lengths.varint32()? as usize;
-                end = Some(packed.end).filter(|end| *end <= table.cells.packed.len())?;
-                table.cells.list.push(Cell {
-                    key: table.keys.len() as u32,
-                    time,
-                    packed,
+                let packed = tallies.take(lengths.varint32()? as usize)?;
+                if is_wanted {
+                    let key = table.keys.len() as u32;
+                    table.cells.push(key, time, |out| out.extend_from_slice(packed));
+                }
+            }
+            if is_wanted {
+                table.keys.push(Key {
+                    service: labels.service.clone(),
+                    name: shared(labels.name),
+                    detail: shared(labels.detail),
+                    kind,
+                    is_root: flags & 1 != 0,
+                    is_orphan: flags & 128 != 0,
+                    has_links: flags & 2 != 0,
+                    has_failed_callee: flags & 4 != 0,
+                    peer: *Peer::ALL.get(usize::from(flags >> 3 & 7))?,
+                    other: labels.other.cloned(),
+                    subject: subject.map(|subject| Arc::new(subject.map_texts(shared))),
                 });
             }
-            table.keys.push(Key {
-                service: services.get(owner as usize)?.clone(),
-                name: text(texts.bytes()?)?,
-                detail: text(texts.bytes()?)?,
-                kind,
-                is_root: flags & 1 != 0,
-                is_orphan: flags & 128 != 0,
-                has_links: flags & 2 != 0,
-                has_failed_callee: flags & 4 != 0,
-                peer: *Peer::ALL.get(usize::from(flags >> 3 & 15))?,
-                other,
-            });
         }
         table.keys.is_sorted_by(|a, b| a < b).then_some(table)
     }
@@ -118,17 +144,44 @@ fn read_service(from: &mut ByteReader<'_>) -> Option<Service> {
     let mut service = Service::default();
     for value in Arc::make_mut(&mut service.0) {
         if let Some(length) = from.varint32()?.checked_sub(1) {
-            *value = Some(text(from.take(length as usize)?)?);
+            *value = Some(shared(str::from_utf8(from.take(length as usize)?).ok()?));
         }
     }
     Some(service)
 }
 
-fn text(bytes: &[u8]) -> Option<Text> {
-    match bytes {
-        [] => Some(Text::default()),
-        _ => std::str::from_utf8(bytes).ok().map(Text::from),
+fn write_subject(subject: &Subject, out: &mut Vec<u8>) {
+    let origin = ORIGINS.iter().take_while(|origin| **origin != subject.origin).count() as u8;
+    let flags =
+        u8::from(subject.is_request) | u8::from(subject.is_unlisted) << 1 | u8::from(subject.is_without_other) << 2;
+    out.push(flags | origin << 3);
+    write_varint(out, subject.statement_id);
+    for text in subject.texts() {
+        write_sized(out, text.as_bytes());
     }
+}
+
+fn read_subject<'a>(from: &mut ByteReader<'a>) -> Option<Subject<&'a str>> {
+    let flags = from.u8()?;
+    Some(Subject {
+        statement_id: from.varint()?,
+        text: read_text(from)?,
+        span_name: read_text(from)?,
+        operation: read_text(from)?,
+        origin: *ORIGINS.get(usize::from(flags >> 3))?,
+        is_request: flags & 1 != 0,
+        is_unlisted: flags & 2 != 0,
+        is_without_other: flags & 4 != 0,
+    })
+}
+
+pub(crate) fn read_text<'a>(from: &mut ByteReader<'a>) -> Option<&'a str> {
+    str::from_utf8(from.bytes()?).ok()
+}
+
+/// An empty text takes no allocation.
+pub(crate) fn shared(text: &str) -> Text {
+    if text.is_empty() { Text::default() } else { text.into() }
 }
 
 #[cfg(test)]
@@ -162,8 +215,27 @@ mod tests {
                 other,
                 has_links,
                 has_failed_callee,
+                subject: None,
             },
         );
+        let subject = (["é?", "a?", "b?"], any::<u64>(), 0..3_usize, any::<[bool; 3]>()).prop_map(
+            |([text, span_name, operation], statement_id, origin, [is_request, is_unlisted, is_without_other])| {
+                Subject {
+                    text: text.into(),
+                    statement_id,
+                    span_name: span_name.into(),
+                    operation: operation.into(),
+                    origin: ORIGINS[origin],
+                    is_request,
+                    is_unlisted,
+                    is_without_other,
+                }
+            },
+        );
+        let key = (key, prop::option::of(subject)).prop_map(|(key, subject)| Key {
+            subject: subject.map(Arc::new),
+            ..key
+        });
         let tally = (any::<i64>(), any::<bool>(), 1..1_u64 << 32)
             .prop_map(|(nanos, has_failed, weight)| Tally::of(nanos, has_failed, weight));
         (prop_oneof![key, Just(Key::default())], any::<u32>(), tally)
@@ -178,10 +250,13 @@ mod tests {
             let (table, mut bytes) = (Table::from_iter(cells), Vec::new());
             table.encode(|_| true, &mut bytes);
             prop_assert_eq!(Table::decode(&mut ByteReader::new(&bytes)), Some(table.clone()));
+            let unnamed = Table::decode_where(&mut ByteReader::new(&bytes), |labels| labels.name.is_empty());
+            prop_assert_eq!(unnamed, Some(table.regroup(|key| key.name.is_empty().then(|| key.clone()))));
             *at.get_mut(&mut bytes) = byte;
             if let Some(mut damaged) = Table::decode(&mut ByteReader::new(&bytes)) {
                 damaged.add(table);
-                damaged.edges().encode(|_| true, &mut bytes);
+                damaged.limit_subjects();
+                damaged.anonymous().edges().encode(|_| true, &mut bytes);
             }
         }
     }

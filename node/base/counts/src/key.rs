@@ -7,6 +7,7 @@ use model::otlp::{SpanParts, write_span};
 use model::proto::{Malformed, write_bytes};
 use model::{SpanTable, Value};
 
+use crate::Subject;
 use crate::definitions::{SERVICE_KEYS, is_incoming};
 
 pub type Text = Arc<str>;
@@ -78,9 +79,9 @@ fn first(values: &[Option<Text>]) -> &str {
         .map_or("", |value| value)
 }
 
-/// The parameters let a counter use numbers for services and texts.
+/// The parameters let a counter use numbers for services, texts and subjects.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Key<S = Service, T = Text> {
+pub struct Key<S = Service, T = Text, U = Option<Arc<Subject>>> {
     /// The service of a request, or the one that calls, produces or consumes.
     pub service: S,
     /// The operation, the pod or the peer. Empty if the name is too long, beyond a block's limit, or was thinned away.
@@ -100,6 +101,17 @@ pub struct Key<S = Service, T = Text> {
     pub has_links: bool,
     /// In a stored call: the answering span failed. Answers count that as a failure, if the reader may see the span.
     pub has_failed_callee: bool,
+    /// The error or the statement. The peer of such a key is that of a call, and otherwise the default.
+    pub subject: U,
+}
+
+/// The labels by which a plan selects keys. They can be judged before a key is built.
+#[derive(Debug, Clone, Copy)]
+pub struct Labels<'a> {
+    pub service: &'a Service,
+    pub other: Option<&'a Service>,
+    pub name: &'a str,
+    pub detail: &'a str,
 }
 
 impl Key {
@@ -113,8 +125,25 @@ impl Key {
         Self {
             name: Text::default(),
             detail: Text::default(),
+            subject: self.subject.as_ref().map(|subject| Arc::new(subject.unlisted())),
             ..self.clone()
         }
+    }
+
+    pub fn labels(&self) -> Labels<'_> {
+        Labels {
+            service: &self.service,
+            other: self.other.as_ref(),
+            name: &self.name,
+            detail: &self.detail,
+        }
+    }
+
+    /// The memory of its subject, whose texts may be long.
+    pub(crate) fn subject_bytes(&self) -> usize {
+        let bytes =
+            |subject: &Subject| 2 * size_of::<Subject>() + subject.texts().map(|text| text.len()).iter().sum::<usize>();
+        self.subject.as_deref().map_or(0, bytes)
     }
 
     pub fn services(&self) -> impl Iterator<Item = &Service> {

@@ -1,8 +1,9 @@
-//! Counts of requests and calls (RED metrics) by minute, with which the web UI and the alert begin. No I/O.
+//! Counts by minute, from which the web UI and the alert are served: requests and calls (RED metrics), errors, statements and the
+//! slowest requests. No I/O.
 //!
 //! ```text
-//!       verdicts ─► Counter ─┬► by minute, in each block ─► Plan::add_minutes ─┬► Sum ─► Counts by step
-//!                            └► by step, in a scan ───────► Plan::add_steps ───┘
+//! verdicts, texts ─► Counter ─┬► by minute, in each block and live table ─► Plan::add_minutes ─┬► Sum ─► Counts by step
+//!                             └► by step, in a scan ──────────────────────► Plan::add_steps ───┘
 //! ```
 //! Invariants: tables add up in any order; equal tables have equal bytes; the counts of a trace depend on no other trace.
 //!
@@ -10,23 +11,33 @@
 
 mod counter;
 pub mod definitions;
+mod details;
 mod edges;
 mod encoding;
 mod ends;
+mod failures;
 mod grouping;
 mod key;
 mod plan;
+mod span_texts;
+mod subject;
 mod table;
 mod tally;
+mod thinning;
 
 use std::ops::{Index, IndexMut};
 
-pub use classifier::{Overrides, Peer, Role, Rules, RulesId, TenantRules, peer_label};
+pub use classifier::origins::Origin;
+pub use classifier::{Classifier, Overrides, Peer, Role, Rules, RulesId, TenantRules, peer_label};
 pub use counter::{Counter, Observation};
+pub use details::{Details, Example, Seen};
 pub use edges::Callees;
+pub use fingerprint::Source as TextSource;
 pub use grouping::Grouping;
-pub use key::{Key, Service, Text};
-pub use plan::{ExactSteps, Plan, Visibility};
+pub use key::{Key, Labels, Service, Text};
+pub use plan::{ExactSteps, Plan, Scanning, Visibility};
+pub use span_texts::TextPass;
+pub use subject::Subject;
 pub use table::{Series, Sum, Table};
 pub use tally::{LONG_NANOS, Tally, bucket_nanos, first_nanos_reaching};
 
@@ -52,28 +63,61 @@ impl Rolled {
     /// The length of the shortest cells in its table.
     pub const fn cell_minutes(self, breakdown: Breakdown) -> u32 {
         match (self, breakdown) {
-            (Self::Hour, Breakdown::Services) => 10,
+            (Self::Hour, Breakdown::Services | Breakdown::Errors) => 10,
             (Self::Hour, _) => HOUR_MINUTES,
             (Self::Day, _) => 3 * HOUR_MINUTES,
         }
     }
 }
 
-/// One of the tables. The first three count the same requests.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// One of the tables. The first three count the same requests. The order is a part of the format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Breakdown {
     Services,
     Operations,
     Pods,
     Calls,
+    /// Failed requests and calls, and the spans at which errors began. Its cells have no durations. A key without a subject has all
+    /// requests and calls of a service, which tell when an error would have been seen.
+    Errors,
+    /// Calls with a statement.
+    Statements,
+    /// Requests by operation. Its cells have the slowest one in place of durations.
+    Slowest,
 }
 
 impl Breakdown {
-    pub const ALL: [Self; 4] = [Self::Services, Self::Operations, Self::Pods, Self::Calls];
+    pub const COUNT: usize = 7;
+    pub const ALL: [Self; Self::COUNT] = [
+        Self::Services,
+        Self::Operations,
+        Self::Pods,
+        Self::Calls,
+        Self::Errors,
+        Self::Statements,
+        Self::Slowest,
+    ];
+    /// The tables without [`Details`], which are those of version 0.4.
+    pub const BASIC: [Self; 4] = [Self::Services, Self::Operations, Self::Pods, Self::Calls];
+    pub const DETAILED: [Self; 3] = [Self::Errors, Self::Statements, Self::Slowest];
+
+    pub fn is_detailed(self) -> bool {
+        Self::DETAILED.contains(&self)
+    }
+
+    /// The attributes of spans and events whose texts its keys are made from, besides those that the classifier reads.
+    pub fn text_sources(self) -> Vec<TextSource> {
+        match self {
+            Self::Errors => fingerprint::ErrorTexts::sources().concat(),
+            Self::Statements => fingerprint::StatementTexts::sources().concat(),
+            _ => Vec::new(),
+        }
+    }
 
     /// The part of the verdicts that these tables need.
     pub fn extent(breakdowns: &[Self]) -> classifier::Extent {
-        if breakdowns.contains(&Self::Calls) {
+        let needs_calls = |one: &Self| matches!(one, Self::Calls | Self::Errors | Self::Statements);
+        if breakdowns.iter().any(needs_calls) {
             classifier::Extent::All
         } else {
             classifier::Extent::Requests
@@ -84,11 +128,15 @@ impl Breakdown {
 /// A table for each [`Breakdown`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Counts {
-    pub tables: [Table; 4],
+    pub tables: [Table; Breakdown::COUNT],
     /// Some spans are counted under a [`Service`] that lacks values of their resource, so that no view can judge them.
     pub is_lossy: bool,
     /// The rules that classified the spans. `None` in an answer, and before anything was added.
     pub rules: Option<RulesId>,
+    /// Version 0.4 has counted or added up some of the spans, so the [`Breakdown::DETAILED`] tables are incomplete.
+    pub lacks_details: bool,
+    /// In an answer: earlier spans may have been left out, or counted by other rules. 0 if none were.
+    pub complete_from_unix_nanos: u64,
 }
 
 impl Index<Breakdown> for Counts {
@@ -109,6 +157,7 @@ impl Counts {
     /// Adds counts by minute, within the limits of one block.
     pub fn add(&mut self, other: Counts) {
         self.is_lossy |= other.is_lossy;
+        self.lacks_details |= other.lacks_details;
         self.rules = match (self.rules, other.rules) {
             (Some(own), Some(added)) if own != added => Some(RulesId::OTHER),
             (own, added) => own.or(added),
@@ -117,6 +166,8 @@ impl Counts {
             table.add(other);
         }
         self.fold_names();
+        self[Breakdown::Errors].limit_subjects();
+        self[Breakdown::Statements].limit_subjects();
         for table in &mut self.tables {
             self.is_lossy |= table.limit_keys(table::KEYS_MAX);
             table.limit_bytes(table::BYTES_MAX);
@@ -126,35 +177,11 @@ impl Counts {
     /// See [`conventions::folded_names`].
     pub fn fold_names(&mut self) {
         self[Breakdown::Operations].fold_names(|_| true);
+        self[Breakdown::Slowest].fold_names(|_| true);
         self[Breakdown::Calls].fold_names(|call| call.peer == Peer::Unnamed);
     }
 
-    /// The counts that outlive their spans: services by five minutes, and the rest by the hour. They keep only the names that the
-    /// `remaining` spans have, because erasure finds a block by its spans.
-    #[must_use]
-    pub fn thinned(mut self, remaining: &Counts) -> Counts {
-        self[Breakdown::Services] = self[Breakdown::Services].coarsened(5);
-        for breakdown in [Breakdown::Operations, Breakdown::Pods, Breakdown::Calls] {
-            let keys = remaining[breakdown].keys().iter();
-            let texts = keys.flat_map(|key| [&key.name, &key.detail].map(|text| (&key.service, text)));
-            let mut known = hashbrown::HashSet::new();
-            for (service, text) in texts {
-                known.insert((service, Text::clone(text)));
-                known.extend(conventions::name_pattern(text).map(|pattern| (service, pattern.into())));
-            }
-            self[breakdown] = self[breakdown].coarsened(HOUR_MINUTES).regroup(|key| {
-                let [name, detail] =
-                    [&key.name, &key.detail].map(|text| match known.contains(&(&key.service, Text::clone(text))) {
-                        true => Text::clone(text),
-                        false => Text::default(),
-                    });
-                Some(Key {
-                    name,
-                    detail,
-                    ..key.clone()
-                })
-            });
-        }
-        self
+    pub fn heap_bytes(&self) -> usize {
+        self.tables.iter().map(Table::heap_bytes).sum()
     }
 }

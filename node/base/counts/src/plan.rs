@@ -3,15 +3,16 @@
 //! Invariant: in a view, a foreign parent or callee gives the same answer as one that has not arrived.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use classifier::{CLIENT, PRODUCER, Peer};
 use hashbrown::HashMap;
 
-use crate::key::{Key, Service, Text};
+use crate::key::{Key, Labels, Service, Text};
 use crate::table::{Sum, Table};
-use crate::{Breakdown, HOUR_MINUTES, MINUTE_NANOS};
+use crate::{Breakdown, HOUR_MINUTES, MINUTE_NANOS, Subject};
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Plan {
     /// In unix minutes. A step has the spans that start at or after its beginning, and before its end.
     pub start_minute: u32,
@@ -21,16 +22,34 @@ pub struct Plan {
     pub exact: Option<ExactSteps>,
     /// The other tables of the answer stay empty.
     pub breakdowns: Vec<Breakdown>,
-    /// Does not narrow the calls, because their callees are known only from all of them.
+    /// Narrows the calls only together with `peers`, because the calls of other services tell the callee of an unanswered one.
     pub service: Option<String>,
+    /// Narrows errors and statements to the peers of these names. Of the calls it keeps those to such a peer or callee, and those
+    /// from and to `service`.
+    pub peers: Option<Vec<String>>,
     /// Keeps the calls of services without an environment, which may go into this one.
     pub environment: Option<String>,
     /// Leaves out the steps up to the last block that other rules have counted, so that a change of rules is no change of traffic.
     pub needs_same_rules: bool,
+    /// Errors are told apart only by service, text and span name, which keeps a long range small. Not sent to other nodes.
+    pub merges_error_sites: bool,
+    /// Not sent either.
+    pub scanning: Scanning,
+}
+
+/// How readily a query scans blocks in place of their tables.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Scanning {
+    /// For precision in a small range, and where tables do not serve.
+    Usual,
+    /// For precision only in a tiny range, because a screen asks several such queries for each of its readers.
+    Sparing,
+    /// Never for precision, and only a few blocks whose tables do not serve. For ranges of any length.
+    Least,
 }
 
 /// Steps that need not consist of whole minutes. The last may be shorter than the others.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ExactSteps {
     pub start_unix_nanos: u64,
     /// Exclusive.
@@ -62,8 +81,11 @@ impl Plan {
             exact: None,
             breakdowns: Breakdown::ALL.into(),
             service: None,
+            peers: None,
             environment: None,
             needs_same_rules: false,
+            merges_error_sites: false,
+            scanning: Scanning::Usual,
         }
     }
 
@@ -152,14 +174,28 @@ impl Plan {
         self.service.as_deref().filter(|_| breakdown != Breakdown::Calls)
     }
 
-    fn selects(&self, breakdown: Breakdown, service: &Service) -> bool {
-        let is_shared_caller = breakdown == Breakdown::Calls && service.environment().is_empty();
-        self.service_in(breakdown).is_none_or(|name| name == service.name())
-            && (is_shared_caller
-                || self
-                    .environment
-                    .as_ref()
-                    .is_none_or(|name| name == service.environment()))
+    pub fn needs_details(&self) -> bool {
+        self.breakdowns.iter().any(|breakdown| breakdown.is_detailed())
+    }
+
+    /// Whether the plan counts the series with these labels.
+    pub fn selects(&self, breakdown: Breakdown, labels: Labels<'_>) -> bool {
+        let is_own = |service: &Service| self.service.as_deref() == Some(service.name());
+        let is_peer = |name: &str| self.peers.iter().flatten().any(|peer| peer == name);
+        let has_peer = || self.peers.is_none() || is_peer(labels.name) || is_peer(labels.detail);
+        let is_chosen = match breakdown {
+            Breakdown::Calls => {
+                has_peer()
+                    || is_own(labels.service)
+                    || labels.other.is_some_and(|other| is_own(other) || is_peer(other.name()))
+            }
+            _ => (self.service.is_none() || is_own(labels.service)) && has_peer(),
+        };
+        let is_in = |wanted: &String| match labels.service.environment() {
+            "" if breakdown == Breakdown::Calls => true,
+            environment => environment == wanted,
+        };
+        is_chosen && self.environment.as_ref().is_none_or(is_in)
     }
 
     /// Adds the plan's part of a table by minute to the sum of its steps.
@@ -193,12 +229,12 @@ impl Plan {
         let mut shown = |service: &Service| {
             let named = || Service::new(service.environment(), service.namespace(), service.name());
             known
-                .entry(std::sync::Arc::as_ptr(&service.0))
+                .entry(Arc::as_ptr(&service.0))
                 .or_insert_with(|| (visibility.shows)(service).then(named))
                 .clone()
         };
         let mut key_of = |key: &Key| {
-            if !self.selects(breakdown, &key.service) {
+            if !self.selects(breakdown, key.labels()) {
                 return None;
             }
             let seen = Key {
@@ -207,11 +243,15 @@ impl Plan {
                 has_failed_callee: false,
                 ..key.clone()
             };
-            if breakdown == Breakdown::Calls {
-                return seen_call(seen);
+            match breakdown {
+                Breakdown::Calls => seen_call(seen).filter(|call| self.selects(breakdown, call.labels())),
+                Breakdown::Errors => self.seen_error(seen, key.other.is_some()),
+                Breakdown::Statements => Some(seen),
+                Breakdown::Services | Breakdown::Operations | Breakdown::Pods | Breakdown::Slowest => {
+                    let is_root = key.is_root && key.other.is_some() == seen.other.is_some();
+                    seen_request(Key { is_root, ..seen }, breakdown, visibility)
+                }
             }
-            let is_root = key.is_root && key.other.is_some() == seen.other.is_some();
-            seen_request(Key { is_root, ..seen }, breakdown, visibility)
         };
         let fails = |key: &Key| key.has_failed_callee && key.other.as_ref().is_some_and(visibility.shows);
         let failed = table.series().filter(|series| fails(series.key)).flat_map(|series| {
@@ -221,6 +261,41 @@ impl Plan {
         });
         sum.add_mapped(&failed.collect(), &mut key_of, step_of);
         sum.add_mapped(table, |key| key_of(key).filter(|_| !fails(key)), step_of);
+    }
+
+    /// As [`seen_call`]. Of a stored key that names another service and its counterpart, one remains.
+    fn seen_error(&self, error: Key, names_other: bool) -> Option<Key> {
+        let Some(subject) = &error.subject else {
+            return Some(error);
+        };
+        if names_other && subject.is_without_other != error.other.is_none() {
+            return None;
+        }
+        if self.merges_error_sites {
+            let merged = Subject {
+                text: Text::clone(&subject.text),
+                span_name: Text::clone(&subject.span_name),
+                is_unlisted: subject.is_unlisted,
+                ..Subject::default()
+            };
+            return Some(Key {
+                service: error.service,
+                subject: Some(Arc::new(merged)),
+                ..Key::default()
+            });
+        }
+        let subject = match subject.is_without_other {
+            false => Arc::clone(subject),
+            true => Arc::new(Subject {
+                is_without_other: false,
+                ..Subject::clone(subject)
+            }),
+        };
+        Some(Key {
+            other: None,
+            subject: Some(subject),
+            ..error
+        })
     }
 }
 

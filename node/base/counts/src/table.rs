@@ -16,6 +16,8 @@ use crate::tally::{Accumulator, Tally};
 pub(crate) const KEYS_MAX: usize = 100_000;
 /// Maximum memory of the cells of one table of a block. A larger table gets coarser.
 pub(crate) const BYTES_MAX: usize = 24 << 20;
+/// Maximum memory of the errors or statements of one table of a block.
+const SUBJECT_BYTES_MAX: usize = 16 << 20;
 /// A sum lets at least this many bytes of cells gather before it adds up equal ones.
 const UNSUMMED_BYTES: usize = 1 << 20;
 /// The estimated memory of a key with its texts.
@@ -208,7 +210,8 @@ impl Table {
     }
 
     pub fn heap_bytes(&self) -> usize {
-        self.cells.heap_bytes() + KEY_BYTES * self.keys.len()
+        let subject_bytes: usize = self.keys.iter().map(Key::subject_bytes).sum();
+        self.cells.heap_bytes() + KEY_BYTES * self.keys.len() + subject_bytes
     }
 
     /// The length of its longest cells. In an answer: of the longest that did not fit the steps, and lie in the step of their start.
@@ -301,7 +304,9 @@ impl Table {
     /// Counts the rarest keys without their names and, if there are still too many, without their services. Returns whether it came
     /// to that.
     pub(crate) fn limit_keys(&mut self, keys_max: usize) -> bool {
-        self.change_rarest(keys_max, Key::unnamed);
+        let subject_bytes: usize = self.keys.iter().map(Key::subject_bytes).sum();
+        let fitting = (self.keys.len() * SUBJECT_BYTES_MAX).checked_div(subject_bytes);
+        self.change_rarest(fitting.map_or(keys_max, |fitting| fitting.min(keys_max)), Key::unnamed);
         self.change_rarest(2 * keys_max, |key| Key {
             service: Service::default(),
             other: None,
@@ -349,13 +354,17 @@ pub struct Sum {
     keys: HashMap<Key, u32>,
     cells: Cells,
     compacted_bytes: usize,
+    subject_bytes: usize,
     pub(crate) resolution: u32,
 }
 
 impl Sum {
     fn number(&mut self, key: Key) -> u32 {
         let next = self.keys.len() as u32;
-        *self.keys.entry(key).or_insert(next)
+        *self.keys.entry(key).or_insert_with_key(|key| {
+            self.subject_bytes += key.subject_bytes();
+            next
+        })
     }
 
     pub fn add(&mut self, table: &Table) {
@@ -399,7 +408,7 @@ impl Sum {
     }
 
     pub fn heap_bytes(&self) -> usize {
-        self.cells.heap_bytes() + KEY_BYTES * self.keys.len()
+        self.cells.heap_bytes() + KEY_BYTES * self.keys.len() + self.subject_bytes
     }
 
     pub fn finish(self) -> Table {

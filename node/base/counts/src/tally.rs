@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! failed << 1 | is weighted; if weighted: spans, failed weight, unit; per bucket: delta << 3 | min(units - 1, 7), [units - 8]
-//! if there are long failures: an entry beyond the last bucket; per bucket of theirs: bucket, weight
+//! if there are long failures or details: an entry beyond the last bucket; per bucket of long failures: bucket, weight
+//! if there are details: a bucket beyond the last; the details
 //! ```
 //! All numbers are LEB128. The unit divides the weights of all buckets, so that a sampled cell is as small as any other. Version
 //! 0.4 stops reading at the entry beyond the last bucket.
@@ -11,6 +12,8 @@ use model::ByteReader;
 use model::log_buckets::{NanosCodes, representative};
 use model::proto::write_varint;
 use model::weight::ONE;
+
+use crate::Details;
 
 /// Bucket 0 holds durations of zero. Each other bucket is two of [`model::log_buckets`], counted from this code.
 const CODE_BASE: i32 = 48_962;
@@ -62,6 +65,8 @@ pub struct Tally {
     pub histogram: Vec<(u16, u64)>,
     /// The part of `histogram` that has failed after [`LONG_NANOS`] or more. Version 0.4 has not stored it.
     pub long_failures: Vec<(u16, u64)>,
+    /// Only in the [`crate::Breakdown::DETAILED`] tables.
+    pub details: Option<Box<Details>>,
 }
 
 impl Tally {
@@ -108,6 +113,13 @@ impl Tally {
         self.long_failures.extend(&other.long_failures);
         sort_buckets(&mut self.histogram);
         sort_buckets(&mut self.long_failures);
+        if let Some(details) = &other.details {
+            self.add_details(details);
+        }
+    }
+
+    fn add_details(&mut self, details: &Details) {
+        self.details.get_or_insert_default().add(details);
     }
 
     #[inline]
@@ -160,12 +172,16 @@ impl Tally {
             }
             before = bucket;
         }
-        if !self.long_failures.is_empty() {
+        if !self.long_failures.is_empty() || self.details.is_some() {
             write_varint(out, (BUCKETS as u64) << 3);
         }
         for &(bucket, weight) in &self.long_failures {
             write_varint(out, bucket.into());
             write_varint(out, weight);
+        }
+        if let Some(details) = &self.details {
+            write_varint(out, BUCKETS as u64);
+            details.pack(out);
         }
     }
 
@@ -193,6 +209,9 @@ impl Tally {
         }
         while let Some(bucket) = from.varint().filter(|bucket| *bucket < BUCKETS as u64) {
             self.long_failures.push((bucket as u16, from.varint().unwrap_or(0)));
+        }
+        if let Some(details) = Details::unpack(&mut from) {
+            self.add_details(&details);
         }
         let [spans, failed_weight, _] = weighted.unwrap_or([all, (head >> 1).saturating_mul(ONE), ONE]);
         self.add_counts(spans, head >> 1, all.saturating_mul(unit), failed_weight);
@@ -240,6 +259,10 @@ impl Accumulator {
         if has_failed && is_long(bucket) {
             self.tally.long_failures.push((bucket, weight));
         }
+    }
+
+    pub(crate) fn add_details(&mut self, details: &Details) {
+        self.tally.add_details(details);
     }
 
     pub(crate) fn weight(&self) -> u64 {
@@ -302,10 +325,15 @@ mod tests {
         #[test]
         fn packed_tallies_add_up_like_unpacked_ones(
             spans in prop::collection::vec((1..20_u64, prop_oneof![0..200_i64, 0..99_000_000_000_i64], any::<bool>(), prop_oneof![9 => Just(ONE), 1 => ONE..9 * ONE]), 0..20),
+            mut details in prop::collection::vec(crate::details::tests::any_details(), 0..3),
         ) {
             let (mut expected, mut sum) = (Tally::default(), Accumulator::new());
             for (count, nanos, has_failed, weight) in spans {
-                let (one, mut packed) = (Tally::of_many(count, nanos, has_failed, weight), Vec::new());
+                let one = Tally {
+                    details: details.pop().map(Box::new),
+                    ..Tally::of_many(count, nanos, has_failed, weight)
+                };
+                let mut packed = Vec::new();
                 expected.add(&one);
                 one.pack(&mut packed);
                 sum.add_packed(&packed);

@@ -21,9 +21,15 @@ mod statement;
 mod words;
 mod writer;
 
+use std::borrow::Cow;
+
 pub use error::{ErrorTexts, is_informative, most_informative};
 pub use message::masked_message;
 pub use statement::StatementTexts;
+
+const SHOWN_BYTES_MAX: usize = 2000;
+/// No fingerprint depends on the bytes of a text beyond these.
+pub const READ_BYTES_MAX: usize = 17 << 10;
 
 /// The place of a text in a span.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +49,14 @@ impl Source {
 /// The stable id of a fingerprint.
 pub fn id(fingerprint: &str) -> u64 {
     twox_hash::XxHash3_64::oneshot(fingerprint.as_bytes())
+}
+
+/// A fingerprint as answers show it. It is shorter than the labels that metrics cut, so that a label finds its spans.
+pub fn shown(fingerprint: &str) -> Cow<'_, str> {
+    match fingerprint.len() > SHOWN_BYTES_MAX {
+        true => format!("{}…", beginning(fingerprint, SHOWN_BYTES_MAX)).into(),
+        false => fingerprint.into(),
+    }
 }
 
 fn beginning(text: &str, bytes_max: usize) -> &str {

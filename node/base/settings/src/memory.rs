@@ -77,9 +77,9 @@ const SPAN_METRICS: Share = Share {
 };
 /// A panel of percentiles of 40 services over 30 days takes some 8 MB.
 const SUMMARIES: Share = Share {
-    percent: 2,
+    percent: 6,
     least: ByteSize::mib(2),
-    most: ByteSize::mib(128),
+    most: ByteSize::mib(512),
     taken_percent: 100,
 };
 /// All merges that run at once.

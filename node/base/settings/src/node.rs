@@ -48,7 +48,7 @@ section! {
         /// Counters of metrics from spans, and the recent spans kept for the service graph.
         #[serde(skip_serializing_if = "Option::is_none")]
         span_metrics: Option<ByteSize> = None,
-        /// Sums of block summaries by day, kept for metrics queries over long ranges.
+        /// The counts of live spans and the sums of block summaries, which queries share.
         #[serde(skip_serializing_if = "Option::is_none")]
         summaries: Option<ByteSize> = None,
     }

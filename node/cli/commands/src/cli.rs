@@ -44,6 +44,8 @@ pub enum Command {
     Incidents(super::incidents::IncidentsArgs),
     /// Send a test message to the receivers of incident notifications.
     Notify(super::incidents::NotifyArgs),
+    /// List the error groups, each new, regressed or ongoing, or print one.
+    Errors(super::errors::ErrorsArgs),
     /// Show where the time of a service or endpoint goes, as a call tree.
     Calltree(super::survey::SurveyArgs),
     /// Check spans for common mistakes of instrumentation.

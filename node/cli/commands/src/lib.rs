@@ -16,6 +16,7 @@ pub mod cli;
 pub mod compare;
 pub mod connect;
 pub mod copy_blocks;
+pub mod errors;
 pub mod fsck;
 pub mod import_export;
 pub mod incidents;

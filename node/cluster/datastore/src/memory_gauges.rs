@@ -71,7 +71,7 @@ pub(crate) fn cache_owners(stored: &StoredBlocks, reader: &Reader) -> [(&'static
         ("block_cache", stored.blocks.cached_bytes() + caches.name_bytes()),
         ("column_cache", stored.columns.kept_bytes()),
         ("decoded_cache", caches.decoded.kept_bytes()),
-        ("summaries", reader.day_sums.kept_bytes()),
+        ("summaries", reader.day_sums.kept_bytes() + caches.counts.kept_bytes()),
         ("shared_traces", caches.trace_list_bytes()),
         ("read_cache_index", disk_index),
     ]

@@ -2,11 +2,13 @@
 
 use comparison::answer::Kind;
 use comparison::changes::Cause;
+use model::SpanId;
 use serde::{Deserialize, Serialize};
 use wire::tempopb::Trace;
 use wire::tempopb::common::v1::KeyValue;
 use wire::tempopb::common::v1::any_value::Value;
 use wire::tempopb::trace::v1::Span;
+use wire::tempopb::trace::v1::span::Event;
 use wire::tempopb::trace::v1::status::StatusCode;
 
 const EXAMPLE_SPANS_MAX: usize = 25;
@@ -107,17 +109,10 @@ impl Exception {
         let mut candidates = Vec::new();
         for one in spans_of(trace) {
             for event in one.span.events.iter().filter(|event| event.name == "exception") {
-                let text = |key: &str| text_of(&event.attributes, key);
-                let message = text("exception.message");
+                let message = text_of(&event.attributes, "exception.message");
                 let first_line = message.lines().next().unwrap_or_default();
                 let is_named = !first_line.is_empty() && error.contains(&clipped(first_line, NAME_CHARS_MAX));
-                let exception = Self {
-                    service: clipped(one.service, NAME_CHARS_MAX),
-                    namespace: clipped(one.namespace, NAME_CHARS_MAX),
-                    r#type: clipped(text("exception.type"), NAME_CHARS_MAX),
-                    message: clipped(message, MESSAGE_CHARS_MAX),
-                    stack_trace: without_middle(text("exception.stacktrace")),
-                };
+                let exception = Self::recorded_in(event, &one);
                 if is_named || one.is_error() {
                     let rank = (!is_named, one.service != cause.service, event.time_unix_nano);
                     candidates.push((rank, exception));
@@ -126,6 +121,29 @@ impl Exception {
         }
         let (_, exception) = candidates.into_iter().min_by_key(|(rank, _)| *rank)?;
         Some(exception)
+    }
+
+    /// The last exception of a failed span. A span without one has the `error` of another span of its service.
+    pub fn of_span(trace: &Trace, span_id: SpanId, error: &str) -> Option<Self> {
+        let last_of = |one: &Located<'_>| {
+            let event = one.span.events.iter().rfind(|event| event.name == "exception")?;
+            Some(Self::recorded_in(event, one))
+        };
+        let failed = spans_of(trace).find(|one| one.span.span_id == span_id.0)?;
+        let is_named = |exception: &Self| !exception.r#type.is_empty() && error.contains(&exception.r#type);
+        let others = spans_of(trace).filter(|one| one.service == failed.service);
+        last_of(&failed).or_else(|| others.filter_map(|one| last_of(&one)).find(is_named))
+    }
+
+    fn recorded_in(event: &Event, one: &Located<'_>) -> Self {
+        let text = |key: &str| text_of(&event.attributes, key);
+        Self {
+            service: clipped(one.service, NAME_CHARS_MAX),
+            namespace: clipped(one.namespace, NAME_CHARS_MAX),
+            r#type: clipped(text("exception.type"), NAME_CHARS_MAX),
+            message: clipped(text("exception.message"), MESSAGE_CHARS_MAX),
+            stack_trace: without_middle(text("exception.stacktrace")),
+        }
     }
 }
 
@@ -169,7 +187,6 @@ fn without_middle(stack_trace: &str) -> String {
 #[cfg(test)]
 mod tests {
     use wire::tempopb::common::v1::AnyValue;
-    use wire::tempopb::trace::v1::span::Event;
     use wire::tempopb::trace::v1::{ResourceSpans, ScopeSpans, Status};
 
     use super::*;

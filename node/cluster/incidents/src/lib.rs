@@ -32,6 +32,7 @@ mod sender;
 mod timeline;
 mod view;
 
+pub use example::Exception;
 pub use files::Files;
 pub use listing::{Listing, Selection};
 pub use monitor::{Detected, Host, Monitor};

@@ -1,12 +1,14 @@
-//! Counts of requests and calls from a scan: presents a chunk to the [`counts::Counter`], and encodes plans and results for other nodes.
+//! Counts from a scan: presents a chunk to the [`counts::Counter`], and encodes plans and results for other nodes.
 
 use std::sync::Arc;
 
 use classifier::{CLIENT, Classifier, SERVER};
 use counts::definitions::resource_keys;
-use counts::{Breakdown, Counter, Counts, ExactSteps, Observation, Plan, Rules, RulesId, Table};
+use counts::{
+    Breakdown, Counter, Counts, ExactSteps, Observation, Plan, Rules, RulesId, Scanning, Table, TextPass, TextSource,
+};
 use model::weight::{ONE, of_trace_state};
-use model::{ByteReader, TraceId};
+use model::{ByteReader, Scope, SpanId, TraceId};
 
 use crate::budget::Budget;
 use crate::classification::{Presented, ROW_BYTES, text_of, values_of};
@@ -50,23 +52,29 @@ pub fn count(
     is_split: &dyn Fn(&TraceId) -> bool,
     budget: &Budget,
 ) -> Result<(Counts, Vec<TraceId>)> {
-    budget.spend_spans(chunk.row_count())?;
-    budget.hold(chunk.row_count() * ROW_BYTES)?;
-    let counted = count_rows(chunk, plan, is_split, budget);
-    budget.release(chunk.row_count() * ROW_BYTES);
-    counted
+    let mut counter = Counter::new(Classifier::new(budget.rules()), &plan.plan.breakdowns);
+    let split = count_into(&mut counter, chunk, plan, is_split, budget)?;
+    Ok((counter.counts(), split))
 }
 
-fn count_rows(
+/// [`count`] into a counter, by its rules and for its tables. After an error it has some of the chunk's spans.
+pub fn count_into(
+    counter: &mut Counter,
     chunk: &dyn Chunk,
     CountsPlan { plan, filter }: &CountsPlan,
     is_split: &dyn Fn(&TraceId) -> bool,
     budget: &Budget,
-) -> Result<(Counts, Vec<TraceId>)> {
+) -> Result<Vec<TraceId>> {
+    budget.spend_spans(chunk.row_count())?;
+    let _held = budget.reserve(chunk.row_count() * ROW_BYTES)?;
     let reader = TraceReader::new(chunk, budget);
-    let rules = budget.rules();
-    let extent = Breakdown::extent(&plan.breakdowns);
-    let attributes = reader.expect_attributes(&rules, extent, vec![ColumnRef::TraceState])?;
+    let rules = Arc::clone(counter.classifier.rules());
+    let breakdowns = counter.breakdowns();
+    let extent = Breakdown::extent(&breakdowns);
+    let has_examples = breakdowns.iter().any(|breakdown| breakdown.is_detailed());
+    let mut columns = vec![ColumnRef::TraceState];
+    columns.extend(has_examples.then_some(ColumnRef::SpanId));
+    let attributes = reader.expect_attributes(&rules, extent, columns)?;
     let resources = reader.resources(&Vec::from_iter(resource_keys().map(Arc::from)))?;
     let may_count = Vec::from_iter(resources.values.iter().map(|values| may_count(plan, &values[0])));
     let traces = reader.traces()?;
@@ -91,7 +99,6 @@ fn count_rows(
         }
     }
 
-    let mut counter = Counter::new(Classifier::new(Arc::clone(&rules)), &plan.breakdowns);
     let numbers = Vec::from_iter(
         resources
             .values
@@ -119,13 +126,41 @@ fn count_rows(
     for row in rows.iter().map(|row| *row as usize) {
         let position = presented.positions[row] as usize;
         observations[position] = Observation {
+            span: match has_examples {
+                true => reader.span_id(row as u32)?,
+                false => SpanId::default(),
+            },
+            trace: traces.ids[traces.ordinals[row] as usize],
             resource: numbers[resources.of_row[row] as usize],
             time: steps[row].filter(|_| is_selected.as_ref().is_none_or(|is_selected| is_selected[position])),
             weight: weights[states.of_row[row] as usize],
         };
     }
-    counter.count(&presented.spans, &observations);
-    Ok((counter.finish(), split))
+    let present = match has_examples {
+        true => chunk.possible_attribute_keys(Scope::Span)?,
+        false => Default::default(),
+    };
+    counter.count(&presented.spans, &observations, |pass| match pass.source {
+        TextSource::Span(key) if present.binary_search_by(|present| (**present).cmp(key)).is_err() => Ok(()),
+        _ => give_texts(&reader, &presented.positions, pass),
+    })?;
+    Ok(split)
+}
+
+fn give_texts(reader: &TraceReader<'_>, positions: &[u32], pass: &mut TextPass<'_>) -> Result<()> {
+    let column = match pass.source {
+        TextSource::Span(key) => ColumnRef::Attribute(Scope::Span, key.into()),
+        TextSource::Event(key) => ColumnRef::Attribute(Scope::Event, key.into()),
+        TextSource::StatusMessage => ColumnRef::StatusMessage,
+    };
+    let wanted = (0..).zip(positions).filter(|(_, position)| pass.wants(**position));
+    let rows = Vec::from_iter(wanted.map(|(row, _)| row));
+    if !rows.is_empty() {
+        for column in reader.read_at(&column, &rows)?.iter() {
+            pass.column(positions, column.view());
+        }
+    }
+    Ok(())
 }
 
 /// False only if the plan counts no span with this `service.name`. One that is too long counts as empty, and a number as its digits.
@@ -160,11 +195,39 @@ fn with_callers(matches: &[bool], Presented { spans, positions }: &Presented) ->
 impl_codec! {
     CountsPlan { plan, filter }
     ExactSteps { start_unix_nanos, end_unix_nanos, step_nanos }
-    Counts { tables, is_lossy, rules }
+}
+
+/// The detailed tables follow only if they have series, because version 0.4 knows none. Counts are always the end of a message.
+impl Codec for Counts {
+    fn write(&self, out: &mut Vec<u8>) {
+        Breakdown::BASIC.iter().for_each(|one| self[*one].write(out));
+        self.is_lossy.write(out);
+        self.rules.write(out);
+        if Breakdown::DETAILED.iter().any(|one| self[*one].cell_count() > 0) {
+            Breakdown::DETAILED.iter().for_each(|one| self[*one].write(out));
+        }
+    }
+
+    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        let mut counts = Self::default();
+        for breakdown in Breakdown::BASIC {
+            counts[breakdown] = Codec::read(from)?;
+        }
+        counts.is_lossy = Codec::read(from)?;
+        counts.rules = Codec::read(from)?;
+        if !from.is_empty() {
+            for breakdown in Breakdown::DETAILED {
+                counts[breakdown] = Codec::read(from)?;
+            }
+        }
+        Ok(counts)
+    }
 }
 
 /// In place of [`Plan::needs_same_rules`]: the sender's built-in rules follow. Version 0.4 writes 1, without them.
 const NEEDS_RULES: u8 = 2;
+/// Before that byte: [`Plan::peers`] follow. Version 0.4 refuses it, as it does the detailed tables.
+const HAS_PEERS: u8 = 3;
 
 /// A node refuses a plan that needs the same rules from a node with other built-in ones. The sender then counts the spans itself,
 /// so that a rolling upgrade is no change of traffic.
@@ -177,6 +240,10 @@ impl Codec for Plan {
         self.breakdowns.write(out);
         self.service.write(out);
         self.environment.write(out);
+        if let Some(peers) = &self.peers {
+            HAS_PEERS.write(out);
+            peers.write(out);
+        }
         match self.needs_same_rules {
             true => (NEEDS_RULES, Rules::default().id()).write(out),
             false => false.write(out),
@@ -192,6 +259,15 @@ impl Codec for Plan {
             breakdowns: Codec::read(from)?,
             service: Codec::read(from)?,
             environment: Codec::read(from)?,
+            peers: match from.split_first() {
+                Some((&HAS_PEERS, rest)) => {
+                    *from = rest;
+                    Some(Codec::read(from)?)
+                }
+                _ => None,
+            },
+            merges_error_sites: false,
+            scanning: Scanning::Usual,
             needs_same_rules: match u8::read(from)? {
                 0 => false,
                 NEEDS_RULES if RulesId::read(from)? == Rules::default().id() => true,
@@ -243,6 +319,7 @@ mod tests {
     fn a_plan_that_needs_the_same_rules_is_refused_from_another_release() {
         let strict = Plan {
             needs_same_rules: true,
+            peers: Some(vec!["db".to_owned()]),
             ..Plan::everything()
         };
         assert_eq!(decode(&encode(&strict)), Ok(strict));

@@ -10,8 +10,8 @@ mod keys;
 use std::collections::BTreeMap;
 
 use classifier::{Attribute, Rules};
-use counts::Breakdown;
-use counts::definitions::{ENVIRONMENT, NAMESPACE, SERVICE_KEYS, resource_keys};
+use counts::definitions::{ENVIRONMENT, NAMESPACE, RELEASE, SERVICE_KEYS, resource_keys};
+use counts::{Breakdown, TextSource};
 use model::Scope;
 use model::key_pattern::KeyPattern;
 use model::otlp::edit::{self, Edit, Editor, Message, Place};
@@ -229,11 +229,20 @@ impl View {
     /// [`counts::Service`] alone, and hide none that is counted or that the rules read.
     pub fn can_judge_counts_by(&self, rules: &Rules, breakdowns: &[Breakdown]) -> bool {
         let mut selecting = self.written.iter().flat_map(|(spans, _)| owner_keys(spans));
-        let of_resources =
-            resource_keys().filter(|key| SERVICE_KEYS.contains(key) || breakdowns.contains(&Breakdown::Pods));
+        let is_counted = |key: &&str| {
+            SERVICE_KEYS.contains(key)
+                || breakdowns.contains(&Breakdown::Pods)
+                || (RELEASE.contains(key) && breakdowns.contains(&Breakdown::Errors))
+        };
+        let of_resources = resource_keys().filter(is_counted);
         let read = Attribute::all(rules, Breakdown::extent(breakdowns));
         let mut counted = Vec::from_iter(of_resources);
         counted.extend(read.into_iter().filter_map(Attribute::key));
+        let texts = breakdowns.iter().flat_map(|breakdown| breakdown.text_sources());
+        counted.extend(texts.filter_map(|source| match source {
+            TextSource::Span(key) | TextSource::Event(key) => Some(key),
+            TextSource::StatusMessage => None,
+        }));
         selecting.all(|key| SERVICE_KEYS.contains(&key.as_str())) && !counted.iter().any(|key| self.hides(key))
     }
 

@@ -3,6 +3,7 @@
 //! Blocks are immutable, so no entry goes stale, but merges soon replace most of them: [`QueryCaches::keep_only`] evicts
 //! their entries. Out of scope: stored bytes, indexes and filters, which flushes and merges also read (`shard`).
 
+pub mod counts;
 pub mod decoded_cache;
 pub(crate) mod names;
 pub(crate) mod shared_traces;
@@ -15,6 +16,7 @@ use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use shard::range_cache::Objects;
 
+use self::counts::CountsCache;
 use self::decoded_cache::DecodedCache;
 use self::names::NameLists;
 use self::shared_traces::SharedTraces;
@@ -27,6 +29,7 @@ const LINKED_BYTES_MAX: u64 = 32 << 20;
 #[derive(Debug)]
 pub struct QueryCaches {
     pub decoded: DecodedCache,
+    pub counts: CountsCache,
     pub(crate) names: NameLists,
     pub(crate) shared_traces: SharedTraces,
     /// [`block::BlockIndex::may_add_to_spans`], which outlives the index here.
@@ -51,10 +54,11 @@ impl<K> Weighter<K, Arc<[TraceId]>> for TracesByBytes {
 
 impl QueryCaches {
     /// Caches at most `decoded_bytes` of decoded columns. Attribute names may use an eighth of `block_cache_bytes`, in
-    /// addition to the block cache.
+    /// addition to the block cache. Counts take as much as decoded columns, unless [`QueryCaches::counts`] is replaced.
     pub fn new(decoded_bytes: u64, block_cache_bytes: u64) -> Self {
         Self {
             decoded: DecodedCache::new(decoded_bytes),
+            counts: CountsCache::new(decoded_bytes),
             names: NameLists::new((block_cache_bytes / 8).max(1 << 20)),
             shared_traces: SharedTraces::default(),
             blocks_with_parts: Cache::new(BLOCKS_MAX),
@@ -75,6 +79,7 @@ impl QueryCaches {
     /// Evicts what was derived from blocks that are not in the catalog, whose objects are `objects`.
     pub fn keep_only(&self, view: &CatalogView, objects: &Objects) {
         self.decoded.keep_only(objects);
+        self.counts.keep_only(view);
         self.shared_traces.keep_only(view);
         self.blocks_with_parts.retain(|id, _| view.block(*id).is_some());
         self.linked_traces.retain(|(id, _), _| view.block(*id).is_some());

@@ -20,6 +20,8 @@ pub struct QueryContext {
     pub caches: Arc<QueryCaches>,
     /// Grants CPU slots.
     pub scheduler: Arc<FairScheduler>,
+    /// The account whose turn the query waits for. `None`: that of the tenant whose spans it reads.
+    pub cpu_account: Option<TenantId>,
     /// Maximum number of threads of the query, including those that wait for the object store.
     pub threads: usize,
     pub budget: Budget,
@@ -30,13 +32,20 @@ pub struct QueryContext {
 }
 
 impl QueryContext {
+    pub(crate) fn account_for<'a>(&'a self, tenant: &'a TenantId) -> &'a TenantId {
+        self.cpu_account.as_ref().unwrap_or(tenant)
+    }
+
     /// Runs `work` on a query thread, scheduled fairly with other tenants.
     pub async fn compute<T: Send + 'static>(
         &self,
         tenant: &TenantId,
         work: impl FnOnce(&Budget) -> query::Result<T> + Send + 'static,
     ) -> query::Result<T> {
-        let (slot, budget) = (self.scheduler.of(tenant), self.budget.for_tenant(tenant));
+        let (slot, budget) = (
+            self.scheduler.of(self.account_for(tenant)),
+            self.budget.for_tenant(tenant),
+        );
         let thread = self.scheduler.spawn(move || {
             slot.take();
             work(&budget.pausing(Arc::new(move || slot.yield_if_due())))
@@ -53,7 +62,7 @@ impl QueryContext {
     ) -> query::Result<T> {
         let fetch_context = FetchContext {
             runtime: tokio::runtime::Handle::current(),
-            slot: self.scheduler.of(tenant),
+            slot: self.scheduler.of(self.account_for(tenant)),
             budget: self.budget.for_tenant(tenant),
             caches: Arc::clone(&self.caches),
         };

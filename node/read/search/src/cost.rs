@@ -71,6 +71,7 @@ pub async fn check(
         let context = QueryContext {
             budget: context.budget.afresh(),
             scanners: None,
+            cpu_account: None,
             ..context.clone()
         };
         let sample = (

@@ -184,7 +184,8 @@ impl Shared {
     fn work(self: &Arc<Self>) {
         let (shared, scheduler) = (Arc::clone(self), &self.context.scheduler);
         let start_replacement = Box::new(move || shared.start_thread());
-        let slot = scheduler.of_with_wait_hook(&self.snapshot.tenant, Some(start_replacement));
+        let account = self.context.account_for(&self.snapshot.tenant);
+        let slot = scheduler.of_with_wait_hook(account, Some(start_replacement));
         let fetch_context = FetchContext {
             runtime: tokio::runtime::Handle::current(),
             slot: Arc::clone(&slot),

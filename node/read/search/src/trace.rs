@@ -222,7 +222,7 @@ pub(crate) fn live_traces(snapshot: &Snapshot, traces: &[TraceId], bytes_max: u6
     whole
 }
 
-fn copy_live(table: Prefix<'_>, traces: &[TraceId], whole: &mut WholeTrace, bytes_max: u64) -> Result<()> {
+pub(crate) fn copy_live(table: Prefix<'_>, traces: &[TraceId], whole: &mut WholeTrace, bytes_max: u64) -> Result<()> {
     let mut found = traces.iter().filter_map(|trace| table.find_trace(trace)).peekable();
     if found.peek().is_none() {
         return Ok(());

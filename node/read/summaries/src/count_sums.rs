@@ -17,8 +17,8 @@ pub struct CountSums {
     /// See [`Visibility::lacks_spans`].
     pub lacks_spans: bool,
     /// A thread takes one out while it adds to it.
-    parts: Mutex<Vec<[Sum; 4]>>,
-    total: Mutex<[Sum; 4]>,
+    parts: Mutex<Vec<[Sum; Breakdown::COUNT]>>,
+    total: Mutex<[Sum; Breakdown::COUNT]>,
     /// The filter's verdicts.
     is_shown: Mutex<HashMap<Service, bool>>,
 }
@@ -103,13 +103,12 @@ impl CountSums {
         for part in parts {
             total.iter_mut().zip(part).for_each(|(total, sum)| total.append(sum));
         }
-        let mut counts = Counts {
+        let counts = Counts {
             tables: total.map(Sum::finish),
             ..Counts::default()
         };
-        counts.fold_names();
         budget.release(held);
-        budget.hold(counts.tables.iter().map(Table::heap_bytes).sum())?;
+        budget.hold(counts.heap_bytes())?;
         Ok(counts)
     }
 }

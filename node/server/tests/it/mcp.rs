@@ -221,6 +221,7 @@ async fn initialization_listings_and_errors_follow_the_protocol() {
             "what-changed",
             "list-incidents",
             "request-counts",
+            "list-errors",
             "call-tree",
             "check-instrumentation",
             "get-attribute-names",

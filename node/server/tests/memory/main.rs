@@ -156,7 +156,9 @@ async fn uncharged_memory(node: &Running, store: &Store) -> Vec<String> {
         } else {
             UNCHARGED_BYTES_MAX
         };
-        match outcome {
+        // The search for an unknown error group reads all that the search for a known one does.
+        let is_absent = |refusal: &String| refusal.contains("no stored span has the error group");
+        match outcome.or_else(|refusal| is_absent(&refusal).then_some(()).ok_or(refusal)) {
             Err(refusal) => faults.push(format!("{line}: {refusal}")),
             Ok(()) if peak > PEAK_PER_CHARGED_BYTE * charged + uncharged_max => faults.push(line),
             Ok(()) => {}

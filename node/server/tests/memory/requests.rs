@@ -242,6 +242,10 @@ impl Question {
             Request::get("/api/usage", "/api/usage", &[]),
             self.within("/api/counts", &[("by", "operation")]),
             self.within("/api/counts", &[("by", "pod")]),
+            self.within("/api/counts", &[("by", "statement")]),
+            self.within("/api/counts", &[("by", "slowest")]),
+            self.within("/api/errors", &[]),
+            Request::get("/api/errors/{id}", "/api/errors/0123456789abcdef", &[]),
             self.within("/api/counts", &[("by", "call"), filter]),
             self.within("/api/compare", &[filter]),
             self.within(
@@ -324,6 +328,7 @@ impl Question {
             Request::tool("check-instrumentation", filter),
             Request::tool("list-incidents", json!({})),
             Request::tool("request-counts", json!({"by": "operation"})),
+            Request::tool("list-errors", json!({})),
             Request::tool("get-attribute-names", json!({})),
             Request::tool(
                 "get-attribute-values",

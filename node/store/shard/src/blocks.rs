@@ -425,6 +425,20 @@ impl Blocks {
         .await
     }
 
+    /// Fetches the counts that `plan` needs of a tenant's section of a spooled block.
+    pub async fn spooled_counts(
+        &self,
+        spooled: &SpooledBlock,
+        tenant: &TenantId,
+        plan: &counts::Plan,
+    ) -> Result<Option<block::summary::StoredCounts>> {
+        let Some(section) = spooled.summary().sections.iter().find(|one| one.tenant == *tenant) else {
+            return Ok(None);
+        };
+        let name = spooled.file_name().into();
+        Ok(block::summary::StoredCounts::read(&self.spool, &name, section.index.start, tenant, plan).await?)
+    }
+
     /// Reads the filter too if its number of `traces` is given.
     async fn open_at(
         &self,

@@ -22,8 +22,9 @@
 mod deferred;
 mod tail;
 
-use std::sync::Arc;
+use std::any::Any;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use hashbrown::HashMap;
@@ -55,6 +56,7 @@ pub struct HeadChunk {
     table: RwLock<SpanTable>,
     deferred: Queue,
     uncounted: Mutex<UncountedRows>,
+    attachment: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 impl HeadChunk {
@@ -71,6 +73,7 @@ impl HeadChunk {
             table,
             deferred: Queue::default(),
             uncounted: Mutex::default(),
+            attachment: OnceLock::new(),
         }
     }
 

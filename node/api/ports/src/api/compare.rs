@@ -15,6 +15,15 @@ use super::{Api, status};
 use backend::api_error::{ApiError, Kind};
 use backend::querier::{ChangesQuery, CompareAnswer, CompareQuery, Compared, budget_limits};
 
+/// All that an analysis of changes depends on. Every reader of a screen asks for the same one.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(super) struct AnalysisKey {
+    tenants: backend::querier::Tenants,
+    view: Option<String>,
+    consistency: backend::querier::Consistency,
+    params: Params,
+}
+
 impl Api {
     /// `body` is empty, or the payload of a Flagger webhook.
     pub(super) async fn compare(
@@ -61,10 +70,21 @@ impl Api {
 
     pub(super) async fn changes(&self, headers: &HeaderMap, params: &Params) -> Result<EncodedAnswer, ApiError> {
         let caller = self.caller(headers)?;
-        let (asked, query) = self.changes_query(&caller, params)?;
-        let running = self.querier.changes(query);
+        let (asked, _) = self.changes_query(&caller, params)?;
+        let key = AnalysisKey {
+            tenants: caller.tenants.clone(),
+            view: caller.view.as_ref().map(|view| view.cache_key()),
+            consistency: caller.consistency,
+            params: params.clone(),
+        };
+        let analysing = self.with_permit(&caller, async {
+            // A window that ends now must also end after the arrival of the requests that share the answer.
+            let (_, query) = self.changes_query::<()>(&caller, params)?;
+            self.querier.changes(query).await
+        });
+        let running = self.analyses.run(key, analysing);
         json(
-            &match self.run_queued(&caller, Timeout::Metrics, asked, running).await {
+            &match self.run_logged(&caller, Timeout::Metrics, asked, running).await {
                 Err(error) if error.kind == Kind::Unavailable => incomplete(&error).into(),
                 other => other?,
             },

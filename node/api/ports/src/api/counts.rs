@@ -1,97 +1,142 @@
-//! `/api/counts`: requests by service, operation or pod, and the calls between services, from summaries.
+//! `/api/counts`: requests by service, operation or pod, the calls between services, statements and the slowest requests, from summaries.
 //!
 //! Rows know a service by its name and namespace. They add up its environments, unless one is chosen.
 
 mod calls;
+mod details;
 mod gauges;
 mod requests;
 mod rows;
-mod services;
+pub(super) mod services;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use ::http::HeaderMap;
-use counts::{Breakdown, ExactSteps, HOUR_MINUTES, Peer, Plan, Table, Tally};
-
-use serde_json::json;
+use counts::{Breakdown, ExactSteps, HOUR_MINUTES, Peer, Plan, Scanning, Table, Tally};
+use query::SearchPlan;
+use query::reason::Reason;
+use serde_json::{Value, json};
 
 use self::rows::Writer;
 use self::services::Chosen;
 use super::Api;
 use super::answer::{EncodedAnswer, partial};
-use super::params::{Params, flag, parse_counts};
-use super::queries::Timeout;
+use super::params::{Counted, CountsParams, Params, parse_counts};
+use super::queries::{Caller, Timeout};
 use super::query_log::Asked;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::{CountsAnswer, CountsQuery, budget_limits};
+
+/// The answer to a request, and the calls that tell which service answers at an address.
+struct Counting {
+    answer: CountsAnswer,
+    earlier: Option<CountsAnswer>,
+}
 
 impl Api {
     pub(super) async fn counts(&self, headers: &HeaderMap, params: &Params) -> Result<EncodedAnswer, ApiError> {
         let caller = self.caller(headers)?;
         let rules = self.rules(&caller);
-        let ((plan, steps, filter), now) = (parse_counts(params, &rules)?, rules.now_unix_nanos);
-        let breakdown = plan.breakdowns[0];
-        let wants_rows = flag(params, "rows")?.unwrap_or(true);
-        let text = filter.as_ref().map(|filter| filter.text().to_owned());
+        let now = rules.now_unix_nanos;
+        let params = parse_counts(params, &rules)?;
+        let plan = &params.counted.plan;
+        let text = params.filter.as_ref().map(|filter| filter.text().to_owned());
         let asked = Asked::new(
             "counts",
             text.or(plan.service.clone()),
-            Some(query::counting::window(&plan)),
+            Some(query::counting::window(plan)),
         );
-        let ask = |plan, filter| {
-            self.querier.counts(CountsQuery {
-                view: caller.view.clone(),
-                tenants: caller.tenants.clone(),
-                consistency: caller.consistency,
-                limits: budget_limits(&caller.limits),
-                plan,
-                filter,
-            })
-        };
-        let running = async {
-            let mut answer = ask(plan.clone(), filter.clone()).await?;
-            let minutes = answer.counts[breakdown].resolution_minutes().min(24 * HOUR_MINUTES);
-            if minutes > 1 {
-                drop(answer);
-                answer = ask(plan.clone().covering(steps, minutes), filter.clone()).await?;
-            }
-            // A service that has been down for the whole range has answered nobody in it, and a filter may leave out its answers.
-            let mut earlier = None;
-            if wants_rows && has_dead_host(&answer.counts[Breakdown::Calls]) {
-                let start_minute = plan.start_minute.saturating_sub(HOUR_MINUTES);
-                earlier = ask(
-                    Plan {
-                        start_minute,
-                        step_minutes: 2 * HOUR_MINUTES,
-                        steps: 1,
-                        exact: None,
-                        ..plan
-                    },
-                    None,
-                )
-                .await
-                .ok();
-            }
-            Ok((answer, earlier))
-        };
-        let asked = asked.with_stats(|(answer, _): &mut (CountsAnswer, Option<CountsAnswer>)| &mut answer.stats);
-        let (answer, earlier) = self.run_queued(&caller, Timeout::Metrics, asked, running).await?;
-        let namespace = params.get_even_if_empty("namespace").map(str::to_owned);
-        let operation = params.get_even_if_empty("operation").map(str::to_owned);
-        let encoding = tokio::task::spawn_blocking(move || {
-            encode(
-                &answer,
-                earlier.as_ref(),
-                namespace.as_deref(),
-                operation.as_deref(),
-                wants_rows,
-                now,
-            )
-        });
-        encoding
-            .await
-            .map_err(|_| ApiError::new(Kind::Internal, "the task that encodes counts failed"))
+        let asked = asked.with_stats(|counting: &mut Counting| &mut counting.answer.stats);
+        let running = Box::pin(self.count_rows(&caller, &params));
+        let counting = self.run_queued(&caller, Timeout::Metrics, asked, running).await?;
+        off_runtime(move || encode(&counting, &params, now)).await
     }
+
+    async fn count_rows(&self, caller: &Caller, params: &CountsParams) -> Result<Counting, ApiError> {
+        let mut plan = params.counted.plan.clone();
+        if plan.breakdowns == [Breakdown::Calls] {
+            plan.peers = match params.filter {
+                Some(_) => None,
+                None => self.peers_that_matter(caller, &plan).await?,
+            };
+        }
+        let answer = self
+            .count_covering(caller, plan.clone(), params.counted.steps, params.filter.clone())
+            .await?;
+        // A service that has been down for the whole range has answered nobody in it, and a filter may leave out its answers.
+        let mut earlier = None;
+        if params.wants_rows && has_dead_host(&answer.counts[Breakdown::Calls]) {
+            let two_hours = Plan {
+                start_minute: plan.start_minute.saturating_sub(HOUR_MINUTES),
+                step_minutes: 2 * HOUR_MINUTES,
+                steps: 1,
+                exact: None,
+                ..plan
+            };
+            earlier = self.count_plan(caller, two_hours, None).await.ok();
+        }
+        Ok(Counting { answer, earlier })
+    }
+
+    /// The [`Plan::peers`] with which the edges of one service or peer are those of the whole map; `None` for all calls.
+    async fn peers_that_matter(&self, caller: &Caller, plan: &Plan) -> Result<Option<Vec<String>>, ApiError> {
+        let named = BTreeSet::from_iter(plan.peers.iter().flatten().chain(&plan.service).cloned());
+        if named.is_empty() {
+            return Ok(None);
+        }
+        let of_named = Plan {
+            peers: Some(named.iter().cloned().collect()),
+            scanning: Scanning::Least,
+            exact: None,
+            ..plan.clone()
+        };
+        let near = self.count_plan(caller, of_named, None).await?;
+        let peers = calls::peers_that_matter(&near.counts[Breakdown::Calls], plan.service.as_deref(), named);
+        Ok(peers.filter(|_| near.stats.missing.is_empty() && !near.has_few_spans))
+    }
+
+    /// Counts a plan, and again with longer steps if some of its range is stored only in coarser cells.
+    pub(super) async fn count_covering(
+        &self,
+        caller: &Caller,
+        plan: Plan,
+        asked: ExactSteps,
+        filter: Option<Arc<SearchPlan>>,
+    ) -> Result<CountsAnswer, ApiError> {
+        let answer = self.count_plan(caller, plan.clone(), filter.clone()).await?;
+        let minutes = answer.counts[plan.breakdowns[0]].resolution_minutes();
+        if minutes == 1 {
+            return Ok(answer);
+        }
+        drop(answer);
+        self.count_plan(caller, plan.covering(asked, minutes.min(24 * HOUR_MINUTES)), filter)
+            .await
+    }
+
+    pub(super) async fn count_plan(
+        &self,
+        caller: &Caller,
+        plan: Plan,
+        filter: Option<Arc<SearchPlan>>,
+    ) -> Result<CountsAnswer, ApiError> {
+        let query = CountsQuery {
+            view: caller.view.clone(),
+            tenants: caller.tenants.clone(),
+            consistency: caller.consistency,
+            limits: budget_limits(&caller.limits),
+            plan,
+            filter,
+        };
+        self.querier.counts(query).await
+    }
+}
+
+/// Thousands of rows are too slow for the async runtime.
+pub(super) async fn off_runtime<T: Send + 'static>(encode: impl FnOnce() -> T + Send + 'static) -> Result<T, ApiError> {
+    tokio::task::spawn_blocking(encode)
+        .await
+        .map_err(|_| ApiError::new(Kind::Internal, "the task that encodes counts failed"))
 }
 
 fn has_dead_host(calls: &Table) -> bool {
@@ -102,70 +147,82 @@ fn has_dead_host(calls: &Table) -> bool {
         .any(|edge| edge.key.peer == Peer::Host && is_dead(edge.total()))
 }
 
-fn encode(
-    CountsAnswer {
-        plan,
-        counts,
-        stats,
-        quick_scan,
-        ..
-    }: &CountsAnswer,
-    earlier: Option<&CountsAnswer>,
-    namespace: Option<&str>,
-    operation: Option<&str>,
-    wants_rows: bool,
-    now: u64,
-) -> EncodedAnswer {
-    let (
-        breakdown,
-        ExactSteps {
-            start_unix_nanos,
-            end_unix_nanos,
-            step_nanos,
+/// The steps of an answer without those in the future, which has no spans and would lower every rate.
+pub(super) fn elapsed_steps(plan: &Plan, now_unix_nanos: u64) -> ExactSteps {
+    let mut steps = plan.used_steps();
+    if now_unix_nanos > steps.start_unix_nanos {
+        steps.end_unix_nanos = steps.end_unix_nanos.min(now_unix_nanos);
+    }
+    steps
+}
+
+pub(super) fn step_count(steps: ExactSteps) -> usize {
+    (steps.end_unix_nanos - steps.start_unix_nanos).div_ceil(steps.step_nanos) as usize
+}
+
+/// The fields that every answer from counts has.
+pub(super) fn head(answer: &CountsAnswer, steps: ExactSteps) -> Value {
+    let stats = &answer.stats;
+    json!({
+        "start": steps.start_unix_nanos as f64 / 1e9,
+        "end": steps.end_unix_nanos as f64 / 1e9,
+        "step": steps.step_nanos as f64 / 1e9,
+        "metrics": {
+            "inspectedBytes": stats.bytes,
+            "reads": stats.reads,
+            "summaries": stats.blocks_summarised,
+            "rowGroups": stats.row_groups,
         },
-    ) = (plan.breakdowns[0], plan.used_steps());
-    // The future has no spans, and would lower every rate.
-    let end_unix_nanos = if now > start_unix_nanos {
-        end_unix_nanos.min(now)
-    } else {
-        end_unix_nanos
-    };
-    let table = &counts[breakdown];
+    })
+}
+
+/// `fields` are encoded members of the same object as `head`.
+pub(super) fn encoded(fields: &str, mut head: Value, missing: &[Reason]) -> EncodedAnswer {
+    if !missing.is_empty() {
+        head["status"] = "PARTIAL".into();
+        head["message"] = missing.join("; ").into();
+    }
+    let body = format!("{{{fields},{}", &head.to_string()[1..]);
+    let mut answer = EncodedAnswer::json(body.into_bytes());
+    answer.headers.extend(partial(missing));
+    answer
+}
+
+fn encode(Counting { answer, earlier }: &Counting, params: &CountsParams, now: u64) -> EncodedAnswer {
+    let Counted {
+        operation, peer, limit, ..
+    } = &params.counted;
+    let breakdown = answer.plan.breakdowns[0];
+    let table = &answer.counts[breakdown];
+    let steps = elapsed_steps(&answer.plan, now);
     let mut writer = Writer {
-        steps: (end_unix_nanos - start_unix_nanos).div_ceil(step_nanos) as usize,
-        head: json!({
-            "start": start_unix_nanos as f64 / 1e9,
-            "end": end_unix_nanos as f64 / 1e9,
-            "step": step_nanos as f64 / 1e9,
-            "environments": BTreeSet::from_iter(table.keys().iter().map(|key| key.service.environment())),
-            "metrics": { "inspectedBytes": stats.bytes, "reads": stats.reads, "summaries": stats.blocks_summarised },
-        }),
-        wants_rows,
+        steps: step_count(steps),
+        head: head(answer, steps),
+        wants_rows: params.wants_rows,
         rows: Vec::new(),
-        missing: stats.missing.clone(),
+        missing: answer.stats.missing.clone(),
     };
-    if let Some(part) = quick_scan {
+    writer.head["environments"] = json!(BTreeSet::from_iter(
+        table.keys().iter().map(|key| key.service.environment())
+    ));
+    if let Some(part) = &answer.quick_scan {
         let [start, end] = [part.start, part.end].map(|nanos| nanos.div_ceil(1_000_000_000));
         writer.head["quickScan"] = json!({ "start": start, "end": end });
     }
-    let chosen = Chosen {
-        name: plan.service.as_deref(),
-        namespace,
-        environment: plan.environment.as_deref(),
-    };
+    if answer.has_few_spans {
+        writer.head["fewSpans"] = true.into();
+    }
+    let chosen = Chosen::of(&params.counted);
+    let earlier = earlier.as_ref().map(|earlier| &earlier.counts[breakdown]);
     match breakdown {
-        Breakdown::Calls => writer.calls(table, earlier.map(|earlier| &earlier.counts[breakdown]), chosen),
-        _ => writer.requests(table, breakdown, chosen, operation),
+        Breakdown::Calls => writer.calls(table, earlier, chosen, peer.as_ref()),
+        Breakdown::Statements => writer.statements(table, chosen, peer.as_ref(), *limit),
+        Breakdown::Slowest => writer.slowest(table, chosen, operation.as_deref(), *limit),
+        _ => writer.requests(table, breakdown, chosen, operation.as_deref()),
     }
-    if !writer.missing.is_empty() {
-        (writer.head["status"], writer.head["message"]) = ("PARTIAL".into(), writer.missing.join("; ").into());
-    }
-    let body = format!(
-        r#"{{"rows":[{}],{}"#,
-        writer.rows.join(","),
-        &writer.head.to_string()[1..]
-    );
-    let mut answer = EncodedAnswer::json(body.into_bytes());
-    answer.headers.extend(partial(&writer.missing));
-    answer
+    encoded(
+        &format!(r#""rows":[{}]"#, writer.rows.join(",")),
+        writer.head,
+        &writer.missing,
+    )
 }

@@ -33,7 +33,9 @@ use settings::{Limits, Period};
 use backend::api_error::{ApiError, Kind};
 use backend::querier::TraceSources;
 
-pub(crate) use self::counts::{NamedDuration, parse_counts, parse_request_gauges};
+pub(crate) use self::counts::{
+    Counted, CountsParams, ErrorsParams, NamedDuration, parse_counts, parse_errors, parse_request_gauges,
+};
 pub(crate) use self::incidents::parse_incidents;
 pub(crate) use compare::{Canary, parse_changes, parse_compare};
 pub(crate) use ignored::ignored_header;
@@ -50,7 +52,7 @@ const PARAMS_MAX: usize = 64;
 pub(crate) const NAMES_UNLIMITED: usize = usize::MAX;
 
 /// The pairs of a query string, decoded.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Params {
     pairs: Vec<(String, String)>,
     /// The tags of a gRPC request, which arrive as a map rather than as the parameter `tags`.

@@ -453,9 +453,34 @@ impl Api {
         asked: Asked<T>,
         work: impl Future<Output = Result<T, ApiError>>,
     ) -> Result<T, ApiError> {
+        self.run_logged(caller, timeout, asked, self.with_permit(caller, work))
+            .await
+    }
+
+    /// Runs `work` once the queue has room for it.
+    pub(super) async fn with_permit<T>(
+        &self,
+        caller: &Caller,
+        work: impl Future<Output = Result<T, ApiError>>,
+    ) -> Result<T, ApiError> {
         let Some(tenant) = caller.tenants.first() else {
             return Err(ApiError::new(Kind::Internal, "the query names no tenant"));
         };
+        let (concurrent, queued) = (caller.limits.queries_concurrent_max, caller.limits.queries_queued_max);
+        let _permit = Span::child("queue")
+            .run(self.queue.acquire(tenant, concurrent, queued))
+            .await?;
+        work.await
+    }
+
+    /// [`Api::run_queued`] for work that takes its own permit.
+    pub(super) async fn run_logged<T>(
+        &self,
+        caller: &Caller,
+        timeout: Timeout,
+        asked: Asked<T>,
+        served: impl Future<Output = Result<T, ApiError>>,
+    ) -> Result<T, ApiError> {
         let query = &self.settings.query;
         let (mut name, mut time) = match timeout {
             Timeout::Trace => ("query.trace_timeout", query.trace_timeout.duration()),
@@ -465,13 +490,6 @@ impl Api {
         if caller.limits.query_time_max.duration() < time {
             (name, time) = ("query_time_max", caller.limits.query_time_max.duration());
         }
-        let served = async {
-            let (concurrent, queued) = (caller.limits.queries_concurrent_max, caller.limits.queries_queued_max);
-            let _permit = Span::child("queue")
-                .run(self.queue.acquire(tenant, concurrent, queued))
-                .await?;
-            work.await
-        };
         let span = caller.span(asked.kind);
         let (stats, entry) = (asked.stats, self.begin_entry(caller, asked, &span));
         let mut result = tokio::time::timeout(time, span.run(served))

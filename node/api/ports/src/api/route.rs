@@ -32,6 +32,8 @@ pub(crate) enum Route {
     MetricsRange,
     MetricsInstant,
     Counts,
+    Errors,
+    ErrorGroup(String),
     Compare,
     Changes,
     CallTree,
@@ -87,6 +89,8 @@ static ROUTES: &[Route] = &[
     Route::MetricsRange,
     Route::MetricsInstant,
     Route::Counts,
+    Route::Errors,
+    Route::ErrorGroup(String::new()),
     Route::Compare,
     Route::Changes,
     Route::CallTree,
@@ -134,6 +138,8 @@ pub(crate) fn route(path: &str) -> Option<Route> {
         Route::TraceV2(one_segment(id)?)
     } else if let Some(id) = path.strip_prefix("/api/traces/") {
         Route::TraceV1(one_segment(id)?)
+    } else if let Some(id) = path.strip_prefix("/api/errors/") {
+        Route::ErrorGroup(one_segment(id)?)
     } else if let Some(name) = tag("/api/v2/search/tag/") {
         Route::TagValuesV2(name)
     } else if let Some(name) = tag("/api/search/tag/") {
@@ -249,6 +255,8 @@ impl Route {
             | Self::MetricsRange
             | Self::MetricsInstant
             | Self::Counts
+            | Self::Errors
+            | Self::ErrorGroup(_)
             | Self::Compare
             | Self::Changes
             | Self::CallTree
@@ -280,6 +288,8 @@ impl Route {
             | Self::MetricsRange
             | Self::MetricsInstant
             | Self::Counts
+            | Self::Errors
+            | Self::ErrorGroup(_)
             | Self::Compare
             | Self::Changes
             | Self::CallTree
@@ -321,6 +331,8 @@ impl Route {
             Self::TagValuesV2(_) => "/api/v2/search/tag/{tagName}/values",
             Self::MetricsRange => "/api/metrics/query_range",
             Self::Counts => "/api/counts",
+            Self::Errors => "/api/errors",
+            Self::ErrorGroup(_) => "/api/errors/{id}",
             Self::MetricsInstant => "/api/metrics/query",
             Self::Compare => "/api/compare",
             Self::Changes => "/api/changes",

@@ -29,6 +29,9 @@ use tokio::time::{Instant, timeout_at};
 use super::query_snapshot::QuerySnapshot;
 use super::reader::{CancelOnDrop, Reader};
 
+/// Detection takes turns with the tenants, so it does not wait behind its own tenant's readers.
+const DETECTION_ACCOUNT: &str = "vivace.detection";
+
 /// Why a comparison ends without a verdict.
 enum Stop {
     Inconclusive(Box<Answer>),
@@ -139,6 +142,7 @@ impl Reader {
         deadline: Instant,
     ) -> Result<Detected, ApiError> {
         let (mut store, _cancel) = self.comparison(&snapshot, query, u64::MAX);
+        store.context.cpu_account = TenantId::new(DETECTION_ACCOUNT).ok();
         let partial_reads = Arc::clone(store.partial_reads.insert(Arc::default()));
         let mut traces = store.clone();
         traces.deadline = Some(deadline);

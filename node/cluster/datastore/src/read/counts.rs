@@ -1,4 +1,4 @@
-//! Counts of requests and calls, for `/api/counts` and the alert.
+//! Counts, for `/api/counts`, `/api/errors` and the alert.
 
 use std::sync::Arc;
 
@@ -46,6 +46,7 @@ impl QuerySnapshot<'_> {
                 .iter_mut()
                 .zip(counts.tables)
                 .for_each(|(sum, table)| sum.add(table));
+            sum.complete_from_unix_nanos = sum.complete_from_unix_nanos.max(counts.complete_from_unix_nanos);
             stats.add(cost);
         }
         Ok((sum, stats))
@@ -60,6 +61,7 @@ impl Reader {
     ) -> Result<CountsAnswer, ApiError> {
         let (context, _cancel) = self.shared_context(&query.tenants, query.view.clone(), query.limits);
         let mut plan = query.plan.clone();
+        let stored = self.stored_blocks(&query.tenants);
         let (counts, stats) = if query.filter.is_some() {
             plan.exact = Some(plan.used_steps());
             let filtered = CountsPlan {
@@ -68,13 +70,13 @@ impl Reader {
             };
             snapshot.filtered_counts(&query.tenants, &filtered, &context).await?
         } else {
-            let stored = self.stored_blocks(&query.tenants);
             let is_scan_better = plan.exact.is_some() || request_counts::has_split_traces(&stored, &plan);
             plan.exact = (is_scan_better && request_counts::may_be_exact(&stored, &plan)).then(|| plan.used_steps());
             snapshot.counts(&query.tenants, &plan, &context).await?
         };
         Ok(CountsAnswer {
-            quick_scan: request_counts::quick_scan(&self.stored_blocks(&query.tenants), &query.plan),
+            quick_scan: request_counts::quick_scan(&stored, &query.plan),
+            has_few_spans: request_counts::has_few_spans(&stored, &query.plan),
             plan,
             counts,
             stats,

@@ -36,7 +36,7 @@ use super::query_snapshot::{QuerySnapshot, Steps};
 use super::scan_peers::{PeerBackoff, ScanPeers};
 use super::usage::Usage;
 use crate::membership::ring::RingClient;
-use crate::storage::stored_blocks::StoredBlocks;
+use crate::storage::stored_blocks::{DAY_SUMS_DIVISOR, StoredBlocks};
 use crate::write::router::Router;
 use backend::api_error::{ApiError, Kind};
 use backend::progress::OnProgress;
@@ -124,7 +124,7 @@ impl Reader {
                 Arc::clone(&node_context.clock),
             ),
             erasures: Arc::clone(&node_context.erasures),
-            day_sums: DaySums::new(node_context.budgets.summaries.bytes()),
+            day_sums: DaySums::new(node_context.budgets.summaries.bytes() / DAY_SUMS_DIVISOR),
             node_context,
         }
     }
@@ -152,6 +152,7 @@ impl Reader {
             threads,
             budget: budget.with_rules(self.node_context.classification_rules()),
             scanners: None,
+            cpu_account: None,
             view: None,
         }
     }

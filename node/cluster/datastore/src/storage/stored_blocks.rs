@@ -13,6 +13,7 @@ use block::{JoiningReader, RangeReader};
 use catalog::CatalogView;
 use object_store::ObjectStore;
 use search::caches::QueryCaches;
+use search::caches::counts::CountsCache;
 use settings::storage::StorageType;
 use shard::blocks::Blocks;
 use shard::catalog_client::CatalogClient as _;
@@ -29,6 +30,9 @@ use super::prefix_owner::{self, Owned, OwnedStore, PrefixClaim};
 use super::{backup_client, disk, policies};
 use crate::membership::ring::RingClient;
 use context::NodeContext;
+
+/// The sums by day take `memory.summaries` divided by this, and the counts take the rest.
+pub(crate) const DAY_SUMS_DIVISOR: u64 = 4;
 
 const OWNER_NOTICE: &str = "owner";
 /// A lifecycle rule counts whole days.
@@ -85,6 +89,9 @@ impl StoredBlocks {
             )
             .with_rules(context.classification_rules()),
         );
+        let mut query_caches = QueryCaches::new(decoded_max, context.budgets.block_cache.bytes());
+        let summaries_max = context.budgets.summaries.bytes();
+        query_caches.counts = CountsCache::new(summaries_max - summaries_max / DAY_SUMS_DIVISOR);
         Ok(Self {
             store,
             ownership,
@@ -92,7 +99,7 @@ impl StoredBlocks {
             fallback,
             columns,
             on_disk,
-            query_caches: Arc::new(QueryCaches::new(decoded_max, context.budgets.block_cache.bytes())),
+            query_caches: Arc::new(query_caches),
             blocks,
         })
     }

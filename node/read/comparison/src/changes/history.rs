@@ -364,11 +364,9 @@ pub(super) fn plan(start_minute: u64, step_minutes: u64, steps: usize) -> Plan {
         start_minute: start_minute as u32,
         step_minutes: step_minutes as u32,
         steps: steps as u32,
-        exact: None,
         breakdowns: vec![Breakdown::Operations],
-        service: None,
-        environment: None,
         needs_same_rules: true,
+        ..Plan::everything()
     }
 }
 

@@ -70,7 +70,7 @@ pub(super) fn failed_rows(ctx: &Context<'_>, rows: Option<&[u32]>) -> Result<Vec
                 has_local_parent: parent.is_some_and(|parent| service_of(parent.row) == service_of(span.row)),
                 outer_layer: outcome.outer_layer.map(|row| positions[row as usize]),
                 reason: match outcome.failure {
-                    Some(_) => reasons.read(ctx, span.row, reason_of)?,
+                    Some(_) => reasons.read(ctx, span.row, |texts| Reason::of(&ErrorTexts::new(texts)))?,
                     None => None,
                 },
                 ..outcome
@@ -86,14 +86,6 @@ pub(super) fn failed_rows(ctx: &Context<'_>, rows: Option<&[u32]>) -> Result<Vec
     }
     found.sort_unstable_by_key(|failed| failed.row);
     Ok(found)
-}
-
-fn reason_of(texts: [&str; 6]) -> Option<Reason> {
-    let texts = ErrorTexts::new(texts);
-    texts.tells_reason().then(|| Reason {
-        id: fingerprint::id(&texts.fingerprint()),
-        is_thrown: texts.is_thrown(),
-    })
 }
 
 /// The values are right for `rows`, or else for all.

@@ -16,8 +16,6 @@ use crate::error::Result;
 use crate::field::{Field, Intrinsic};
 use crate::value::Static;
 
-/// Below the length at which metrics cut a label, so that a label finds its spans.
-const STATEMENT_BYTES_MAX: usize = 2000;
 /// Texts with literals rarely repeat, so remembering all of them would only cost memory.
 const REMEMBERED_MAX: usize = 1024;
 
@@ -95,10 +93,7 @@ impl<'c> Templated<'c> {
         match self.which {
             _ if text.is_empty() => Static::Nil,
             Intrinsic::StatementId => Static::str(&format!("{:016x}", fingerprint::id(text))),
-            _ if text.len() > STATEMENT_BYTES_MAX => {
-                Static::str(&format!("{}…", &text[..text.floor_char_boundary(STATEMENT_BYTES_MAX)]))
-            }
-            _ => Static::str(text),
+            _ => Static::str(&fingerprint::shown(text)),
         }
     }
 }

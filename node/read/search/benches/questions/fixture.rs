@@ -199,6 +199,7 @@ impl Fixture {
             threads: 1,
             budget: Budget::default(),
             scanners: None,
+            cpu_account: None,
             view: None,
         };
         let (start, end) = (data::START_NANOS - 600 * SECOND, NOW);

@@ -136,6 +136,7 @@ impl Fixture {
             caches: empty_caches(),
             tenant: TenantId::single(),
             scanners: None,
+            cpu_account: None,
             view: None,
             day_sums: DaySums::new(128 << 20),
             hidden: Arc::default(),

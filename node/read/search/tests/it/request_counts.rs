@@ -1,7 +1,9 @@
 //! Tests the counts of requests and calls: summaries and scans equal a naive evaluator, with late, resent, running and erased spans.
 
+mod details;
 mod rollups;
 mod rules;
+mod sharing;
 
 use std::sync::Arc;
 
@@ -47,6 +49,8 @@ struct Sent {
     name: &'static str,
     attribute: (&'static str, &'static str),
     is_error: bool,
+    /// That of an error's status.
+    message: &'static str,
     is_running: bool,
     minute: u32,
     nanos: i64,
@@ -71,7 +75,7 @@ impl Sent {
             attributes: vec![text(self.attribute.0, self.attribute.1.to_owned())],
             status: self.is_error.then(|| Status {
                 code: 2,
-                ..Status::default()
+                message: self.message.to_owned(),
             }),
             ..Span::default()
         };
@@ -83,6 +87,7 @@ impl Sent {
             text("k8s.namespace.name", service.namespace().to_owned()),
             text("team", service.namespace().to_owned()),
             text("deployment.environment", service.environment().to_owned()),
+            text("service.version", format!("v{}", self.trace)),
             text("host.name", format!("pod-{}", self.trace)),
         ];
         body.encode_to_vec()
@@ -102,6 +107,7 @@ fn plan(step_minutes: u32) -> Plan {
         start_minute: (START / MINUTE_NANOS) as u32,
         step_minutes,
         steps: 60 / step_minutes,
+        breakdowns: Breakdown::BASIC.into(),
         ..Plan::everything()
     }
 }
@@ -169,7 +175,7 @@ fn naive(spans: &[Sent], step_minutes: u32, has_view: bool) -> Counts {
         .service()
     };
     let mut classifier = Classifier::new(Arc::default());
-    let mut cells: [Vec<_>; 4] = Default::default();
+    let mut cells: [Vec<_>; Breakdown::COUNT] = Default::default();
     for (span, verdict) in classified(&spans, &mut classifier)
         .into_iter()
         .filter(|(span, _)| !span.is_running)
@@ -208,6 +214,7 @@ fn naive(spans: &[Sent], step_minutes: u32, has_view: bool) -> Counts {
                 Breakdown::Pods,
                 Key {
                     name: format!("pod-{}", span.trace).into(),
+                    detail: format!("v{}", span.trace).into(),
                     ..request.clone()
                 },
                 has_failed,
@@ -264,6 +271,9 @@ fn any_spans() -> impl Strategy<Value = Vec<(Sent, u8)>> {
         ("server.address", "host:80"),
         ("url.full", "http://me@host/a"),
         ("db.system", "redis"),
+        ("db.statement", "SELECT 1"),
+        ("db.query.text", "SELECT 2"),
+        ("db.statement", "COMMIT"),
         ("messaging.destination", "orders"),
         ("messaging.destination", "mails"),
         ("messaging.operation", "receive"),
@@ -303,6 +313,7 @@ fn any_spans() -> impl Strategy<Value = Vec<(Sent, u8)>> {
                     name,
                     attribute,
                     is_error,
+                    message: ["", "no row 7", "disk full"][nanos as usize % 3],
                     is_running,
                     minute,
                     nanos,
@@ -361,6 +372,7 @@ async fn check(fixture: &mut Fixture, spans: &[Sent], plan: &Plan) -> usize {
         }
         assert_eq!(listed(&found), listed(&expected), "{view:?} {plan:?}");
         assert_eq!(stats.missing, Vec::<String>::new());
+        details::check(fixture, spans, plan).await;
         summarised += usize::from(stats.row_groups == 0);
     }
     summarised
@@ -389,11 +401,15 @@ proptest! {
             for batch in [1, 2, 4].into_iter().filter(|batch| !sent_in(*batch).is_empty()) {
                 fixture.send_body(&Vec::from_iter(sent_in(batch).iter().flat_map(Sent::body)));
                 check(&mut fixture, &sent_in(2 * batch - 1), &exact).await;
+                if fixture.snapshot().await.blocks().next().is_none() {
+                    check(&mut fixture, &sent_in(batch), &plan).await;
+                }
                 check_intrinsics(&fixture, &sent_in(2 * batch - 1)).await;
                 fixture.flush().await;
-                let of_blocks = count(&fixture, plan.clone()).await.0;
+                let all = Plan { breakdowns: Breakdown::ALL.into(), ..plan.clone() };
+                let of_blocks = count(&fixture, all.clone()).await.0;
                 fixture.roll_up(1).await;
-                assert_eq!(listed(&count(&fixture, plan.clone()).await.0), listed(&of_blocks));
+                assert_eq!(listed(&count(&fixture, all).await.0), listed(&of_blocks));
             }
             while fixture.merge().await {}
             let mut spans = sent_in(7);
@@ -483,6 +499,17 @@ async fn flushed(spans: &[Sent]) -> Fixture {
     fixture
 }
 
+/// Damages the first four parts of the oldest block's counts, which are the detailed tables and the requests by service.
+async fn damage_tables(fixture: &mut Fixture) {
+    const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+    let tables = fixture.snapshot().await.blocks().next().unwrap().bloom.range().end as usize;
+    crate::summaries::change_oldest(fixture, |all| {
+        let parts = Vec::from_iter((tables..all.len()).filter(|at| all[*at..].starts_with(&ZSTD_MAGIC)));
+        parts[..4].iter().for_each(|at| all[*at] ^= 1);
+    })
+    .await;
+}
+
 fn names(table: &Table) -> Vec<(&str, u64)> {
     table
         .series()
@@ -517,7 +544,10 @@ async fn thinning_keeps_coarser_counts_and_only_the_names_of_kept_spans() {
         let (counts, stats) = count(&fixture, plan(step)).await;
         assert_eq!(names(&counts[Breakdown::Operations]), [("", 1), ("kept", 2)]);
         assert_eq!(names(&counts[Breakdown::Pods]), [("", 2), ("pod-0", 1)]);
-        assert_eq!(counts.tables.each_ref().map(Table::resolution_minutes), resolutions);
+        assert_eq!(
+            Breakdown::BASIC.map(|one| counts[one].resolution_minutes()),
+            resolutions
+        );
         assert!(stats.missing[0].contains("thinned"));
     }
     fixture.hidden = [trace_id(0)].into();
@@ -590,7 +620,10 @@ async fn a_block_within_one_step_is_read_by_the_hour_although_the_step_is_not_al
             listed(&found),
             listed(&naive(&spans[..50 * minutes as usize], 60, false))
         );
-        assert_eq!(found.tables.each_ref().map(Table::resolution_minutes), [1; 4]);
+        assert_eq!(
+            found.tables.each_ref().map(Table::resolution_minutes),
+            [1; Breakdown::COUNT]
+        );
         assert_eq!(stats.bytes == by_hour.bytes, minutes == 50);
     }
 }
@@ -599,8 +632,7 @@ async fn a_block_within_one_step_is_read_by_the_hour_although_the_step_is_not_al
 async fn a_block_with_damaged_tables_is_scanned() {
     let spans = [server(0, 1, "a")];
     let mut fixture = flushed(&spans).await;
-    let tables = fixture.snapshot().await.blocks().next().unwrap().bloom.range().end as usize;
-    crate::summaries::change_oldest(&mut fixture, |all| all[tables] ^= 1).await;
+    damage_tables(&mut fixture).await;
     assert_eq!(check(&mut fixture, &spans, &plan(1)).await, 0);
 }
 
@@ -615,8 +647,7 @@ async fn a_thinned_block_without_readable_tables_is_counted_by_service() {
         },
     )
     .await;
-    let tables = fixture.snapshot().await.blocks().next().unwrap().bloom.range().end as usize;
-    crate::summaries::change_oldest(&mut fixture, |all| all[tables] ^= 1).await;
+    damage_tables(&mut fixture).await;
     let (counts, stats) = count(&fixture, plan(5)).await;
     let series = counts[Breakdown::Services].series().next().unwrap();
     assert_eq!(

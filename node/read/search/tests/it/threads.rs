@@ -51,6 +51,7 @@ async fn one_block_is_scanned_by_one_thread_per_cpu_slot() {
         threads: 2 * at_once,
         budget: Budget::new(Limits::default()),
         scanners: None,
+        cpu_account: None,
     };
     let window = TimeRange {
         start_unix_nanos: 0,

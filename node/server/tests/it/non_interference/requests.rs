@@ -206,6 +206,7 @@ impl Round {
     /// A request whose `{…}` are filled in.
     fn get(&self, pattern: &str, parameters: &[(&str, &str)]) -> Ask {
         let path = pattern.replace("{traceID}", &format!("{:032x}", self.trace));
+        let path = path.replace("{id}", "0123456789abcdef");
         Ask {
             door: pattern.to_owned(),
             ..Ask::get(
@@ -261,6 +262,11 @@ impl Round {
             within("/api/metrics/query", &metrics[..1]),
             self.get("/metrics/query", &[("name", "spans"), ("q", &counted), ("since", "2h")]),
             within("/api/counts", &[("step", "7m")]),
+            summarised("statement"),
+            summarised("slowest"),
+            self.get("/api/errors", &[("start", &minutes[0]), ("end", &minutes[1])]),
+            within("/api/errors", &[("origin", "service")]),
+            within("/api/errors/{id}", &[]),
             within("/api/counts", &[("by", "call"), filter[0]]),
             self.get("/metrics/requests", &[("by", "operation"), ("window", "6h")]),
             self.get("/api/v2/traces/{traceID}", &[("classify", "true")]),
@@ -350,6 +356,7 @@ impl Round {
             within("compare-requests", "q", &self.filter),
             within("request-counts", "by", "service"),
             Ask::tool("list-incidents", json!({})),
+            within("list-errors", "service", self.service),
             within("call-tree", "service", self.service),
             within("check-instrumentation", "q", &self.filter),
             Ask::tool(

@@ -26,8 +26,9 @@ use crate::order::{Layout, NONE, bases};
 use crate::owner_ids::OwnerIds;
 use crate::rows::RowsView;
 
-/// Rows are gathered up to this number, at about 60 bytes each, before they become cells.
+/// Rows are gathered up to this number, at about 80 bytes each, before they become cells.
 const GATHERED_ROWS_MAX: usize = 1 << 19;
+const GATHERED_TEXT_BYTES_MAX: usize = 12 << 20;
 const SERVICE_KEY: &[u8] = b"service.name";
 /// The index of a weight that is not listed.
 const UNLISTED: u8 = u8::MAX;
@@ -61,7 +62,7 @@ impl RowCounter {
     /// Counts the finished spans in `layout`. `ids` number the resources alike in all batches. Returns for each row group
     /// the traces that may have failed.
     pub(crate) fn add(&mut self, sources: &[RowsView<'_>], layout: &Layout, ids: &OwnerIds) -> Result<Vec<Failing>> {
-        if self.gathered_rows >= GATHERED_ROWS_MAX || self.requests.text_count() >= 2 * OPERATIONS_MAX {
+        if self.gathered_rows >= GATHERED_ROWS_MAX || self.requests.text_bytes() >= GATHERED_TEXT_BYTES_MAX {
             self.counted = Some(self.take());
         }
         self.gathered_rows += layout.rows();

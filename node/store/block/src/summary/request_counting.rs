@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use classifier::{Attribute, Classifier, Extent, NO_PARENT, Pass, Rules, Source, Span};
 use counts::definitions::resource_keys;
-use counts::{Breakdown, Counter, Counts, MINUTE_NANOS, Observation};
+use counts::{Breakdown, Counter, Counts, MINUTE_NANOS, Observation, TextPass, TextSource};
 use hashbrown::HashMap;
-use model::ValueRef;
 use model::otlp::{attributes, members, span_field};
 use model::ownership::resource_message;
 use model::proto::Fields;
 use model::table::read_owner;
 use model::weight::{ONE, of_trace_state};
+use model::{SpanId, ValueRef};
 
 use crate::error::Result;
 use crate::index::Failing;
@@ -84,9 +84,11 @@ impl RequestCounter {
                 };
                 let time = has_ended.then_some((rows.start[row] / MINUTE_NANOS) as u32);
                 observations[position as usize] = Observation {
+                    span: SpanId(rows.span_id[row]),
                     resource,
                     time,
                     weight: ONE,
+                    ..Observation::default()
                 };
             }
             for (row, weight) in weights(rows) {
@@ -103,12 +105,22 @@ impl RequestCounter {
         for (slot, trace) in layout.traces.iter().zip(0..) {
             let of_trace = spans.iter_mut().take(slot.end as usize).skip(slot.start as usize);
             of_trace.for_each(|span| span.trace = trace);
+            let observed = observations
+                .iter_mut()
+                .take(slot.end as usize)
+                .skip(slot.start as usize);
+            observed.for_each(|observation| observation.trace = slot.id);
         }
         let Ok(()) = self.counter.classifier.read(&mut spans, Extent::All, |pass| {
             give_attributes(pass, sources, &positions);
             Ok::<_, Infallible>(())
         });
-        self.counter.count(&spans, &observations);
+        let Ok(()) = self.counter.count(&spans, &observations, |pass| {
+            for (rows, positions) in sources.iter().zip(&positions) {
+                give_texts(pass, rows, positions);
+            }
+            Ok::<_, Infallible>(())
+        });
         let of_group = |group: &Group| {
             let pieces = layout
                 .traces_of(group)
@@ -147,8 +159,8 @@ impl RequestCounter {
         Ok(number)
     }
 
-    pub(super) fn text_count(&self) -> usize {
-        self.counter.classifier.text_count()
+    pub(super) fn text_bytes(&self) -> usize {
+        self.counter.text_bytes()
     }
 
     pub(super) fn rules(&self) -> Arc<Rules> {
@@ -156,7 +168,7 @@ impl RequestCounter {
     }
 
     pub(super) fn finish(self) -> Counts {
-        self.counter.finish()
+        self.counter.counts()
     }
 }
 
@@ -218,6 +230,47 @@ fn give_column(pass: &mut Pass<'_>, attribute: Attribute<'_>, rows: &RowsView<'_
     }
 }
 
+fn give_texts(pass: &mut TextPass<'_>, rows: &RowsView<'_>, positions: &[u32]) {
+    match pass.source {
+        TextSource::Span(wanted) => {
+            for one in rows.attributes.iter().filter(|one| one.key == wanted.as_bytes()) {
+                pass.column(positions, one.column);
+            }
+            for (position, tail) in by_position(rows.tail, positions) {
+                if pass.wants(position)
+                    && let Some(value) = attribute_in(tail, span_field::ATTRIBUTES, wanted)
+                {
+                    pass.value(position, value);
+                }
+            }
+        }
+        TextSource::StatusMessage => {
+            for (position, message) in by_position(rows.status_message, positions) {
+                pass.value(position, ValueRef::String(message));
+            }
+        }
+        TextSource::Event(wanted) => {
+            for (position, events) in by_position(rows.events, positions) {
+                if !pass.wants(position) {
+                    continue;
+                }
+                let events = members(events, span_field::EVENTS).map_while(Result::ok);
+                for value in events.filter_map(|event| attribute_in(event, EVENT_ATTRIBUTES, wanted)) {
+                    pass.value(position, value);
+                }
+            }
+        }
+    }
+}
+
+/// The value of a key among the attributes in one field of a message.
+fn attribute_in<'m>(message: &'m [u8], field: u32, wanted: &str) -> Option<ValueRef<'m>> {
+    let (_, value) = attributes(message, field)
+        .map_while(Result::ok)
+        .find(|(key, _)| *key == wanted.as_bytes())?;
+    ValueRef::from_any_value(value).ok()
+}
+
 /// The values of a column, with the positions of their rows.
 fn by_position<'v>(column: SparseView<'v>, positions: &[u32]) -> impl Iterator<Item = (u32, &'v [u8])> {
     let positions = column.rows.iter().map(|row| positions[*row as usize]);
@@ -237,12 +290,7 @@ fn scope_name(blob: &[u8]) -> &[u8] {
 
 fn event_value<'e>(event: &'e [u8], source: Source<'_>, start_unix_nanos: u64) -> Option<ValueRef<'e>> {
     match source {
-        Source::Event(wanted) => {
-            let (_, value) = attributes(event, EVENT_ATTRIBUTES)
-                .map_while(Result::ok)
-                .find(|(key, _)| *key == wanted.as_bytes())?;
-            ValueRef::from_any_value(value).ok()
-        }
+        Source::Event(wanted) => attribute_in(event, EVENT_ATTRIBUTES, wanted),
         Source::EventName => members(event, EVENT_NAME).last()?.ok().map(ValueRef::String),
         Source::EventTime => {
             let mut fields = Fields::new(event);

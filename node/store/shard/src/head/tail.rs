@@ -3,6 +3,7 @@
 //! Invariant: a [`Tail`] never changes. It is the only way from a query to a live table, and it shows neither later
 //! entries nor a part of a sub-batch. It keeps its tables in memory, also after their flush.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use model::table::{Extent, Prefix};
@@ -43,6 +44,14 @@ impl LiveTable {
     /// The log index after which the table starts; it identifies the table within its shard and tenant.
     pub fn from(&self) -> LogIndex {
         self.chunk.from()
+    }
+
+    /// A place for data that queries derive from the table, which is freed with it. All callers must name the same type.
+    pub fn attachment<T: Any + Default + Send + Sync>(&self) -> &T {
+        let attached = self.chunk.attachment.get_or_init(|| Box::<T>::default());
+        attached
+            .downcast_ref()
+            .expect("a live table has one kind of attachment")
     }
 
     pub fn extent(&self) -> Extent {

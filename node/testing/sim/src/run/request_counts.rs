@@ -68,11 +68,8 @@ impl Run {
                 start_minute: (START_UNIX_NANOS / MINUTE_NANOS / 60 * 60) as u32,
                 step_minutes,
                 steps: 120 / step_minutes,
-                exact: None,
                 breakdowns: vec![Breakdown::Services],
-                service: None,
-                environment: None,
-                needs_same_rules: false,
+                ..Plan::everything()
             },
             filter: None,
         };

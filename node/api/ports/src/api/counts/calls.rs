@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use comparison::conditions::{all_of, any_of, equals, may_be};
 use counts::{Callees, Key, Peer, Service, Table, Tally, Text, peer_label};
+use error_groups::PeerChoice;
 use serde_json::json;
 
 use super::rows::{Writer, number};
@@ -11,6 +12,8 @@ use super::services::{Chosen, Namespaces, in_any_environment};
 
 /// Keeps a filter short enough for a URL, if a service's unanswered calls went to many addresses. Further ones are found by their type.
 const ALTERNATIVES_MAX: usize = 20;
+/// With more addresses it is as quick to add up all calls.
+const PEERS_MAX: usize = 100;
 
 /// The calls of one edge.
 #[derive(Default)]
@@ -100,12 +103,39 @@ fn row_of(edge: Key) -> Option<Key> {
     })
 }
 
+/// Adds to `named` the addresses at which other services' calls tell the edges of `service` or of a named peer ([`Callees`]).
+/// `near` has the calls of both. `None` if there are too many.
+pub(super) fn peers_that_matter(
+    near: &Table,
+    service: Option<&str>,
+    mut named: BTreeSet<String>,
+) -> Option<Vec<String>> {
+    for call in near.keys().iter().filter(|call| !call.name.is_empty()) {
+        let matters = match (call.peer, &call.other) {
+            (Peer::Host | Peer::Unnamed, Some(callee)) => Some(callee.name()) == service,
+            (Peer::Host, None) => Some(call.service.name()) == service,
+            (Peer::Consumed, _) => service.is_none(),
+            _ => false,
+        };
+        if matters {
+            named.insert(call.name.to_string());
+        }
+    }
+    (named.len() <= PEERS_MAX).then(|| named.into_iter().collect())
+}
+
 impl Writer {
     /// `earlier` only tells which service answers at an address.
-    pub(super) fn calls(&mut self, table: &Table, earlier: Option<&Table>, chosen: Chosen<'_>) {
+    pub(super) fn calls(
+        &mut self,
+        table: &Table,
+        earlier: Option<&Table>,
+        chosen: Chosen<'_>,
+        peer: Option<&PeerChoice>,
+    ) {
         self.callers(table, chosen);
-        if self.wants_rows {
-            self.edges(table, earlier, chosen);
+        if self.wants_rows || peer.is_some() {
+            self.edges(table, earlier, chosen, peer);
         }
     }
 
@@ -114,7 +144,7 @@ impl Writer {
         let mut linking = BTreeSet::new();
         for series in table.series() {
             let call = series.key;
-            if call.has_links && chosen.has_environment(&call.service) {
+            if call.has_links && chosen.has(&call.service) {
                 linking.insert((call.service.name(), &*call.name));
             }
             if !matches!(call.peer, Peer::Consumed | Peer::Service) && chosen.has(&call.service) {
@@ -138,13 +168,15 @@ impl Writer {
             .collect();
     }
 
-    fn edges(&mut self, table: &Table, earlier: Option<&Table>, chosen: Chosen<'_>) {
+    fn edges(&mut self, table: &Table, earlier: Option<&Table>, chosen: Chosen<'_>, peer: Option<&PeerChoice>) {
         let mut callees = Callees::default();
         std::iter::once(table)
             .chain(earlier)
             .for_each(|calls| callees.add(calls));
         let is_chosen = |edge: &Key| {
-            edge.services().any(|one| chosen.has_name(one)) && edge.services().any(|one| chosen.has_environment(one))
+            edge.services().any(|one| chosen.has_name(one))
+                && edge.services().any(|one| chosen.has_environment(one))
+                && peer.is_none_or(|peer| peer.is_of(edge))
         };
         let edge_of = |call: &Key| callees.edge(call).filter(is_chosen).and_then(row_of);
         let mut edges = BTreeMap::<Key, Edge<'_>>::new();
@@ -154,7 +186,11 @@ impl Writer {
             }
         }
         let namespaces = Namespaces::of(table);
-        self.write_rows(&table.regroup(edge_of), |edge, row| {
+        let rows = table.regroup(edge_of);
+        if peer.is_some() {
+            self.head["all"] = self.curves(&rows.regroup(|_| Some(Key::default())));
+        }
+        self.write_rows(&rows, |edge, row| {
             row["type"] = edge.peer.word().into();
             row["peer"] = edge.other.as_ref().map_or(&*edge.name, Service::name).into();
             row["filter"] = edges[edge].filter(edge, &namespaces).into();

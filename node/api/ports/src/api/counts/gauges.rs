@@ -21,7 +21,7 @@ use crate::api::query_log::Asked;
 use crate::api::span_metrics::page;
 use crate::api::status::open_metrics;
 use backend::api_error::{ApiError, Kind};
-use backend::querier::{CountsAnswer, CountsQuery, budget_limits};
+use backend::querier::CountsAnswer;
 
 const SERIES_MAX: usize = 100_000;
 
@@ -77,14 +77,7 @@ impl Api {
     async fn count(&self, caller: &Caller, plan: Plan) -> Result<CountsAnswer, ApiError> {
         let asked = Asked::new("counts", plan.service.clone(), Some(query::counting::window(&plan)));
         let asked = asked.with_stats(|answer: &mut CountsAnswer| &mut answer.stats);
-        let counting = self.querier.counts(CountsQuery {
-            view: caller.view.clone(),
-            tenants: caller.tenants.clone(),
-            consistency: caller.consistency,
-            limits: budget_limits(&caller.limits),
-            plan,
-            filter: None,
-        });
+        let counting = self.count_plan(caller, plan, None);
         self.run_queued(caller, Timeout::Metrics, asked, counting).await
     }
 }

@@ -77,7 +77,7 @@ impl Writer {
                     row["pod"] = json!(*key.name);
                     row["release"] = json!(*key.detail);
                 }
-                Breakdown::Services | Breakdown::Calls => {}
+                _ => {}
             }
         });
     }

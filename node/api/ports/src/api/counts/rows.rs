@@ -48,7 +48,7 @@ impl Writer {
     }
 
     /// The weight of a series, and its row.
-    fn numbers(&self, series: Series<'_>) -> (u64, Value) {
+    pub(super) fn numbers(&self, series: Series<'_>) -> (u64, Value) {
         let mut counts = vec![number(0); self.steps];
         let total = series.total_with(|step, weight| {
             if let Some(count) = counts.get_mut(step as usize) {

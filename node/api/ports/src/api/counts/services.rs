@@ -6,16 +6,26 @@ use comparison::conditions::{SERVICE, any_of, equals, is_unnamed};
 use counts::definitions::NAMESPACE;
 use counts::{Key, Service, Table};
 
+use crate::api::params::Counted;
+
 /// The services that a request asks about. `None` is any.
 #[derive(Clone, Copy)]
-pub(super) struct Chosen<'a> {
+pub(in crate::api) struct Chosen<'a> {
     pub(super) name: Option<&'a str>,
     pub(super) namespace: Option<&'a str>,
     pub(super) environment: Option<&'a str>,
 }
 
-impl Chosen<'_> {
-    pub(super) fn has(&self, service: &Service) -> bool {
+impl<'a> Chosen<'a> {
+    pub(in crate::api) fn of(counted: &'a Counted) -> Self {
+        Self {
+            name: counted.plan.service.as_deref(),
+            namespace: counted.namespace.as_deref(),
+            environment: counted.plan.environment.as_deref(),
+        }
+    }
+
+    pub(in crate::api) fn has(&self, service: &Service) -> bool {
         self.has_name(service) && self.has_environment(service)
     }
 
@@ -41,10 +51,10 @@ pub(super) fn name_is(name: &str) -> String {
 }
 
 /// The namespaces in which each name of a table occurs.
-pub(super) struct Namespaces<'a>(BTreeMap<&'a str, BTreeSet<&'a str>>);
+pub(in crate::api) struct Namespaces<'a>(BTreeMap<&'a str, BTreeSet<&'a str>>);
 
 impl<'a> Namespaces<'a> {
-    pub(super) fn of(table: &'a Table) -> Self {
+    pub(in crate::api) fn of(table: &'a Table) -> Self {
         let mut by_name = BTreeMap::<_, BTreeSet<_>>::new();
         for service in table.keys().iter().flat_map(Key::services) {
             by_name.entry(service.name()).or_default().insert(service.namespace());
@@ -53,7 +63,7 @@ impl<'a> Namespaces<'a> {
     }
 
     /// A condition on the service's spans. It has the namespace only if the name needs it.
-    pub(super) fn condition(&self, service: &Service) -> String {
+    pub(in crate::api) fn condition(&self, service: &Service) -> String {
         let named = name_is(service.name());
         let is_shared = self
             .0

@@ -74,9 +74,32 @@ const CHANGES: &[(&str, bool, &str)] = &[
 
 /// The arguments of `request-counts`, named like the parameters of `/api/counts`.
 const COUNTS: &[(&str, bool, &str)] = &[
-    ("by", false, "service (the default), operation, pod or call"),
+    (
+        "by",
+        false,
+        "service (the default), operation, pod, call, statement or slowest",
+    ),
     ("service", false, "Only this service"),
     ("env", false, "Only this environment"),
+    START,
+    END,
+];
+
+/// The arguments of `list-errors`, named like the parameters of `/api/errors`.
+const ERRORS: &[(&str, bool, &str)] = &[
+    (
+        "id",
+        false,
+        "Only this group, with its stack trace, endpoints and examples",
+    ),
+    ("service", false, "Only this service"),
+    ("env", false, "Only this environment"),
+    (
+        "status",
+        false,
+        "new, regressed, ongoing or unknown, or several with commas",
+    ),
+    ("since", false, "A time before now, such as 24h"),
     START,
     END,
 ];
@@ -104,7 +127,7 @@ const SURVEY: &[(&str, bool, &str)] = &[
     END,
 ];
 
-const TOOLS: [Tool; 15] = [
+const TOOLS: [Tool; 16] = [
     (
         "traceql-search",
         "Finds traces by a TraceQL query, newest first (slowest first if it ends in `with(slowest=true)`), and shows the spans that match.",
@@ -168,8 +191,13 @@ const TOOLS: [Tool; 15] = [
     ),
     (
         "request-counts",
-        "Requests, failures and latency percentiles in seconds, or the calls between services, as the web UI and the alert count them. Their spans have span:role and span:failed.",
+        "Requests, failures and latency percentiles in seconds, the calls between services, database statements or the slowest requests, as the web UI and the alert count them. Their spans have span:role and span:failed.",
         COUNTS,
+    ),
+    (
+        "list-errors",
+        "Errors grouped where they began, the most frequent first. Each is new, regressed or ongoing, and has its first and last occurrence in the whole retention, its first release, endpoints, example traces and a TraceQL filter.",
+        ERRORS,
     ),
     (
         "call-tree",
@@ -288,6 +316,14 @@ impl Api {
                 self.latest_incidents(headers, &arguments.params(INCIDENTS)).await?.body,
                 &[],
             ),
+            "list-errors" => {
+                let params = arguments.params(&ERRORS[1..]);
+                let answer = match arguments.get("id") {
+                    Some(id) => Box::pin(self.error_group(&id, headers, &params)).await?,
+                    None => Box::pin(self.errors(headers, &params)).await?,
+                };
+                text(answer.body, &[])
+            }
             "call-tree" => self.tool_survey(Subject::CallTree, headers, &arguments).await,
             "check-instrumentation" => self.tool_survey(Subject::Instrumentation, headers, &arguments).await,
             "get-attribute-names" => self.tool_names(headers, &arguments).await,

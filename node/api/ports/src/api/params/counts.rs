@@ -1,13 +1,14 @@
-//! Parameters of `/api/counts` and `/metrics/requests`.
+//! Parameters of `/api/counts`, `/api/errors` and `/metrics/requests`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use counts::{Breakdown, ExactSteps, Plan};
+use counts::{Breakdown, ExactSteps, Plan, Scanning};
+use error_groups::{PeerChoice, PeerKind, Selection, Status};
 use query::SearchPlan;
 
 use super::time::instant;
-use super::{NANOS, Params, Rules, nanos, refuse};
+use super::{NANOS, Params, Rules, flag, nanos, refuse};
 use backend::api_error::ApiError;
 
 const DEFAULT_SINCE_NANOS: u64 = 3_600 * NANOS;
@@ -17,39 +18,157 @@ const DEFAULT_WINDOWS: &str = "5m,30m,1h,6h";
 const DEFAULT_THRESHOLDS: &str = "500ms";
 const DURATIONS_MAX: usize = 8;
 
-/// The plan, the steps as they were asked for, and the filter.
-pub(crate) fn parse_counts(
-    params: &Params,
-    rules: &Rules<'_>,
-) -> Result<(Plan, ExactSteps, Option<Arc<SearchPlan>>), ApiError> {
-    super::compare::refuse_unknown(
-        params,
-        &[
-            "by",
-            "service",
-            "namespace",
-            "operation",
-            "env",
-            "q",
-            "since",
-            "start",
-            "end",
-            "step",
-            "rows",
-        ],
-    )?;
+const LIMIT_MAX: u32 = 1_000;
+/// The parameters of [`Counted`].
+const COUNTED: [&str; 13] = [
+    "service",
+    "namespace",
+    "operation",
+    "peer",
+    "type",
+    "system",
+    "env",
+    "since",
+    "start",
+    "end",
+    "step",
+    "prefer",
+    "limit",
+];
+
+/// The spans and steps of a request for counts or errors.
+#[derive(Debug, Clone)]
+pub(crate) struct Counted {
+    pub(crate) plan: Plan,
+    /// As they were asked for.
+    pub(crate) steps: ExactSteps,
+    pub(crate) namespace: Option<String>,
+    pub(crate) operation: Option<String>,
+    pub(crate) peer: Option<PeerChoice>,
+    /// The most rows or groups.
+    pub(crate) limit: usize,
+}
+
+#[derive(Debug)]
+pub(crate) struct CountsParams {
+    pub(crate) counted: Counted,
+    pub(crate) filter: Option<Arc<SearchPlan>>,
+    pub(crate) wants_rows: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct ErrorsParams {
+    pub(crate) counted: Counted,
+    /// `None` if the request names none.
+    pub(crate) selection: Option<Selection>,
+    pub(crate) statuses: Vec<Status>,
+}
+
+pub(crate) fn parse_counts(params: &Params, rules: &Rules<'_>) -> Result<CountsParams, ApiError> {
+    super::compare::refuse_unknown(params, &[&["by", "q", "rows"], &COUNTED[..]].concat())?;
     let breakdown = match params.get("by") {
         None | Some("service") => Breakdown::Services,
         Some("operation") => Breakdown::Operations,
         Some("pod") => Breakdown::Pods,
         Some("call") => Breakdown::Calls,
-        Some(_) => return Err(refuse("invalid by: service, operation, pod or call is expected")),
+        Some("statement") => Breakdown::Statements,
+        Some("slowest") => Breakdown::Slowest,
+        Some(_) => {
+            return Err(refuse(
+                "invalid by: service, operation, pod, call, statement or slowest is expected",
+            ));
+        }
     };
-    if params.get_even_if_empty("operation").is_some() && breakdown != Breakdown::Operations {
-        return Err(refuse("invalid operation: it needs by=operation"));
+    let counted = parse_counted(params, rules, breakdown)?;
+    if counted.operation.is_some() && !matches!(breakdown, Breakdown::Operations | Breakdown::Slowest) {
+        return Err(refuse("invalid operation: it needs by=operation or by=slowest"));
     }
+    if counted.peer.is_some() && !matches!(breakdown, Breakdown::Calls | Breakdown::Statements) {
+        return Err(refuse("invalid peer: it needs by=call or by=statement"));
+    }
+    if params.get("limit").is_some() && !breakdown.is_detailed() {
+        return Err(refuse("invalid limit: it needs by=statement or by=slowest"));
+    }
+    let filter = params
+        .get("q")
+        .map(|text| super::compare::search("q", text, rules))
+        .transpose()?;
+    let range_max = rules.limits.metrics_range_max;
+    if filter.as_ref().is_some_and(|filter| filter.follows_links()) {
+        return Err(refuse("invalid q: counts do not follow links"));
+    }
+    if filter.is_some() && counted.steps.end_unix_nanos - counted.steps.start_unix_nanos > nanos(range_max) {
+        return Err(refuse(format!(
+            "with q, the time range may not exceed metrics_range_max: {range_max}"
+        )));
+    }
+    Ok(CountsParams {
+        counted,
+        filter,
+        wants_rows: flag(params, "rows")?.unwrap_or(true),
+    })
+}
+
+pub(crate) fn parse_errors(params: &Params, rules: &Rules<'_>) -> Result<ErrorsParams, ApiError> {
+    super::compare::refuse_unknown(params, &[&["origin", "status"], &COUNTED[..]].concat())?;
+    let counted = parse_counted(params, rules, Breakdown::Errors)?;
+    let selection = match (params.get("origin"), &counted.operation, &counted.peer) {
+        (None, None, None) => None,
+        (Some("trace"), None, None) => Some(Selection::OriginInTrace),
+        (Some("service"), None, None) => Some(Selection::OriginInService),
+        (Some(_), None, None) => return Err(refuse("invalid origin: trace or service is expected")),
+        (None, Some(operation), None) => Some(Selection::Operation(operation.clone())),
+        (None, None, Some(peer)) => Some(Selection::Peer(peer.clone())),
+        _ => return Err(refuse("only one of origin, operation and peer may be given")),
+    };
+    let status = |word: &str| {
+        let known = Status::ALL.into_iter().find(|status| status.word() == word);
+        known.ok_or_else(|| refuse("invalid status: new, regressed, ongoing or unknown is expected"))
+    };
+    let statuses = match params.get("status") {
+        Some(words) => words.split(',').map(status).collect::<Result<_, _>>()?,
+        None => Status::ALL.into(),
+    };
+    Ok(ErrorsParams {
+        counted,
+        selection,
+        statuses,
+    })
+}
+
+fn parse_counted(params: &Params, rules: &Rules<'_>, breakdown: Breakdown) -> Result<Counted, ApiError> {
+    let steps = parse_steps(params, rules.now_unix_nanos)?;
+    let peer = parse_peer(params)?;
+    let default_limit = if breakdown == Breakdown::Statements { 500 } else { 100 };
+    let limit = params.positive("limit")?.unwrap_or(default_limit);
+    if limit > LIMIT_MAX {
+        return Err(refuse(format!("invalid limit: it may be {LIMIT_MAX} at most")));
+    }
+    let plan = Plan {
+        breakdowns: vec![breakdown],
+        service: params.get_even_if_empty("service").map(str::to_owned),
+        peers: peer.as_ref().map(|peer| vec![peer.name.clone()]),
+        environment: params.get("env").map(str::to_owned),
+        scanning: match params.get("prefer") {
+            None | Some("precision") => Scanning::Usual,
+            Some("summaries") => Scanning::Sparing,
+            Some(_) => return Err(refuse("invalid prefer: precision or summaries is expected")),
+        },
+        ..Plan::everything()
+    };
+    Ok(Counted {
+        plan: plan.covering(steps, 1),
+        steps,
+        namespace: params.get_even_if_empty("namespace").map(str::to_owned),
+        operation: params.get_even_if_empty("operation").map(str::to_owned),
+        peer,
+        limit: limit as usize,
+    })
+}
+
+fn parse_steps(params: &Params, now_unix_nanos: u64) -> Result<ExactSteps, ApiError> {
     let since = params.duration_nanos("since")?.unwrap_or(DEFAULT_SINCE_NANOS);
-    let end_unix_nanos = instant(params, "end")?.unwrap_or(rules.now_unix_nanos);
+    let end_unix_nanos = instant(params, "end")?.unwrap_or(now_unix_nanos);
     let start_unix_nanos = instant(params, "start")?.unwrap_or(end_unix_nanos.saturating_sub(since));
     if end_unix_nanos <= start_unix_nanos {
         return Err(refuse("http parameter start must be before end"));
@@ -61,32 +180,30 @@ pub(crate) fn parse_counts(
             "invalid step: the range may have {STEPS_MAX} steps at most"
         )));
     }
-    let filter = params
-        .get("q")
-        .map(|text| super::compare::search("q", text, rules))
-        .transpose()?;
-    let range_max = rules.limits.metrics_range_max;
-    if filter.as_ref().is_some_and(|filter| filter.follows_links()) {
-        return Err(refuse("invalid q: counts do not follow links"));
-    }
-    if filter.is_some() && length > nanos(range_max) {
-        return Err(refuse(format!(
-            "with q, the time range may not exceed metrics_range_max: {range_max}"
-        )));
-    }
-    let asked = ExactSteps {
+    Ok(ExactSteps {
         start_unix_nanos,
         end_unix_nanos,
         step_nanos,
-    };
-    let plan = Plan {
-        breakdowns: vec![breakdown],
+    })
+}
 
-        service: params.get_even_if_empty("service").map(str::to_owned),
-        environment: params.get("env").map(str::to_owned),
-        ..Plan::everything()
+fn parse_peer(params: &Params) -> Result<Option<PeerChoice>, ApiError> {
+    let kind = match params.get("type") {
+        None => None,
+        Some("database") => Some(PeerKind::Database),
+        Some("host") => Some(PeerKind::Host),
+        Some("queue") => Some(PeerKind::Queue),
+        Some(_) => return Err(refuse("invalid type: database, host or queue is expected")),
     };
-    Ok((plan.covering(asked, 1), asked, filter))
+    let system = params.get_even_if_empty("system").map(str::to_owned);
+    match params.get_even_if_empty("peer") {
+        None if kind.is_some() || system.is_some() => Err(refuse("type and system need a peer")),
+        name => Ok(name.map(|name| PeerChoice {
+            name: name.to_owned(),
+            kind,
+            system,
+        })),
+    }
 }
 
 /// A duration, and its text for a label.

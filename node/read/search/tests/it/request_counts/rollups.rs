@@ -163,7 +163,10 @@ async fn longer_steps_read_coarser_cells_of_a_large_day() {
     for (step, steps) in [(180, 8), (360, 4), (DAY_MINUTES + 180, 1)] {
         let (found, stats) = count(&fixture, Plan { steps, ..plan(step) }).await;
         assert_eq!(listed(&found), listed(&naive(&spans, step, false)));
-        assert_eq!(found.tables.each_ref().map(Table::resolution_minutes), [1; 4]);
+        assert_eq!(
+            found.tables.each_ref().map(Table::resolution_minutes),
+            [1; Breakdown::COUNT]
+        );
         bytes.push(stats.bytes);
     }
     assert!(bytes.is_sorted_by(|a, b| a > b), "{bytes:?}");

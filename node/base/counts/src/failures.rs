@@ -1,0 +1,199 @@
+//! The keys under which the failed spans of one trace are counted.
+//!
+//! A failure in another service can change a span's origin, its peer, and whether it has failed at all. A reader who may not see that
+//! service must get the counts of a trace without its spans. So such a span has two keys that name the service, one for each kind of
+//! reader ([`Subject::is_without_other`]).
+//!
+//! Limit: a key names one service. A view that shows only some of the failed services below a span may get the other kind's key.
+
+use classifier::origins::{Attribution, Outcome, Reason, attribute_errors};
+use classifier::{Call, NO_PARENT, Peer, Role, Span, Verdict};
+
+use crate::{Key, Subject};
+
+/// The texts of a failed span.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Error {
+    /// The number of its fingerprint.
+    pub(crate) text: u32,
+    pub(crate) reason: Option<Reason>,
+}
+
+/// A trace, whose spans lie from the position `first` on.
+pub(crate) struct FailedTrace<'a> {
+    pub(crate) first: u32,
+    pub(crate) spans: &'a [Span],
+    pub(crate) verdicts: &'a [Verdict],
+    /// The default for a span that has not failed.
+    pub(crate) errors: &'a [Error],
+}
+
+/// One count of a span. The subject has the span's name as it was sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Occurrence {
+    /// An index into the trace's spans.
+    pub(crate) span: usize,
+    pub(crate) key: Key<u32, u32, u32>,
+    pub(crate) subject: Subject<u32>,
+}
+
+/// The failures of a trace as one kind of reader sees them.
+struct Reading {
+    outcomes: Vec<Outcome>,
+    attributions: Vec<Attribution>,
+    /// Whether each service's spans are read as if those of the others had not arrived.
+    is_alone: bool,
+}
+
+impl FailedTrace<'_> {
+    pub(crate) fn occurrences(&self) -> Vec<Occurrence> {
+        let whole = self.reading(false);
+        let alone = self.reading(true);
+        let operations = self.operations();
+        let failed_callees = self.failed_callees();
+        let mut found = Vec::new();
+        for at in (0..self.spans.len()).filter(|at| self.verdicts[*at].failure.is_some()) {
+            let call = self.verdicts[at].call;
+            let callee = call
+                .filter(|call| call.peer != Peer::Consumed)
+                .and_then(|call| call.other);
+            let producer = call.and_then(|call| call.other);
+            let other = callee.or(failed_callees[at]).or(producer);
+            let with_other = self.occurrence(at, &whole, other, operations[at]);
+            let without_other = self.occurrence(at, &alone, other, operations[at]);
+            if other.is_none() || with_other == without_other {
+                found.extend(with_other);
+                continue;
+            }
+            for (occurrence, is_without_other) in [(with_other, false), (without_other, true)] {
+                found.extend(occurrence.map(|mut occurrence| {
+                    occurrence.key.other = other;
+                    occurrence.subject.is_without_other = is_without_other;
+                    occurrence
+                }));
+            }
+        }
+        found
+    }
+
+    fn parent(&self, at: usize) -> Option<usize> {
+        let parent = self.spans[at].parent;
+        (parent != NO_PARENT).then(|| (parent - self.first) as usize)
+    }
+
+    fn local_parent(&self, at: usize) -> Option<usize> {
+        self.parent(at)
+            .filter(|parent| self.spans[*parent].service == self.spans[at].service)
+    }
+
+    fn reading(&self, is_alone: bool) -> Reading {
+        let outcome = |(at, verdict): (usize, &Verdict)| {
+            let has_failed = if is_alone {
+                verdict.has_own_failure()
+            } else {
+                verdict.failure.is_some()
+            };
+            let parent = if is_alone {
+                self.local_parent(at)
+            } else {
+                self.parent(at)
+            };
+            let of_failure = Outcome {
+                role: verdict.role,
+                failure: verdict.failure,
+                outer_layer: verdict.outer_layer.map(|position| position - self.first),
+                reason: self.errors[at].reason,
+                ..Outcome::default()
+            };
+            Outcome {
+                parent: parent.map(|parent| parent as u32),
+                has_local_parent: self.local_parent(at).is_some(),
+                ..if has_failed { of_failure } else { Outcome::default() }
+            }
+        };
+        let outcomes = Vec::from_iter(self.verdicts.iter().enumerate().map(outcome));
+        Reading {
+            attributions: attribute_errors(&outcomes),
+            outcomes,
+            is_alone,
+        }
+    }
+
+    /// By span: the operation of the nearest request of its service at or above it.
+    fn operations(&self) -> Vec<u32> {
+        let mut operations = vec![0; self.spans.len()];
+        for (at, verdict) in self.verdicts.iter().enumerate() {
+            operations[at] = match verdict.role {
+                Role::Request | Role::HealthCheck => verdict.operation.text,
+                Role::Call | Role::Detail => self.local_parent(at).map_or(0, |parent| operations[parent]),
+            };
+        }
+        operations
+    }
+
+    /// By span: the first other service below it, in or below which something has failed.
+    fn failed_callees(&self) -> Vec<Option<u32>> {
+        let mut callees = vec![None; self.spans.len()];
+        let mut has_failure = Vec::from_iter(self.verdicts.iter().map(|verdict| verdict.failure.is_some()));
+        for at in (0..self.spans.len()).rev() {
+            let Some(parent) = self.parent(at).filter(|_| has_failure[at]) else {
+                continue;
+            };
+            has_failure[parent] = true;
+            let callee = match self.local_parent(at) {
+                Some(_) => callees[at],
+                None => Some(self.spans[at].service),
+            };
+            callees[parent] = callee.or(callees[parent]);
+        }
+        callees
+    }
+
+    /// `None` if the span has not failed for this reader, or only passes an error on inside a request.
+    fn occurrence(&self, at: usize, reading: &Reading, other: Option<u32>, operation: u32) -> Option<Occurrence> {
+        let has_failed = reading.outcomes[at].failure.is_some();
+        let Attribution { origin, described_by } = reading.attributions[at];
+        let verdict = &self.verdicts[at];
+        let is_request = verdict.role == Role::Request;
+        if !has_failed || !(origin.is_some() || is_request || verdict.call.is_some()) {
+            return None;
+        }
+        let error = self.errors[described_by as usize];
+        let call = verdict.call.map(|call| match call.peer {
+            // A consumer is counted under the producer's name for its queue.
+            Peer::Consumed => Call {
+                name: match call.detail != 0 && call.other == other && !reading.is_alone {
+                    true => call.detail,
+                    false => call.name,
+                },
+                detail: 0,
+                ..call
+            },
+            _ if call.other.is_some() && !reading.is_alone => Call::default(),
+            Peer::Unnamed => Call::default(),
+            _ => call,
+        });
+        let call = call.unwrap_or_default();
+        Some(Occurrence {
+            span: at,
+            key: Key {
+                service: self.spans[at].service,
+                peer: call.peer,
+                name: call.name,
+                detail: call.detail,
+                ..Key::default()
+            },
+            subject: Subject {
+                text: error.text,
+                span_name: match is_request && error.reason.is_some() {
+                    true => 0,
+                    false => self.spans[at].name.text,
+                },
+                operation,
+                origin,
+                is_request,
+                ..Subject::default()
+            },
+        })
+    }
+}
