@@ -362,6 +362,7 @@ incidents:
   enabled: true # detection on a timer; false: only a scrape of /metrics/changes detects
   # external_url: https://traces.example.com # the web UI, for the links in notifications; absent: localhost
   # receivers: [{name: oncall, type: slack, url_file: /etc/vivace/slack-url, environments: [production]}] # or webhook, alertmanager
+  # tenants: {acme: {receivers: [acme-chat]}} # each tenant's choice among the receivers with opt_in; reloaded
 
 # backup:                          # incremental copies of blocks and policies in another bucket; absent: none
 #   storage: {type: S3, prefix: main, s3: {bucket: traces-backup}} # in the form of storage, of any provider

@@ -81,6 +81,9 @@ fn run(command: Command) -> anyhow::Result<()> {
                 for warning in context::protection::warnings(&settings) {
                     eprintln!("warning: {warning}");
                 }
+                for warning in commands::incidents::receiver_warnings(&settings) {
+                    eprintln!("warning: {warning}");
+                }
                 if let Some(warning) = context::reload::shared_series_warning(&settings) {
                     eprintln!("warning: {warning}");
                 }

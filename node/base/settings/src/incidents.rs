@@ -1,11 +1,29 @@
 //! Settings of incident detection, and the receivers of its notifications.
+//!
+//! **Always holds:** a tenant's choice only narrows a receiver's `tenants`, and has nothing but names.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use crate::limits::check_tenant_id;
 use crate::problem::Problems;
 use crate::section::{named, section};
+use crate::span_metrics::check_label;
+use crate::span_metrics::remote_write::check_headers;
 
 const RECEIVERS_MAX: usize = 100;
+const LABELS_MAX: usize = 32;
+const LABEL_VALUE_BYTES_MAX: usize = 2_048;
+/// The labels that tell alerts apart.
+const RESERVED_LABELS: [&str; 7] = [
+    "alertname",
+    "incident",
+    "tenant",
+    "environment",
+    "service_namespace",
+    "service",
+    "kind",
+];
 
 section! {
     /// Incident detection and notifications.
@@ -18,6 +36,18 @@ section! {
         external_url: Option<String> = None,
         /// Each receiver that matches an incident is told when it opens and when it ends.
         receivers: Vec<NotificationReceiver> = Vec::new(),
+        /// The tenants' choices among the receivers with `opt_in`, by tenant id. Reloaded while the node runs.
+        #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+        tenants: BTreeMap<String, TenantIncidentSettings> = BTreeMap::new(),
+    }
+}
+
+section! {
+    /// One tenant's choice of receivers.
+    #[non_exhaustive]
+    pub struct TenantIncidentSettings {
+        /// Names of receivers that have `opt_in`, and whose `tenants` allow this tenant.
+        receivers: Vec<String> = Vec::new(),
     }
 }
 
@@ -34,15 +64,36 @@ section! {
         /// A file with a bearer token.
         #[serde(skip_serializing_if = "Option::is_none")]
         bearer_file: Option<PathBuf> = None,
+        /// Further headers with their values, which `/status/config` shows.
+        #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+        headers: BTreeMap<String, String> = BTreeMap::new(),
+        /// Further headers with the files that hold their values.
+        #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+        header_files: BTreeMap<String, PathBuf> = BTreeMap::new(),
         /// A PEM file with the CAs that are trusted. Absent: those of the system.
         #[serde(skip_serializing_if = "Option::is_none")]
         ca_file: Option<PathBuf> = None,
+        /// A PEM file with a client certificate. Needs `key_file` too.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        certificate_file: Option<PathBuf> = None,
+        /// A PEM file with its key.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        key_file: Option<PathBuf> = None,
+        /// Further labels of Alertmanager's alerts. They may replace `severity`, `namespace` and `cluster_name`.
+        #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+        labels: BTreeMap<String, String> = BTreeMap::new(),
         /// Only incidents of these tenants. Empty: of all.
         tenants: Vec<String> = Vec::new(),
-        /// Only incidents in these deployment environments. Empty: in all.
+        /// Whether a tenant also has to choose this receiver, in `incidents.tenants`.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        opt_in: bool = false,
+        /// Only incidents in these deployment environments; `*` stands for any text. Empty: in all.
         environments: Vec<String> = Vec::new(),
-        /// Only incidents whose root cause is in one of these namespaces. Empty: in any.
+        /// Only incidents whose root cause or affected services are in these namespaces; `*` stands for any text. Empty: in any.
         namespaces: Vec<String> = Vec::new(),
+        /// Only incidents that lie in these services or affect them; `*` stands for any text. Empty: any.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        services: Vec<String> = Vec::new(),
     }
 }
 
@@ -66,14 +117,83 @@ named!(ReceiverType {
 });
 
 impl NotificationReceiver {
-    /// Whether it is told of an incident in this place.
+    /// Whether its lists `tenants`, `environments` and `namespaces` match.
+    #[deprecated(note = "ignores `services` and `opt_in`: use `IncidentSettings::receivers_of` and `matches_service`")]
     pub fn matches(&self, tenant: &str, environment: &str, namespace: &str) -> bool {
-        let allows = |wanted: &[String], value: &str| wanted.is_empty() || wanted.iter().any(|one| one == value);
-        allows(&self.tenants, tenant) && allows(&self.environments, environment) && allows(&self.namespaces, namespace)
+        self.allows_tenant(tenant) && allows(&self.environments, environment) && allows(&self.namespaces, namespace)
+    }
+
+    /// Whether `tenants` has this tenant, or is empty. `*` may be part of a tenant's id, so it is no wildcard here.
+    pub fn allows_tenant(&self, tenant: &str) -> bool {
+        self.tenants.is_empty() || self.tenants.iter().any(|allowed| allowed == tenant)
+    }
+
+    /// Whether its lists `environments`, `namespaces` and `services` all match one service.
+    pub fn matches_service(&self, environment: &str, namespace: &str, service: &str) -> bool {
+        allows(&self.environments, environment)
+            && allows(&self.namespaces, namespace)
+            && allows(&self.services, service)
+    }
+
+    fn check(&self, problems: &mut Problems) {
+        problems.required("name", &self.name);
+        problems.required("url_file", &self.url_file);
+        if self.url_file.to_string_lossy().contains("://") {
+            problems.add("url_file", "must be the path of a file: write the URL into that file");
+        }
+        check_headers(&self.headers, &self.header_files, problems);
+        let mut header_names = self.headers.keys().chain(self.header_files.keys());
+        if self.bearer_file.is_some() && header_names.any(|name| name.eq_ignore_ascii_case("authorization")) {
+            problems.add("", "a bearer token and the header Authorization exclude each other");
+        }
+        if self.certificate_file.is_some() != self.key_file.is_some() {
+            problems.add("", "certificate_file and key_file go together: name both or neither");
+        }
+        problems.names_at_most("labels", self.labels.len(), LABELS_MAX, "labels");
+        for (name, value) in &self.labels {
+            let field = format!("labels.{name}");
+            check_label(problems, &field, name);
+            if RESERVED_LABELS.contains(&name.as_str()) {
+                problems.add(
+                    &field,
+                    "identifies the alert, and cannot be replaced: choose another name",
+                );
+            }
+            if value.len() > LABEL_VALUE_BYTES_MAX {
+                problems.add(&field, format!("must have at most {LABEL_VALUE_BYTES_MAX} bytes"));
+            }
+        }
     }
 }
 
+/// An empty list allows any name.
+fn allows(patterns: &[String], name: &str) -> bool {
+    patterns.is_empty() || patterns.iter().any(|pattern| matches_pattern(pattern, name))
+}
+
+/// Each `*` stands for any text. Case matters.
+fn matches_pattern(pattern: &str, name: &str) -> bool {
+    let Some((prefix, after_prefix)) = pattern.split_once('*') else {
+        return pattern == name;
+    };
+    let (middle, suffix) = after_prefix.rsplit_once('*').unwrap_or(("", after_prefix));
+    let Some(inner) = name.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix)) else {
+        return false;
+    };
+    let mut pieces = middle.split('*');
+    pieces
+        .try_fold(inner, |rest, piece| rest.split_once(piece).map(|(_, after)| after))
+        .is_some()
+}
+
 impl IncidentSettings {
+    /// The receivers that may be told of this tenant's incidents.
+    pub fn receivers_of(&self, tenant: &str) -> impl Iterator<Item = &NotificationReceiver> {
+        let chosen = self.tenants.get(tenant).map_or(&[][..], |own| &own.receivers);
+        let allowed = self.receivers.iter().filter(move |one| one.allows_tenant(tenant));
+        allowed.filter(|one| !one.opt_in || chosen.contains(&one.name))
+    }
+
     pub(crate) fn is_default(&self) -> bool {
         *self == Self::default()
     }
@@ -91,15 +211,69 @@ impl IncidentSettings {
         problems.names_at_most("receivers", self.receivers.len(), RECEIVERS_MAX, "receivers");
         for (at, receiver) in self.receivers.iter().enumerate() {
             problems.at(format!("incidents.receivers[{at}]"), |problems| {
-                problems.required("name", &receiver.name);
-                problems.required("url_file", &receiver.url_file);
-                if receiver.url_file.to_string_lossy().contains("://") {
-                    problems.add("url_file", "must be the path of a file: write the URL into that file");
-                }
+                receiver.check(problems);
                 if self.receivers[..at].iter().any(|earlier| earlier.name == receiver.name) {
                     problems.add("name", "is that of an earlier receiver");
                 }
             });
+        }
+        for tenant in self.tenants.keys() {
+            problems.at(format!("incidents.tenants.{tenant}"), |problems| {
+                check_tenant_id(problems, tenant)
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_star_stands_for_any_text() {
+        for (pattern, name, is_match) in [
+            ("pay", "pay", true),
+            ("pay", "Pay", false),
+            ("pay", "payment", false),
+            ("*", "", true),
+            ("team-*", "team-ä", true),
+            ("team-*", "my-team-a", false),
+            ("*-api", "shop-api", true),
+            ("a*a", "a", false),
+            ("a*b*c*d", "a-b-c-d", true),
+            ("a*b*c*d", "a-c-b-d", false),
+        ] {
+            assert_eq!(matches_pattern(pattern, name), is_match, "{pattern} {name}");
+        }
+    }
+
+    #[test]
+    fn a_tenant_gets_only_the_optional_receivers_that_it_may_choose_and_has_chosen() {
+        let yaml = "incidents:
+          receivers:
+            - {name: all, url_file: a}
+            - {name: open, url_file: a, opt_in: true}
+            - {name: of-shop, url_file: a, opt_in: true, tenants: [shop]}
+          tenants: {shop: {receivers: [of-shop]}, bank: {receivers: [open, of-shop, absent]}}";
+        let settings = crate::parse(yaml).unwrap().incidents;
+        let names = |tenant| Vec::from_iter(settings.receivers_of(tenant).map(|one| one.name.clone()));
+        assert_eq!(names("shop"), ["all", "of-shop"]);
+        assert_eq!(names("bank"), ["all", "open"]);
+        assert_eq!(names("other"), ["all"]);
+    }
+
+    #[test]
+    fn unusable_labels_headers_and_certificates_are_refused() {
+        for (fields, field) in [
+            ("labels: {service: a}", ".labels.service"),
+            ("labels: {a-b: c}", ".labels.a-b"),
+            ("headers: {Content-Type: a}", ".headers.Content-Type"),
+            ("bearer_file: a, header_files: {authorization: b}", ""),
+            ("certificate_file: a", ""),
+        ] {
+            let yaml = format!("incidents: {{receivers: [{{name: a, url_file: a, {fields}}}]}}");
+            let error = crate::parse(&yaml).unwrap_err();
+            assert_eq!(error.problems()[0].field, format!("incidents.receivers[0]{field}"));
         }
     }
 }

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use anyhow::ensure;
 use clap::{Args, ValueEnum};
 use incidents::report::instant;
-use incidents::{Listing, Sender};
-use settings::Period;
+use incidents::{Listing, Sender, warnings};
+use settings::{NodeSettings, Period};
 
 use super::api_client::ApiClient;
 use super::query::indented;
@@ -54,6 +54,9 @@ pub struct NotifyArgs {
     /// Settings file (YAML) with incidents.receivers
     #[arg(long, env = "VIVACE_CONFIG", value_name = "FILE")]
     config: PathBuf,
+    /// The namespace of the test incident, to test a route of Alertmanager [default: none]
+    #[arg(long)]
+    namespace: Option<String>,
 }
 
 #[boxed::future(?Send)]
@@ -96,10 +99,20 @@ fn table(listing: &Listing) -> String {
     usage::text::columns(&Vec::from_iter([heading].into_iter().chain(rows)), columns)
 }
 
+/// The warnings about receivers that need no running node.
+pub fn receiver_warnings(settings: &NodeSettings) -> Vec<String> {
+    let of_settings = warnings::of_settings(&settings.incidents, &settings.tenancy);
+    [of_settings, warnings::of_files(&settings.incidents)].concat()
+}
+
 /// Errors: no receiver is selected, or one did not accept its message.
 #[boxed::future(?Send)]
 pub async fn notify(args: NotifyArgs, out: &mut dyn Write) -> anyhow::Result<()> {
-    let mut senders = Sender::all(&settings::read(&args.config)?);
+    let settings = settings::read(&args.config)?;
+    for warning in warnings::of_settings(&settings.incidents, &settings.tenancy) {
+        crate::output::eprint_line(format!("warning: {warning}"));
+    }
+    let mut senders = Sender::all(&settings);
     ensure!(
         !senders.is_empty(),
         "the settings have no receiver: add one to incidents.receivers"
@@ -112,10 +125,8 @@ pub async fn notify(args: NotifyArgs, out: &mut dyn Write) -> anyhow::Result<()>
     );
     let mut failed = 0;
     for sender in &senders {
-        match sender
-            .send_test(jiff::Timestamp::now().as_second().unsigned_abs())
-            .await
-        {
+        let now = jiff::Timestamp::now().as_second().unsigned_abs();
+        match sender.send_test(args.namespace.as_deref(), now).await {
             Ok(()) => writeln!(out, "{}: delivered", sender.name())?,
             Err(error) => {
                 failed += 1;

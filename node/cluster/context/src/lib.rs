@@ -20,6 +20,7 @@ use arc_swap::ArcSwap;
 use classifier::TenantRules;
 use lifecycle::Erasures;
 use model::Clock;
+use settings::incidents::IncidentSettings;
 use settings::links::LinkSettings;
 use settings::memory::Budgets;
 use settings::{LimitSettings, NodeSettings, SpanMetricsSettings};
@@ -45,6 +46,8 @@ pub struct NodeContext {
     pub limits: Arc<ArcSwap<LimitSettings>>,
     pub span_metrics: Arc<ArcSwap<SpanMetricsSettings>>,
     pub links: Arc<ArcSwap<LinkSettings>>,
+    /// Only its `tenants` are reloaded.
+    pub incidents: Arc<ArcSwap<IncidentSettings>>,
     /// The written and the stored part of `limits`.
     pub limit_sources: Arc<LimitSources>,
     /// The file from which the settings are reloaded, if there is one.
@@ -107,6 +110,7 @@ impl NodeContext {
             limits,
             span_metrics,
             links: Arc::new(ArcSwap::from_pointee(settings.links.clone())),
+            incidents: Arc::new(ArcSwap::from_pointee(settings.incidents.clone())),
             limit_sources: Arc::new(LimitSources::new(settings.limits.clone())),
             settings_file: Arc::default(),
             erasures,

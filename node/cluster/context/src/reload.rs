@@ -1,7 +1,7 @@
 //! Hot reload of the settings file (configuration) while the node runs.
 //!
-//! Only `limits`, `access`, `span_metrics` and `links` are reloaded: other settings are built into running components. An
-//! invalid file is reported, and the node keeps its previous settings. The file is compared by content, not by
+//! Only `limits`, `access`, `span_metrics`, `links` and `incidents.tenants` are reloaded: other settings are built into running
+//! components. An invalid file is reported, and the node keeps its previous settings. The file is compared by content, not by
 //! modification time, because a mounted Secret or ConfigMap is updated by swapping a symlink.
 
 use std::path::{Path, PathBuf};
@@ -99,6 +99,12 @@ pub fn reload(path: &Path, context: &NodeContext) -> Reload {
         context.links.store(Arc::new(settings.links));
         outcome = outcome.or_applied();
     }
+    if settings.incidents.tenants != context.incidents.load().tenants {
+        let mut incidents = context.settings.incidents.clone();
+        incidents.tenants = settings.incidents.tenants;
+        context.incidents.store(Arc::new(incidents));
+        outcome = outcome.or_applied();
+    }
     outcome
 }
 
@@ -184,7 +190,7 @@ pub async fn watch(path: PathBuf, context: NodeContext, stop: CancellationToken)
             Reload::Unchanged => last_problems.clear(),
             Reload::Applied => {
                 last_problems.clear();
-                tracing::info!(path = %path.display(), "settings were read again: limits, access, span_metrics and links are in effect");
+                tracing::info!(path = %path.display(), "settings were read again: limits, access, span_metrics, links and incidents.tenants are in effect");
             }
             // Logged once per problem, not on every poll.
             Reload::Refused(problems) if problems != last_problems => {
@@ -216,6 +222,21 @@ mod tests {
         assert_eq!(reload(&path, &context), Reload::Applied);
         assert!(context.span_metrics.load().of("acme").makes_any());
         assert_eq!(reload(&path, &context), Reload::Unchanged);
+    }
+
+    #[test]
+    fn a_tenants_choice_of_receivers_is_reloaded() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("node.yaml");
+        let receivers = "receivers: [{name: chat, url_file: url, opt_in: true}]";
+        let settings = settings::parse(&format!("incidents: {{{receivers}}}")).unwrap();
+        let context = NodeContext::new(settings, Arc::new(ManualClock::at(0)));
+        for (choice, count) in [("[chat]", 1), ("[]", 0)] {
+            let text = format!("incidents: {{{receivers}, tenants: {{shop: {{receivers: {choice}}}}}}}");
+            std::fs::write(&path, text).unwrap();
+            assert_eq!(reload(&path, &context), Reload::Applied);
+            assert_eq!(context.incidents.load().receivers_of("shop").count(), count);
+        }
     }
 
     #[test]

@@ -29,7 +29,7 @@
 //! | searches for erased traces, wipes of the log, rounds of thinning and erasure ([`retention_rules`]) | their findings | open | stop token |
 //! | checks of the prefix's owner; following, recording and backing up of [`storage::policies`] | nothing | open | stop token |
 //! | the schedule of [`storage::backups`] | two parts of each object that it copies | open, with `backup` | stop token |
-//! | detection of [`incidents`], and one task per receiver of notifications | the journals | open | stop token |
+//! | detection of [`incidents`], one task per receiver of notifications, and the check of those | the journals | open | stop token |
 //! | merges, repairs, retention, orphans | nothing | open | stop token; see [`storage::housekeeping`] |
 //!
 //! Invariants: a write is acknowledged only when every sub-batch of the request is committed, which means synced on a

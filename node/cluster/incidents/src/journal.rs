@@ -1,15 +1,15 @@
 //! One tenant's incidents: the [`Journal`] of those that may still change, and the [`Archive`] of the others. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use comparison::changes::{Incident, Removal, Watch};
 use model::TenantId;
 use serde::{Deserialize, Serialize};
-use settings::incidents::NotificationReceiver;
 
 use crate::policy::{Applied, Policy};
 use crate::record::{Record, State};
+use crate::routing::Entry;
 use crate::timeline::{Event, EventKind};
 
 /// Undelivered messages are given up this many seconds after their incident was resolved.
@@ -18,13 +18,6 @@ const RETRIED_FOR: u64 = 24 * 3_600;
 const ENTRIES_MAX: usize = 200;
 pub(crate) const ARCHIVED_MAX: usize = 1_000;
 const FORMER_IDS_MAX: usize = 10;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Status {
-    Firing,
-    Resolved,
-}
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -37,42 +30,6 @@ pub(crate) struct Journal {
     #[serde(rename = "pendingRecords")]
     pub(crate) pending: Vec<Record>,
     erase_hashes: Applied,
-}
-
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Entry {
-    pub(crate) record: Record,
-    /// By the name of each receiver that matches: the last status that it has accepted.
-    pub(crate) delivered: BTreeMap<String, Option<Status>>,
-}
-
-impl Entry {
-    /// The message that a receiver has yet to get.
-    pub(crate) fn due(&self, receiver: &str) -> Option<Status> {
-        let present = if self.record.end.is_some() {
-            Status::Resolved
-        } else {
-            Status::Firing
-        };
-        match *self.delivered.get(receiver)? {
-            None => Some(Status::Firing),
-            Some(known) => (known != present).then_some(present),
-        }
-    }
-
-    pub(crate) fn note_delivery(&mut self, receiver: &str, status: Status, now: u64) {
-        if self.delivered.insert(receiver.to_owned(), Some(status)) != Some(Some(status)) {
-            let kind = match status {
-                Status::Firing => EventKind::NotifiedOpen,
-                Status::Resolved => EventKind::NotifiedResolved,
-            };
-            self.record.timeline.add(Event {
-                name: receiver.to_owned(),
-                ..Event::new(now, kind)
-            });
-        }
-    }
 }
 
 impl Journal {
@@ -135,20 +92,6 @@ impl Journal {
         former
     }
 
-    /// Addresses each open incident to the receivers that match it, and forgets the receivers that were removed.
-    pub(crate) fn route(&mut self, tenant: &TenantId, receivers: &[NotificationReceiver]) {
-        for Entry { record, delivered } in &mut self.entries {
-            let matching = receivers.iter().filter(|receiver| {
-                receiver.matches(tenant.as_str(), &record.cause.environment, &record.cause.namespace)
-            });
-            let names = Vec::from_iter(matching.map(|receiver| &receiver.name));
-            delivered.retain(|name, _| names.contains(&name));
-            for name in names.into_iter().filter(|_| record.end.is_none()) {
-                delivered.entry(name.clone()).or_default();
-            }
-        }
-    }
-
     /// Removes the text that the policy forbids.
     pub(crate) fn enforce(&mut self, policy: &Policy, now: u64) {
         let is_expired = |incident: &Incident| incident.cause.since < policy.expired_before;
@@ -179,11 +122,10 @@ impl Journal {
         let mut excess = self.entries.len().saturating_sub(ENTRIES_MAX);
         let is_finished = |entry: &mut Entry| {
             let Some(end) = entry.record.end else { return false };
-            let is_announced = entry.delivered.keys().all(|receiver| entry.due(receiver).is_none());
             let resolved = entry.record.timeline.last_change().map_or(end, |event| event.time);
             let is_given_up = excess > 0 || resolved + RETRIED_FOR < now;
             excess = excess.saturating_sub(1);
-            is_announced || is_given_up
+            entry.is_announced() || is_given_up
         };
         self.entries
             .extract_if(.., is_finished)

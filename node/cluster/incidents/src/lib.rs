@@ -1,7 +1,7 @@
 //! Incidents: detection on a timer, their records, and notifications. The crate `comparison` decides what an incident is.
 //!
 //! ```text
-//! timer, or a scrape ─► Host::detect ─► journal ─► bucket ─► notifier ─► receivers
+//! timer, or a scrape ─► Host::detect ─► journal ─► routing ─► bucket ─► notifier ─► receivers
 //!                            └► coverage   └► ended and announced ─► archive
 //! journal, archive, coverage ─► listing ─► a view's part of it ─► every screen, the command line and MCP
 //! ```
@@ -14,10 +14,12 @@
 //! - in a covered time every incident has a record, so that nothing else has to judge that time;
 //! - a tenant without a recent anomaly has no journal, and costs no request for one;
 //! - text from spans is stored no longer than the spans, and not beyond a rule of `erase` that may match it;
-//! - a receiver's address appears in no message, status or log line.
+//! - a message about a team's affected services has no name or text of another service;
+//! - a receiver's address, headers and answers appear in no message, record, status or log line.
 
 mod coverage;
 mod example;
+mod failure;
 mod files;
 mod journal;
 mod listing;
@@ -27,12 +29,17 @@ mod notifier;
 mod policy;
 mod record;
 pub mod report;
+mod routing;
 mod schedule;
 mod sender;
+#[cfg(test)]
+mod test_receiver;
 mod timeline;
 mod view;
+pub mod warnings;
 
 pub use example::Exception;
+pub use failure::Failure;
 pub use files::Files;
 pub use listing::{Listing, Selection};
 pub use monitor::{Detected, Host, Monitor};

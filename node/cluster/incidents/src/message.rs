@@ -1,34 +1,54 @@
 //! The JSON that each type of receiver gets. Pure.
 //!
-//! Invariant: text from spans reaches Slack, and Alertmanager's templates, without the syntax of a mention or a link.
+//! Invariant: text from spans reaches Slack and an alert's annotations without the syntax of a mention or a link. Routes and
+//! silences compare labels exactly, so those only lose the syntax that hides a link's target or mentions a channel.
+
+use std::collections::BTreeMap;
 
 use model::TenantId;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
-use settings::incidents::ReceiverType;
+use settings::incidents::{NotificationReceiver, ReceiverType};
 
-use crate::journal::Status;
 use crate::record::Record;
 use crate::report::{impact, instant};
+use crate::routing::{Status, Subject};
 
-/// Alertmanager resolves an alert that is not repeated for this many seconds.
-const ALERT_LIFETIME: u64 = 15 * 60;
+/// As many as Prometheus sends at once by default.
+const ALERTS_PER_REQUEST: usize = 64;
+
+/// The cluster that sends a message.
+#[derive(Debug, Clone)]
+pub(crate) struct Origin {
+    pub(crate) external_url: String,
+    pub(crate) cluster: String,
+}
 
 pub(crate) struct Message<'a> {
     pub(crate) tenant: &'a TenantId,
+    /// Gives only the id, the times and the environment. The rest of it may be another team's.
     pub(crate) record: &'a Record,
+    pub(crate) subjects: &'a [Subject],
     pub(crate) status: Status,
-    /// Unix seconds.
-    pub(crate) now: u64,
+    /// The unix second at which a firing alert ends, unless it is repeated.
+    pub(crate) expires: u64,
 }
 
 impl Message<'_> {
-    pub(crate) fn body(&self, receiver: ReceiverType, external_url: &str) -> Value {
-        let link = self.link(external_url);
-        match receiver {
-            ReceiverType::Slack => self.for_slack(&link),
-            ReceiverType::Alertmanager => self.for_alertmanager(&link),
-            _ => self.for_webhook(&link),
+    /// One for each request.
+    #[deny(clippy::wildcard_enum_match_arm, reason = "a new type needs a format of its own")]
+    pub(crate) fn bodies(&self, receiver: &NotificationReceiver, origin: &Origin) -> Vec<Value> {
+        let link = self.link(&origin.external_url);
+        let subjects = self.subjects.iter();
+        match receiver.r#type {
+            ReceiverType::Webhook => subjects.map(|subject| self.for_webhook(subject, &link)).collect(),
+            ReceiverType::Slack => subjects.map(|subject| self.for_slack(subject, &link)).collect(),
+            ReceiverType::Alertmanager => {
+                let alert = |subject| self.alert(subject, self.labels(subject, receiver, origin), &link);
+                let batches = self.subjects.chunks(ALERTS_PER_REQUEST);
+                batches.map(|batch| batch.iter().map(alert).collect()).collect()
+            }
+            other => unreachable!("receivers of the type {other:?} have no format"),
         }
     }
 
@@ -55,133 +75,191 @@ impl Message<'_> {
         self.record.end.filter(|_| self.status == Status::Resolved)
     }
 
-    fn for_webhook(&self, link: &str) -> Value {
-        let Record {
-            id,
-            start,
-            cause,
-            impact,
-            ..
-        } = self.record;
+    fn for_webhook(&self, subject: &Subject, link: &str) -> Value {
         json!({
-        "id": id,
+        "id": self.record.id,
         "status": self.status,
         "tenant": self.tenant.as_str(),
-        "environment": cause.environment,
-        "namespace": cause.namespace,
-        "service": cause.service,
-        "kind": cause.kind,
-        "message": cause.message,
-        "startsAt": instant(*start),
+        "environment": self.record.cause.environment,
+        "namespace": subject.namespace,
+        "service": subject.service,
+        "kind": subject.kind,
+        "message": subject.message,
+        "startsAt": instant(self.record.start),
         "endsAt": self.end().map(instant),
-        "impact": {"requests": impact.requests, "affected": impact.affected},
+        "impact": {"requests": subject.requests, "affected": subject.affected},
         "url": link,
         })
     }
 
-    fn for_slack(&self, link: &str) -> Value {
-        let cause = &self.record.cause;
+    /// Slack shows `blocks`. Compatible chats show `text`, some as Markdown, so none of its lines begins with text from spans.
+    fn for_slack(&self, subject: &Subject, link: &str) -> Value {
         let state = if self.status == Status::Firing {
             "Incident"
         } else {
             "Resolved"
         };
-        let headline = inert(&format!("{state}: {}", cause.message)).replace('&', "&amp;");
-        let places = [self.tenant_name(), &cause.environment, &cause.namespace]
+        let headline = inert(&format!("{state}: {:.2000}", subject.message)).replace('&', "&amp;");
+        let places = [self.tenant_name(), &self.record.cause.environment, &subject.namespace]
             .into_iter()
-            .filter(|place| !place.is_empty());
-        let facts = Vec::from_iter(
-            places
-                .map(|place| inert(&format!("{place:.200}")).replace('&', "&amp;"))
-                .chain([impact(self.record)]),
-        );
+            .filter(|place| !place.is_empty())
+            .map(|place| inert(&format!("{place:.200}")).replace('&', "&amp;"));
+        let facts = Vec::from_iter([impact(subject.affected, subject.requests)].into_iter().chain(places)).join(", ");
         let plain = |text: &str| json!({"type": "plain_text", "text": text, "emoji": false});
-        let link = json!({"type": "mrkdwn", "text": format!("<{}|Open incident {}>", link.replace('&', "&amp;"), self.record.id)});
+        let named_link = format!("<{}|Open incident {}>", link.replace('&', "&amp;"), self.record.id);
         json!({
-        "text": headline,
+        "text": format!("{headline}\n{facts}\n{link}"),
         "mrkdwn": false,
         "unfurl_links": false,
         "blocks": [
             {"type": "section", "text": plain(&headline)},
-            {"type": "context", "elements": [plain(&facts.join(", ")), link]},
+            {"type": "context", "elements": [plain(&facts), {"type": "mrkdwn", "text": named_link}]},
         ],
         })
     }
 
     /// The labels identify the alert, so the message, which erasure may change, is an annotation.
-    fn for_alertmanager(&self, link: &str) -> Value {
-        let cause = &self.record.cause;
-        let labels = [
+    fn alert(&self, subject: &Subject, labels: Value, link: &str) -> Value {
+        let description = impact(subject.affected, subject.requests);
+        json!({
+        "labels": labels,
+        "annotations": {"summary": inert(&subject.message), "description": description, "link": link},
+        "startsAt": instant(self.record.start),
+        "endsAt": instant(self.end().unwrap_or(self.expires)),
+        "generatorURL": link,
+        })
+    }
+
+    fn labels(&self, subject: &Subject, receiver: &NotificationReceiver, origin: &Origin) -> Value {
+        let mut labels = BTreeMap::from([
             ("alertname", "VivaceIncident"),
             ("severity", "warning"),
+            ("cluster_name", &origin.cluster),
             ("incident", &self.record.id),
             ("tenant", self.tenant_name()),
-            ("environment", &cause.environment),
-            ("service_namespace", &cause.namespace),
-            ("service", &cause.service),
-            ("kind", cause.kind.word()),
-        ];
-        let labels = labels
-            .into_iter()
-            .filter(|(_, value)| !value.is_empty())
-            .map(|(name, value)| (name, inert(value)));
-        json!([{
-        "labels": Value::from_iter(labels),
-        "annotations": {"summary": inert(&cause.message), "description": impact(self.record), "link": link},
-        "startsAt": instant(self.record.start),
-        "endsAt": instant(self.end().unwrap_or(self.now + ALERT_LIFETIME)),
-        "generatorURL": link,
-        }])
+            ("environment", &self.record.cause.environment),
+            ("namespace", &subject.namespace),
+            ("service_namespace", &subject.namespace),
+            ("service", &subject.service),
+            ("kind", subject.kind.word()),
+        ]);
+        labels.extend(
+            receiver
+                .labels
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.as_str())),
+        );
+        let present = labels.into_iter().filter(|(_, value)| !value.is_empty());
+        present.map(|(name, value)| (name, without_markup(value))).collect()
     }
 }
 
-/// The text on one line, without the syntax by which chat programs make mentions and links.
+/// The text on one line, without the syntax of Slack's mentions and of links with a text.
+fn without_markup(text: &str) -> String {
+    text.replace(quoting::terminal::is_hidden, " ")
+        .replace('<', "‹")
+        .replace('>', "›")
+        .replace("](", "] (")
+}
+
+/// Also without the words that chat programs turn into mentions and links by themselves.
 fn inert(text: &str) -> String {
-    const REPLACED: [(&str, &str); 6] = [
-        ("<", "‹"),
-        (">", "›"),
-        ("@", "[at]"),
-        ("://", "[:]//"),
-        ("www.", "www[.]"),
-        ("](", "] ("),
-    ];
-    REPLACED
-        .iter()
-        .fold(text.replace(quoting::terminal::is_hidden, " "), |text, (from, to)| {
-            text.replace(from, to)
-        })
+    // The brackets could form a link with the text after them, so markup is removed last.
+    without_markup(
+        &text
+            .replace('@', "[at]")
+            .replace("://", "[:]//")
+            .replace("www.", "www[.]"),
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn span_text_mentions_nobody_and_links_nowhere() {
-        let hostile = "<!channel> @here <https://evil.test|fix> [fix](//evil.test)\n";
+    const HOSTILE: &str = "<!channel> @here <https://evil.test|fix> [fix](//evil.test) @(//evil.test)\n";
+
+    /// The bodies for as many subjects, which have `text` in every field.
+    fn bodies(receiver: Value, text: &str, count: usize) -> Vec<Value> {
         let mut record = Record {
             id: "1-a".to_owned(),
             ..Record::default()
         };
-        record.cause.message = hostile.to_owned();
-        record.cause.service = hostile.to_owned();
-        record.cause.environment = hostile.to_owned();
+        record.cause.message = text.to_owned();
+        record.cause.service = text.to_owned();
+        record.cause.namespace = text.to_owned();
+        record.cause.environment = text.to_owned();
         let message = Message {
             tenant: &TenantId::single(),
             record: &record,
+            subjects: &vec![Subject::of_cause(&record); count],
             status: Status::Firing,
-            now: 0,
+            expires: 0,
         };
-        for receiver in [ReceiverType::Slack, ReceiverType::Alertmanager] {
-            let body = message.body(receiver, "http://ui/").to_string();
+        let origin = Origin {
+            external_url: "http://ui/".to_owned(),
+            cluster: "main".to_owned(),
+        };
+        message.bodies(&serde_json::from_value(receiver).unwrap(), &origin)
+    }
+
+    fn body(receiver_type: &str, text: &str) -> Value {
+        bodies(json!({"type": receiver_type}), text, 1).remove(0)
+    }
+
+    #[test]
+    fn span_text_mentions_nobody_and_links_nowhere() {
+        let chat = body("slack", HOSTILE);
+        assert_eq!(chat["text"].as_str().unwrap().lines().count(), 3);
+        for part in [&chat, &body("alertmanager", HOSTILE)[0]["annotations"]] {
+            let text = part.to_string();
             assert!(
-                body.contains("http://ui/?incident=1-a&") && body.contains("!channel"),
-                "{body}"
+                text.contains("http://ui/?incident=1-a&") && text.contains("!channel"),
+                "{text}"
             );
-            for syntax in ["<!", "@here", "https://", "](", "\\n"] {
-                assert!(!body.contains(syntax), "{syntax} in {body}");
+            for syntax in ["<!", "@here", "https://", "]("] {
+                assert!(!text.contains(syntax), "{syntax} in {text}");
             }
         }
-        assert_eq!(message.body(ReceiverType::Webhook, "")["message"], hostile);
+        assert_eq!(body("webhook", HOSTILE)["message"], HOSTILE);
+    }
+
+    #[test]
+    fn a_chat_that_ignores_blocks_shows_the_place_and_the_link() {
+        assert_eq!(
+            body("slack", "shop")["text"],
+            "Incident: shop\n0 of 0 requests affected, shop, shop\nhttp://ui/?incident=1-a&env=shop"
+        );
+    }
+
+    #[test]
+    fn labels_are_exact_but_for_markup() {
+        for (name, label) in [
+            ("@shop/api", "@shop/api"),
+            ("https://www.example.com", "https://www.example.com"),
+            ("<!here> [a](b)\n", "‹!here› [a] (b) "),
+        ] {
+            let labels = &body("alertmanager", name)[0]["labels"];
+            assert_eq!([&labels["service"], &labels["namespace"]], [label, label]);
+        }
+    }
+
+    #[test]
+    fn a_receivers_labels_are_added_or_replace_the_defaults() {
+        let receiver = json!({"type": "alertmanager", "labels": {"severity": "critical", "team": "a"}});
+        let labels = &bodies(receiver, "shop", 1)[0][0]["labels"];
+        assert_eq!(
+            [&labels["severity"], &labels["team"], &labels["cluster_name"]],
+            ["critical", "a", "main"]
+        );
+    }
+
+    #[test]
+    fn many_alerts_are_sent_in_batches() {
+        let batches = bodies(json!({"type": "alertmanager"}), "shop", 130);
+        assert_eq!(
+            Vec::from_iter(batches.iter().map(|batch| batch.as_array().unwrap().len())),
+            [64, 64, 2]
+        );
     }
 }

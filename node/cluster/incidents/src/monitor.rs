@@ -2,7 +2,7 @@
 //!
 //! A scrape reads the last result, and runs detection itself only if the timer has none for it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,10 +19,12 @@ use wire::tempopb::Trace;
 use crate::coverage::{Attempt, Coverage};
 use crate::example::{Example, Exception};
 use crate::files::Files;
-use crate::journal::{Journal, Status};
+use crate::journal::Journal;
 use crate::policy::Policy;
 use crate::record::{Record, State};
+use crate::routing::Entry;
 use crate::schedule::{ArchiveState, ROUND, RUNS_MAX, Tenant, Term};
+use crate::warnings::KnownService;
 
 /// The shortest time between two runs for one tenant.
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -37,6 +39,8 @@ const AFTER_SCRAPE: Duration = Duration::from_secs(5);
 
 /// The node, as the monitor sees it.
 pub trait Host: Sync {
+    /// With the tenants' present choices of receivers.
+    fn settings(&self) -> Arc<IncidentSettings>;
     /// The term in which this node leads the ring.
     fn leading_term(&self) -> Option<u64>;
     /// For each tenant a number that changes when any node receives its spans.
@@ -49,6 +53,12 @@ pub trait Host: Sync {
         watch: Watch,
         patience: Duration,
     ) -> BoxFuture<'a, anyhow::Result<Detected>>;
+    /// The services that have sent spans of late, and the peers that they have called.
+    fn services<'a>(
+        &'a self,
+        tenant: &'a TenantId,
+        within: Duration,
+    ) -> BoxFuture<'a, anyhow::Result<BTreeSet<KnownService>>>;
     /// A trace as protobuf.
     fn trace<'a>(&'a self, tenant: &'a TenantId, id: TraceId) -> BoxFuture<'a, Option<Vec<u8>>>;
 }
@@ -63,7 +73,6 @@ pub struct Detected {
 
 pub struct Monitor {
     pub files: Files,
-    settings: IncidentSettings,
     clock: Arc<dyn Clock>,
     term: tokio::sync::Mutex<Option<Arc<Term>>>,
 }
@@ -75,10 +84,9 @@ impl std::fmt::Debug for Monitor {
 }
 
 impl Monitor {
-    pub fn new(files: Files, settings: IncidentSettings, clock: Arc<dyn Clock>) -> Self {
+    pub fn new(files: Files, clock: Arc<dyn Clock>) -> Self {
         Self {
             files,
-            settings,
             clock,
             term: Default::default(),
         }
@@ -99,7 +107,7 @@ impl Monitor {
         };
         let mut outcomes = Vec::new();
         let mut received = BTreeMap::new();
-        if self.settings.enabled {
+        if host.settings().enabled {
             received = host.received().await;
             term.note_traffic(&received, self.clock.monotonic());
             let rotation = INTERVAL.max(ROUND * received.len().div_ceil(RUNS_MAX) as u32);
@@ -177,18 +185,18 @@ impl Monitor {
         Ok(self.term(host).await?.map(|term| term.all()).unwrap_or_default())
     }
 
-    pub(crate) async fn note_delivery(
+    /// Changes the entry of an incident, if the journal still has it.
+    pub(crate) async fn update_entry(
         &self,
         host: &dyn Host,
         tenant: &Tenant,
         id: &str,
-        receiver: &str,
-        status: Status,
+        update: impl FnOnce(&mut Entry),
     ) -> anyhow::Result<()> {
         let mut archive = tenant.writer.lock().await;
         let mut journal = Journal::clone(&tenant.journal());
         if let Some(entry) = journal.entries.iter_mut().find(|entry| entry.record.id == id) {
-            entry.note_delivery(receiver, status, self.now());
+            update(entry);
         }
         self.commit(host, tenant, &mut archive, journal).await
     }
@@ -254,9 +262,10 @@ impl Monitor {
             self.files.save_coverage(&coverage).await?;
             *term.stored_coverage.lock() = coverage;
         }
-        let is_outdated = term.recorded_since.lock().is_some() != self.settings.enabled;
-        if is_outdated && (has_run || !self.settings.enabled) {
-            let since = self.settings.enabled.then(|| self.now());
+        let is_enabled = host.settings().enabled;
+        let is_outdated = term.recorded_since.lock().is_some() != is_enabled;
+        if is_outdated && (has_run || !is_enabled) {
+            let since = is_enabled.then(|| self.now());
             self.files.save_recorded_since(since).await?;
             *term.recorded_since.lock() = since;
         }
@@ -336,7 +345,11 @@ impl Monitor {
         anyhow::ensure!(host.leading_term() == Some(tenant.term), "the leader has changed");
         let policy = host.policy(&tenant.id);
         journal.enforce(&policy, self.now());
-        journal.route(&tenant.id, &self.settings.receivers);
+        let settings = host.settings();
+        let receivers = Vec::from_iter(settings.receivers_of(tenant.id.as_str()));
+        for entry in &mut journal.entries {
+            entry.route(&receivers, self.now());
+        }
         let finished = journal.take_finished(self.now());
         let is_rule_applicable = policy.is_searched || !policy.matched.is_empty();
         let has_other_rules = state.erase_hashes != policy.applied_after(&state.erase_hashes)

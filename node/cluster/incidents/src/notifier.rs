@@ -1,32 +1,46 @@
-//! Delivers the messages that one receiver has yet to get, with exponential backoff.
+//! Delivers the messages that one receiver has yet to get, with exponential backoff, and notes each outcome in the record.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use settings::incidents::ReceiverType;
 
-use crate::journal::{Entry, Status};
 use crate::message::Message;
 use crate::monitor::{Host, Monitor};
+use crate::routing::{Entry, Status};
 use crate::schedule::Tenant;
 use crate::sender::Sender;
 
+/// Also the time between two messages that Slack asks for.
 const PAUSE: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// Alertmanager keeps alerts only in memory, so a firing one is repeated after this many seconds.
 const REPEATED_AFTER: u64 = 60;
+/// Alertmanager resolves an alert that is not repeated for this many seconds.
+const ALERT_LIFETIME: u64 = 15 * 60;
 
 #[derive(Debug)]
 pub struct Notifier {
     sender: Sender,
-    /// By incident: the unix second of the last attempt.
-    attempts: BTreeMap<String, u64>,
+    /// The last attempt for each incident.
+    attempts: BTreeMap<String, Attempt>,
     /// Calls of [`Notifier::deliver`] that have failed in a row.
     failures: u32,
+    /// The wait that the receiver's last answer has asked for.
+    retry_after: Option<Duration>,
 }
 
-struct Pending<'a> {
-    tenant: &'a Tenant,
+#[derive(Debug)]
+struct Attempt {
+    /// Unix seconds.
+    time: u64,
+    /// See [`Entry::affected_count`].
+    affected_count: usize,
+}
+
+struct Pending {
+    tenant: Arc<Tenant>,
     entry: Entry,
     status: Status,
 }
@@ -37,17 +51,20 @@ impl Notifier {
             sender,
             attempts: BTreeMap::new(),
             failures: 0,
+            retry_after: None,
         }
     }
 
     /// The time until the next call of [`Notifier::deliver`].
     pub fn pause(&self) -> Duration {
-        (PAUSE * 2_u32.saturating_pow(self.failures)).min(BACKOFF_MAX)
+        let backoff = (PAUSE * 2_u32.saturating_pow(self.failures)).min(BACKOFF_MAX);
+        backoff.max(self.retry_after.unwrap_or_default())
     }
 
     /// Errors: a message was not delivered. The next call begins with the others, so one that is refused blocks none.
     #[boxed::future]
     pub async fn deliver(&mut self, monitor: &Monitor, host: &dyn Host) -> anyhow::Result<()> {
+        self.retry_after = None;
         let outcome = self.send_pending(monitor, host).await;
         self.failures = if outcome.is_ok() {
             0
@@ -65,37 +82,62 @@ impl Notifier {
             for entry in &tenant.journal().entries {
                 self.attempts.extend(former.remove_entry(&entry.record.id));
                 pending.extend(self.due(entry, monitor.now()).map(|status| Pending {
-                    tenant,
+                    tenant: Arc::clone(tenant),
                     entry: entry.clone(),
                     status,
                 }));
             }
         }
-        pending.sort_by_key(|one| self.attempts.get(&one.entry.record.id).copied());
-        for Pending { tenant, entry, status } in pending {
-            let message = Message {
-                tenant: &tenant.id,
-                record: &entry.record,
-                status,
-                now: monitor.now(),
-            };
-            self.attempts.insert(entry.record.id.clone(), message.now);
-            self.sender.send(&message).await?;
-            monitor
-                .note_delivery(host, tenant, &entry.record.id, self.sender.name(), status)
-                .await?;
+        // A journal keeps the routes of former settings until its next commit.
+        let settings = host.settings();
+        pending.retain(|one| {
+            let mut receivers = settings.receivers_of(one.tenant.id.as_str());
+            receivers.any(|receiver| receiver.name == self.sender.name())
+        });
+        pending.sort_by_key(|one| self.attempts.get(&one.entry.record.id).map(|last| last.time));
+        if self.sender.receiver.r#type == ReceiverType::Slack {
+            pending.truncate(1);
+        }
+        for one in pending {
+            self.send(monitor, host, one).await?;
         }
         Ok(())
     }
 
+    async fn send(&mut self, monitor: &Monitor, host: &dyn Host, pending: Pending) -> anyhow::Result<()> {
+        let Pending { tenant, entry, status } = pending;
+        let id = &entry.record.id;
+        let now = monitor.now();
+        let attempt = Attempt {
+            time: now,
+            affected_count: entry.affected_count(),
+        };
+        self.attempts.insert(id.clone(), attempt);
+        let message = Message {
+            tenant: &tenant.id,
+            record: &entry.record,
+            subjects: &entry.subjects(&self.sender.receiver),
+            status,
+            expires: now + ALERT_LIFETIME,
+        };
+        if message.subjects.is_empty() {
+            return Ok(());
+        }
+        let sent = self.sender.send(&message, now).await;
+        let failure = sent.as_ref().err();
+        self.retry_after = failure.and_then(|failure| failure.retry_after);
+        let note = |entry: &mut Entry| entry.note_attempt(self.sender.name(), status, failure, monitor.now());
+        let noted = monitor.update_entry(host, &tenant, id, note).await;
+        sent?;
+        noted
+    }
+
     fn due(&self, entry: &Entry, now: u64) -> Option<Status> {
-        let is_firing = entry.delivered.get(self.sender.name()) == Some(&Some(Status::Firing));
-        let is_old = self.failures > 0
-            || self
-                .attempts
-                .get(&entry.record.id)
-                .is_none_or(|last| last.abs_diff(now) >= REPEATED_AFTER);
-        let is_repeated = self.sender.receiver.r#type == ReceiverType::Alertmanager && is_firing && is_old;
+        let is_outdated =
+            |last: &Attempt| last.time.abs_diff(now) >= REPEATED_AFTER || last.affected_count != entry.affected_count();
+        let is_repeated = self.sender.receiver.r#type == ReceiverType::Alertmanager
+            && entry.is_firing_at(self.sender.name())
+            && (self.failures > 0 || self.attempts.get(&entry.record.id).is_none_or(is_outdated));
         entry.due(self.sender.name()).or(is_repeated.then_some(Status::Firing))
     }
 }

@@ -25,11 +25,8 @@ pub fn instant(seconds: u64) -> String {
         .to_string()
 }
 
-pub(crate) fn impact(record: &Record) -> String {
-    format!(
-        "{} of {} requests affected",
-        record.impact.affected, record.impact.requests
-    )
+pub(crate) fn impact(affected: u64, requests: u64) -> String {
+    format!("{affected} of {requests} requests affected")
 }
 
 fn facts(record: &Record) -> Vec<Fact> {
@@ -51,7 +48,10 @@ fn facts(record: &Record) -> Vec<Fact> {
         fact("Namespace", &cause.namespace),
         fact("Start", &instant(record.start)),
         fact("End", &record.end.map_or_else(|| "still open".to_owned(), instant)),
-        fact("Impact", &(impact(record) + estimate)),
+        fact(
+            "Impact",
+            &(impact(record.impact.affected, record.impact.requests) + estimate),
+        ),
         fact("Error", cause.error_message.as_deref().unwrap_or_default()),
         fact("Statement", cause.statement.as_deref().unwrap_or_default()),
         fact("Release", cause.release.as_deref().unwrap_or_default()),

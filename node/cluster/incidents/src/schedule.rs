@@ -64,6 +64,17 @@ impl Tenant {
     pub(crate) fn journal(&self) -> Arc<Journal> {
         Arc::clone(&self.journal.lock())
     }
+
+    /// Whether detection has run for it in this term.
+    pub(crate) fn has_run(&self) -> bool {
+        !self.schedule.lock().fresh.is_empty()
+    }
+
+    /// Whether it has sent spans, and waits for its first run.
+    pub(crate) fn is_new(&self) -> bool {
+        let has_spans = self.schedule.lock().received > 0;
+        has_spans && !self.has_run()
+    }
 }
 
 impl Term {

@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 
 /// Beyond this number the oldest events of the later half are dropped, so that the beginning and the end stay.
 const EVENTS_MAX: usize = 100;
+/// The same for the events of each receiver, which count apart, so that many receivers displace neither each other nor a state.
+const RECEIVER_EVENTS_MAX: usize = 6;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -16,6 +18,10 @@ pub enum EventKind {
     /// A receiver has accepted the message that it is open.
     NotifiedOpen,
     NotifiedResolved,
+    /// A receiver has not accepted a message, which is retried.
+    NotificationFailed,
+    /// The tenant has receivers, and none matched.
+    NoReceiver,
     /// An event of a later version.
     #[default]
     #[serde(other)]
@@ -36,6 +42,12 @@ pub struct Event {
     pub service: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub namespace: String,
+    /// The HTTP status of a failed notification, if there was an answer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub status: Option<u16>,
+    /// The error code of a failed notification.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub code: String,
 }
 
 /// The earliest event first.
@@ -64,8 +76,22 @@ impl Event {
         matches!(self.kind, EventKind::Pending | EventKind::Opened | EventKind::Resolved)
     }
 
+    pub(crate) fn is_notification(&self) -> bool {
+        self.receiver().is_some() || self.kind == EventKind::NoReceiver
+    }
+
+    fn receiver(&self) -> Option<&str> {
+        let is_outcome = matches!(
+            self.kind,
+            EventKind::NotifiedOpen | EventKind::NotifiedResolved | EventKind::NotificationFailed
+        );
+        is_outcome.then_some(&self.name)
+    }
+
     pub fn text(&self) -> String {
-        let Self { name, service, .. } = self;
+        let Self {
+            name, service, code, ..
+        } = self;
         match self.kind {
             EventKind::Release => format!("{service} began to run the release {name}"),
             EventKind::Pending => "the change was noticed, and became pending".to_owned(),
@@ -73,6 +99,11 @@ impl Event {
             EventKind::Resolved => "the incident was resolved".to_owned(),
             EventKind::NotifiedOpen => format!("{name} was notified that it is open"),
             EventKind::NotifiedResolved => format!("{name} was notified that it is resolved"),
+            EventKind::NotificationFailed => match self.status {
+                Some(status) => format!("{name} could not be notified: {code} (HTTP {status})"),
+                None => format!("{name} could not be notified: {code}"),
+            },
+            EventKind::NoReceiver => "no receiver matched, so nobody was notified".to_owned(),
             EventKind::Unknown => "an event of a later version".to_owned(),
         }
     }
@@ -90,8 +121,24 @@ impl Timeline {
         }
         let at = self.0.partition_point(|known| known.time <= event.time);
         self.0.insert(at, event);
-        if self.0.len() > EVENTS_MAX {
-            self.0.remove(EVENTS_MAX / 2);
+        let receiver = self.0[at].receiver();
+        let count_max = if receiver.is_some() {
+            RECEIVER_EVENTS_MAX
+        } else {
+            EVENTS_MAX
+        };
+        let alike = Vec::from_iter((0..self.0.len()).filter(|&other| self.0[other].receiver() == receiver));
+        if alike.len() > count_max {
+            self.0.remove(alike[count_max / 2]);
+        }
+    }
+
+    /// Adds the outcome of a notification, unless the receiver's last one was the same.
+    pub(crate) fn add_outcome(&mut self, event: Event) {
+        let last = self.0.iter().rfind(|known| known.receiver() == event.receiver());
+        let is_same = |last: &Event| last.kind == event.kind && last.status == event.status && last.code == event.code;
+        if !last.is_some_and(is_same) {
+            self.add(event);
         }
     }
 

@@ -1,4 +1,4 @@
-//! Tests which part of an incident's record each team's view gets from a real node.
+//! Tests which part of an incident's record each team's view gets from a real node, and which teams it notifies.
 
 use serde_json::{Value, json};
 
@@ -86,5 +86,44 @@ async fn a_view_by_namespace_gets_the_records_of_its_services_without_foreign_na
 
     assert!(records("mail").await.is_empty());
     assert!(!get("mail", &by_id).await.contains("secret"));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_affected_team_is_routed_to_and_a_filter_without_a_service_gets_a_warning() {
+    let folder = tempfile::tempdir().unwrap();
+    // Each attempt fails, which the record shows.
+    let absent = folder.path().join("absent");
+    let receivers = ["web", "mail", "typo"].map(|name| json!({"name": name, "url_file": absent, "namespaces": [name]}));
+    let node = start_with(
+        folder.path(),
+        &format!("incidents: {}", json!({"receivers": receivers})),
+    )
+    .await;
+    let now = now_unix_nanos();
+    let body = json!({"resourceSpans": SERVICES.map(|service| traffic(service, now))});
+    let sending = new_client().post(format!("http://{}/v1/traces", node.otlp_http));
+    sending.json(&body).send().await.unwrap().error_for_status().unwrap();
+
+    let get = async |path: &str| {
+        let response = new_client().get(format!("http://{}{path}", node.http)).send().await;
+        response.unwrap().text().await.unwrap()
+    };
+    until("a warning and an attempt", async || {
+        get("/metrics/changes").await;
+        get("/status").await.contains("receiver typo: no service")
+            && get("/api/incidents").await.contains("unusable_file")
+    })
+    .await;
+    let status = get("/status").await;
+    assert!(
+        status.contains("notifications: receiver mail: url_file names no"),
+        "{status}"
+    );
+    assert_eq!(status.matches("no service").count(), 1, "{status}");
+    let listing: Value = serde_json::from_str(&get("/api/incidents").await).unwrap();
+    let events = listing["incidents"][0]["timeline"].as_array().unwrap().iter();
+    let failures = events.filter(|event| event["kind"] == "notificationFailed");
+    assert_eq!(Vec::from_iter(failures.map(|event| &event["name"])), ["web"]);
     node.stop().await;
 }

@@ -29,6 +29,11 @@ pub(super) fn read(context: &NodeContext) -> Vec<CertificateFile> {
             Usage::Authorities,
             receiver.ca_file.as_ref(),
         );
+        add(
+            "incidents.receivers.certificate_file",
+            Usage::Chain,
+            receiver.certificate_file.as_ref(),
+        );
     }
     let span_metrics = context.span_metrics.load();
     let of_tenants = span_metrics

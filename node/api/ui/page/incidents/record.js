@@ -12,7 +12,7 @@ import { button, el, replace, table } from '../core/dom.js';
 import { clock, count, duration, perSecond } from '../core/format.js';
 import { between, go, href } from '../core/url_state.js';
 
-/** @typedef {{ time: number, kind: string, name?: string, service?: string }} Event */
+/** @typedef {{ time: number, kind: string, name?: string, service?: string, status?: number, code?: string }} Event */
 
 /**
  * @typedef {object} RecordParts Instants are Unix seconds
@@ -44,6 +44,8 @@ const EVENTS = {
   resolved: () => 'Resolved',
   notifiedOpen: ({ name }) => `${name} was notified that it is open`,
   notifiedResolved: ({ name }) => `${name} was notified that it is resolved`,
+  notificationFailed: ({ name, status, code }) => `${name} could not be notified: ${code}${status ? ` (HTTP ${status})` : ''}`,
+  noReceiver: () => 'No receiver matched, so nobody was notified',
 };
 
 /** @param {IncidentRecord} record */

@@ -188,35 +188,41 @@ impl RemoteWriteSettings {
                 problems.add("tls", "has no effect: the URL begins with http://");
             }
         }
-        self.check_headers(problems);
+        check_headers(&self.headers, &self.header_files, problems);
     }
 
     fn header_names(&self) -> impl Iterator<Item = &String> {
         self.headers.keys().chain(self.header_files.keys())
     }
+}
 
-    fn check_headers(&self, problems: &mut Problems) {
-        let mut seen = BTreeSet::new();
-        problems.names_at_most("headers", self.header_names().count(), HEADERS_MAX, "headers");
-        for name in self.header_names() {
-            let field = match self.headers.contains_key(name) {
-                true => format!("headers.{name}"),
-                false => format!("header_files.{name}"),
-            };
-            let lower = name.to_ascii_lowercase();
-            let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
-            if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.bytes().all(is_token) {
-                problems.add(&field, "is not a valid header name");
-            } else if RESERVED_HEADERS.contains(&lower.as_str()) {
-                problems.add(&field, "is set by the protocol");
-            } else if !seen.insert(lower) {
-                problems.add(&field, "is named twice");
-            }
+/// Checks the fields `headers` and `header_files` of a receiver.
+pub(crate) fn check_headers(
+    headers: &BTreeMap<String, String>,
+    header_files: &BTreeMap<String, PathBuf>,
+    problems: &mut Problems,
+) {
+    let names = || headers.keys().chain(header_files.keys());
+    let mut seen = BTreeSet::new();
+    problems.names_at_most("headers", names().count(), HEADERS_MAX, "headers");
+    for name in names() {
+        let field = match headers.contains_key(name) {
+            true => format!("headers.{name}"),
+            false => format!("header_files.{name}"),
+        };
+        let lower = name.to_ascii_lowercase();
+        let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
+        if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.bytes().all(is_token) {
+            problems.add(&field, "is not a valid header name");
+        } else if RESERVED_HEADERS.contains(&lower.as_str()) {
+            problems.add(&field, "is set by the protocol");
+        } else if !seen.insert(lower) {
+            problems.add(&field, "is named twice");
         }
-        for (name, value) in &self.headers {
-            if value.len() > URL_BYTES_MAX || !value.bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
-                problems.add(&format!("headers.{name}"), "must be plain text of one line");
-            }
+    }
+    for (name, value) in headers {
+        if value.len() > URL_BYTES_MAX || !value.bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
+            problems.add(&format!("headers.{name}"), "must be plain text of one line");
         }
     }
 }

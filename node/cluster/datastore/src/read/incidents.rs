@@ -1,17 +1,20 @@
 //! Connects the crate `incidents` to the node: its queries, its policy, and its tasks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use backend::api_error::{ApiError, Kind};
 use backend::querier::{
-    ChangesQuery, Consistency, IncidentsQuery, Querier as _, TraceQuery, TraceSources, budget_limits,
+    ChangesQuery, Consistency, CountsQuery, IncidentsQuery, Querier as _, TraceQuery, TraceSources, budget_limits,
 };
 use comparison::changes::{Question, REQUESTS_MAX, Watch};
+use counts::{Breakdown, ExactSteps, Plan};
 use futures::future::BoxFuture;
+use incidents::warnings::{self, FilterCheck, KnownService};
 use incidents::{Detected, Host, Listing, Notifier, Policy, ROUND, Sender};
 use model::{TenantId, TraceId};
+use settings::incidents::IncidentSettings;
 use shard::catalog_client::CatalogClient as _;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -22,6 +25,11 @@ use crate::Background;
 const NOTICE: &str = "incidents";
 /// The parts below it are the timer and the receivers.
 const DAMAGE_PART: u64 = u64::MAX;
+/// Has a part for each warning about a receiver.
+const WARNINGS_NOTICE: &str = "notifications";
+const WARNINGS_MAX: usize = 100;
+/// Short, so that a warning follows a tenant's first run of detection closely.
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// A block's spans count as at most this many seconds older than its latest, so that a sender's wrong clock keeps no record.
 const BLOCK_SECONDS_MAX: u64 = 24 * 3_600;
 /// An answer goes without the open incidents if the bucket takes longer.
@@ -38,7 +46,7 @@ pub(super) fn unavailable(error: anyhow::Error) -> ApiError {
 }
 
 impl Reader {
-    /// Starts the timer of detection, and a task for each receiver of notifications.
+    /// Starts the timer of detection, a task for each receiver of notifications, and one that warns of receivers.
     pub(crate) fn watch_incidents(self: &Arc<Self>, background: &Background) {
         let reader = Arc::clone(self);
         background.spawn(|stop| {
@@ -51,6 +59,10 @@ impl Reader {
                 }
             })
         });
+        if !self.node_context.settings.incidents.receivers.is_empty() {
+            let reader = Arc::clone(self);
+            background.spawn(|stop| stop.run_until_cancelled_owned(async move { reader.check_receivers().await }));
+        }
         for (part, sender) in (1..).zip(Sender::all(&self.node_context.settings)) {
             let reader = Arc::clone(self);
             let mut notifier = Notifier::new(sender);
@@ -62,6 +74,28 @@ impl Reader {
                     }
                 })
             });
+        }
+    }
+
+    /// Shows the receivers that can get no message on `/status`, and logs each warning once.
+    async fn check_receivers(&self) {
+        let mut filters = FilterCheck::default();
+        let mut shown = Vec::new();
+        loop {
+            let settings = Host::settings(self);
+            let mut found = warnings::of_settings(&settings, &self.node_context.settings.tenancy);
+            found.extend(process::blocking::call(move || warnings::of_files(&settings)).await);
+            found.extend(filters.warnings(&self.incidents, self).await);
+            found.truncate(WARNINGS_MAX);
+            for warning in found.iter().filter(|warning| !shown.contains(*warning)) {
+                tracing::warn!(warning, "notifications may not arrive");
+            }
+            for part in 0..found.len().max(shown.len()) {
+                let notice = found.get(part).cloned();
+                self.node_context.notices.set_of(WARNINGS_NOTICE, part as u64, notice);
+            }
+            shown = found;
+            sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -125,6 +159,10 @@ impl Reader {
 }
 
 impl Host for Reader {
+    fn settings(&self) -> Arc<IncidentSettings> {
+        self.node_context.incidents.load_full()
+    }
+
     fn leading_term(&self) -> Option<u64> {
         let leadership = self.ring.group().leadership().current();
         leadership.is_leader.then_some(leadership.term)
@@ -198,6 +236,50 @@ impl Host for Reader {
                 self.on_one_snapshot(query.consistency, Steps::Several, run),
             )
             .await??)
+        })
+    }
+
+    fn services<'a>(
+        &'a self,
+        tenant: &'a TenantId,
+        within: Duration,
+    ) -> BoxFuture<'a, anyhow::Result<BTreeSet<KnownService>>> {
+        let now = self.node_context.clock.unix_nanos();
+        let step_nanos = within.as_secs() * SECOND;
+        let steps = ExactSteps {
+            start_unix_nanos: now.saturating_sub(step_nanos),
+            end_unix_nanos: now,
+            step_nanos,
+        };
+        let of_services = Plan {
+            breakdowns: vec![Breakdown::Services, Breakdown::Calls],
+            ..Plan::everything()
+        };
+        let query = CountsQuery {
+            tenants: Arc::from([tenant.clone()]),
+            view: None,
+            consistency: Consistency::Recent,
+            limits: budget_limits(&self.node_context.limits.load().of(tenant.as_str())),
+            plan: Plan {
+                exact: None,
+                ..of_services.covering(steps, 5)
+            },
+            filter: None,
+        };
+        Box::pin(async move {
+            let answer = self.counts(query).await?;
+            let known = |key: &counts::Key, name: &str| KnownService {
+                environment: key.service.environment().to_owned(),
+                namespace: key.service.namespace().to_owned(),
+                service: name.to_owned(),
+            };
+            let services = answer.counts[Breakdown::Services]
+                .series()
+                .map(|one| known(one.key, one.key.service.name()));
+            let peers = answer.counts[Breakdown::Calls]
+                .series()
+                .map(|one| known(one.key, &one.key.name));
+            Ok(services.chain(peers).collect())
         })
     }
 

@@ -120,7 +120,6 @@ impl Reader {
             backoff: PeerBackoff::default(),
             incidents: Monitor::new(
                 Files::new(stored.blocks.store().clone()),
-                node_context.settings.incidents.clone(),
                 Arc::clone(&node_context.clock),
             ),
             erasures: Arc::clone(&node_context.erasures),

@@ -1,9 +1,5 @@
 //! Tests of the monitor and the notifier, with scripted detection, a bucket in memory and a local webhook.
 
-use std::collections::BTreeSet;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpListener;
-
 use model::ManualClock;
 use object_store::memory::InMemory;
 use serde_json::{Value, json};
@@ -13,7 +9,9 @@ use shard::store::Store;
 use super::*;
 use crate::coverage::Period;
 use crate::schedule::WATCHED_FOR;
+use crate::test_receiver::TestReceiver;
 use crate::timeline::EventKind;
+use crate::warnings::FilterCheck;
 use crate::{Listing, Notifier, Sender};
 
 const START: u64 = 1_800_000_000;
@@ -32,6 +30,8 @@ struct Cluster {
     is_blind: bool,
     /// Of the incident.
     onset: u64,
+    /// Each has the service `web`, which the incident affects.
+    namespaces: Vec<&'static str>,
     runs: Mutex<Vec<TenantId>>,
 }
 
@@ -40,6 +40,10 @@ fn tenant(number: usize) -> TenantId {
 }
 
 impl Host for Cluster {
+    fn settings(&self) -> Arc<IncidentSettings> {
+        Arc::new(self.settings.incidents.clone())
+    }
+
     fn leading_term(&self) -> Option<u64> {
         Some(self.term)
     }
@@ -61,10 +65,11 @@ impl Host for Cluster {
         self.runs.lock().push(tenant.clone());
         let message = watch.incidents().first().map_or(SECRET, |known| &known.cause.message);
         let found = self.is_open.map_or(json!({}), |is_open| {
+            let affected = |namespace| json!({"service": "web", "namespace": namespace, "isCounted": true});
             let incident = json!({
                 "service": if self.is_pending { "web" } else { "pay" }, "environment": "prod", "message": message,
                 "since": self.onset, "seen": self.onset + 60, "isOpen": is_open,
-                "measured": {"services": [{"service": "web", "isCounted": true}]},
+                "measured": {"services": Vec::from_iter(self.namespaces.iter().map(affected))},
             });
             let list = if self.is_pending { "pending" } else { "incidents" };
             json!({"advanced": self.now(), list: [incident]})
@@ -76,6 +81,15 @@ impl Host for Cluster {
         };
         let missing = self.is_blind.then(|| "a block is lost".to_owned());
         Box::pin(async { Ok(Detected { run, missing }) })
+    }
+
+    fn services<'a>(&'a self, _: &'a TenantId, _: Duration) -> BoxFuture<'a, anyhow::Result<BTreeSet<KnownService>>> {
+        let service = |namespace: &&str| KnownService {
+            environment: "prod".to_owned(),
+            namespace: (*namespace).to_owned(),
+            service: "web".to_owned(),
+        };
+        Box::pin(async move { Ok(self.namespaces.iter().map(service).collect()) })
     }
 
     fn trace<'a>(&'a self, _: &'a TenantId, _: TraceId) -> BoxFuture<'a, Option<Vec<u8>>> {
@@ -101,16 +115,19 @@ impl Cluster {
             is_pending: false,
             is_blind: false,
             onset: START,
+            namespaces: vec![""],
             runs: Mutex::default(),
         }
     }
 
     fn monitor(&self) -> Monitor {
-        Monitor::new(
-            Files::new(self.store.clone()),
-            self.settings.incidents.clone(),
-            Arc::clone(&self.clock) as _,
-        )
+        Monitor::new(Files::new(self.store.clone()), Arc::clone(&self.clock) as _)
+    }
+
+    /// Sets the only receiver.
+    fn notifier(&mut self, receiver: Value) -> Notifier {
+        self.settings.incidents.receivers = vec![serde_json::from_value(receiver).unwrap()];
+        Notifier::new(Sender::all(&self.settings).remove(0))
     }
 
     async fn rounds(&self, monitor: &Monitor, count: usize) {
@@ -167,38 +184,13 @@ fn erasure_of(time: u64) -> Policy {
     }
 }
 
-/// Answers with these statuses in turn, and returns the bodies.
-fn webhook(listener: TcpListener, statuses: &'static [u16]) -> std::thread::JoinHandle<Vec<Value>> {
-    let answer = move |status: &u16| {
-        let (stream, _) = listener.accept().unwrap();
-        let mut reader = BufReader::new(&stream);
-        let head = Vec::from_iter(
-            reader
-                .by_ref()
-                .lines()
-                .map(Result::unwrap)
-                .take_while(|line| !line.is_empty()),
-        );
-        let length = head
-            .iter()
-            .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-        let body = serde_json::from_reader(reader.take(length.unwrap())).unwrap();
-        write!(&stream, "HTTP/1.1 {status} X\r\ncontent-length: 0\r\n\r\n").unwrap();
-        body
-    };
-    std::thread::spawn(move || statuses.iter().map(answer).collect())
-}
-
 #[tokio::test]
 async fn a_receiver_gets_one_open_and_one_resolved_message_through_failures_and_changes_of_leader() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let mut file = tempfile::NamedTempFile::new().unwrap();
-    writeln!(file, "http://{}/secret-path", listener.local_addr().unwrap()).unwrap();
-    let bodies = webhook(listener, &[500, 200, 200]);
+    let webhook = TestReceiver::start(&["500 X"]);
     let mut cluster = Cluster::new(Some(true));
     let receivers = json!([
-        {"name": "prod", "url_file": file.path(), "environments": ["prod"]},
-        {"name": "other", "url_file": file.path(), "tenants": ["other"]},
+        {"name": "prod", "url_file": webhook.url_file(), "environments": ["prod"]},
+        {"name": "other", "url_file": webhook.url_file(), "tenants": ["other"]},
     ]);
     cluster.settings.incidents.receivers = serde_json::from_value(receivers).unwrap();
     let nodes = [cluster.monitor(), cluster.monitor()];
@@ -219,13 +211,13 @@ async fn a_receiver_gets_one_open_and_one_resolved_message_through_failures_and_
     }
     assert_eq!(
         errors,
-        ["receiver prod has not been notified: the answer was 500 Internal Server Error"]
+        ["receiver prod has not been notified: the answer was 500 Internal Server Error (no_service)"]
     );
     let [record] = &cluster.records().await[..] else {
         panic!("one record is expected")
     };
     assert_eq!(record.end, Some(START + 60));
-    let bodies = bodies.join().unwrap();
+    let bodies = webhook.bodies();
     assert_eq!(
         Vec::from_iter(bodies.iter().map(|body| &body["status"])),
         ["firing", "firing", "resolved"]
@@ -233,11 +225,123 @@ async fn a_receiver_gets_one_open_and_one_resolved_message_through_failures_and_
     assert!(bodies.iter().all(|body| body["id"] == record.id));
     let expected = [
         EventKind::Opened,
+        EventKind::NotificationFailed,
         EventKind::NotifiedOpen,
         EventKind::Resolved,
         EventKind::NotifiedResolved,
     ];
     assert_eq!(kinds_of(record), expected);
+}
+
+#[tokio::test]
+async fn a_namespace_that_is_affected_later_gets_its_alert_and_a_new_leader_resolves_all() {
+    let manager = TestReceiver::start(&[]);
+    let mut cluster = Cluster::new(Some(true));
+    let receiver =
+        json!({"name": "teams", "type": "alertmanager", "url_file": manager.url_file(), "namespaces": ["team-*"]});
+    let mut notifier = cluster.notifier(receiver.clone());
+    let monitor = cluster.monitor();
+    for namespaces in [vec!["team-a"], vec!["team-b", "other", "team-a"]] {
+        cluster.namespaces = namespaces;
+        cluster.rounds(&monitor, 3).await;
+        for _ in 0..2 {
+            notifier.deliver(&monitor, &cluster).await.unwrap();
+        }
+    }
+    cluster.term += 1;
+    cluster.is_open = Some(false);
+    let successor = cluster.monitor();
+    cluster.rounds(&successor, 3).await;
+    cluster.notifier(receiver).deliver(&successor, &cluster).await.unwrap();
+
+    let requests = manager.bodies();
+    let labels =
+        |request: &Value| Vec::from_iter(request.as_array().unwrap().iter().map(|alert| alert["labels"].clone()));
+    assert_eq!(
+        Vec::from_iter(requests.iter().map(|request| labels(request).len())),
+        [1, 2, 2]
+    );
+    assert_eq!(labels(&requests[1])[0], labels(&requests[0])[0]);
+    assert_eq!(labels(&requests[1]), labels(&requests[2]));
+    assert_eq!(requests[2][1]["labels"]["namespace"], "team-b");
+    assert_eq!(requests[2][1]["endsAt"], crate::report::instant(START + 60));
+    let sent = json!(requests).to_string();
+    assert!(
+        [SECRET, "pay", "other"].iter().all(|foreign| !sent.contains(foreign)),
+        "{sent}"
+    );
+}
+
+#[tokio::test]
+async fn retry_after_sets_the_pause_and_the_record_has_a_repeated_failure_once() {
+    const LIMITED: &str = "429 X\r\nretry-after: 90";
+    let chat = TestReceiver::start(&[LIMITED, LIMITED]);
+    let mut cluster = Cluster::new(Some(true));
+    let mut notifier = cluster.notifier(json!({"name": "chat", "type": "slack", "url_file": chat.url_file()}));
+    let monitor = cluster.monitor();
+    for (is_delivered, pause) in [(false, 90), (false, 90), (true, 1)] {
+        cluster.rounds(&monitor, 3).await;
+        assert_eq!(notifier.deliver(&monitor, &cluster).await.is_ok(), is_delivered);
+        assert_eq!(notifier.pause(), Duration::from_secs(pause));
+    }
+    let record = cluster.records().await.remove(0);
+    assert_eq!(
+        Vec::from_iter(record.timeline.events()[1..].iter().map(|event| event.text())),
+        [
+            "chat could not be notified: no_service (HTTP 429)",
+            "chat was notified that it is open"
+        ]
+    );
+    assert!(!json!(record).to_string().contains("secret-path"));
+}
+
+#[tokio::test]
+async fn an_optional_receiver_gets_only_the_tenants_that_choose_it_now() {
+    let webhook = TestReceiver::start(&[]);
+    let mut cluster = Cluster::new(Some(true));
+    cluster.tenant_count = 3;
+    let mut notifier = cluster.notifier(json!({"name": "chat", "url_file": webhook.url_file(), "opt_in": true}));
+    let choices = json!({"team(1)": {"receivers": ["chat"]}, "team(2)": {"receivers": ["chat"]}});
+    cluster.settings.incidents.tenants = serde_json::from_value(choices).unwrap();
+    let monitor = cluster.monitor();
+    cluster.rounds(&monitor, 3).await;
+    cluster.settings.incidents.tenants.remove("team(2)");
+    notifier.deliver(&monitor, &cluster).await.unwrap();
+    assert_eq!(
+        Vec::from_iter(webhook.bodies().iter().map(|body| &body["tenant"])),
+        ["team(1)"]
+    );
+}
+
+#[tokio::test]
+async fn a_filter_that_matches_no_service_has_a_warning_until_one_appears() {
+    let mut cluster = Cluster::new(None);
+    cluster.namespaces = vec!["shop"];
+    cluster.tenant_count = 8;
+    let receivers = json!([
+        {"name": "all"},
+        {"name": "shop", "namespaces": ["sh*"]},
+        {"name": "unchosen", "opt_in": true, "namespaces": ["bank"]},
+        {"name": "bank", "namespaces": ["bank"]},
+        {"name": "stranger", "tenants": ["stranger"]},
+    ]);
+    cluster.settings.incidents.receivers = serde_json::from_value(receivers).unwrap();
+    let monitor = cluster.monitor();
+    let mut check = FilterCheck::default();
+    let mut warned = async |cluster: &Cluster, rounds| {
+        cluster.rounds(&monitor, rounds).await;
+        let warnings = check.warnings(&monitor, cluster).await;
+        Vec::from_iter(
+            warnings
+                .iter()
+                .map(|warning| warning.split([' ', ':']).nth(1).unwrap().to_owned()),
+        )
+    };
+    assert_eq!(warned(&cluster, 1).await, [""; 0], "detection has not run");
+    assert_eq!(warned(&cluster, 2).await, ["stranger"], "some tenants are unread");
+    assert_eq!(warned(&cluster, 1).await, ["bank", "stranger"]);
+    cluster.namespaces = vec!["bank"];
+    assert_eq!(warned(&cluster, 12).await, ["stranger"]);
 }
 
 #[tokio::test]
