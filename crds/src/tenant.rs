@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::classification::Classification;
 use crate::cluster::access::{AccessRole, JwtProof, Restriction};
 use crate::cluster::grafana::Correlations;
+use crate::cluster::incidents::TenantIncidents;
 use crate::cluster::policy::at_least_an_hour;
 use crate::cluster::redaction::RedactRule;
 use crate::cluster::rollouts::{ROLLOUTS_MAX, RolloutStatus, TenantRollouts};
@@ -103,6 +104,9 @@ pub struct TracingTenantSpec {
     /// Applications whose rollouts are judged by their traces.
     #[serde(default)]
     pub rollouts: TenantRollouts,
+    /// Notifications of its incidents.
+    #[serde(default)]
+    pub incidents: TenantIncidents,
     /// Identities that have access besides the tokens in the tenant's Secrets.
     #[serde(default)]
     pub access: TenantAccess,
@@ -241,7 +245,7 @@ pub struct TracingTenantStatus {
     /// When it was accepted first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub accepted_at: Option<Time>,
-    /// Accepted, Synced, DatasourceReady, SpanMetricsWritten, BudgetEnforced, Ready.
+    /// Accepted, Synced, DatasourceReady, SpanMetricsWritten, ReceiversAccepted, BudgetEnforced, Ready.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
     /// The effective limits, after the cluster's defaults and bounds.

@@ -7,6 +7,7 @@
 pub mod adoption;
 pub mod last_valid;
 pub mod locator;
+pub(crate) mod notifications;
 pub mod pod_template;
 pub(crate) mod ports;
 pub mod privacy;
@@ -40,8 +41,8 @@ pub(crate) const CREDENTIALS: &str = "/etc/vivace/credentials";
 
 /// Mount path of the Secret with the keys of the backup's bucket.
 pub(crate) const BACKUP_CREDENTIALS: &str = "/etc/vivace/backup-credentials";
-/// The folder with the URL of each receiver of notifications.
-pub(crate) const NOTIFICATION_URLS: &str = "/etc/vivace/notifications";
+/// The folder with the URLs, credentials and certificates of the receivers of notifications.
+pub(crate) const NOTIFICATION_FILES: &str = "/etc/vivace/notifications";
 /// Mount path of the Secret with the nodes' certificate.
 pub(crate) const TLS: &str = "/etc/vivace/tls";
 /// The folder of the Secret with the key of redaction.

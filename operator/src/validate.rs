@@ -34,7 +34,8 @@ use crate::cluster::{
 use crate::names;
 use crate::quantity::{millis, units, written};
 use crate::version::{
-    has_links, has_safeguards, records_incidents, repairs_from_backups, supports_access_control, supports_backups,
+    has_links, has_safeguards, records_incidents, repairs_from_backups, routes_notifications, supports_access_control,
+    supports_backups,
 };
 
 const MEMORY_BYTES_MIN: u64 = 256 << 20;
@@ -152,6 +153,11 @@ pub fn validate(
     if !lookups.oldest_version.as_deref().is_none_or(records_incidents) {
         cluster.settings.incidents = Default::default();
     }
+    if !lookups.oldest_version.as_deref().is_none_or(routes_notifications) {
+        let receivers = &mut cluster.settings.incidents.receivers;
+        receivers.retain(incidents::is_known_to_version_0_4);
+    }
+    cluster.settings.incidents.tenants = incidents::choices(&cluster, candidates);
     if !has_links(&cluster.version) || !lookups.oldest_version.as_deref().is_none_or(has_links) {
         cluster.settings.links = Default::default();
     }

@@ -47,6 +47,12 @@ pub fn records_incidents(text: &str) -> bool {
     parse(text).is_none_or(|version| version >= (0, 4, 0))
 }
 
+/// Whether nodes of this version know a receiver's services, labels, headers, client certificate and opt-in. True for text that
+/// does not parse as a version.
+pub fn routes_notifications(text: &str) -> bool {
+    parse(text).is_none_or(|version| version >= (0, 5, 0))
+}
+
 /// Whether nodes of this version know the settings section `links`. True for text that does not parse as a version.
 pub fn has_links(text: &str) -> bool {
     parse(text).is_none_or(|version| version >= (0, 5, 0))

@@ -158,7 +158,7 @@ spec:
         - alert: VivaceOperatorDown
           expr: absent(tracing_operator_leader{namespace="{{ .Release.Namespace }}"} == 1)
           for: 10m
-          labels: {severity: warning}
+          labels: {severity: warning, namespace: {{ .Release.Namespace | quote }}}
           annotations:
             summary: No operator leads. Tracing stores keep working, but are not reconciled.
             description: The operator's pods and their logs say why; see also its Lease.
@@ -166,7 +166,7 @@ spec:
         - alert: VivaceOperatorErrors
           expr: sum(increase(tracing_operator_reconcile_errors_total{namespace="{{ .Release.Namespace }}"}[10m])) > 3
           for: 15m
-          labels: {severity: warning}
+          labels: {severity: warning, namespace: {{ .Release.Namespace | quote }}}
           annotations:
             summary: Reconciliation fails repeatedly.
             description: "Lines with 'a run failed' in the operator's log name the cluster and the reason."

@@ -1,7 +1,14 @@
 //! Incident detection, and the receivers of its notifications.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use super::grafana::SecretKey;
+use super::placement::LocalReference;
+use super::storage::ConfigMapKey;
+use crate::section::section;
 
 /// Incident detection and notifications.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -36,18 +43,72 @@ pub struct NotificationReceiver {
     /// another URL in the same Secret is reloaded live.
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: String,
+    /// Key of a Secret with a bearer token. Default: none. Change: rolling restart; another token in the same Secret is
+    /// reloaded live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bearer_token_secret_ref: Option<SecretKey>,
+    /// Further headers whose values are no secrets, such as X-Scope-OrgID. Default: none. Change: rolling restart.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 16))]
+    pub headers: BTreeMap<String, String>,
+    /// Further headers whose values are in Secrets. Default: none. Change: rolling restart.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 16))]
+    pub header_secret_refs: BTreeMap<String, SecretKey>,
+    /// Certificates. Default: the system's root CAs, and no client certificate. Change: rolling restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls: Option<ReceiverTls>,
+    /// Further labels of Alertmanager's alerts. They may replace severity, namespace and cluster_name. Default: none. Change:
+    /// rolling restart.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 32))]
+    pub labels: BTreeMap<String, String>,
+    /// Whether a tenant also has to choose this receiver, in spec.incidents.receivers of its TracingTenant. Default: false.
+    /// Change: rolling restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub opt_in: Option<bool>,
     /// Only incidents of these tenant ids. Default: of all. Change: rolling restart.
     #[serde(default)]
     #[schemars(length(max = 100), inner(length(max = 253)))]
     pub tenants: Vec<String>,
-    /// Only incidents in these deployment environments. Default: in all. Change: rolling restart.
+    /// Only incidents in these deployment environments; * stands for any text. Default: in all. Change: rolling restart.
     #[serde(default)]
     #[schemars(length(max = 100), inner(length(max = 253)))]
     pub environments: Vec<String>,
-    /// Only incidents whose root cause is in one of these namespaces. Default: in any. Change: rolling restart.
+    /// Only incidents whose root cause or affected services are in these namespaces; * stands for any text. Default: in any.
+    /// Change: rolling restart.
     #[serde(default)]
     #[schemars(length(max = 100), inner(length(max = 253)))]
     pub namespaces: Vec<String>,
+    /// Only incidents that lie in these services or affect them; * stands for any text. Default: any. Change: rolling restart.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 100), inner(length(max = 253)))]
+    pub services: Vec<String>,
+}
+
+section! {
+    /// Certificates of one receiver of notifications.
+    #[derive(Eq)]
+    #[non_exhaustive]
+    pub struct ReceiverTls {
+        /// CAs that are trusted for the receiver's certificate. Default: the system's root CAs. Change: rolling restart.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        ca_config_map_ref: Option<ConfigMapKey> = None,
+        /// Secret with the client certificate for the receiver: tls.crt and tls.key. Default: none. Change: rolling restart.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        secret_ref: Option<LocalReference> = None,
+    }
+}
+
+section! {
+    /// Notifications of one tenant's incidents.
+    #[non_exhaustive]
+    pub struct TenantIncidents {
+        /// Names of the cluster's receivers that have optIn, and whose tenants allow this one. Default: none. Change: live.
+        #[schemars(length(max = 8), inner(length(min = 1, max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")), extend("x-kubernetes-list-type" = "set"))]
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        receivers: Vec<String> = Vec::new(),
+    }
 }
 
 /// The format of a receiver's messages.

@@ -7,11 +7,10 @@ use crds::TracingClusterSpec;
 use crds::cluster::storage::{SecretKeys, StorageType};
 use k8s_openapi::api::core::v1::PodSpec;
 
+use super::notifications::{Files, SourceKind};
 use super::pod_template;
 use super::span_metrics::{self, Source};
 
-/// The key of a Secret with the URL of a receiver of notifications.
-pub(crate) const RECEIVER_URL: &str = "url";
 /// The key of a Secret with the secret of a sign-in client.
 pub(crate) const CLIENT_SECRET: &str = "client-secret";
 const CERTIFICATE: [&str; 2] = ["tls.crt", "tls.key"];
@@ -114,7 +113,9 @@ impl References {
 
     fn add_services(&mut self, spec: &TracingClusterSpec) {
         for receiver in spec.incidents.iter().flat_map(|incidents| &incidents.receivers) {
-            self.add("incidents.receivers", &receiver.secret_name, &[RECEIVER_URL]);
+            for file in Files::of(receiver).all().filter(|file| file.kind == SourceKind::Secret) {
+                self.add("incidents.receivers", file.object, &[file.key]);
+            }
         }
         let issuers = spec.auth.access.iter().flat_map(|access| &access.issuers);
         for name in issuers.filter_map(|issuer| issuer.sign_in.as_ref()?.client_secret_name.as_ref()) {

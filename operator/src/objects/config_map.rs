@@ -33,8 +33,9 @@ pub(super) fn build(cluster: &Cluster, given: &ObjectInputs, grafanas: &[Target]
     config_map_of(metadata(cluster, names::config(&cluster.name)), data)
 }
 
-/// Hash of the settings that need a restart. Excluded: limits, access, span metrics and links (reloaded at runtime), bootstrap
-/// settings (used only by empty disks), the former folder of blocks, and listen address families (fixed for a pod).
+/// Hash of the settings that need a restart. Excluded: limits, access, span metrics, links and the tenants' choices of receivers
+/// (reloaded at runtime), bootstrap settings (used only by empty disks), the former folder of blocks, and listen address
+/// families (fixed for a pod).
 pub(super) fn static_hash(cluster: &Cluster, group: &Group) -> String {
     let mut settings = NodeSettings {
         limits: LimitSettings::default(),
@@ -43,6 +44,7 @@ pub(super) fn static_hash(cluster: &Cluster, group: &Group) -> String {
         links: LinkSettings::default(),
         ..cluster.settings.clone()
     };
+    settings.incidents.tenants.clear();
     settings.cluster.join.clear();
     // The founder has always been hashed. The pool keeps its own, so that adding zones does not restart the nodes that leave.
     if let Some(founder) = &mut settings.cluster.founder

@@ -98,12 +98,20 @@ fn alerts(cluster: &Cluster, given: &ObjectInputs) -> Vec<Value> {
         .chain([changes::alert(cluster)])
         .filter(is_enabled)
         .map(|alert| {
+            // An AlertmanagerConfig gets only the alerts of its namespace, and aggregation drops that label.
+            let own_label = if alert.name == changes::ALERT {
+                "service_namespace"
+            } else {
+                "namespace"
+            };
+            let namespace = format!(r#"{{{{ or $labels.{own_label} "{}" }}}}"#, cluster.namespace);
             let mut rule = json!({
                 "alert": alert.name,
                 "expr": alert.expression,
                 "for": alert.held,
                 "labels": {
                     "severity": alert.severity,
+                    "namespace": namespace,
                     "cluster_name": cluster.name,
                     "cluster_namespace": cluster.namespace,
                 },

@@ -25,10 +25,11 @@ use kube::core::ObjectMeta;
 use super::overlay::{self, Ignored};
 use super::{ObjectInputs, account, add_common_metadata, client_tls, config_map, placement};
 use crate::cluster::locator::Locator;
-use crate::cluster::secrets::{CLIENT_SECRET, RECEIVER_URL};
+use crate::cluster::notifications::{Files, SourceKind};
+use crate::cluster::secrets::CLIENT_SECRET;
 use crate::cluster::span_metrics::SECRETS as SPAN_METRICS;
 use crate::cluster::{
-    BACKUP_CREDENTIALS, CREDENTIALS, Cluster, DATA, Group, NOTIFICATION_URLS, REDACT_KEY, TLS, ports,
+    BACKUP_CREDENTIALS, CREDENTIALS, Cluster, DATA, Group, NOTIFICATION_FILES, REDACT_KEY, TLS, ports,
 };
 use crate::names;
 
@@ -389,7 +390,7 @@ fn mounts(cluster: &Cluster) -> Vec<VolumeMount> {
         let path = match volume.name.as_str() {
             "credentials" => CREDENTIALS,
             BACKUP_KEYS => BACKUP_CREDENTIALS,
-            NOTIFICATIONS => NOTIFICATION_URLS,
+            NOTIFICATIONS => NOTIFICATION_FILES,
             PEER_TLS => TLS,
             client_tls::VOLUME => client_tls::FOLDER,
             client_tls::CLIENT_CA => client_tls::CLIENT_CA_FOLDER,
@@ -470,7 +471,7 @@ fn volumes(cluster: &Cluster) -> Vec<Volume> {
         .as_ref()
         .and_then(|backup| backup.storage.credentials.as_ref());
     volumes.extend(backup_keys.map(|keys| optional(secret(BACKUP_KEYS, keys.secret_ref.name.clone()))));
-    volumes.extend(notification_urls(cluster, mode));
+    volumes.extend(notification_files(cluster, mode));
     // Without this Secret a node still answers queries, and takes the spans that need no hash.
     let key = cluster.spec.limits.redact_key_secret_name.clone();
     volumes.extend(key.map(|name| optional(secret(names::REDACT_KEY_VOLUME, name))));
@@ -539,20 +540,24 @@ fn issuer_authorities(cluster: &Cluster, mode: Option<i32>) -> Option<Volume> {
     })
 }
 
-/// A file for each receiver. Without its Secret only that receiver's notifications fail.
-fn notification_urls(cluster: &Cluster, mode: Option<i32>) -> Option<Volume> {
+/// The files of the receivers. Without a Secret or a ConfigMap only that receiver's notifications fail.
+fn notification_files(cluster: &Cluster, mode: Option<i32>) -> Option<Volume> {
     let receivers = cluster.spec.incidents.iter().flat_map(|incidents| &incidents.receivers);
-    let sources = Vec::from_iter(receivers.map(|receiver| VolumeProjection {
-        secret: Some(SecretProjection {
-            name: receiver.secret_name.clone(),
-            items: Some(vec![KeyToPath {
-                key: RECEIVER_URL.to_owned(),
-                path: receiver.name.clone(),
-                mode: None,
-            }]),
-            optional: Some(true),
-        }),
-        ..VolumeProjection::default()
+    let files = receivers.flat_map(|receiver| Files::of(receiver).all());
+    let sources = Vec::from_iter(files.map(|file| {
+        let name = file.object.to_owned();
+        let items = Some(vec![KeyToPath {
+            key: file.key.to_owned(),
+            path: file.name,
+            mode: None,
+        }]);
+        let optional = Some(true);
+        let mut projection = VolumeProjection::default();
+        match file.kind {
+            SourceKind::Secret => projection.secret = Some(SecretProjection { name, items, optional }),
+            SourceKind::ConfigMap => projection.config_map = Some(ConfigMapProjection { name, items, optional }),
+        }
+        projection
     }));
     (!sources.is_empty()).then(|| Volume {
         name: NOTIFICATIONS.to_owned(),

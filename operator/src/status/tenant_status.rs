@@ -66,6 +66,45 @@ fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<
     })
 }
 
+/// Reports whether the receivers that a tenant has chosen get its incidents. The message names no receiver of other tenants.
+fn report_receivers(conditions: &mut Conditions<'_>, cluster: &Cluster, tenant_id: &str, chosen: &[String]) {
+    const CONDITION: &str = "ReceiversAccepted";
+    if chosen.is_empty() {
+        return;
+    }
+    let receivers = cluster.spec.incidents.iter().flat_map(|incidents| &incidents.receivers);
+    let allowed = Vec::from_iter(
+        receivers
+            .filter(|one| one.tenants.is_empty() || one.tenants.iter().any(|id| id == tenant_id))
+            .map(|one| one.name.as_str()),
+    );
+    let settings = &cluster.settings.incidents;
+    let is_held_back = |name: &String| settings.receivers_of(tenant_id).all(|one| one.name != *name);
+    if let Some(refused) = chosen.iter().find(|name| !allowed.contains(&name.as_str())) {
+        let alternatives = if allowed.is_empty() {
+            "none".to_owned()
+        } else {
+            allowed.join(", ")
+        };
+        let message = format!("the TracingCluster has no receiver {refused} for this tenant; it allows {alternatives}");
+        conditions.set(CONDITION, false, "ReceiverNotAllowed", message);
+    } else if chosen.iter().any(is_held_back) {
+        conditions.set(
+            CONDITION,
+            false,
+            "NodesTooOld",
+            "its choice applies once all nodes run version 0.5",
+        );
+    } else {
+        conditions.set(
+            CONDITION,
+            true,
+            "Accepted",
+            format!("its incidents go to {}", chosen.join(", ")),
+        );
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClusterAbsence {
     NotFound,
@@ -208,6 +247,8 @@ pub fn of_tenant(
             retention::condition(&mut conditions, observed, Some(&verdict.tenant_id));
             span_metrics::tenant_condition(&mut conditions, cluster, observed, &verdict.tenant_id);
             metrics = span_metrics::tenant_status(observed, &verdict.tenant_id, before.span_metrics.as_ref());
+            let chosen = &tenant.spec.incidents.receivers;
+            report_receivers(&mut conditions, cluster, &verdict.tenant_id, chosen);
             let workloads = &tenant.spec.rollouts.workloads;
             rollouts = rollouts::report(&mut conditions, &observed.rollouts, &verdict.uid, workloads);
             let tokens = tokens(verdict, cluster, applied.access());

@@ -1,13 +1,20 @@
-//! The nodes' settings for `spec.incidents`. Pure.
+//! The nodes' settings for `spec.incidents`, of the cluster and of its tenants. Pure.
+//!
+//! **Always holds:** a TracingTenant adds only names of receivers that allow it. Nodes of version 0.4 get a receiver whole or not
+//! at all, because without its newer filters or headers it would tell the wrong people.
+
+use std::collections::BTreeMap;
 
 use crds::cluster::client_tls::ClientTlsMode;
 use crds::cluster::incidents as spec;
-use settings::incidents::{IncidentSettings, NotificationReceiver, ReceiverType};
+use settings::incidents::{IncidentSettings, NotificationReceiver, ReceiverType, TenantIncidentSettings};
 
-use crate::cluster::{Cluster, NOTIFICATION_URLS, Problem};
+use crate::cluster::notifications::{File, Files};
+use crate::cluster::tenants::{Candidate, oldest_first};
+use crate::cluster::{Cluster, Problem};
 use crate::names;
 use crate::objects::client_tls::Hosts;
-use crate::version::records_incidents;
+use crate::version::{records_incidents, routes_notifications};
 
 pub(super) fn settings(cluster: &Cluster, problems: &mut Vec<Problem>) -> IncidentSettings {
     let mut settings = IncidentSettings::default();
@@ -19,11 +26,43 @@ pub(super) fn settings(cluster: &Cluster, problems: &mut Vec<Problem>) -> Incide
     }
     settings.enabled = wanted.enabled.unwrap_or(true);
     settings.receivers = wanted.receivers.iter().map(receiver).collect();
+    if !routes_notifications(&cluster.version)
+        && let Some(newer) = settings.receivers.iter().find(|one| !is_known_to_version_0_4(one))
+    {
+        let message = format!(
+            "{} needs nodes of version 0.5 or later for services, labels, optIn, headers or a client certificate",
+            newer.name
+        );
+        problems.push(Problem::new("spec.incidents.receivers", message));
+    }
     if !settings.receivers.is_empty() {
         let url = wanted.external_url.clone().or_else(|| cluster.exposed_url());
         settings.external_url = Some(url.unwrap_or_else(|| service_url(cluster)));
     }
     settings
+}
+
+pub(super) fn is_known_to_version_0_4(receiver: &NotificationReceiver) -> bool {
+    receiver.services.is_empty()
+        && receiver.labels.is_empty()
+        && receiver.headers.is_empty()
+        && receiver.header_files.is_empty()
+        && receiver.certificate_file.is_none()
+        && !receiver.opt_in
+}
+
+/// The accepted tenants' choices among the receivers of the cluster's settings.
+pub(super) fn choices(cluster: &Cluster, candidates: &[Candidate]) -> BTreeMap<String, TenantIncidentSettings> {
+    let mut choices = BTreeMap::<String, TenantIncidentSettings>::new();
+    for (verdict, tenant) in oldest_first(cluster, candidates) {
+        let receivers = cluster.settings.incidents.receivers.iter();
+        let offered = receivers.filter(|one| one.opt_in && one.allows_tenant(&verdict.tenant_id));
+        for chosen in offered.filter(|one| tenant.spec.incidents.receivers.contains(&one.name)) {
+            let choice = choices.entry(verdict.tenant_id.clone()).or_default();
+            choice.receivers.push(chosen.name.clone());
+        }
+    }
+    choices
 }
 
 fn service_url(cluster: &Cluster) -> String {
@@ -41,16 +80,33 @@ fn service_url(cluster: &Cluster) -> String {
 }
 
 fn receiver(wanted: &spec::NotificationReceiver) -> NotificationReceiver {
+    let files = Files::of(wanted);
+    let headers = files.headers.iter();
     let mut receiver = NotificationReceiver::default();
     receiver.name.clone_from(&wanted.name);
-    receiver.r#type = match wanted.r#type {
-        spec::ReceiverType::Slack => ReceiverType::Slack,
-        spec::ReceiverType::Alertmanager => ReceiverType::Alertmanager,
-        _ => ReceiverType::Webhook,
-    };
-    receiver.url_file = format!("{NOTIFICATION_URLS}/{}", wanted.name).into();
+    receiver.r#type = receiver_type(wanted.r#type);
+    receiver.url_file = files.url.path();
+    receiver.bearer_file = files.token.as_ref().map(File::path);
+    receiver.headers.clone_from(&wanted.headers);
+    receiver.header_files = headers.map(|(name, file)| ((*name).to_owned(), file.path())).collect();
+    receiver.ca_file = files.ca.as_ref().map(File::path);
+    receiver.certificate_file = files.certificate.as_ref().map(File::path);
+    receiver.key_file = files.key.as_ref().map(File::path);
+    receiver.labels.clone_from(&wanted.labels);
     receiver.tenants.clone_from(&wanted.tenants);
+    receiver.opt_in = wanted.opt_in.unwrap_or_default();
     receiver.environments.clone_from(&wanted.environments);
     receiver.namespaces.clone_from(&wanted.namespaces);
+    receiver.services.clone_from(&wanted.services);
     receiver
+}
+
+#[deny(clippy::wildcard_enum_match_arm, reason = "a new type needs a setting of its own")]
+fn receiver_type(wanted: spec::ReceiverType) -> ReceiverType {
+    match wanted {
+        spec::ReceiverType::Webhook => ReceiverType::Webhook,
+        spec::ReceiverType::Slack => ReceiverType::Slack,
+        spec::ReceiverType::Alertmanager => ReceiverType::Alertmanager,
+        other => unreachable!("receivers of the type {other:?} have no setting"),
+    }
 }

@@ -762,6 +762,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: critical
     - alert: VivaceLogFull
       annotations:
@@ -779,6 +780,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: critical
     - alert: VivaceBlocksWaiting
       annotations:
@@ -793,6 +795,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceSpansRefused
       annotations:
@@ -807,6 +810,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceRetentionHeld
       annotations:
@@ -819,6 +823,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceRetentionOverdue
       annotations:
@@ -832,6 +837,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceBudgetWaiting
       annotations:
@@ -849,6 +855,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceHousekeepingFails
       annotations:
@@ -862,6 +869,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceCertificateStale
       annotations:
@@ -878,6 +886,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceCertificateExpiring
       annotations:
@@ -894,6 +903,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceCatalogCopyOld
       annotations:
@@ -912,6 +922,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceSpanMetricsLate
       annotations:
@@ -928,6 +939,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceClusterStalled
       annotations:
@@ -941,6 +953,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: critical
     - alert: VivaceClusterNotReady
       annotations:
@@ -954,6 +967,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceQuorumLost
       annotations:
@@ -967,6 +981,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: critical
     - alert: VivaceZoneMajority
       annotations:
@@ -982,6 +997,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceCertificateEnds
       annotations:
@@ -1000,6 +1016,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: critical
     - alert: VivaceServiceChanged
       annotations:
@@ -1018,6 +1035,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.service_namespace \"tracing\" }}"
         severity: warning
 ---
 apiVersion: grafana.integreatly.org/v1beta1

@@ -1291,6 +1291,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: critical
     - alert: VivaceLogFull
       annotations:
@@ -1304,6 +1305,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: critical
     - alert: VivaceBlocksWaiting
       annotations:
@@ -1319,6 +1321,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceSpansRefused
       annotations:
@@ -1333,6 +1336,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceRetentionOverdue
       annotations:
@@ -1346,6 +1350,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceBudgetWaiting
       annotations:
@@ -1363,6 +1368,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceHousekeepingFails
       annotations:
@@ -1376,6 +1382,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceCertificateStale
       annotations:
@@ -1392,6 +1399,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceCertificateExpiring
       annotations:
@@ -1408,6 +1416,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceCatalogCopyOld
       annotations:
@@ -1425,6 +1434,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceClusterStalled
       annotations:
@@ -1438,6 +1448,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: critical
     - alert: VivaceClusterNotReady
       annotations:
@@ -1451,6 +1462,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceQuorumLost
       annotations:
@@ -1464,6 +1476,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: critical
     - alert: VivaceZoneMajority
       annotations:
@@ -1479,6 +1492,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
     - alert: VivaceCertificateEnds
       annotations:
@@ -1497,6 +1511,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: critical
     - alert: VivaceServiceChanged
       annotations:
@@ -1515,6 +1530,7 @@ spec:
       labels:
         cluster_name: main
         cluster_namespace: tracing
+        namespace: "{{ or $labels.service_namespace \"tracing\" }}"
         severity: warning
 ---
 apiVersion: grafana.integreatly.org/v1beta1

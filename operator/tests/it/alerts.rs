@@ -67,6 +67,23 @@ fn every_alert_links_to_its_runbook_section() {
 }
 
 #[test]
+fn every_alert_has_a_namespace_for_alertmanagers_routes() {
+    let rules = objects_of_kind("PrometheusRule")[0]["spec"]["groups"][0]["rules"].take();
+    for rule in rules.as_array().unwrap() {
+        let is_of_service = rule["alert"] == "VivaceServiceChanged";
+        let label = if is_of_service {
+            "service_namespace"
+        } else {
+            "namespace"
+        };
+        assert_eq!(
+            rule["labels"]["namespace"],
+            format!(r#"{{{{ or $labels.{label} "tracing" }}}}"#)
+        );
+    }
+}
+
+#[test]
 fn incidents_are_scraped_only_while_their_alert_is_on() {
     let minimal = std::fs::read_to_string(testdata("objects/minimal.yaml")).unwrap();
     for (disabled, scrapes) in [("", 1), ("VivaceServiceChanged", 0)] {

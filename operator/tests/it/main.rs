@@ -26,6 +26,7 @@ mod many_nodes;
 mod many_tenants;
 mod misconfiguration;
 mod monitoring;
+mod notifications;
 mod objects;
 mod orders;
 mod ownership;

@@ -2130,13 +2130,67 @@ spec:
                     items:
                       description: A receiver of notifications.
                       properties:
+                        bearerTokenSecretRef:
+                          description: "Key of a Secret with a bearer token. Default: none. Change: rolling restart; another token in the same Secret is reloaded live."
+                          properties:
+                            key:
+                              default: token
+                              description: "Key in it. Default: token. Change: live."
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^[-._a-zA-Z0-9]+$
+                              type: string
+                            name:
+                              description: "Name of the Secret. Required. Change: live."
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
                         environments:
-                          description: "Only incidents in these deployment environments. Default: in all. Change: rolling restart."
+                          description: "Only incidents in these deployment environments; * stands for any text. Default: in all. Change: rolling restart."
                           items:
                             maxLength: 253
                             type: string
                           maxItems: 100
                           type: array
+                        headerSecretRefs:
+                          additionalProperties:
+                            description: One key of a Secret in the same namespace.
+                            properties:
+                              key:
+                                default: token
+                                description: "Key in it. Default: token. Change: live."
+                                maxLength: 253
+                                minLength: 1
+                                pattern: ^[-._a-zA-Z0-9]+$
+                                type: string
+                              name:
+                                description: "Name of the Secret. Required. Change: live."
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          description: "Further headers whose values are in Secrets. Default: none. Change: rolling restart."
+                          maxProperties: 16
+                          type: object
+                        headers:
+                          additionalProperties:
+                            maxLength: 1024
+                            type: string
+                          description: "Further headers whose values are no secrets, such as X-Scope-OrgID. Default: none. Change: rolling restart."
+                          maxProperties: 16
+                          type: object
+                        labels:
+                          additionalProperties:
+                            maxLength: 1024
+                            type: string
+                          description: "Further labels of Alertmanager's alerts. They may replace severity, namespace and cluster_name. Default: none. Change: rolling restart."
+                          maxProperties: 32
+                          type: object
                         name:
                           description: "Names the receiver in the status and the log. Required. Change: rolling restart."
                           maxLength: 63
@@ -2144,17 +2198,27 @@ spec:
                           pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                           type: string
                         namespaces:
-                          description: "Only incidents whose root cause is in one of these namespaces. Default: in any. Change: rolling restart."
+                          description: "Only incidents whose root cause or affected services are in these namespaces; * stands for any text. Default: in any. Change: rolling restart."
                           items:
                             maxLength: 253
                             type: string
                           maxItems: 100
                           type: array
+                        optIn:
+                          description: "Whether a tenant also has to choose this receiver, in spec.incidents.receivers of its TracingTenant. Default: false. Change: rolling restart."
+                          type: boolean
                         secretName:
                           description: "A Secret in the cluster's namespace, with the receiver's URL under the key url. Required. Change: rolling restart; another URL in the same Secret is reloaded live."
                           maxLength: 253
                           minLength: 1
                           type: string
+                        services:
+                          description: "Only incidents that lie in these services or affect them; * stands for any text. Default: any. Change: rolling restart."
+                          items:
+                            maxLength: 253
+                            type: string
+                          maxItems: 100
+                          type: array
                         tenants:
                           description: "Only incidents of these tenant ids. Default: of all. Change: rolling restart."
                           items:
@@ -2162,6 +2226,39 @@ spec:
                             type: string
                           maxItems: 100
                           type: array
+                        tls:
+                          description: "Certificates. Default: the system's root CAs, and no client certificate. Change: rolling restart."
+                          properties:
+                            caConfigMapRef:
+                              description: "CAs that are trusted for the receiver's certificate. Default: the system's root CAs. Change: rolling restart."
+                              properties:
+                                key:
+                                  default: ca.crt
+                                  description: "Key in it. Default: ca.crt. Change: rolling restart."
+                                  maxLength: 253
+                                  minLength: 1
+                                  pattern: ^[-._a-zA-Z0-9]+$
+                                  type: string
+                                name:
+                                  description: "Name of the ConfigMap. Required. Change: rolling restart."
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            secretRef:
+                              description: "Secret with the client certificate for the receiver: tls.crt and tls.key. Default: none. Change: rolling restart."
+                              properties:
+                                name:
+                                  description: Name of the object.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                          type: object
                         type:
                           description: "Webhook, Slack or Alertmanager. Required. Change: rolling restart."
                           enum:

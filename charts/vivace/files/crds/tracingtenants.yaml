@@ -283,6 +283,20 @@ spec:
                     minLength: 1
                     type: string
                 type: object
+              incidents:
+                description: Notifications of its incidents.
+                properties:
+                  receivers:
+                    description: "Names of the cluster's receivers that have optIn, and whose tenants allow this one. Default: none. Change: live."
+                    items:
+                      maxLength: 63
+                      minLength: 1
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: set
+                type: object
               limits:
                 description: This tenant's limits; unset fields default to the cluster's.
                 nullable: true
@@ -840,8 +854,8 @@ spec:
             - message: "limits or retention has no value: write one, or remove the key"
               rule: >-
                 size(dyn(self)) == size([has(self.access), has(self.clusterRef),
-                has(self.deletionPolicy), has(self.displayName), has(self.grafana), has(self.limits),
-                has(self.retention), has(self.rollouts), has(self.spanMetrics),
+                has(self.deletionPolicy), has(self.displayName), has(self.grafana), has(self.incidents),
+                has(self.limits), has(self.retention), has(self.rollouts), has(self.spanMetrics),
                 has(self.tenantId)].filter(isSet, isSet))
           status:
             default:
@@ -857,7 +871,9 @@ spec:
                 maxLength: 1024
                 type: string
               conditions:
-                description: Accepted, Synced, DatasourceReady, SpanMetricsWritten, BudgetEnforced, Ready.
+                description: >-
+                  Accepted, Synced, DatasourceReady, SpanMetricsWritten, ReceiversAccepted,
+                  BudgetEnforced, Ready.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
