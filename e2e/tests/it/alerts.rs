@@ -543,9 +543,11 @@ async fn the_burn_rate_alerts_of_the_manual_fire_at_their_rates() {
         assert_eq!(post.json(&spans).send().await.unwrap().status(), 200);
         let counts = site.scrape_at("/metrics/requests").await;
         let mut recording = Recording::default();
-        counts
-            .iter()
-            .for_each(|(series, count)| recording.add(series, NODE, format!("{count}+0x{SAMPLES}")));
+        // Two minutes of failed scrapes lie within the last hour.
+        let before = SAMPLES - 60;
+        for (series, count) in &counts {
+            recording.add(series, NODE, format!("{count}+0x{before} stale _x3 {count}+0x60"));
+        }
         recording.assert_rules_fire(&rules, alerts);
     }
 }
