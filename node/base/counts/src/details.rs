@@ -208,7 +208,7 @@ pub(crate) mod tests {
             };
             let forwards = sum(&all);
             all.reverse();
-            prop_assert_eq!(sum(&all), forwards);
+            prop_assert_eq!(&sum(&all), &forwards);
             let mut packed = Vec::new();
             forwards.pack(&mut packed);
             prop_assert_eq!(Details::unpack(&mut ByteReader::new(&packed)), Some(forwards));

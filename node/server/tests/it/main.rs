@@ -24,6 +24,7 @@ mod damaged_log;
 mod distributed_queries;
 mod drilldown;
 mod erasure;
+mod errors_api;
 mod health_checks;
 mod incident_views;
 mod issuer;

@@ -6,6 +6,8 @@
 //!
 //! The crate has no dependencies, so every crate may use it. Out of scope: the simulation that finds the bugs (`node/testing/sim`).
 
+pub mod former_release;
+
 macro_rules! seeded_bugs {
     ($($(#[doc = $what:literal])+ $name:ident = $text:literal,)+) => {
         /// A plausible mistake.

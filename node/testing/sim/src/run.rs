@@ -3,6 +3,7 @@
 
 mod catalog_growth;
 mod deposed_leader;
+mod detailed_counts;
 mod liveness;
 mod lost_lease;
 mod oracle;
@@ -38,6 +39,8 @@ const RECOVER_MILLIS: u64 = 90_000;
 const FLUSH_MILLIS: u64 = 60_000;
 /// How often the logs of members are compared.
 const COMPARE_MILLIS: u64 = 1_009;
+/// One seed in this many writes the counts of the last release until its faults have ended.
+const UPGRADED_SEEDS: u64 = 3;
 
 #[derive(Debug)]
 pub(crate) struct Outcome {
@@ -117,6 +120,7 @@ pub(crate) fn run(seed: u64, world: Arc<World>) -> anyhow::Result<Outcome> {
         catalog_sample: None,
     };
     world.note("scenario", &format!("{:?}", run.scenario));
+    seeded_bugs::former_release::set(seed.is_multiple_of(UPGRADED_SEEDS));
     run.execute()?;
     let (hash, events) = world.fingerprint();
     Ok(Outcome {
@@ -198,6 +202,7 @@ impl Run {
             }
             self.tick();
         }
+        seeded_bugs::former_release::set(false);
         self.heal_all()?;
         self.verify()
     }
@@ -469,7 +474,8 @@ impl Run {
         self.until("queries are answered", SETTLE_MILLIS, |run| {
             run.clients.has_no_queries()
         })?;
-        self.check_request_counts(self.clients.deduplicates_retries)
+        self.check_request_counts(self.clients.deduplicates_retries)?;
+        self.check_detailed_counts(self.clients.deduplicates_retries)
     }
 
     /// The catalog names only existing objects, and knows of every object in the bucket (I8).

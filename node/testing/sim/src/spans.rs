@@ -10,8 +10,9 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue};
 use opentelemetry_proto::tonic::resource::v1::Resource;
-use opentelemetry_proto::tonic::trace::v1::span::{Event, Link};
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, TracesData};
+use opentelemetry_proto::tonic::trace::v1::span::{Event, Link, SpanKind};
+use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
+use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status, TracesData};
 use prost::Message as _;
 
 use crate::entropy::mix;
@@ -131,6 +132,21 @@ impl Spans {
                 flags: 1,
                 ..Link::default()
             });
+        }
+        if random(13).is_multiple_of(5) {
+            span.status = Some(Status {
+                code: StatusCode::Error.into(),
+                message: format!("no {} {}", ["row", "file"][random(14) as usize % 2], random(15) % 100),
+            });
+        }
+        if span.kind() == SpanKind::Client {
+            let statement = format!(
+                "CALL {}({})",
+                ["read", "write"][random(16) as usize % 2],
+                random(17) % 100
+            );
+            span.attributes
+                .push(attribute("db.query.text", Value::StringValue(statement)));
         }
         span
     }

@@ -68,7 +68,7 @@ pub(crate) struct Fixture {
     pub(crate) flusher: Flusher,
     pub(crate) catalog: Arc<LocalCatalog>,
     pub(crate) blocks: Arc<Blocks>,
-    caches: Arc<QueryCaches>,
+    pub(crate) caches: Arc<QueryCaches>,
     pub(crate) tenant: TenantId,
     /// Other nodes that scan blocks.
     pub(crate) scanners: Option<Arc<dyn RemoteScanners>>,
@@ -136,7 +136,6 @@ impl Fixture {
             caches: empty_caches(),
             tenant: TenantId::single(),
             scanners: None,
-            cpu_account: None,
             view: None,
             day_sums: DaySums::new(128 << 20),
             hidden: Arc::default(),
@@ -226,6 +225,7 @@ impl Fixture {
             threads: 3,
             budget,
             scanners: self.scanners.clone(),
+            cpu_account: None,
             view: self.view.clone(),
         }
     }

@@ -53,7 +53,7 @@ fn partition_of(service: &str, partitions: u8) -> usize {
 pub(super) fn encode(mut counts: Counts, tenant: &TenantId) -> Result<(Vec<u8>, Vec<u8>)> {
     let mut parts = Vec::new();
     let mut directories = Vec::new();
-    if !counts.lacks_details {
+    if !counts.lacks_details && !seeded_bugs::former_release::is_on() {
         let entries = encode_tables(&mut counts, &Breakdown::DETAILED, &mut parts)?;
         directories.extend(sealed(entries, DETAILS_MAGIC));
     }

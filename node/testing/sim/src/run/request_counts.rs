@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use backend::querier::{Consistency, CountsQuery, budget_limits};
+use backend::querier::{Consistency, CountsAnswer, CountsQuery, budget_limits};
 use counts::{Breakdown, MINUTE_NANOS, Plan};
 use model::TenantId;
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
@@ -57,27 +57,12 @@ impl Run {
 
     /// The inner error says why there is no complete answer.
     fn counted_requests(&mut self, tenant: &TenantId, place: usize) -> anyhow::Result<Result<Requests, String>> {
-        // Whole hours are read from other cells than minutes.
-        let step_minutes = [60, 5][place % 2];
-        let query = CountsQuery {
-            view: None,
-            tenants: Arc::from([tenant.clone()]),
-            consistency: Consistency::Strict,
-            limits: budget_limits(&settings::Limits::default()),
-            plan: Plan {
-                start_minute: (START_UNIX_NANOS / MINUTE_NANOS / 60 * 60) as u32,
-                step_minutes,
-                steps: 120 / step_minutes,
-                breakdowns: vec![Breakdown::Services],
-                ..Plan::everything()
-            },
-            filter: None,
+        let plan = Plan {
+            breakdowns: vec![Breakdown::Services],
+            ..plan_for(place)
         };
-        let (done, mut answer) = oneshot::channel();
-        self.machines[place].submit(Request::Counts { query, done });
-        self.until("requests are counted", SETTLE_MILLIS, |_| !answer.is_empty())?;
-        Ok(match answer.try_recv() {
-            Ok(Ok(answer)) if answer.stats.missing.is_empty() => {
+        Ok(match self.ask_counts(tenant, place, plan)? {
+            Ok(answer) if answer.stats.missing.is_empty() => {
                 let mut requests = Requests::new();
                 for series in answer.counts[Breakdown::Services].series() {
                     let key = (series.key.service.name().to_owned(), series.key.kind);
@@ -85,10 +70,40 @@ impl Run {
                 }
                 Ok(requests)
             }
-            other => Err(format!(
-                "{:?}",
-                other.map(|answer| answer.map(|answer| answer.stats.missing))
-            )),
+            other => Err(format!("{:?}", other.map(|answer| answer.stats.missing))),
         })
+    }
+
+    /// The inner error is the machine's.
+    pub(super) fn ask_counts(
+        &mut self,
+        tenant: &TenantId,
+        place: usize,
+        plan: Plan,
+    ) -> anyhow::Result<Result<CountsAnswer, String>> {
+        let query = CountsQuery {
+            view: None,
+            tenants: Arc::from([tenant.clone()]),
+            consistency: Consistency::Strict,
+            limits: budget_limits(&settings::Limits::default()),
+            plan,
+            filter: None,
+        };
+        let (done, mut answer) = oneshot::channel();
+        self.machines[place].submit(Request::Counts { query, done });
+        self.until("requests are counted", SETTLE_MILLIS, |_| !answer.is_empty())?;
+        let answer = answer.try_recv().map_err(|error| error.to_string());
+        Ok(answer.and_then(|answer| answer.map_err(|error| error.to_string())))
+    }
+}
+
+/// All tables for the workload's time. Whole hours are read from other cells than minutes, so machines get either.
+pub(super) fn plan_for(place: usize) -> Plan {
+    let step_minutes = [60, 5][place % 2];
+    Plan {
+        start_minute: (START_UNIX_NANOS / MINUTE_NANOS / 60 * 60) as u32,
+        step_minutes,
+        steps: 120 / step_minutes,
+        ..Plan::everything()
     }
 }

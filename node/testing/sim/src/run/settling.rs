@@ -39,6 +39,7 @@ impl Run {
         )?;
         self.check_objects()?;
         self.check_request_counts(true)?;
+        self.check_detailed_counts(true)?;
         self.query_all(false)
     }
 

@@ -207,3 +207,51 @@ impl Writer {
         });
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use counts::{Breakdown, Plan};
+    use proptest::prelude::*;
+    use proptest::sample::select;
+
+    use super::*;
+
+    fn any_call() -> impl Strategy<Value = (Key, u32, Tally)> {
+        let service = || select(vec!["a", "b", "c", "d"]).prop_map(|name| Service::new("", "", name));
+        let peer = select(vec![Peer::Host, Peer::Host, Peer::Unnamed, Peer::Consumed]);
+        let names = [select(vec!["a", "b", "x", "y"]), select(vec!["", "x"])];
+        (service(), peer, names, prop::option::of(service()), 1..9_u64).prop_map(
+            |(service, peer, [name, detail], other, spans)| {
+                let key = Key {
+                    service,
+                    peer,
+                    name: name.into(),
+                    detail: if peer == Peer::Consumed { detail } else { "" }.into(),
+                    other,
+                    ..Key::default()
+                };
+                (key, 0, Tally::of_many(spans, 1, false, model::weight::ONE))
+            },
+        )
+    }
+
+    proptest! {
+        #[test]
+        fn the_edges_of_one_service_or_peer_are_those_of_the_map(
+            calls in prop::collection::vec(any_call(), 0..24),
+            name in select(vec!["a", "x"]),
+        ) {
+            let all = Table::from_iter(calls);
+            let service = (name == "a").then_some(name);
+            let narrowed = |peers| {
+                let plan = Plan { service: service.map(str::to_owned), peers, ..Plan::everything() };
+                all.regroup(|call| plan.selects(Breakdown::Calls, call.labels()).then(|| call.clone()))
+            };
+            let near = narrowed(Some(vec![name.to_owned()]));
+            let wanted = narrowed(peers_that_matter(&near, service, [name.to_owned()].into()));
+            let is_chosen = |edge: &Key| edge.services().any(|one| one.name() == name) || (service.is_none() && *edge.name == *name);
+            let chosen = |calls: &Table| calls.edges().regroup(|edge| is_chosen(edge).then(|| edge.clone()));
+            prop_assert_eq!(chosen(&wanted), chosen(&all));
+        }
+    }
+}
