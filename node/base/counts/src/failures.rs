@@ -53,12 +53,11 @@ impl FailedTrace<'_> {
         let failed_callees = self.failed_callees();
         let mut found = Vec::new();
         for at in (0..self.spans.len()).filter(|at| self.verdicts[*at].failure.is_some()) {
-            let call = self.verdicts[at].call;
-            let callee = call
-                .filter(|call| call.peer != Peer::Consumed)
-                .and_then(|call| call.other);
-            let producer = call.and_then(|call| call.other);
-            let other = callee.or(failed_callees[at]).or(producer);
+            let is_consumer = self.verdicts[at].call.is_some_and(|call| call.peer == Peer::Consumed);
+            let other = match is_consumer {
+                true => failed_callees[at].or(self.other_end(at)),
+                false => self.other_end(at).or(failed_callees[at]),
+            };
             let with_other = self.occurrence(at, &whole, other, operations[at]);
             let without_other = self.occurrence(at, &alone, other, operations[at]);
             if other.is_none() || with_other == without_other {
@@ -76,6 +75,12 @@ impl FailedTrace<'_> {
         found
     }
 
+    /// The callee or the producer of a span, unless that is its own service.
+    fn other_end(&self, at: usize) -> Option<u32> {
+        let other = self.verdicts[at].call?.other;
+        other.filter(|other| *other != self.spans[at].service)
+    }
+
     fn parent(&self, at: usize) -> Option<usize> {
         let parent = self.spans[at].parent;
         (parent != NO_PARENT).then(|| (parent - self.first) as usize)
@@ -88,7 +93,7 @@ impl FailedTrace<'_> {
 
     fn reading(&self, is_alone: bool) -> Reading {
         let outcome = |(at, verdict): (usize, &Verdict)| {
-            let has_failed = if is_alone {
+            let has_failed = if is_alone && self.other_end(at).is_some() {
                 verdict.has_own_failure()
             } else {
                 verdict.failure.is_some()
@@ -159,17 +164,19 @@ impl FailedTrace<'_> {
             return None;
         }
         let error = self.errors[described_by as usize];
+        let other_end = self.other_end(at);
+        let sees_other_end = other_end.is_none() || (!reading.is_alone && other_end == other);
         let call = verdict.call.map(|call| match call.peer {
             // A consumer is counted under the producer's name for its queue.
             Peer::Consumed => Call {
-                name: match call.detail != 0 && call.other == other && !reading.is_alone {
+                name: match call.detail != 0 && sees_other_end {
                     true => call.detail,
                     false => call.name,
                 },
                 detail: 0,
                 ..call
             },
-            _ if call.other.is_some() && !reading.is_alone => Call::default(),
+            _ if call.other.is_some() && sees_other_end => Call::default(),
             Peer::Unnamed => Call::default(),
             _ => call,
         });

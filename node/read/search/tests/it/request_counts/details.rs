@@ -11,7 +11,9 @@ use model::weight::ONE;
 use query::view::View;
 use shard::compaction::Rewrite;
 
-use super::{CLIENT, CONSUMER, Sent, classified, count, flushed, listed, plan, rewrite, server};
+use super::{
+    CLIENT, CONSUMER, Sent, classified, count, flushed, has_callees_on_both_sides, listed, plan, rewrite, server,
+};
 use crate::fixture::{Fixture, trace_id};
 
 fn detailed(plan: &Plan) -> Plan {
@@ -275,7 +277,7 @@ pub(super) async fn check(fixture: &Fixture, spans: &[Sent], plan: &Plan) {
     let (mut found, stats) = count(fixture, detailed(plan)).await;
     for counts in [&mut found, &mut expected] {
         let errors = &mut counts[Breakdown::Errors];
-        if has_view && !all.are_errors_exact_in_view() {
+        if has_view && (!all.are_errors_exact_in_view() || has_callees_on_both_sides(spans)) {
             *errors = errors.regroup(|key| key.subject.is_none().then(|| key.clone()));
         } else if all.has_consumer_between_services() {
             *errors = errors.regroup(|key| {
