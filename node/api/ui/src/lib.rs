@@ -117,6 +117,7 @@ files![
     "search/series.js",
     "search/slowest_spans.js",
     "service/pods.js",
+    "service/rollouts.js",
     "service/service.js",
     "service/statements.js",
     "start.js",
@@ -145,6 +146,7 @@ files![
     "trace/viewer.js",
     "usage/curves.js",
     "usage/usage.js",
+    "versions/compared.js",
     "versions/versions.js",
 ];
 

@@ -10,9 +10,10 @@ import { shortIds, unhealthyFirst } from '../page/core/requests.js';
 import { callOf, servicesIn } from '../page/map/calls.js';
 import { collapsed } from '../page/map/namespaces.js';
 import { forLongestTraces } from '../page/overview/screen_counts.js';
-import { releaseOf, rollouts } from '../page/service/pods.js';
+import { releaseOf, rolloutOf, rollouts, rolloutsIn } from '../page/service/rollouts.js';
 import { frameStarts } from '../page/endpoint/call_tree.js';
 import { serviceAt, vertexOf } from '../page/map/vertex.js';
+import { windowAround } from '../page/versions/compared.js';
 
 test('the environment narrows every filter, and its name stays a value', () => {
   const is = String.raw`(resource.deployment.environment.name = "a\"}" || resource.deployment.environment = "a\"}")`;
@@ -69,6 +70,17 @@ test('a rollout and a rollback are marked, but no pause and no rare canary', () 
   assert.equal(releaseOf({ pod: 'pay-5d8f7c9b6-x2k4q' }), '5d8f7c9b6');
 });
 
+test('the latest rollout is found, or that of a version or a pod-template hash', () => {
+  const rows = [
+    { release: '1.0', pod: 'pay-aaaaaaaa-x2k4q', counts: [30, 0, 0] },
+    { release: '1.1', pod: 'pay-bbbbbbbb-x2k4q', counts: [0, 30, 0] },
+    { release: '1.2', pod: 'pay-cccccccc-x2k4q', counts: [0, 0, 30] },
+  ];
+  const all = rolloutsIn({ rows, start: 600, step: 60 });
+  const startOf = (name) => rolloutOf(all, name)?.start;
+  assert.deepEqual([undefined, '1.1', 'bbbbbbbb', '1.0'].map(startOf), [720, 660, 660, undefined]);
+});
+
 test('the frames of a flame graph stand side by side below their parent', () => {
   const nodes = [[0, 10], [1, 6], [2, 2], [1, 3], [2, 1]].map(([depth, total_ms]) => ({ depth, groups: [{ total_ms }] }));
   assert.deepEqual(frameStarts(nodes, 0), [0, 0, 0, 6, 6]);
@@ -89,4 +101,10 @@ test('a busy window is scanned at its end, or where its failures subsided', () =
 test('the longest traces cover a busy window, but not a huge one or one under a view', () => {
   const selected = (count, hasView) => forLongestTraces({ counts: { all: { count } }, selected: Infinity }, hasView).selected;
   assert.deepEqual([selected(8e6, false), selected(8e9, false), selected(8e6, true)], [0, Infinity, Infinity]);
+});
+
+test('a comparison covers the baseline and the first hour of a rollout, as far as the node scans', () => {
+  const rollout = { start: 10_000, end: 10_060 };
+  assert.deepEqual(windowAround(rollout, 86_400).params, { start: 9100, end: 14_260 });
+  assert.deepEqual(windowAround(rollout, 600).params, { start: 9700, end: 10_300 });
 });

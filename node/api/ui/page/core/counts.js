@@ -4,7 +4,7 @@
 import { fetchJson, pause, rethrowAbort } from './api_client.js';
 import { maxOf } from './lists.js';
 import { stepOf } from './metrics.js';
-import { edges, read } from './url_state.js';
+import { edges, fixedWindow, read } from './url_state.js';
 
 /** @typedef {{ count: number, failed: number }} Share */
 /** @typedef {Share & Record<'p50' | 'p95' | 'p99' | 'p9999', number> & { counts: number[] }} Numbers Percentiles are in seconds. */
@@ -32,13 +32,12 @@ import { edges, read } from './url_state.js';
 /**
  * @param {'service' | 'operation' | 'pod' | 'call'} by
  * @param {Window} range
- * @param {{ steps?: number, service?: string, namespace?: string, operation?: string, q?: string, env?: string, rows?: 'false' }} [options]
- *   `steps`: the most; one by default
+ * @param {{ steps?: number, step?: number, service?: string, namespace?: string, operation?: string, q?: string, env?: string, rows?: 'false' }} [options]
+ *   `steps`: the most; one by default. `step`: their seconds instead
  * @returns {Promise<Counts>}
  */
-export function loadCounts(by, { params, seconds }, { steps, ...rest } = {}) {
-  const step = steps && `${Math.max(stepOf(seconds, steps), cellOf(seconds))}s`;
-  const loading = fetchJson('/api/counts', { by, ...rest, ...params, step });
+export function loadCounts(by, range, { steps, step = steps && stepFor(range, steps), ...rest } = {}) {
+  const loading = fetchJson('/api/counts', { by, ...rest, ...range.params, step: step && `${step}s` });
   if (by === 'service') latest = { loading, isOfAll: rest.service === undefined && !rest.q && !read().env, address: location.href };
   return loading;
 }
@@ -59,6 +58,9 @@ export async function headerCounts(range) {
 /** Steps of whole hours and three hours let the node read its rollups of hours and days. @param {number} seconds */
 const cellOf = (seconds) => (seconds >= 3 * 86400 ? 10800 : seconds > 1.5 * 86400 ? 3600 : 0);
 
+/** The seconds of at most this many steps. @param {Window} range @param {number} steps */
+export const stepFor = ({ seconds }, steps) => Math.max(stepOf(seconds, steps), cellOf(seconds));
+
 /**
  * The part of a window that a panel scans: its newest spans, or the same object if all are few enough.
  * @param {Window} window
@@ -73,18 +75,11 @@ export function quickPart(window, counts, points = []) {
   const last = endsOf(counts, points)[points.findLastIndex((point) => point >= least)] / 1000;
   const now = edges(window)[1] / 1000;
   // The counts of a long window are refreshed rarely, and the part must not grow with their age.
-  const newest = between(start + Math.max(0, now - counts.end), now);
-  const part = last < start && counts.step <= end - start ? between(last - (end - start), last) : newest;
+  const newest = fixedWindow(start + Math.max(0, now - counts.end), now);
+  const part = last < start && counts.step <= end - start ? fixedWindow(last - (end - start), last) : newest;
   const spared = window.seconds - part.seconds;
   return part.seconds > 0 && edges(part)[0] > edges(window)[0] && spared > (end - start) / 2 ? part : window;
 }
-
-/** @param {number} from @param {number} to @returns {Window} */
-const between = (from, to) => ({
-  params: { start: Math.floor(from), end: Math.ceil(to) },
-  seconds: Math.ceil(to) - Math.floor(from),
-  isLive: false,
-});
 
 /** A screen's scans would compete with its counts for the node, so they wait for them up to this time. */
 export const PATIENCE_MS = 1500;
@@ -123,7 +118,7 @@ export async function loadServices(window, { service, namespace }, mayFit) {
   const whole = await load(window);
   const { start, end, lack } = whole.counts;
   if (!mayFit || lack || firstIn(whole.counts) - start < FILLED_SECONDS) return whole;
-  const fit = await load(between(firstIn(whole.counts), end));
+  const fit = await load(fixedWindow(firstIn(whole.counts), end));
   // Its steps are finer, and may show more empty time.
-  return firstIn(fit.counts) > fit.counts.start ? load(between(firstIn(fit.counts), end)) : fit;
+  return firstIn(fit.counts) > fit.counts.start ? load(fixedWindow(firstIn(fit.counts), end)) : fit;
 }

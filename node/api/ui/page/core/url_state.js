@@ -182,6 +182,13 @@ export function windowOf(state, otherwise = '1h') {
   return { params: { since }, seconds: parseInt(since) * SECONDS[since.slice(-1)], isLive: true };
 }
 
+/** The window between two Unix seconds, rounded outwards. @param {number} from @param {number} to @returns {Window} */
+export const fixedWindow = (from, to) => ({
+  params: { start: Math.floor(from), end: Math.ceil(to) },
+  seconds: Math.ceil(to) - Math.floor(from),
+  isLive: false,
+});
+
 /**
  * The start and end of a window, in Unix milliseconds.
  * @param {Window} window

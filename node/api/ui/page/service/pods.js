@@ -10,19 +10,13 @@ import { endsOf, loadCounts, ratesOf, together } from '../core/counts.js';
 import { el } from '../core/dom.js';
 import { clock, count, inSeconds } from '../core/format.js';
 import { maxOf } from '../core/lists.js';
-import { totalOf } from '../core/metrics.js';
 import { inService, requestsOf, unhealthyFirst } from '../core/requests.js';
 import { equals, escapeRegex, literal, withFilter } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
+import { releaseOf, rollouts, sum } from './rollouts.js';
 
 const POD = ['resource.k8s.pod.name', 'resource.host.name', 'resource.service.instance.id'];
 const RELEASE = ['resource.service.version', 'resource.container.image.tag'];
-
-/** A release is new, or back, if at its later share it would have served this many requests while it served none. */
-const [NEW_MIN, BACK_MIN] = [5, 20];
-
-/** The version, else the hash of the pod's template. @param {Row} row */
-export const releaseOf = ({ pod, release }) => release || (/-([a-z\d]{8,10})-[a-z\d]{5}$/.exec(pod)?.[1] ?? '');
 
 /** @param {string[]} fields @param {string} value */
 const anyEquals = (fields, value) => `(${fields.map((field) => equals(field, value)).join(' || ')})`;
@@ -35,28 +29,6 @@ export function releaseIs(row) {
   if (row.release) return anyEquals(RELEASE, row.release);
   const pattern = literal(`.*-${escapeRegex(releaseOf(row))}-.*`);
   return `(${POD.map((field) => `${field} =~ ${pattern}`).join(' || ')})`;
-}
-
-/** @param {Row[]} rows */
-const sum = (rows) => (rows[0]?.counts ?? []).map((_, at) => rows.reduce((all, { counts }) => all + counts[at], 0));
-
-/**
- * The steps in which a release took over requests from another: rollouts and rollbacks. Pure.
- * @param {Row[]} rows
- */
-export function rollouts(rows) {
-  const all = sum(rows);
-  /** @param {number[]} points @param {number} from @param {number} to */
-  const between = (points, from, to) => totalOf({ points: points.slice(from, to) });
-  return Array.from(Map.groupBy(rows, releaseOf)).flatMap(([release, own]) => {
-    const points = sum(own);
-    const end = points.findLastIndex(Boolean) + 1;
-    const active = points.flatMap((point, at) => (point > 0 ? at : []));
-    return active.flatMap((at, index) => {
-      const expected = (between(all, (active[index - 1] ?? -1) + 1, at) * between(points, at, end)) / between(all, at, end);
-      return release && expected >= (index === 0 ? NEW_MIN : BACK_MIN) ? { release, at } : [];
-    });
-  });
 }
 
 /**

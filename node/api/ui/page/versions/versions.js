@@ -5,15 +5,16 @@ import { colourOf, serviceLabel } from '../components/colour.js';
 import { attempt, partialNotice } from '../components/error_view.js';
 import { indented } from '../components/virtual_list.js';
 import { fetchTrace } from '../core/api_client.js';
-import { fetchComparison, inMillis, outOf } from '../core/comparison.js';
+import { inMillis, outOf } from '../core/comparison.js';
 import { el, replace, table } from '../core/dom.js';
-import { count, counted, duration, percent, short } from '../core/format.js';
+import { clock, count, counted, duration, percent, short } from '../core/format.js';
 import { maxOf } from '../core/lists.js';
-import { allowed, rangeNote } from '../core/time_range.js';
+import { rangeNote } from '../core/time_range.js';
 import { go, href, read, windowOf } from '../core/url_state.js';
 import { toTrace } from '../trace/spans.js';
 import { toRows } from '../trace/tree.js';
 import { rowId } from '../trace/view_state.js';
+import { compareVersions } from './compared.js';
 
 const SIDES = /** @type {const} */ (['old', 'new']);
 /** Spans drawn of an example request. */
@@ -34,7 +35,7 @@ export function open(root, state, context) {
   context.title(`Versions of ${service}`);
   attempt(root, async () => {
     replace(root, el('p.absent', 'Comparing the versions…'));
-    const answer = await fetchComparison({ service, old: state.old, new: state.new, ...allowed(window).params });
+    const { answer, rollout, rollouts } = await compareVersions(state);
     const { result, findings, operations, minutes } = answer;
     const hasBoth = answer.old && answer.new;
     replace(
@@ -44,12 +45,12 @@ export function open(root, state, context) {
         el('h1', el('a', { href: href({ service }) }, serviceLabel(service))),
         el(`b.verdict.${{ fail: 'error', inconclusive: 'warning' }[result.verdict] ?? ''}`, result.verdict.toUpperCase()),
         hasBoth && el('span', `${answer.new} against ${answer.old}, after ${counted(minutes, 'minute')}`),
-        answer.versions.length > 1 && SIDES.map((side) => chooser(side, answer)),
+        answer.versions.length > 1 && [chooser('old', answer, []), chooser('new', answer, rollouts)],
       ),
       result.message !== findings[0]?.message && el('p', result.message),
       el(
         'p.soft.range',
-        rangeNote('Versions', window) || null,
+        rollout ? `Compared at the rollout of ${rollout.release}, ${clock(rollout.start * 1000)}. ` : rangeNote('Versions', window) || null,
         answer.sampled && 'A sample of the requests was compared. ',
         operations.length > 0 && !answer.together && 'The versions did not run side by side: an outage would look like the release.',
       ),
@@ -64,8 +65,9 @@ export function open(root, state, context) {
   });
 }
 
-/** @param {'old' | 'new'} side @param {Comparison} comparison */
-function chooser(side, { versions }) {
+/** @param {'old' | 'new'} side @param {Comparison} comparison @param {{ release: string }[]} rollouts Those of other times are offered too */
+function chooser(side, { versions }, rollouts) {
+  const others = new Set(rollouts.map(({ release }) => release).filter((release) => versions.every(({ name }) => name !== release)));
   /** @type {HTMLSelectElement} */
   const select = el(
     'select',
@@ -74,6 +76,7 @@ function chooser(side, { versions }) {
     versions.map(({ id, name, pods }) =>
       el('option', { value: id, selected: [id, name].includes(read()[side] ?? '') }, `${name}, ${counted(pods, 'pod')}`),
     ),
+    Array.from(others, (value) => el('option', { value }, value)),
   );
   return el('label', `${side} `, select);
 }

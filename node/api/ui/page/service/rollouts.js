@@ -1,0 +1,73 @@
+/** Finds in the counts by pod when a release took over requests from another. */
+
+/** @import { Counts, Row } from '../core/counts.js' */
+/** @import { Window } from '../core/url_state.js' */
+import { loadCounts, stepsIn } from '../core/counts.js';
+import { totalOf } from '../core/metrics.js';
+import { fixedWindow } from '../core/url_state.js';
+
+/** A release is new, or back, if at its later share it would have served this many requests while it served none. */
+const [NEW_MIN, BACK_MIN] = [5, 20];
+
+/** The version, else the hash of the pod's template. @param {Row} row */
+export const releaseOf = ({ pod, release }) => release || (/-([a-z\d]{8,10})-[a-z\d]{5}$/.exec(pod)?.[1] ?? '');
+
+/** @param {Row[]} rows */
+export const sum = (rows) => (rows[0]?.counts ?? []).map((_, at) => rows.reduce((all, { counts }) => all + counts[at], 0));
+
+/**
+ * The steps in which a release took over requests from another: rollouts and rollbacks. Pure.
+ * @param {Row[]} rows
+ */
+export function rollouts(rows) {
+  const all = sum(rows);
+  /** @param {number[]} points @param {number} from @param {number} to */
+  const between = (points, from, to) => totalOf({ points: points.slice(from, to) });
+  return Array.from(Map.groupBy(rows, releaseOf)).flatMap(([release, own]) => {
+    const points = sum(own);
+    const end = points.findLastIndex(Boolean) + 1;
+    const active = points.flatMap((point, at) => (point > 0 ? at : []));
+    return active.flatMap((at, index) => {
+      const expected = (between(all, (active[index - 1] ?? -1) + 1, at) * between(points, at, end)) / between(all, at, end);
+      return release && expected >= (index === 0 ? NEW_MIN : BACK_MIN) ? { release, at } : [];
+    });
+  });
+}
+
+/**
+ * @typedef {object} Rollout
+ * @property {string} release
+ * @property {string[]} pods
+ * @property {number} start Unix seconds of the step in which it began
+ * @property {number} end
+ */
+
+/** The latest first. Pure. @param {Counts} counts By pod @returns {Rollout[]} */
+export function rolloutsIn({ rows, start, step }) {
+  const all = rollouts(rows).map(({ release, at }) => ({
+    release,
+    pods: rows.filter((row) => releaseOf(row) === release).map(({ pod }) => pod),
+    start: start + at * step,
+    end: start + (at + 1) * step,
+  }));
+  return all.sort((a, b) => b.start - a.start);
+}
+
+/** The first of these with a version or a pod-template hash; without a name, the first of all. Pure. @param {Rollout[]} all @param {string} [name] */
+export const rolloutOf = (all, name) => all.find(({ release, pods }) => !name || release === name || pods.some((pod) => pod.includes(`-${name}-`)));
+
+/** A rollout shows only against the requests before it. */
+const LEAD_SECONDS = 3600;
+
+/**
+ * The rollouts of a window, and the latest of one release. A second query finds the minute of that one, since a long window has steps
+ * of hours.
+ * @param {string} service @param {Window} window @param {string} [name]
+ */
+export async function findRollout(service, window, name) {
+  const all = rolloutsIn(await loadCounts('pod', window, { service, steps: stepsIn(window) }));
+  const rough = rolloutOf(all, name);
+  if (!rough) return { all };
+  const byMinute = await loadCounts('pod', fixedWindow(rough.start - LEAD_SECONDS, rough.end), { service, step: 60 });
+  return { all, rollout: rolloutOf(rolloutsIn(byMinute), name) ?? rough };
+}
