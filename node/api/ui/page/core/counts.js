@@ -25,6 +25,7 @@ import { edges, fixedWindow, read } from './url_state.js';
  * @property {(Share & { service: string, namespace: string })[]} callers By call: the outgoing calls of each service
  * @property {{ service: string, queue: string }[]} linking By call: the consumers that have links
  * @property {string[]} environments
+ * @property {boolean} [fewSpans] The range has so few spans that any scan is cheap
  * @property {{ start: number, end: number }} [quickScan] The newest part of a range that has too many spans for a scan
  * @property {string} lack
  */

@@ -11,8 +11,7 @@ import { go, href, read, windowOf } from '../core/url_state.js';
 import { changesLine, loadFindings } from '../components/changes.js';
 import { queryInput } from '../components/query_input.js';
 import { colourOf } from '../components/colour.js';
-import { pause } from '../core/api_client.js';
-import { loadCounts, PATIENCE_MS } from '../core/counts.js';
+import { loadCounts } from '../core/counts.js';
 import { el, replace, set, svg } from '../core/dom.js';
 import { count, counted, duration, percent } from '../core/format.js';
 import { activeCauses } from '../core/incidents.js';
@@ -22,11 +21,12 @@ import { withProgress } from '../components/panel.js';
 import { pagedTable, refresh } from '../components/tables.js';
 import { ERRORS_BAD, inService, shortIds } from '../core/requests.js';
 import { allowed, rangeNote } from '../core/time_range.js';
-import { byHealth, callCells, callColumns, hasWait, loadCalls, servicesIn, vertexLabel } from './calls.js';
+import { byHealth, callCells, callColumns, callsIn, hasWait, servicesIn, vertexLabel } from './calls.js';
 import { attempt, partialNotice } from '../components/error_view.js';
 import { maxOf } from '../core/lists.js';
 import { withFilter } from '../core/traceql.js';
 import { isAt, partsOf, serviceAt, vertexOf } from './vertex.js';
+import { WaitScanner, withWaits } from './waits.js';
 
 const WINDOW = '15m';
 /** Only the unhealthy and the busiest calls are drawn; more lines cannot be told apart. A part of a large map fans out more. */
@@ -56,8 +56,9 @@ export function open(root, state, context) {
   const notes = el('div.soft');
   context.title('Map');
   const window = windowOf(state, WINDOW);
-  const firstCalls = Promise.withResolvers();
-  const changes = Promise.race([firstCalls.promise, pause(PATIENCE_MS)]).then(() => loadFindings(window, state.map ? filter : undefined));
+  const changes = loadFindings(window, state.map ? filter : undefined);
+  const only = state.map ? { q: filter } : {};
+  const scanner = new WaitScanner(only, draw);
   const whole = { map: state.map ?? '' };
   const names = el('datalist', { id: 'services' });
   /** @type {HTMLInputElement} */
@@ -69,7 +70,7 @@ export function open(root, state, context) {
   });
   const problems = el('div.problems');
   const list = pagedTable('calls', {}, ROWS, '');
-  const body = el('div.part', said, place, list.element);
+  const body = el('div.part', said, scanner.element, place, list.element);
   replace(root, el('div.tools', el('h1', 'Service map'), query.element, find, names), problems, changesLine(changes), notes, body);
 
   /** @type {Cause[]} */
@@ -90,7 +91,7 @@ export function open(root, state, context) {
 
   async function load() {
     // A filter needs a scan.
-    const [only, range] = state.map ? [{ q: filter }, allowed(window)] : [{}, window];
+    const range = state.map ? allowed(window) : window;
     /** @type {import('../core/counts.js').Row[]} */
     let served = [];
     /** @param {import('../core/requests.js').ServiceId[]} calling */
@@ -106,15 +107,11 @@ export function open(root, state, context) {
       nameServices([]);
       return lack;
     });
-    /** @type {Parameters<typeof loadCalls>[2]} */
-    const showCalls = (found, { rows }) => {
-      calls = found;
-      firstCalls.resolve(found);
-      nameServices(servicesIn(rows));
-    };
-    const others = Promise.allSettled([counting]).then(() => served);
-    const lacks = await Promise.all([counting, loadCalls(only, range, showCalls, others)]);
-    replace(notes, range !== window && rangeNote('Calls', window), partialNotice(...lacks.flat()));
+    const [servicesLack, byCall] = await Promise.all([counting, loadCounts('call', range, only)]);
+    calls = callsIn(byCall.rows, only.q ?? '{ }', served);
+    nameServices(servicesIn(byCall.rows));
+    replace(notes, range !== window && rangeNote('Calls', window), partialNotice(servicesLack, byCall.lack));
+    await scanner.update(range, byCall);
     isLoaded = true;
     draw();
   }
@@ -142,7 +139,7 @@ export function open(root, state, context) {
     const own = [...services.values()].filter(({ name }) => isInside(name));
     /** @param {Call[]} some */
     const ranked = (some) => byHealth(some, (call) => isOnWay(call, causes));
-    const wanted = ranked(calls.filter(({ from, to }) => isInside(from) || isInside(to)));
+    const wanted = ranked(withWaits(calls, scanner.waits).filter(({ from, to }) => isInside(from) || isInside(to)));
     const hasCards = chosen === undefined && (!isWhole || own.length > SERVICES_MAX);
     const namespaces = new Set(own.map((one) => one.namespace)).size;
     const lines =

@@ -15,8 +15,9 @@ import { perSecond } from '../core/format.js';
 import { shortIds } from '../core/requests.js';
 import { equals, escapeRegex, literal, serviceIs, withFilter } from '../core/traceql.js';
 import { between, go, href, windowOf } from '../core/url_state.js';
-import { byHealth, callCells, callColumns, callOf, hasWait, loadCalls, servicesIn, vertexLabel } from '../map/calls.js';
-import { toVertex } from '../map/vertex.js';
+import { byHealth, callCells, callColumns, callOf, hasWait, servicesIn, vertexLabel } from '../map/calls.js';
+import { serviceAt, toVertex } from '../map/vertex.js';
+import { scanWaits, withWaits } from '../map/waits.js';
 import { errorsPanel } from '../overview/error_groups.js';
 import { statementsPanel } from '../service/statements.js';
 
@@ -48,20 +49,20 @@ function callsTable(title, calls, side) {
   return { element: el('section', el('h2', title), element), draw };
 }
 
-/** The consumers of a queue. Their waits take a scan each, and come later. @param {Call[]} calls @param {Row[]} rows @param {Window} window */
-function consumersPanel(calls, rows, window) {
-  const { element, draw } = callsTable('Consumers', calls, 'to');
-  const services = [...new Set(rows.filter(({ type }) => type === 'consumes').map(({ service }) => service))].slice(0, ROWS);
+/** The consumers of a queue. Their waits take a scan each, and come later. @param {Call[]} counted @param {Counts} counts @param {Window} window */
+function consumersPanel(counted, counts, window) {
+  const { element, draw } = callsTable('Consumers', counted, 'to');
+  const services = [...new Set(counted.map(({ to }) => serviceAt(to).service))].slice(0, ROWS);
   const note = el('p.soft.range');
   return panel('', [element, note], async () => {
-    /** @param {Call[]} found */
-    function addWaits(found) {
-      for (const call of calls) Object.assign(call, found.filter(({ from, to }) => from === call.from && to === call.to).map(({ wait, isRecentWait }) => ({ wait, isRecentWait }))[0]);
-      draw(calls);
-    }
-    const lacks = await Promise.all(services.map((service) => loadCalls({ service }, window, addWaits)));
-    replace(note, calls.length > 0 && !calls.some(hasWait) && 'Wait times need the producer as the parent of the consumer, or a span link to it.');
-    return lacks.flat();
+    const scans = await Promise.all(services.map((service) => scanWaits({ service }, window, counts)));
+    if (scans.length === 0) return [];
+    const seconds = new Map(scans.flatMap((scan) => [...scan.seconds]));
+    const linked = scans.flatMap((scan) => scan.linked).filter(({ from }) => from === counted[0].from);
+    const calls = withWaits(counted, { ...scans[0], seconds, linked });
+    draw(calls);
+    replace(note, !calls.some(hasWait) && 'Wait times need the producer as the parent of the consumer, or a span link to it.');
+    return scans.flatMap(({ lacks }) => lacks);
   });
 }
 
@@ -95,7 +96,7 @@ export function open(root, state, context) {
     const calls = rows.map((row) => callOf(row, '{ }', idOf));
     const callers = callsTable(type === 'queue' ? 'Producers' : 'Callers', calls.filter(({ to }) => to === vertex), 'from');
     const { count, failed } = together(rows);
-    const consumers = type === 'queue' ? [consumersPanel(calls.filter(({ from }) => from === vertex), rows, whole)] : [];
+    const consumers = type === 'queue' ? [consumersPanel(calls.filter(({ from }) => from === vertex), counts, whole)] : [];
     const scans = [
       ...(rows[0].type === 'database' ? [statementsPanel(q, async () => ({ whole, counts, selected: count }))] : []),
       errorsPanel('Errors', q, '', async () => ({ whole, counts, selected: failed })),

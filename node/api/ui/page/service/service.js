@@ -9,12 +9,12 @@ import { loadCounts, together, stepsIn } from '../core/counts.js';
 import { el, set } from '../core/dom.js';
 import { callsOf, inService, requestsOf } from '../core/requests.js';
 import { edges, href, windowOf } from '../core/url_state.js';
-import { neighboursPanel } from '../map/calls.js';
 import { requestCharts } from '../overview/charts.js';
 import { errorsPanel, ORIGIN_IN_SERVICE } from '../overview/error_groups.js';
 import { LiveScreen } from '../overview/live_screen.js';
 import { requestsTable } from '../overview/requests_table.js';
 import { listItems, slowestSpans } from '../overview/trace_lists.js';
+import { neighboursPanel } from './neighbours.js';
 import { podsPanel } from './pods.js';
 import { statementsPanel } from './statements.js';
 
