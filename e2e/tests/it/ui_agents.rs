@@ -71,9 +71,8 @@ async fn expect_texts(browser: &Browser, selector: &str, texts: &[&str]) {
 async fn runs_read_as_a_chat_and_add_up_by_model_and_user() {
     let settings = json!({"limits": {"defaults": {"prices": [{"model": "lar*", "input": 2.0, "output": 10.0}]}}});
     let (node, browser, _fixture) = open_node("ui::agents", settings, Options::default()).await;
-    browser.open(&node.http_url()).await.unwrap();
-    browser.text("No spans yet").await.unwrap();
-    expect_texts(&browser, "nav a[hidden]", &["Agents"]).await;
+    browser.open(&format!("{}/?agents", node.http_url())).await.unwrap();
+    browser.text("No span is a model call").await.unwrap();
 
     send(&node, "support", conversation()).await;
     let address = format!("{}/?trace={}", node.http_url(), hex(&TRACE));

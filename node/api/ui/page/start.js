@@ -7,9 +7,8 @@
 
 import { between, edges, go, href, LEAD_SECONDS, parse, read, windowOf } from './core/url_state.js';
 import { endRequests } from './core/api_client.js';
-import { acceptedReader, loadSettings, settings } from './core/settings.js';
-import { allowed, searchWindow, SUMMARY_STEP } from './core/time_range.js';
-import { queryMetrics, totalOf } from './core/metrics.js';
+import { loadSettings, settings } from './core/settings.js';
+import { searchWindow } from './core/time_range.js';
 import { loadThinning } from './core/thinning.js';
 import { finishSignIn, takeTokenFromUrl } from './core/sign_in.js';
 import { claimsOf, sessionToken, shareToken, signOut } from './core/token.js';
@@ -21,7 +20,6 @@ import { el, hasModifier, replace, set, table } from './core/dom.js';
 import { clock, iso, isUtc, store, stored, zoneName } from './core/format.js';
 import { errorView } from './components/error_view.js';
 import { idIn, queryOf, seeksWords } from './core/traceql.js';
-import { MODEL_CALLS } from './agents/model_calls.js';
 
 /** @import { State } from './core/url_state.js' */
 
@@ -65,8 +63,6 @@ const MODULES = {
 const WINDOWS = { '15m': '15 min', '1h': '1 h', '6h': '6 h', '24h': '24 h', '7d': '7 days', '14d': '14 days', '30d': '30 days' };
 /** Longer or fixed windows wait for the tenant's range limits and thinned time. */
 const SHORT_WINDOW_SECONDS = 3600;
-/** A window without model calls is searched for them at most this often. */
-const AGENTS_PROBE_MS = 60_000;
 /** Late enough not to compete with the first screen of a large store. */
 const PRELOAD_AFTER_MS = 8000;
 
@@ -210,27 +206,7 @@ async function showView() {
   const names = view.map(({ grant }) => grant.replace(/.*[/:]/, ''));
   replace(set(byId('view'), { hidden: view.length === 0, onclick }), `View: ${names.join(', ')}`);
   for (const link of document.querySelectorAll('[data-screen=usage], [data-screen=status]')) link.toggleAttribute('hidden', view.length > 0);
-  showAgentsLink(environments.load());
-}
-
-/** Readers who have model calls. @type {Set<string | undefined>} */
-const withAgents = new Set();
-/** The reader, window and minute of the last search for model calls. */
-let probed = '';
-
-/** Shows the link to the screen of agents once the summaries of a window have a model call. A failure is ignored, and the next screen asks again. @param {Promise<void>} counting */
-async function showAgentsLink(counting) {
-  const show = () => document.querySelector('[data-screen=agents]')?.toggleAttribute('hidden', !withAgents.has(acceptedReader()));
-  show();
-  await counting;
-  const reader = acceptedReader();
-  const { params } = allowed(windowOf(read()));
-  const probe = JSON.stringify([reader, params, Math.floor(Date.now() / AGENTS_PROBE_MS)]);
-  if (!reader || withAgents.has(reader) || probe === probed) return;
-  const answer = await queryMetrics(`${MODEL_CALLS} | count_over_time()`, params, SUMMARY_STEP).catch(() => undefined);
-  if (answer) probed = probe;
-  if (answer?.series.some(totalOf)) withAgents.add(reader);
-  show();
+  environments.load();
 }
 
 function chooseWindow() {

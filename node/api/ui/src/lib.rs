@@ -158,16 +158,13 @@ const DOCUMENT: &str = include_str!("../page/index.html");
 const BLOCKING_SCRIPT: &str = "theme.js";
 
 /// The modules of home, the map and a service's page, by the start of their paths. `start.js` preloads the other half later.
-const FIRST_MODULES: [&str; 10] = [
+const FIRST_MODULES: [&str; 7] = [
     "start.js",
     "core/",
     "components/",
     "overview/",
     "map/",
     "service/",
-    "agents/conventions.js",
-    "agents/model_calls.js",
-    "trace/attribute_value.js",
     "trace/spans.js",
 ];
 

@@ -39,7 +39,7 @@ import { edges, fixedWindow, read } from './url_state.js';
  */
 export function loadCounts(by, range, { steps, step = steps && stepFor(range, steps), ...rest } = {}) {
   const loading = fetchJson('/api/counts', { by, ...rest, ...range.params, step: step && `${step}s` });
-  if (by === 'service') latest = { loading, isOfAll: rest.service === undefined && !rest.q && !read().env, address: location.href };
+  if (by === 'service' && !rest.rows) latest = { loading, isOfAll: rest.service === undefined && !rest.q && !read().env, address: location.href };
   return loading;
 }
 
@@ -53,7 +53,7 @@ export async function headerCounts(range) {
   await pause(OPENING_MS);
   const own = latest?.address === location.href ? latest : undefined;
   const counts = await own?.loading.catch(rethrowAbort);
-  return (own?.isOfAll && counts) || loadCounts('service', range, { env: '' });
+  return (own?.isOfAll && counts) || loadCounts('service', range, { env: '', rows: 'false' });
 }
 
 /** Steps of whole hours and three hours let the node read its rollups of hours and days. @param {number} seconds */

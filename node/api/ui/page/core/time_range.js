@@ -12,7 +12,7 @@ import { edges, windowOf } from './url_state.js';
 const PROBE_SECONDS = 300;
 const FIT_STEP_SECONDS = 2;
 /** Long ranges are answered in multiples of five minutes. */
-export const SUMMARY_STEP = 300;
+const SUMMARY_STEP = 300;
 
 /**
  * The newest part of a window that the node scans for this kind of query; the same object if all of it is allowed.
