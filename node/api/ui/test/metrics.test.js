@@ -7,7 +7,6 @@ import './browser.js';
 import { FAILURE } from '../page/core/requests.js';
 import { labelIs, splitSymptom } from '../page/core/traceql.js';
 import { merged } from '../page/map/calls.js';
-import { ORIGIN_IN_TRACE } from '../page/overview/error_groups.js';
 import { proposedAttributes } from '../page/search/breakdown.js';
 import { finished, measured, stepOf } from '../page/core/metrics.js';
 import { roundValues, timeTicks } from '../page/components/ticks.js';
@@ -47,11 +46,12 @@ test('the calls between two vertices are one edge', () => {
   ]);
 });
 
-test('the labels of an error group make a valid query, whose symptom is the error', () => {
-  const q = `{ ${labelIs('resource.service.name')} && ${FAILURE} && ${ORIGIN_IN_TRACE} && ${labelIs('span:error')} }`;
+test('the symptom in the filter of an error group is the error', () => {
+  const origin = 'span:errorOrigin = "trace"';
+  const q = `{ ${labelIs('resource.service.name')} && ${FAILURE} && ${origin} && ${labelIs('span:error')} }`;
   assert.deepEqual(splitSymptom(q), {
     population: '{ !(resource.service.name != nil) }',
-    symptom: `${FAILURE} && ${ORIGIN_IN_TRACE} && span:error = nil`,
+    symptom: `${FAILURE} && ${origin} && span:error = nil`,
   });
 });
 

@@ -2,17 +2,20 @@
 
 import assert from 'node:assert/strict';
 import test from 'node:test';
+import { isDeepStrictEqual } from 'node:util';
 
 import './browser.js';
-import { endsOf, quickPart, ratesOf } from '../page/core/counts.js';
+import { countedTime, endsOf, ratesOf } from '../page/core/counts.js';
 import { inEnvironment } from '../page/core/environment.js';
 import { shortIds, unhealthyFirst } from '../page/core/requests.js';
 import { callOf, servicesIn } from '../page/map/calls.js';
 import { collapsed } from '../page/map/namespaces.js';
-import { forLongestTraces } from '../page/overview/screen_counts.js';
+import { scannedPart, withWaits } from '../page/map/waits.js';
+import { aligned } from '../page/overview/last_week.js';
+import { peersAt } from '../page/peer/peer.js';
 import { releaseOf, rolloutOf, rollouts, rolloutsIn } from '../page/service/rollouts.js';
 import { frameStarts } from '../page/endpoint/call_tree.js';
-import { serviceAt, vertexOf } from '../page/map/vertex.js';
+import { partsOf, serviceAt, vertexOf } from '../page/map/vertex.js';
 import { windowAround } from '../page/versions/compared.js';
 
 test('the environment narrows every filter, and its name stays a value', () => {
@@ -86,21 +89,48 @@ test('the frames of a flame graph stand side by side below their parent', () => 
   assert.deepEqual(frameStarts(nodes, 0), [0, 0, 0, 6, 6]);
 });
 
-test('a busy window is scanned at its end, or where its failures subsided', () => {
-  const window = { params: { start: 600, end: 1200 }, seconds: 600, isLive: false };
-  /** @param {number} start @param {number[]} [points] */
-  const partOf = (start, points) =>
-    quickPart(window, /** @type {any} */ ({ start: 600, end: 1200, step: 120, quickScan: { start, end: 1200 } }), points).params;
-  assert.deepEqual(partOf(1080), { start: 1080, end: 1200 });
-  assert.deepEqual(partOf(1080, [3, 9, 5, 4, 3]), { start: 1080, end: 1200 });
-  assert.deepEqual(partOf(1080, [0, 90, 40, 4, 3]), { start: 840, end: 960 });
-  assert.equal(partOf(610), window.params);
-  assert.equal(quickPart(window, undefined), window);
+test('waits are scanned in the part that the node proposes, and in a day at most', () => {
+  const window = { params: { start: 0, end: 200_000 }, seconds: 200_000, isLive: false };
+  assert.deepEqual(scannedPart(window, { quickScan: { start: 199_000, end: 200_000 } }).params, { start: 199_000, end: 200_000 });
+  assert.deepEqual(scannedPart(window, {}).params, { start: 113_600, end: 200_000 });
 });
 
-test('the longest traces cover a busy window, but not a huge one or one under a view', () => {
-  const selected = (count, hasView) => forLongestTraces({ counts: { all: { count } }, selected: Infinity }, hasView).selected;
-  assert.deepEqual([selected(8e6, false), selected(8e9, false), selected(8e6, true)], [0, Infinity, Infinity]);
+test('a scan adds waits to the counted calls, and the calls that only links show', () => {
+  const call = (from, to, calls) => ({ from, to, calls, errors: 0, p95: 1 });
+  const waits = { seconds: new Map([['jobs\tqueue\nmail', 4]]), linked: [{ ...call('mail', 'audit', 1), wait: 2e9 }], isPart: false };
+  const calls = withWaits([call('jobs\tqueue', 'mail', 3), call('web', 'jobs\tqueue', 2)], waits);
+  assert.deepEqual(calls.map(({ to, wait }) => `${to} ${wait}`), ['mail 4000000000', 'jobs\tqueue NaN', 'audit 2000000000']);
+});
+
+test('only the steps of a zoomed window may make the node scan', () => {
+  const window = { params: { since: '15m' } };
+  assert.deepEqual([undefined, 3600, 30, 15].map((step) => countedTime(window, step).prefer), ['summaries', 'summaries', 'summaries', undefined]);
+});
+
+test('last week fits the steps of the present, also if its own are longer', () => {
+  const week = 7 * 86_400;
+  const now = { start: week + 60, end: week + 290, step: 60 };
+  assert.deepEqual(aligned(now, { start: 60, end: 300, step: 60 }, [1, 1, 0, 1], [5, 6, null, 8]), [5, 6, undefined, 8]);
+  assert.deepEqual(aligned(now, { start: 0, end: 360, step: 120 }, [1, 1, 1], [5, 6, 7]), [5, 6, 6, 7]);
+});
+
+test('last week has no line before its first request', () => {
+  const earlier = { start: 0, end: 240, step: 60 };
+  const now = { start: 7 * 86_400, end: 7 * 86_400 + 240, step: 60 };
+  assert.deepEqual(aligned(now, earlier, [0, 2, 0, 2], [0, 2, 0, 2]), [undefined, 2, 0, 2]);
+});
+
+test('the address of each kind of peer leads back to its counts', () => {
+  for (const only of [
+    { type: 'database', peer: 'shop', system: 'mysql' },
+    { type: 'database', peer: '', system: 'mysql' },
+    { type: 'database', peer: 'shop', system: '' },
+    { type: 'host', peer: 'rates.example' },
+    { type: 'queue', peer: 'jobs' },
+  ]) {
+    const [peer, type] = partsOf(callOf({ service: 'web', ...only, type: only.type.replace('queue', 'produces') }, '{ }').to);
+    assert.ok(peersAt(peer, type).some((candidate) => isDeepStrictEqual(candidate, only)), JSON.stringify(only));
+  }
 });
 
 test('a comparison covers the baseline and the first hour of a rollout, as far as the node scans', () => {

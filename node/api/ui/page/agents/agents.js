@@ -109,7 +109,7 @@ export function open(root, state, context) {
     const columns = ['Calls', 'Failed', 'p50', 'p95', ...(isTools ? [] : ['Input', 'Cached', 'Output', 'Cost'])];
     const heads = { [title]: '', ...Object.fromEntries(columns.map((name) => [name, 'number'])) };
     const { element, show } = pagedTable(`by-${title.toLowerCase()}`, heads, ROWS, '');
-    await show(
+    show(
       groups.map(({ name, calls, tokens, cost, unpriced }) => () => {
         const value = calls[0].labels[field] ?? 'nil';
         const q = withFilter(spans, labelIs(field, value));

@@ -8,13 +8,9 @@ import { failedOf, total } from '../core/metrics.js';
 import { ERRORS_BAD, FAILURE } from '../core/requests.js';
 import { FAILED, withFilter } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
-import { attempt } from './error_view.js';
-
-/** A browser has six connections to a node, and the rows need one for the query that they share. */
-const DETAILS_AT_ONCE = 5;
 
 /** A share of failures, as a link to them. Only an unhealthy one is red. @param {number} share @param {string} q */
-export const shareLink = (share, q) =>
+const shareLink = (share, q) =>
   share > 0 ? el(share >= ERRORS_BAD ? 'a.error' : 'a', { href: href({ q }) }, percent(Math.min(1, share))) : share === 0 ? percent(0) : '–';
 
 /** The share of spans with the status error. @param {Series[]} series By status @param {string} filter */
@@ -22,8 +18,6 @@ export const failedShare = (series, filter) => shareLink(total(failedOf(series))
 
 /** @param {import('../core/counts.js').Share | null | undefined} share @param {string} filter */
 export const failures = (share, filter) => shareLink(share ? share.failed / share.count : NaN, withFilter(filter, FAILURE));
-
-/** @typedef {(later: (load: () => Promise<void>) => void) => Child[]} Row `later` takes a query that completes its cells. */
 
 /**
  * A table that shows its first rows, and three times as many per click. Rows are built only if shown.
@@ -36,36 +30,25 @@ export const failures = (share, filter) => shareLink(share ? share.failed / shar
 export function pagedTable(name, heads, limit, empty, decorate = (plain) => plain) {
   const element = el('div');
   /**
-   * @param {Row[]} rows
+   * @param {(() => Child[])[]} rows
    * @param {typeof heads} [columns]
    */
-  async function show(rows, columns = heads) {
-    /** @type {Parameters<Parameters<Row>[0]>[0][]} */
-    const details = [];
+  function show(rows, columns = heads) {
     // One more row takes no more space than the button.
-    const cells = (rows.length > limit + 1 ? rows.slice(0, limit) : rows).map((row) => row((load) => details.push(load)));
+    const cells = (rows.length > limit + 1 ? rows.slice(0, limit) : rows).map((row) => row());
     const more = (/** @type {number} */ wanted) => () => {
       limit = wanted;
-      attempt(element, () => show(rows, columns));
+      show(rows, columns);
     };
     const buttons = [
       rows.length > 3 * limit && button('Show more', more(3 * limit), { class: 'link' }),
       button(`Show all ${rows.length}`, more(Infinity), { class: 'link' }),
     ];
-    const draw = () =>
-      refresh(
-        element,
-        rows.length > 0 ? decorate(table(name, columns, cells)) : el('p.soft', empty),
-        rows.length > cells.length && el('p.links', buttons),
-      );
-    // Rows that are on screen stay until the new ones are complete.
-    const isEarly = details.length === 0 || cells.length !== element.querySelectorAll('tbody tr').length;
-    if (isEarly) draw();
-    const loading = Array.from({ length: DETAILS_AT_ONCE }, async () => {
-      while (details.length > 0) await details.shift()?.();
-    });
-    await Promise.all(loading);
-    if (!isEarly) draw();
+    refresh(
+      element,
+      rows.length > 0 ? decorate(table(name, columns, cells)) : el('p.soft', empty),
+      rows.length > cells.length && el('p.links', buttons),
+    );
   }
   return { element, show };
 }

@@ -22,7 +22,8 @@ export const hasRoot = (service) => !!service && service !== ROOTLESS;
 /** Total attempts of a request while the node is busy. */
 const TRIES_MAX = 4;
 
-/** The routes whose answers the environment narrows. */
+/** The routes that take the environment as a parameter, and those whose query it narrows. */
+const COUNTS = /^\/api\/(counts|errors)/;
 const QUERIES = /^\/api\/(search|metrics|changes|compare|calltree|instrumentation)/;
 
 /** The only route whose answers have users' integers as JSON numbers. The others send them as strings. */
@@ -72,7 +73,7 @@ export async function fetchJson(path, params = {}, body) {
   const given = JSON.parse(JSON.stringify(params));
   const { tenant, env } = read();
   if (env && hasEnvironment(read())) {
-    if (path === '/api/counts' || (path === '/api/compare' && !given.q)) given.env ??= env;
+    if (COUNTS.test(path) || (path === '/api/compare' && !given.q)) given.env ??= env;
     else if (QUERIES.test(path)) given.q = inEnvironment(given.q ?? '{ }', env);
   }
   const token = sessionToken();

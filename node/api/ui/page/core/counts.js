@@ -2,10 +2,10 @@
 
 /** @import { Window } from './url_state.js' */
 import { fetchJson, pause, rethrowAbort } from './api_client.js';
-import { maxOf } from './lists.js';
 import { stepOf } from './metrics.js';
-import { edges, fixedWindow, read } from './url_state.js';
+import { fixedWindow, read } from './url_state.js';
 
+/** @typedef {{ start: number, end: number, step: number }} Steps */
 /** @typedef {{ count: number, failed: number }} Share */
 /** @typedef {Share & Record<'p50' | 'p95' | 'p99' | 'p9999', number> & { counts: number[] }} Numbers Percentiles are in seconds. */
 /** @typedef {Numbers & { failures: number[] } & Record<'p50s' | 'p95s' | 'p99s', (number | null)[]>} Curves */
@@ -20,7 +20,7 @@ import { edges, fixedWindow, read } from './url_state.js';
  * @property {number} end
  * @property {number} step
  * @property {Row[]} rows The busiest first
- * @property {Curves | null} all By service: all requests together
+ * @property {Curves | null} all By service, of one operation or of one peer: all rows together
  * @property {Curves & { filter: string } | null} roots By service: those that no other request has caused
  * @property {(Share & { service: string, namespace: string })[]} callers By call: the outgoing calls of each service
  * @property {{ service: string, queue: string }[]} linking By call: the consumers that have links
@@ -30,18 +30,30 @@ import { edges, fixedWindow, read } from './url_state.js';
  * @property {string} lack
  */
 
+/** @typedef {Partial<Record<'service' | 'namespace' | 'operation' | 'peer' | 'type' | 'system', string>>} Only Narrows counts or errors */
+
 /**
  * @param {'service' | 'operation' | 'pod' | 'call'} by
  * @param {Window} range
- * @param {{ steps?: number, step?: number, service?: string, namespace?: string, operation?: string, q?: string, env?: string, rows?: 'false' }} [options]
+ * @param {Only & { steps?: number, step?: number, q?: string, env?: string, rows?: 'false' }} [options]
  *   `steps`: the most; one by default. `step`: their seconds instead
  * @returns {Promise<Counts>}
  */
 export function loadCounts(by, range, { steps, step = steps && stepFor(range, steps), ...rest } = {}) {
-  const loading = fetchJson('/api/counts', { by, ...rest, ...range.params, step: step && `${step}s` });
+  const loading = fetchJson('/api/counts', { by, ...rest, ...countedTime(range, step) });
   if (by === 'service' && !rest.rows) latest = { loading, isOfAll: rest.service === undefined && !rest.q && !read().env, address: location.href };
   return loading;
 }
+
+/** Stored counts have steps of a minute. Only a window that is zoomed in to shorter steps than this is worth a scan. */
+const SCANNED_STEP_SECONDS = 30;
+
+/** The parameters for the time of counts or errors. Pure. @param {Window} range @param {number} [step] Seconds */
+export const countedTime = ({ params }, step) => ({
+  ...params,
+  step: step && `${step}s`,
+  prefer: step && step < SCANNED_STEP_SECONDS ? undefined : 'summaries',
+});
 
 /** @type {{ loading: Promise<Counts>, isOfAll: boolean, address: string } | undefined} */
 let latest;
@@ -62,36 +74,20 @@ const cellOf = (seconds) => (seconds >= 3 * 86400 ? 10800 : seconds > 1.5 * 8640
 /** The seconds of at most this many steps. @param {Window} range @param {number} steps */
 export const stepFor = ({ seconds }, steps) => Math.max(stepOf(seconds, steps), cellOf(seconds));
 
-/**
- * The part of a window that a panel scans: its newest spans, or the same object if all are few enough.
- * @param {Window} window
- * @param {Counts | undefined} counts
- * @param {number[]} [points] By step. If they have fallen below a quarter of their peak, the part lies where they last had that.
- * @returns {Window}
- */
-export function quickPart(window, counts, points = []) {
-  if (!counts?.quickScan) return window;
-  const { start, end } = counts.quickScan;
-  const least = maxOf(points) / 4;
-  const last = endsOf(counts, points)[points.findLastIndex((point) => point >= least)] / 1000;
-  const now = edges(window)[1] / 1000;
-  // The counts of a long window are refreshed rarely, and the part must not grow with their age.
-  const newest = fixedWindow(start + Math.max(0, now - counts.end), now);
-  const part = last < start && counts.step <= end - start ? fixedWindow(last - (end - start), last) : newest;
-  const spared = window.seconds - part.seconds;
-  return part.seconds > 0 && edges(part)[0] > edges(window)[0] && spared > (end - start) / 2 ? part : window;
-}
-
-/** A screen's scans would compete with its counts for the node, so they wait for them up to this time. */
-export const PATIENCE_MS = 1500;
-
 /** The steps of a chart. Fewer keep a short window from being mostly noise. @param {Window} range */
 export const stepsIn = ({ seconds }) => (seconds < 3600 ? 40 : seconds < 15 * 86400 ? 72 : 180);
 
-/** The ends of the steps, in Unix milliseconds. @param {Counts} counts @param {unknown[]} points */
+/**
+ * The steps of a curve in a table. The node counts whole steps, so those of the charts give the same range. From a day on, hours are
+ * cheaper to read.
+ * @param {Window} range
+ */
+export const rowStepsIn = (range) => (range.seconds < 86_400 ? stepsIn(range) : 30);
+
+/** The ends of the steps, in Unix milliseconds. @param {Steps} counts @param {unknown[]} points */
 export const endsOf = ({ start, end, step }, points) => points.map((_, at) => Math.min(end, start + (at + 1) * step) * 1000);
 
-/** Counts per second. A shorter last step includes the one before, since a few seconds tell no rate. @param {Counts} counts @param {number[]} points */
+/** Counts per second. A shorter last step includes the one before, since a few seconds tell no rate. @param {Steps} counts @param {number[]} points */
 export const ratesOf = ({ start, end, step }, points) =>
   points.map((count, at) => {
     const seconds = Math.min(step, end - start - at * step);

@@ -76,9 +76,6 @@ export const operationOf = keyOf('resource.service.name', 'name');
 /** @param {Series[]} series @param {Key} key */
 export const valuesBy = (series, key) => new Map(series.map((one) => [key(one), one.value ?? 0]));
 
-/** Whether an answer is partial because of `metrics_series_max`. @param {string[]} codes */
-export const hasTooManySeries = (codes) => codes.includes('series');
-
 /** The sum of instant values. @param {Series[]} series */
 export const total = (series) => series.reduce((sum, { value = 0 }) => sum + value, 0);
 

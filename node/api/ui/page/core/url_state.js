@@ -4,7 +4,7 @@
  */
 
 /**
- * One optional field per URL parameter; `map`, `incidents`, `agents`, `status` and `usage` may be empty.
+ * One optional field per URL parameter; `map`, `errors`, `incidents`, `agents`, `status` and `usage` may be empty.
  * @typedef {object} State
  * @property {string} [since] Window until now: `15m`, `1h`
  * @property {string} [start] Window from, in Unix seconds
@@ -16,6 +16,10 @@
  * @property {string} [endpoint] The page of this operation of `service`
  * @property {string} [peer] The page of a database, queue or external host
  * @property {string} [type] That of `peer`: `queue`, `outside`, or a database's system
+ * @property {string} [overlay] `week`: the charts also show the same window of last week
+ * @property {string} [errors] The list of error groups, of all services or of `service`
+ * @property {string} [only] The status of the listed error groups
+ * @property {string} [error] The id of an error group. `service` makes it quicker to find
  * @property {string} [instrumentation]
  * @property {string} [incidents]
  * @property {string} [incident] The id of a record
@@ -25,7 +29,7 @@
  * @property {string} [uuid] The id was typed as a UUID, so it is also looked up as a value
  * @property {string} [file] The dropped file; a trace id selects one of its traces
  * @property {string} [span] Selected span
- * @property {string} [find] Text to find in the trace
+ * @property {string} [find] Text to find in the trace, or among the error groups
  * @property {string} [view] `chat`, `flame`, `events`, `statistics` or `linked`
  * @property {string} [from] Zoom, nanoseconds since the trace's start
  * @property {string} [to]
@@ -56,6 +60,8 @@ const FIELDS = [
   'span',
   'q',
   'map',
+  'errors',
+  'error',
   'incidents',
   'incident',
   'agents',
@@ -71,6 +77,8 @@ const FIELDS = [
   'versions',
   'old',
   'new',
+  'only',
+  'overlay',
   'list',
   'sort',
   'panel',

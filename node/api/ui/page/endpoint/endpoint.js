@@ -1,21 +1,20 @@
-/** An endpoint's page: its numbers and charts, the call tree that explains its latency, and its errors. */
+/** An endpoint's page: its numbers and charts, the call tree that explains its latency, its errors, and traces. */
 
 /** @import { CallTree } from './call_tree.js' */
 import { serviceLabel } from '../components/colour.js';
-import { attempt, partialNotice } from '../components/error_view.js';
 import { panel } from '../components/panel.js';
 import { refresh } from '../components/tables.js';
 import { fetchJson } from '../core/api_client.js';
 import { loadCounts, stepsIn, together } from '../core/counts.js';
-import { button, el, replace } from '../core/dom.js';
+import { button, el } from '../core/dom.js';
 import { counted } from '../core/format.js';
 import { inService, operationIs, requestsOf } from '../core/requests.js';
 import { allowed, rangeNote } from '../core/time_range.js';
 import { withFilter } from '../core/traceql.js';
 import { go, href, read, windowOf } from '../core/url_state.js';
-import { requestCharts } from '../overview/charts.js';
+import { chartsPanel } from '../overview/charts.js';
 import { errorsPanel } from '../overview/error_groups.js';
-import { ScreenCounts } from '../overview/screen_counts.js';
+import { LiveScreen } from '../overview/live_screen.js';
 import { callTreeView } from './call_tree.js';
 
 /** The views of a tree: each release is compared with the one before it. @param {CallTree} tree */
@@ -39,48 +38,46 @@ function breakdownView(tree) {
 export function open(root, state, context) {
   const { service = '', namespace, endpoint = '' } = state;
   const id = { service, namespace };
-  const whole = windowOf(state);
+  const only = { ...id, operation: endpoint };
   const spans = withFilter(`{ ${inService(id)} }`, operationIs(endpoint));
-  const breakdown = el('div.latency', el('p.soft', 'Merging requests…'));
-  /** @type {CallTree | undefined} */
-  let tree;
-  const update = () => tree && refresh(breakdown, breakdownView(tree));
+  const screen = new LiveScreen(root, state, context, spans);
   context.title(`${service} ${endpoint}`);
 
-  attempt(root, async () => {
+  const links = el('span.links');
+  const head = el('div.trace-head', el('h1', el('a', { href: href(id) }, serviceLabel(service, namespace)), ` ${endpoint}`), links);
+  const charts = chartsPanel('operation', only, async () => {
     // Rates are of the same range as on the service's page.
-    const ofService = new ScreenCounts(state);
-    if (ofService.mayFit) await ofService.load();
-    const range = await ofService.range();
-    const counts = await loadCounts('operation', range, { ...id, operation: endpoint, steps: stepsIn(range) });
-    const { rows } = counts;
-    const { count, failed } = together(rows);
-    const q = requestsOf(spans, rows[0]);
-    const head = el(
-      'div.trace-head',
-      el('h1', el('a', { href: href(id) }, serviceLabel(service, namespace)), ` ${endpoint}`),
-      el('a.count', { href: href({ q }) }, counted(count, 'request')),
+    if (screen.counts.mayFit) await screen.counts.load();
+    const range = await screen.counts.range();
+    const counts = await loadCounts('operation', range, { ...only, steps: stepsIn(range) });
+    const q = requestsOf(spans, counts.rows[0]);
+    refresh(
+      links,
+      el('a.count', { href: href({ q }) }, counted(together(counts.rows).count, 'request')),
       el('a', { href: href({ q, sort: 'took' }) }, 'Slowest requests'),
       el('a', { href: href({ q, panel: 'breakdown' }) }, 'Group by'),
     );
-    const latency = panel('', breakdown, async () => {
-      // The tree has the outlines of other teams' spans, so its requests are known under a view too.
-      tree = await fetchJson('/api/calltree', { q: requestsOf(spans), ...allowed(whole).params });
-      update();
-      return [tree?.lack ?? '', rangeNote('Latency breakdown', whole)];
-    });
-    const charts = requestCharts({ hasCalls: false });
-    const served = { curves: counts.all, filter: q };
-    const errors = errorsPanel('Errors', q, '', async () => ({ whole, counts, selected: failed }));
-    const notices = el('div.notices');
-    const content = el('div.overview', { 'aria-busy': true }, ofService.note, head, charts.element, latency.element, errors.element);
-    replace(root, notices, content);
-    charts.show(counts, served, served);
-    await latency.load();
-    if (!root.isConnected) return;
-    await errors.load();
-    replace(notices, partialNotice(counts.lack, ...[latency, errors].flatMap(({ lacks }) => lacks)));
-    content.ariaBusy = 'false';
+    return { counts, requests: { curves: 'all', filter: q } };
   });
-  return { update };
+
+  const breakdown = el('div.latency', el('p.soft', 'Merging requests…'));
+  /** @type {CallTree | undefined} */
+  let tree;
+  const drawTree = () => tree && refresh(breakdown, breakdownView(tree));
+  const latency = panel('', breakdown, async () => {
+    const whole = windowOf(state);
+    // The tree has the outlines of other teams' spans, so its requests are known under a view too.
+    tree = await fetchJson('/api/calltree', { q: requestsOf(spans), ...allowed(whole).params });
+    drawTree();
+    return [tree?.lack ?? '', rangeNote('Latency breakdown', whole)];
+  });
+  const errors = errorsPanel('Errors', only, screen.counts.range);
+
+  screen.start([head, charts.element, latency.element, errors.element], { counted: [charts, errors], costly: [latency] });
+  return {
+    update() {
+      drawTree();
+      charts.update();
+    },
+  };
 }

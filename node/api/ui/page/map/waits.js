@@ -156,8 +156,10 @@ export class WaitScanner {
   /** Scans if that is cheap, and otherwise offers it. @param {Window} window @param {Counts} counts By call */
   async update(window, counts) {
     const isUseful = Object.values(consumersIn(this.only, counts)).includes(true);
-    if (!isUseful) refresh(this.element);
-    else if (counts.fewSpans) await this.#scan(window, counts);
+    if (!isUseful) {
+      this.waits = undefined;
+      refresh(this.element);
+    } else if (counts.fewSpans) await this.#scan(window, counts);
     else this.#offer(window, counts);
   }
 

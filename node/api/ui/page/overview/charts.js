@@ -1,15 +1,21 @@
-/** The three charts of requests: rate, errors and percentiles. A click on one searches the requests of that moment. */
+/**
+ * The three charts of requests or calls: rate, errors and percentiles, on request with those of last week. A click on one searches the
+ * spans of that moment.
+ */
 
-/** @import { Mark } from '../components/line_chart.js' */
-/** @import { Counts, Curves, Share } from '../core/counts.js' */
+/** @import { Line, Mark } from '../components/line_chart.js' */
+/** @import { Counts, Curves, Only, Share } from '../core/counts.js' */
 import { lineChart } from '../components/line_chart.js';
+import { panel } from '../components/panel.js';
 import { failures, refresh } from '../components/tables.js';
 import { endsOf, ratesOf } from '../core/counts.js';
-import { el, replace } from '../core/dom.js';
+import { button, el, replace, set } from '../core/dom.js';
 import { inSeconds, perSecond } from '../core/format.js';
 import { FAILURE } from '../core/requests.js';
+import { settings } from '../core/settings.js';
 import { atLeast, withFilter } from '../core/traceql.js';
 import { between, go, read, windowOf } from '../core/url_state.js';
+import { aligned, loadLastWeek } from './last_week.js';
 
 const PERCENTILES = /** @type {const} */ (['p50', 'p95', 'p99']);
 
@@ -23,43 +29,94 @@ function card(label, format, condition) {
   return self;
 }
 
-/** @typedef {{ curves: Curves | null, filter: string }} Requests */
+/** @typedef {{ curves: 'all' | 'roots', filter: string }} Requests One set of curves in the counts, and its spans */
 
-export function requestCharts({ hasCalls = true } = {}) {
-  const rate = card('Requests', perSecond, () => '');
+/**
+ * @typedef {object} Charted
+ * @property {Counts} counts
+ * @property {Requests} requests
+ * @property {Requests} [judged] The requests whose errors are drawn, if they are others
+ * @property {string} [title]
+ */
+
+const wantsLastWeek = () => read().overlay === 'week';
+
+/** The steps whose percentiles are drawn. The few requests of a step that has just begun would look like a recovery. @param {Counts} counts @param {number[]} points */
+function settledSteps({ start, end, step }, points) {
+  const [before = 0, last = before] = points.slice(-2);
+  const hasJustBegun = points.length - (end - start) / step > 0.75;
+  return points.length - Number(hasJustBegun && last < before / 4);
+}
+
+/**
+ * @param {Parameters<typeof loadLastWeek>[0]} by The counts that `load` gets, which are loaded for last week too
+ * @param {Only} only
+ * @param {() => Promise<Charted>} load
+ */
+export function chartsPanel(by, only, load) {
+  const noun = by === 'call' ? 'Calls' : 'Requests';
+  const rate = card(noun, perSecond, () => '');
   const errors = card('Errors', perSecond, () => FAILURE);
   const times = card('Percentiles', inSeconds, (value) => (value === undefined ? '' : atLeast('duration', value)));
+  const failedShare = el('strong');
+  const failedCalls = el('strong');
+  replace(errors.head, 'Errors ', failedShare, by === 'service' && ['  Failed calls ', failedCalls]);
+  const toggle = button('Overlay last week', () => go({ ...read(), overlay: wantsLastWeek() ? null : 'week' }, { push: false }), { class: 'more' });
+  const note = el('span.soft');
+  /** Last week's counts stay drawn while a refresh loads them again. @type {Counts | undefined} */
+  let earlier;
 
-  const [failedRequests, failedCalls] = [el('strong'), el('strong')];
-  replace(errors.head, 'Errors ', failedRequests, hasCalls && ['  Failed calls ', failedCalls]);
-
-  /** @param {Counts} counts @param {Requests} requests @param {Requests} judged The requests whose errors are drawn */
-  function show(counts, { curves, filter }, judged, title = 'Requests') {
+  /** @param {Charted} charted */
+  function draw({ counts, requests, judged = requests, title = noun }) {
+    const curves = counts[requests.curves];
     const ends = endsOf(counts, curves?.counts ?? []);
-    [rate.filter, errors.filter, times.filter] = [filter, judged.filter, filter];
+    const lastWeek = wantsLastWeek() ? earlier : undefined;
+    /**
+     * A line, and the same line of last week.
+     * @param {Omit<Line, 'points'>} line
+     * @param {Requests} of
+     * @param {(counts: Counts, curves: Curves) => (number | null)[]} pointsOf
+     * @returns {Line[]}
+     */
+    function linesOf(line, of, pointsOf) {
+      const present = counts[of.curves];
+      const past = lastWeek?.[of.curves];
+      const own = { ...line, points: present ? pointsOf(counts, present).map((point) => point ?? undefined) : [] };
+      if (!lastWeek || !past || !present) return [own];
+      const points = aligned(counts, lastWeek, past.counts, pointsOf(lastWeek, past));
+      return [own, { name: `${line.name} last week`, class: `${line.class}.earlier`, points }];
+    }
+    rate.filter = requests.filter;
+    times.filter = requests.filter;
+    errors.filter = judged.filter;
     replace(rate.head, `${title} `, el('strong', perSecond((curves?.count ?? 0) / (counts.end - counts.start))));
-    refresh(failedRequests, failures(judged.curves, judged.filter));
+    refresh(failedShare, failures(counts[judged.curves], judged.filter));
     replace(
       times.head,
       PERCENTILES.map((name) => [el(`span.${name}`, name), ' ', el('strong', curves ? inSeconds(curves[name]) : '–'), '  ']),
     );
-    rate.show([{ name: 'Requests', points: ratesOf(counts, curves?.counts ?? []), class: 'accent' }], ends);
-    errors.show([{ name: 'Failed requests', points: ratesOf(counts, judged.curves?.failures ?? []), class: 'failed' }], ends);
-    // The few requests of a step that has just begun would look like a recovery.
-    const [before = 0, last = before] = curves?.counts.slice(-2) ?? [];
-    const shown = ends.length - Number(last < before / 4 && ends.length - (counts.end - counts.start) / counts.step > 0.75);
-    times.show(
-      PERCENTILES.map((name) => ({
-        name,
-        points: (curves?.[`${name}s`] ?? []).map((seconds, at) => (at < shown ? (seconds ?? undefined) : undefined)),
-        class: name,
-      })),
-      ends,
-    );
+    rate.show(linesOf({ name: noun, class: 'accent' }, requests, (steps, own) => ratesOf(steps, own.counts)), ends);
+    errors.show(linesOf({ name: `Failed ${noun.toLowerCase()}`, class: 'failed' }, judged, (steps, own) => ratesOf(steps, own.failures)), ends);
+    /** @param {typeof PERCENTILES[number]} name */
+    const percentileLines = (name) =>
+      linesOf({ name, class: name }, requests, (steps, own) => {
+        const settled = settledSteps(steps, own.counts);
+        return own[`${name}s`].map((seconds, at) => (at < settled ? seconds : null));
+      });
+    times.show(PERCENTILES.flatMap(percentileLines), ends);
+    const isAbsent = lastWeek && !lastWeek[requests.curves];
+    replace(note, isAbsent && `No ${noun.toLowerCase()} are stored for this time last week. Traces are kept for ${settings.retention}.`);
   }
 
-  /** @param {Share} calls @param {string} filter */
-  const showCalls = (calls, filter) => refresh(failedCalls, failures(calls, filter));
+  const cards = el('div.cards', ...[rate, errors, times].map((one) => el('section.card', one.head, one.element)));
+  const charts = panel('', [cards, el('div.tools.overlay', note, toggle)], async () => {
+    const charted = await load();
+    draw(charted);
+    if (!wantsLastWeek()) return [charted.counts.lack];
+    earlier = await loadLastWeek(by, only, charted.counts);
+    draw(charted);
+    return [charted.counts.lack, earlier.lack && `last week: ${earlier.lack}`];
+  });
 
   /** The onset of an alert is always marked. @param {Mark[]} marks */
   function mark(marks) {
@@ -67,6 +124,17 @@ export function requestCharts({ hasCalls = true } = {}) {
     for (const one of [rate, errors, times]) one.mark(onset ? [...marks, { ms: onset * 1000, text: 'onset', class: 'error' }] : marks);
   }
   mark([]);
-  const element = el('div.cards', ...[rate, errors, times].map((one) => el('section.card', one.head, one.element)));
-  return { element, show, showCalls, mark };
+  set(toggle, { 'aria-pressed': wantsLastWeek() });
+
+  return Object.assign(charts, {
+    mark,
+    /** @param {Share} calls @param {string} filter */
+    showCalls: (calls, filter) => refresh(failedCalls, failures(calls, filter)),
+    /** Follows the URL's choice of the overlay. */
+    update() {
+      if (toggle.ariaPressed === String(wantsLastWeek())) return;
+      set(toggle, { 'aria-pressed': wantsLastWeek() });
+      charts.load();
+    },
+  });
 }

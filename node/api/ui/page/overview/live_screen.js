@@ -1,38 +1,27 @@
 /**
- * The frame of home and of a service's page: the empty state, the refresh of a window that ends now, and the panels that both have.
+ * The frame of home and of the pages of services and endpoints: the empty state, the refresh of a window that ends now, and the lists of
+ * traces that all of them have.
  *
- * Each round loads the counts and searches the newest traces, which also tells whether the reader is signed in and the window has
- * spans. The panels that scan start after the counts by service, so that they do not delay the charts. Nothing waits for them.
- * "What changed?" starts with the counts, because it takes longest and its first steps use one core.
+ * Each round searches the newest traces, which also tells whether the reader is signed in and the window has spans. The panels load
+ * beside that search, and nothing waits for them.
  */
 
 /** @import { Panel } from '../components/panel.js' */
-/** @import { Entries } from './trace_lists.js' */
-import { changesPanel } from '../components/changes.js';
 import { commands, nearest, nothingIn } from '../components/empty_state.js';
 import { attempt, partialNotice } from '../components/error_view.js';
 import { panel, withProgress } from '../components/panel.js';
 import { refresh } from '../components/tables.js';
-import { fetchJson, pause } from '../core/api_client.js';
-import { PATIENCE_MS } from '../core/counts.js';
+import { fetchJson } from '../core/api_client.js';
 import { el, replace } from '../core/dom.js';
 import { loadSettings, settings } from '../core/settings.js';
 import { allowed } from '../core/time_range.js';
 import { windowOf } from '../core/url_state.js';
 import { unfinishedSpans } from './running_now.js';
-import { PanelGroup } from './schedule.js';
+import { PanelGroup, refreshMsOf, untilNextRound, WAIT_MS } from './schedule.js';
 import { ScreenCounts } from './screen_counts.js';
-import { listItems, searchTraces } from './trace_lists.js';
+import { listItems, newestTraces, slowestPanel } from './trace_lists.js';
 
-const REFRESH_MS = 10_000;
-/** Longer windows refresh this many times per length: they cost more and change less. */
-const REFRESHES_PER_WINDOW = 1440;
-/** Poll interval while the window is empty. */
-const WAIT_MS = 2000;
 const COSTLY_MS = 120_000;
-
-/** @param {import('../core/url_state.js').Window} window */
-const refreshMsOf = ({ seconds }) => (seconds * 1000) / REFRESHES_PER_WINDOW;
 
 export class LiveScreen {
   #problems = el('div.problems');
@@ -40,30 +29,27 @@ export class LiveScreen {
   #emptyState = el('div.nothing');
   #content = el('div.overview', { 'aria-busy': true });
   #newestList = el('ol.traces');
+  #newest = el('section.part', el('h2', 'Newest traces'), this.#newestList);
   #newestLack = '';
-  #counted = new PanelGroup([], () => refreshMsOf(this.#window));
-  #explained = new PanelGroup([]);
-  #scanned = new PanelGroup([]);
-  #costly = new PanelGroup([], () => COSTLY_MS);
+  /** @type {PanelGroup[]} */
+  #groups = [];
   #running;
-  newest = el('section.part', el('h2', 'Newest traces'), this.#newestList);
+  #unfinished;
 
   /**
    * @param {HTMLElement} root
    * @param {import('../core/url_state.js').State} state
    * @param {import('../start.js').Context} context
    * @param {string} spans The filter of the screen
-   * @param {(services: string[]) => void} [onCauses]
    */
-  constructor(root, state, context, spans, onCauses) {
+  constructor(root, state, context, spans) {
     this.root = root;
     this.state = state;
     this.context = context;
     this.spans = spans;
     this.counts = new ScreenCounts(state);
-    this.changes = changesPanel(state, spans, onCauses);
     this.#running = this.#runningPanel();
-    this.unfinished = el('div.contents', this.#running.element);
+    this.#unfinished = el('div.contents', this.#running.element);
   }
 
   /** A window from an onset grows, so it is read anew. */
@@ -76,23 +62,27 @@ export class LiveScreen {
   }
 
   get #panels() {
-    return [...this.#counted.panels, this.changes, ...this.#scanned.panels, ...this.#costly.panels, this.#running];
+    return [...this.#groups.flatMap(({ panels }) => panels), this.#running];
   }
 
   /**
-   * @param {import('../core/dom.js').Child} layout
+   * @param {import('../core/dom.js').Child} layout Stands above the lists of traces
    * @param {object} panels
-   * @param {Panel[]} panels.counted Those that show counts; the first loads `counts`
-   * @param {Panel[]} panels.scanned
-   * @param {Panel[]} [panels.costly] Those that scan much and rarely change
+   * @param {Panel[]} panels.counted Those that show stored counts; the first loads `counts`
+   * @param {Panel[]} [panels.urgent] Those that each round refreshes, also in a long window
+   * @param {Panel[]} [panels.costly] Those that scan, and rarely change
    */
-  start(layout, { counted, scanned, costly = [] }) {
-    this.#counted.panels = counted;
-    this.#explained.panels = [this.changes];
-    this.#scanned.panels = scanned;
-    this.#costly.panels = costly;
+  start(layout, { counted, urgent = [], costly = [] }) {
+    const { service, namespace, endpoint: operation } = this.state;
+    const slowest = slowestPanel({ service, namespace, operation }, () => this.#window);
+    this.#groups = [
+      new PanelGroup([...counted, slowest], () => refreshMsOf(this.#window)),
+      new PanelGroup(urgent),
+      new PanelGroup(costly, () => Math.max(COSTLY_MS, refreshMsOf(this.#window))),
+    ];
     for (const one of this.#panels) one.onLoad = () => this.#drawNotices();
-    replace(this.root, this.#problems, this.#notices, this.#emptyState, this.counts.note, replace(this.#content, layout));
+    replace(this.#content, layout, this.#unfinished, el('div.two', this.#newest, slowest.element));
+    replace(this.root, this.#problems, this.#notices, this.#emptyState, this.counts.note, this.#content);
     attempt(this.#problems, () => this.#run());
   }
 
@@ -103,26 +93,18 @@ export class LiveScreen {
       await this.#round();
       if (!this.#window.isLive) return;
       this.#running.load();
-      await pause(this.#content.hidden ? WAIT_MS : Math.max(REFRESH_MS, refreshMsOf(this.#searchable)));
-      while (document.hidden) await pause(WAIT_MS);
+      await untilNextRound(this.#content.hidden ? WAIT_MS : refreshMsOf(this.#searchable));
     }
   }
 
   async #round() {
-    const counting = this.#content.hidden ? undefined : this.#counted.loadDue();
-    const explaining = counting && this.#explained.loadDue();
-    await this.counts.headStart();
-    const searching = withProgress(this.newest, () => searchTraces(this.spans, this.#searchable, { isBusy: this.counts.isBusy }));
-    const scansEarly = counting && (await this.#mayScan(counting, searching));
-    // Throws if the screen was left meanwhile, which panels do not.
-    await pause(0);
-    if (scansEarly) this.#startScans(counting, explaining);
-
-    const { entries, lack } = await searching;
+    const wasEmpty = this.#content.hidden;
+    if (!wasEmpty) this.#loadDue();
+    const { entries, lack } = await withProgress(this.#newest, () => newestTraces(this.spans, this.#searchable));
     if (entries.length > 0 || (await this.#hasOlderSpans())) {
       this.#showContent();
       refresh(this.#newestList, listItems(entries));
-      if (!scansEarly) this.#startScans(counting, explaining);
+      if (wasEmpty) this.#loadDue();
     } else {
       this.#hideContent();
       await this.#drawEmptyState();
@@ -132,27 +114,13 @@ export class LiveScreen {
     replace(this.#problems);
   }
 
-  /**
-   * True once the counts by service show requests, once all counts are there and the search shows spans, or when patience ends. False
-   * if the search finds none.
-   * @param {Promise<void>} counting
-   * @param {Promise<Entries>} searching
-   */
-  #mayScan(counting, searching) {
-    const counted = counting.then(() => true);
-    const searched = searching.then(({ entries }) => entries.length > 0 && counted);
-    const hasRequests = this.counts.latest().then((found) => (found?.counts.rows.length ? true : searched));
-    return Promise.race([searched, hasRequests, pause(PATIENCE_MS).then(() => true)]);
-  }
-
-  /** @param {Promise<void>} counting @param {Promise<void>} explaining Both start now if the round has not started them */
-  async #startScans(counting = this.#counted.loadDue(), explaining = this.#explained.loadDue()) {
-    await Promise.all([counting, explaining, this.#scanned.loadDue(), this.#costly.loadDue()]);
+  async #loadDue() {
+    await Promise.all(this.#groups.map((group) => group.loadDue()));
     this.#content.ariaBusy = 'false';
   }
 
   #makeAllDue() {
-    for (const group of [this.#counted, this.#explained, this.#scanned, this.#costly]) group.makeDue();
+    for (const group of this.#groups) group.makeDue();
   }
 
   /** Whether a long window has spans before its searchable part. */
@@ -163,7 +131,8 @@ export class LiveScreen {
   #showContent() {
     if (!this.#content.hidden) return;
     this.#content.hidden = false;
-    this.unfinished.append(this.#running.element);
+    this.#content.ariaBusy = 'true';
+    this.#unfinished.append(this.#running.element);
     replace(this.#emptyState);
     this.context.announce('Spans have arrived.');
   }

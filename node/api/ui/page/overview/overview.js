@@ -1,55 +1,48 @@
-/**
- * Home: what changed, error groups, rate, errors and percentiles over time, a table by service, and the newest and slowest traces.
- *
- * The charts and the table cover any window. The other parts scan spans, and may cover a part of it.
- */
+/** Home: what changed, rate, errors and percentiles over time, error groups, a table by service, the newest traces and the slowest requests. */
 
+import { changesPanel } from '../components/changes.js';
 import { serviceLabel } from '../components/colour.js';
 import { panel } from '../components/panel.js';
-import { scanPanel } from '../components/scan_panel.js';
-import { refresh } from '../components/tables.js';
 import { loadCounts, together } from '../core/counts.js';
 import { el } from '../core/dom.js';
 import { callsOf, requestsOf } from '../core/requests.js';
 import { href } from '../core/url_state.js';
-import { requestCharts } from './charts.js';
-import { errorsPanel, ORIGIN_IN_TRACE } from './error_groups.js';
+import { chartsPanel } from './charts.js';
+import { errorsPanel } from './error_groups.js';
 import { LiveScreen } from './live_screen.js';
 import { requestsTable } from './requests_table.js';
-import { listItems, searchTraces } from './trace_lists.js';
+
+/**
+ * A request counts once, however many services it passes. While no root fails, the errors of the services below are shown.
+ * @param {import('../core/counts.js').Counts} counts
+ * @returns {import('./charts.js').Charted}
+ */
+function charted(counts) {
+  const served = /** @type {const} */ ({ curves: 'all', filter: requestsOf('{ }', counts.rows[0]) });
+  if (!counts.roots) return { counts, requests: served, title: 'Requests to all services' };
+  const roots = /** @type {const} */ ({ curves: 'roots', filter: `{ ${counts.roots.filter} }` });
+  return { counts, requests: roots, judged: counts.roots.failed > 0 ? roots : served };
+}
 
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
-  const screen = new LiveScreen(root, state, context, '{ }', (services) => table.showCauses(services));
-  const errors = errorsPanel('Errors, where they began', '{ }', ORIGIN_IN_TRACE, screen.counts.failureScope);
+  const screen = new LiveScreen(root, state, context, '{ }');
   const table = requestsTable('Service', ['p50', 'p95', 'p99'], (id) => el('a', { href: href(id) }, serviceLabel(id.service, id.namespace)));
-  const charts = requestCharts();
-  const requests = panel('', charts.element, async () => {
+  const changes = changesPanel(state, '{ }', table.showCauses);
+  const errors = errorsPanel('Errors, where they began', {}, screen.counts.range, { errors: '' });
+  const charts = chartsPanel('service', {}, async () => {
     const counts = await screen.counts.load();
-    const served = { curves: counts.all, filter: requestsOf('{ }', counts.rows[0]) };
-    // A request counts once, however many services it passes. While no root fails, the errors of the services below are shown.
-    const roots = { curves: counts.roots, filter: `{ ${counts.roots?.filter} }` };
-    if (counts.roots) charts.show(counts, roots, counts.roots.failed > 0 ? roots : served);
-    else charts.show(counts, served, served, 'Requests to all services');
     table.show(counts);
-    return [counts.lack];
+    return charted(counts);
   });
   const services = panel('', table.content, async () => {
-    await screen.counts.headStart();
     const { callers, lack } = await loadCounts('call', await screen.counts.range(), { rows: 'false' });
     table.showCalls(callers);
     charts.showCalls(together(callers), callsOf('{ }'));
     return [lack];
   });
-  const list = el('ol.traces.slowest');
-  const slowest = scanPanel('', 'Longest traces', list, screen.counts.longestScope, async (part) => {
-    const { entries, lack } = await searchTraces('{ }', part, { isSlowest: true, isBusy: screen.counts.isBusy });
-    refresh(list, listItems(entries));
-    return [lack];
-  });
 
-  screen.start(
-    [screen.changes.element, requests.element, errors.element, services.element, screen.unfinished, el('div.two', screen.newest, slowest.element)],
-    { counted: [requests, services], scanned: [errors, slowest] },
-  );
+  const layout = [changes, charts, errors, services].map(({ element }) => element);
+  screen.start(layout, { counted: [charts, services, errors], urgent: [changes] });
+  return { update: charts.update };
 }

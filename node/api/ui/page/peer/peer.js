@@ -1,6 +1,6 @@
-/** The page of a database, a queue or an external host: the services that use it, its statements or wait times, and its errors. */
+/** The page of a database, a queue or an external host: its charts, the services that use it, its statements or wait times, and its errors. */
 
-/** @import { Counts, Row } from '../core/counts.js' */
+/** @import { Counts, Only, Row } from '../core/counts.js' */
 /** @import { Window } from '../core/url_state.js' */
 /** @import { Call } from '../map/layout.js' */
 import { colourOf } from '../components/colour.js';
@@ -9,19 +9,18 @@ import { attempt, partialNotice } from '../components/error_view.js';
 import { lineChart } from '../components/line_chart.js';
 import { panel } from '../components/panel.js';
 import { pagedTable } from '../components/tables.js';
-import { endsOf, loadCounts, ratesOf, together } from '../core/counts.js';
+import { endsOf, loadCounts, ratesOf, stepsIn } from '../core/counts.js';
 import { el, replace } from '../core/dom.js';
 import { perSecond } from '../core/format.js';
-import { shortIds } from '../core/requests.js';
 import { equals, escapeRegex, literal, serviceIs, withFilter } from '../core/traceql.js';
 import { between, go, href, windowOf } from '../core/url_state.js';
-import { byHealth, callCells, callColumns, callOf, hasWait, servicesIn, vertexLabel } from '../map/calls.js';
+import { byHealth, callCells, callColumns, callsIn, hasWait, vertexLabel } from '../map/calls.js';
 import { serviceAt, toVertex } from '../map/vertex.js';
 import { scanWaits, withWaits } from '../map/waits.js';
+import { chartsPanel } from '../overview/charts.js';
 import { errorsPanel } from '../overview/error_groups.js';
 import { statementsPanel } from '../service/statements.js';
 
-const STEPS = 30;
 const CURVES_MAX = 8;
 const ROWS = 10;
 /** Naming the callers lets a scan skip the traces of other services. More would make the URL too long. */
@@ -78,36 +77,69 @@ function rateChart(counts, rows, q) {
   return el('section.card', el('h2', 'Calls by service'), chart.element);
 }
 
+/**
+ * The peers that an address may name, the likeliest first. A database without a name is shown under that of its system. Pure.
+ * @param {string} peer @param {string} type @returns {Only[]}
+ */
+export function peersAt(peer, type) {
+  if (type === 'queue') return [{ peer, type }];
+  if (type === 'outside') return [{ peer, type: 'host' }];
+  if (type !== 'database') return [{ peer, type: 'database', system: type }];
+  return [
+    { peer: '', type, system: peer },
+    { peer, type, system: '' },
+  ];
+}
+
+/** The first of these peers that has calls. @param {Only[]} candidates @param {Window} window */
+async function findPeer(candidates, window) {
+  for (const only of candidates) {
+    const counts = await loadCounts('call', window, { ...only, steps: stepsIn(window) });
+    if (counts.rows.length > 0 || counts.lack) return { only, counts };
+  }
+  return undefined;
+}
+
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
   const { peer = '', type = '' } = state;
   const vertex = toVertex(peer, type);
   const whole = windowOf(state);
+  /** @type {ReturnType<typeof chartsPanel> | undefined} */
+  let charts;
   context.title(peer);
   attempt(root, async () => {
-    const counts = await loadCounts('call', whole, { steps: STEPS });
-    const idOf = shortIds(servicesIn(counts.rows));
-    const rows = counts.rows.filter((row) => callOf(row, '{ }')[row.type === 'consumes' ? 'from' : 'to'] === vertex);
+    const found = await findPeer(peersAt(peer, type), whole);
     const head = el('div.trace-head', el('h1', peer), el('span.soft', KINDS.get(type) ?? `Database (${type})`));
-    if (rows.length === 0) return void replace(root, head, el('div.nothing', nothingIn(whole)));
+    if (!found?.counts.rows.length) return void replace(root, partialNotice(found?.counts.lack ?? ''), head, el('div.nothing', nothingIn(whole)));
 
-    const q = peerFilter(rows);
+    const { only, counts } = found;
+    const q = peerFilter(counts.rows);
     head.append(el('a', { href: href({ q }) }, 'Show spans'), el('a', { href: href({ q, panel: 'breakdown', by: 'name' }) }, 'Group by'));
-    const calls = rows.map((row) => callOf(row, '{ }', idOf));
-    const callers = callsTable(type === 'queue' ? 'Producers' : 'Callers', calls.filter(({ to }) => to === vertex), 'from');
-    const { count, failed } = together(rows);
-    const consumers = type === 'queue' ? [consumersPanel(calls.filter(({ from }) => from === vertex), counts, whole)] : [];
-    const scans = [
-      ...(rows[0].type === 'database' ? [statementsPanel(q, async () => ({ whole, counts, selected: count }))] : []),
-      errorsPanel('Errors', q, '', async () => ({ whole, counts, selected: failed })),
-    ];
+    const calls = callsIn(counts.rows, '{ }');
+    const isQueue = only.type === 'queue';
+    const callers = callsTable(isQueue ? 'Producers' : 'Callers', calls.filter(({ to }) => to === vertex), 'from');
+    const consumers = isQueue ? consumersPanel(calls.filter(({ from }) => from === vertex), counts, whole) : undefined;
+    // The durations of sending and of processing messages do not belong in one curve.
+    charts = isQueue ? undefined : chartsPanel('call', only, async () => ({ counts, requests: { curves: 'all', filter: q } }));
+    const statements = only.type === 'database' ? statementsPanel({ peer: only.peer, system: only.system }, () => whole) : undefined;
+    const errors = errorsPanel('Errors', only, async () => whole);
     const notices = el('div.notices');
-    const users = el('div.two.neighbours', callers.element, consumers[0]?.element);
-    const content = el('div.overview', { 'aria-busy': true }, head, rateChart(counts, rows, q), users, ...scans.map(({ element }) => element));
+    const content = el(
+      'div.overview',
+      { 'aria-busy': true },
+      head,
+      charts?.element,
+      (isQueue || counts.rows.length > 1) && rateChart(counts, counts.rows, q),
+      el('div.two.neighbours', callers.element, consumers?.element),
+      statements?.element,
+      errors.element,
+    );
     replace(root, notices, content);
-    const panels = [...consumers, ...scans];
+    const panels = [charts, consumers, statements, errors].filter((one) => one !== undefined);
+    for (const one of panels) one.onLoad = () => replace(notices, partialNotice(counts.lack, ...panels.flatMap(({ lacks }) => lacks)));
     await Promise.all(panels.map(({ load }) => load()));
-    replace(notices, partialNotice(counts.lack, ...panels.flatMap(({ lacks }) => lacks)));
     content.ariaBusy = 'false';
   });
+  return { update: () => charts?.update() };
 }

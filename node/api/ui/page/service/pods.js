@@ -6,7 +6,7 @@
 import { sparkline } from '../components/line_chart.js';
 import { panel } from '../components/panel.js';
 import { failures, pagedTable } from '../components/tables.js';
-import { endsOf, loadCounts, ratesOf, together } from '../core/counts.js';
+import { endsOf, loadCounts, ratesOf, stepsIn, together } from '../core/counts.js';
 import { el } from '../core/dom.js';
 import { clock, count, inSeconds } from '../core/format.js';
 import { maxOf } from '../core/lists.js';
@@ -41,7 +41,8 @@ export function podsPanel(id, rangeOf, mark) {
   const pods = pagedTable('pods', { Pod: '', Release: '', p95: 'number', ...columns }, 8, 'Its spans name no pod, host or instance.');
   const releases = pagedTable('releases', { Release: '', Pods: 'number', ...columns }, 4, 'Its spans have no service.version.');
   return panel('', [el('h2', 'Pods'), pods.element, el('h2.later', 'Releases'), releases.element], async () => {
-    const counts = await loadCounts('pod', await rangeOf(), { ...id, steps: 120 });
+    const range = await rangeOf();
+    const counts = await loadCounts('pod', range, { ...id, steps: stepsIn(range) });
     const { rows, start, step, lack } = counts;
     /** @param {number} at */
     const startOf = (at) => (start + at * step) * 1000;
@@ -64,7 +65,7 @@ export function podsPanel(id, rangeOf, mark) {
       el('time', clock(endsOf(counts, points)[points.findLastIndex(Boolean)] ?? startOf(0))),
     ];
     const byPod = groups(({ pod }) => pod, podIs);
-    await pods.show(
+    pods.show(
       unhealthyFirst(byPod, ({ share }) => [share.failed, share.count]).map((pod) => () => [
         el('a.cut', { href: href({ q: pod.q }), title: pod.name }, pod.name),
         [...new Set(pod.own.map(releaseOf))].join(', ') || '–',
@@ -73,7 +74,7 @@ export function podsPanel(id, rangeOf, mark) {
       ]),
     );
     const newestFirst = groups(releaseOf, releaseIs).sort((a, b) => b.points.findIndex(Boolean) - a.points.findIndex(Boolean));
-    await releases.show(
+    releases.show(
       newestFirst.map((one) => () => [
         el(
           'span.links',
