@@ -44,6 +44,8 @@ const MODULES = {
   'service-page': () => import('./service/service.js'),
   endpoint: () => import('./endpoint/endpoint.js'),
   peer: () => import('./peer/peer.js'),
+  errors: () => import('./errors/errors.js'),
+  'error-group': () => import('./errors/group.js'),
   instrumentation: () => import('./instrumentation/instrumentation.js'),
   incident: () => import('./incidents/record.js'),
   incidents: () => import('./incidents/incidents.js'),
@@ -83,6 +85,8 @@ function screenOf(state) {
   if (agents !== undefined) return ['agents', since, start, end];
   if (conversation !== undefined) return ['conversation', conversation, since, start, end];
   if (versions !== undefined) return ['versions', versions, old, next, since, start, end];
+  if (state.error) return ['error-group', state.error, service, since, start, end];
+  if (state.errors !== undefined) return ['errors', service, state.namespace, state.only, since, start, end];
   if (state.incident) return ['incident', state.incident];
   if (state.incidents !== undefined) return ['incidents', since, start, end];
   if (map !== undefined) return ['map', map, since, start, end];
@@ -175,9 +179,9 @@ function frame({ trace, q = '', tenant, start, end, since }, name) {
   /** @type {NodeListOf<HTMLAnchorElement>} */
   const links = document.querySelectorAll('[data-screen]');
   for (const link of links) {
-    const { q, map, incidents, agents, instrumentation, status, usage } = parse(link.search);
+    const { q, map, errors, incidents, agents, instrumentation, status, usage } = parse(link.search);
     // An open incident may have begun before the current window.
-    const own = incidents === undefined ? { q, map, agents, instrumentation, status, usage } : { incidents, since: null };
+    const own = incidents === undefined ? { q, map, errors, agents, instrumentation, status, usage } : { incidents, since: null };
     set(link, { href: href(own), 'aria-current': link.dataset.screen === name ? 'page' : null });
   }
   queryBox.set(trace ?? q);
