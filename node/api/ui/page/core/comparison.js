@@ -31,6 +31,7 @@ import { count, duration } from './format.js';
  * @property {string} old
  * @property {string} new
  * @property {number} minutes
+ * @property {Sides<number>} requests
  * @property {string | null} selection
  * @property {boolean} together
  * @property {boolean} sampled

@@ -24,6 +24,9 @@ export function windowAround({ start, end }, secondsMax) {
   return fixedWindow(from, Math.min(end + AFTER_SECONDS, from + secondsMax));
 }
 
+/** A rollout whose first verdict is not yet due has both sides too. @param {Comparison} comparison */
+const hasBothSides = ({ old, minutes, requests }) => old !== '' && (minutes === 0 || requests.old > 0);
+
 /**
  * Compares within the window if the node can scan it and finds both sides there. Otherwise compares at the latest rollout before the
  * window's end.
@@ -36,7 +39,7 @@ export async function compareVersions(state) {
   /** @param {import('../core/url_state.js').Window} range */
   const compareIn = ({ params }) => fetchComparison({ service, old: state.old, new: state.new, ...params });
   const inWindow = allowed(window) === window ? await compareIn(window) : undefined;
-  if (inWindow?.old) return { answer: inWindow, rollouts: [] };
+  if (inWindow && hasBothSides(inWindow)) return { answer: inWindow, rollouts: [] };
 
   const end = edges(window)[1] / 1000;
   const sought = fixedWindow(end - Math.max(window.seconds, SOUGHT_SECONDS), end);
