@@ -109,14 +109,14 @@ test('only the steps of a zoomed window may make the node scan', () => {
 
 test('last week fits the steps of the present, also if its own are longer', () => {
   const week = 7 * 86_400;
-  const now = { start: week + 60, end: week + 290, step: 60 };
+  const now = { start: week + 60, end: week + 290, step: 60, length: 4 };
   assert.deepEqual(aligned(now, { start: 60, end: 300, step: 60 }, [1, 1, 0, 1], [5, 6, null, 8]), [5, 6, undefined, 8]);
   assert.deepEqual(aligned(now, { start: 0, end: 360, step: 120 }, [1, 1, 1], [5, 6, 7]), [5, 6, 6, 7]);
 });
 
 test('last week has no line before its first request', () => {
   const earlier = { start: 0, end: 240, step: 60 };
-  const now = { start: 7 * 86_400, end: 7 * 86_400 + 240, step: 60 };
+  const now = { start: 7 * 86_400, end: 7 * 86_400 + 240, step: 60, length: 4 };
   assert.deepEqual(aligned(now, earlier, [0, 2, 0, 2], [0, 2, 0, 2]), [undefined, 2, 0, 2]);
 });
 

@@ -83,7 +83,7 @@ export function chartsPanel(by, only, load) {
       const past = lastWeek?.[of.curves];
       const own = { ...line, points: present ? pointsOf(counts, present).map((point) => point ?? undefined) : [] };
       if (!lastWeek || !past || !present) return [own];
-      const points = aligned(counts, lastWeek, past.counts, pointsOf(lastWeek, past));
+      const points = aligned({ ...counts, length: ends.length }, lastWeek, past.counts, pointsOf(lastWeek, past));
       return [own, { name: `${line.name} last week`, class: `${line.class}.earlier`, points }];
     }
     rate.filter = requests.filter;

@@ -13,15 +13,14 @@ export const loadLastWeek = (by, only, { start, end, step }) =>
 /**
  * For each step of the present, last week's point at its middle. The node may have chosen longer steps for last week. The time before
  * its first request has no points, because it may lie before the retention. Pure.
- * @param {Steps} now
+ * @param {Steps & { length: number }} now With the number of its steps
  * @param {Steps} earlier
  * @param {number[]} requests By step of `earlier`
  * @param {(number | null)[]} points By step of `earlier`
  */
 export function aligned(now, earlier, requests, points) {
   const first = requests.findIndex(Boolean);
-  const steps = Array.from({ length: Math.ceil((now.end - now.start) / now.step) });
-  return endsOf(now, steps).map((endMs, at) => {
+  return endsOf(now, Array.from({ length: now.length })).map((endMs, at) => {
     const middle = (now.start + at * now.step + endMs / 1000) / 2;
     const index = Math.floor((middle - WEEK_SECONDS - earlier.start) / earlier.step);
     return index < first ? undefined : (points[index] ?? undefined);
