@@ -20,18 +20,13 @@ import { countedTime, rowStepsIn, stepFor, stepsIn } from './counts.js';
  * @property {Status} status
  * @property {number} firstSeen Over the whole retention
  * @property {number} lastSeen
- * @property {number} historyStart Since when the service's errors are known
+ * @property {number | null} historyStart Since when an earlier occurrence would be known
  * @property {string} firstRelease
  * @property {number} [regressedAt]
  * @property {{ operation: string, count: number }[]} endpoints The most affected first
  * @property {{ traceID: string, spanID: string, start: number }[]} examples The newest first
  * @property {string} filter
- */
-
-/**
- * @typedef {object} Details
- * @property {{ release: string, count: number, firstSeen: number, lastSeen: number }[]} releases Over the whole retention
- * @property {{ type: string, message: string, stackTrace: string } | null} exception That of the newest example
+ * @property {{ type: string, message: string, stackTrace: string }} [exception] Only of a group that is loaded alone
  */
 
 /** @typedef {Steps & { groups: Group[], groupCount: number, statusCounts: Record<Status, number>, lack: string }} Groups The most frequent first */
@@ -39,7 +34,7 @@ import { countedTime, rowStepsIn, stepFor, stepsIn } from './counts.js';
 /** @param {Window} range @param {Only & { origin?: 'service', status?: string, limit: number }} options @returns {Promise<Groups>} */
 export const loadGroups = (range, options) => fetchJson('/api/errors', { ...options, ...countedTime(range, stepFor(range, rowStepsIn(range))) });
 
-/** @param {string} id @param {Window} range @param {{ service?: string }} only @returns {Promise<Steps & { group: Group & Details, lack: string }>} */
+/** @param {string} id @param {Window} range @param {{ service?: string }} only @returns {Promise<Steps & { group: Group, lack: string }>} */
 export const loadGroup = (id, range, only) =>
   fetchJson(`/api/errors/${encodeURIComponent(id)}`, { ...only, ...countedTime(range, stepFor(range, stepsIn(range))) });
 

@@ -54,13 +54,12 @@ export function open(root, state, context) {
     const { find = '' } = read();
     if (textInput.value !== find) textInput.value = find;
     if (!answer) return;
-    const { groups, groupCount, statusCounts } = answer;
-    const listedCount = status ? statusCounts[/** @type {Status} */ (status)] : groupCount;
+    const { groups, groupCount } = answer;
     table.show(answer, groups.filter((group) => hasWords(group, find)));
     replace(
       summary,
       service === undefined ? 'Each failure counts once, where it began. ' : 'Each failure counts where this service saw it first, which may be a call. ',
-      groups.length < listedCount && `These are the ${groups.length} most frequent of ${counted(listedCount, 'group')}. Choose a service or a status for others.`,
+      groups.length < groupCount && `These are the ${groups.length} most frequent of ${counted(groupCount, 'group')}. Choose a service or a status for others.`,
     );
   }
 

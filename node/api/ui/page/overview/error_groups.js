@@ -30,8 +30,11 @@ export const STATUSES = {
 export const statusBadge = ({ status }) => el(`span.badge.${STATUSES[status].class}`, STATUSES[status].label);
 
 /** The warning that an error may be older than its first known occurrence; empty for a new one. @param {Group} group */
-export const historyNote = ({ status, historyStart }) =>
-  status === 'new' ? '' : `The errors of this service are known since ${clock(historyStart * 1000)}. This one may be older.`;
+export function historyNote({ status, historyStart }) {
+  if (status === 'new') return '';
+  const known = historyStart ? `are known since ${clock(historyStart * 1000)}` : 'could not all be read';
+  return `The errors of this service ${known}, so this one may be older.`;
+}
 
 /** @param {Group} group @param {Groups} answer @param {boolean} hasRelease */
 function cellsOf(group, answer, hasRelease) {
