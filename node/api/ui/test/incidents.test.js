@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
-import { activeCauses, gapsIn, isUnrecorded } from '../page/core/incidents.js';
+import { activeCauses, gapsIn, IncidentSource, isUnrecorded } from '../page/core/incidents.js';
 import { endOf, withCause } from '../page/incidents/analysis.js';
 
 test('an incident that two hours have seen is one, and open ones come first', () => {
@@ -36,4 +36,23 @@ test('only a cause that lasts is marked', () => {
   const of = (service, state, until, more) => ({ id: service, state, impact: { until }, cause: { service }, ...more });
   const incidents = [of('open', 'open', 90), of('over', 'open', 50, { isRecovering: true }), of('young', 'pending', 100), of('later', 'resolved', 150)];
   assert.deepEqual(activeCauses({ incidents, isCovered: true, end: 100 }), [{ service: 'open' }, { service: 'later' }]);
+});
+
+test('the pages of all services ask the same about a past gap, and show the causes that concern them', async (t) => {
+  const causeIn = (service, namespace, path) => ({ service, namespace, path, since: 1100, until: 1200, requests: { new: [1, 1] } });
+  const causes = [causeIn('pay', 'shop', ['web', 'pay']), causeIn('mail', '', ['mail'])];
+  const asked = new Set();
+  globalThis.location = { search: '' };
+  t.mock.method(globalThis, 'fetch', async (url) => {
+    if (url.includes('/api/incidents')) return Response.json({ incidents: [], detection: { covered: [{ start: 1500, end: null }] } });
+    asked.add(url);
+    return Response.json({ causes, pending: [] });
+  });
+  const shown = async (id) => {
+    const { incidents } = await new IncidentSource(`{ .own = "${id.service}" }`, id).load({ params: { start: 1000, end: 2000 }, seconds: 1000 });
+    return incidents.map(({ cause }) => cause.service).join();
+  };
+  const pages = [{ service: 'web' }, { service: 'pay' }, { service: 'pay', namespace: 'billing' }, { service: 'mail', namespace: 'shop' }, { service: 'cart' }];
+  assert.deepEqual(await Promise.all(pages.map(shown)), ['pay', 'pay', '', 'mail', '']);
+  assert.deepEqual([...asked], ['./api/changes?end=1500']);
 });

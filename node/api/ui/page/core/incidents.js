@@ -8,11 +8,12 @@
 /** @import { Window } from './url_state.js' */
 import { fetchJson } from './api_client.js';
 import { allowed } from './time_range.js';
-import { edges, LEAD_SECONDS, read, windowOf } from './url_state.js';
+import { edges, fixedWindow, LEAD_SECONDS, read } from './url_state.js';
 
 /**
  * @typedef {object} Cause
  * @property {string} service
+ * @property {string} [namespace] Empty if it is not known
  * @property {string} kind
  * @property {string} title
  * @property {string} summary
@@ -96,6 +97,12 @@ export const isSameCause = (a, b) =>
 export const isUnrecorded = (cause, records, covered) =>
   !isCoveredAt(covered, cause.since) && !records.some((record) => isSameCause(record.cause, cause));
 
+/** Whether a cause lies in a service, or passes through it. Pure. @param {Cause} cause @param {import('./requests.js').ServiceId} id */
+export function concerns(cause, { service, namespace }) {
+  if (cause.service !== service) return cause.path.includes(service);
+  return namespace === undefined || !cause.namespace || cause.namespace === namespace;
+}
+
 /** Pure. @param {Cause} cause @param {number} analysedUntil @param {Incident['state']} [state] @returns {Incident} */
 export function incidentOf(cause, analysedUntil, state = cause.until ? 'resolved' : 'open') {
   const [affected, requests] = cause.requests.new;
@@ -170,7 +177,8 @@ export class IncidentSource {
     const isCovered = !gap || gap.end < end;
     if (!gap) return { incidents: byUrgency(records), detection, isCovered, end };
 
-    const analysis = await this.#analyse(window, gap, gap.start === start, isCovered);
+    const isFirst = gap.start === start;
+    const analysis = await (isCovered ? this.#analysePast(gap, isFirst) : this.#analysePresent(window, gap, isFirst));
     const found = [
       ...analysis.causes.map((cause) => incidentOf(cause, gap.end)),
       ...(isCovered ? [] : analysis.pending).map((cause) => incidentOf(cause, gap.end, 'pending')),
@@ -179,15 +187,24 @@ export class IncidentSource {
     return { incidents: byUrgency([...records, ...shown]), detection, analysis, isCovered, end };
   }
 
-  /** @param {Window} window @param {{ start: number, end: number }} gap @param {boolean} isFirst Whether the window begins with it @param {boolean} isPast */
-  async #analyse(window, gap, isFirst, isPast) {
-    if (isFirst && !isPast) return analyse(window, this.q);
-    if (isPast && this.#past?.end === gap.end) return this.#past.analysis;
+  /** @param {Window} window @param {{ start: number, end: number }} gap @param {boolean} isFirst Whether the window begins with it */
+  #analysePresent(window, gap, isFirst) {
+    return analyse(isFirst ? window : fixedWindow(gap.start, gap.end), this.q);
+  }
+
+  /**
+   * The page of a service asks about all services and narrows the answer itself. All readers then send the same request, which the node
+   * runs once.
+   * @param {{ start: number, end: number }} gap @param {boolean} isFirst
+   */
+  async #analysePast(gap, isFirst) {
+    if (this.#past?.end === gap.end) return this.#past.analysis;
+    const { service, namespace } = this.only ?? {};
+    const q = service === undefined ? this.q : undefined;
     /** @type {Changes} */
-    const analysis = await (isFirst
-      ? fetchJson('/api/changes', { q: this.q, end: gap.end })
-      : analyse(windowOf({ start: `${gap.start}`, end: `${gap.end}` }), this.q));
-    if (isPast) this.#past = { end: gap.end, analysis };
-    return analysis;
+    const all = await (isFirst ? fetchJson('/api/changes', { q, end: gap.end }) : analyse(fixedWindow(gap.start, gap.end), q));
+    const causes = all.causes.filter((cause) => service === undefined || concerns(cause, { service, namespace }));
+    this.#past = { end: gap.end, analysis: { ...all, causes } };
+    return this.#past.analysis;
   }
 }
