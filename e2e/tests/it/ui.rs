@@ -266,6 +266,7 @@ async fn every_screen_works_behind_a_path_prefix() {
             "usage",
             "/ of .* is \\d+.* % of /.test(document.querySelector('h1')?.innerText)",
         ),
+        ("errors", "document.querySelector('.errors .error-groups')"),
         ("status", "document.body.innerText.includes('OTLP over gRPC')"),
         ("home", "document.querySelector('.services tbody tr')"),
     ] {

@@ -89,16 +89,16 @@ async fn home_shows_errors_and_affected_customers_after_a_minute() {
     visit(&node, &browser, "").await;
     let group = text_of(&browser, ".error-groups tbody", "").await;
     assert!(
-        group.starts_with("catalog GET /rates no rate for order # 20 "),
+        group.starts_with("catalog GET /rates no rate for order # Too little history 20 "),
         "{group}"
     );
     // Averaged over the hour, the rate would be 0.06.
     let rate = text_of(&browser, ".card strong", "/s").await;
     assert!(rate.trim_end_matches(" /s").parse::<f64>().unwrap() > 0.2, "{rate}");
-    text_of(&browser, ".slowest", "+99 similar").await;
+    text_of(&browser, ".slowest", "catalog List").await;
     assert_eq!(
-        value(&browser, "document.querySelectorAll('.traces li').length").await,
-        2
+        value(&browser, "document.querySelectorAll('.slowest li').length").await,
+        1
     );
     // No request has failed, but 20 of 400 calls have.
     press(&browser, ".services a.error", "5 %").await;
@@ -373,6 +373,7 @@ async fn screens_fit_a_phone() {
     let trace = format!("trace={}", hex(&shop::trace_id(3)));
     for (query, drawn) in [
         ("", ".error-groups"),
+        ("errors", ".error-groups"),
         ("q", ".row"),
         (trace.as_str(), ".row"),
         ("map", ".calls"),
@@ -395,8 +396,11 @@ async fn screens_fit_a_phone() {
 async fn panels_that_cannot_cover_thirty_days_state_their_range() {
     let (node, browser, _fixture) = open_shop("ui::long_range", Options::default()).await;
     for (query, drawn, note) in [
-        ("", ".failures .scanned", "only the newest 1 d"),
-        ("service=checkout", ".neighbours table", "only the newest 1 d"),
+        (
+            "service=checkout&endpoint=checkout.Place",
+            ".call-tree",
+            "Latency breakdown: only the newest 1 d",
+        ),
         ("q&panel=breakdown", "table.breakdown", "Traces: only the newest 14 d"),
         ("map=duration>0ms", ".calls", "Calls: only the newest 1 d"),
     ] {

@@ -13,6 +13,7 @@ import { attributeNames, attributeValues } from '../page/components/query_input.
 import { fetchJson, fetchTrace } from '../page/core/api_client.js';
 import { loadCounts } from '../page/core/counts.js';
 import { inEnvironment } from '../page/core/environment.js';
+import { loadGroups } from '../page/core/errors.js';
 import { queryMetrics, SERVICE, total } from '../page/core/metrics.js';
 import { inService, operationIs, requestsOf } from '../page/core/requests.js';
 import { asSubstring, attribute, isQueryable, labelIs, queryOf, rootIs, withFilter } from '../page/core/traceql.js';
@@ -164,7 +165,7 @@ async function checkTrace(id) {
   await finds('span name', spanNameFilter(span.service, span.name));
 }
 
-/** The links of services, endpoints, pods, releases, calls and environments find at least the spans that were counted. */
+/** The links of services, endpoints, pods, releases, calls, error groups and environments find at least the spans that were counted. */
 async function checkCounts() {
   const covers = (what, q, count) =>
     check(what, q, async () => total((await queryMetrics(`${q} | count_over_time()`, window.params)).series) >= count);
@@ -182,6 +183,9 @@ async function checkCounts() {
     await covers('call', callOf(row, '{ }').q, row.count);
     await covers('peer', peerFilter([row]), row.count);
   }
+  const { groups } = await loadGroups(window, { origin: 'service', limit: 1000 });
+  assert.ok(groups.length > 0);
+  for (const group of groups) await covers('error group', `{ ${group.filter} }`, group.count);
 }
 
 console.log(`VIVACE_SEED=${SEED}`);
