@@ -162,6 +162,9 @@ async function draw() {
     replace(byId('screen'), place);
     // The URL may have changed while the module was loaded.
     mine.screen = module.open(place, read(), context);
+    // The screen has asked for its counts by now, and the header may share them.
+    await loading;
+    if (open === mine) environments.load();
   } catch (error) {
     replace(
       byId('screen'),
@@ -210,7 +213,6 @@ async function showView() {
   const names = view.map(({ grant }) => grant.replace(/.*[/:]/, ''));
   replace(set(byId('view'), { hidden: view.length === 0, onclick }), `View: ${names.join(', ')}`);
   for (const link of document.querySelectorAll('[data-screen=usage], [data-screen=status]')) link.toggleAttribute('hidden', view.length > 0);
-  environments.load();
 }
 
 function chooseWindow() {
@@ -351,7 +353,7 @@ set(byId('tenant'), { onchange: () => go({ ...read(), tenant: byId('tenant').val
 set(byId('ask'), { onsubmit: (event) => event.preventDefault() });
 set(byId('sign-out'), { onclick: signOut });
 addEventListener('token', showUser);
-addEventListener('token', showView);
+addEventListener('token', () => showView().then(environments.load));
 // A link that differs only in its fragment does not load the document again.
 addEventListener('popstate', () => (takeTokenFromUrl() ? location.reload() : draw()));
 

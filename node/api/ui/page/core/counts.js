@@ -1,7 +1,7 @@
 /** Client of `/api/counts`, with which home, the map and a service's page begin. The node answers from summaries over any range. */
 
 /** @import { Window } from './url_state.js' */
-import { fetchJson, pause, rethrowAbort } from './api_client.js';
+import { fetchJson, rethrowAbort } from './api_client.js';
 import { stepOf } from './metrics.js';
 import { fixedWindow, read } from './url_state.js';
 
@@ -57,12 +57,9 @@ export const countedTime = ({ params }, step) => ({
 
 /** @type {{ loading: Promise<Counts>, isOfAll: boolean, address: string } | undefined} */
 let latest;
-/** The time that a screen takes to ask for its counts. */
-const OPENING_MS = 200;
 
 /** The counts of all services and environments, for the header. They are the screen's own, or else wait for those. @param {Window} range */
 export async function headerCounts(range) {
-  await pause(OPENING_MS);
   const own = latest?.address === location.href ? latest : undefined;
   const counts = await own?.loading.catch(rethrowAbort);
   return (own?.isOfAll && counts) || loadCounts('service', range, { env: '', rows: 'false' });
