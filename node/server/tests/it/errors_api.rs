@@ -187,3 +187,65 @@ async fn groups_are_judged_by_the_whole_retention_and_their_filters_find_their_s
     assert!(printed(&[id]).ends_with("\nat pay\n"));
     node.stop().await;
 }
+
+/// The aggregates of each screen. `ui_requests` in `e2e` checks that the page sends no others.
+const SCREENS: [(&str, &[&str]); 3] = [
+    (
+        "home",
+        &[
+            "counts?by=service&step=60s",
+            "counts?by=call&rows=false",
+            "counts?by=slowest",
+            "errors?step=60s",
+        ],
+    ),
+    (
+        "service",
+        &[
+            "counts?by=service&service=orders&step=60s",
+            "counts?by=operation&service=orders&step=60s",
+            "counts?by=call&service=orders",
+            "counts?by=pod&service=orders&step=60s",
+            "counts?by=statement&service=orders",
+            "counts?by=slowest&service=orders",
+            "errors?origin=service&service=orders&step=60s",
+        ],
+    ),
+    ("map", &["counts?by=service", "counts?by=call"]),
+];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_screen_scans_a_block_and_its_reads_follow_the_blocks() {
+    /// The summary's directory, the directory of the detailed tables, and a table.
+    const READS_PER_BLOCK: u64 = 3;
+    let folder = tempfile::tempdir().unwrap();
+    let node = start_with(folder.path(), "flush: {tail_age: 1s}").await;
+    let now = now_unix_nanos() as u64 / SECOND;
+    let request = |number| Request {
+        number,
+        minutes_ago: 5 + number % 70,
+        operation: "GET /",
+        exception: if number % 10 == 0 { "Timeout" } else { "" },
+    };
+    // A range with fewer spans than these is scanned, to be exact at its edges.
+    for thousands in 0..36 {
+        let numbers = 1 + thousands * 1_000..=(thousands + 1) * 1_000;
+        let spans = Vec::from_iter(numbers.map(|number| request(number).spans(now)));
+        let post = new_client().post(format!("http://{}/v1/traces", node.otlp_http));
+        let response = post.json(&json!({"resourceSpans": spans})).send().await.unwrap();
+        assert_eq!(response.status(), 200);
+    }
+    node.wait_until_flushed().await;
+
+    for (screen, paths) in SCREENS {
+        for path in paths {
+            let answer = node.json(&format!("/api/{path}&since=1h&prefer=summaries")).await;
+            let metric = |name: &str| answer["metrics"][name].as_u64().unwrap();
+            let context = format!("{screen}: {path}: {}", answer["metrics"]);
+            assert_eq!(metric("rowGroups"), 0, "{context}");
+            assert!(metric("summaries") > 0, "{context}");
+            assert!(metric("reads") <= READS_PER_BLOCK * metric("summaries"), "{context}");
+        }
+    }
+    node.stop().await;
+}
