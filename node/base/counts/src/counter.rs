@@ -115,6 +115,12 @@ impl Counter {
         self.samples.capacity() * size_of::<Sample>() + tables + self.text_bytes()
     }
 
+    /// Frees the spare capacity, up to half of the memory, of a counter that is kept.
+    pub fn shrink_to_fit(&mut self) {
+        self.samples.shrink_to_fit();
+        self.tables.iter_mut().flatten().for_each(Grouping::shrink_to_fit);
+    }
+
     /// The part of the memory that grows with distinct names, errors and statements.
     pub fn text_bytes(&self) -> usize {
         self.classifier.text_count() * TEXT_BYTES + self.subjects.heap_bytes()

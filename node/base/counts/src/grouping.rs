@@ -70,6 +70,11 @@ impl<K: Eq + Hash + Copy, V: Copy> Grouping<K, V> {
         self.values.truncate(kept);
     }
 
+    pub(crate) fn shrink_to_fit(&mut self) {
+        self.keys.shrink_to_fit();
+        self.values.shrink_to_fit();
+    }
+
     pub(crate) fn heap_bytes(&self) -> usize {
         self.numbers.allocation_size()
             + self.keys.capacity() * size_of::<u32>()

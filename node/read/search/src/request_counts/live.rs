@@ -104,6 +104,7 @@ impl LiveCounter {
             let _held = budget.reserve(copy.heap_bytes())?;
             self.count(copy.prefix(copy.extent()), budget)?;
         }
+        self.counter.shrink_to_fit();
         self.trace_rows = trace_rows;
         Ok(())
     }
