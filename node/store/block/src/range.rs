@@ -127,6 +127,7 @@ impl StoreReader {
             Err(source) => {
                 // Some stores report a range beyond the end only in the error's text, so check the object's length.
                 if !matches!(source, object_store::Error::NotFound { .. })
+                    && !is_throttling(&source)
                     && let Ok(meta) = self.store.head(&path).await
                     && meta.size < range.end
                 {
@@ -136,6 +137,12 @@ impl StoreReader {
             }
         }
     }
+}
+
+/// Whether the store has asked for fewer requests. Its client reveals the HTTP status only in the error's text.
+fn is_throttling(error: &object_store::Error) -> bool {
+    let text = error.to_string();
+    text.contains("status code: 429") || text.contains("status code: 503")
 }
 
 impl RangeReader for StoreReader {

@@ -65,6 +65,7 @@ impl HttpService for Retrying {
             if !is_throttled || Instant::now() >= end {
                 return Ok(response);
             }
+            shard::hedged_reads::note_throttling();
             drop(response);
             // Jitter keeps the reads of one query from returning together.
             let [random, ..] = RandomState::new().hash_one(()).to_le_bytes();
@@ -78,6 +79,11 @@ impl HttpService for Retrying {
 mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicU32, Ordering};
+
+    use block::{RangeReader as _, StoreReader};
+    use object_store::RetryConfig;
+    use object_store::aws::AmazonS3Builder;
+    use shard::hedged_reads::HedgedReader;
 
     use super::*;
 
@@ -98,6 +104,46 @@ mod tests {
                 .body(String::new().into())
                 .unwrap())
         }
+    }
+
+    /// Connects to a store that throttles every request.
+    #[derive(Debug)]
+    struct AlwaysThrottling {
+        requests: Arc<AtomicU32>,
+    }
+
+    impl HttpConnector for AlwaysThrottling {
+        fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+            let client = HttpClient::new(FailingStore {
+                status: 503,
+                until: Instant::now() + BUDGET_MAX,
+                requests: Arc::clone(&self.requests),
+            });
+            let budget = Duration::from_secs(5);
+            Ok(HttpClient::new(Retrying { client, budget }))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_throttled_read_sends_only_the_requests_of_its_backoff() {
+        let requests = Arc::<AtomicU32>::default();
+        let store = AmazonS3Builder::new()
+            .with_bucket_name("traces")
+            .with_access_key_id("id")
+            .with_secret_access_key("secret")
+            .with_retry(RetryConfig {
+                max_retries: 0,
+                ..RetryConfig::default()
+            })
+            .with_http_connector(AlwaysThrottling {
+                requests: Arc::clone(&requests),
+            });
+        let reader = HedgedReader::new(Arc::new(StoreReader::new(Arc::new(store.build().unwrap()))));
+        let range = 0..10;
+        let read = reader.read(&"block".into(), std::slice::from_ref(&range)).await;
+        assert_eq!(read.unwrap_err().kind(), block::Kind::Unavailable);
+        let requests = requests.load(Ordering::Relaxed);
+        assert!((7..=8).contains(&requests), "{requests}");
     }
 
     #[tokio::test(start_paused = true)]

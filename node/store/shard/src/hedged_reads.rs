@@ -4,11 +4,14 @@
 //! store's recent latency. Credits keep early hedges to a tenth of all reads, so that a store that slows down under load is
 //! not sent twice as much; without a credit a hedge waits for [`LATE_DELAY`].
 //!
+//! Invariant: a read that the store has throttled is not hedged. It is slow because its client backs off, as the store has asked.
+//!
 //! Out of scope: retries after an error (the store's client), outages ([`crate::circuit_breaker`]).
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use block::{Error, RangeReader};
@@ -34,6 +37,16 @@ const BYTES_PER_LATENCY: u64 = 1 << 20;
 /// Each read earns one credit.
 const HEDGE_CREDITS: u32 = 10;
 const CREDITS_MAX: u32 = 20 * HEDGE_CREDITS;
+
+tokio::task_local! {
+    /// Shared by the attempts of the read that is being polled. The store's client lies between them and the HTTP status.
+    static IS_THROTTLED: Arc<AtomicBool>;
+}
+
+/// Ends the hedging of the read on whose behalf the caller has got a 429 or 503. Without effect for other requests.
+pub fn note_throttling() {
+    _ = IS_THROTTLED.try_with(|is_throttled| is_throttled.store(true, Ordering::Relaxed));
+}
 
 #[derive(Debug)]
 pub struct HedgedReader {
@@ -95,10 +108,12 @@ impl HedgedReader {
     /// The first outcome of any attempt. The other attempts are cancelled.
     async fn read_one(&self, object: &Arc<str>, range: &Range<u64>) -> Result<Vec<Bytes>, Error> {
         let size = 1.0 + range.end.saturating_sub(range.start) as f64 / BYTES_PER_LATENCY as f64;
+        let is_throttled = &Arc::<AtomicBool>::default();
         let attempt = || async move {
             let started = Instant::now();
-            let outcome = self.inner.read(object, std::slice::from_ref(range)).await;
-            if outcome.is_ok() {
+            let reading = self.inner.read(object, std::slice::from_ref(range));
+            let outcome = IS_THROTTLED.scope(Arc::clone(is_throttled), reading).await;
+            if outcome.is_ok() && !is_throttled.load(Ordering::Relaxed) {
                 self.state.lock().record(started.elapsed().div_f64(size));
             }
             outcome
@@ -111,7 +126,8 @@ impl HedgedReader {
             if let Ok(Some(outcome)) = timeout(wait, attempts.next()).await {
                 return outcome;
             }
-            if attempts.len() < ATTEMPTS_MAX && (is_late || self.state.lock().take_credit()) {
+            let may_hedge = attempts.len() < ATTEMPTS_MAX && !is_throttled.load(Ordering::Relaxed);
+            if may_hedge && (is_late || self.state.lock().take_credit()) {
                 attempts.push(attempt());
                 (delay, is_late) = (2 * delay, false);
             } else {
@@ -134,7 +150,7 @@ impl RangeReader for HedgedReader {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU64, Ordering};
+    use std::sync::atomic::AtomicU64;
 
     use super::*;
 
