@@ -14,8 +14,6 @@
 //!
 //! Out of scope: whether to use the cache. A local filesystem store gets none.
 
-mod bursts;
-
 use std::collections::HashMap;
 use std::fs;
 use std::io::Write as _;
@@ -32,7 +30,6 @@ use quick_cache::{DefaultHashBuilder, Lifecycle, Weighter};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use twox_hash::XxHash3_64;
 
-use self::bursts::Bursts;
 use crate::page_cache::PageCache;
 use crate::permissions;
 use crate::range_cache::{self, CACHED_RANGE_MAX, CachingReader, Objects, RangeStore, TYPICAL_BYTES};
@@ -43,8 +40,6 @@ pub const FREE_MIN: u64 = 1 << 30;
 const WRITES_MAX: usize = 4;
 /// Bytes that may wait for their write, since a scan's reads end in bursts. Further reads are not cached.
 const QUEUE_BYTES_MAX: u32 = 48 << 20;
-/// A write is delayed only while the queue has this much room.
-const QUEUE_RESERVE_BYTES: usize = 20 << 20;
 /// Files occupy whole disk pages.
 const PAGE_BYTES: u64 = 4 << 10;
 const CHECKSUM_BYTES: u64 = 8;
@@ -120,7 +115,6 @@ pub struct RangesOnDisk {
     queue: Arc<Semaphore>,
     /// The ranges that wait for their write. They are hits, because a full memory cache evicts new ranges first.
     queued: QueuedRanges,
-    bursts: Arc<Bursts>,
     page_cache: PageCache,
 }
 
@@ -184,7 +178,6 @@ impl DiskCache {
             writes: Arc::new(Semaphore::new(WRITES_MAX)),
             queue: Arc::new(Semaphore::new(QUEUE_BYTES_MAX as usize)),
             queued: Arc::default(),
-            bursts: Arc::default(),
             page_cache: PageCache::default(),
         };
         Ok(Self::with_store(inner, ranges))
@@ -227,7 +220,6 @@ impl DiskCache {
 
 impl RangeStore for RangesOnDisk {
     async fn find(&self, object: &Arc<str>, ranges: &[Range<u64>]) -> Vec<Option<Bytes>> {
-        self.bursts.count_lookup();
         let keys: Vec<Option<u128>> = ranges
             .iter()
             .map(|range| {
@@ -308,13 +300,8 @@ impl RangeStore for RangesOnDisk {
             }
         };
         let turn = Arc::clone(&self.writes).acquire_owned();
-        let has_room = self.queue.available_permits() > QUEUE_RESERVE_BYTES;
-        let bursts = Arc::clone(&self.bursts);
         // Not awaited: a lost write only costs a cache miss.
         drop(tokio::spawn(async move {
-            if has_room {
-                bursts.wait_while_short().await;
-            }
             let _turn = turn.await;
             tokio::task::spawn_blocking(write).await
         }));

@@ -6,7 +6,6 @@ use block::Error;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
-use super::bursts::{PAUSE, SHORT_LOOKUPS_MAX, WAITS_MAX};
 use super::*;
 
 /// A reader that fills each range with its start offset and records the requests.
@@ -228,21 +227,6 @@ async fn a_burst_of_reads_is_cached_up_to_the_bytes_of_the_queue() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_waits_for_a_pause_in_the_reads_but_not_for_ever() {
-    let fixture = Fixture::new();
-    let cache = fixture.open(1 << 20);
-    let range = std::slice::from_ref(&(1..5));
-    cache.read(&"a".into(), range).await.unwrap();
-    let mut reads = 0;
-    while reads < 100 && cache.kept_bytes() == 0 {
-        cache.read(&"a".into(), range).await.unwrap();
-        reads += 1;
-        tokio::time::sleep(PAUSE / 2).await;
-    }
-    assert!((2 * WAITS_MAX..3 * WAITS_MAX).contains(&reads), "{reads}");
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_range_that_waits_for_its_write_is_a_hit_unless_it_was_damaged() {
     let fixture = Fixture::new();
     let cache = fixture.open(1 << 20);
@@ -257,21 +241,6 @@ async fn a_range_that_waits_for_its_write_is_a_hit_unless_it_was_damaged() {
     cache.written().await;
     assert_eq!(fixture.files().len(), 1);
     assert!(cache.ranges.queued.lock().is_empty());
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_a_short_burst_delays_its_writes() {
-    let fixture = Fixture::new();
-    let cache = fixture.open(1 << 20);
-    for (object, lookups, is_delayed) in [("a", SHORT_LOOKUPS_MAX, false), ("b", 3, true)] {
-        for _ in 0..lookups {
-            cache.ranges.bursts.count_lookup();
-        }
-        let begun = tokio::time::Instant::now();
-        read_one(&cache, object, 1..5).await;
-        assert_eq!(begun.elapsed() >= PAUSE, is_delayed, "{lookups}");
-        tokio::time::sleep(PAUSE).await;
-    }
 }
 
 #[tokio::test(start_paused = true)]
