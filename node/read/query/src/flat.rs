@@ -14,7 +14,7 @@ use crate::budget::Budget;
 use crate::engine::context::{Context, kind_in, service_column};
 use crate::engine::physical::{LogicalType, dict_value, raw_value, value_at};
 use crate::error::{Error, Result};
-use crate::source::{Chunk, ColumnRef, TimeRange};
+use crate::source::{Chunk, ColumnRead, ColumnRef, Reuse, TimeRange};
 use crate::value::Static;
 
 /// A range of [`FlatSpans::text`].
@@ -107,7 +107,7 @@ pub fn may_have_messages(chunk: &dyn Chunk) -> Result<bool> {
     let has_event = |names: Values<'_>| (0..names.len()).any(|at| is_of_llm(value_at(&names, at, LogicalType::Plain)));
     Ok(has(Scope::Event, is_event_key)?
         && chunk
-            .columns_once(&ColumnRef::EventName)?
+            .read_column(ColumnRead::all(&ColumnRef::EventName).with_reuse(Reuse::Once))?
             .iter()
             .any(|names| has_event(names.view().values)))
 }
@@ -384,7 +384,15 @@ impl Builder<'_, '_> {
     /// Passes each value of a column to `set`, with its span.
     fn add(&mut self, column: &ColumnRef, logical_type: LogicalType, set: impl Fn(&mut FlatSpan, Text)) -> Result<()> {
         self.ctx.budget.check()?;
-        for column in self.ctx.checked(self.ctx.chunk.columns_once(column)?)?.iter() {
+        for column in self
+            .ctx
+            .checked(
+                self.ctx
+                    .chunk
+                    .read_column(ColumnRead::all(column).with_reuse(Reuse::Once))?,
+            )?
+            .iter()
+        {
             let (view, flat) = (column.view(), &mut self.flat);
             let mut by_int = HashMap::new();
             let mut by_id = match view.values {

@@ -100,6 +100,52 @@ pub struct Expected {
     pub seconds: bool,
 }
 
+/// A request for [`Chunk::read_column`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct ColumnRead<'a> {
+    pub column: &'a ColumnRef,
+    /// The rows whose values will be used, ascending and without repeats; those of other rows may be arbitrary. `None`: all rows.
+    pub rows: Option<&'a [u32]>,
+    pub reuse: Reuse,
+}
+
+/// Tells storage where a column is worth keeping. It does not change the values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Reuse {
+    /// This query and later ones may read the column again.
+    Likely,
+    /// The caller visits many columns once each, so storage neither retains this one nor charges it to the query's memory.
+    Once,
+    /// The caller caches a derived result instead ([`Chunk::remember`]), so storage does not cache the column.
+    Uncached,
+}
+
+impl<'a> ColumnRead<'a> {
+    /// Reads all rows of a column.
+    pub fn all(column: &'a ColumnRef) -> Self {
+        Self {
+            column,
+            rows: None,
+            reuse: Reuse::Likely,
+        }
+    }
+
+    /// Reads at least these [`ColumnRead::rows`].
+    pub fn at(column: &'a ColumnRef, rows: &'a [u32]) -> Self {
+        Self {
+            rows: Some(rows),
+            ..Self::all(column)
+        }
+    }
+
+    #[must_use]
+    pub fn with_reuse(self, reuse: Reuse) -> Self {
+        Self { reuse, ..self }
+    }
+}
+
 /// Some attributes of a chunk's resources.
 #[derive(Clone, Debug)]
 pub struct Resources {
@@ -192,11 +238,6 @@ pub trait Chunk: Send + Sync {
         self.longest_trace_nanos()
     }
 
-    /// [`Chunk::columns_at`] for a caller that caches its own result, as with [`Chunk::columns_uncached`].
-    fn columns_uncached_at(&self, column: &ColumnRef, rows: &[u32]) -> Result<Vec<ColumnCow<'_>>> {
-        self.columns_at(column, rows)
-    }
-
     /// False only if no span of the chunk's whole traces counts as failed. Must be cheap.
     fn may_have_failures(&self) -> bool {
         true
@@ -248,32 +289,56 @@ pub trait Chunk: Send + Sync {
         Ok(None)
     }
 
-    /// The physical columns of `column`; empty when no row has it.
-    fn columns(&self, column: &ColumnRef) -> Result<Vec<ColumnCow<'_>>>;
+    /// The physical columns of a column; empty when no row has it.
+    ///
+    /// Every chunk must implement this method. The default serves only those that implement the deprecated [`Chunk::columns`].
+    #[expect(deprecated, reason = "older implementations override these methods")]
+    fn read_column(&self, read: ColumnRead<'_>) -> Result<Vec<ColumnCow<'_>>> {
+        match (read.reuse, read.rows) {
+            (Reuse::Likely, None) => self.columns(read.column),
+            (Reuse::Likely, Some(rows)) => self.columns_at(read.column, rows),
+            (Reuse::Once, None) => self.columns_once(read.column),
+            (Reuse::Once, Some(rows)) => self.columns_once_at(read.column, rows),
+            (Reuse::Uncached, None) => self.columns_uncached(read.column),
+            (Reuse::Uncached, Some(rows)) => self.columns_uncached_at(read.column, rows),
+        }
+    }
 
-    /// Reads a column for a caller that visits many columns once each: storage neither retains it nor charges it to the
-    /// query's memory.
+    #[deprecated(note = "use `read_column` with `ColumnRead::all`")]
+    fn columns(&self, column: &ColumnRef) -> Result<Vec<ColumnCow<'_>>> {
+        self.read_column(ColumnRead::all(column))
+    }
+
+    #[deprecated(note = "use `read_column` with `ColumnRead::at`")]
+    #[expect(deprecated, reason = "older implementations rely on this default")]
+    fn columns_at(&self, column: &ColumnRef, rows: &[u32]) -> Result<Vec<ColumnCow<'_>>> {
+        let _ = rows;
+        self.columns(column)
+    }
+
+    #[deprecated(note = "use `read_column` with `Reuse::Once`")]
+    #[expect(deprecated, reason = "older implementations rely on this default")]
     fn columns_once(&self, column: &ColumnRef) -> Result<Vec<ColumnCow<'_>>> {
         self.columns(column)
     }
 
-    /// [`Chunk::columns_once`] for a caller that uses only the values at `rows`, as in [`Chunk::columns_at`].
+    #[deprecated(note = "use `read_column` with `Reuse::Once`")]
+    #[expect(deprecated, reason = "older implementations rely on this default")]
     fn columns_once_at(&self, column: &ColumnRef, rows: &[u32]) -> Result<Vec<ColumnCow<'_>>> {
         let _ = rows;
         self.columns_once(column)
     }
 
-    /// Reads a column for a caller that caches a derived result instead ([`Chunk::remember`]): storage does not cache
-    /// the column.
+    #[deprecated(note = "use `read_column` with `Reuse::Uncached`")]
+    #[expect(deprecated, reason = "older implementations rely on this default")]
     fn columns_uncached(&self, column: &ColumnRef) -> Result<Vec<ColumnCow<'_>>> {
         self.columns(column)
     }
 
-    /// Like [`Chunk::columns`], but only the values at `rows` (ascending, no repeats) will be used; those of other rows may
-    /// be arbitrary. Storage that decodes page by page overrides this.
-    fn columns_at(&self, column: &ColumnRef, rows: &[u32]) -> Result<Vec<ColumnCow<'_>>> {
-        let _ = rows;
-        self.columns(column)
+    #[deprecated(note = "use `read_column` with `Reuse::Uncached`")]
+    #[expect(deprecated, reason = "older implementations rely on this default")]
+    fn columns_uncached_at(&self, column: &ColumnRef, rows: &[u32]) -> Result<Vec<ColumnCow<'_>>> {
+        self.columns_at(column, rows)
     }
 
     /// False only if no row has this value in this column (Bloom filters, dictionaries, min and max). Must be cheap: it
@@ -364,7 +429,8 @@ pub trait Chunk: Send + Sync {
 
     /// A number that is larger for a span attribute that more spans have. Storage may answer from the statistics of a whole block.
     fn key_frequency(&self, key: &Arc<str>) -> Result<u64> {
-        let columns = self.columns_once(&ColumnRef::Attribute(Scope::Span, Arc::clone(key)))?;
+        let column = ColumnRef::Attribute(Scope::Span, Arc::clone(key));
+        let columns = self.read_column(ColumnRead::all(&column).with_reuse(Reuse::Once))?;
         Ok(columns.iter().map(|column| column.view().values.len() as u64).sum())
     }
 

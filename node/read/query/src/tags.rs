@@ -31,7 +31,7 @@ use crate::field::{Field, Intrinsic, Name};
 use crate::limits;
 use crate::predicate::{Predicate, attribute_columns};
 use crate::rowset::RowSet;
-use crate::source::{Chunk, ColumnRef, TimeRange};
+use crate::source::{Chunk, ColumnRead, ColumnRef, Reuse, TimeRange};
 use crate::value::{SpanKind, Static, Status};
 
 /// Intrinsics that are suggested as tag names, in the order clients list them.
@@ -456,7 +456,7 @@ pub fn collect_tag_values(
                 budget.check()?;
                 // Caching the columns would evict the cached values of other chunks, which would then have to read
                 // their columns again.
-                let columns = ctx.checked(chunk.columns_uncached(column)?)?;
+                let columns = ctx.checked(chunk.read_column(ColumnRead::all(column).with_reuse(Reuse::Uncached))?)?;
                 collect_columns(&ctx, &columns, None, &mut own)?;
             }
         }

@@ -16,7 +16,7 @@ use crate::engine::physical::{LogicalType, Physical, dict_value, value_at};
 use crate::engine::pipeline::Run;
 use crate::error::{Error, Result};
 use crate::field::{Field, Intrinsic};
-use crate::source::{Chunk, ColumnRef, Resources, TraceRows};
+use crate::source::{Chunk, ColumnRead, ColumnRef, Resources, Reuse, TraceRows};
 use crate::value::Static;
 
 /// The sentinel for "no group" and "no parent".
@@ -28,7 +28,7 @@ const FEW_ROWS: usize = 16;
 /// Reads one chunk on one thread. Errors of all methods: as [`crate::search_chunk`].
 pub struct TraceReader<'c> {
     pub(crate) ctx: Context<'c>,
-    is_cached: bool,
+    reuse: Reuse,
 }
 
 impl std::fmt::Debug for TraceReader<'_> {
@@ -59,24 +59,25 @@ impl<'c> TraceReader<'c> {
     /// Creates a reader; columns are read on demand.
     pub fn new(chunk: &'c dyn Chunk, budget: &'c Budget) -> Self {
         let ctx = Context::new(chunk, budget);
-        Self { ctx, is_cached: true }
+        Self {
+            ctx,
+            reuse: Reuse::Once,
+        }
     }
 
     /// For a caller that caches its result in the chunk ([`Chunk::remember`]): the columns are not cached beside it.
     #[must_use]
     pub fn uncached(self) -> Self {
         Self {
-            is_cached: false,
+            reuse: Reuse::Uncached,
             ..self
         }
     }
 
     pub(crate) fn read(&self, column: &ColumnRef) -> Result<Physical<'c>> {
         self.ctx.budget.check()?;
-        self.ctx.checked(match self.is_cached {
-            true => self.ctx.chunk.columns_once(column)?,
-            false => self.ctx.chunk.columns_uncached(column)?,
-        })
+        let read = ColumnRead::all(column).with_reuse(self.reuse);
+        self.ctx.checked(self.ctx.chunk.read_column(read)?)
     }
 
     /// [`TraceReader::read`] for a caller that uses only `rows` (ascending).
@@ -85,10 +86,8 @@ impl<'c> TraceReader<'c> {
             return self.read(column);
         }
         self.ctx.budget.check()?;
-        self.ctx.checked(match self.is_cached {
-            true => self.ctx.chunk.columns_once_at(column, rows)?,
-            false => self.ctx.chunk.columns_uncached_at(column, rows)?,
-        })
+        let read = ColumnRead::at(column, rows).with_reuse(self.reuse);
+        self.ctx.checked(self.ctx.chunk.read_column(read)?)
     }
 
     /// The trace of each row.

@@ -22,7 +22,7 @@ use model::proto::Malformed;
 use model::table::Prefix;
 use model::{Scope, SpanTable, TraceId, ValueType};
 use query::budget::Budget;
-use query::source::{Chunk, ColumnRef, Resources, TimeRange, TraceRows};
+use query::source::{Chunk, ColumnRead, ColumnRef, Resources, TimeRange, TraceRows};
 use query::value::Static;
 
 use self::expansion::Expansion;
@@ -236,7 +236,7 @@ impl Chunk for TableChunk<'_> {
         })
     }
 
-    fn columns(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
+    fn read_column(&self, ColumnRead { column, .. }: ColumnRead<'_>) -> query::Result<Vec<ColumnCow<'_>>> {
         if Expansion::has(self.table, column) {
             let columns = match self.expansion {
                 Some(expansion) => expansion.columns(self.table, column),

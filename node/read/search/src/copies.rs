@@ -18,7 +18,7 @@ use model::parts::kinds_agree;
 use model::{BlockId, TimeCoverage, TraceId};
 use parking_lot::Mutex;
 use query::budget::Budget;
-use query::source::{Chunk, ColumnRef, Expected, TimeRange};
+use query::source::{Chunk, ColumnRead, ColumnRef, Expected, TimeRange};
 use seeded_bugs::SeededBug;
 use shard::blocks::{OpenBlock, Probes};
 
@@ -322,8 +322,8 @@ impl ScanOperator for SpanIds {
         let rows: Vec<u32> = rows.map(|(row, _)| row).collect();
         if !rows.is_empty() {
             budget.hold(rows.len() * size_of::<Row>())?;
-            let ids = chunk.columns_at(&ColumnRef::SpanId, &rows)?;
-            let kinds = chunk.columns_at(&ColumnRef::Kind, &rows)?;
+            let ids = chunk.read_column(ColumnRead::at(&ColumnRef::SpanId, &rows))?;
+            let kinds = chunk.read_column(ColumnRead::at(&ColumnRef::Kind, &rows))?;
             self.rows.lock().extend(rows.iter().map(|row| {
                 let trace = traces.ids[traces.ordinals[*row as usize] as usize];
                 let id = u64::from_be_bytes(Cell::at(&ids, *row).id());

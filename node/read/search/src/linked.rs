@@ -6,7 +6,7 @@ use catalog::BlockRecord;
 use model::TraceId;
 use model::column::{Rows, Values, slice_at};
 use model::otlp::linked_spans;
-use query::source::{Chunk, ColumnRef, TimeRange};
+use query::source::{Chunk, ColumnRead, ColumnRef, Reuse, TimeRange};
 use query::value::Static;
 
 use crate::context::QueryContext;
@@ -32,7 +32,7 @@ pub async fn linked_from(
             return Ok(());
         }
         let own = chunk.traces()?;
-        for column in chunk.columns_once(&ColumnRef::Links)? {
+        for column in chunk.read_column(ColumnRead::all(&ColumnRef::Links).with_reuse(Reuse::Once))? {
             let view = column.view();
             let (Rows::Sparse(rows), Values::Raw { offsets, bytes }) = (view.rows, view.values) else {
                 continue;

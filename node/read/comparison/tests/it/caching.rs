@@ -10,7 +10,7 @@ use model::column::ColumnCow;
 use model::{Scope, TraceId};
 use parking_lot::Mutex;
 use query::budget::Budget;
-use query::source::{Chunk, ColumnRef, Expected, Note, TimeRange, TraceRows};
+use query::source::{Chunk, ColumnRead, Expected, Note, TimeRange, TraceRows};
 use search::chunk::TableChunk;
 
 use crate::fixture::{NOW, SECOND, pod, table, trace};
@@ -52,8 +52,8 @@ impl Chunk for CachingChunk<'_> {
         self.table.traces()
     }
 
-    fn columns(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
-        self.table.columns(column)
+    fn read_column(&self, read: ColumnRead<'_>) -> query::Result<Vec<ColumnCow<'_>>> {
+        self.table.read_column(read)
     }
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {

@@ -17,7 +17,7 @@ use crate::field::{Field, Intrinsic, Name, PRECEDENCE, scope_repeats};
 use crate::matcher::Matcher;
 use crate::predicate::may_match_field;
 use crate::rowset::RowSet;
-use crate::source::{ColumnRef, Expected, ValueTest};
+use crate::source::{ColumnRead, ColumnRef, Expected, Reuse, ValueTest};
 use crate::value::Static;
 
 /// The intrinsics that `.*` covers.
@@ -88,8 +88,10 @@ pub(super) fn rows(ctx: &Context<'_>, scope: Option<Scope>, matcher: &Matcher, w
             ctx.budget.check()?;
             let stored = match &few {
                 // Events and links are decoded whole, so they are better cached whole.
-                Some(rows) if messages_of(column).is_none() => ctx.chunk.columns_once_at(column, rows)?,
-                _ => ctx.chunk.columns_once(column)?,
+                Some(rows) if messages_of(column).is_none() => ctx
+                    .chunk
+                    .read_column(ColumnRead::at(column, rows).with_reuse(Reuse::Once))?,
+                _ => ctx.chunk.read_column(ColumnRead::all(column).with_reuse(Reuse::Once))?,
             };
             let group = Group {
                 columns: ctx.checked(stored)?,
@@ -114,7 +116,10 @@ impl<'p, 'c> Matched<'p, 'c> {
         for field in candidates(ctx, scope, matcher, None)? {
             let Some(column) = column_of(&field) else { continue };
             let group = Group {
-                columns: ctx.checked(ctx.chunk.columns_once(&column)?)?,
+                columns: ctx.checked(
+                    ctx.chunk
+                        .read_column(ColumnRead::all(&column).with_reuse(Reuse::Once))?,
+                )?,
                 logical_type: LogicalType::Plain,
                 each: true,
             };

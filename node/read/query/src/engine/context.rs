@@ -19,7 +19,7 @@ use super::tree::Tree;
 use crate::budget::{BATCH, Budget};
 use crate::error::{Error, Result};
 use crate::rowset::RowSet;
-use crate::source::{Chunk, ColumnRef, Preorder, TimeRange, TraceRows};
+use crate::source::{Chunk, ColumnRead, ColumnRef, Preorder, TimeRange, TraceRows};
 use crate::value::Static;
 
 /// If fewer than one trace in this many is selected, traces are looked up one by one: a lookup takes a microsecond, as
@@ -155,8 +155,10 @@ impl<'c> Context<'c> {
         self.budget.check()?;
         let columns = match column {
             ColumnRef::LinkWait => self.link_waits()?,
-            ColumnRef::Duration => self.with_time_so_far(self.checked(self.chunk.columns(column)?)?)?,
-            _ => self.checked(self.chunk.columns(column)?)?,
+            ColumnRef::Duration => {
+                self.with_time_so_far(self.checked(self.chunk.read_column(ColumnRead::all(column))?)?)?
+            }
+            _ => self.checked(self.chunk.read_column(ColumnRead::all(column))?)?,
         };
         self.columns.borrow_mut().insert(column.clone(), columns.clone());
         Ok(columns)
@@ -175,8 +177,10 @@ impl<'c> Context<'c> {
         self.budget.check()?;
         match column {
             ColumnRef::LinkWait => self.columns(column),
-            ColumnRef::Duration => self.with_time_so_far(self.checked(self.chunk.columns_at(column, rows)?)?),
-            _ => self.checked(self.chunk.columns_at(column, rows)?),
+            ColumnRef::Duration => {
+                self.with_time_so_far(self.checked(self.chunk.read_column(ColumnRead::at(column, rows))?)?)
+            }
+            _ => self.checked(self.chunk.read_column(ColumnRead::at(column, rows))?),
         }
     }
 
@@ -447,7 +451,7 @@ impl<'c> Context<'c> {
         // A running span counts at its start alone, as in the times of its block.
         let durations = match self.running_rows()?.is_empty() {
             true => self.durations()?,
-            false => Ints::new(self.checked(self.chunk.columns(&ColumnRef::Duration)?)?)?,
+            false => Ints::new(self.checked(self.chunk.read_column(ColumnRead::all(&ColumnRef::Duration))?)?)?,
         };
         let starts = self.starts()?;
         Ok(move |row| {

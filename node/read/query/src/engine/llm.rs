@@ -17,7 +17,7 @@ use crate::error::Result;
 use crate::field::Intrinsic;
 use crate::prices::Rates;
 use crate::rowset::RowSet;
-use crate::source::{Chunk, ColumnRef, Expected};
+use crate::source::{Chunk, ColumnRead, ColumnRef, Expected, Reuse};
 use crate::value::Static;
 
 const CACHE_NAME: &str = "llm steps";
@@ -60,7 +60,10 @@ impl<'c> Context<'c> {
         })?;
         let read = |key: &&str| {
             self.budget.check()?;
-            self.checked(self.chunk.columns_uncached(&span_column(key))?)
+            self.checked(
+                self.chunk
+                    .read_column(ColumnRead::all(&span_column(key)).with_reuse(Reuse::Uncached))?,
+            )
         };
         let columns = keys.iter().map(read).collect::<Result<Vec<_>>>()?;
         let mut resolver = Resolver::default();

@@ -27,7 +27,7 @@ use crate::engine::physical::{LogicalType, dict_value, value_at};
 use crate::error::Result;
 use crate::field::{Field, Intrinsic};
 use crate::rowset::RowSet;
-use crate::source::{ColumnRef, Expected, Resources};
+use crate::source::{ColumnRead, ColumnRef, Expected, Resources, Reuse};
 use crate::value::Static;
 
 /// Whether a span matches the selecting filter of `compare()`.
@@ -266,7 +266,10 @@ pub(crate) fn compare_rows(
             for (key, column) in keys.iter().zip(&expected.columns) {
                 let mut counts = Counted::default();
                 // Not retained, or every column of the chunk would be in memory at once.
-                for column in ctx.chunk.columns_once_at(column, &listed)? {
+                for column in ctx
+                    .chunk
+                    .read_column(ColumnRead::at(column, &listed).with_reuse(Reuse::Once))?
+                {
                     ctx.budget.check()?;
                     cells.count_column(column.view(), &mut counts);
                 }

@@ -15,7 +15,7 @@ use crate::engine::read::Group;
 use crate::error::Result;
 use crate::limits;
 use crate::rowset::RowSet;
-use crate::source::{Chunk, ColumnRef};
+use crate::source::{Chunk, ColumnRead, ColumnRef};
 
 /// A list that is too long first loses the names beyond so many that differ only in an id, or that begin with the same word.
 const VARIANTS_KEPT: usize = 3;
@@ -174,7 +174,7 @@ pub fn collect_tag_names(
                 continue;
             }
             // Bypasses the context, which would keep every column of the chunk in memory at once.
-            let columns = chunk.columns(&ColumnRef::Attribute(*scope, key.clone()))?;
+            let columns = chunk.read_column(ColumnRead::all(&ColumnRef::Attribute(*scope, key.clone())))?;
             let group = Group {
                 columns: columns.into(),
                 logical_type: LogicalType::Plain,

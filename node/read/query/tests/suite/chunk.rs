@@ -10,7 +10,7 @@ use model::otlp::span_field;
 use model::proto::{write_bytes, write_fixed64};
 use model::{Scope, TraceId, Value};
 use query::Result;
-use query::source::{Chunk, ColumnRef, Distinct, Preorder, TimeRange, TraceRows};
+use query::source::{Chunk, ColumnRead, ColumnRef, Distinct, Preorder, TimeRange, TraceRows};
 use query::value::Static;
 
 use crate::naive::{parents, plain, spelled};
@@ -275,56 +275,8 @@ fn column(values: Vec<(u32, Value)>, salt: usize) -> Column {
     }
 }
 
-impl Chunk for MemoryChunk {
-    fn is_subset(&self) -> bool {
-        false
-    }
-
-    fn may_add_to_spans(&self) -> bool {
-        false
-    }
-
-    fn has_folded_parts(&self) -> bool {
-        false
-    }
-
-    fn row_count(&self) -> usize {
-        self.spans.len()
-    }
-
-    fn time_range(&self) -> TimeRange {
-        TimeRange {
-            start_unix_nanos: self.spans.iter().map(|s| s.start).min().unwrap_or(u64::MAX),
-            end_unix_nanos: self.spans.iter().map(Span::end).max().unwrap_or(0),
-        }
-    }
-
-    fn traces(&self) -> Result<TraceRows<'_>> {
-        Ok(TraceRows {
-            ordinals: &self.ordinals,
-            ids: &self.ids,
-            in_preorder: self.is_sorted,
-        })
-    }
-
-    fn preorder(&self) -> Result<Option<Preorder<'_>>> {
-        let preorder = self.preorder.as_ref();
-        Ok(preorder.map(|(descendants, parent_distance)| Preorder {
-            descendants,
-            parent_distance,
-        }))
-    }
-
-    /// Declines for every third size, so that some climbs end halfway.
-    fn parent_distances_at(&self, rows: &[u32]) -> Result<Option<Vec<u32>>> {
-        let preorder = self
-            .preorder
-            .as_ref()
-            .filter(|_| !(self.spans.len() + rows.len()).is_multiple_of(3));
-        Ok(preorder.map(|(_, distances)| rows.iter().map(|row| distances[*row as usize]).collect()))
-    }
-
-    fn columns(&self, column_ref: &ColumnRef) -> Result<Vec<ColumnCow<'_>>> {
+impl MemoryChunk {
+    fn whole_columns(&self, column_ref: &ColumnRef) -> Result<Vec<ColumnCow<'_>>> {
         let columns = match column_ref {
             ColumnRef::Name => self.texts(|s| &s.name, 0),
             ColumnRef::StatusMessage => {
@@ -468,6 +420,56 @@ impl Chunk for MemoryChunk {
             .map(|column| ColumnCow::Owned(Arc::new(column)))
             .collect())
     }
+}
+
+impl Chunk for MemoryChunk {
+    fn is_subset(&self) -> bool {
+        false
+    }
+
+    fn may_add_to_spans(&self) -> bool {
+        false
+    }
+
+    fn has_folded_parts(&self) -> bool {
+        false
+    }
+
+    fn row_count(&self) -> usize {
+        self.spans.len()
+    }
+
+    fn time_range(&self) -> TimeRange {
+        TimeRange {
+            start_unix_nanos: self.spans.iter().map(|s| s.start).min().unwrap_or(u64::MAX),
+            end_unix_nanos: self.spans.iter().map(Span::end).max().unwrap_or(0),
+        }
+    }
+
+    fn traces(&self) -> Result<TraceRows<'_>> {
+        Ok(TraceRows {
+            ordinals: &self.ordinals,
+            ids: &self.ids,
+            in_preorder: self.is_sorted,
+        })
+    }
+
+    fn preorder(&self) -> Result<Option<Preorder<'_>>> {
+        let preorder = self.preorder.as_ref();
+        Ok(preorder.map(|(descendants, parent_distance)| Preorder {
+            descendants,
+            parent_distance,
+        }))
+    }
+
+    /// Declines for every third size, so that some climbs end halfway.
+    fn parent_distances_at(&self, rows: &[u32]) -> Result<Option<Vec<u32>>> {
+        let preorder = self
+            .preorder
+            .as_ref()
+            .filter(|_| !(self.spans.len() + rows.len()).is_multiple_of(3));
+        Ok(preorder.map(|(_, distances)| rows.iter().map(|row| distances[*row as usize]).collect()))
+    }
 
     fn start_seconds(&self) -> Result<Option<Arc<Seconds>>> {
         const SECOND: u64 = 1_000_000_000;
@@ -494,7 +496,7 @@ impl Chunk for MemoryChunk {
         wanted: &[u64],
         judge: &dyn Fn(Distinct<'_>) -> Vec<Verdict>,
     ) -> Result<Option<Sorted>> {
-        let columns = self.columns(column)?;
+        let columns = self.whole_columns(column)?;
         let ([column], true) = (columns.as_slice(), self.preorder.is_some()) else {
             return Ok(None);
         };
@@ -538,7 +540,10 @@ impl Chunk for MemoryChunk {
     }
 
     /// Returns wrong values for rows that were not requested, as the trait allows.
-    fn columns_at(&self, column: &ColumnRef, rows: &[u32]) -> Result<Vec<ColumnCow<'_>>> {
+    fn read_column(&self, ColumnRead { column, rows, .. }: ColumnRead<'_>) -> Result<Vec<ColumnCow<'_>>> {
+        let Some(rows) = rows else {
+            return self.whole_columns(column);
+        };
         assert!(
             rows.windows(2).all(|pair| pair[0] < pair[1]),
             "rows ascend without repeats"
@@ -552,7 +557,7 @@ impl Chunk for MemoryChunk {
                     .for_each(|(_, id)| *id = NULL_ID);
             }
         };
-        let mut columns = self.columns(column)?;
+        let mut columns = self.whole_columns(column)?;
         for column in &mut columns {
             if let ColumnCow::Owned(owned) = column {
                 corrupt(Arc::make_mut(owned));

@@ -12,7 +12,7 @@ use model::column::{Column, ColumnCow, ColumnView, Dict, OwnedValues};
 use model::{Scope, TraceId, Value};
 use query::budget::Budget;
 use query::metrics::{Elsewhere, Intervals, MetricsPlan, MetricsRequest, metrics_chunk};
-use query::source::{Chunk, ColumnRef, Preorder, TimeRange, TraceRows};
+use query::source::{Chunk, ColumnRead, ColumnRef, Preorder, TimeRange, TraceRows};
 use query::{Result, SearchPlan, SearchRequest, search_chunk};
 
 const ROWS: usize = 65_536;
@@ -179,7 +179,7 @@ impl Chunk for Block {
         }))
     }
 
-    fn columns(&self, column: &ColumnRef) -> Result<Vec<ColumnCow<'_>>> {
+    fn read_column(&self, ColumnRead { column, .. }: ColumnRead<'_>) -> Result<Vec<ColumnCow<'_>>> {
         let known = self.columns.iter().filter(|(known, _)| known == column);
         Ok(known.map(|(_, column)| ColumnCow::Borrowed(view(column))).collect())
     }

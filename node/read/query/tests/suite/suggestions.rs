@@ -9,7 +9,7 @@ use model::column::ColumnCow;
 use proptest::prelude::*;
 use query::budget::Budget;
 use query::field::{Name, PRECEDENCE, scope_word};
-use query::source::{Chunk, ColumnRef, Note, TimeRange, TraceRows};
+use query::source::{Chunk, ColumnRead, ColumnRef, Note, TimeRange, TraceRows};
 use query::tags::{INTRINSIC_TAGS, TagFilter, TagNames, TagValue, TagValues, collect_tag_names, collect_tag_values};
 
 use crate::chunk::MemoryChunk;
@@ -78,14 +78,15 @@ impl Chunk for CachingChunk {
         self.chunk.traces()
     }
 
+    // The deprecated methods stay here, to show that an implementation for 0.4 is still called.
     fn columns(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
         self.reads.fetch_add(1, Ordering::Relaxed);
-        self.chunk.columns(column)
+        self.chunk.read_column(ColumnRead::all(column))
     }
 
     fn columns_uncached(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
         self.uncached_reads.fetch_add(1, Ordering::Relaxed);
-        self.columns(column)
+        self.read_column(ColumnRead::all(column))
     }
 
     fn recall(&self, name: &str) -> query::Result<Option<Note>> {

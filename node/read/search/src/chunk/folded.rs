@@ -10,7 +10,7 @@ use model::column::{Cell, Column, ColumnCow, OwnedValues, Rows};
 use model::parts::{self, Completion, Group, Member};
 use model::{Scope, TraceId};
 use query::budget::{Budget, Reservation};
-use query::source::{Chunk, ColumnRef, Expected, Resources, TimeRange, TraceRows};
+use query::source::{Chunk, ColumnRead, ColumnRef, Expected, Resources, Reuse, TimeRange, TraceRows};
 use query::value::Static;
 
 use super::gather::{ColumnGather, RowRun, runs_of};
@@ -49,7 +49,7 @@ pub(crate) fn split_traces_with_parts(
     chunk: &dyn Chunk,
     is_split: impl Fn(&TraceId) -> bool,
 ) -> query::Result<Vec<TraceId>> {
-    let rows = part_rows(chunk, &chunk.columns(&ColumnRef::Unfinished)?);
+    let rows = part_rows(chunk, &chunk.read_column(ColumnRead::all(&ColumnRef::Unfinished))?);
     if rows.is_empty() {
         return Ok(Vec::new());
     }
@@ -63,7 +63,7 @@ pub(crate) fn split_traces_with_parts(
 
 /// The spans of `chunk` that have several rows. Copies are looked for in the traces `with_copies`.
 pub(super) fn groups(chunk: &dyn Foldable, with_copies: &HashSet<TraceId>) -> query::Result<Vec<Group>> {
-    let unfinished = chunk.columns(&ColumnRef::Unfinished)?;
+    let unfinished = chunk.read_column(ColumnRead::all(&ColumnRef::Unfinished))?;
     let part_rows = part_rows(chunk, &unfinished);
     if part_rows.is_empty() && with_copies.is_empty() {
         return Ok(Vec::new());
@@ -75,7 +75,7 @@ pub(super) fn groups(chunk: &dyn Foldable, with_copies: &HashSet<TraceId>) -> qu
     }
     let mut rows =
         Vec::from_iter((0..ordinals.len() as u32).filter(|row| is_suspect[ordinals[*row as usize] as usize]));
-    let span_ids = chunk.columns_at(&ColumnRef::SpanId, &rows)?;
+    let span_ids = chunk.read_column(ColumnRead::at(&ColumnRef::SpanId, &rows))?;
     let key = |row: u32| (ordinals[row as usize], Cell::at(&span_ids, row).id());
     let mut counts: HashMap<_, u32> = HashMap::with_capacity(rows.len());
     rows.iter().for_each(|row| *counts.entry(key(*row)).or_default() += 1);
@@ -95,7 +95,8 @@ pub(super) fn groups(chunk: &dyn Foldable, with_copies: &HashSet<TraceId>) -> qu
         columns: wanted.to_vec(),
         ..Expected::default()
     })?;
-    let [kinds, starts, durations, names, services, addresses] = wanted.map(|column| chunk.columns_at(&column, &rows));
+    let [kinds, starts, durations, names, services, addresses] =
+        wanted.map(|column| chunk.read_column(ColumnRead::at(&column, &rows)));
     let (kinds, starts, durations, names, services, addresses) =
         (kinds?, starts?, durations?, names?, services?, addresses?);
     let members = rows.iter().copied().map(|row| Member {
@@ -172,7 +173,9 @@ impl FoldedChunk<'_> {
     /// The main rows whose value in `column` comes from a part, with that part.
     fn donors(&self, column: &ColumnRef, stored: &[ColumnCow<'_>]) -> query::Result<Vec<(u32, u32)>> {
         let statuses = match column {
-            ColumnRef::Status | ColumnRef::StatusMessage => self.inner.columns(&ColumnRef::Status)?,
+            ColumnRef::Status | ColumnRef::StatusMessage => {
+                self.inner.read_column(ColumnRead::all(&ColumnRef::Status))?
+            }
             ColumnRef::Attribute(Scope::Span, _) | ColumnRef::Name | ColumnRef::Kind | ColumnRef::ParentSpanId => {
                 Vec::new()
             }
@@ -211,7 +214,7 @@ impl FoldedChunk<'_> {
 
     /// A column with at most one value a row.
     fn single_values(&self, column: &ColumnRef) -> query::Result<Vec<Column>> {
-        let stored = self.inner.columns(column)?;
+        let stored = self.inner.read_column(ColumnRead::all(column))?;
         let donors = self.donors(column, &stored)?;
         let own = self.runs_without(donors.iter().map(|(main, _)| *main));
         let mut gather = ColumnGather::default();
@@ -230,7 +233,9 @@ impl FoldedChunk<'_> {
 
     /// A column that is decoded from `messages`: the events or the links.
     fn nested_values(&self, messages: &ColumnRef, column: &ColumnRef) -> query::Result<Vec<Column>> {
-        let (stored, damaged) = (self.inner.columns(messages)?, |error| corrupt("events or links", error));
+        let (stored, damaged) = (self.inner.read_column(ColumnRead::all(messages))?, |error| {
+            corrupt("events or links", error)
+        });
         let (mut rows, mut offsets, mut bytes) = (Vec::new(), vec![0], Vec::new());
         let (of, mut groups) = (
             |row: &u32| Cell::at(&stored, *row).bytes(),
@@ -250,7 +255,7 @@ impl FoldedChunk<'_> {
             }
         }
         let starts = match column {
-            ColumnRef::EventTimeSinceStart => self.inner.columns(&ColumnRef::Start)?,
+            ColumnRef::EventTimeSinceStart => self.inner.read_column(ColumnRead::all(&ColumnRef::Start))?,
             _ => Vec::new(),
         };
         let start = |row: u32| Cell::at(&starts, self.kept[row as usize]).int().cast_unsigned();
@@ -285,14 +290,12 @@ impl Chunk for FoldedChunk<'_> {
         })
     }
 
-    fn columns(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
-        let columns = self.fold(column)?;
-        self.held.grow(columns.iter().map(Column::heap_bytes).sum())?;
+    fn read_column(&self, read: ColumnRead<'_>) -> query::Result<Vec<ColumnCow<'_>>> {
+        let columns = self.fold(read.column)?;
+        if read.reuse != Reuse::Once {
+            self.held.grow(columns.iter().map(Column::heap_bytes).sum())?;
+        }
         Ok(owned(columns))
-    }
-
-    fn columns_once(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
-        self.fold(column).map(owned)
     }
 
     fn resources(&self, keys: &[Arc<str>]) -> query::Result<Option<Resources>> {

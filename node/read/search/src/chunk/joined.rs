@@ -19,7 +19,7 @@ use model::column::{Cell, Column, ColumnCow, Dict, OwnedValues};
 use model::{Scope, TraceId};
 use parking_lot::Mutex;
 use query::budget::{BATCH, Budget, Reservation};
-use query::source::{Chunk, ColumnRef, Expected, Resources, TimeRange, TraceRows};
+use query::source::{Chunk, ColumnRead, ColumnRef, Expected, Resources, Reuse, TimeRange, TraceRows};
 use query::value::Static;
 
 use super::folded::Foldable;
@@ -66,13 +66,6 @@ impl InputChunk<'_> {
             InputChunk::Table(chunk) => Ok(chunk.table.traces_with_copies().collect()),
         }
     }
-}
-
-/// Whether a column may be requested again, and so is worth caching.
-#[derive(Debug, Clone, Copy)]
-enum Use {
-    Once,
-    Again,
 }
 
 #[derive(Debug)]
@@ -143,7 +136,7 @@ impl<'a> JoinedChunk<'a> {
         if rows.is_empty() {
             return Ok(repeated);
         }
-        let columns = self.gather(&ColumnRef::SpanId, Some(rows), Use::Once)?;
+        let columns = self.gather(ColumnRead::at(&ColumnRef::SpanId, rows).with_reuse(Reuse::Once))?;
         let ids = match columns.first().map(|column| &column.values) {
             Some(OwnedValues::Fixed8(ids)) if ids.len() == rows.len() => ids,
             _ => {
@@ -227,18 +220,22 @@ impl<'a> JoinedChunk<'a> {
         prefetch_all(groups, expected)
     }
 
-    fn gather(&self, column: &ColumnRef, wanted: Option<&[u32]>, reuse: Use) -> query::Result<Vec<Column>> {
+    fn gather(&self, read: ColumnRead<'_>) -> query::Result<Vec<Column>> {
         let expected = Expected {
-            columns: vec![column.clone()],
+            columns: vec![read.column.clone()],
             ..Expected::default()
         };
-        self.prefetch(&expected, wanted)?;
+        self.prefetch(&expected, read.rows)?;
+        // This chunk remembers no derived result, so its sources cache their columns.
+        let reuse = match read.reuse {
+            Reuse::Likely => Reuse::Likely,
+            _ => Reuse::Once,
+        };
         let mut gather = ColumnGather::default();
-        self.each_source(wanted, |input, runs, rows| {
-            let columns = match reuse {
-                Use::Once => input.chunk().columns_once_at(column, rows)?,
-                Use::Again => input.chunk().columns_at(column, rows)?,
-            };
+        self.each_source(read.rows, |input, runs, rows| {
+            let columns = input
+                .chunk()
+                .read_column(ColumnRead::at(read.column, rows).with_reuse(reuse))?;
             columns.iter().for_each(|column| gather.add(&column.view(), runs));
             Ok(())
         })?;
@@ -260,7 +257,7 @@ impl<'a> JoinedChunk<'a> {
                 InputChunk::Group(group) => group.parent_distances(source_rows)?,
                 InputChunk::Table(_) => None,
             };
-            let stored_parents = chunk.columns_at(&ColumnRef::ParentSpanId, source_rows)?;
+            let stored_parents = chunk.read_column(ColumnRead::at(&ColumnRef::ParentSpanId, source_rows))?;
             let Some(distances) = distances else {
                 parents.extend(source_rows.iter().map(|row| Cell::at(&stored_parents, *row).id()));
                 return Ok(());
@@ -271,8 +268,8 @@ impl<'a> JoinedChunk<'a> {
             parent_rows.dedup();
             // Parents are among the rows of whole traces, whose ids were cached by the search for duplicates.
             let ids = match parent_rows.iter().all(|row| source_rows.binary_search(row).is_ok()) {
-                true => chunk.columns_once_at(&ColumnRef::SpanId, source_rows)?,
-                false => chunk.columns_at(&ColumnRef::SpanId, &parent_rows)?,
+                true => chunk.read_column(ColumnRead::at(&ColumnRef::SpanId, source_rows).with_reuse(Reuse::Once))?,
+                false => chunk.read_column(ColumnRead::at(&ColumnRef::SpanId, &parent_rows))?,
             };
             parents.extend(distances().map(|(row, distance)| match Cell::at(&stored_parents, row) {
                 Cell::Absent if distance > 0 => Cell::at(&ids, row - distance).id(),
@@ -283,16 +280,6 @@ impl<'a> JoinedChunk<'a> {
         let rows = (rows.len() < self.ordinals.len()).then_some(rows);
         let values = OwnedValues::Fixed8(parents);
         Ok(vec![Column { rows, values }])
-    }
-
-    fn read(&self, column: &ColumnRef, wanted: Option<&[u32]>) -> query::Result<Vec<ColumnCow<'_>>> {
-        let columns = match column {
-            ColumnRef::ParentSpanId => self.parent_ids(wanted)?,
-            ColumnRef::Unfinished if !self.may_contain(column, &Static::Bool(true)) => Vec::new(),
-            _ => self.gather(column, wanted, Use::Again)?,
-        };
-        self.held.grow(columns.iter().map(Column::heap_bytes).sum())?;
-        Ok(owned(columns))
     }
 
     fn any(&self, test: impl Fn(&dyn Chunk) -> bool) -> bool {
@@ -354,22 +341,19 @@ impl Chunk for JoinedChunk<'_> {
         })
     }
 
-    fn columns(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
-        self.read(column, None)
-    }
-
-    fn columns_once(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
-        let columns = self.gather(column, None, Use::Once)?;
-        // Only check that the column fits the budget: it is dropped before the next is read.
+    fn read_column(&self, read: ColumnRead<'_>) -> query::Result<Vec<ColumnCow<'_>>> {
+        let columns = match read.column {
+            ColumnRef::ParentSpanId => self.parent_ids(read.rows)?,
+            ColumnRef::Unfinished if !self.may_contain(read.column, &Static::Bool(true)) => Vec::new(),
+            _ => self.gather(read)?,
+        };
         let bytes = columns.iter().map(Column::heap_bytes).sum();
-        self.held.budget().reserve(bytes).map(|_| owned(columns))
-    }
-
-    fn columns_uncached(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
-        match column {
-            ColumnRef::ParentSpanId => self.columns(column),
-            _ => self.columns_once(column),
+        match read.reuse {
+            Reuse::Likely => self.held.grow(bytes)?,
+            // The column only has to fit the budget: it is dropped before the next is read.
+            _ => drop(self.held.budget().reserve(bytes)?),
         }
+        Ok(owned(columns))
     }
 
     fn resources(&self, keys: &[Arc<str>]) -> query::Result<Option<Resources>> {
@@ -402,10 +386,6 @@ impl Chunk for JoinedChunk<'_> {
         let values = values.into_iter().map(|values| Some(Arc::new(Dict::Values(values))));
         let values = values.collect();
         Ok((ids.len() == wanted.len()).then_some(Resources { ids, values }))
-    }
-
-    fn columns_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<ColumnCow<'_>>> {
-        self.read(column, Some(rows))
     }
 
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {

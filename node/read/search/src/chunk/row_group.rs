@@ -33,7 +33,9 @@ use model::column::{Column, ColumnCow, Dict, OwnedValues, Seconds, Sorted, Verdi
 use model::{Scope, Value};
 use parking_lot::Mutex;
 use query::budget::{Budget, Reservation};
-use query::source::{Chunk, ColumnRef, Distinct, Expected, Note, Preorder, Resources, TimeRange, TraceRows, ValueTest};
+use query::source::{
+    Chunk, ColumnRead, ColumnRef, Distinct, Expected, Note, Preorder, Resources, Reuse, TimeRange, TraceRows, ValueTest,
+};
 use query::value::Static;
 use shard::blocks::OpenBlock;
 
@@ -294,15 +296,17 @@ impl RowGroupChunk {
         }
     }
 
-    /// A column that is already decoded, by this chunk or by another chunk of the same row group.
-    fn cached_column(&self, column: &ColumnRef) -> query::Result<Option<Arc<[Arc<Column>]>>> {
-        if let Some(known) = self.columns.lock().get(column) {
+    /// The whole column, if this chunk or another chunk of the same row group has decoded it.
+    fn decoded_column(&self, read: ColumnRead<'_>) -> query::Result<Option<Arc<[Arc<Column>]>>> {
+        if let Some(known) = self.columns.lock().get(read.column) {
             return Ok(Some(Arc::clone(known)));
         }
-        let Some(Decoded::Columns(columns)) = self.cached(&Part::Column(column.clone()))? else {
+        let Some(Decoded::Columns(columns)) = self.cached(&Part::Column(read.column.clone()))? else {
             return Ok(None);
         };
-        self.retain(column, &columns)?;
+        if read.reuse != Reuse::Once {
+            self.retain(read.column, &columns)?;
+        }
         Ok(Some(columns))
     }
 
@@ -312,26 +316,53 @@ impl RowGroupChunk {
         Ok(())
     }
 
-    fn read_and_cache(&self, column: &ColumnRef) -> query::Result<Arc<[Arc<Column>]>> {
-        let before = self.columns_used();
-        let read: Arc<[Arc<Column>]> = self.read(column)?.into_iter().map(Arc::new).collect();
-        let part = Part::Column(column.clone());
-        self.store_in_cache(&part, Decoded::Columns(Arc::clone(&read)), before);
-        Ok(read)
+    /// Decodes the wanted rows if they are few, and otherwise the whole column.
+    fn decode_column(&self, read: ColumnRead<'_>) -> query::Result<Arc<[Arc<Column>]>> {
+        let few_rows = read.rows.filter(|rows| 2 * rows.len() <= self.row_count());
+        let of_rows = few_rows.map(|rows| self.decode_rows(read, rows)).transpose()?;
+        let columns = match of_rows.flatten() {
+            Some(columns) => columns,
+            None => self.decode_whole(read)?,
+        };
+        if read.reuse == Reuse::Once {
+            self.drop_prefetched(read.column)?;
+        }
+        Ok(columns)
     }
 
-    /// Reads only `rows` of a column, from the cache or from their pages; `None` if the whole column has to be read.
-    fn few_rows(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Option<Arc<[Arc<Column>]>>> {
-        let part = Part::Rows(column.clone(), rows.into());
+    fn decode_whole(&self, read: ColumnRead<'_>) -> query::Result<Arc<[Arc<Column>]>> {
+        let before = self.columns_used();
+        let columns: Arc<[Arc<Column>]> = self.read(read.column)?.into_iter().map(Arc::new).collect();
+        if read.reuse != Reuse::Uncached {
+            self.store_in_cache(
+                &Part::Column(read.column.clone()),
+                Decoded::Columns(Arc::clone(&columns)),
+                before,
+            );
+        }
+        if read.reuse != Reuse::Once {
+            self.retain(read.column, &columns)?;
+        }
+        Ok(columns)
+    }
+
+    /// Only `rows` of a column, from the cache or from their pages. `None` if the whole column has to be decoded, and is worth keeping.
+    fn decode_rows(&self, read: ColumnRead<'_>, rows: &[u32]) -> query::Result<Option<Arc<[Arc<Column>]>>> {
+        let part = Part::Rows(read.column.clone(), rows.into());
         if let Some(Decoded::Columns(columns)) = self.cached(&part)? {
             return Ok(Some(columns));
         }
         let before = self.columns_used();
-        let Some(read) = self.read_at(column, rows)? else {
-            return Ok(None);
+        let decoded = match self.read_at(read.column, rows)? {
+            Some(decoded) => decoded,
+            None if read.reuse == Reuse::Once => self.read(read.column)?,
+            None => return Ok(None),
         };
+        if read.reuse == Reuse::Uncached {
+            return Ok(Some(decoded.into_iter().map(Arc::new).collect()));
+        }
         // With its whole dictionary, an entry of a few rows would displace hundreds of others.
-        let compacted = only_rows(&read, rows, self.row_count());
+        let compacted = only_rows(&decoded, rows, self.row_count());
         self.store_in_cache(&part, Decoded::Columns(Arc::clone(&compacted)), before);
         Ok(Some(compacted))
     }
@@ -516,82 +547,18 @@ impl Chunk for RowGroupChunk {
         self.sorted(column, wanted, judge)
     }
 
-    fn columns_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<ColumnCow<'_>>> {
-        if let Some(ids) = self.parent_ids(column) {
-            return Ok(vec![ids]);
-        }
-        match self.cached_column(column)? {
-            Some(whole) => Ok(owned(&whole)),
-            None => match self.few_rows(column, rows)? {
-                Some(columns) => Ok(owned(&columns)),
-                None => self.columns(column),
-            },
-        }
-    }
-
-    fn columns(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
-        if *column == ColumnRef::Unfinished && self.lacks_parts() {
+    fn read_column(&self, read: ColumnRead<'_>) -> query::Result<Vec<ColumnCow<'_>>> {
+        if *read.column == ColumnRef::Unfinished && self.lacks_parts() {
             return Ok(Vec::new());
         }
-        if let Some(ids) = self.parent_ids(column) {
+        if let Some(ids) = self.parent_ids(read.column) {
             return Ok(vec![ids]);
         }
-        if let Some(columns) = self.cached_column(column)? {
-            return Ok(owned(&columns));
-        }
-        let read = self.read_and_cache(column)?;
-        self.retain(column, &read)?;
-        Ok(owned(&read))
-    }
-
-    fn columns_once(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
-        let known = self.columns.lock().get(column).map(Arc::clone);
-        if let Some(known) = known {
-            return Ok(owned(&known));
-        }
-        let part = Part::Column(column.clone());
-        if let Some(Decoded::Columns(columns)) = self.cached(&part)? {
-            return Ok(owned(&columns));
-        }
-        let read = self.read_and_cache(column)?;
-        self.drop_prefetched(column)?;
-        Ok(owned(&read))
-    }
-
-    /// If there are few rows, only their values are cached.
-    fn columns_once_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<ColumnCow<'_>>> {
-        if self.is_decoded(column) || 2 * rows.len() > self.row_count() {
-            return self.columns_once(column);
-        }
-        let before = self.columns_used();
-        let columns = match self.few_rows(column, rows)? {
-            Some(columns) => columns,
-            None => {
-                let columns = only_rows(&self.read(column)?, rows, self.row_count());
-                let part = Part::Rows(column.clone(), rows.into());
-                self.store_in_cache(&part, Decoded::Columns(Arc::clone(&columns)), before);
-                columns
-            }
+        let columns = match self.decoded_column(read)? {
+            Some(whole) => whole,
+            None => self.decode_column(read)?,
         };
-        self.drop_prefetched(column)?;
         Ok(owned(&columns))
-    }
-
-    fn columns_uncached(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
-        if let Some(columns) = self.cached_column(column)? {
-            return Ok(owned(&columns));
-        }
-        let read: Arc<[Arc<Column>]> = self.read(column)?.into_iter().map(Arc::new).collect();
-        self.retain(column, &read)?;
-        Ok(owned(&read))
-    }
-
-    fn columns_uncached_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<ColumnCow<'_>>> {
-        if self.is_decoded(column) || self.parent_ids(column).is_some() {
-            return self.columns(column);
-        }
-        let read = self.read_at(column, rows)?;
-        read.map_or_else(|| self.columns_uncached(column), |columns| Ok(super::owned(columns)))
     }
 
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {

@@ -11,7 +11,7 @@ use super::*;
 fn check(table: &SpanTable, column: ColumnRef) -> Vec<(u32, String)> {
     let chunk = TableChunk::new(table);
     let mut found = Vec::new();
-    for column in chunk.columns(&column).unwrap() {
+    for column in chunk.read_column(ColumnRead::all(&column)).unwrap() {
         let view = column.view();
         for position in 0..view.values.len() {
             let row = match view.rows {
@@ -185,7 +185,10 @@ fn llm_messages_are_columns_up_to_the_snapshot() {
     );
     for (at, key) in keys.iter().enumerate() {
         assert_eq!(
-            chunk.columns(&attribute(Scope::Span, key)).unwrap().len(),
+            chunk
+                .read_column(ColumnRead::all(&attribute(Scope::Span, key)))
+                .unwrap()
+                .len(),
             usize::from(at < 15)
         );
     }
@@ -216,7 +219,7 @@ fn a_query_is_charged_for_the_llm_messages_that_it_reads() {
         assert_eq!(
             TableChunk::new(&table)
                 .expanding_into(&expansion)
-                .columns(&column)
+                .read_column(ColumnRead::all(&column))
                 .is_ok(),
             fits,
             "{column:?}"
@@ -235,8 +238,12 @@ fn a_view_hides_the_content_of_llm_events_only() {
         &TableChunk::new(&table),
         &Budget::default(),
         |chunk: &dyn Chunk| {
-            assert!(chunk.columns(&attribute(Scope::Span, "input.value"))?.is_empty());
-            let content = chunk.columns(&attribute(Scope::Event, "content"))?;
+            assert!(
+                chunk
+                    .read_column(ColumnRead::all(&attribute(Scope::Span, "input.value")))?
+                    .is_empty()
+            );
+            let content = chunk.read_column(ColumnRead::all(&attribute(Scope::Event, "content")))?;
             Ok([0, 1].map(|row| model::column::Cell::at(&content, row).bytes().to_vec()))
         },
     );

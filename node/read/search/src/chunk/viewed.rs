@@ -22,7 +22,9 @@ use model::column::{Cell, Column, ColumnCow, Dict, OwnedValues, Seconds};
 use model::{Scope, TraceId};
 use parking_lot::Mutex;
 use query::budget::{Budget, Reservation};
-use query::source::{Chunk, ColumnRef, Distinct, Expected, Note, Preorder, Resources, TimeRange, TraceRows, ValueTest};
+use query::source::{
+    Chunk, ColumnRead, ColumnRef, Distinct, Expected, Note, Preorder, Resources, Reuse, TimeRange, TraceRows, ValueTest,
+};
 use query::value::Static;
 use query::view::{Grants, View};
 
@@ -212,13 +214,21 @@ impl ViewedChunk<'_> {
                 let shows_few = self.row_count() * FEW_ROWS <= self.inner.row_count();
                 let stored = match (reading, column) {
                     _ if self.is_hidden(column) => Vec::new(),
-                    (Reading::At(wanted), _) => self.inner.columns_at(column, &selection.stored_rows(wanted))?,
-                    (_, ColumnRef::ParentSpanId | ColumnRef::Unfinished) => self.inner.columns(column)?,
-                    (Reading::All, _) if shows_few => {
-                        self.inner.columns_once_at(column, &selection.all_stored_rows())?
+                    (Reading::At(wanted), _) => self
+                        .inner
+                        .read_column(ColumnRead::at(column, &selection.stored_rows(wanted)))?,
+                    (_, ColumnRef::ParentSpanId | ColumnRef::Unfinished) => {
+                        self.inner.read_column(ColumnRead::all(column))?
                     }
-                    (Reading::All, _) => self.inner.columns_once(column)?,
-                    (Reading::Uncached, _) => self.inner.columns_uncached(column)?,
+                    (Reading::All, _) if shows_few => self
+                        .inner
+                        .read_column(ColumnRead::at(column, &selection.all_stored_rows()).with_reuse(Reuse::Once))?,
+                    (Reading::All, _) => self
+                        .inner
+                        .read_column(ColumnRead::all(column).with_reuse(Reuse::Once))?,
+                    (Reading::Uncached, _) => self
+                        .inner
+                        .read_column(ColumnRead::all(column).with_reuse(Reuse::Uncached))?,
                 };
                 let mut gather = ColumnGather::default();
                 for stored in stored.iter().map(ColumnCow::view) {
@@ -261,7 +271,7 @@ impl ViewedChunk<'_> {
     }
 
     fn derive_trace_starts(&self) -> query::Result<Vec<u64>> {
-        let (traces, starts) = (self.traces()?, self.columns(&ColumnRef::Start)?);
+        let (traces, starts) = (self.traces()?, self.read_column(ColumnRead::all(&ColumnRef::Start))?);
         let mut earliest = vec![u64::MAX; traces.ids.len()];
         for (row, ordinal) in (0..).zip(traces.ordinals) {
             let known = &mut earliest[*ordinal as usize];
@@ -377,29 +387,21 @@ impl Chunk for ViewedChunk<'_> {
         Ok((*self.notes.get("seconds", bytes, derive)?).clone())
     }
 
-    fn columns(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
-        Ok(owned(&self.notes.get(&column_name(column), columns_bytes, || {
-            self.read(column, Reading::All)
-        })?))
-    }
-
-    fn columns_once(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
-        Ok(owned(&self.notes.once(&column_name(column), columns_bytes, || {
-            self.read(column, Reading::All)
-        })?))
-    }
-
-    fn columns_uncached(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
-        Ok(owned(&self.read(column, Reading::Uncached)?))
-    }
-
-    fn columns_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<ColumnCow<'_>>> {
-        if rows.len() * FEW_ROWS > self.row_count() || self.notes.find::<Columns>(&column_name(column))?.is_some() {
-            return self.columns(column);
-        }
-        let columns = self.read(column, Reading::At(rows))?;
-        self.notes.held.grow(columns_bytes(&columns))?;
-        Ok(owned(&columns))
+    fn read_column(&self, read: ColumnRead<'_>) -> query::Result<Vec<ColumnCow<'_>>> {
+        let ColumnRead { column, rows, .. } = read;
+        let name = column_name(column);
+        let read_all = || self.read(column, Reading::All);
+        let few_rows = rows.filter(|rows| rows.len() * FEW_ROWS <= self.row_count());
+        Ok(match (read.reuse, few_rows) {
+            (Reuse::Once, _) => owned(&self.notes.once(&name, columns_bytes, read_all)?),
+            (Reuse::Uncached, _) if rows.is_none() => owned(&self.read(column, Reading::Uncached)?),
+            (_, Some(rows)) if self.notes.find::<Columns>(&name)?.is_none() => {
+                let columns = self.read(column, Reading::At(rows))?;
+                self.notes.held.grow(columns_bytes(&columns))?;
+                owned(&columns)
+            }
+            _ => owned(&self.notes.get(&name, columns_bytes, read_all)?),
+        })
     }
 
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {

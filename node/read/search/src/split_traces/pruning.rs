@@ -4,7 +4,7 @@ use model::TraceId;
 use model::column::Cell;
 use model::table::Prefix;
 use query::budget::Budget;
-use query::source::{Chunk, ColumnRef, Expected};
+use query::source::{Chunk, ColumnRead, ColumnRef, Expected, Reuse};
 use query::trace_reader::TraceReader;
 use shard::head::LiveTable;
 
@@ -88,7 +88,8 @@ impl Joiner<'_> {
             if has_parts || chunk.may_fail_without_status() {
                 runs.iter().for_each(|run| has_sign[run.trace as usize] = true);
             } else if chunk.may_have_failures() {
-                let statuses = chunk.columns_uncached_at(&ColumnRef::Status, &rows_of(runs))?;
+                let statuses = chunk
+                    .read_column(ColumnRead::at(&ColumnRef::Status, &rows_of(runs)).with_reuse(Reuse::Uncached))?;
                 for run in runs {
                     has_sign[run.trace as usize] |= run.rows.clone().any(|row| Cell::at(&statuses, row).int() == ERROR);
                 }
@@ -181,9 +182,9 @@ impl Extent {
 /// Widens the extent of each run's trace by its spans.
 fn include_spans(extents: &mut [Extent], chunk: &dyn Chunk, runs: &[Run]) -> query::Result<()> {
     let rows = rows_of(runs);
-    let starts = chunk.columns_at(&ColumnRef::Start, &rows)?;
-    let durations = chunk.columns_at(&ColumnRef::Duration, &rows)?;
-    let parts = chunk.columns(&ColumnRef::Unfinished)?;
+    let starts = chunk.read_column(ColumnRead::at(&ColumnRef::Start, &rows))?;
+    let durations = chunk.read_column(ColumnRead::at(&ColumnRef::Duration, &rows))?;
+    let parts = chunk.read_column(ColumnRead::all(&ColumnRef::Unfinished))?;
     for (trace, row) in runs.iter().flat_map(|run| run.rows.clone().map(|row| (run.trace, row))) {
         let start = Cell::at(&starts, row).int().cast_unsigned();
         let end = match Cell::at(&parts, row) {

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use opentelemetry_proto::tonic::trace::v1::Span;
 use query::budget::{Budget, Limits};
 use query::metrics::Intervals;
-use query::source::{ColumnRef, TimeRange};
+use query::source::{ColumnRead, ColumnRef, TimeRange};
 use search::search::SearchAnswer;
 use search::whole_traces::{self, Visitor};
 
@@ -37,7 +37,7 @@ async fn joins_are_charged_the_same_when_memory_holds_only_some_row_groups() {
         let spans = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&spans);
         let visitor: Visitor = Box::new(move |chunk, is_split, _| {
-            chunk.columns(&ColumnRef::Duration)?;
+            chunk.read_column(ColumnRead::all(&ColumnRef::Duration))?;
             let traces = chunk.traces()?;
             let whole = traces
                 .ordinals

@@ -10,7 +10,7 @@ use model::column::{Column, Dict, OwnedValues};
 use model::otlp::{self, span_field};
 use model::proto::Malformed;
 use model::table::RawRows;
-use query::source::{Chunk as _, ColumnRef};
+use query::source::{Chunk as _, ColumnRead, ColumnRef};
 
 use super::{RowGroupChunk, Stored, TailAttributes};
 use crate::caches::names::NameList;
@@ -120,7 +120,7 @@ impl RowGroupChunk {
             })
         })??;
         let starts = match column {
-            ColumnRef::EventTimeSinceStart => self.columns(&ColumnRef::Start)?,
+            ColumnRef::EventTimeSinceStart => self.read_column(ColumnRead::all(&ColumnRef::Start))?,
             _ => Vec::new(),
         };
         let start = |row: u32| match starts.first().map(|column| column.view().values) {

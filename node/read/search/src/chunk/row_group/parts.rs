@@ -7,7 +7,7 @@ use hashbrown::HashSet;
 use model::TraceId;
 use model::column::{Cell, Column, ColumnCow, Verdict};
 use model::parts::{self, Completion};
-use query::source::{Chunk as _, ColumnRef, Distinct};
+use query::source::{Chunk as _, ColumnRead, ColumnRef, Distinct};
 
 use super::{RowGroupChunk, read_error};
 use crate::caches::decoded_cache::{Decoded, Part};
@@ -107,9 +107,9 @@ impl RowGroupChunk {
                     .is_some_and(|word| word >> (row % 64) & 1 != 0)
             });
         }
-        let durations = self.columns_at(&ColumnRef::Duration, &rows)?;
+        let durations = self.read_column(ColumnRead::at(&ColumnRef::Duration, &rows))?;
         rows.retain(|row| Cell::at(&durations, *row).int() <= 0);
-        let read = |column| self.columns_at(column, &rows);
+        let read = |column| self.read_column(ColumnRead::at(column, &rows));
         let (starts, kinds, names) = (
             read(&ColumnRef::Start)?,
             read(&ColumnRef::Kind)?,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use block::{Field, RowGroup};
 use model::column::{Cell, ColumnCow, ColumnView, Rows, Values};
-use query::source::{Chunk as _, ColumnRef, Preorder};
+use query::source::{Chunk as _, ColumnRead, ColumnRef, Preorder};
 
 use super::RowGroupChunk;
 use crate::caches::decoded_cache::{Decoded, Part, Traces, Trees};
@@ -65,7 +65,7 @@ impl RowGroupChunk {
             let of = |trees: Preorder<'_>| rows.iter().map(|row| trees.parent_distance[*row as usize]).collect();
             return Ok(self.preorder()?.map(of));
         }
-        let columns = self.columns_at(&ColumnRef::ParentDistance, rows)?;
+        let columns = self.read_column(ColumnRead::at(&ColumnRef::ParentDistance, rows))?;
         let distance = |row: &u32| match Cell::at(&columns, *row) {
             Cell::Int(distance) => u32::try_from(distance).ok(),
             _ => None,

@@ -2,7 +2,7 @@
 
 use model::column::{Cell, Column, OwnedValues};
 use query::budget::Budget;
-use query::source::{Chunk, ColumnRef, Preorder};
+use query::source::{Chunk, ColumnRead, ColumnRef, Preorder};
 use query::view::{Grants, View};
 
 pub(super) struct Selection {
@@ -83,8 +83,8 @@ impl Selection {
         let mut parents = Vec::from_iter(rows.iter().copied().filter_map(foreign_parent));
         parents.sort_unstable();
         parents.dedup();
-        let named = chunk.columns_at(&ColumnRef::ParentSpanId, &self.stored_rows(&rows))?;
-        let ids = chunk.columns_at(&ColumnRef::SpanId, &parents)?;
+        let named = chunk.read_column(ColumnRead::at(&ColumnRef::ParentSpanId, &self.stored_rows(&rows)))?;
+        let ids = chunk.read_column(ColumnRead::at(&ColumnRef::SpanId, &parents))?;
         let parent_id = |row: u32| match Cell::at(&named, self.rows[row as usize]) {
             Cell::Absent => Some((row, Cell::at(&ids, foreign_parent(row)?).id())),
             named => Some((row, named.id())),
