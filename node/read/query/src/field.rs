@@ -6,9 +6,14 @@
 //! Invariant: parsing normalises an intrinsic to one spelling ([`Field::intrinsic`]), that of Tempo's responses.
 //! Series, groups and attributes are labelled with it, also by other nodes, which receive the query as text.
 
+pub(crate) mod source;
+
 use std::sync::Arc;
 
 use model::Scope;
+
+use self::source::{Computed, Source, StepName, StepValue, Template, TreeValue, VerdictValue};
+use crate::source::ColumnRef;
 
 /// The lookup order for an unscoped `.x`; the first scope that has it shadows the rest.
 pub const PRECEDENCE: [Scope; 5] = [
@@ -58,8 +63,14 @@ impl Type {
     }
 }
 
+#[derive(PartialEq)]
+enum Presence {
+    Required,
+    Optional,
+}
+
 macro_rules! intrinsics {
-    ($($(#[$doc:meta])* $name:ident $bare:expr, $scoped:expr, $ty:ident;)*) => {
+    ($($(#[$doc:meta])* $name:ident $bare:expr, $scoped:expr, $ty:ident, $presence:ident, $source:expr;)*) => {
         /// A built-in field of every span or trace.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         pub enum Intrinsic { $($(#[$doc])* $name,)* }
@@ -81,96 +92,106 @@ macro_rules! intrinsics {
             pub fn ty(self) -> Type {
                 match self { $(Intrinsic::$name => Type::$ty,)* }
             }
+
+            /// Whether the intrinsic can be absent, so that comparing it with nil is meaningful.
+            pub(crate) fn may_be_nil(self) -> bool {
+                Presence::Optional == match self { $(Intrinsic::$name => Presence::$presence,)* }
+            }
+
+            pub(crate) fn source(self) -> Source {
+                match self { $(Intrinsic::$name => $source,)* }
+            }
         }
     };
 }
 
+// The variant, its spellings without and with a scope, its type, its presence and its source. The order affects only listings.
 intrinsics! {
     /// End minus start; 0 when the end is before the start.
-    Duration Some("duration"), Some("span:duration"), Duration;
+    Duration Some("duration"), Some("span:duration"), Duration, Required, Source::Column(ColumnRef::Duration);
     /// The operation's name.
-    Name Some("name"), Some("span:name"), String;
+    Name Some("name"), Some("span:name"), String, Required, Source::Column(ColumnRef::Name);
     /// Status code.
-    Status Some("status"), Some("span:status"), Status;
-    StatusMessage Some("statusMessage"), Some("span:statusMessage"), String;
-    Kind Some("kind"), Some("span:kind"), Kind;
+    Status Some("status"), Some("span:status"), Status, Required, Source::Column(ColumnRef::Status);
+    StatusMessage Some("statusMessage"), Some("span:statusMessage"), String, Required, Source::Column(ColumnRef::StatusMessage);
+    Kind Some("kind"), Some("span:kind"), Kind, Required, Source::Column(ColumnRef::Kind);
     /// Number of direct children in the trace.
-    ChildCount None, Some("span:childCount"), Int;
+    ChildCount None, Some("span:childCount"), Int, Required, Source::Computed(Computed::InTree(TreeValue::ChildCount));
     /// Span id, 16 hex digits.
-    SpanId None, Some("span:id"), String;
+    SpanId None, Some("span:id"), String, Required, Source::Column(ColumnRef::SpanId);
     /// Parent's span id, 16 hex digits; missing on roots.
-    ParentId None, Some("span:parentID"), String;
+    ParentId None, Some("span:parentID"), String, Optional, Source::Computed(Computed::ParentId);
     /// Span id of the parent if that span is in the trace, otherwise nil.
-    Parent Some("parent"), None, String;
+    Parent Some("parent"), None, String, Optional, Source::Computed(Computed::InTree(TreeValue::Parent));
     /// The left bound in the nested set model, assigned when a depth-first traversal enters the span.
-    NestedSetLeft Some("nestedSetLeft"), None, Int;
+    NestedSetLeft Some("nestedSetLeft"), None, Int, Required, Source::Computed(Computed::InTree(TreeValue::NestedSetLeft));
     /// The right bound in the nested set model, assigned when the traversal leaves the span.
-    NestedSetRight Some("nestedSetRight"), None, Int;
+    NestedSetRight Some("nestedSetRight"), None, Int, Required, Source::Computed(Computed::InTree(TreeValue::NestedSetRight));
     /// `nestedSetLeft` of the parent; -1 for roots, 0 when the parent is not in the trace.
-    NestedSetParent Some("nestedSetParent"), None, Int;
+    NestedSetParent Some("nestedSetParent"), None, Int, Required, Source::Computed(Computed::InTree(TreeValue::NestedSetParent));
     /// Name of the trace's root span.
-    RootName Some("rootName"), Some("trace:rootName"), String;
+    RootName Some("rootName"), Some("trace:rootName"), String, Required, Source::Computed(Computed::RootName);
     /// `service.name` of the trace's root span.
-    RootService Some("rootServiceName"), Some("trace:rootService"), String;
+    RootService Some("rootServiceName"), Some("trace:rootService"), String, Required, Source::Computed(Computed::RootService);
     /// Last end minus first start.
-    TraceDuration Some("traceDuration"), Some("trace:duration"), Duration;
+    TraceDuration Some("traceDuration"), Some("trace:duration"), Duration, Required, Source::Computed(Computed::TraceDuration);
     /// Trace id, 32 hex digits.
-    TraceId None, Some("trace:id"), String;
+    TraceId None, Some("trace:id"), String, Required, Source::Computed(Computed::TraceId);
     /// Name of any event.
-    EventName None, Some("event:name"), String;
+    EventName None, Some("event:name"), String, Optional, Source::Column(ColumnRef::EventName);
     /// Time of any event minus start of the span.
-    EventTimeSinceStart None, Some("event:timeSinceStart"), Duration;
+    EventTimeSinceStart None, Some("event:timeSinceStart"), Duration, Optional, Source::Column(ColumnRef::EventTimeSinceStart);
     /// Trace id of any link.
-    LinkTraceId None, Some("link:traceID"), String;
+    LinkTraceId None, Some("link:traceID"), String, Optional, Source::Column(ColumnRef::LinkTraceId);
     /// Span id of any link.
-    LinkSpanId None, Some("link:spanID"), String;
-    InstrumentationName None, Some("instrumentation:name"), String;
-    InstrumentationVersion None, Some("instrumentation:version"), String;
+    LinkSpanId None, Some("link:spanID"), String, Optional, Source::Column(ColumnRef::LinkSpanId);
+    InstrumentationName None, Some("instrumentation:name"), String, Required, Source::Column(ColumnRef::InstrumentationName);
+    InstrumentationVersion None, Some("instrumentation:version"), String, Required, Source::Column(ColumnRef::InstrumentationVersion);
     /// Whether the span has not ended.
-    Running None, Some("span:running"), Bool;
+    Running None, Some("span:running"), Bool, Required, Source::Column(ColumnRef::Unfinished);
     /// Time from the end of any linked span to the start of this one; 0 if they overlap.
-    LinkWait None, Some("link:wait"), Duration;
+    LinkWait None, Some("link:wait"), Duration, Optional, Source::Column(ColumnRef::LinkWait);
     /// The model of a call to a language model. This and the next five are nil in all other spans.
-    LlmModel None, Some("llm:model"), String;
-    LlmProvider None, Some("llm:provider"), String;
-    LlmInputTokens None, Some("llm:inputTokens"), Int;
-    LlmOutputTokens None, Some("llm:outputTokens"), Int;
+    LlmModel None, Some("llm:model"), String, Optional, Source::Step(StepValue::Name(StepName::Model));
+    LlmProvider None, Some("llm:provider"), String, Optional, Source::Step(StepValue::Name(StepName::Provider));
+    LlmInputTokens None, Some("llm:inputTokens"), Int, Optional, Source::Step(StepValue::Tokens(0));
+    LlmOutputTokens None, Some("llm:outputTokens"), Int, Optional, Source::Step(StepValue::Tokens(1));
     /// The input tokens that the provider read from its cache.
-    LlmCachedTokens None, Some("llm:cachedTokens"), Int;
+    LlmCachedTokens None, Some("llm:cachedTokens"), Int, Optional, Source::Step(StepValue::Tokens(2));
     /// The tokens at the query's [`crate::prices`]; nil if the model has none.
-    LlmCost None, Some("llm:cost"), Float;
+    LlmCost None, Some("llm:cost"), Float, Optional, Source::Cost;
     /// The tool that the span executes.
-    LlmTool None, Some("llm:tool"), String;
+    LlmTool None, Some("llm:tool"), String, Optional, Source::Step(StepValue::Name(StepName::Tool));
     /// The conversation of the span, or of its nearest ancestor that names one.
-    LlmConversation None, Some("llm:conversation"), Unknown;
+    LlmConversation None, Some("llm:conversation"), Unknown, Optional, Source::Inherited;
     /// The user, inherited likewise.
-    LlmUser None, Some("llm:user"), Unknown;
+    LlmUser None, Some("llm:user"), Unknown, Optional, Source::Inherited;
     /// The input tokens of a model call that the provider wrote to its cache.
-    LlmCacheWriteTokens None, Some("llm:cacheWriteTokens"), Int;
+    LlmCacheWriteTokens None, Some("llm:cacheWriteTokens"), Int, Optional, Source::Step(StepValue::Tokens(model::llm::CACHE_WRITE));
     /// `request`, `call`, `health_check` or `detail`. This and the next eight are verdicts of the classifier.
-    Role None, Some("span:role"), String;
-    Failed None, Some("span:failed"), Bool;
+    Role None, Some("span:role"), String, Required, Source::Verdict(VerdictValue::Role);
+    Failed None, Some("span:failed"), Bool, Required, Source::Verdict(VerdictValue::Failed);
     /// The reason why the span counts as failed; nil if it does not.
-    Failure None, Some("span:failure"), String;
+    Failure None, Some("span:failure"), String, Optional, Source::Verdict(VerdictValue::Failure);
     /// The name under which a request is counted.
-    Operation None, Some("span:operation"), String;
+    Operation None, Some("span:operation"), String, Required, Source::Verdict(VerdictValue::Operation);
     /// The same with `{id}` for its ids.
-    OperationPattern None, Some("span:operationPattern"), String;
+    OperationPattern None, Some("span:operationPattern"), String, Required, Source::Verdict(VerdictValue::OperationPattern);
     /// `root` or `orphan` for a request that no other is known to have caused.
-    Entry None, Some("span:entry"), String;
+    Entry None, Some("span:entry"), String, Optional, Source::Verdict(VerdictValue::Entry);
     /// The other end of the call that is counted at the span.
-    Peer None, Some("span:peer"), String;
-    PeerType None, Some("span:peerType"), String;
+    Peer None, Some("span:peer"), String, Optional, Source::Verdict(VerdictValue::Peer);
+    PeerType None, Some("span:peerType"), String, Optional, Source::Verdict(VerdictValue::PeerType);
     /// `trace` if a failure began at the span; `service` if it came from a callee and its service saw it here first.
-    ErrorOrigin None, Some("span:errorOrigin"), String;
+    ErrorOrigin None, Some("span:errorOrigin"), String, Optional, Source::ErrorOrigin;
     /// The type and message of an error, without its values.
-    Error None, Some("span:error"), String;
+    Error None, Some("span:error"), String, Optional, Source::Template(Template::Error);
     /// A database statement without its literals.
-    Statement None, Some("span:statement"), String;
+    Statement None, Some("span:statement"), String, Optional, Source::Template(Template::Statement);
     /// A hash of that, 16 hex digits.
-    StatementId None, Some("span:statementID"), String;
+    StatementId None, Some("span:statementID"), String, Optional, Source::Template(Template::StatementId);
     /// Time from the end of the parent to the start of this span; 0 if they overlap, and nil if the parent is not in the trace.
-    Wait None, Some("span:wait"), Duration;
+    Wait None, Some("span:wait"), Duration, Optional, Source::Computed(Computed::InTree(TreeValue::Wait));
 }
 
 impl Intrinsic {
@@ -203,68 +224,32 @@ impl Intrinsic {
 
     /// Whether the intrinsic's scope is `llm:`.
     pub fn is_llm(self) -> bool {
-        (Intrinsic::LlmModel..=Intrinsic::LlmCacheWriteTokens).contains(&self)
+        self.reads_step() || self.is_inherited()
     }
 
     /// Whether the value is a part of the span's [`classifier::Verdict`].
     pub(crate) fn is_classified(self) -> bool {
-        (Intrinsic::Role..=Intrinsic::ErrorOrigin).contains(&self)
+        matches!(self.source(), Source::Verdict(_) | Source::ErrorOrigin)
     }
 
     /// Whether the value is a [`fingerprint`].
     pub(crate) fn is_templated(self) -> bool {
-        (Intrinsic::Error..=Intrinsic::StatementId).contains(&self)
+        matches!(self.source(), Source::Template(_))
     }
 
     /// Whether a span without a value takes that of its parent.
     pub(crate) fn is_inherited(self) -> bool {
-        matches!(self, Intrinsic::LlmConversation | Intrinsic::LlmUser)
+        self.source() == Source::Inherited
     }
 
     /// Whether the value is that of the span's [`model::llm::Step`].
     pub(crate) fn reads_step(self) -> bool {
-        self.is_llm() && !self.is_inherited()
-    }
-
-    /// Whether the intrinsic can be absent, so that comparing it with nil is meaningful.
-    pub(crate) fn may_be_nil(self) -> bool {
-        use Intrinsic::*;
-        matches!(
-            self,
-            ParentId
-                | Parent
-                | EventName
-                | EventTimeSinceStart
-                | LinkTraceId
-                | LinkSpanId
-                | LinkWait
-                | Wait
-                | Failure
-                | Entry
-                | Peer
-                | PeerType
-                | ErrorOrigin
-        ) || self.is_llm()
-            || self.is_templated()
+        matches!(self.source(), Source::Step(_) | Source::Cost)
     }
 
     /// Whether a span's value depends on other spans of its trace.
     pub(crate) fn needs_whole_trace(self) -> bool {
-        use Intrinsic::*;
-        matches!(
-            self,
-            ChildCount
-                | Parent
-                | NestedSetLeft
-                | NestedSetRight
-                | NestedSetParent
-                | RootName
-                | RootService
-                | TraceDuration
-                | Wait
-        ) || (self.is_llm() && self != LlmTool)
-            || self.is_classified()
-            || self.is_templated()
+        self.source().needs_whole_trace()
     }
 
     /// Whether search results have a dedicated field for the intrinsic, so that it is not repeated as an attribute.
@@ -376,20 +361,11 @@ impl Field {
 
     /// Whether a part of a span can add a value for the field ([`model::parts`]).
     pub(crate) fn is_added_by_parts(&self) -> bool {
-        use Intrinsic::{EventName, EventTimeSinceStart, LinkSpanId, LinkTraceId, Status, StatusMessage};
         match &self.name {
             Name::Attribute(scope, _) | Name::Any(scope) | Name::Root(scope, _) => {
                 !matches!(scope, Some(Scope::Resource | Scope::Instrumentation))
             }
-            Name::Intrinsic(which, _) => {
-                which.is_llm()
-                    || which.is_classified()
-                    || which.is_templated()
-                    || matches!(
-                        which,
-                        Status | StatusMessage | EventName | EventTimeSinceStart | LinkTraceId | LinkSpanId
-                    )
-            }
+            Name::Intrinsic(which, _) => which.source().is_added_by_parts(),
         }
     }
 }

@@ -27,6 +27,7 @@ use crate::engine::filter::filter;
 use crate::engine::physical::{LogicalType, Physical, dict_value, value_at};
 use crate::engine::read::intrinsic_column;
 use crate::error::Result;
+use crate::field::source::{Source, StepValue};
 use crate::field::{Field, Intrinsic, Name};
 use crate::limits;
 use crate::predicate::{Predicate, attribute_columns};
@@ -417,8 +418,8 @@ pub fn collect_tag_values(
         }
         Name::Any(_) => return Ok(()),
         Name::Intrinsic(which, _) => match which {
-            Intrinsic::LlmModel | Intrinsic::LlmProvider | Intrinsic::LlmTool => {
-                return collect_columns(&ctx, &ctx.step_column(*which)?, wanted.rows(&ctx)?.as_ref(), into);
+            _ if let Source::Step(name @ StepValue::Name(_)) = which.source() => {
+                return collect_columns(&ctx, &ctx.step_column(name)?, wanted.rows(&ctx)?.as_ref(), into);
             }
             Intrinsic::LlmConversation | Intrinsic::LlmUser => crate::engine::llm::source_columns(*which),
             Intrinsic::Status | Intrinsic::Kind => {

@@ -314,10 +314,8 @@ fn match_stored_values(
             }
             Ok(found)
         }
-        Reader::Computed(
-            Intrinsic::TraceId | Intrinsic::TraceDuration | Intrinsic::RootName | Intrinsic::RootService,
-        )
-        | Reader::OfRoot(_) => per_trace(ctx, field, matcher, within),
+        Reader::Computed(value) if value.is_of_trace() => per_trace(ctx, field, matcher, within),
+        Reader::OfRoot(_) => per_trace(ctx, field, matcher, within),
         reader @ Reader::Cost(_) => per_row(ctx, &ctx.step_rows(within)?, |row| {
             Ok(reader.read(ctx, row)?.satisfies(matcher))
         }),

@@ -15,6 +15,7 @@ use super::read::Group;
 use super::tree::NONE;
 use crate::error::Result;
 use crate::field::Intrinsic;
+use crate::field::source::{Source, StepName, StepValue};
 use crate::prices::Rates;
 use crate::rowset::RowSet;
 use crate::source::{Chunk, ColumnRead, ColumnRef, Expected, Reuse};
@@ -121,44 +122,48 @@ impl<'c> Context<'c> {
     }
 
     /// The names or tokens of the steps as a sparse column.
-    pub(crate) fn step_column(&self, which: Intrinsic) -> Result<Physical<'c>> {
+    pub(crate) fn step_column(&self, value: StepValue) -> Result<Physical<'c>> {
         let steps = self.steps()?;
-        let (rows, values) = if let Some(at) = token_position(which) {
-            let counts = steps
-                .calls()
-                .filter_map(|(row, call)| Some((row, i64::from(call.count(at)?))));
-            let (rows, counts) = counts.unzip();
-            (rows, OwnedValues::Int(counts))
-        } else {
-            let (mut rows, mut ids, mut names, mut known) = (Vec::new(), Vec::new(), Vec::new(), HashMap::new());
-            for (row, step) in steps.iter() {
-                let name = match (which, step) {
-                    (Intrinsic::LlmModel, Step::Call(call)) => &call.model,
-                    (Intrinsic::LlmProvider, Step::Call(call)) if let Some(provider) = &call.provider => provider,
-                    (Intrinsic::LlmTool, Step::Tool(tool)) => tool,
-                    _ => continue,
-                };
-                rows.push(row);
-                ids.push(*known.entry(name).or_insert_with(|| {
-                    names.push(Some(Value::String(name.to_string())));
-                    names.len() as u32 - 1
-                }));
+        let (rows, values) = match value {
+            StepValue::Tokens(at) => {
+                let counts = steps
+                    .calls()
+                    .filter_map(|(row, call)| Some((row, i64::from(call.count(at)?))));
+                let (rows, counts) = counts.unzip();
+                (rows, OwnedValues::Int(counts))
             }
-            let dict = Arc::new(Dict::Values(names));
-            (rows, OwnedValues::Dict { ids, dict })
+            StepValue::Name(which) => {
+                let (mut rows, mut ids, mut names, mut known) = (Vec::new(), Vec::new(), Vec::new(), HashMap::new());
+                for (row, step) in steps.iter() {
+                    let Some(name) = name_of(step, which) else { continue };
+                    rows.push(row);
+                    ids.push(*known.entry(name).or_insert_with(|| {
+                        names.push(Some(Value::String(name.to_string())));
+                        names.len() as u32 - 1
+                    }));
+                }
+                let dict = Arc::new(Dict::Values(names));
+                (rows, OwnedValues::Dict { ids, dict })
+            }
         };
         let rows = Some(rows);
         Ok(vec![ColumnCow::Owned(Arc::new(Column { rows, values }))].into())
     }
 }
 
+fn name_of(step: &Step, which: StepName) -> Option<&str> {
+    match (which, step) {
+        (StepName::Model, Step::Call(call)) => Some(&call.model),
+        (StepName::Provider, Step::Call(call)) => call.provider.as_deref(),
+        (StepName::Tool, Step::Tool(tool)) => Some(tool),
+        (StepName::Model | StepName::Provider | StepName::Tool, _) => None,
+    }
+}
+
 /// The position for [`llm::Call::count`].
 pub(crate) fn token_position(which: Intrinsic) -> Option<usize> {
-    match which {
-        Intrinsic::LlmInputTokens => Some(0),
-        Intrinsic::LlmOutputTokens => Some(1),
-        Intrinsic::LlmCachedTokens => Some(2),
-        Intrinsic::LlmCacheWriteTokens => Some(llm::CACHE_WRITE),
+    match which.source() {
+        Source::Step(StepValue::Tokens(at)) => Some(at),
         _ => None,
     }
 }

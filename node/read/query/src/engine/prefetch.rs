@@ -6,22 +6,24 @@
 
 use super::context::service_column;
 use super::llm::source_columns;
-use super::read::intrinsic_column;
 use super::templated::inputs_of;
+use crate::field::source::{Computed, Source, TreeValue};
 use crate::field::{Field, Intrinsic, Name};
 use crate::predicate::{Predicate, attribute_columns};
 use crate::source::{ColumnRef, Expected};
 
 impl Expected {
     /// The columns from which an intrinsic without a column of its own is computed.
-    pub(crate) fn computed(which: Intrinsic) -> Self {
+    pub(crate) fn computed(value: Computed) -> Self {
         let mut columns = vec![ColumnRef::ParentSpanId];
-        match which {
-            Intrinsic::TraceId => return Self::default(),
-            Intrinsic::TraceDuration | Intrinsic::Wait => columns.extend([ColumnRef::Start, ColumnRef::Duration]),
-            Intrinsic::RootName => columns.extend([ColumnRef::Start, ColumnRef::Duration, ColumnRef::Name]),
-            Intrinsic::RootService => columns.extend([ColumnRef::Start, ColumnRef::Duration, service_column()]),
-            _ => {}
+        match value {
+            Computed::TraceId => return Self::default(),
+            Computed::TraceDuration | Computed::InTree(TreeValue::Wait) => {
+                columns.extend([ColumnRef::Start, ColumnRef::Duration])
+            }
+            Computed::RootName => columns.extend([ColumnRef::Start, ColumnRef::Duration, ColumnRef::Name]),
+            Computed::RootService => columns.extend([ColumnRef::Start, ColumnRef::Duration, service_column()]),
+            Computed::ParentId | Computed::InTree(_) => {}
         }
         Self {
             columns,
@@ -39,12 +41,16 @@ impl Expected {
                 Name::Attribute(scope, key) | Name::Root(scope, key) => {
                     self.columns.extend(attribute_columns(*scope, key))
                 }
-                Name::Intrinsic(which, _) if which.is_inherited() => self.columns.extend(source_columns(*which)),
-                Name::Intrinsic(which, _) if which.is_templated() => self.fields(&inputs_of(*which)),
-                Name::Any(_) | Name::Intrinsic(Intrinsic::LinkWait, _) => {}
-                Name::Intrinsic(which, _) => self
-                    .columns
-                    .extend(intrinsic_column(*which).map(|(column, _, _)| column)),
+                Name::Any(_) => {}
+                Name::Intrinsic(which, _) => match which.source() {
+                    Source::Column(ColumnRef::LinkWait) => {}
+                    Source::Column(column) => self.column(column),
+                    Source::Inherited => self.columns.extend(source_columns(*which)),
+                    Source::Template(template) => self.fields(&inputs_of(template)),
+                    // Their readers announce their own columns.
+                    Source::Computed(_) | Source::Step(_) | Source::Cost | Source::Verdict(_) | Source::ErrorOrigin => {
+                    }
+                },
             }
         }
     }

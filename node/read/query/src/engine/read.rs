@@ -11,6 +11,7 @@ use super::templated::Templated;
 use super::tree::{NONE, Tree};
 use crate::elements::Choices;
 use crate::error::{Error, Result};
+use crate::field::source::{Computed, Source, TreeValue};
 use crate::field::{Field, Intrinsic, Name, scope_repeats};
 use crate::predicate::attribute_columns;
 use crate::source::{ColumnRef, Expected};
@@ -24,7 +25,7 @@ pub(crate) enum Reader<'c> {
         missing: Static,
     },
     /// Computed from other columns.
-    Computed(Intrinsic),
+    Computed(Computed),
     /// From one of the span's events or links.
     Chosen(Box<Chosen<'c>>),
     /// From the parent's row.
@@ -48,25 +49,28 @@ pub(crate) struct Group<'c> {
 /// An intrinsic's column, the meaning of its numbers, and the default for a row without a value. `None` if it is
 /// computed.
 pub(crate) fn intrinsic_column(which: Intrinsic) -> Option<(ColumnRef, LogicalType, Static)> {
-    let empty = Static::str("");
-    Some(match which {
-        Intrinsic::Duration => (ColumnRef::Duration, LogicalType::Duration, Static::Nil),
-        Intrinsic::Name => (ColumnRef::Name, LogicalType::Plain, empty),
-        Intrinsic::Status => (ColumnRef::Status, LogicalType::Status, LogicalType::Status.of_int(0)),
-        Intrinsic::StatusMessage => (ColumnRef::StatusMessage, LogicalType::Plain, empty),
-        Intrinsic::Kind => (ColumnRef::Kind, LogicalType::Kind, LogicalType::Kind.of_int(0)),
-        Intrinsic::SpanId => (ColumnRef::SpanId, LogicalType::Plain, Static::Nil),
-        Intrinsic::EventName => (ColumnRef::EventName, LogicalType::Plain, Static::Nil),
+    let Source::Column(column) = which.source() else {
+        return None;
+    };
+    let (logical_type, missing) = meaning_of(&column);
+    Some((column, logical_type, missing))
+}
+
+/// The meaning of a column's numbers, and the default for a row without a value.
+fn meaning_of(column: &ColumnRef) -> (LogicalType, Static) {
+    match column {
+        ColumnRef::Duration | ColumnRef::LinkWait => (LogicalType::Duration, Static::Nil),
         // An event may be recorded before its span's start.
-        Intrinsic::EventTimeSinceStart => (ColumnRef::EventTimeSinceStart, LogicalType::SignedDuration, Static::Nil),
-        Intrinsic::LinkTraceId => (ColumnRef::LinkTraceId, LogicalType::Plain, Static::Nil),
-        Intrinsic::LinkSpanId => (ColumnRef::LinkSpanId, LogicalType::Plain, Static::Nil),
-        Intrinsic::LinkWait => (ColumnRef::LinkWait, LogicalType::Duration, Static::Nil),
-        Intrinsic::Running => (ColumnRef::Unfinished, LogicalType::Plain, Static::Bool(false)),
-        Intrinsic::InstrumentationName => (ColumnRef::InstrumentationName, LogicalType::Plain, empty),
-        Intrinsic::InstrumentationVersion => (ColumnRef::InstrumentationVersion, LogicalType::Plain, empty),
-        _ => return None,
-    })
+        ColumnRef::EventTimeSinceStart => (LogicalType::SignedDuration, Static::Nil),
+        ColumnRef::Status => (LogicalType::Status, LogicalType::Status.of_int(0)),
+        ColumnRef::Kind => (LogicalType::Kind, LogicalType::Kind.of_int(0)),
+        ColumnRef::Name
+        | ColumnRef::StatusMessage
+        | ColumnRef::InstrumentationName
+        | ColumnRef::InstrumentationVersion => (LogicalType::Plain, Static::str("")),
+        ColumnRef::Unfinished => (LogicalType::Plain, Static::Bool(false)),
+        _ => (LogicalType::Plain, Static::Nil),
+    }
 }
 
 pub(crate) fn intrinsic_repeats(which: Intrinsic) -> bool {
@@ -122,48 +126,56 @@ impl<'c> Reader<'c> {
                 if groups.is_empty() {
                     return Ok(Reader::optional(groups));
                 }
-                ctx.chunk.expect(&Expected::computed(Intrinsic::TraceDuration))?;
+                ctx.chunk.expect(&Expected::computed(Computed::TraceDuration))?;
                 Reader::OfRoot(Reader::optional(groups).into())
             }
-            Name::Intrinsic(which, _) if which.is_inherited() => {
-                let groups = attribute_groups(source_columns(*which), |column| ctx.columns(column))?;
+            Name::Intrinsic(which, _) => Reader::of_intrinsic(ctx, *which, rows, load)?,
+            Name::Any(_) => return Err(Error::invalid("any attribute can only be a condition of a filter")),
+        })
+    }
+
+    fn of_intrinsic(
+        ctx: &Context<'c>,
+        which: Intrinsic,
+        rows: Option<&[u32]>,
+        load: impl Fn(&ColumnRef) -> Result<Physical<'c>>,
+    ) -> Result<Reader<'c>> {
+        let derived = |columns| {
+            Reader::optional(vec![Group {
+                columns,
+                logical_type: LogicalType::Plain,
+                each: false,
+            }])
+        };
+        Ok(match which.source() {
+            Source::Column(column) => {
+                let (logical_type, missing) = meaning_of(&column);
+                let groups = vec![Group {
+                    columns: load(&column)?,
+                    logical_type,
+                    each: intrinsic_repeats(which),
+                }];
+                Reader::Columns { groups, missing }
+            }
+            Source::Computed(value) => {
+                ctx.chunk.expect(&Expected::computed(value))?;
+                Reader::Computed(value)
+            }
+            Source::Step(value) => derived(ctx.step_column(value)?),
+            Source::Cost => Reader::Cost(Costs::default()),
+            Source::Inherited => {
+                let groups = attribute_groups(source_columns(which), |column| ctx.columns(column))?;
                 if groups.is_empty() {
                     return Ok(Reader::optional(groups));
                 }
-                ctx.chunk.expect(&Expected::computed(*which))?;
+                ctx.chunk
+                    .expect(&Expected::computed(Computed::InTree(TreeValue::Parent)))?;
                 let ancestors = Ancestors::new(ctx.rows, &groups);
                 Reader::Inherited(Reader::optional(groups).into(), ancestors)
             }
-            Name::Intrinsic(which, _) if which.is_templated() => Reader::Templated(Templated::new(ctx, *which, rows)?),
-            Name::Intrinsic(Intrinsic::LlmCost, _) => Reader::Cost(Costs::default()),
-            Name::Intrinsic(which, _) if which.is_classified() => Reader::optional(vec![Group {
-                columns: ctx.verdict_column(*which, rows)?,
-                logical_type: LogicalType::Plain,
-                each: false,
-            }]),
-            Name::Intrinsic(which, _) if which.reads_step() => Reader::optional(vec![Group {
-                columns: ctx.step_column(*which)?,
-                logical_type: LogicalType::Plain,
-                each: false,
-            }]),
-            Name::Intrinsic(which, _) => match intrinsic_column(*which) {
-                Some((column, logical_type, missing)) => {
-                    let group = Group {
-                        columns: load(&column)?,
-                        logical_type,
-                        each: intrinsic_repeats(*which),
-                    };
-                    Reader::Columns {
-                        groups: vec![group],
-                        missing,
-                    }
-                }
-                None => {
-                    ctx.chunk.expect(&Expected::computed(*which))?;
-                    Reader::Computed(*which)
-                }
-            },
-            Name::Any(_) => return Err(Error::invalid("any attribute can only be a condition of a filter")),
+            Source::Verdict(value) => derived(ctx.verdict_column(value, rows)?),
+            Source::ErrorOrigin => derived(super::errors::origin_column(ctx, rows)?),
+            Source::Template(template) => Reader::Templated(Templated::new(ctx, template, rows)?),
         })
     }
 
@@ -210,33 +222,32 @@ fn locate<'x>(ctx: &'x Context<'_>, row: u32) -> Result<(Rc<Tree>, TraceRun<'x>,
     Ok((ctx.tree(ordinal)?, run, position))
 }
 
-fn computed(ctx: &Context<'_>, which: Intrinsic, row: u32) -> Result<Static> {
+fn computed(ctx: &Context<'_>, which: Computed, row: u32) -> Result<Static> {
     let ordinal = ctx.traces()?.ordinals[row as usize];
     Ok(match which {
-        Intrinsic::TraceId => Static::str(&ctx.trace_id(ordinal)?.to_string()),
-        Intrinsic::ParentId => ctx.parent_id(row)?.map_or(Static::Nil, span_id_value),
-        Intrinsic::TraceDuration => {
+        Computed::TraceId => Static::str(&ctx.trace_id(ordinal)?.to_string()),
+        Computed::ParentId => ctx.parent_id(row)?.map_or(Static::Nil, span_id_value),
+        Computed::TraceDuration => {
             Static::Duration(ctx.summary(ordinal)?.duration_nanos().try_into().unwrap_or(i64::MAX))
         }
-        Intrinsic::RootName => root_text(ctx, ordinal, &ColumnRef::Name)?,
-        Intrinsic::RootService => root_text(ctx, ordinal, &service_column())?,
-        _ => {
+        Computed::RootName => root_text(ctx, ordinal, &ColumnRef::Name)?,
+        Computed::RootService => root_text(ctx, ordinal, &service_column())?,
+        Computed::InTree(value) => {
             let (tree, run, position) = locate(ctx, row)?;
             let at = position as usize;
             let parent = tree.parent[at];
-            match which {
-                Intrinsic::Parent | Intrinsic::Wait if parent == NONE => Static::Nil,
-                Intrinsic::Wait => Static::Duration(ctx.nanos_between(run.row(parent), row)?),
-                Intrinsic::Parent => span_id_value(ctx.span_id(run.row(parent))?),
-                Intrinsic::ChildCount => Static::Int(i64::from(tree.child_counts[at])),
-                Intrinsic::NestedSetLeft => Static::Int(tree.nested_set[at].0),
-                Intrinsic::NestedSetRight => Static::Int(tree.nested_set[at].1),
-                Intrinsic::NestedSetParent => Static::Int(match parent {
+            match value {
+                TreeValue::Parent | TreeValue::Wait if parent == NONE => Static::Nil,
+                TreeValue::Wait => Static::Duration(ctx.nanos_between(run.row(parent), row)?),
+                TreeValue::Parent => span_id_value(ctx.span_id(run.row(parent))?),
+                TreeValue::ChildCount => Static::Int(i64::from(tree.child_counts[at])),
+                TreeValue::NestedSetLeft => Static::Int(tree.nested_set[at].0),
+                TreeValue::NestedSetRight => Static::Int(tree.nested_set[at].1),
+                TreeValue::NestedSetParent => Static::Int(match parent {
                     NONE if tree.is_root[at] => -1,
                     NONE => 0,
                     parent => tree.nested_set[parent as usize].0,
                 }),
-                _ => Static::Nil,
             }
         }
     })

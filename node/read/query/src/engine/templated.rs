@@ -13,6 +13,7 @@ use super::context::Context;
 use super::errors::failed_rows;
 use super::read::Reader;
 use crate::error::Result;
+use crate::field::source::Template;
 use crate::field::{Field, Intrinsic};
 use crate::value::Static;
 
@@ -20,7 +21,7 @@ use crate::value::Static;
 const REMEMBERED_MAX: usize = 1024;
 
 pub(crate) struct Templated<'c> {
-    which: Intrinsic,
+    which: Template,
     texts: Texts<'c>,
     /// By row: the row whose texts it takes.
     lenders: HashMap<u32, u32>,
@@ -40,24 +41,24 @@ fn field_of(source: &Source) -> Field {
 }
 
 /// The fields that an intrinsic is made from.
-pub(crate) fn inputs_of(which: Intrinsic) -> Vec<Field> {
+pub(crate) fn inputs_of(which: Template) -> Vec<Field> {
     let sources = match which {
-        Intrinsic::Error => ErrorTexts::sources().concat(),
-        _ => StatementTexts::sources().concat(),
+        Template::Error => ErrorTexts::sources().concat(),
+        Template::Statement | Template::StatementId => StatementTexts::sources().concat(),
     };
     sources.iter().map(field_of).collect()
 }
 
 impl<'c> Templated<'c> {
-    pub(super) fn new(ctx: &Context<'c>, which: Intrinsic, rows: Option<&[u32]>) -> Result<Self> {
+    pub(super) fn new(ctx: &Context<'c>, which: Template, rows: Option<&[u32]>) -> Result<Self> {
         let lenders = match which {
-            Intrinsic::Error => {
+            Template::Error => {
                 let described = failed_rows(ctx, rows)?
                     .into_iter()
                     .map(|failed| (failed.row, failed.described_by));
                 described.filter(|(row, lender)| row != lender).collect()
             }
-            _ => statement_lenders(ctx, rows)?,
+            Template::Statement | Template::StatementId => statement_lenders(ctx, rows)?,
         };
         let with_lenders = rows.map(|rows| {
             let mut all = Vec::from_iter(rows.iter().chain(lenders.values()).copied());
@@ -67,8 +68,10 @@ impl<'c> Templated<'c> {
         });
         let rows = with_lenders.as_deref();
         let texts = match which {
-            Intrinsic::Error => Texts::Error(TextReader::new(ctx, ErrorTexts::sources(), rows)?.into()),
-            _ => Texts::Statement(TextReader::new(ctx, StatementTexts::sources(), rows)?.into()),
+            Template::Error => Texts::Error(TextReader::new(ctx, ErrorTexts::sources(), rows)?.into()),
+            Template::Statement | Template::StatementId => {
+                Texts::Statement(TextReader::new(ctx, StatementTexts::sources(), rows)?.into())
+            }
         };
         Ok(Self { which, texts, lenders })
     }
@@ -92,8 +95,8 @@ impl<'c> Templated<'c> {
     fn value(&self, text: &str) -> Static {
         match self.which {
             _ if text.is_empty() => Static::Nil,
-            Intrinsic::StatementId => Static::str(&format!("{:016x}", fingerprint::id(text))),
-            _ => Static::str(&fingerprint::shown(text)),
+            Template::StatementId => Static::str(&format!("{:016x}", fingerprint::id(text))),
+            Template::Error | Template::Statement => Static::str(&fingerprint::shown(text)),
         }
     }
 }

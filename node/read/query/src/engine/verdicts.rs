@@ -9,11 +9,11 @@ use model::Value;
 use model::column::{Column, ColumnCow, Dict, OwnedValues};
 
 use super::context::Context;
-use super::errors;
 use super::filter::is_classified;
 use super::physical::Physical;
 use crate::classification::{expected_for, possible_attributes};
 use crate::error::Result;
+use crate::field::source::VerdictValue;
 use crate::field::{Field, Intrinsic};
 use crate::predicate::Predicate;
 use crate::rowset::RowSet;
@@ -166,19 +166,18 @@ impl Labels {
         size_of::<Self>() + texts.map(|text| TEXT_BYTES + text.len()).sum::<usize>()
     }
 
-    fn value(&self, which: Intrinsic) -> Option<Value> {
+    fn value(&self, which: VerdictValue) -> Option<Value> {
         Some(Value::String(match which {
-            Intrinsic::Failed => return Some(Value::Bool(self.failure.is_some())),
-            Intrinsic::Role => self.role.word().to_owned(),
-            Intrinsic::Failure => self.failure?.to_string(),
-            Intrinsic::Operation => self.operation.to_string(),
-            Intrinsic::OperationPattern => {
+            VerdictValue::Failed => return Some(Value::Bool(self.failure.is_some())),
+            VerdictValue::Role => self.role.word().to_owned(),
+            VerdictValue::Failure => self.failure?.to_string(),
+            VerdictValue::Operation => self.operation.to_string(),
+            VerdictValue::OperationPattern => {
                 conventions::name_pattern(&self.operation).unwrap_or_else(|| self.operation.to_string())
             }
-            Intrinsic::Entry => self.entry?.word().to_owned(),
-            Intrinsic::Peer => self.peer.clone()?,
-            Intrinsic::PeerType => self.peer_type?.to_owned(),
-            _ => return None,
+            VerdictValue::Entry => self.entry?.word().to_owned(),
+            VerdictValue::Peer => self.peer.clone()?,
+            VerdictValue::PeerType => self.peer_type?.to_owned(),
         }))
     }
 }
@@ -223,10 +222,7 @@ impl<'c> Context<'c> {
     }
 
     /// The values are right for `rows`, or else for all.
-    pub(crate) fn verdict_column(&self, which: Intrinsic, rows: Option<&[u32]>) -> Result<Physical<'c>> {
-        if which == Intrinsic::ErrorOrigin {
-            return errors::origin_column(self, rows);
-        }
+    pub(crate) fn verdict_column(&self, which: VerdictValue, rows: Option<&[u32]>) -> Result<Physical<'c>> {
         let table = self.verdict_table(rows)?;
         let ids = match rows {
             Some(rows) => rows.iter().map(|row| table.id(*row)).collect(),

@@ -15,7 +15,8 @@ use crate::engine::context::Context;
 use crate::engine::physical::{LogicalType, dict_value, value_at};
 use crate::engine::read::{Group, Reader};
 use crate::error::Result;
-use crate::field::{Field, Intrinsic};
+use crate::field::Field;
+use crate::field::source::Computed;
 use crate::rowset::RowSet;
 use crate::value::Static;
 
@@ -160,7 +161,7 @@ pub(super) fn encode_field(ctx: &Context<'_>, choices: &Choices, field: &Field, 
     }
     let mut codes = vec![NIL; ctx.rows];
     let traces = match reader {
-        Reader::Computed(Intrinsic::RootName | Intrinsic::RootService) | Reader::OfRoot(_) => Some(ctx.traces()?),
+        Reader::Computed(Computed::RootName | Computed::RootService) | Reader::OfRoot(_) => Some(ctx.traces()?),
         _ => None,
     };
     let mut by_trace = vec![UNSEEN; traces.map_or(0, |traces| traces.ids.len())];
