@@ -48,12 +48,12 @@ const IN_FLIGHT: Share = Share {
     most: ByteSize::mib(256),
     taken_percent: 200,
 };
-/// Open blocks take seven eighths of it, trace filters three, merged trace-id indexes two, and attribute names one.
+/// The metadata pool. An open block takes about 300 KB per million spans, and 1 KB per pod.
 const BLOCK_CACHE: Share = Share {
-    percent: 6,
-    least: ByteSize::mib(8),
-    most: ByteSize::gib(1),
-    taken_percent: 163,
+    percent: 9,
+    least: ByteSize::mib(12),
+    most: ByteSize::mib(1536),
+    taken_percent: 100,
 };
 const COLUMN_CACHE: Share = Share {
     percent: 8,
@@ -254,10 +254,10 @@ mod tests {
                 u64::from(all.jobs_max),
             ]
         };
-        assert_eq!(row(512), [111, 17, 8, 26, 35, 62, 13, 58, 1]);
-        assert_eq!(row(1 << 10), [239, 38, 19, 57, 76, 134, 28, 124, 1]);
-        assert_eq!(row(4 << 10), [1007, 161, 32, 241, 322, 564, 120, 262, 2]);
-        assert_eq!(row(64 << 10), [2048, 256, 32, 1024, 512, 2048, 128, 512, 2]);
+        assert_eq!(row(512), [111, 17, 8, 40, 35, 62, 13, 58, 1]);
+        assert_eq!(row(1 << 10), [239, 38, 19, 86, 76, 134, 28, 124, 1]);
+        assert_eq!(row(4 << 10), [1007, 161, 32, 362, 322, 564, 120, 262, 2]);
+        assert_eq!(row(64 << 10), [2048, 256, 32, 1536, 512, 2048, 128, 512, 2]);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use context::NodeContext;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
+use shard::cache::{Kind, Pool};
 use shard::catalog_client::CatalogClient as _;
 use wal::Wal;
 
@@ -57,22 +58,23 @@ impl Collector for MemoryGauges {
             ("dedup", shard::dedup::heap_bytes() as u64),
             ("catalog", reader.ring.view().heap_bytes() as u64),
         ];
-        let owners = [&owners[..], &cache_owners(&self.stored, &reader)].concat();
+        let owners = [&owners[..], &cache_owners(&self.stored)].concat();
         let anonymous = process::memory::resident_anonymous_bytes().unwrap_or(0);
         telemetry::memory::encode(&mut encoder, &owners, anonymous)
     }
 }
 
 /// The owners that grow with what queries have read, not with the present load, and their bytes.
-pub(crate) fn cache_owners(stored: &StoredBlocks, reader: &Reader) -> [(&'static str, u64); 6] {
-    let caches = &stored.query_caches;
+pub(crate) fn cache_owners(stored: &StoredBlocks) -> [(&'static str, u64); 6] {
+    let bytes_of = |pool| stored.caches.pool_usage(pool).bytes;
+    let shared_traces = stored.caches.usage(Kind::SharedTraces).bytes;
     let disk_index = stored.on_disk.as_ref().map_or(0, |cache| cache.index_bytes());
     [
-        ("block_cache", stored.blocks.cached_bytes() + caches.name_bytes()),
-        ("column_cache", stored.columns.kept_bytes()),
-        ("decoded_cache", caches.decoded.kept_bytes()),
-        ("summaries", reader.day_sums.kept_bytes() + caches.counts.kept_bytes()),
-        ("shared_traces", caches.trace_list_bytes()),
+        ("block_cache", bytes_of(Pool::Metadata).saturating_sub(shared_traces)),
+        ("column_cache", bytes_of(Pool::Bytes)),
+        ("decoded_cache", bytes_of(Pool::Columns)),
+        ("summaries", bytes_of(Pool::Derived)),
+        ("shared_traces", shared_traces),
         ("read_cache_index", disk_index),
     ]
 }

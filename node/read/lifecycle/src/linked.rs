@@ -14,6 +14,7 @@ use model::TraceId;
 use search::linked::linked_from;
 use search::select::{Rules, Target};
 use search::snapshot::Snapshot;
+use shard::cache::{Key, Kind, Stored};
 
 use crate::{HOUR_NANOS, Host, select, sorted};
 
@@ -88,8 +89,11 @@ pub(crate) async fn to_block(
         // The answer also depends on the block's neighbours. Merging and thinning them keeps their time of arrival.
         let arrived = neighbours(snapshot, &other).map(|near| near.arrived_unix_nanos()).max();
         let inputs = BuildHasherDefault::<DefaultHasher>::default().hash_one((rules_key, arrived));
-        let (cache, key) = (&context.caches.linked_traces, (other.id, inputs));
-        let reached = match cache.get(&key) {
+        let key = LinkedKey {
+            block: other.id,
+            inputs,
+        };
+        let reached = match context.caches.get(&key) {
             Some(reached) => reached,
             None => {
                 // Leaders scan their tails for the times of one block, so each block needs a snapshot of its own.
@@ -101,11 +105,32 @@ pub(crate) async fn to_block(
                     continue;
                 }
                 let reached: Arc<[TraceId]> = reached_from(host, &later, &other, rules).await?.into();
-                cache.insert(key, Arc::clone(&reached));
+                context.caches.insert(key, Arc::clone(&reached));
                 reached
             }
         };
         linked.extend(reached.iter().filter(|trace| record.may_contain(trace)));
     }
     Ok(sorted::union([linked.as_slice()]))
+}
+
+/// The traces that a block's kept traces link to.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct LinkedKey {
+    block: model::BlockId,
+    /// A hash of the tenant's `keep` rules and of the block's neighbours.
+    inputs: u64,
+}
+
+impl Key for LinkedKey {
+    type Value = Arc<[TraceId]>;
+    const KIND: Kind = Kind::LinkedTraces;
+
+    fn heap_bytes(&self, traces: &Self::Value) -> usize {
+        size_of_val(&**traces)
+    }
+
+    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+        stored.has_block(self.block)
+    }
 }

@@ -19,7 +19,6 @@ use model::cells::{Cell, CellTable, Histogram, INTERVAL_NANOS, interval_of};
 use object_store::memory::InMemory;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use query::metrics::Intervals;
-use search::summary::DaySums;
 use shard::catalog_client::CatalogClient as _;
 
 use self::fixture::{Fixture, NOW, SECOND, metrics_plan, span};
@@ -184,7 +183,7 @@ async fn main() {
             let mut times = Vec::new();
             for _ in 0..rounds {
                 if is_first {
-                    fixture.day_sums = DaySums::new(128 << 20);
+                    fixture.caches = search::caches::Caches::with_pools_of(128 << 20);
                 }
                 let started = Instant::now();
                 let (set, stats) = fixture.summarised(&plan).await.unwrap();

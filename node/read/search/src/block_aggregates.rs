@@ -2,7 +2,7 @@
 //! of its window.
 //!
 //! The first run of a query only leaves its key, so one that is never repeated costs nothing. Later runs record a copy of the
-//! results of the blocks that they scan. Entries share the budget of [`crate::caches::decoded_cache`], and leave with their block.
+//! results of the blocks that they scan. Entries leave with their block.
 //!
 //! Invariants:
 //! - An entry equals a scan. Its key has every input: the row groups, the query, the view, the limits that cut a result, the
@@ -18,8 +18,8 @@ use parking_lot::Mutex;
 use query::budget::Budget;
 use query::metrics::{Intervals, MetricsPartial, MetricsPlan};
 use shard::blocks::OpenBlock;
+use shard::cache::{Key, Kind, Stored};
 
-use crate::caches::decoded_cache::{Decoded, Key, Part};
 use crate::context::QueryContext;
 use crate::job::Job;
 use crate::snapshot::Snapshot;
@@ -48,9 +48,48 @@ struct Entry {
     cost: ScanStats,
 }
 
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct AggregatesKey {
+    block: BlockId,
+    query: Arc<str>,
+    /// The inputs that differ by block.
+    inputs: String,
+}
+
+impl Key for AggregatesKey {
+    type Value = Arc<Entry>;
+    const KIND: Kind = Kind::BlockAggregates;
+
+    fn heap_bytes(&self, entry: &Self::Value) -> usize {
+        let Aggregates { partial, joins } = &entry.aggregates;
+        self.query.len() + self.inputs.len() + size_of::<Entry>() + partial.heap_bytes() + size_of_val(&**joins)
+    }
+
+    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+        stored.has_block(self.block)
+    }
+}
+
+/// The hash of a query that has run, with its tenant. Only such a query's results are admitted.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct RecentQueryKey(u64);
+
+impl Key for RecentQueryKey {
+    type Value = ();
+    const KIND: Kind = Kind::RecentQuery;
+
+    fn heap_bytes(&self, _: &Self::Value) -> usize {
+        0
+    }
+
+    fn is_current(&self, _: &Self::Value, _: &Stored<'_>) -> bool {
+        true
+    }
+}
+
 /// An entry that the scan of the current stage fills. Its intervals count from the query's first.
 struct Recording {
-    key: Key,
+    key: AggregatesKey,
     first_interval: u32,
     jobs: u32,
     entry: Entry,
@@ -90,7 +129,12 @@ impl BlockAggregates {
         );
         // Recording slows a scan down, and a zoom changes the step and repeats nothing.
         let step = (plan.intervals().count() > 1).then(|| plan.intervals().step_nanos());
-        context.caches.is_repeated(&format!("{step:?} {query}")).then(|| {
+        let recent = RecentQueryKey(twox_hash::XxHash3_64::oneshot(format!("{step:?} {query}").as_bytes()));
+        let is_repeated = context.caches.get(&recent).is_some();
+        if !is_repeated {
+            context.caches.insert(recent, ());
+        }
+        is_repeated.then(|| {
             Arc::new(Self {
                 context: context.clone(),
                 intervals: plan.intervals(),
@@ -128,11 +172,7 @@ impl BlockAggregates {
             let Some(recording) = self.recording(id, block, &groups, stage) else {
                 continue;
             };
-            let entry = match self.context.caches.decoded.get(&recording.key).map(|item| item.decoded) {
-                Some(Decoded::Note { note, .. }) => note.downcast::<Entry>().ok(),
-                _ => None,
-            };
-            let Some(entry) = entry else {
+            let Some(entry) = self.context.caches.get(&recording.key) else {
                 self.recordings.lock().insert(id, recording);
                 continue;
             };
@@ -183,10 +223,10 @@ impl BlockAggregates {
         let split = twox_hash::XxHash3_128::oneshot(&split);
         let inputs = format!("{groups:?} {from} {to} {boundaries:?} {split}");
         Some(Recording {
-            key: Key {
-                object: Arc::clone(block.block().object()),
-                offset: fences.first()?.offset,
-                part: Part::Aggregates(Arc::clone(&self.query), inputs),
+            key: AggregatesKey {
+                block: id,
+                query: Arc::clone(&self.query),
+                inputs,
             },
             first_interval,
             jobs: groups.len() as u32,
@@ -238,13 +278,8 @@ impl BlockAggregates {
         for mut recording in std::mem::take(&mut *self.recordings.lock()).into_values() {
             self.context.budget.release(recording.held);
             if stats.missing.is_empty() && recording.entry.cost.jobs_done == recording.jobs {
-                let Aggregates { partial, joins } = &mut recording.entry.aggregates;
-                partial.shift(recording.first_interval, 0);
-                let note = Decoded::Note {
-                    bytes: size_of::<Entry>() + partial.heap_bytes() + size_of_val(&**joins),
-                    note: Arc::new(recording.entry),
-                };
-                self.context.caches.decoded.keep(recording.key, note, Arc::default());
+                recording.entry.aggregates.partial.shift(recording.first_interval, 0);
+                self.context.caches.insert(recording.key, Arc::new(recording.entry));
             }
         }
     }

@@ -8,7 +8,7 @@ use query::codec::{Codec, encode};
 use query::view::View;
 use shard::blocks::Blocks;
 
-use crate::caches::QueryCaches;
+use crate::caches::Caches;
 use crate::chunk::row_group::FetchContext;
 use crate::fair_scheduler::FairScheduler;
 use crate::remote_scan::RemoteScanners;
@@ -17,7 +17,7 @@ use crate::remote_scan::RemoteScanners;
 #[derive(Debug, Clone)]
 pub struct QueryContext {
     pub blocks: Arc<Blocks>,
-    pub caches: Arc<QueryCaches>,
+    pub caches: Arc<Caches>,
     /// Grants CPU slots.
     pub scheduler: Arc<FairScheduler>,
     /// The account whose turn the query waits for. `None`: that of the tenant whose spans it reads.

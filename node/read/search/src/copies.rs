@@ -22,7 +22,7 @@ use query::source::{Chunk, ColumnRead, ColumnRef, Expected, TimeRange};
 use seeded_bugs::SeededBug;
 use shard::blocks::{OpenBlock, Probes};
 
-use crate::caches::shared_traces::{FilteredBlock, Pair, pair};
+use crate::caches::shared_traces::{CopiesKey, FilteredBlock, Pair, of_pair, pair};
 use crate::context::QueryContext;
 use crate::driver::Driver;
 use crate::error::Result;
@@ -104,7 +104,7 @@ impl<'a> CopyFinder<'a> {
         let blocks = &self.context.blocks;
         let near = read_filters(snapshot, blocks, near, Probes::Any, &mut missing).await;
         let (mut shared, mut in_tails) = (SharedByHome::new(), shared_by_parts(snapshot));
-        for (block, traces) in shared_with_blocks(snapshot, &near, &self.context.caches.shared_traces) {
+        for (block, traces) in shared_with_blocks(snapshot, &near, &self.context.caches) {
             in_tails.extend(&traces);
             shared.entry(Some(block)).or_default().listed.extend(traces);
         }
@@ -123,7 +123,7 @@ impl<'a> CopyFinder<'a> {
     ///
     /// Errors: budget errors. Unreadable data is reported in `stats`.
     pub(crate) async fn of_blocks(&self, is_narrow: bool, stats: &mut ScanStats) -> Result<HashSet<TraceId>> {
-        let known = &self.context.caches.shared_traces;
+        let caches = &self.context.caches;
         let mut inside: Vec<_> = self.snapshot.blocks_in(self.window).collect();
         inside.sort_by_key(|record| record.min_unix_nanos);
         let (mut found, mut unknown) = (HashSet::new(), Vec::new());
@@ -133,7 +133,7 @@ impl<'a> CopyFinder<'a> {
                 .iter()
                 .take_while(|other| other.min_unix_nanos <= one.max_unix_nanos);
             for other in later.filter(|other| one.may_share_traces(other) && overlaps(other, &times)) {
-                match known.duplicates.get(&pair(one, other)) {
+                match caches.get(&CopiesKey(pair(one, other))) {
                     Some(traces) => found.extend(traces.iter()),
                     None => unknown.push([*one, *other]),
                 }
@@ -149,7 +149,7 @@ impl<'a> CopyFinder<'a> {
                     traces.clear();
                 }
                 if cost.missing.is_empty() {
-                    known.duplicates.insert(key, traces.into());
+                    caches.insert(CopiesKey(key), traces.into());
                 }
             }
             stats.add(cost);
@@ -175,7 +175,7 @@ impl<'a> CopyFinder<'a> {
             .iter()
             .filter_map(|[one, other]| filtered(one).zip(filtered(other)))
         {
-            let listed = self.context.caches.shared_traces.of_pair(one, other);
+            let listed = of_pair(&self.context.caches, one, other);
             if listed.as_ref().is_some_and(|traces| traces.is_empty()) {
                 continue;
             }

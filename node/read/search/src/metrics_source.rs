@@ -11,7 +11,6 @@ use crate::error::Error;
 use crate::metrics_query::{self, MetricsAnswer, MetricsObserver};
 use crate::remote_plan::RemotePlan;
 use crate::snapshot::Snapshot;
-use crate::summary::DaySums;
 use crate::{cost, estimate, summary};
 
 /// Answers `plan` for some tenants, whose blocks are in `stored`. `snapshots` returns each tenant's snapshot on which
@@ -22,7 +21,7 @@ pub async fn answer<E, F>(
     plan: Arc<MetricsPlan>,
     stored: &[Arc<Snapshot>],
     snapshots: impl Fn(RemotePlan) -> F,
-    (context, day_sums): (&QueryContext, &DaySums),
+    context: &QueryContext,
     observer: Option<MetricsObserver>,
 ) -> Result<(Arc<MetricsPlan>, MetricsAnswer), E>
 where
@@ -38,7 +37,7 @@ where
         let snapshots = snapshots(RemotePlan::LiveMetrics(Arc::clone(&widened))).await?;
         if summary::scans_model_calls(&snapshots, &widened) {
             plan = widened;
-        } else if let Some(summarised) = summary::answer(&snapshots, &plan, context, day_sums).await? {
+        } else if let Some(summarised) = summary::answer(&snapshots, &plan, context).await? {
             return Ok(summarised);
         }
     }

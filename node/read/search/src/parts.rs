@@ -10,11 +10,29 @@ use futures::{Stream, StreamExt as _};
 use model::times::JOINED_WITHIN_NANOS;
 use model::{BlockId, TimeCoverage};
 use query::source::TimeRange;
+use shard::cache::{Key, Kind, Stored};
 
 use crate::context::QueryContext;
 use crate::opening::CONCURRENT_OPENS;
 use crate::snapshot::Snapshot;
 use crate::tail_parts::{TailPart, tail_parts};
+
+/// [`block::BlockIndex::may_add_to_spans`], which outlives the index in the cache.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(crate) struct HasPartsKey(pub(crate) BlockId);
+
+impl Key for HasPartsKey {
+    type Value = bool;
+    const KIND: Kind = Kind::BlockFlag;
+
+    fn heap_bytes(&self, _: &Self::Value) -> usize {
+        0
+    }
+
+    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+        stored.has_block(self.0)
+    }
+}
 
 /// Whether the tails may have parts, or a block that may share traces with them or with a block in `window`. A leader passes no
 /// window. Unreadable blocks are left to the scan, which reports them.
@@ -61,10 +79,10 @@ pub(crate) fn with_parts<'a>(
     records: Vec<Arc<BlockRecord>>,
     context: &'a QueryContext,
 ) -> impl Stream<Item = BlockId> + 'a {
-    let known = &context.caches.blocks_with_parts;
+    let known = &context.caches;
     let (mut found, mut unknown) = (Vec::new(), Vec::new());
     for record in records {
-        match known.get(&record.id) {
+        match known.get(&HasPartsKey(record.id)) {
             Some(true) => found.push(record.id),
             Some(false) => {}
             None => unknown.push(record),
@@ -72,7 +90,7 @@ pub(crate) fn with_parts<'a>(
     }
     let unknown = futures::stream::once(async move {
         for block in context.blocks.listed_in_rollups(&snapshot.view, &unknown).await {
-            known.insert(block.id, block.has_parts);
+            known.insert(HasPartsKey(block.id), block.has_parts);
         }
         futures::stream::iter(unknown)
     });
@@ -80,12 +98,12 @@ pub(crate) fn with_parts<'a>(
         .flatten()
         .boxed()
         .map(move |record: Arc<BlockRecord>| async move {
-            if let Some(has_parts) = known.get(&record.id) {
+            if let Some(has_parts) = known.get(&HasPartsKey(record.id)) {
                 return has_parts.then_some(record.id);
             }
             let opened = context.blocks.open_for_scan(&snapshot.view, &record).await;
             let has_parts = opened.ok()?.index().may_add_to_spans();
-            known.insert(record.id, has_parts);
+            known.insert(HasPartsKey(record.id), has_parts);
             has_parts.then_some(record.id)
         });
     futures::stream::iter(found).chain(opening.buffered(CONCURRENT_OPENS).filter_map(std::future::ready))

@@ -11,6 +11,7 @@
 
 mod live;
 mod stored;
+mod sum_key;
 
 use std::sync::Arc;
 
@@ -261,7 +262,7 @@ impl TailReading<'_> {
         let adding = self.context.compute(&self.snapshot.tenant, move |budget| {
             let budget = &budget.without_pause();
             // After an error the scan takes over. It needs less memory, and reports damage without ending the query.
-            let Ok(Some(tables)) = live::tables(&table, &plan, sums.lacks_spans, &caches.counts, budget) else {
+            let Ok(Some(tables)) = live::tables(&table, &plan, sums.lacks_spans, &caches, budget) else {
                 return Ok(false);
             };
             for (breakdown, table) in plan.breakdowns.iter().zip(&tables) {

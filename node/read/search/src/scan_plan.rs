@@ -25,7 +25,7 @@ use query::source::TimeRange;
 use shard::blocks::{Blocks, OpenBlock, Probes};
 use shard::word_index::Pruning;
 
-use crate::caches::shared_traces::FilteredBlock;
+use crate::caches::shared_traces::{self, FilteredBlock};
 use crate::context::QueryContext;
 use crate::error::{chain, unreadable};
 use crate::job::{Job, JoinedPlaces, OutsideParts, row_group_jobs};
@@ -438,8 +438,8 @@ impl<'a> ScanPlanner<'a> {
         let both: Vec<FilteredBlock> = scanned.iter().chain(&related).cloned().collect();
         let records: Vec<_> = both.iter().map(|block| Arc::clone(&block.record)).collect();
 
-        let known = &self.context.caches.shared_traces;
-        let tail_by_block = shared_with_blocks(self.snapshot, &both, known);
+        let caches = &self.context.caches;
+        let tail_by_block = shared_with_blocks(self.snapshot, &both, caches);
         let mut tail = self.split_tails.clone();
         tail.extend(tail_by_block.values().flatten().copied());
         let mut unlisted: HashMap<BlockId, Vec<FilteredBlock>> = HashMap::new();
@@ -465,7 +465,7 @@ impl<'a> ScanPlanner<'a> {
                 if !record.may_share_traces(&block.record) {
                     continue;
                 }
-                match known.of_pair(block, other) {
+                match shared_traces::of_pair(caches, block, other) {
                     Some(shared) if shared.is_empty() => continue,
                     Some(shared) => parts.listed.extend(shared.iter().copied()),
                     None => parts.is_unlisted = true,
@@ -485,7 +485,7 @@ impl<'a> ScanPlanner<'a> {
             }
         }
         let split = SplitSet {
-            listed: known.listed(&records),
+            listed: shared_traces::listed(caches, &records),
             claimed: self.claimed(),
             tail,
             tail_by_block,

@@ -40,7 +40,7 @@ use crate::driver::{Assignment, Driver, Served};
 use crate::error::{Result, is_unreadable};
 use crate::job::Job;
 use crate::operator::{ChunkOutcome, JoinOrder, ProgressObserver, ScanOperator, ScanProgress, Site};
-use crate::parts::with_parts;
+use crate::parts::{HasPartsKey, with_parts};
 use crate::remote_plan::RemotePlan;
 use crate::remote_scan::LISTED_SPANS_MAX;
 use crate::scan_plan::SplitTraceHandling;
@@ -132,8 +132,8 @@ async fn search_once(
             let mut blocks: Vec<BlockId> = Box::pin(with_parts(snapshot, records.clone(), context).collect()).await;
             // Unreadable blocks inside a range stay, so that they are reported.
             let inside = records.iter().filter(|one| start < end && one.overlaps(start, end));
-            let known = &context.caches.blocks_with_parts;
-            blocks.extend(inside.map(|one| one.id).filter(|id| !known.contains_key(id)));
+            let is_unknown = |id: &BlockId| context.caches.peek(&HasPartsKey(*id)).is_none();
+            blocks.extend(inside.map(|one| one.id).filter(is_unknown));
             planner.only(&blocks);
         }
         let search = Arc::clone(&driver.operator);

@@ -26,8 +26,8 @@ use query::metrics::partial::LegPartial;
 use query::metrics::summary::SummaryPipeline;
 use query::metrics::{Intervals, MetricsPartial, MetricsPlan};
 use query::reason::Code;
+use shard::cache::{Key, Kind, Stored};
 use shard::rollups::{Need, Source};
-pub use summaries::DaySums;
 use summaries::{Binning, DayKey, DaySum, Decoder, Flaws};
 
 pub use self::erased_services::ErasedServices;
@@ -117,7 +117,6 @@ pub async fn answer(
     snapshots: &[Arc<Snapshot>],
     plan: &MetricsPlan,
     context: &QueryContext,
-    cache: &DaySums,
 ) -> Result<Option<(Arc<MetricsPlan>, MetricsAnswer)>> {
     let (may_scan, requested) = (may_scan(snapshots, plan), plan);
     let Some((plan, pipelines)) = widened(snapshots, plan)?.zip(plan.summary_pipelines()) else {
@@ -154,7 +153,6 @@ pub async fn answer(
                     },
                 },
                 context,
-                cache,
             };
             let sum = summing.run().await?;
             let is_incomplete = (sum.flaws.lacks_names && !plan.is_long_range())
@@ -206,6 +204,22 @@ fn prefers_summaries(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> bool {
     fits && blocks.map(|record| record.spans).sum::<u64>() > SCANNED_SPANS_MAX
 }
 
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct DaySumKey(DayKey);
+
+impl Key for DaySumKey {
+    type Value = Arc<DaySum>;
+    const KIND: Kind = Kind::DaySum;
+
+    fn heap_bytes(&self, sum: &Self::Value) -> usize {
+        self.0.pipeline.len() + size_of::<DaySum>() + sum.heap_bytes()
+    }
+
+    fn is_current(&self, sum: &Self::Value, stored: &Stored<'_>) -> bool {
+        sum.blocks.keys().all(|id| stored.has_block(*id))
+    }
+}
+
 /// Evaluates one pipeline over the summaries of one tenant's blocks.
 struct Summing<'a> {
     snapshot: &'a Snapshot,
@@ -214,7 +228,6 @@ struct Summing<'a> {
     intervals: Intervals,
     decoder: Decoder,
     context: &'a QueryContext,
-    cache: &'a DaySums,
 }
 
 #[derive(Default)]
@@ -345,7 +358,11 @@ impl Summing<'_> {
             Binning::Steps(_) => self.snapshot.view.block(*id).is_some(),
             Binning::All | Binning::Within(..) => records.binary_search_by_key(id, |record| record.id).is_ok(),
         };
-        let cached = self.cache.get(&key).filter(|sum| sum.blocks.keys().all(is_still_valid));
+        let cached = self
+            .context
+            .caches
+            .get(&DaySumKey(key.clone()))
+            .filter(|sum| sum.blocks.keys().all(is_still_valid));
         let sum = cached.unwrap_or_default();
         self.context.budget.hold(sum.heap_bytes())?;
         let mut day = Day {
@@ -423,7 +440,7 @@ impl Summing<'_> {
         let (sum, failures) = added.await?;
         day.sum = Arc::new(sum);
         // Cached after each batch, so that the next query resumes the work of one that timed out.
-        self.cache.insert(key.clone(), Arc::clone(&day.sum));
+        self.context.caches.insert(DaySumKey(key.clone()), Arc::clone(&day.sum));
         day.failures.extend(failures);
         Ok(())
     }

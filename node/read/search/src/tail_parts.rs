@@ -7,7 +7,8 @@ use model::{BlockId, TimeCoverage, TraceId};
 use shard::head::LiveTable;
 use shard::spool::SpooledBlock;
 
-use crate::caches::shared_traces::{FilteredBlock, PartKey, SharedTraces};
+use crate::caches::Caches;
+use crate::caches::shared_traces::{FilteredBlock, PartKey, check_part};
 use crate::snapshot::Snapshot;
 
 /// A live table, or a section of a spooled block.
@@ -68,7 +69,7 @@ pub(crate) fn live_times(snapshot: &Snapshot) -> TimeCoverage {
 pub(crate) fn shared_with_blocks(
     snapshot: &Snapshot,
     blocks: &[FilteredBlock],
-    known: &SharedTraces,
+    caches: &Caches,
 ) -> HashMap<BlockId, Vec<TraceId>> {
     let mut by_block = HashMap::new();
     if blocks.is_empty() {
@@ -77,7 +78,7 @@ pub(crate) fn shared_with_blocks(
     for (key, part) in tail_parts(snapshot) {
         let times = part.times();
         let near = blocks.iter().filter(|block| block.record.is_joined_with(&times));
-        part.with_traces(|traces| known.check_part(&key, near, traces, &mut by_block));
+        part.with_traces(|traces| check_part(caches, &key, near, traces, &mut by_block));
     }
     by_block
 }

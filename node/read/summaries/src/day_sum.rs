@@ -1,4 +1,4 @@
-//! The summaries of one day's blocks, added up for one pipeline and step, and the cache of such sums.
+//! The summaries of one day's blocks, added up for one pipeline and step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,14 +14,11 @@ use model::proto::write_bytes;
 use model::table::write_attribute;
 use model::weight::ONE;
 use model::{BlockId, SpanTable, TenantId, ValueRef};
-use parking_lot::Mutex;
 use query::budget::Budget;
 use query::field::Intrinsic;
 use query::metrics::partial::{Bucket, GroupKey, LegPartial};
 use query::metrics::summary::{SummaryPipeline, UsageMeasure};
 use query::metrics::{Intervals, MetricsPartial};
-use quick_cache::Weighter;
-use quick_cache::unsync::Cache;
 
 use crate::model_usage::{cost_bucket, tokens_bucket};
 
@@ -383,36 +380,4 @@ pub struct DayKey {
     pub pipeline: String,
     pub day: u64,
     pub binning: Binning,
-}
-
-#[derive(Debug, Clone)]
-struct ByBytes;
-
-impl Weighter<DayKey, Arc<DaySum>> for ByBytes {
-    fn weight(&self, key: &DayKey, sum: &Arc<DaySum>) -> u64 {
-        (512 + key.pipeline.len() + sum.heap_bytes()) as u64
-    }
-}
-
-/// The cache of per-day sums. Not sharded, so that one sum may take much of the capacity.
-#[derive(Debug)]
-pub struct DaySums(Mutex<Cache<DayKey, Arc<DaySum>, ByBytes>>);
-
-impl DaySums {
-    /// Keeps at most `capacity` bytes; the least used sums are evicted.
-    pub fn new(capacity: u64) -> Self {
-        Self(Mutex::new(Cache::with_weighter(1024, capacity, ByBytes)))
-    }
-
-    pub fn kept_bytes(&self) -> u64 {
-        self.0.lock().weight()
-    }
-
-    pub fn get(&self, key: &DayKey) -> Option<Arc<DaySum>> {
-        self.0.lock().get(key).cloned()
-    }
-
-    pub fn insert(&self, key: DayKey, sum: Arc<DaySum>) {
-        self.0.lock().insert(key, sum);
-    }
 }

@@ -13,6 +13,6 @@ mod model_usage;
 mod quick_scan;
 
 pub use count_sums::{CountSums, ServiceFilter};
-pub use day_sum::{Binning, DayKey, DaySum, DaySums, Flaws, series, table_of};
+pub use day_sum::{Binning, DayKey, DaySum, Flaws, series, table_of};
 pub use decoder::Decoder;
 pub use quick_scan::quick_scan;

@@ -1,8 +1,9 @@
-//! The block cache: indexes and Bloom filters of open blocks, within a memory limit.
+//! Opens blocks, their Bloom filters and the indexes over them, through the metadata pool of the [`Caches`].
 //!
 //! Invariants: entries are keyed by the id of an immutable block or index, so none goes stale; a section is checked to
 //! belong to the tenant that opens it.
 
+mod keys;
 pub mod shared_traces;
 
 use std::any::Any;
@@ -18,12 +19,13 @@ use counts::TenantRules;
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TenantId, TraceId};
 use parking_lot::Mutex;
-use quick_cache::Weighter;
-use quick_cache::sync::Cache;
 
+use self::keys::{OpenBlockKey, TraceFilterKey, TraceIndexKey, WordIndexKey};
 use crate::aligned_reader::AlignedReader;
+use crate::cache::{Caches, Stored};
 use crate::error::{Error, Result};
-use crate::rollups::RollupCache;
+use crate::range_cache::Objects;
+use crate::rollups::DamagedRollups;
 use crate::spool::{SpoolReader, SpooledBlock};
 use crate::store::Store;
 
@@ -139,15 +141,6 @@ impl OpenBlock {
     }
 }
 
-#[derive(Debug, Clone)]
-struct ByBytes;
-
-impl Weighter<BlockId, Arc<OpenBlock>> for ByBytes {
-    fn weight(&self, _: &BlockId, block: &Arc<OpenBlock>) -> u64 {
-        block.memory_bytes as u64
-    }
-}
-
 fn memory_bytes_of(index: &BlockIndex) -> usize {
     // The index's own estimate leaves out its fixed part and its attribute columns, each of which it names twice.
     let columns = index.schema().attributes().len() * 160;
@@ -190,68 +183,32 @@ impl OpenIndex {
     }
 }
 
-#[derive(Debug, Clone)]
-struct IndexByBytes;
-
-impl Weighter<ObjectId, Arc<OpenIndex>> for IndexByBytes {
-    fn weight(&self, _: &ObjectId, index: &Arc<OpenIndex>) -> u64 {
-        (index.index.memory_bytes() + 48 * index.numbers.len() + 1024) as u64
-    }
-}
-
-impl Weighter<ObjectId, Arc<WordIndex>> for IndexByBytes {
-    fn weight(&self, _: &ObjectId, index: &Arc<WordIndex>) -> u64 {
-        (index.memory_bytes() + 512) as u64
-    }
-}
-
-#[derive(Debug, Clone)]
-struct FilterByBytes;
-
-impl Weighter<BlockId, Arc<TraceFilter>> for FilterByBytes {
-    fn weight(&self, _: &BlockId, filter: &Arc<TraceFilter>) -> u64 {
-        (filter.memory_bytes() + 256) as u64
-    }
-}
-
 #[derive(Debug)]
 pub struct Blocks {
     store: Store,
     pub(crate) reader: Arc<dyn RangeReader>,
     spool: Arc<dyn RangeReader>,
-    open: Cache<BlockId, Arc<OpenBlock>, ByBytes>,
-    /// Finds a block that `open` has evicted while a query holds it. Otherwise each query of a screen would open its own copy.
+    pub(crate) caches: Arc<Caches>,
+    /// Finds an evicted block that a query holds, and is charged for. Otherwise each query of a screen would open its own copy.
     in_use: Mutex<HashMap<BlockId, Weak<OpenBlock>>>,
-    indexes: Cache<ObjectId, Arc<OpenIndex>, IndexByBytes>,
-    word_indexes: Cache<ObjectId, Arc<WordIndex>, IndexByBytes>,
     /// If this node leads the ring, it replaces these indexes.
     pub(crate) damaged_word_indexes: Mutex<HashSet<ObjectId>>,
-    pub(crate) rollups: RollupCache,
-    /// Trace-id filters of blocks that are not open.
-    trace_filters: Cache<BlockId, Arc<TraceFilter>, FilterByBytes>,
+    pub(crate) damaged_rollups: DamagedRollups,
     damaged_filters: AtomicU64,
     pub(crate) rules: TenantRules,
 }
 
 impl Blocks {
-    /// A cache for the blocks in `store` and in the spool directory, with at most `cache_bytes` of indexes and filters.
-    pub fn new(store: Store, reader: Arc<dyn RangeReader>, spool_dir: &FilePath, cache_bytes: u64) -> Self {
+    /// Opens the blocks in `store` and in the spool directory.
+    pub fn new(store: Store, reader: Arc<dyn RangeReader>, spool_dir: &FilePath, caches: Arc<Caches>) -> Self {
         Self {
             store,
             reader,
             spool: Arc::new(SpoolReader::new(spool_dir)),
-            // About 300 KB per million spans, and 1 KB per pod.
-            open: unsharded(cache_bytes / 8 * 6, ByBytes),
+            caches,
             in_use: Mutex::default(),
-            // In addition to `cache_bytes`; about 40 KB per million traces.
-            indexes: Cache::with_weighter(256, (cache_bytes / 4).max(1 << 20), IndexByBytes),
-            // About 1 MB per billion spans.
-            word_indexes: unsharded((cache_bytes / 8).max(1 << 20), IndexByBytes),
             damaged_word_indexes: Mutex::default(),
-            // 64 bytes per block.
-            rollups: RollupCache::new((cache_bytes / 32).max(1 << 20)),
-            // 4 bytes per trace. Flushes are compared with up to two hours of their shard: 144 MB at 50,000 spans a second.
-            trace_filters: unsharded((cache_bytes / 8 * 3).max(1 << 20), FilterByBytes),
+            damaged_rollups: DamagedRollups::default(),
             damaged_filters: AtomicU64::new(0),
             rules: TenantRules::default(),
         }
@@ -265,7 +222,9 @@ impl Blocks {
 
     /// The block, if it is already open with its filter.
     pub fn cached(&self, id: BlockId) -> Option<Arc<OpenBlock>> {
-        self.open.get(&id).filter(|open| open.trace_filter().is_some())
+        self.caches
+            .get(&OpenBlockKey(id))
+            .filter(|open| open.trace_filter().is_some())
     }
 
     /// Opens a trace-id index from the catalog: one read, or none if it is cached.
@@ -283,7 +242,7 @@ impl Blocks {
             let numbers = numbers.collect();
             Ok(Arc::new(OpenIndex { index, numbers }))
         };
-        self.indexes.get_or_insert_async(&record.object.id, load).await
+        self.caches.get_or_load(TraceIndexKey(record.object.id), load).await
     }
 
     /// Opens a tenant's word index: one read, or none if it is cached.
@@ -297,7 +256,7 @@ impl Blocks {
             }
             Ok(Arc::new(index))
         };
-        self.word_indexes.get_or_insert_async(&object.id, load).await
+        self.caches.get_or_load(WordIndexKey(object.id), load).await
     }
 
     /// Records a failed read of a word index, and returns whether the index is damaged.
@@ -397,12 +356,12 @@ impl Blocks {
             self.in_use.lock().insert(record.id, Arc::downgrade(&open));
             Ok(open)
         };
-        self.open.get_or_insert_async(&record.id, load).await
+        self.caches.get_or_load(OpenBlockKey(record.id), load).await
     }
 
     /// Opens a block for one use: one read, or none if it is open. Neither reads its filters nor caches it.
     pub(crate) async fn open_without_filters(&self, view: &CatalogView, record: &BlockRecord) -> Result<Block> {
-        if let Some(open) = self.open.peek(&record.id) {
+        if let Some(open) = self.caches.peek(&OpenBlockKey(record.id)) {
             return Ok(open.block.clone());
         }
         let path = self.path_of(view, record)?;
@@ -504,12 +463,13 @@ impl Blocks {
             let filter = TraceFilter::read(reader, path.as_ref(), record.bloom.range(), record.traces).await?;
             Ok(Arc::new(filter))
         };
-        self.trace_filters.get_or_insert_async(&record.id, load).await
+        self.caches.get_or_load(TraceFilterKey(record.id), load).await
     }
 
     /// Whether [`Blocks::trace_filter`] would be served from the cache.
     pub(crate) fn has_trace_filter(&self, id: BlockId) -> bool {
-        self.open.peek(&id).is_some_and(|open| open.trace_filter().is_some()) || self.trace_filters.peek(&id).is_some()
+        let open = self.caches.peek(&OpenBlockKey(id));
+        open.is_some_and(|open| open.trace_filter().is_some()) || self.caches.peek(&TraceFilterKey(id)).is_some()
     }
 
     /// Caches the filter of a block that this node has just uploaded, reading it from the spooled copy.
@@ -521,7 +481,7 @@ impl Blocks {
             section.totals.traces,
         );
         if let Ok(filter) = read.await {
-            self.trace_filters.insert(id, Arc::new(filter));
+            self.caches.insert(TraceFilterKey(id), Arc::new(filter));
         }
     }
 
@@ -534,38 +494,29 @@ impl Blocks {
         self.damaged_filters.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Evicts the blocks and trace-id indexes that are not in the catalog. A query that still reads one opens it again.
-    pub fn keep_only(&self, view: &CatalogView) {
-        self.open.retain(|id, _| view.block(*id).is_some());
+    /// Evicts from all pools what was derived from blocks and objects that are not in the catalog. Returns the objects that are.
+    pub fn keep_only(&self, view: &CatalogView) -> Objects {
+        let objects = Objects::named(view, &self.store);
+        let stored = Stored {
+            view,
+            objects: &objects,
+        };
+        self.caches.keep_only(&stored);
         self.in_use.lock().retain(|_, open| open.strong_count() > 0);
-        self.trace_filters.retain(|id, _| view.block(*id).is_some());
-        let is_listed = |id: &ObjectId| view.knows_object(*id) && !view.is_pending(*id);
-        self.indexes.retain(|id, _| is_listed(id));
-        self.word_indexes.retain(|id, _| is_listed(id));
-        self.rollups.retain(is_listed);
-        self.damaged_word_indexes.lock().retain(is_listed);
+        self.damaged_rollups.keep_only(&stored);
+        self.damaged_word_indexes.lock().retain(|id| stored.has_object(*id));
+        objects
     }
 
     pub fn store(&self) -> &Store {
         &self.store
     }
 
-    /// Bytes of indexes and filters in memory.
-    pub fn cached_bytes(&self) -> u64 {
-        self.open.weight() + self.indexes.weight() + self.word_indexes.weight() + self.trace_filters.weight()
+    /// Bytes in the metadata pool.
+    #[cfg(test)]
+    pub(crate) fn cached_bytes(&self) -> u64 {
+        self.caches.pool_usage(crate::cache::Pool::Metadata).bytes
     }
-}
-
-/// A cache with one shard. By default it has four for each core, and never admits a filter that is larger than one of
-/// them, so that every flush would read the filters of full blocks again.
-pub(crate) fn unsharded<K: Eq + std::hash::Hash, V: Clone, W: Weighter<K, V> + Clone>(
-    bytes: u64,
-    weighter: W,
-) -> Cache<K, V, W> {
-    let mut options = quick_cache::OptionsBuilder::new();
-    let options = options.shards(1).estimated_items_capacity(4096).weight_capacity(bytes);
-    let options = options.build().expect("both capacities are set");
-    Cache::with_options(options, weighter, Default::default(), Default::default())
 }
 
 /// The byte ranges of a block's index and filters in its object.
@@ -589,7 +540,7 @@ mod tests {
             fixture.store.clone(),
             Arc::clone(&fixture.blocks.reader),
             fixture.dir.path(),
-            8,
+            Caches::with_pools_of(8),
         );
         let view = fixture.view();
         let record = view.blocks().next().unwrap();

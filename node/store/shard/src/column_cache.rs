@@ -1,39 +1,35 @@
-//! The in-memory cache of block bytes: the columns that queries read repeatedly.
+//! Reads block bytes through the bytes pool of the [`Caches`]: the columns that queries read repeatedly.
 //!
 //! Wraps the object store's reader and caches by object and range. Hot data is requested in the same ranges each time,
 //! column by column, so ranges are neither split nor merged here.
 //!
-//! Invariants: objects are immutable, so no entry goes stale; the cache never exceeds its capacity; damaged bytes are
-//! replaced when they are reread.
-//!
-//! Out of scope: decoded columns (`search::caches`), indexes and filters (`blocks`).
+//! Invariant: damaged bytes are replaced when they are reread.
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use block::RangeReader;
 use bytes::Bytes;
-use quick_cache::Weighter;
-use quick_cache::sync::Cache;
 
-use crate::range_cache::{CACHED_RANGE_MAX, CachingReader, Objects, RangeStore, TYPICAL_BYTES};
+use crate::cache::{Caches, Key, Kind, Stored};
+use crate::range_cache::{CACHED_RANGE_MAX, CachingReader, RangeStore};
 
-/// Memory overhead per entry.
-const ENTRY_BYTES: u64 = 160;
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-struct Key {
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct RangeKey {
     object: Arc<str>,
-    start: u64,
-    end: u64,
+    range: Range<u64>,
 }
 
-#[derive(Debug, Clone)]
-struct ByBytes;
+impl Key for RangeKey {
+    type Value = Bytes;
+    const KIND: Kind = Kind::Range;
 
-impl Weighter<Key, Bytes> for ByBytes {
-    fn weight(&self, _: &Key, bytes: &Bytes) -> u64 {
-        bytes.len() as u64 + ENTRY_BYTES
+    fn heap_bytes(&self, bytes: &Self::Value) -> usize {
+        bytes.len()
+    }
+
+    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+        stored.objects.has(&self.object)
     }
 }
 
@@ -42,30 +38,18 @@ pub type ColumnCache = CachingReader<RangesInMemory>;
 
 /// The in-memory range store.
 #[derive(Debug)]
-pub struct RangesInMemory(Cache<Key, Bytes, ByBytes>);
+pub struct RangesInMemory(Arc<Caches>);
 
 impl ColumnCache {
-    /// Keeps at most `capacity` bytes of the reads from `inner`.
-    pub fn new(inner: Arc<dyn RangeReader>, capacity: u64) -> Self {
-        let entries = usize::try_from(capacity / TYPICAL_BYTES).unwrap_or(usize::MAX).max(64);
-        Self::with_store(inner, RangesInMemory(Cache::with_weighter(entries, capacity, ByBytes)))
-    }
-
-    pub fn kept_bytes(&self) -> u64 {
-        self.ranges.0.weight()
-    }
-
-    /// Evicts the ranges of every object that is not in `objects`.
-    pub fn keep_only(&self, objects: &Objects) {
-        self.ranges.0.retain(|key, _| objects.has(&key.object));
+    pub fn new(inner: Arc<dyn RangeReader>, caches: Arc<Caches>) -> Self {
+        Self::with_store(inner, RangesInMemory(caches))
     }
 }
 
-fn key(object: &Arc<str>, range: &Range<u64>) -> Key {
-    Key {
+fn key(object: &Arc<str>, range: &Range<u64>) -> RangeKey {
+    RangeKey {
         object: Arc::clone(object),
-        start: range.start,
-        end: range.end,
+        range: range.clone(),
     }
 }
 
@@ -142,7 +126,7 @@ mod tests {
     #[test]
     fn only_missing_ranges_are_read_and_results_keep_their_order() {
         let source = Arc::new(Source::default());
-        let cache = ColumnCache::new(Arc::clone(&source) as _, 1 << 20);
+        let cache = ColumnCache::new(Arc::clone(&source) as _, Caches::with_pools_of(1 << 20));
         assert_eq!(read(&cache, "a", &[1..5, 20..30]), [1, 20]);
         assert_eq!(source.take(), [(1..5, false), (20..30, false)]);
         assert_eq!(read(&cache, "a", &[20..30, 7..9, 1..5]), [20, 7, 1]);
@@ -157,7 +141,7 @@ mod tests {
     #[test]
     fn a_reread_bypasses_the_cache_and_replaces_its_entry() {
         let source = Arc::new(Source::default());
-        let cache = ColumnCache::new(Arc::clone(&source) as _, 1 << 20);
+        let cache = ColumnCache::new(Arc::clone(&source) as _, Caches::with_pools_of(1 << 20));
         read_one(&cache, "a", 1..5);
         let object: Arc<str> = "a".into();
         let wanted = [1..5, 6..8];
@@ -170,14 +154,17 @@ mod tests {
     #[test]
     fn ranges_of_deleted_objects_are_evicted() {
         let source = Arc::new(Source::default());
-        let cache = ColumnCache::new(Arc::clone(&source) as _, 1 << 20);
+        let cache = ColumnCache::new(Arc::clone(&source) as _, Caches::with_pools_of(1 << 20));
         ["a", "b", "a"]
             .iter()
             .zip([1..5, 1..5, 6..8])
             .for_each(|(object, range)| {
                 read_one(&cache, object, range);
             });
-        cache.keep_only(&["a"].into_iter().collect());
+        cache.ranges.0.keep_only(&Stored {
+            view: catalog::Catalog::new().view(),
+            objects: &["a"].into_iter().collect(),
+        });
         source.take();
         read(&cache, "a", &[1..5, 6..8]);
         assert_eq!(source.take(), []);
@@ -189,17 +176,17 @@ mod tests {
     fn the_cache_stays_within_its_capacity() {
         let source = Arc::new(Source::default());
         let capacity = 1 << 20;
-        let cache = ColumnCache::new(Arc::clone(&source) as _, capacity);
+        let cache = ColumnCache::new(Arc::clone(&source) as _, Caches::with_pools_of(capacity));
         for i in 0..2_000 {
             read_one(&cache, "a", i..i + 4096);
         }
         assert!(
-            (capacity / 4..=capacity).contains(&cache.kept_bytes()),
+            (capacity / 4..=capacity).contains(&cache.ranges.0.usage(Kind::Range).bytes),
             "{}",
-            cache.kept_bytes()
+            cache.ranges.0.usage(Kind::Range).bytes
         );
         source.take();
-        let cache = ColumnCache::new(Arc::clone(&source) as _, 1 << 30);
+        let cache = ColumnCache::new(Arc::clone(&source) as _, Caches::with_pools_of(1 << 30));
         for long in [0..CACHED_RANGE_MAX, 0..CACHED_RANGE_MAX + 1] {
             read_one(&cache, "a", long.clone());
             read_one(&cache, "a", long.clone());

@@ -26,11 +26,10 @@ use futures::stream::{self, StreamExt as _};
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TenantId};
 use parking_lot::Mutex;
-use quick_cache::Weighter;
-use quick_cache::sync::Cache;
 
 pub use self::planner::{RollupClaim, RollupPlanner, discard};
-use crate::blocks::{Blocks, unsharded};
+use crate::blocks::Blocks;
+use crate::cache::{Key, Kind, Stored};
 use crate::error::{Error, Result};
 
 const HOUR_NANOS: u64 = 60 * MINUTE_NANOS;
@@ -150,34 +149,31 @@ impl Source {
     }
 }
 
-#[derive(Debug, Clone)]
-struct ByBytes;
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct DirectoryKey(ObjectId);
 
-impl Weighter<ObjectId, Arc<Directory>> for ByBytes {
-    fn weight(&self, _: &ObjectId, directory: &Arc<Directory>) -> u64 {
-        size_of_val(directory.blocks.as_slice()) as u64 + 128
+impl Key for DirectoryKey {
+    type Value = Arc<Directory>;
+    const KIND: Kind = Kind::RollupDirectory;
+
+    fn heap_bytes(&self, directory: &Self::Value) -> usize {
+        size_of_val(directory.blocks.as_slice())
+    }
+
+    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+        stored.has_object(self.0)
     }
 }
 
-/// A node's knowledge of rollups.
-#[derive(Debug)]
-pub(crate) struct RollupCache {
-    directories: Cache<ObjectId, Arc<Directory>, ByBytes>,
-    /// Covers leave these out. If this node leads the ring, it replaces them.
+/// Covers leave these rollups out. If this node leads the ring, it replaces them.
+#[derive(Debug, Default)]
+pub(crate) struct DamagedRollups {
     damaged: Mutex<HashSet<ObjectId>>,
 }
 
-impl RollupCache {
-    pub(crate) fn new(bytes: u64) -> Self {
-        Self {
-            directories: unsharded(bytes, ByBytes),
-            damaged: Mutex::default(),
-        }
-    }
-
-    pub(crate) fn retain(&self, is_listed: impl Fn(&ObjectId) -> bool) {
-        self.directories.retain(|id, _| is_listed(id));
-        self.damaged.lock().retain(is_listed);
+impl DamagedRollups {
+    pub(crate) fn keep_only(&self, stored: &Stored<'_>) {
+        self.damaged.lock().retain(|id| stored.has_object(*id));
     }
 
     fn is_damaged(&self, rollup: &TraceIndexRecord) -> bool {
@@ -211,9 +207,9 @@ impl Blocks {
         let load = async {
             let path: Arc<str> = self.store().path(&object.path).as_ref().into();
             let read = Directory::read(&self.reader, &path, object.footer.range(), tenant).await;
-            self.rollups.noting_damage(Some(object), read).map(Arc::new)
+            self.damaged_rollups.noting_damage(Some(object), read).map(Arc::new)
         };
-        self.rollups.directories.get_or_insert_async(&object.id, load).await
+        self.caches.get_or_load(DirectoryKey(object.id), load).await
     }
 
     /// Few sources that count each of these blocks of one tenant once. Takes two rounds of reads at most.
@@ -231,7 +227,7 @@ impl Blocks {
             let mut opening = Vec::new();
             for rollup in view.rollups_of(&records[0].tenant) {
                 let count = wanted.get(&Period::of_rollup(rollup)).copied().unwrap_or(0);
-                if count >= 2.max(rollup.blocks as usize / WANTED_DIVISOR) && !self.rollups.is_damaged(rollup) {
+                if count >= 2.max(rollup.blocks as usize / WANTED_DIVISOR) && !self.damaged_rollups.is_damaged(rollup) {
                     opening.push(async move { (rollup, self.rollup_directory(&rollup.tenant, &rollup.object).await) });
                 }
             }
@@ -281,7 +277,7 @@ impl Blocks {
     ) -> Result<Option<StoredSummary>> {
         let (path, end) = self.place_of(view, source)?;
         let read = StoredSummary::read(&self.source_reader(view, source), &path, end, grain, detail).await;
-        self.rollups
+        self.damaged_rollups
             .noting_damage(source.rollup.as_ref().map(|rollup| &rollup.object), read)
     }
 
@@ -302,7 +298,7 @@ impl Blocks {
             &plan,
         )
         .await;
-        self.rollups
+        self.damaged_rollups
             .noting_damage(source.rollup.as_ref().map(|rollup| &rollup.object), read)
     }
 }

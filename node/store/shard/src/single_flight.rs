@@ -117,7 +117,10 @@ mod tests {
 
     /// A cache without room counts the ranges that are read.
     fn readers() -> (SingleFlightReader, Arc<ColumnCache>) {
-        let counter = Arc::new(ColumnCache::new(Arc::new(MemoryReader::new("abcdef".into())), 0));
+        let counter = Arc::new(ColumnCache::new(
+            Arc::new(MemoryReader::new("abcdef".into())),
+            crate::cache::Caches::with_pools_of(0),
+        ));
         (SingleFlightReader::new(Arc::clone(&counter) as _), counter)
     }
 

@@ -4,7 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::DescriptorEncoder;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::metrics::{MetricType, TypedMetric};
+use shard::cache::{Caches, Kind, Pool};
 use shard::catalog_client::CatalogClient;
 use shard::housekeeping::HousekeepingMetrics;
 use wal::{Wal, WalError};
@@ -41,6 +45,7 @@ impl Collector for Gauges {
         let sum = |values: &mut dyn Iterator<Item = usize>| values.sum::<usize>() as u64;
         let view = self.catalog.view();
         let (stored, usage) = (&self.stored, self.wal.usage());
+        let decoded = stored.caches.pool_usage(Pool::Columns);
         let housekeeping = &self.housekeeping;
         let load = |value: &AtomicU64| value.load(Ordering::Relaxed);
         let gauges = [
@@ -84,17 +89,17 @@ impl Collector for Gauges {
             (
                 "block_cache_bytes",
                 "Indexes and filters of blocks in memory",
-                stored.blocks.cached_bytes() + stored.query_caches.name_bytes(),
+                stored.caches.pool_usage(Pool::Metadata).bytes,
             ),
             (
                 "column_cache_bytes",
                 "Columns of blocks in memory",
-                stored.columns.kept_bytes(),
+                stored.caches.pool_usage(Pool::Bytes).bytes,
             ),
             (
                 "decoded_cache_bytes",
                 "Decoded columns of blocks in memory",
-                stored.query_caches.decoded.kept_bytes(),
+                decoded.bytes,
             ),
             (
                 "read_cache_bytes",
@@ -286,12 +291,12 @@ impl Collector for Gauges {
             (
                 "decoded_cache_hits",
                 "Columns of row groups that were decoded before",
-                stored.query_caches.decoded.hits(),
+                decoded.hits,
             ),
             (
                 "decoded_cache_misses",
                 "Columns of row groups that had to be decoded",
-                stored.query_caches.decoded.misses(),
+                decoded.misses,
             ),
             (
                 "read_cache_hits",
@@ -329,6 +334,40 @@ impl Collector for Gauges {
                 stored.reads.refused(),
             ),
         ];
-        encode_values(&mut encoder, &gauges, &counters)
+        encode_values(&mut encoder, &gauges, &counters)?;
+        encode_caches(&mut encoder, &stored.caches)
     }
+}
+
+fn encode_caches(encoder: &mut DescriptorEncoder<'_>, caches: &Caches) -> std::fmt::Result {
+    let gauge = |bytes: u64| ConstGauge::new(i64::try_from(bytes).unwrap_or(i64::MAX));
+    let help = "Bytes that a pool of the cache in memory may hold";
+    let mut capacities = encoder.encode_descriptor("cache_capacity_bytes", help, None, MetricType::Gauge)?;
+    for pool in Pool::ALL {
+        gauge(caches.capacity(pool)).encode(capacities.encode_family(&[("pool", pool.name())])?)?;
+    }
+    let help = "Bytes in the cache in memory, by pool and kind";
+    encode_by_kind(encoder, "cache_bytes", help, |kind| gauge(caches.usage(kind).bytes))?;
+    let help = "Entries that were found in the cache in memory, by pool and kind";
+    encode_by_kind(encoder, "cache_hits", help, |kind| {
+        ConstCounter::new(caches.usage(kind).hits)
+    })?;
+    let help = "Entries of the cache in memory that had to be read or computed, by pool and kind";
+    encode_by_kind(encoder, "cache_misses", help, |kind| {
+        ConstCounter::new(caches.usage(kind).misses)
+    })
+}
+
+fn encode_by_kind<M: EncodeMetric + TypedMetric>(
+    encoder: &mut DescriptorEncoder<'_>,
+    name: &str,
+    help: &str,
+    metric_of: impl Fn(Kind) -> M,
+) -> std::fmt::Result {
+    let mut family = encoder.encode_descriptor(name, help, None, M::TYPE)?;
+    for kind in Kind::ALL {
+        let labels = [("pool", kind.pool().name()), ("kind", kind.name())];
+        metric_of(*kind).encode(family.encode_family(&labels)?)?;
+    }
+    Ok(())
 }

@@ -101,10 +101,7 @@ impl Admin {
             cpu_millis: rates.cpu_millis,
             foreground_cpu_millis: rates.foreground_cpu_millis,
             memory_bytes: resident_bytes().unwrap_or(0),
-            cache_bytes: cache_owners(&self.stored, &self.reader)
-                .iter()
-                .map(|(_, bytes)| bytes)
-                .sum(),
+            cache_bytes: cache_owners(&self.stored).iter().map(|(_, bytes)| bytes).sum(),
             wal_percent: usage.used.saturating_mul(100) / quota,
             query_queue: u64::try_from(metrics.queries_waiting_for_node.get()).unwrap_or(0),
         }

@@ -17,13 +17,12 @@ use lifecycle::{ErasureStatus, Erasures};
 use model::TenantId;
 use parking_lot::Mutex;
 use query::budget::{Budget, Limits, SharedMemory};
-use search::caches::QueryCaches;
+use search::caches::Caches;
 use search::context::QueryContext;
 use search::fair_scheduler::{Background, FairScheduler};
 use search::remote_plan::RemotePlan;
 use search::search::RankedPage;
 use search::snapshot::Snapshot;
-use search::summary::DaySums;
 use settings::retention_rules::RetentionRules;
 use shard::blocks::Blocks;
 use tokio::sync::mpsc::Sender;
@@ -36,7 +35,7 @@ use super::query_snapshot::{QuerySnapshot, Steps};
 use super::scan_peers::{PeerBackoff, ScanPeers};
 use super::usage::Usage;
 use crate::membership::ring::RingClient;
-use crate::storage::stored_blocks::{DAY_SUMS_DIVISOR, StoredBlocks};
+use crate::storage::stored_blocks::StoredBlocks;
 use crate::write::router::Router;
 use backend::api_error::{ApiError, Kind};
 use backend::progress::OnProgress;
@@ -61,7 +60,7 @@ pub(crate) struct Reader {
     /// Knows the leader of each shard.
     pub(super) router: Arc<Router>,
     pub(crate) blocks: Arc<Blocks>,
-    pub(crate) caches: Arc<QueryCaches>,
+    pub(crate) caches: Arc<Caches>,
     pub(crate) scheduler: Arc<FairScheduler>,
     /// The memory pool shared by all queries.
     pub(crate) memory: Arc<SharedMemory>,
@@ -71,7 +70,6 @@ pub(crate) struct Reader {
     pub(super) peers: Option<PeerTransport>,
     backoff: PeerBackoff,
     pub(super) incidents: Monitor,
-    pub(crate) day_sums: DaySums,
     pub(crate) usage: Arc<Usage>,
     pub(crate) erasures: Arc<Erasures>,
 }
@@ -110,7 +108,7 @@ impl Reader {
             tails,
             router,
             blocks: Arc::clone(&stored.blocks),
-            caches: Arc::clone(&stored.query_caches),
+            caches: Arc::clone(&stored.caches),
             scheduler: FairScheduler::on(background, cpu_slots, Arc::clone(&node_context.clock)),
             memory: Arc::new(SharedMemory::new(
                 node_context.budgets.queries.bytes(),
@@ -123,7 +121,6 @@ impl Reader {
                 Arc::clone(&node_context.clock),
             ),
             erasures: Arc::clone(&node_context.erasures),
-            day_sums: DaySums::new(node_context.budgets.summaries.bytes() / DAY_SUMS_DIVISOR),
             node_context,
         }
     }
@@ -314,8 +311,7 @@ impl Reader {
         let requested = query.plan.intervals();
         let stored = self.stored_blocks(&query.tenants);
         let snapshots = |plan| snapshot.steps(&query.tenants, plan, &context);
-        let answering =
-            search::metrics_source::answer(query.plan, &stored, snapshots, (&context, &self.day_sums), observer);
+        let answering = search::metrics_source::answer(query.plan, &stored, snapshots, &context, observer);
         let (plan, found) = Box::pin(answering).await?;
         stats.add(found.stats);
         let covered = plan.intervals().window();

@@ -12,15 +12,13 @@ use std::time::Duration;
 use block::{JoiningReader, RangeReader};
 use catalog::CatalogView;
 use object_store::ObjectStore;
-use search::caches::QueryCaches;
-use search::caches::counts::CountsCache;
 use settings::storage::StorageType;
 use shard::blocks::Blocks;
+use shard::cache::{Caches, Pool};
 use shard::catalog_client::CatalogClient as _;
 use shard::circuit_breaker::CircuitBreakerReader;
 use shard::column_cache::ColumnCache;
 use shard::disk_cache::DiskCache;
-use shard::range_cache::Objects;
 use shard::repair::Fallback;
 use shard::single_flight::SingleFlightReader;
 use shard::store::Store;
@@ -30,9 +28,6 @@ use super::prefix_owner::{self, Owned, OwnedStore, PrefixClaim};
 use super::{backup_client, disk, policies};
 use crate::membership::ring::RingClient;
 use context::NodeContext;
-
-/// The sums by day take `memory.summaries` divided by this, and the counts take the rest.
-pub(crate) const DAY_SUMS_DIVISOR: u64 = 4;
 
 const OWNER_NOTICE: &str = "owner";
 /// A lifecycle rule counts whole days.
@@ -48,7 +43,7 @@ pub(crate) struct StoredBlocks {
     pub(crate) columns: Arc<ColumnCache>,
     /// `None` if the disk cache is disabled, as it is by default for a file system store.
     pub(crate) on_disk: Option<Arc<DiskCache>>,
-    pub(crate) query_caches: Arc<QueryCaches>,
+    pub(crate) caches: Arc<Caches>,
     pub(crate) blocks: Arc<Blocks>,
 }
 
@@ -70,28 +65,18 @@ impl StoredBlocks {
         ));
         let joining: Arc<dyn RangeReader> = Arc::new(JoiningReader::new(store.falling_back(Arc::clone(&reads) as _)));
         let on_disk = disk::cache(settings, Arc::clone(&joining))?;
-        // Half for each cache: decoded columns are several times larger, but the hot set is small and no longer needs
-        // its stored form.
-        let columns_max = context.budgets.column_cache.bytes();
-        let (stored_max, decoded_max) = (columns_max / 2, columns_max - columns_max / 2);
-        let columns = Arc::new(ColumnCache::new(
-            Arc::new(SingleFlightReader::new(
-                on_disk.clone().map_or(joining, |cache| cache as _),
-            )),
-            stored_max,
+        let caches = Caches::new(|pool| match pool {
+            Pool::Metadata => context.budgets.block_cache.bytes(),
+            // Decoded columns are several times larger, but the hot set is small and no longer needs its stored form.
+            Pool::Bytes | Pool::Columns => context.budgets.column_cache.bytes() / 2,
+            Pool::Derived => context.budgets.summaries.bytes(),
+        });
+        let uncached = Arc::new(SingleFlightReader::new(
+            on_disk.clone().map_or(joining, |cache| cache as _),
         ));
-        let blocks = Arc::new(
-            Blocks::new(
-                store.clone(),
-                Arc::clone(&columns) as _,
-                spool_dir,
-                context.budgets.block_cache.bytes(),
-            )
-            .with_rules(context.classification_rules()),
-        );
-        let mut query_caches = QueryCaches::new(decoded_max, context.budgets.block_cache.bytes());
-        let summaries_max = context.budgets.summaries.bytes();
-        query_caches.counts = CountsCache::new(summaries_max - summaries_max / DAY_SUMS_DIVISOR);
+        let columns = Arc::new(ColumnCache::new(uncached, Arc::clone(&caches)));
+        let blocks = Blocks::new(store.clone(), Arc::clone(&columns) as _, spool_dir, Arc::clone(&caches));
+        let blocks = Arc::new(blocks.with_rules(context.classification_rules()));
         Ok(Self {
             store,
             ownership,
@@ -99,7 +84,7 @@ impl StoredBlocks {
             fallback,
             columns,
             on_disk,
-            query_caches: Arc::new(query_caches),
+            caches,
             blocks,
         })
     }
@@ -130,14 +115,8 @@ impl StoredBlocks {
 
     /// Evicts from the caches the blocks and objects that have left the catalog, whichever node deleted them.
     pub(super) async fn evict(&self, view: Arc<CatalogView>) {
-        let stored = self.clone();
-        let evicting = tokio::task::spawn_blocking(move || {
-            let named = Objects::named(&view, &stored.store);
-            stored.columns.keep_only(&named);
-            stored.blocks.keep_only(&view);
-            stored.query_caches.keep_only(&view, &named);
-            named
-        });
+        let blocks = Arc::clone(&self.blocks);
+        let evicting = tokio::task::spawn_blocking(move || blocks.keep_only(&view));
         // An error means that the runtime is shutting down.
         let Ok(named) = evicting.await else { return };
         if let Some(on_disk) = &self.on_disk {

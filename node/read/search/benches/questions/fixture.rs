@@ -17,7 +17,7 @@ use query::budget::Budget;
 use query::metrics::{Intervals, MetricsPlan, MetricsRequest};
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
-use search::caches::QueryCaches;
+use search::caches::Caches;
 use search::context::QueryContext;
 use search::fair_scheduler::FairScheduler;
 use search::metrics_query::measure;
@@ -96,9 +96,9 @@ pub struct Fixture {
     tenant: TenantId,
     blocks: Arc<Blocks>,
     /// Caches no decoded columns.
-    pub stored: Arc<QueryCaches>,
+    pub stored: Arc<Caches>,
     /// Caches all decoded columns.
-    pub decoded: Arc<QueryCaches>,
+    pub decoded: Arc<Caches>,
     _dir: tempfile::TempDir,
 }
 
@@ -139,8 +139,14 @@ impl Fixture {
             shard: Arc::clone(&shard),
             catalog: Arc::clone(&catalog),
             tenant: TenantId::single(),
-            decoded: Arc::new(QueryCaches::new(CACHE_BYTES, 64 << 20)),
-            stored: Arc::new(QueryCaches::new(0, 64 << 20)),
+            decoded: Caches::with_pools_of(CACHE_BYTES),
+            stored: Caches::new(|pool| {
+                if pool == shard::cache::Pool::Metadata {
+                    64 << 20
+                } else {
+                    0
+                }
+            }),
             blocks: Arc::clone(&blocks),
             _dir: dir,
         };
@@ -190,7 +196,7 @@ impl Fixture {
     }
 
     /// Parses, plans and runs a query as a node with one CPU does. Returns the number of traces or series found.
-    pub fn run(&self, caches: &Arc<QueryCaches>, kind: &QueryKind) -> usize {
+    pub fn run(&self, caches: &Arc<Caches>, kind: &QueryKind) -> usize {
         let snapshot = self.snapshot();
         let context = QueryContext {
             blocks: Arc::clone(&self.blocks),
@@ -259,8 +265,13 @@ impl Fixture {
 fn open_blocks(store: &Store, spool_dir: &FilePath) -> Arc<Blocks> {
     let reader = Arc::new(StoreReader::new(Arc::clone(store.inner())));
     let reader = Arc::new(JoiningReader::new(reader));
-    let reader = Arc::new(ColumnCache::new(reader, CACHE_BYTES));
-    Arc::new(Blocks::new(store.clone(), reader, spool_dir, 64 << 20))
+    let reader = Arc::new(ColumnCache::new(reader, Caches::with_pools_of(CACHE_BYTES)));
+    Arc::new(Blocks::new(
+        store.clone(),
+        reader,
+        spool_dir,
+        Caches::with_pools_of(64 << 20),
+    ))
 }
 
 pub enum QueryKind {

@@ -2,7 +2,7 @@
 //!
 //! A column is fetched on first use, so a filter that matches nothing costs only its own column. Columns that the query
 //! announces ([`Chunk::expect`]) are prefetched together. Decoded columns are kept while the chunk lives, and in the
-//! [`crate::caches::decoded_cache`] for other queries.
+//! [`Caches`] for other queries.
 //!
 //! A chunk charges each of the file's columns once, wherever its bytes or values come from, so that a query costs the
 //! same however warm the caches are.
@@ -43,9 +43,11 @@ pub(crate) use self::prefetch::prefetch_all;
 pub(crate) use self::pruning::traces_in_row_group;
 use self::stored::Stored;
 use super::gather::{last_values, only_rows};
-use crate::caches::QueryCaches;
-use crate::caches::decoded_cache::{Decoded, DecodedCache, Key, Part, Traces, Trees};
+use crate::caches::Caches;
 use crate::caches::names::NameList;
+use crate::caches::row_groups::{
+    Cached, ColumnPart, NotePart, Part, RowGroupKey, RowsPart, SecondsPart, SizedNote, Traces, Trees,
+};
 use crate::fair_scheduler::CpuSlot;
 use crate::stats::ScanStats;
 
@@ -65,7 +67,7 @@ pub struct FetchContext {
     pub slot: Arc<CpuSlot>,
     /// Charged for fetched bytes and for the memory of decoded columns.
     pub budget: Budget,
-    pub caches: Arc<QueryCaches>,
+    pub caches: Arc<Caches>,
 }
 
 impl FetchContext {
@@ -186,22 +188,34 @@ impl RowGroupChunk {
         self.charge(columns)
     }
 
-    /// Looks up a part in the decoded cache, and charges a hit as if it had been read.
-    fn cached(&self, part: &Part) -> query::Result<Option<Decoded>> {
-        let Some((cache, key)) = self.cache_entry(part) else {
+    /// Looks up a part in the cache, and charges a hit as if it had been read.
+    fn cached<P: Part>(&self, part: P) -> query::Result<Option<P::Value>> {
+        let Some(cached) = self.cache_key(part).and_then(|key| self.fetch_context.caches.get(&key)) else {
             return Ok(None);
         };
-        let Some(cached) = cache.get(&key) else { return Ok(None) };
         self.use_columns(&cached.read_columns)?;
-        Ok(Some(cached.decoded))
+        Ok(Some(cached.value))
     }
 
     /// Caches a part. `before` is the value of [`RowGroupChunk::columns_used`] before the part was decoded.
-    fn store_in_cache(&self, part: &Part, decoded: Decoded, before: usize) {
-        if let Some((cache, key)) = self.cache_entry(part) {
+    fn store_in_cache<P: Part>(&self, part: P, value: P::Value, before: usize) {
+        if let Some(key) = self.cache_key(part) {
             let columns: BTreeSet<usize> = self.used.lock()[before..].iter().copied().collect();
-            cache.keep(key, decoded, columns.into_iter().collect());
+            let read_columns = columns.into_iter().collect();
+            self.fetch_context.caches.insert(key, Cached { value, read_columns });
         }
+    }
+
+    fn cached_or_decoded<P: Part>(
+        &self,
+        part: P,
+        decode: impl FnOnce() -> query::Result<P::Value>,
+    ) -> query::Result<P::Value> {
+        if let Some(cached) = self.cached(part.clone())? {
+            return Ok(cached);
+        }
+        let before = self.columns_used();
+        decode().inspect(|value| self.store_in_cache(part, value.clone(), before))
     }
 
     fn columns_used(&self) -> usize {
@@ -212,17 +226,14 @@ impl RowGroupChunk {
         self.block.index().fences().get(self.group)
     }
 
-    /// The cache and key for `part`; `None` for a spooled block, whose object name changes when it is uploaded.
-    fn cache_entry(&self, part: &Part) -> Option<(&DecodedCache, Key)> {
-        if self.block.is_spooled() {
-            return None;
-        }
-        let key = Key {
+    /// `None` for a spooled block, whose object name changes when it is uploaded.
+    fn cache_key<P: Part>(&self, part: P) -> Option<RowGroupKey<P>> {
+        let fence = self.fence().filter(|_| !self.block.is_spooled())?;
+        Some(RowGroupKey {
             object: Arc::clone(self.block.block().object()),
-            offset: self.fence()?.offset,
-            part: part.clone(),
-        };
-        Some((&self.fetch_context.caches.decoded, key))
+            offset: fence.offset,
+            part,
+        })
     }
 
     /// Fetches and decodes columns. Retries the fetch once if they are corrupt.
@@ -301,7 +312,7 @@ impl RowGroupChunk {
         if let Some(known) = self.columns.lock().get(read.column) {
             return Ok(Some(Arc::clone(known)));
         }
-        let Some(Decoded::Columns(columns)) = self.cached(&Part::Column(read.column.clone()))? else {
+        let Some(columns) = self.cached(ColumnPart(read.column.clone()))? else {
             return Ok(None);
         };
         if read.reuse != Reuse::Once {
@@ -334,11 +345,7 @@ impl RowGroupChunk {
         let before = self.columns_used();
         let columns: Arc<[Arc<Column>]> = self.read(read.column)?.into_iter().map(Arc::new).collect();
         if read.reuse != Reuse::Uncached {
-            self.store_in_cache(
-                &Part::Column(read.column.clone()),
-                Decoded::Columns(Arc::clone(&columns)),
-                before,
-            );
+            self.store_in_cache(ColumnPart(read.column.clone()), Arc::clone(&columns), before);
         }
         if read.reuse != Reuse::Once {
             self.retain(read.column, &columns)?;
@@ -348,8 +355,11 @@ impl RowGroupChunk {
 
     /// Only `rows` of a column, from the cache or from their pages. `None` if the whole column has to be decoded, and is worth keeping.
     fn decode_rows(&self, read: ColumnRead<'_>, rows: &[u32]) -> query::Result<Option<Arc<[Arc<Column>]>>> {
-        let part = Part::Rows(read.column.clone(), rows.into());
-        if let Some(Decoded::Columns(columns)) = self.cached(&part)? {
+        let part = RowsPart {
+            column: read.column.clone(),
+            rows: rows.into(),
+        };
+        if let Some(columns) = self.cached(part.clone())? {
             return Ok(Some(columns));
         }
         let before = self.columns_used();
@@ -363,18 +373,18 @@ impl RowGroupChunk {
         }
         // With its whole dictionary, an entry of a few rows would displace hundreds of others.
         let compacted = only_rows(&decoded, rows, self.row_count());
-        self.store_in_cache(&part, Decoded::Columns(Arc::clone(&compacted)), before);
+        self.store_in_cache(part, Arc::clone(&compacted), before);
         Ok(Some(compacted))
     }
 
-    fn is_cached(&self, part: &Part) -> bool {
-        let place = self.cache_entry(part);
-        place.is_some_and(|(cache, key)| cache.has(&key))
+    fn is_cached(&self, part: impl Part) -> bool {
+        self.cache_key(part)
+            .is_some_and(|key| self.fetch_context.caches.peek(&key).is_some())
     }
 
     /// Whether this chunk or the cache has the whole column.
     fn is_decoded(&self, column: &ColumnRef) -> bool {
-        self.columns.lock().contains_key(column) || self.is_cached(&Part::Column(column.clone()))
+        self.columns.lock().contains_key(column) || self.is_cached(ColumnPart(column.clone()))
     }
 
     /// Decodes only the pages that hold `rows`. `None` if there are too many rows for that to be faster, or the column
@@ -529,7 +539,7 @@ impl Chunk for RowGroupChunk {
     }
 
     fn start_seconds_at(&self, rows: &[u32]) -> query::Result<Option<Arc<Seconds>>> {
-        if self.seconds.get().is_some() || self.is_cached(&Part::Seconds) {
+        if self.seconds.get().is_some() || self.is_cached(SecondsPart) {
             return Ok(self.seconds()?.map(|all| Arc::new(all.of_rows(rows))));
         }
         self.hold(size_of_val(rows))?;
@@ -626,14 +636,11 @@ impl Chunk for RowGroupChunk {
     }
 
     fn recall(&self, name: &str) -> query::Result<Option<Note>> {
-        Ok(match self.cached(&Part::Note(name.into()))? {
-            Some(Decoded::Note { note, .. }) => Some(note),
-            _ => None,
-        })
+        Ok(self.cached(NotePart(name.into()))?.map(|sized| sized.note))
     }
 
     fn remember(&self, name: &str, note: Note, bytes: usize) {
-        self.store_in_cache(&Part::Note(name.into()), Decoded::Note { note, bytes }, 0);
+        self.store_in_cache(NotePart(name.into()), SizedNote { note, bytes }, 0);
     }
 
     fn keys_with_value(&self, scope: Scope, test: &ValueTest<'_>) -> query::Result<NameList> {

@@ -49,7 +49,7 @@ pub(super) async fn shared_with_blocks(
     }
     let mut examined: HashSet<BlockId> = near.iter().map(|record| record.id).collect();
     let near = read_filters(snapshot, &context.blocks, near, Probes::Any, missing).await;
-    let mut by_block = tail_parts::shared_with_blocks(snapshot, &near, &context.caches.shared_traces);
+    let mut by_block = tail_parts::shared_with_blocks(snapshot, &near, &context.caches);
     by_block.retain(|_, traces| {
         traces.retain(|trace| only.is_none_or(|only| only.contains(trace)));
         !traces.is_empty()

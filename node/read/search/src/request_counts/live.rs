@@ -10,9 +10,9 @@ use model::table::Prefix;
 use parking_lot::Mutex;
 use query::budget::Budget;
 use query::counting::{CountsPlan, count_into};
+use shard::cache::{Caches, Kind, Reservation};
 use shard::head::LiveTable;
 
-use crate::caches::counts::{CountsCache, LiveCharge};
 use crate::chunk::expansion::Expansion;
 use crate::chunk::joined::InputChunk;
 use crate::chunk::{TableChunk, hidden};
@@ -30,7 +30,7 @@ struct LiveCounter {
     counter: Counter,
     /// By the table's ordinals: the rows of each trace that were counted.
     trace_rows: Vec<u32>,
-    charge: LiveCharge,
+    charge: Reservation,
 }
 
 /// The plan's tables by minute, in the order of its breakdowns. `None`: the table has to be scanned, because its counter does not fit
@@ -41,7 +41,7 @@ pub(super) fn tables(
     table: &LiveTable,
     plan: &Plan,
     lacks_spans: bool,
-    cache: &CountsCache,
+    caches: &Arc<Caches>,
     budget: &Budget,
 ) -> query::Result<Option<Vec<Table>>> {
     let rules = budget.rules();
@@ -50,7 +50,7 @@ pub(super) fn tables(
     let live = attached.get_or_insert_with(|| LiveCounter {
         counter: new_counter(rules),
         trace_rows: Vec::new(),
-        charge: cache.live_charge(),
+        charge: caches.reserve(Kind::LiveCounter),
     });
     let expected_bytes = live.heap_bytes().max(table.extent().rows * ROW_BYTES);
     if !live.charge.resize(expected_bytes) {

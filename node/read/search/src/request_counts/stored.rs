@@ -24,8 +24,8 @@ use query::counting::window;
 use shard::rollups::{Need, Source};
 use summaries::CountSums;
 
+use super::sum_key::SumKey;
 use super::{can_judge_tables, empty_sums, summarised_before};
-use crate::caches::counts::SumKey;
 use crate::context::QueryContext;
 use crate::error::{Result, unreadable};
 use crate::snapshot::Snapshot;
@@ -243,7 +243,7 @@ impl Reading<'_> {
             recounts: self.recounts,
             shows_names,
         };
-        match self.context.caches.counts.sums.get_value_or_guard_async(&key).await {
+        match self.context.caches.get_or_vacancy(key).await {
             Ok(sum) => {
                 // A query's limits do not depend on earlier queries.
                 self.context.budget.spend_bytes(sum.stats.bytes as usize)?;
@@ -253,8 +253,7 @@ impl Reading<'_> {
             Err(vacancy) => {
                 let sum = Arc::new(Summing::new(self, shows_names).of_sources(sources).await?);
                 if !sum.has_met_error {
-                    // This fails only if the entry was evicted meanwhile.
-                    _ = vacancy.insert(Arc::clone(&sum));
+                    vacancy.insert(Arc::clone(&sum));
                 }
                 Ok(sum)
             }

@@ -21,7 +21,7 @@ use query::budget::Budget;
 use query::metrics::{Intervals, MetricsPlan, MetricsRequest, SeriesSet};
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
-use search::caches::QueryCaches;
+use search::caches::Caches;
 use search::context::QueryContext;
 use search::fair_scheduler::FairScheduler;
 use search::metrics_query::{MetricsAnswer, measure};
@@ -29,7 +29,6 @@ use search::remote_scan::RemoteScanners;
 use search::search::{SearchAnswer, SearchObserver, search};
 use search::snapshot::Snapshot;
 use search::stats::ScanStats;
-use search::summary::DaySums;
 use search::trace::{TraceSources, whole_trace};
 use shard::blocks::Blocks;
 use shard::catalog_client::{CatalogClient, LocalCatalog};
@@ -68,12 +67,11 @@ pub(crate) struct Fixture {
     pub(crate) flusher: Flusher,
     pub(crate) catalog: Arc<LocalCatalog>,
     pub(crate) blocks: Arc<Blocks>,
-    pub(crate) caches: Arc<QueryCaches>,
+    pub(crate) caches: Arc<Caches>,
     pub(crate) tenant: TenantId,
     /// Other nodes that scan blocks.
     pub(crate) scanners: Option<Arc<dyn RemoteScanners>>,
     pub(crate) view: Option<Arc<query::view::View>>,
-    pub(crate) day_sums: DaySums,
     /// Traces that every snapshot hides.
     pub(crate) hidden: Arc<[model::TraceId]>,
     /// `None`: small stores are clustered, into row groups of single traces.
@@ -137,7 +135,6 @@ impl Fixture {
             tenant: TenantId::single(),
             scanners: None,
             view: None,
-            day_sums: DaySums::new(128 << 20),
             hidden: Arc::default(),
             row_group_spans: None,
             log: Vec::new(),
@@ -184,13 +181,16 @@ impl Fixture {
 
     /// Puts a cache of stored columns before the object store, as a node does.
     pub(crate) fn cache_columns(&mut self) -> Arc<ColumnCache> {
-        let cache = Arc::new(ColumnCache::new(Arc::clone(&self.flusher.reads) as _, 64 << 20));
+        let cache = Arc::new(ColumnCache::new(
+            Arc::clone(&self.flusher.reads) as _,
+            Caches::with_pools_of(64 << 20),
+        ));
         let spool_dir = self.dir.path().join("spool");
         self.blocks = Arc::new(Blocks::new(
             self.flusher.store.clone(),
             Arc::clone(&cache) as _,
             &spool_dir,
-            64 << 20,
+            Caches::with_pools_of(64 << 20),
         ));
         cache
     }
@@ -280,9 +280,7 @@ impl Fixture {
     /// The result from summaries; `None` if the plan needs a scan.
     pub(crate) async fn summarised(&self, plan: &MetricsPlan) -> Option<(SeriesSet, ScanStats)> {
         let (snapshots, context) = ([self.snapshot().await], self.context(Budget::default()));
-        let (plan, answer) = search::summary::answer(&snapshots, plan, &context, &self.day_sums)
-            .await
-            .unwrap()?;
+        let (plan, answer) = search::summary::answer(&snapshots, plan, &context).await.unwrap()?;
         Some((answer.partial.finish(&plan, &context.budget).unwrap(), answer.stats))
     }
 
@@ -484,13 +482,18 @@ impl JobRunner for Fixture {
     }
 }
 
-fn empty_caches() -> Arc<QueryCaches> {
-    Arc::new(QueryCaches::new(64 << 20, 64 << 20))
+fn empty_caches() -> Arc<Caches> {
+    Caches::with_pools_of(64 << 20)
 }
 
 fn open_blocks(store: &Store, reads: Arc<CircuitBreakerReader>, spool_dir: &FilePath) -> Arc<Blocks> {
     let reader = Arc::new(JoiningReader::new(reads));
-    Arc::new(Blocks::new(store.clone(), reader, spool_dir, 64 << 20))
+    Arc::new(Blocks::new(
+        store.clone(),
+        reader,
+        spool_dir,
+        Caches::with_pools_of(64 << 20),
+    ))
 }
 
 /// A plan without exemplars.

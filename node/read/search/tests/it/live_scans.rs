@@ -242,8 +242,8 @@ impl Cluster {
             Some(RemotePlan::LiveMetrics(widened)),
             "summaries",
             async |snapshot, context| {
-                let (snapshots, cache) = ([Arc::clone(snapshot)], search::summary::DaySums::new(1 << 20));
-                let answer = search::summary::answer(&snapshots, &plan, context, &cache).await;
+                let snapshots = [Arc::clone(snapshot)];
+                let answer = search::summary::answer(&snapshots, &plan, context).await;
                 let (plan, answer) = answer.unwrap().unwrap();
                 answer.partial.finish(&plan, &context.budget).unwrap()
             },

@@ -63,6 +63,6 @@ mod zero_ids;
 
 // `store_fixture` belongs to `shard`, and imports these modules through `crate::`.
 use shard::{
-    Error, Result, blocks, catalog_checkpoint, catalog_client, compaction, flush, garbage_collector, housekeeping,
-    retention, spool, store, trace_index,
+    Error, Result, blocks, cache, catalog_checkpoint, catalog_client, compaction, flush, garbage_collector,
+    housekeeping, retention, spool, store, trace_index,
 };

@@ -11,7 +11,6 @@ use prost::Message as _;
 use query::budget::{Budget, Limits};
 use query::metrics::{Intervals, SeriesSet};
 use search::stats::ScanStats;
-use search::summary::DaySums;
 use shard::catalog_client::CatalogClient as _;
 
 use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, request, span, text};
@@ -342,7 +341,7 @@ pub(crate) async fn change_oldest(fixture: &mut Fixture, change: impl FnOnce(&mu
     let mut bytes = store.inner().get(&path).await.unwrap().bytes().await.unwrap().to_vec();
     change(&mut bytes[..record.index.offset as usize]);
     store.inner().put(&path, bytes.into()).await.unwrap();
-    fixture.day_sums = DaySums::new(1 << 20);
+    fixture.caches = search::caches::Caches::with_pools_of(1 << 20);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -397,6 +396,6 @@ async fn a_month_of_blocks_costs_a_read_each_and_then_only_the_new_ones() {
         ..Limits::default()
     }));
     let plan = metrics_plan(COUNT, month(HOUR));
-    let refused = search::summary::answer(&[fixture.snapshot().await], &plan, &context, &fixture.day_sums).await;
+    let refused = search::summary::answer(&[fixture.snapshot().await], &plan, &context).await;
     assert!(refused.unwrap_err().to_string().contains("query_memory_max"));
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use query::budget::{Budget, Limits};
 use query::source::TimeRange;
-use search::caches::QueryCaches;
+use search::caches::Caches;
 use search::context::QueryContext;
 use search::fair_scheduler::FairScheduler;
 use search::scan::scan;
@@ -46,7 +46,7 @@ async fn one_block_is_scanned_by_one_thread_per_cpu_slot() {
     let context = QueryContext {
         view: None,
         blocks: Arc::clone(&fixture.blocks),
-        caches: Arc::new(QueryCaches::new(64 << 20, 64 << 20)),
+        caches: Caches::with_pools_of(64 << 20),
         scheduler: FairScheduler::new(at_once, fixture.clock.clone()),
         threads: 2 * at_once,
         budget: Budget::new(Limits::default()),

@@ -241,7 +241,7 @@ fn slow_blocks(fixture: &Fixture) -> (Arc<Blocks>, Arc<LockstepReader>) {
         fixture.store.clone(),
         Arc::clone(&reader) as _,
         fixture.dir.path(),
-        64 << 20,
+        shard::cache::Caches::with_pools_of(64 << 20),
     );
     (Arc::new(blocks), reader)
 }

@@ -6,6 +6,7 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use query::budget::Budget;
 use query::metrics::Intervals;
 use search::metrics_query::measure;
+use shard::cache::{Caches, Pool};
 
 use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, span, text};
 
@@ -38,6 +39,11 @@ fn minute() -> Intervals {
     Intervals::range(NOW, NOW + 60 * SECOND, 60 * SECOND).unwrap()
 }
 
+/// The bytes of decoded columns, and of the results derived from them.
+fn cached_bytes(caches: &Caches) -> u64 {
+    caches.pool_usage(Pool::Columns).bytes + caches.pool_usage(Pool::Derived).bytes
+}
+
 async fn count(fixture: &Fixture, filter: &str) -> u64 {
     let query = format!("{filter} | count_over_time() with (exemplars=false)");
     let (found, _) = fixture.measure(&query, minute()).await;
@@ -50,13 +56,13 @@ async fn the_other_spans_of_the_traces_take_no_room_in_the_cache() {
     let fixture = flushed().await;
     let caches = fixture.context(Budget::default()).caches;
     count(&fixture, r#"{ name = "root" && span:childCount > 0 }"#).await;
-    let before = caches.decoded.kept_bytes();
+    let before = cached_bytes(&caches);
 
     assert_eq!(
         count(&fixture, r#"{ name = "root" && span:role = "request" }"#).await,
         20
     );
-    let bytes_per_span = (caches.decoded.kept_bytes() - before) / (u64::from(TRACES) * u64::from(SPANS));
+    let bytes_per_span = (cached_bytes(&caches) - before) / (u64::from(TRACES) * u64::from(SPANS));
     assert!(bytes_per_span < 30, "{bytes_per_span}");
 }
 
@@ -89,7 +95,7 @@ async fn a_few_cached_rows_do_not_bring_their_dictionary() {
     let bytes_after = async |id: u8| {
         let query = format!(r#"{{ name = "{}" }} | count_over_time() by (name)"#, name_of(id));
         assert_eq!(fixture.measure(&query, minute()).await.0.series.len(), 1);
-        caches.decoded.kept_bytes() as usize
+        cached_bytes(&caches) as usize
     };
 
     let with_dictionary = bytes_after(1).await;

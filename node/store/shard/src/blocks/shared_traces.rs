@@ -19,8 +19,8 @@ use model::times::JOINED_WITHIN_NANOS;
 use model::{TenantId, TimeCoverage, TraceId};
 
 use super::Blocks;
+use crate::aligned_reader::AlignedReader;
 use crate::error::Result;
-use crate::read_ahead::ReadAhead;
 
 /// Maximum number of trace ids that a catalog record lists (256 KiB). With more, every trace of the block counts as
 /// split.
@@ -84,7 +84,7 @@ impl Blocks {
     pub(crate) async fn prefetch_trace_filters(&self, view: &CatalogView, mut records: Vec<Arc<BlockRecord>>) {
         records.retain(|record| record.bloom.length <= PREFETCHED_BYTES_MAX && !self.has_trace_filter(record.id));
         records.sort_by_key(|record| (record.object, record.bloom.offset));
-        let read_ahead = &ReadAhead::shared(self.store(), view);
+        let read_ahead = &AlignedReader::for_task(self.store(), view);
         let reading = Vec::from_iter(
             records
                 .chunk_by(|a, b| a.object == b.object)

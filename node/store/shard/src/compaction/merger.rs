@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use super::CompactorOptions;
 use super::picker::{Job, ROW_BYTES};
 use super::splits;
+use crate::aligned_reader::AlignedReader;
 use crate::announcements::{announce, withdraw_if_refused};
 use crate::blocks::shared_traces::FoundShared;
 use crate::blocks::{Blocks, OpenBlock};
@@ -22,7 +23,6 @@ use crate::error::{Error, Result};
 use crate::flush::record_of_section;
 use crate::housekeeping::{HousekeepingMetrics, count};
 use crate::jobs::{JobFailure, JobOutput, JobRunner, JobSpec, JobThreads};
-use crate::read_ahead::ReadAhead;
 use crate::scratch::{ScratchFile, SpillFile};
 use crate::store::Store;
 
@@ -211,9 +211,9 @@ impl Merger {
     async fn write_batch(&self, view: &CatalogView, batch: &Job) -> Result<(Vec<BlockRecord>, Merged)> {
         let blocks = Blocks::new(
             self.store.clone(),
-            ReadAhead::shared(&self.store, view),
+            AlignedReader::for_task(&self.store, view),
             &self.scratch_dir,
-            0,
+            crate::cache::Caches::with_pools_of(1 << 20),
         );
         let jobs = batch.by_tenant();
         let mut inputs = Vec::new();

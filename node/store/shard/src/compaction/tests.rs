@@ -425,7 +425,12 @@ async fn the_inputs_of_a_merge_are_read_concurrently() {
         inner: block::StoreReader::new(fixture.inner.clone()),
         depth: AtomicU64::new(0),
     });
-    let blocks = Blocks::new(fixture.store.clone(), reader.clone(), fixture.dir.path(), 64 << 20);
+    let blocks = Blocks::new(
+        fixture.store.clone(),
+        reader.clone(),
+        fixture.dir.path(),
+        crate::cache::Caches::with_pools_of(64 << 20),
+    );
     fixture.blocks = Arc::new(blocks);
     let outcomes = merge_all(&fixture.compactor(CompactionSettings::default(), "scratch")).await;
     assert!(matches!(outcomes[..], [Outcome::Merged(_)]));

@@ -26,7 +26,12 @@ impl Repairing {
         let fallback = Fallback::new(Box::new(move || Ok(backup.clone())));
         let store = other.store.clone().with_fallback(Some(Arc::clone(&fallback)));
         let mut fixture = Fixture::at(other, store.clone(), catalog);
-        fixture.blocks = Arc::new(Blocks::new(store.clone(), store.reader(), fixture.dir.path(), 64 << 20));
+        fixture.blocks = Arc::new(Blocks::new(
+            store.clone(),
+            store.reader(),
+            fixture.dir.path(),
+            crate::cache::Caches::with_pools_of(64 << 20),
+        ));
         Self {
             repairs: Self::planner(&fixture, &fallback),
             fixture,

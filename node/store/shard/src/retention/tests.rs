@@ -522,7 +522,12 @@ async fn cached_ranges_of_deleted_blocks_are_evicted() {
     let cache = DiskCache::open(Arc::new(StoreReader::new(store)), dir.path(), 1 << 30, free).unwrap();
     let cache = Arc::new(cache);
     let reader = Arc::clone(&cache) as _;
-    let blocks = Blocks::new(fixture.store.clone(), reader, fixture.dir.path(), 1 << 20);
+    let blocks = Blocks::new(
+        fixture.store.clone(),
+        reader,
+        fixture.dir.path(),
+        crate::cache::Caches::with_pools_of(1 << 20),
+    );
     for record in fixture.view().blocks_of(&a) {
         blocks.open(&fixture.view(), record).await.unwrap();
     }

@@ -122,13 +122,13 @@ impl RollupPlanner {
             let directory = match known {
                 Some(known) => known,
                 None => match blocks.rollup_directory(tenant, &rollup.object).await {
-                    Err(_) if blocks.rollups.is_damaged(rollup) => Arc::default(),
+                    Err(_) if blocks.damaged_rollups.is_damaged(rollup) => Arc::default(),
                     read => read?,
                 },
             };
             let is_live = directory.blocks.iter().all(|block| view.block(block.id).is_some());
             // Two leaders may each have committed one for a period.
-            if is_live && !blocks.rollups.is_damaged(rollup) && valid.try_insert(period, id).is_ok() {
+            if is_live && !blocks.damaged_rollups.is_damaged(rollup) && valid.try_insert(period, id).is_ok() {
                 listed.extend(directory.blocks.iter().map(|block| (block.id, period)));
             } else {
                 stale.push(id);

@@ -15,13 +15,12 @@ use catalog::{BlockRecord, CatalogView};
 use futures::StreamExt as _;
 use futures::future::try_join_all;
 use model::{BlockId, TraceId};
-use quick_cache::Weighter;
-use quick_cache::sync::Cache;
 use tokio::sync::Semaphore;
 use twox_hash::XxHash3_64;
 
 use super::inventory::{SizedBlock, TenantInventory};
 use crate::blocks::Blocks;
+use crate::cache::{Key, Kind, Stored};
 use crate::error::{Error, Result};
 
 /// Full row groups in a sample. They are fetched in one round, and dividing their million spans takes about 0.7 s of
@@ -33,16 +32,12 @@ const CENSUS_SPANS: u64 = STRATA * block::format::ROW_GROUP_ROWS as u64;
 /// Entries of a list, and services of an attribute, before the one for all others.
 const ENTRIES_MAX: usize = 100;
 const ATTRIBUTE_SERVICES_MAX: usize = 10;
-/// Bounds on the memory of all breakdowns of a node: blocks that one has open, fetched KiB, concurrent decodes, results.
+/// Bounds on the memory of all breakdowns of a node: blocks that one has open, fetched KiB, concurrent decodes.
 const BLOCKS_IN_FLIGHT: usize = STRATA as usize;
 const FETCHED_KIB_MAX: u32 = 32 << 10;
 const DECODES_MAX: usize = 2;
-const CACHE_BYTES: u64 = 8 << 20;
 /// The bytes of an object beside its row groups. Resources are stored once in each block, in its index.
 const OVERHEAD: &str = "(indexes and resources)";
-
-/// A block; which of its row groups is read, all or that of its nth draw; and a hash of the hidden traces.
-type Key = (BlockId, Option<u64>, u64);
 
 /// Row groups to read, and the stored bytes that they stand for.
 #[derive(Debug, Clone)]
@@ -102,11 +97,19 @@ fn draws(stored: &TenantInventory) -> Vec<Draw> {
     draws
 }
 
-#[derive(Debug, Clone)]
-struct ByBytes;
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct SizesKey {
+    block: BlockId,
+    /// `None` stands for all row groups.
+    nth_draw: Option<u64>,
+    hidden_hash: u64,
+}
 
-impl Weighter<Key, Arc<Vec<RowGroupSizes>>> for ByBytes {
-    fn weight(&self, _: &Key, groups: &Arc<Vec<RowGroupSizes>>) -> u64 {
+impl Key for SizesKey {
+    type Value = Arc<Vec<RowGroupSizes>>;
+    const KIND: Kind = Kind::UsageSizes;
+
+    fn heap_bytes(&self, groups: &Self::Value) -> usize {
         let bytes = |group: &RowGroupSizes| {
             let names = group
                 .operations
@@ -114,7 +117,11 @@ impl Weighter<Key, Arc<Vec<RowGroupSizes>>> for ByBytes {
                 .map(|of| 128 + of.name.as_ref().map_or(0, |name| name.len()));
             names.sum::<usize>() + size_of_val(&*group.parts)
         };
-        256 + groups.iter().map(bytes).sum::<usize>() as u64
+        groups.iter().map(bytes).sum()
+    }
+
+    fn is_current(&self, _: &Self::Value, stored: &Stored<'_>) -> bool {
+        stored.has_block(self.block)
     }
 }
 
@@ -122,22 +129,14 @@ impl Weighter<Key, Arc<Vec<RowGroupSizes>>> for ByBytes {
 #[derive(Debug)]
 pub struct Sampler {
     blocks: Arc<Blocks>,
-    sizes: Cache<Key, Arc<Vec<RowGroupSizes>>, ByBytes>,
     fetched_kib: Semaphore,
     decodes: Arc<Semaphore>,
 }
 
 impl Sampler {
     pub fn new(blocks: Arc<Blocks>) -> Self {
-        let mut options = quick_cache::OptionsBuilder::new();
-        let options = options
-            .shards(1)
-            .estimated_items_capacity(256)
-            .weight_capacity(CACHE_BYTES);
-        let options = options.build().expect("both capacities are set");
         Self {
             blocks,
-            sizes: Cache::with_options(options, ByBytes, Default::default(), Default::default()),
             fetched_kib: Semaphore::new(FETCHED_KIB_MAX as usize),
             decodes: Arc::new(Semaphore::new(DECODES_MAX)),
         }
@@ -159,11 +158,13 @@ impl Sampler {
         let is_sampled = draws.iter().any(|draw| draw.nth.is_some());
         let read = |draw: Draw| async move {
             let record = &draw.block.record;
-            let (key, load) = (
-                (record.id, draw.nth, hidden_hash),
-                self.read(view, record, draw.nth, hidden),
-            );
-            let sizes = self.sizes.get_or_insert_async(&key, load).await;
+            let key = SizesKey {
+                block: record.id,
+                nth_draw: draw.nth,
+                hidden_hash,
+            };
+            let load = self.read(view, record, draw.nth, hidden);
+            let sizes = self.blocks.caches.get_or_load(key, load).await;
             (draw, sizes)
         };
         let mut reads = futures::stream::iter(draws).map(read).buffered(BLOCKS_IN_FLIGHT);

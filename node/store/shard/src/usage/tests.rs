@@ -362,7 +362,12 @@ async fn ten_billion_spans_take_a_fixed_number_of_reads_and_a_flush_few_more() {
             fixture.clock.clone(),
         ));
         let reader = Arc::new(JoiningReader::new(Arc::clone(&reads) as _));
-        let blocks = Blocks::new(fixture.store.clone(), reader, fixture.dir.path(), 1 << 20);
+        let blocks = Blocks::new(
+            fixture.store.clone(),
+            reader,
+            fixture.dir.path(),
+            crate::cache::Caches::with_pools_of(1 << 20),
+        );
         (Sampler::new(Arc::new(blocks)), reads)
     };
     let (sampler, reads) = node();

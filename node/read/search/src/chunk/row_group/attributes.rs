@@ -1,6 +1,6 @@
 //! Attribute names and listed strings of a row group, cached per open block.
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 
 use block::{AttributeKey, Field};
 use hashbrown::HashMap;
@@ -11,12 +11,12 @@ use query::source::{ColumnRef, ValueTest};
 
 use super::owners::KeptValues;
 use super::{RowGroupChunk, read_error};
-use crate::caches::names::{CachedList, NameList};
+use crate::caches::names::{self, NameList, NameListKey};
 use crate::chunk::owner_values::OwnerValues;
 use crate::chunk::{RESOURCE_ATTRIBUTES, SCOPE_ATTRIBUTES, corrupt, nested};
 
 /// The cached attribute keys, by row group and scope.
-type CachedKeys = HashMap<(usize, Scope), Weak<CachedList>>;
+type CachedKeys = HashMap<(usize, Scope), NameListKey>;
 
 /// Maximum number of lists of strings cached per block; the index bounds each to 64 KiB.
 const LISTS_MAX: usize = 8;
@@ -75,17 +75,12 @@ impl RowGroupChunk {
 
     /// The sorted attribute keys of a scope in a row group, if they are cached.
     pub(super) fn cached_keys(&self, group: usize, scope: Scope) -> Option<NameList> {
-        let known = self
-            .attribute_cache()
-            .keys
-            .lock()
-            .get(&(group, scope))
-            .map(Weak::clone)?;
-        self.fetch_context.caches.names.find(&known)
+        let known = self.attribute_cache().keys.lock().get(&(group, scope)).cloned()?;
+        self.fetch_context.caches.get(&known)
     }
 
     pub(super) fn cache_keys(&self, group: usize, scope: Scope, keys: Vec<Arc<str>>) -> NameList {
-        let (list, known) = self.fetch_context.caches.names.keep(self.block.index().tenant(), keys);
+        let (known, list) = names::keep(&self.fetch_context.caches, self.block.index().tenant(), keys);
         self.attribute_cache().keys.lock().insert((group, scope), known);
         list
     }

@@ -6,7 +6,7 @@ use block::RowGroup;
 use model::column::{Column, Dict};
 
 use super::RowGroupChunk;
-use crate::caches::decoded_cache::{Decoded, Part};
+use crate::caches::row_groups::DictionaryPart;
 
 impl RowGroupChunk {
     /// Fetches a column of the file, and passes it to `decode` with its dictionary of strings, if it has one.
@@ -15,15 +15,14 @@ impl RowGroupChunk {
         number: usize,
         decode: impl Fn(&RowGroup, Option<&Arc<Dict>>) -> block::Result<T>,
     ) -> query::Result<T> {
-        let part = Part::Dictionary(number);
         let before = self.columns_used();
-        if let Some(Decoded::Dictionary(texts)) = self.cached(&part)? {
+        if let Some(texts) = self.cached(DictionaryPart(number))? {
             return self.fetch(&[number], |fetched| decode(fetched, Some(&texts)));
         }
         self.fetch(&[number], |fetched| {
             let texts = fetched.distinct_texts(number)?.map(Arc::new);
             if let Some(texts) = &texts {
-                self.store_in_cache(&part, Decoded::Dictionary(Arc::clone(texts)), before);
+                self.store_in_cache(DictionaryPart(number), Arc::clone(texts), before);
             }
             decode(fetched, texts.as_ref())
         })

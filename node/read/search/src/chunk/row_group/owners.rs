@@ -1,6 +1,6 @@
 //! Reads the attributes of resources and scopes for the rows of a row group.
 //!
-//! Each attribute is decoded once for a block. Its values are kept with the open block, and in the decoded cache, which outlives the
+//! Each attribute is decoded once for a block. Its values are kept with the open block, and in the cache, where they outlive the
 //! block. With thousands of pods, an open block takes megabytes, and the recent blocks do not all fit into the block cache. Decoding
 //! their resources is most of the cost of opening them again, while the few attributes that queries use take kilobytes.
 
@@ -13,9 +13,10 @@ use model::Scope;
 use model::column::nested::{self, ResourceField};
 use model::column::{Column, ColumnRef, Dict};
 use query::source::{Chunk as _, Resources};
+use shard::cache::Kind;
 
 use super::{FEW_ROWS, RowGroupChunk};
-use crate::caches::decoded_cache::{Decoded, DecodedCache, Key, Part};
+use crate::caches::row_groups::{Cached, Part, RowGroupKey};
 use crate::chunk::owner_values::OwnerValues;
 use crate::chunk::{RESOURCE_ATTRIBUTES, SCOPE_ATTRIBUTES, corrupt, renumber};
 
@@ -25,6 +26,19 @@ const KEYS_MAX: usize = 256;
 const BYTES_MAX: usize = 2 << 20;
 /// More attributes may not stay cached until they are read.
 const BATCHED_KEYS_MAX: usize = 16;
+
+/// An attribute of the resources or scopes of a whole block, cached under its first row group.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct OwnerValuesPart(ColumnRef);
+
+impl Part for OwnerValuesPart {
+    type Value = Arc<OwnerValues>;
+    const KIND: Kind = Kind::OwnerValues;
+
+    fn heap_bytes(&self, values: &Self::Value) -> usize {
+        values.heap_bytes()
+    }
+}
 
 /// The attributes that are kept with an open block.
 #[derive(Debug, Default)]
@@ -162,27 +176,27 @@ impl RowGroupChunk {
         if let Some(known) = kept.by_column.get(&column) {
             return Some(Arc::clone(known));
         }
-        let (cache, key) = self.owner_entry(&column)?;
-        let Decoded::Note { note, .. } = cache.get(&key)?.decoded else {
-            return None;
-        };
-        note.downcast().ok().inspect(|values| kept.insert(column, values))
+        let values = self.fetch_context.caches.get(&self.owner_key(&column)?)?.value;
+        kept.insert(column, &values);
+        Some(values)
     }
 
     fn cache_values(&self, kept: &mut KeptValues, column: ColumnRef, values: OwnerValues) -> Arc<OwnerValues> {
-        let bytes = values.heap_bytes();
         let shared = Arc::new(values);
-        if let Some((cache, key)) = self.owner_entry(&column) {
-            let note = Arc::clone(&shared);
-            cache.keep(key, Decoded::Note { note, bytes }, Arc::default());
+        if let Some(key) = self.owner_key(&column) {
+            let cached = Cached {
+                value: Arc::clone(&shared),
+                read_columns: Arc::default(),
+            };
+            self.fetch_context.caches.insert(key, cached);
         }
         kept.insert(column, &shared);
         shared
     }
 
-    fn owner_entry(&self, column: &ColumnRef) -> Option<(&DecodedCache, Key)> {
-        let (cache, key) = self.cache_entry(&Part::OwnerValues(column.clone()))?;
+    fn owner_key(&self, column: &ColumnRef) -> Option<RowGroupKey<OwnerValuesPart>> {
+        let key = self.cache_key(OwnerValuesPart(column.clone()))?;
         let offset = self.block.index().fences().first()?.offset;
-        Some((cache, Key { offset, ..key }))
+        Some(RowGroupKey { offset, ..key })
     }
 }

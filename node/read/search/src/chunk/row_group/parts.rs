@@ -10,21 +10,15 @@ use model::parts::{self, Completion};
 use query::source::{Chunk as _, ColumnRead, ColumnRef, Distinct};
 
 use super::{RowGroupChunk, read_error};
-use crate::caches::decoded_cache::{Decoded, Part};
+use crate::caches::row_groups::{CopiesPart, ResourceIdsPart};
 use crate::chunk::folded::{Foldable, unfinished_column};
 
 impl Foldable for RowGroupChunk {
     fn resource_messages(&self, rows: &[u32]) -> query::Result<Vec<&[u8]>> {
-        const NOTE: &str = "resource ids";
-        let ids: Arc<Vec<u32>> = match self.recall(NOTE)?.and_then(|note| note.downcast().ok()) {
-            Some(known) => known,
-            None => {
-                let all = Vec::from_iter(0..self.row_count() as u32);
-                let ids = Arc::new(self.fetch_fields(&[Field::Resource], |group| group.resource_ids(&all))?);
-                self.remember(NOTE, Arc::clone(&ids) as _, size_of_val(ids.as_slice()));
-                ids
-            }
-        };
+        let ids = self.cached_or_decoded(ResourceIdsPart, || {
+            let all = Vec::from_iter(0..self.row_count() as u32);
+            self.fetch_fields(&[Field::Resource], |group| group.resource_ids(&all).map(Arc::from))
+        })?;
         let message = |id| self.block.index().resource_message(id).map_err(read_error);
         rows.iter().map(|row| message(ids[*row as usize])).collect()
     }
@@ -47,9 +41,7 @@ impl RowGroupChunk {
         if self.is_folded() {
             return Ok(HashSet::new());
         }
-        if let Some(Decoded::Note { note, .. }) = self.cached(&Part::Copies)?
-            && let Ok(known) = note.downcast::<HashSet<TraceId>>()
-        {
+        if let Some(known) = self.cached(CopiesPart)? {
             return Ok(HashSet::clone(&known));
         }
         let find = |rows: &RowGroup| {
@@ -77,8 +69,7 @@ impl RowGroupChunk {
             .block()
             .read_row_group(self.group, Columns::Some(&columns), find);
         let found: HashSet<TraceId> = self.fetch_context.wait(reading).map_err(read_error)?;
-        let (note, bytes) = (Arc::new(found.clone()), found.allocation_size());
-        self.store_in_cache(&Part::Copies, Decoded::Note { note, bytes }, self.columns_used());
+        self.store_in_cache(CopiesPart, Arc::new(found.clone()), self.columns_used());
         Ok(found)
     }
 

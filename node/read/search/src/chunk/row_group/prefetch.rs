@@ -7,7 +7,7 @@ use query::source::{Chunk as _, ColumnRef, Expected};
 
 use super::trees::SHARED_ID_HINTS;
 use super::{RowGroupChunk, Stored};
-use crate::caches::decoded_cache::Part;
+use crate::caches::row_groups::{ColumnPart, RowsPart, SecondsPart, TracesPart, TreesPart};
 
 /// Maximum number of row groups fetched concurrently.
 const CONCURRENT_READS: usize = 16;
@@ -78,7 +78,7 @@ impl RowGroupChunk {
 
     /// The file's columns that are still to be charged for `expected`, cached or not.
     pub(super) fn uncharged_columns(&self, expected: &Expected) -> query::Result<Vec<usize>> {
-        let mut columns = self.expected_columns(expected, &|_| false)?;
+        let mut columns = self.expected_columns(expected)?;
         let charged = self.charged.lock();
         columns.retain(|column| !charged.contains(column));
         Ok(columns)
@@ -87,32 +87,49 @@ impl RowGroupChunk {
     /// The file's columns that are still to be fetched for `expected`, at `rows` if any are given.
     pub(super) fn missing_columns(&self, expected: &Expected, rows: &[u32]) -> query::Result<Vec<usize>> {
         let are_few = !rows.is_empty() && 2 * rows.len() <= self.row_count();
-        let has_rows = |column: &ColumnRef| are_few && self.is_cached(&Part::Rows(column.clone(), rows.into()));
-        let is_cached = |part: &Part| self.is_cached(part) || matches!(part, Part::Column(column) if has_rows(column));
-        let mut columns = self.expected_columns(expected, &is_cached)?;
+        let is_cached = |column: &ColumnRef| {
+            let of_rows = || RowsPart {
+                column: column.clone(),
+                rows: rows.into(),
+            };
+            self.is_cached(ColumnPart(column.clone())) || (are_few && self.is_cached(of_rows()))
+        };
+        let uncached = Expected {
+            columns: expected
+                .columns
+                .iter()
+                .filter(|column| !is_cached(column))
+                .cloned()
+                .collect(),
+            traces: expected.traces && !self.is_cached(TracesPart),
+            structure: expected.structure && !self.is_cached(TreesPart),
+            seconds: expected.seconds && !self.is_cached(SecondsPart),
+            filters_durations: expected.filters_durations,
+        };
+        let mut columns = self.expected_columns(&uncached)?;
         let prefetched = self.prefetched.lock();
         columns.retain(|column| !prefetched.iter().any(|(_, fetched)| fetched.has(&[*column])));
         Ok(columns)
     }
 
-    /// The file's columns for the expected parts that neither this chunk nor the cache has.
-    fn expected_columns(&self, expected: &Expected, is_cached: &dyn Fn(&Part) -> bool) -> query::Result<Vec<usize>> {
+    /// The file's columns for the expected parts that this chunk lacks.
+    fn expected_columns(&self, expected: &Expected) -> query::Result<Vec<usize>> {
         let mut columns = Vec::new();
-        if expected.traces && self.traces.get().is_none() && !is_cached(&Part::Traces) {
+        if expected.traces && self.traces.get().is_none() {
             columns.extend([Field::TraceId.ordinal(), Field::TraceStart.ordinal()]);
         }
-        if expected.structure && self.trees.get().is_none() && !is_cached(&Part::Trees) {
+        if expected.structure && self.trees.get().is_none() {
             columns.extend([Field::Descendants.ordinal(), Field::ParentDistance.ordinal()]);
             if !self.block.index().servers_stand_below_clients() {
                 columns.extend(SHARED_ID_HINTS.map(Field::ordinal));
             }
         }
-        if expected.seconds && self.seconds.get().is_none() && !is_cached(&Part::Seconds) {
+        if expected.seconds && self.seconds.get().is_none() {
             columns.push(Field::StartSeconds.ordinal());
         }
         for column in &expected.columns {
             let is_known = self.columns.lock().contains_key(column);
-            if !is_known && !is_cached(&Part::Column(column.clone())) {
+            if !is_known {
                 self.stored_columns(column, &mut columns)?;
             }
         }

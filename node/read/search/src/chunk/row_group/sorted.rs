@@ -8,7 +8,7 @@ use model::column::{Dict, DictView, Seconds, Sorted, Verdict};
 use query::source::{Chunk as _, ColumnRef, Distinct};
 
 use super::{RowGroupChunk, Stored};
-use crate::caches::decoded_cache::{Decoded, Part};
+use crate::caches::row_groups::{Part as _, SecondsPart};
 
 type Predicate<'a> = &'a dyn Fn(Distinct<'_>) -> Vec<Verdict>;
 
@@ -87,20 +87,20 @@ impl RowGroupChunk {
         if let Some(known) = self.seconds.get() {
             return Ok(known.clone());
         }
-        let seconds = match self.cached(&Part::Seconds)? {
-            Some(Decoded::Seconds(seconds)) => Some(seconds),
-            _ => {
+        let seconds = match self.cached(SecondsPart)? {
+            Some(seconds) => Some(seconds),
+            None => {
                 let before = self.columns_used();
                 let read = self.fetch_fields(&[Field::StartSeconds], RowGroup::start_seconds)?;
                 let seconds = read.map(Arc::new);
                 if let Some(seconds) = &seconds {
-                    self.store_in_cache(&Part::Seconds, Decoded::Seconds(Arc::clone(seconds)), before);
+                    self.store_in_cache(SecondsPart, Arc::clone(seconds), before);
                 }
                 seconds
             }
         };
         if let Some(seconds) = &seconds {
-            self.hold(Decoded::Seconds(Arc::clone(seconds)).heap_bytes())?;
+            self.hold(SecondsPart.heap_bytes(seconds))?;
         }
         // If another thread set it first, the value is the same.
         Ok(self.seconds.get_or_init(|| seconds).clone())

@@ -8,7 +8,7 @@ use model::column::{Cell, ColumnCow, ColumnView, Rows, Values};
 use query::source::{Chunk as _, ColumnRead, ColumnRef, Preorder};
 
 use super::RowGroupChunk;
-use crate::caches::decoded_cache::{Decoded, Part, Traces, Trees};
+use crate::caches::row_groups::{Traces, TracesPart, Trees, TreesPart};
 
 /// Extra fields read to build the trees of a block in an earlier format: see [`RowGroup::may_share_ids`].
 pub(super) const SHARED_ID_HINTS: [Field; 2] = [Field::Kind, Field::ParentSpanId];
@@ -80,15 +80,7 @@ impl RowGroupChunk {
         if let Some(traces) = self.traces.get() {
             return Ok(traces);
         }
-        let loaded = match self.cached(&Part::Traces)? {
-            Some(Decoded::Traces(traces)) => traces,
-            _ => {
-                let before = self.columns_used();
-                let loaded = Arc::new(self.load_traces()?);
-                self.store_in_cache(&Part::Traces, Decoded::Traces(Arc::clone(&loaded)), before);
-                loaded
-            }
-        };
+        let loaded = self.cached_or_decoded(TracesPart, || self.load_traces().map(Arc::new))?;
         self.hold(loaded.heap_bytes())?;
         // If another thread set it first, the value is the same.
         Ok(self.traces.get_or_init(|| loaded))
@@ -105,15 +97,7 @@ impl RowGroupChunk {
     /// See [`query::source::Chunk::preorder`].
     pub(super) fn loaded_trees(&self) -> query::Result<Option<Preorder<'_>>> {
         if self.trees.get().is_none() {
-            let loaded = match self.cached(&Part::Trees)? {
-                Some(Decoded::Trees(trees)) => trees,
-                _ => {
-                    let before = self.columns_used();
-                    let loaded = Arc::new(self.load_trees()?);
-                    self.store_in_cache(&Part::Trees, Decoded::Trees(Arc::clone(&loaded)), before);
-                    loaded
-                }
-            };
+            let loaded = self.cached_or_decoded(TreesPart, || self.load_trees().map(Arc::new))?;
             self.hold(loaded.heap_bytes())?;
             let _ = self.trees.set(loaded);
         }

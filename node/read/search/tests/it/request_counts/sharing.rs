@@ -7,9 +7,9 @@ use proptest::prelude::*;
 use query::budget::Budget;
 use query::counting::CountsPlan;
 use query::view::View;
-use search::caches::QueryCaches;
-use search::caches::counts::CountsCache;
+use search::caches::Caches;
 use search::snapshot::Snapshot;
+use shard::cache::Kind;
 
 use super::{Sent, VIEWS, any_spans, flushed, listed, plan, server};
 use crate::fixture::Fixture;
@@ -75,23 +75,21 @@ async fn a_query_counts_only_the_live_traces_that_have_grown() {
     fixture.send_body(&server(10, 2, "b").body());
     assert_eq!(scanned(&fixture, plan(5)).await, 2);
 
-    assert!(fixture.caches.counts.kept_bytes() > 0);
+    assert!(fixture.caches.usage(Kind::LiveCounter).bytes > 0);
     fixture.flush().await;
-    assert_eq!(fixture.caches.counts.kept_bytes(), 0);
+    assert_eq!(fixture.caches.usage(Kind::LiveCounter).bytes, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_live_table_whose_counter_does_not_fit_is_scanned() {
     let mut fixture = with_other_traces();
-    let mut caches = QueryCaches::new(1 << 20, 1 << 20);
-    caches.counts = CountsCache::new(1_000);
-    fixture.caches = Arc::new(caches);
+    fixture.caches = Caches::with_pools_of(1_000);
     for _ in 0..2 {
         let (counts, scanned) = count(&fixture, &fixture.snapshot().await, plan(1)).await;
         let requests = counts[Breakdown::Services].series().next().unwrap().total().spans;
         assert_eq!([requests, scanned], [OTHER_TRACES.len() as u64; 2]);
     }
-    assert_eq!(fixture.caches.counts.kept_bytes(), 0);
+    assert_eq!(fixture.caches.usage(Kind::LiveCounter).bytes, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -112,7 +110,7 @@ async fn readers_with_the_same_view_share_the_sum_of_blocks() {
         fixture.view = view.map(|spans| Arc::new(View::new(vec![(spans.to_owned(), Vec::new())]).unwrap()));
         let (counts, _) = count(&fixture, &snapshot, plan(1)).await;
         assert_eq!(counts[Breakdown::Services].keys().len(), services);
-        let before = std::mem::replace(&mut kept_bytes, fixture.caches.counts.kept_bytes());
+        let before = std::mem::replace(&mut kept_bytes, fixture.caches.usage(Kind::CountSum).bytes);
         assert_eq!(kept_bytes > before, is_new);
     }
 }
