@@ -555,6 +555,7 @@ impl MetricsPlan {
     }
 
     /// Whether the plan takes exemplars from the ordinary spans of some resources, such as those of one service.
+    #[deprecated(note = "exemplars are no longer prefetched")]
     pub fn has_exemplars_of_resources(&self) -> bool {
         let is_of_resources = |leg: &Leg| {
             let filter = leg.spans.only_filter();

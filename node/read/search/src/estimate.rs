@@ -178,7 +178,7 @@ pub async fn answer(
         }
     }
     answer.partial.merge(sum, budget.limits().series_max);
-    crate::exemplars::identify(&mut answer.partial, snapshot, context, None, &mut answer.stats).await;
+    crate::exemplars::identify(&mut answer.partial, snapshot, context, &mut answer.stats).await;
     if sampled < spans || plan.needs_whole_trace() {
         if is_random && (1..spans).contains(&sampled) && !plan.is_comparison() {
             let traces = (TRACES_FOR_A_TENTH as f64 * (weight_max - 1.0)).ceil();

@@ -4,56 +4,18 @@
 //! hashes, so that the lookups of a block go to few row groups.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use block::{Block, BlockIndex, Fence, PAGE_ROWS};
+use block::{BlockIndex, Fence, PAGE_ROWS};
 use futures::StreamExt as _;
-use futures::stream::BoxStream;
 use model::{BlockId, TraceId};
-use parking_lot::Mutex;
+use query::metrics::MetricsPartial;
 use query::metrics::exemplars::{Origin, RowAddress};
-use query::metrics::{MetricsPartial, MetricsPlan};
-use shard::blocks::OpenBlock;
 use tokio::task::JoinSet;
 
 use crate::context::QueryContext;
 use crate::opening::CONCURRENT_OPENS;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
-
-/// With more blocks, each has too few exemplars to read whole columns for them.
-const PREFETCHED_BLOCKS_MAX: usize = 24;
-/// Half the exemplars that a query gets by default.
-const SUFFICIENT_MIN: usize = 50;
-
-/// Reads the ids and starts of the leading row groups during the scan. A scan of one service takes a single round of requests, which
-/// the lookup would double. Every service has spans in those row groups, so the next query finds them cached.
-#[derive(Default)]
-pub(crate) struct Prefetcher {
-    /// Dropping the set cancels its reads.
-    reads: Mutex<JoinSet<()>>,
-}
-
-impl Prefetcher {
-    /// `None` if prefetching would not pay.
-    pub(crate) fn for_plan(plan: &MetricsPlan, snapshot: &Snapshot) -> Option<Self> {
-        let mut blocks = snapshot.blocks_in(plan.intervals().window());
-        (plan.has_exemplars_of_resources() && blocks.nth(PREFETCHED_BLOCKS_MAX).is_none()).then(Self::default)
-    }
-
-    pub(crate) fn before_scan(&self, block: &Block, group: usize) {
-        if is_leading(block.index(), group) {
-            let block = block.clone();
-            self.reads
-                .lock()
-                .spawn(async move { block.prefetch_identities(group).await });
-        }
-    }
-}
-
-fn is_leading(index: &BlockIndex, group: usize) -> bool {
-    group == 0 || index.sample_groups().contains(&group)
-}
 
 /// `None` for a row group of one page, whose ids cost less than a later request.
 pub(crate) fn origin(block: BlockId, index: &BlockIndex, group: usize) -> Option<Origin> {
@@ -90,78 +52,38 @@ pub(crate) fn has_random_ids(fences: &[Fence]) -> bool {
         && last.min_start <= first.min_start.midpoint(first.max_start)
 }
 
-/// The exemplars of one row group.
-struct Lookup {
-    block: BlockId,
-    open: Arc<OpenBlock>,
-    group: u32,
-    rows: Vec<u32>,
-    is_prefetched: bool,
-}
-
 struct Identified {
     /// The trace and the start of each row.
     rows: BTreeMap<RowAddress, (TraceId, u64)>,
     bytes: u64,
 }
 
-impl Lookup {
-    async fn read(self) -> Option<Identified> {
-        let block = self.open.block();
-        let (found, bytes) = match self.is_prefetched {
-            true => block.identify_prefetched(self.group as usize, &self.rows).await.ok()?,
-            false => block.identify(self.group as usize, &self.rows).await.ok()?,
-        };
-        let addresses = self.rows.iter().map(|row| (self.block, self.group, *row));
+/// Looks up the ascending `rows` of one row group. `None` if they are unreadable.
+async fn look_up(
+    snapshot: &Snapshot,
+    context: &QueryContext,
+    block: BlockId,
+    group: u32,
+    rows: Vec<u32>,
+) -> Option<Identified> {
+    let record = snapshot
+        .view
+        .block(block)
+        .filter(|record| record.tenant == snapshot.tenant)?;
+    let open = context.blocks.open_for_scan(&snapshot.view, record).await.ok()?;
+    let reading = async move {
+        let (found, bytes) = open.block().identify(group as usize, &rows).await.ok()?;
+        let addresses = rows.iter().map(|row| (block, group, *row));
         Some(Identified {
             rows: addresses.zip(found).collect(),
             bytes,
         })
-    }
-}
-
-/// Opens the blocks only as the stream is read.
-fn plan_lookups<'a>(
-    partial: &MetricsPartial,
-    snapshot: &'a Snapshot,
-    context: &'a QueryContext,
-    has_prefetched: bool,
-) -> BoxStream<'a, Lookup> {
-    let mut by_group = BTreeMap::<_, Vec<u32>>::new();
-    for (block, group, row) in partial.exemplar_rows() {
-        by_group.entry((block, group)).or_default().push(row);
-    }
-    let opening = futures::stream::iter(by_group).map(move |((block, group), rows)| async move {
-        let record = snapshot
-            .view
-            .block(block)
-            .filter(|record| record.tenant == snapshot.tenant)?;
-        let open = context.blocks.open_for_scan(&snapshot.view, record).await.ok()?;
-        Some(Lookup {
-            is_prefetched: has_prefetched && is_leading(open.index(), group as usize),
-            block,
-            open,
-            group,
-            rows,
-        })
-    });
-    opening
-        .buffered(CONCURRENT_OPENS)
-        .filter_map(std::future::ready)
-        .boxed()
-}
-
-/// Whether the prefetched exemplars are many, and a fair sample of all. The others are then not worth a round of requests.
-fn prefetched_suffice(lookups: &[Lookup]) -> bool {
-    let count = |is_prefetched: bool| -> usize {
-        let counted = lookups.iter().filter(|lookup| lookup.is_prefetched == is_prefetched);
-        counted.map(|lookup| lookup.rows.len()).sum()
     };
-    let is_fair = lookups.iter().all(|lookup| {
-        let index = lookup.open.index();
-        lookup.is_prefetched || leads_with_sample(index.fences(), index.is_clustered())
-    });
-    is_fair && count(true) >= count(false).max(SUFFICIENT_MIN)
+    // Each row group has a task, so that they are decoded in parallel. Dropping the set cancels it.
+    let mut task = JoinSet::new();
+    let span = self_tracing::Span::child("exemplars");
+    task.spawn(async move { span.run(reading).await });
+    task.join_next().await?.ok()?
 }
 
 /// Looks up the rows that the exemplars of `partial` name. An unreadable row costs only its exemplar. The bytes are bounded by the
@@ -170,27 +92,16 @@ pub(crate) async fn identify(
     partial: &mut MetricsPartial,
     snapshot: &Snapshot,
     context: &QueryContext,
-    prefetcher: Option<&Prefetcher>,
     stats: &mut ScanStats,
 ) {
-    let mut lookups = plan_lookups(partial, snapshot, context, prefetcher.is_some());
-    // A query with a prefetcher has few blocks, which may all be open at once.
-    if prefetcher.is_some() {
-        let mut all: Vec<_> = lookups.collect().await;
-        if prefetched_suffice(&all) {
-            all.retain(|lookup| lookup.is_prefetched);
-        }
-        lookups = futures::stream::iter(all).boxed();
+    let mut by_group = BTreeMap::<_, Vec<u32>>::new();
+    for (block, group, row) in partial.exemplar_rows() {
+        by_group.entry((block, group)).or_default().push(row);
     }
-    let reading = lookups.map(|lookup| async move {
-        // Each row group has a task, so that they are decoded in parallel. Dropping the set cancels it.
-        let mut task = JoinSet::new();
-        let span = self_tracing::Span::child("exemplars");
-        task.spawn(async move { span.run(lookup.read()).await });
-        task.join_next().await?.ok()?
-    });
+    let lookups =
+        futures::stream::iter(by_group).map(|((block, group), rows)| look_up(snapshot, context, block, group, rows));
+    let read: Vec<_> = lookups.buffer_unordered(CONCURRENT_OPENS).collect().await;
     let mut known = BTreeMap::new();
-    let read: Vec<_> = reading.buffered(CONCURRENT_OPENS).collect().await;
     for Identified { rows, bytes } in read.into_iter().flatten() {
         known.extend(rows);
         stats.bytes += bytes;

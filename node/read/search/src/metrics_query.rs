@@ -53,7 +53,6 @@ struct MetricsScan {
     cache: Option<Arc<BlockAggregates>>,
     /// See [`exemplars`]. Not under a view: hidden spans would affect the choice.
     defers_exemplars: bool,
-    prefetcher: Option<exemplars::Prefetcher>,
 }
 
 /// Runs a metrics query on a snapshot.
@@ -119,7 +118,6 @@ pub(crate) async fn scan_window(
         joins: !matches!(&split_handling, SplitTraceHandling::JoinOnly(traces) if traces.is_empty()),
         // A report follows a job, and so would confirm a word that the view hides.
         observer: observer.filter(|_| context.view.is_none() || plan.sought().is_none()),
-        prefetcher: exemplars::Prefetcher::for_plan(plan, snapshot),
         ..MetricsScan::by_block(
             plan,
             context,
@@ -224,8 +222,7 @@ async fn take_sum(
 
 async fn answer(driver: Driver<'_, MetricsScan>, snapshot: &Snapshot, context: &QueryContext) -> Result<MetricsAnswer> {
     let ((mut partial, held), mut stats) = (take_sum(&driver.operator, snapshot, context).await?, driver.stats);
-    let prefetcher = driver.operator.prefetcher.as_ref();
-    exemplars::identify(&mut partial, snapshot, context, prefetcher, &mut stats).await;
+    exemplars::identify(&mut partial, snapshot, context, &mut stats).await;
     context.budget.release(held.saturating_sub(partial.held_bytes()));
     Ok(MetricsAnswer {
         partial,
@@ -258,7 +255,6 @@ impl MetricsScan {
             is_sample,
             cache,
             defers_exemplars: context.view.is_none(),
-            prefetcher: None,
         }
     }
 }
@@ -284,15 +280,7 @@ impl ScanOperator for MetricsScan {
                 group,
                 id: Some(id),
                 ..
-            } if self.defers_exemplars && !chunk.is_subset() => {
-                let origin = exemplars::origin(*id, block.index(), *group);
-                if origin.is_some()
-                    && let Some(prefetcher) = &self.prefetcher
-                {
-                    prefetcher.before_scan(block.block(), *group);
-                }
-                origin
-            }
+            } if self.defers_exemplars && !chunk.is_subset() => exemplars::origin(*id, block.index(), *group),
             _ => None,
         };
         let is_recorded = |block| self.cache.as_ref().is_some_and(|cache| cache.records(block));

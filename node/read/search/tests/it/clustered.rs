@@ -203,47 +203,17 @@ async fn the_classifiers_columns_are_fetched_together_with_the_filters() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_exemplars_of_a_second_service_need_no_request() {
-    let mut fixture = Fixture::new();
-    send(&mut fixture, 0..TRACES / 2, TRACES);
-    fixture.flush().await;
-    let cache = fixture.cache_columns();
-    let exemplars = async |filter: &str| {
-        let (found, _) = fixture.measure(&format!("{{ {filter} }} | rate()"), steps(10)).await;
-        Vec::from_iter(found.series.into_iter().flat_map(|series| series.exemplars))
-    };
-    assert_eq!(exemplars(r#"resource.service.name = "s13""#).await.len(), 2);
-    let misses = cache.stats().misses();
-
-    let prefetched = exemplars(r#"resource.service.name = "s2""#).await;
-    assert_eq!(cache.stats().misses(), misses);
-    assert_eq!(prefetched, exemplars("duration = 2ns").await);
-}
-
-/// One block whose first row group, which is prefetched, has two thirds of the traces.
-async fn two_row_groups(id_of: fn(u64) -> u128) -> Fixture {
-    let mut fixture = Fixture::new();
-    for third in [0..32_000, 32_000..64_000, 64_000..96_000] {
-        send_with_ids(&mut fixture, third, 96_000, id_of);
+async fn a_rare_service_gets_an_exemplar_from_each_of_its_traces() {
+    for id_of in [scattered_id, timed_id] {
+        let mut fixture = Fixture::new();
+        for third in [0..32_000, 32_000..64_000, 64_000..96_000] {
+            send_with_ids(&mut fixture, third, 96_000, id_of);
+        }
+        fixture.flush().await;
+        let query = r#"{ resource.service.name = "s9" } | rate() with(exemplars=100)"#;
+        let (found, _) = fixture.measure(query, steps(1_000)).await;
+        assert_eq!(found.series[0].exemplars.len(), 94);
     }
-    fixture.flush().await;
-    fixture
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn exemplars_beyond_the_prefetched_ones_are_left_out_if_those_are_many_and_fair() {
-    let count = async |fixture: &Fixture, service: &str| {
-        let query = format!(r#"{{ resource.service.name = "{service}" }} | rate() with(exemplars=100)"#);
-        let (found, _) = fixture.measure(&query, steps(1_000)).await;
-        found.series[0].exemplars.len()
-    };
-    let scattered = two_row_groups(scattered_id).await;
-    let of_94_traces = count(&scattered, "s9").await;
-    assert!((50..80).contains(&of_94_traces), "{of_94_traces}");
-    assert_eq!(count(&scattered, "s10").await, 47, "too few are prefetched");
-
-    let timed = two_row_groups(timed_id).await;
-    assert_eq!(count(&timed, "s9").await, 94, "only early ones are prefetched");
 }
 
 /// The home node of every block. It refuses its scans, which then run locally.

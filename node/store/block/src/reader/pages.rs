@@ -1,4 +1,4 @@
-//! Reads the trace ids and starts of a few rows, from only the pages that hold them or from prefetched columns.
+//! Reads the trace ids and starts of a few rows, from only the pages that hold them.
 
 use std::ops::Range;
 
@@ -30,11 +30,13 @@ impl RowGroup {
 
 impl Block {
     /// Reads the columns of [`Block::identify_prefetched`] into the reader's cache, and leaves errors to it.
+    #[deprecated(note = "use `identify`")]
     pub async fn prefetch_identities(&self, group: usize) {
         drop(self.row_group(group, Columns::Some(&FIELDS.map(Field::ordinal))).await);
     }
 
     /// [`Block::identify`] from whole columns.
+    #[deprecated(note = "use `identify`")]
     pub async fn identify_prefetched(&self, group: usize, rows: &[u32]) -> Result<(Vec<(TraceId, u64)>, u64)> {
         let read = |fetched: &RowGroup| Ok((fetched.identify(rows)?, fetched.bytes() as u64));
         self.read_row_group(group, Columns::Some(&FIELDS.map(Field::ordinal)), read)
