@@ -33,6 +33,7 @@ pub struct Budget {
     tenant: Option<model::TenantId>,
     rules: TenantRules,
     counts_bytes: bool,
+    counts_spans: bool,
 }
 
 #[derive(Debug, Default)]
@@ -227,6 +228,7 @@ impl Budget {
             tenant: None,
             rules: TenantRules::default(),
             counts_bytes: true,
+            counts_spans: true,
         }
     }
 
@@ -247,6 +249,14 @@ impl Budget {
     pub fn unmetered(&self) -> Budget {
         Budget {
             counts_bytes: false,
+            ..self.clone()
+        }
+    }
+
+    /// A handle to this budget for filters on spans that the query has counted already, or will count.
+    pub(crate) fn without_counting_spans(&self) -> Budget {
+        Budget {
+            counts_spans: false,
             ..self.clone()
         }
     }
@@ -304,6 +314,9 @@ impl Budget {
     /// Counts spans scanned.
     pub fn spend_spans(&self, count: usize) -> Result<()> {
         self.check()?;
+        if !self.counts_spans {
+            return Ok(());
+        }
         spend(
             &self.spent.spans,
             count as u64,

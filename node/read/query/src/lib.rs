@@ -64,6 +64,7 @@ mod pattern;
 mod pick;
 mod plan;
 mod predicate;
+mod prefilter;
 pub mod prices;
 mod print;
 pub mod reason;
@@ -94,6 +95,7 @@ pub use parse::parse_field;
 pub use pattern::cost::check_patterns;
 pub use pick::{Levels, SpanPick, pick_spans};
 pub use plan::{SearchPlan, SearchRequest};
+pub use prefilter::Prefilter;
 pub use selector::TraceSelector;
 
 use model::TraceId;

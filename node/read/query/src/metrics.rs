@@ -564,6 +564,11 @@ impl MetricsPlan {
         self.exemplars > 0 && !self.is_comparison() && self.legs.iter().all(is_of_resources)
     }
 
+    /// The test by which a join leaves out traces that cannot contribute.
+    pub fn prefilter(&self) -> crate::Prefilter {
+        crate::Prefilter::of(self.legs.iter().map(|leg| &leg.spans))
+    }
+
     /// Whether only traces with a failed span can contribute.
     pub fn needs_failure(&self) -> bool {
         self.legs.iter().all(|leg| leg.spans.needs_failure())

@@ -406,6 +406,11 @@ impl SearchPlan {
             .may_pass(|leaf| marks.has(leaf) || (needs_running && !self.plan.leaves[leaf].needs_running()))
     }
 
+    /// The test by which a join leaves out traces that cannot match.
+    pub fn prefilter(&self) -> crate::Prefilter {
+        crate::Prefilter::of([&self.plan])
+    }
+
     /// A lower bound on the spans of a matching trace, from a `count()` in the second step.
     pub fn spans_min(&self) -> usize {
         match self.plan.count_filter() {

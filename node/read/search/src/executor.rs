@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use model::TraceId;
 use parking_lot::Mutex;
+use query::Prefilter;
 use query::budget::Budget;
 use query::reason::Reason;
 use query::source::Chunk;
@@ -36,7 +37,7 @@ use crate::job::{Job, JoinedPlaces};
 pub use crate::operator::ProgressObserver;
 use crate::operator::{ScanOperator, ScanProgress, Site};
 use crate::snapshot::Snapshot;
-use crate::split_traces::{Joiner, open_places};
+use crate::split_traces::{Demands, Joiner, open_places};
 use crate::stage::{Piece, Stages};
 use crate::stats::ScanStats;
 use crate::trace::{TraceSources, whole_trace};
@@ -407,6 +408,7 @@ impl Shared {
         cost: &mut ScanStats,
     ) -> query::Result<()> {
         let FetchContext { budget, slot, .. } = fetch_context;
+        let has_view = self.context.view.is_some();
         let mut rest = traces;
         let mut traces_at_once = traces.len();
         while !rest.is_empty() {
@@ -423,11 +425,19 @@ impl Shared {
                 blocks: &open.blocks,
                 fetch_context,
                 at_once: &|| threads.min(self.state.lock().unfinished),
-                spans_min: self.operator.spans_min(),
-                // A view may hide the response code that makes an exception harmless.
-                needs_failure: self.operator.needs_failure() && self.context.view.is_none(),
-                window_end: self.operator.window_end(),
-                nanos_min: &|| self.operator.nanos_min().unwrap_or(0),
+                demands: Demands {
+                    // Under a view, the cost of a join must not depend on hidden values.
+                    prefilter: if has_view {
+                        Prefilter::default()
+                    } else {
+                        self.operator.prefilter()
+                    },
+                    spans_min: self.operator.spans_min(),
+                    // A view may hide the response code that makes an exception harmless.
+                    needs_failure: self.operator.needs_failure() && !has_view,
+                    window_end: self.operator.window_end(),
+                    nanos_min: &|| self.operator.nanos_min().unwrap_or(0),
+                },
             };
             let joined = joiner.run(batch, |chunk| self.scan(site, chunk, budget, cost).map(drop))?;
             cost.count(joined);

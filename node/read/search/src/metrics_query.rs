@@ -298,6 +298,10 @@ impl ScanOperator for MetricsScan {
         })
     }
 
+    fn prefilter(&self) -> query::Prefilter {
+        self.plan.prefilter()
+    }
+
     fn needs_failure(&self) -> bool {
         self.plan.needs_failure()
     }

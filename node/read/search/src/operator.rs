@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use model::{BlockId, TraceId};
 use parking_lot::Mutex;
-use query::Inspected;
 use query::answer::Place;
 use query::budget::Budget;
 use query::source::Chunk;
+use query::{Inspected, Prefilter};
 
 use crate::chunk::row_group::FetchContext;
 use crate::job::Job;
@@ -121,6 +121,11 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
     /// Whether traces that start at or before this time can no longer change the result.
     fn is_done_before(&self, _latest_start: u64) -> bool {
         false
+    }
+
+    /// A trace that fails this test cannot match, and need not be joined.
+    fn prefilter(&self) -> Prefilter {
+        Prefilter::default()
     }
 
     /// A trace with fewer spans cannot match, and need not be joined.

@@ -376,6 +376,10 @@ impl ScanOperator for Search {
         self.is_below_floor(latest_start) || self.is_cut_off(latest_start, false)
     }
 
+    fn prefilter(&self) -> query::Prefilter {
+        self.plan.prefilter()
+    }
+
     fn needs_failure(&self) -> bool {
         self.plan.needs_failure()
     }

@@ -1,17 +1,18 @@
 //! Joins split traces, whose spans lie in several blocks or live tails, for a query.
 //!
 //! ```text
-//! traces, by location ─► their row groups ─► a batch that fits in memory ─► one chunk ─► the query
-//!                               ▲                                             │
-//!                               └──────────────── next traces ◄───────────────┘
+//! locate the pieces ─► traces whose bounds may match ─► a batch that fits in memory ─► one chunk ─► the query
+//!                                                                ▲                                      │
+//!                                                                └─────────────── next traces ◄─────────┘
 //! ```
+//! Each step reads all its row groups together, so the round trips of a batch do not depend on the number of its traces.
 //! Traces of the same row groups are joined together, so each row group's columns are read about once, however many blocks
 //! there are. Live spans are copied, so that no table stays borrowed during a read.
 //!
 //! Out of scope: how the rows of several sources become one chunk ([`crate::chunk::joined`]), and lookup by trace id
 //! ([`crate::trace`]).
 
-mod pruning;
+mod bounds;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -22,14 +23,16 @@ use futures::StreamExt as _;
 use hashbrown::HashMap;
 use model::{SpanTable, TraceId};
 use query::budget::Budget;
-use query::source::{Chunk, Expected, TraceRows};
+use query::source::{Chunk, TraceRows};
 use shard::blocks::{OpenBlock, Probes};
 
+pub(crate) use self::bounds::Demands;
+use self::bounds::{Bounds, Extent, exact_extents, expected_times, rows_of};
 use crate::chunk::TableChunk;
 use crate::chunk::expansion::Expansion;
 use crate::chunk::folded::with_folded;
 use crate::chunk::joined::{InputChunk, JoinedChunk, Run, Source};
-use crate::chunk::row_group::{FetchContext, RowGroupChunk, prefetch_all};
+use crate::chunk::row_group::{FetchContext, RowGroupChunk, prefetch_all, read_together};
 use crate::context::QueryContext;
 use crate::error::{chain, is_unreadable, unreadable};
 use crate::job::JoinedPlaces;
@@ -45,8 +48,6 @@ const ROWS_MAX: usize = 256 << 10;
 const ROW_BYTES: u64 = 64;
 /// Fixed memory overhead of a row group.
 const GROUP_BYTES: u64 = 16 << 10;
-/// Row groups whose trace ids are fetched together, about 400 KB of memory each.
-const LOCATE_BATCH: usize = 8;
 
 /// An index into [`Joiner::blocks`], and a row group number.
 type Group = (usize, usize);
@@ -58,14 +59,23 @@ pub(crate) struct Joiner<'a> {
     pub(crate) fetch_context: &'a FetchContext,
     /// The number of joiners that share the budget's memory. It only falls, and the last ones then fetch more at once.
     pub(crate) at_once: &'a dyn Fn() -> usize,
-    /// Traces with fewer rows are left out, for the price of their trace ids alone.
-    pub(crate) spans_min: usize,
-    /// Traces without a sign of a failure are left out, for the price of their statuses.
-    pub(crate) needs_failure: bool,
-    /// Traces that start after this time are left out, for the price of their trace ids alone.
-    pub(crate) window_end: u64,
-    /// Traces that last fewer nanoseconds are left out, for the price of their times.
-    pub(crate) nanos_min: &'a dyn Fn() -> u64,
+    pub(crate) demands: Demands<'a>,
+}
+
+/// A split trace, and where it lies.
+struct Located {
+    id: TraceId,
+    /// Its rows in row groups, ascending by row group.
+    pieces: Vec<(Group, Range<u32>)>,
+    /// Of all its pieces, including the live ones.
+    bounds: Bounds,
+    live_extent: Extent,
+}
+
+impl Located {
+    fn groups(&self) -> impl Iterator<Item = Group> {
+        self.pieces.iter().map(|(group, _)| *group)
+    }
 }
 
 /// The open blocks in which some traces are joined.
@@ -145,99 +155,140 @@ impl Joiner<'_> {
         let mut traces = traces.to_vec();
         traces.sort_unstable();
         let mut groups = Groups::default();
-        let (count, wanted) = self.next_batch(traces.iter().map(|trace| self.candidates(trace)));
-        if count == traces.len() {
-            self.join_batch(&traces, &wanted, &mut groups, &mut visit)?;
-        } else {
-            let located = self.locate(&traces, &mut groups)?;
-            let mut rest = located.as_slice();
-            while !rest.is_empty() {
-                let (count, wanted) = self.next_batch(rest.iter().map(|(places, _)| places.clone()));
-                let mut batch: Vec<TraceId> = rest[..count].iter().map(|(_, trace)| *trace).collect();
-                batch.sort_unstable();
-                rest = &rest[count..];
-                self.join_batch(&batch, &wanted, &mut groups, &mut visit)?;
-            }
+        let mut located = self.locate(&traces, &mut groups)?;
+        located.retain(self.may_match());
+        let held_bytes = located
+            .iter()
+            .map(|trace| size_of::<Located>() + size_of_val(&*trace.pieces));
+        let _held = self.fetch_context.budget.reserve(held_bytes.sum())?;
+        located.sort_by(|one, other| one.groups().cmp(other.groups()));
+        let mut rest = located.as_mut_slice();
+        while !rest.is_empty() {
+            let count = self.batch_length(rest);
+            let (batch, later) = rest.split_at_mut(count);
+            batch.sort_unstable_by_key(|trace| trace.id);
+            self.join_batch(batch, &mut groups, &mut visit)?;
+            rest = later;
         }
         groups.open_only(&BTreeSet::new(), self);
         Ok(groups.cost)
     }
 
-    /// The row groups that may hold a trace, by filters and indexes.
-    fn candidates(&self, trace: &TraceId) -> Vec<Group> {
-        let blocks = self.blocks.iter().enumerate();
-        blocks
-            .flat_map(|(number, block)| block.groups_of_trace(trace).map(move |group| (number, group)))
-            .collect()
+    fn may_match(&self) -> impl Fn(&Located) -> bool {
+        let test = self.demands.test();
+        move |trace| test(&trace.bounds)
     }
 
-    /// Orders the ascending `traces` by the row groups that hold them. It compares trace ids, because the false
-    /// positives of many Bloom filters would bring unrelated row groups into every batch.
-    fn locate(&self, traces: &[TraceId], groups: &mut Groups) -> query::Result<Vec<(Vec<Group>, TraceId)>> {
-        let candidates = Vec::from_iter(BTreeSet::from_iter(
-            traces.iter().flat_map(|trace| self.candidates(trace)),
-        ));
-        let mut located: Vec<_> = traces.iter().map(|trace| (Vec::new(), *trace)).collect();
-        for some in candidates.chunks(LOCATE_BATCH) {
-            groups.open_only(&some.iter().copied().collect(), self);
-            for (group, runs) in groups.find(traces, &self.fetch_context.budget)? {
-                runs.iter().for_each(|run| located[run.trace as usize].0.extend(group));
+    fn open(&self, (block, number): Group) -> RowGroupChunk {
+        RowGroupChunk::new(Arc::clone(&self.blocks[block]), number, self.fetch_context.clone())
+    }
+
+    /// Finds the pieces of the ascending `traces`, and their bounds. It compares trace ids, because the false positives of many Bloom
+    /// filters would bring unrelated row groups into every batch.
+    fn locate(&self, traces: &[TraceId], groups: &mut Groups) -> query::Result<Vec<Located>> {
+        let budget = &self.fetch_context.budget;
+        let mut located = Vec::from_iter(traces.iter().map(|id| Located {
+            id: *id,
+            pieces: Vec::new(),
+            bounds: Bounds::default(),
+            live_extent: Extent::default(),
+        }));
+        let mut candidates = BTreeSet::new();
+        for (at, block) in self.blocks.iter().enumerate() {
+            let numbers = traces.iter().flat_map(|trace| block.groups_of_trace(trace));
+            candidates.extend(numbers.map(|number| (at, number)));
+        }
+        read_together(
+            candidates.into_iter().map(|group| (group, self.open(group))),
+            |_, chunk| self.demands.pieces_in_row_group(chunk, traces, budget),
+            |group, mut chunk: RowGroupChunk, pieces| {
+                chunk.count_reads(&mut groups.cost);
+                groups.charged.insert(group, chunk.take_charged());
+                for (run, bounds) in groups.cost.if_readable(pieces)?.unwrap_or_default() {
+                    let trace = &mut located[run.trace as usize];
+                    if self.blocks[group.0].is_spooled() || self.snapshot.shows_in_blocks(&trace.id) {
+                        trace.pieces.push((group, run.rows));
+                        trace.bounds.add(bounds);
+                    }
+                }
+                Ok(())
+            },
+        )?;
+        located
+            .iter_mut()
+            .for_each(|trace| trace.pieces.sort_unstable_by_key(|(group, _)| *group));
+        // A borrowed table must not wait for a CPU slot.
+        let budget = budget.without_pause();
+        for live in self.snapshot.chunks() {
+            for (run, bounds) in live.read(|table| self.demands.pieces_in_table(table, traces, &budget))? {
+                let trace = &mut located[run.trace as usize];
+                trace.bounds.add(bounds);
+                trace.live_extent.add(bounds.extent);
             }
         }
-        located.sort_unstable();
         Ok(located)
     }
 
-    /// Given the row groups of each trace, returns how many leading traces fit in one batch, and the row groups of that
-    /// batch.
-    fn next_batch(&self, traces: impl ExactSizeIterator<Item = Vec<Group>>) -> (usize, BTreeSet<Group>) {
+    /// How many of the leading traces have row groups that fit into memory together.
+    fn batch_length(&self, traces: &[Located]) -> usize {
         let memory = self.fetch_context.budget.limits().memory_max / (2 * (self.at_once)().max(1) as u64);
-        let cost = |(block, group): &Group| {
-            let fence = self.blocks[*block].index().fences().get(*group);
+        let cost = |(block, group): Group| {
+            let fence = self.blocks[block].index().fences().get(group);
             GROUP_BYTES + fence.map_or(0, |fence| fence.length.max(u64::from(fence.rows) * ROW_BYTES))
         };
-        let (mut groups, mut taken, all) = (BTreeSet::new(), 0, traces.len());
-        for (count, of_trace) in traces.enumerate() {
-            let added: u64 = of_trace.iter().filter(|group| !groups.contains(*group)).map(cost).sum();
+        let mut groups = BTreeSet::new();
+        let mut taken = 0;
+        for (count, trace) in traces.iter().enumerate() {
+            let added: u64 = trace.groups().filter(|group| groups.insert(*group)).map(cost).sum();
             if count > 0 && added > 0 && taken + added > memory {
-                return (count, groups);
+                return count;
             }
             taken += added;
-            groups.extend(of_trace);
         }
-        (all, groups)
+        traces.len()
     }
 
+    /// Joins traces that ascend by id.
     fn join_batch(
         &self,
-        traces: &[TraceId],
-        wanted: &BTreeSet<Group>,
+        batch: &mut [Located],
         groups: &mut Groups,
         visit: &mut impl FnMut(&dyn Chunk) -> query::Result<()>,
     ) -> query::Result<()> {
         let budget = &self.fetch_context.budget;
-        groups.open_only(wanted, self);
-        let mut found = groups.find(traces, budget)?;
-        for (group, runs) in &mut found {
-            if group.is_some_and(|(block, _)| !self.blocks[block].is_spooled()) {
-                runs.retain(|run| self.snapshot.shows_in_blocks(&traces[run.trace as usize]));
-            }
+        // Earlier batches may have raised the demands.
+        let may_match = self.may_match();
+        let mut batch = Vec::from_iter(batch.iter_mut().filter(|trace| may_match(trace)));
+        groups.open_only(&batch.iter().flat_map(|trace| trace.groups()).collect(), self);
+        if self.demands.depend_on_duration() {
+            groups.measure(&mut batch)?;
+            batch.retain(|trace| may_match(trace));
         }
-        let kept = self.prune(traces, &mut found, groups)?;
-        let live = live_traces(self.snapshot, &kept, u64::MAX);
+        let traces = Vec::from_iter(batch.iter().map(|trace| trace.id));
+        let mut found = stored_runs(&batch);
+        let live = live_traces(self.snapshot, &traces, u64::MAX);
         groups.cost.note_unavailable(live.missing);
-        found.insert(None, runs_in_table(live.spans.traces(), live.spans.trace(), traces));
+        found.insert(None, runs_in_table(live.spans.traces(), live.spans.trace(), &traces));
         let _held = budget.reserve(live.spans.heap_bytes())?;
         let mut rows = vec![0; traces.len()];
         for run in found.values().flatten() {
             rows[run.trace as usize] += run.rows.len();
         }
-        for runs in found.values_mut() {
-            runs.retain(|run| rows[run.trace as usize] >= self.spans_min);
-        }
         let mut parts = parts(rows).into_iter();
-        parts.try_for_each(|part| groups.visit_part(part, traces, &found, &live.spans, budget, visit))
+        parts.try_for_each(|part| groups.visit_part(part, &traces, &found, &live.spans, budget, visit))
     }
+}
+
+/// The pieces in row groups of traces that ascend by id, as the rows of a row group do.
+fn stored_runs(batch: &[&mut Located]) -> Found {
+    let mut found = Found::new();
+    for (trace, located) in (0..).zip(batch) {
+        for (group, rows) in &located.pieces {
+            let rows = rows.clone();
+            found.entry(Some(*group)).or_default().push(Run { trace, rows });
+        }
+    }
+    found
 }
 
 impl Groups {
@@ -252,31 +303,45 @@ impl Groups {
             stays
         });
         for group in wanted.difference(&self.unreadable) {
-            self.open.entry(*group).or_insert_with(|| {
-                let block = Arc::clone(&joiner.blocks[group.0]);
-                RowGroupChunk::new(block, group.1, joiner.fetch_context.clone())
+            let open = || {
+                joiner
+                    .open(*group)
                     .continuing(self.charged.remove(group).unwrap_or_default())
-            });
+            };
+            self.open.entry(*group).or_insert_with(open);
         }
     }
 
-    /// Locates the rows of `traces` in the open row groups.
-    fn find(&mut self, traces: &[TraceId], budget: &Budget) -> query::Result<Found> {
-        let expected = Expected {
-            traces: true,
-            ..Expected::default()
+    /// Narrows the extents of traces to the times of their spans, which have half the bytes of their ids. If those are unreadable,
+    /// the extents stay, and the join reports it.
+    fn measure(&self, batch: &mut [&mut Located]) -> query::Result<()> {
+        let found = stored_runs(batch);
+        let open = || {
+            found
+                .iter()
+                .filter_map(|(group, runs)| Some((runs, self.open.get(group.as_ref()?)?)))
         };
-        prefetch_all(self.open.values().map(|chunk| (chunk, Vec::new())), &expected)?;
-        let mut found = Found::new();
-        for (group, chunk) in &self.open {
-            budget.check()?;
-            if let Some(runs) = self.cost.if_readable(runs_in(chunk, traces))? {
-                found.insert(Some(*group), runs);
-            } else {
-                self.unreadable.insert(*group);
-            }
+        prefetch_all(open().map(|(runs, chunk)| (chunk, rows_of(runs))), &expected_times())?;
+        let mut extents = Vec::from_iter(batch.iter().map(|trace| trace.live_extent));
+        let reading = read_together(
+            open(),
+            |runs, chunk| exact_extents(chunk, runs),
+            |runs, _, of_runs| {
+                for (run, extent) in runs.iter().zip(of_runs?) {
+                    extents[run.trace as usize].add(extent);
+                }
+                Ok(())
+            },
+        );
+        match reading {
+            Ok(()) => batch
+                .iter_mut()
+                .zip(extents)
+                .for_each(|(trace, extent)| trace.bounds.extent = extent),
+            Err(error) if is_unreadable(&error) => {}
+            Err(error) => return Err(error),
         }
-        Ok(found)
+        Ok(())
     }
 
     /// Passes some of `traces` to `visit` as one chunk. If a row group proves unreadable, retries without it.

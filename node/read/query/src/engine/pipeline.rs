@@ -73,7 +73,7 @@ impl Marks {
     /// The marks of a trace with parts of spans, which may add anything.
     pub const ALL: Marks = Marks(u64::MAX);
 
-    fn of(leaf: usize) -> Marks {
+    pub(crate) fn of(leaf: usize) -> Marks {
         Marks(1 << leaf.min(Self::BITS - 1))
     }
 

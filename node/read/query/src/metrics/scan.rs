@@ -239,10 +239,13 @@ fn expected_first(ctx: &Context<'_>, plan: &MetricsPlan, traces: bool, origin: O
         match leg.spans.only_filter() {
             Some(Predicate::All) => expected.add(expected_of(ctx, plan, leg, origin)),
             _ => {
-                expected.structure |= leg.spans.needs_relations();
+                // Otherwise the chunk is read only to name its split traces.
+                let may_measure = leg.spans.may_match(ctx.chunk);
+                expected.structure |= may_measure && leg.spans.needs_relations();
                 let filters = leg.spans.first_filters().iter();
                 filters.for_each(|filter| expected.filter(filter));
-                if ctx.chunk.lists_resources()
+                if may_measure
+                    && ctx.chunk.lists_resources()
                     && leg.spans.first_filters().iter().all(Predicate::is_decided_by_resources)
                 {
                     expected.add(expected_of(ctx, plan, leg, origin));

@@ -21,6 +21,11 @@ pub(crate) const ERROR: i64 = 2;
 
 /// A chunk whose rows can be folded.
 pub(crate) trait Foldable: Chunk {
+    /// [`Chunk::expect`] for some ascending rows only, and for their [`Foldable::resource_messages`] too.
+    fn prefetch_members(&self, _expected: &Expected, _rows: &[u32]) -> query::Result<()> {
+        Ok(())
+    }
+
     /// The `Resource` messages of ascending rows, which name their owners.
     fn resource_messages(&self, rows: &[u32]) -> query::Result<Vec<&[u8]>>;
 }
@@ -91,10 +96,11 @@ pub(super) fn groups(chunk: &dyn Foldable, with_copies: &HashSet<TraceId>) -> qu
         ColumnRef::Attribute(Scope::Resource, "service.name".into()),
         ColumnRef::Attribute(Scope::Span, parts::ADDRESS_KEY.into()),
     ];
-    chunk.expect(&Expected {
+    let expected = Expected {
         columns: wanted.to_vec(),
         ..Expected::default()
-    })?;
+    };
+    chunk.prefetch_members(&expected, &rows)?;
     let [kinds, starts, durations, names, services, addresses] =
         wanted.map(|column| chunk.read_column(ColumnRead::at(&column, &rows)));
     let (kinds, starts, durations, names, services, addresses) =

@@ -5,12 +5,12 @@
 //! row group   ..aa......cc...   ├─►  aaabb aacc bc   (only the requested columns)
 //! live table  bc                ┘
 //! ```
-//! Columns are read lazily. Invariants: rows are ordered by source and keep their order within it, so the rows of every
+//! Columns are read lazily, from all sources at once. Invariants: rows are ordered by source and keep their order within it, so the rows of every
 //! gathered column ascend. A span that two sources hold appears twice, until [`super::folded`] has folded its copies.
 //!
 //! Out of scope: choosing the traces and locating their rows ([`crate::split_traces`]).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use query::value::Static;
 
 use super::folded::Foldable;
 use super::gather::{ColumnGather, RowRun, runs_of};
-use super::row_group::{RowGroupChunk, prefetch_all};
+use super::row_group::{RowGroupChunk, prefetch_all, read_together};
 use super::{TableChunk, owned};
 use crate::error::is_unreadable;
 
@@ -66,6 +66,39 @@ impl InputChunk<'_> {
             InputChunk::Table(chunk) => Ok(chunk.table.traces_with_copies().collect()),
         }
     }
+
+    /// The parent ids of ascending rows. A row group stores only those that its trees do not imply; the others are span ids of its rows.
+    fn parent_ids(&self, rows: &[u32]) -> query::Result<Vec<[u8; 8]>> {
+        let chunk = self.chunk();
+        let distances = match self {
+            InputChunk::Group(group) => group.parent_distances(rows)?,
+            InputChunk::Table(_) => None,
+        };
+        let stored_parents = chunk.read_column(ColumnRead::at(&ColumnRef::ParentSpanId, rows))?;
+        let Some(distances) = distances else {
+            return Ok(rows.iter().map(|row| Cell::at(&stored_parents, *row).id()).collect());
+        };
+        let distances = || std::iter::zip(rows, &distances).map(|(row, up)| (*row, *up.min(row)));
+        let mut parent_rows: Vec<u32> = distances().map(|(row, distance)| row - distance).collect();
+        parent_rows.sort_unstable();
+        parent_rows.dedup();
+        // Parents are among the rows of whole traces, whose ids were cached by the search for duplicates.
+        let ids = chunk.read_column(match parent_rows.iter().all(|row| rows.binary_search(row).is_ok()) {
+            true => ColumnRead::at(&ColumnRef::SpanId, rows).with_reuse(Reuse::Once),
+            false => ColumnRead::at(&ColumnRef::SpanId, &parent_rows),
+        })?;
+        let parents = distances().map(|(row, distance)| match Cell::at(&stored_parents, row) {
+            Cell::Absent if distance > 0 => Cell::at(&ids, row - distance).id(),
+            stored => stored.id(),
+        });
+        Ok(parents.collect())
+    }
+}
+
+/// The result of a read from one source, with the positions of its wanted rows.
+struct SourceRead<T> {
+    runs: Vec<RowRun>,
+    value: T,
 }
 
 #[derive(Debug)]
@@ -191,21 +224,41 @@ impl<'a> JoinedChunk<'a> {
         }))
     }
 
-    /// Calls `visit` with each source that has wanted rows, and their positions.
-    fn each_source<'s>(
+    /// Calls `read` with each source that has wanted rows, and those rows. Returns the results in the order of the sources. This is
+    /// the only way to their stored bytes, which it fetches [together](read_together).
+    fn read_sources<'s, T>(
         &'s self,
         wanted: Option<&[u32]>,
-        mut visit: impl FnMut(&'s InputChunk<'a>, &[RowRun], &[u32]) -> query::Result<()>,
-    ) -> query::Result<()> {
+        read: impl Fn(&'s InputChunk<'a>, &[u32]) -> query::Result<T>,
+    ) -> query::Result<Vec<SourceRead<T>>> {
+        let mut results = BTreeMap::new();
+        let mut done = |number: usize, runs: Vec<RowRun>, outcome: query::Result<T>| {
+            let value = self.reading(number, outcome)?;
+            results.insert(number, SourceRead { runs, value });
+            query::Result::Ok(())
+        };
+        let read_runs = |number: usize, runs: &[RowRun]| {
+            let rows = Vec::from_iter(runs.iter().flat_map(|run| run.rows.clone()));
+            read(&self.sources[number].input, &rows)
+        };
+        let mut groups = Vec::new();
         for (number, source) in self.sources.iter().enumerate() {
             let runs = self.runs(number, wanted);
-            if runs.is_empty() {
-                continue;
+            match source.input {
+                _ if runs.is_empty() => {}
+                InputChunk::Group(group) => groups.push(((number, runs), group)),
+                InputChunk::Table(_) => {
+                    let outcome = read_runs(number, &runs);
+                    done(number, runs, outcome)?;
+                }
             }
-            let rows: Vec<u32> = runs.iter().flat_map(|run| run.rows.clone()).collect();
-            self.reading(number, visit(&source.input, &runs, &rows))?;
         }
-        Ok(())
+        read_together(
+            groups,
+            |(number, runs), _| read_runs(*number, runs),
+            |(number, runs), _, outcome| done(number, runs, outcome),
+        )?;
+        Ok(results.into_values().collect())
     }
 
     /// Prefetches from the row groups that have wanted rows, unless those rows are cached.
@@ -221,28 +274,26 @@ impl<'a> JoinedChunk<'a> {
     }
 
     fn gather(&self, read: ColumnRead<'_>) -> query::Result<Vec<Column>> {
-        let expected = Expected {
-            columns: vec![read.column.clone()],
-            ..Expected::default()
-        };
-        self.prefetch(&expected, read.rows)?;
         // This chunk remembers no derived result, so its sources cache their columns.
         let reuse = match read.reuse {
             Reuse::Likely => Reuse::Likely,
             _ => Reuse::Once,
         };
-        let mut gather = ColumnGather::default();
-        self.each_source(read.rows, |input, runs, rows| {
-            let columns = input
+        let sources = self.read_sources(read.rows, |input, rows| {
+            if let (InputChunk::Group(group), ColumnRef::SpanId) = (input, read.column) {
+                group.prefetch_span_ids(rows)?;
+            }
+            input
                 .chunk()
-                .read_column(ColumnRead::at(read.column, rows).with_reuse(reuse))?;
-            columns.iter().for_each(|column| gather.add(&column.view(), runs));
-            Ok(())
+                .read_column(ColumnRead::at(read.column, rows).with_reuse(reuse))
         })?;
+        let mut gather = ColumnGather::default();
+        for SourceRead { runs, value: columns } in sources {
+            columns.iter().for_each(|column| gather.add(&column.view(), &runs));
+        }
         Ok(gather.finish(self.ordinals.len()).collect())
     }
 
-    /// Parent ids. A row group stores only those that its trees do not imply; the others are span ids of its rows.
     fn parent_ids(&self, wanted: Option<&[u32]>) -> query::Result<Vec<Column>> {
         let expected = Expected {
             columns: vec![ColumnRef::SpanId, ColumnRef::ParentSpanId, ColumnRef::ParentDistance],
@@ -250,33 +301,10 @@ impl<'a> JoinedChunk<'a> {
         };
         self.prefetch(&expected, wanted)?;
         let (mut rows, mut parents) = (Vec::new(), Vec::new());
-        self.each_source(wanted, |input, runs, source_rows| {
-            let chunk = input.chunk();
+        for SourceRead { runs, value } in self.read_sources(wanted, InputChunk::parent_ids)? {
             rows.extend(runs.iter().flat_map(|run| (run.at..).take(run.rows.len())));
-            let distances = match input {
-                InputChunk::Group(group) => group.parent_distances(source_rows)?,
-                InputChunk::Table(_) => None,
-            };
-            let stored_parents = chunk.read_column(ColumnRead::at(&ColumnRef::ParentSpanId, source_rows))?;
-            let Some(distances) = distances else {
-                parents.extend(source_rows.iter().map(|row| Cell::at(&stored_parents, *row).id()));
-                return Ok(());
-            };
-            let distances = || std::iter::zip(source_rows, &distances).map(|(row, up)| (*row, *up.min(row)));
-            let mut parent_rows: Vec<u32> = distances().map(|(row, distance)| row - distance).collect();
-            parent_rows.sort_unstable();
-            parent_rows.dedup();
-            // Parents are among the rows of whole traces, whose ids were cached by the search for duplicates.
-            let ids = match parent_rows.iter().all(|row| source_rows.binary_search(row).is_ok()) {
-                true => chunk.read_column(ColumnRead::at(&ColumnRef::SpanId, source_rows).with_reuse(Reuse::Once))?,
-                false => chunk.read_column(ColumnRead::at(&ColumnRef::SpanId, &parent_rows))?,
-            };
-            parents.extend(distances().map(|(row, distance)| match Cell::at(&stored_parents, row) {
-                Cell::Absent if distance > 0 => Cell::at(&ids, row - distance).id(),
-                stored => stored.id(),
-            }));
-            Ok(())
-        })?;
+            parents.extend(value);
+        }
         let rows = (rows.len() < self.ordinals.len()).then_some(rows);
         let values = OwnedValues::Fixed8(parents);
         Ok(vec![Column { rows, values }])
@@ -298,13 +326,14 @@ impl<'a> JoinedChunk<'a> {
 }
 
 impl Foldable for JoinedChunk<'_> {
+    fn prefetch_members(&self, expected: &Expected, rows: &[u32]) -> query::Result<()> {
+        self.read_sources(Some(rows), |input, rows| input.chunk().prefetch_members(expected, rows))
+            .map(drop)
+    }
+
     fn resource_messages(&self, rows: &[u32]) -> query::Result<Vec<&[u8]>> {
-        let mut messages = Vec::with_capacity(rows.len());
-        self.each_source(Some(rows), |input, _, rows| {
-            messages.extend(input.chunk().resource_messages(rows)?);
-            Ok(())
-        })?;
-        Ok(messages)
+        let sources = self.read_sources(Some(rows), |input, rows| input.chunk().resource_messages(rows))?;
+        Ok(sources.into_iter().flat_map(|source| source.value).collect())
     }
 }
 
@@ -364,10 +393,8 @@ impl Chunk for JoinedChunk<'_> {
         let mut ids = Vec::with_capacity(wanted.len());
         let mut values = vec![Vec::new(); keys.len()];
         let mut count = 0;
-        self.each_source(Some(wanted), |input, _, rows| {
-            let Some(source_values) = input.chunk().resources_at(keys, rows)? else {
-                return Ok(());
-            };
+        let sources = self.read_sources(Some(wanted), |input, rows| input.chunk().resources_at(keys, rows))?;
+        for source_values in sources.into_iter().filter_map(|source| source.value) {
             let mut numbers = HashMap::new();
             for id in &source_values.ids {
                 ids.push(*numbers.entry(*id).or_insert_with(|| {
@@ -381,8 +408,7 @@ impl Chunk for JoinedChunk<'_> {
                     count - 1
                 }));
             }
-            Ok(())
-        })?;
+        }
         let values = values.into_iter().map(|values| Some(Arc::new(Dict::Values(values))));
         let values = values.collect();
         Ok((ids.len() == wanted.len()).then_some(Resources { ids, values }))
@@ -401,11 +427,8 @@ impl Chunk for JoinedChunk<'_> {
     }
 
     fn keys_with_value(&self, scope: Scope, test: &query::source::ValueTest<'_>) -> query::Result<Arc<[Arc<str>]>> {
-        let mut keys = BTreeSet::new();
-        self.each_source(None, |input, _, _| {
-            keys.extend(input.chunk().keys_with_value(scope, test)?.iter().cloned());
-            Ok(())
-        })?;
+        let sources = self.read_sources(None, |input, _| input.chunk().keys_with_value(scope, test))?;
+        let keys = BTreeSet::from_iter(sources.iter().flat_map(|source| source.value.iter().cloned()));
         Ok(keys.into_iter().collect())
     }
 
@@ -419,14 +442,14 @@ impl Chunk for JoinedChunk<'_> {
         let mut keys = HashSet::new();
         // The row groups of a block share one list of thousands of keys.
         let mut former = Arc::default();
-        self.each_source(None, |input, _, _| {
-            let list = input.chunk().attribute_key_list(scope)?;
+        for SourceRead { value: list, .. } in
+            self.read_sources(None, |input, _| input.chunk().attribute_key_list(scope))?
+        {
             if !Arc::ptr_eq(&list, &former) {
                 keys.extend(list.iter().cloned());
             }
             former = list;
-            Ok(())
-        })?;
+        }
         let mut sorted = Vec::from_iter(keys);
         sorted.sort_unstable();
         Ok(sorted)

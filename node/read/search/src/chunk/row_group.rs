@@ -19,6 +19,7 @@ mod pruning;
 mod sorted;
 mod stored;
 mod streamed;
+mod together;
 mod trees;
 
 use std::borrow::Cow;
@@ -42,6 +43,8 @@ use shard::blocks::OpenBlock;
 pub(crate) use self::prefetch::prefetch_all;
 pub(crate) use self::pruning::traces_in_row_group;
 use self::stored::Stored;
+use self::together::Fetching;
+pub(crate) use self::together::read_together;
 use super::gather::{last_values, only_rows};
 use crate::caches::Caches;
 use crate::caches::names::NameList;
@@ -100,6 +103,7 @@ pub struct RowGroupChunk {
     tail_requests: AtomicUsize,
     /// Prefetched, undecoded columns: their numbers in the file, and their bytes.
     prefetched: Mutex<Vec<(Vec<usize>, RowGroup)>>,
+    fetching: Mutex<Fetching>,
     fetched: AtomicU64,
     fetches: AtomicU64,
     /// The file's columns in the order of their use, with repetitions: a cached part remembers those that it came from.
@@ -126,6 +130,7 @@ impl RowGroupChunk {
             tail: OnceLock::new(),
             tail_requests: AtomicUsize::new(0),
             prefetched: Mutex::default(),
+            fetching: Mutex::default(),
             fetched: AtomicU64::new(0),
             fetches: AtomicU64::new(0),
             used: Mutex::default(),
@@ -161,6 +166,15 @@ impl RowGroupChunk {
         Ok(row_group)
     }
 
+    fn stored_bytes(&self, columns: &[usize]) -> query::Result<u64> {
+        let ranges = self.block.block().ranges(self.group, Columns::Some(columns));
+        Ok(ranges
+            .map_err(read_error)?
+            .iter()
+            .map(|range| range.end - range.start)
+            .sum())
+    }
+
     /// Charges the stored bytes of those of the file's columns that this chunk has not charged yet.
     fn charge(&self, columns: &[usize]) -> query::Result<()> {
         let mut charged = self.charged.lock();
@@ -170,12 +184,7 @@ impl RowGroupChunk {
             .filter(|column| charged.insert(*column))
             .collect();
         drop(charged);
-        let ranges = self.block.block().ranges(self.group, Columns::Some(&new));
-        let bytes: u64 = ranges
-            .map_err(read_error)?
-            .iter()
-            .map(|range| range.end - range.start)
-            .sum();
+        let bytes = self.stored_bytes(&new)?;
         self.fetched.fetch_add(bytes, Ordering::Relaxed);
         self.fetch_context
             .budget
@@ -265,7 +274,7 @@ impl RowGroupChunk {
         let prefetched = self.prefetched.lock().iter().find(is_prefetched).cloned();
         match prefetched {
             Some((_, prefetched)) => Ok(prefetched),
-            None => self.wait(self.block.block().row_group(self.group, Columns::Some(columns))),
+            None => self.fetch_or_defer(columns),
         }
     }
 
@@ -487,7 +496,7 @@ impl Chunk for RowGroupChunk {
         self.charge(&uncharged)?;
         let columns = self.missing_columns(expected, &[])?;
         if columns.len() > 1 {
-            let fetched = self.wait(self.block.block().row_group(self.group, Columns::Some(&columns)))?;
+            let fetched = self.fetch_or_defer(&columns)?;
             self.keep_prefetched(columns, fetched)?;
         }
         Ok(())

@@ -7,13 +7,18 @@ use hashbrown::HashSet;
 use model::TraceId;
 use model::column::{Cell, Column, ColumnCow, Verdict};
 use model::parts::{self, Completion};
-use query::source::{Chunk as _, ColumnRead, ColumnRef, Distinct};
+use query::source::{Chunk as _, ColumnRead, ColumnRef, Distinct, Expected};
 
 use super::{RowGroupChunk, read_error};
 use crate::caches::row_groups::{CopiesPart, ResourceIdsPart};
 use crate::chunk::folded::{Foldable, unfinished_column};
 
 impl Foldable for RowGroupChunk {
+    fn prefetch_members(&self, expected: &Expected, rows: &[u32]) -> query::Result<()> {
+        let resources = (!self.is_cached(ResourceIdsPart)).then_some(Field::Resource.ordinal());
+        self.prefetch(expected, rows, resources.as_slice())
+    }
+
     fn resource_messages(&self, rows: &[u32]) -> query::Result<Vec<&[u8]>> {
         let ids = self.cached_or_decoded(ResourceIdsPart, || {
             let all = Vec::from_iter(0..self.row_count() as u32);
@@ -25,6 +30,20 @@ impl Foldable for RowGroupChunk {
 }
 
 impl RowGroupChunk {
+    /// Prefetches the span ids of `rows`. The few stored parent ids lie right after them, and so cost no request now.
+    pub(crate) fn prefetch_span_ids(&self, rows: &[u32]) -> query::Result<()> {
+        let expected = Expected {
+            columns: vec![ColumnRef::SpanId],
+            ..Expected::default()
+        };
+        let is_fetched = !self.missing_columns(&expected, rows)?.is_empty();
+        self.prefetch(
+            &expected,
+            rows,
+            is_fetched.then_some(Field::ParentSpanId.ordinal()).as_slice(),
+        )
+    }
+
     /// Whether the block's writer has left each span one row.
     pub(crate) fn is_folded(&self) -> bool {
         self.block.index().copies_are_folded()

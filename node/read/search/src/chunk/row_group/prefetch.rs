@@ -1,56 +1,46 @@
 //! Column prefetching: which columns are read ahead, and how long their stored bytes are kept.
 
-use block::{Columns, Field, RowGroup};
-use futures::StreamExt as _;
+use block::{Field, RowGroup};
 use model::Scope;
 use query::source::{Chunk as _, ColumnRef, Expected};
 
 use super::trees::SHARED_ID_HINTS;
-use super::{RowGroupChunk, Stored};
+use super::{RowGroupChunk, Stored, read_together};
 use crate::caches::row_groups::{ColumnPart, RowsPart, SecondsPart, TracesPart, TreesPart};
+use crate::error::is_unreadable;
 
-/// Maximum number of row groups fetched concurrently.
-const CONCURRENT_READS: usize = 16;
-
-/// Concurrently prefetches the expected columns of chunks that one thread scans together, each with the rows that will
-/// be read, if they are known. A read error is reported later, when the column is used.
+/// Prefetches the expected columns of chunks that one thread scans together, each with the rows that will be read, if they are
+/// known. A read error is reported later, when the column is used.
 pub(crate) fn prefetch_all<'c>(
     chunks: impl Iterator<Item = (&'c RowGroupChunk, Vec<u32>)>,
     expected: &Expected,
 ) -> query::Result<()> {
-    let mut missing: Vec<(&RowGroupChunk, Vec<usize>)> = Vec::new();
-    for (chunk, rows) in chunks {
-        chunk.charge(&chunk.uncharged_columns(expected)?)?;
-        let mut columns = chunk.missing_columns(expected, &rows)?;
-        // The few stored parent ids lie right after the span ids: they cost no request now, and one for a join's trees later.
-        if columns.last() == Some(&Field::SpanId.ordinal()) {
-            columns.push(Field::ParentSpanId.ordinal());
-        }
-        if !columns.is_empty() {
-            missing.push((chunk, columns));
-        }
-    }
-    let Some(fetch_context) = missing.first().map(|(first, _)| &first.fetch_context) else {
-        return Ok(());
-    };
-    let reading = missing.into_iter().map(|(chunk, columns)| async move {
-        let read = chunk
-            .block
-            .block()
-            .row_group(chunk.group, Columns::Some(&columns))
-            .await;
-        (chunk, columns, read)
-    });
-    let reading = futures::stream::iter(reading).buffer_unordered(CONCURRENT_READS);
-    for (chunk, columns, read) in fetch_context.wait(reading.collect::<Vec<_>>()) {
-        if read.is_ok() {
-            chunk.keep_prefetched(columns, chunk.take_fetched(read)?)?;
-        }
-    }
-    Ok(())
+    read_together(
+        chunks.map(|(chunk, rows)| (rows, chunk)),
+        |rows, chunk| chunk.prefetch(expected, rows, &[]),
+        |_, _, outcome| outcome.or_else(|error| if is_unreadable(&error) { Ok(()) } else { Err(error) }),
+    )
 }
 
 impl RowGroupChunk {
+    /// Fetches with one round trip the file's `others` columns, and those that are missing for `expected` at `rows`.
+    pub(super) fn prefetch(&self, expected: &Expected, rows: &[u32], others: &[usize]) -> query::Result<()> {
+        self.charge(&self.uncharged_columns(expected)?)?;
+        let mut columns = self.missing_columns(expected, rows)?;
+        columns.extend(others.iter().filter(|column| !self.is_prefetched(**column)));
+        if columns.is_empty() {
+            return Ok(());
+        }
+        columns.sort_unstable();
+        columns.dedup();
+        let fetched = self.fetch_or_defer(&columns)?;
+        self.keep_prefetched(columns, fetched)
+    }
+
+    fn is_prefetched(&self, column: usize) -> bool {
+        self.prefetched.lock().iter().any(|(_, fetched)| fetched.has(&[column]))
+    }
+
     /// Keeps prefetched columns and charges them to the budget.
     pub(super) fn keep_prefetched(&self, columns: Vec<usize>, fetched: RowGroup) -> query::Result<()> {
         self.hold(fetched.bytes())?;
@@ -107,8 +97,7 @@ impl RowGroupChunk {
             filters_durations: expected.filters_durations,
         };
         let mut columns = self.expected_columns(&uncached)?;
-        let prefetched = self.prefetched.lock();
-        columns.retain(|column| !prefetched.iter().any(|(_, fetched)| fetched.has(&[*column])));
+        columns.retain(|column| !self.is_prefetched(*column));
         Ok(columns)
     }
 
