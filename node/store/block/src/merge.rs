@@ -15,7 +15,6 @@
 pub(crate) mod clustering;
 mod partitions;
 mod piece;
-mod refinement;
 pub(crate) mod seam;
 
 use std::collections::VecDeque;

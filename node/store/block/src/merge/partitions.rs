@@ -3,8 +3,8 @@
 //! ```text
 //! a uniform sample │ traces with an error status │ all other traces
 //! ```
-//! Within the last two tiers, the service with the fewest unplaced rows in its traces gets all of them placed next. The last tier is
-//! then [refined](super::refinement). Traces are known by their hashes: a collision only puts two traces together.
+//! Within the last two tiers, the service with the fewest unplaced rows in its traces gets all of them placed next.
+//! Traces are known by their hashes: a collision only puts two traces together.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,6 @@ use model::table::Interner;
 
 use super::MERGE_READS_IN_FLIGHT;
 use super::clustering::read_groups;
-use super::refinement::{self, Bundle, SLACK_DIVISOR};
 use crate::bloom;
 use crate::error::Result;
 use crate::format::SAMPLE_DIVISOR;
@@ -28,8 +27,6 @@ use crate::section::service_name;
 const SEED: u64 = 0x636c_7573_7465_7273;
 /// Bounds the members of all sets of services together. A trace with a further set counts under its rarest service.
 const MEMBERS_MAX: usize = 1 << 19;
-/// The most traces of a [`Bundle`], so that a frequent set of services can make room piece by piece.
-const BUNDLE_TRACES: usize = 128;
 
 pub(super) fn hash_of(trace: &TraceId) -> u64 {
     bloom::hash(SEED, &trace.0)
@@ -94,17 +91,13 @@ impl Partitions {
             };
             (trace.tier, rank, trace.hash)
         });
-        let mut plan = Self::cut(traces, rows_max, 0);
-        if plan.count > 1 && refinement::applies_to(sets.names.len(), plan.count) {
-            plan = Self::cut(plan.traces, rows_max, rows_max / SLACK_DIVISOR);
-            plan.refine(sets, rows_max);
-        }
+        let mut plan = Self::cut(traces, rows_max);
         plan.traces.sort_unstable_by_key(|trace| trace.hash);
         plan
     }
 
-    /// Fills partitions with the traces in their order. Those of the last tier keep `slack` rows free.
-    fn cut(mut traces: Vec<Trace>, rows_max: u32, slack: u32) -> Self {
+    /// Fills partitions with the traces in their order.
+    fn cut(mut traces: Vec<Trace>, rows_max: u32) -> Self {
         let mut count: u16 = 0;
         let mut sampled = 0;
         for tier in traces.chunk_by_mut(|one, next| one.tier == next.tier) {
@@ -112,7 +105,7 @@ impl Partitions {
             for trace in tier {
                 if trace.rows > room {
                     count = count.saturating_add(1);
-                    room = rows_max - if trace.tier == Tier::Other { slack } else { 0 };
+                    room = rows_max;
                 }
                 room = room.saturating_sub(trace.rows);
                 trace.partition = count - 1;
@@ -125,23 +118,6 @@ impl Partitions {
             traces,
             count: count.into(),
             sampled,
-        }
-    }
-
-    fn refine(&mut self, sets: &ServiceSets, rows_max: u32) {
-        let first = self.traces.partition_point(|trace| trace.tier != Tier::Other);
-        let alike =
-            self.traces[first..].chunk_by_mut(|one, next| one.set == next.set && one.partition == next.partition);
-        let runs = Vec::from_iter(alike.flat_map(|run| run.chunks_mut(BUNDLE_TRACES)));
-        let mut bundles = Vec::from_iter(runs.iter().map(|run| Bundle {
-            services: &sets.members[run[0].set as usize],
-            rows: run.iter().map(|trace| u64::from(trace.rows)).sum(),
-            partition: run[0].partition.into(),
-        }));
-        refinement::refine(&mut bundles, sets.names.len(), rows_max.into());
-        for (run, bundle) in runs.into_iter().zip(bundles) {
-            run.iter_mut()
-                .for_each(|trace| trace.partition = bundle.partition as u16);
         }
     }
 
@@ -301,7 +277,7 @@ mod tests {
     const ROWS_MAX: u32 = 4_000;
 
     /// Service `n` below [`TEAMS`] is the backend of a team, and is called by 10 rare services of different frequencies.
-    fn plan_of_teams() -> (Partitions, ServiceSets) {
+    fn plan_of_teams() -> Partitions {
         let mut sets = ServiceSets::default();
         for service in 0..11 * TEAMS {
             sets.names.intern(&service.to_le_bytes());
@@ -323,20 +299,12 @@ mod tests {
                 });
             }
         }
-        (Partitions::assign(traces, &sets, ROWS_MAX), sets)
+        Partitions::assign(traces, &sets, ROWS_MAX)
     }
 
     #[test]
-    fn a_service_with_many_rarer_callers_lies_in_few_partitions() {
-        let (plan, sets) = plan_of_teams();
-        let others = plan.traces.iter().filter(|trace| trace.tier == Tier::Other);
-        let places = BTreeSet::from_iter(others.map(|trace| (sets.members[trace.set as usize][0], trace.partition)));
-        assert!(places.len() <= 4 * TEAMS as usize, "{}", places.len());
-    }
-
-    #[test]
-    fn each_refined_partition_has_one_tier_and_keeps_its_limit() {
-        let (plan, _) = plan_of_teams();
+    fn each_partition_has_one_tier_and_keeps_its_limit() {
+        let plan = plan_of_teams();
         for partition in 0..plan.count {
             let own = || {
                 plan.traces
