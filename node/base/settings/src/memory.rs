@@ -50,13 +50,13 @@ const IN_FLIGHT: Share = Share {
 };
 /// The metadata pool. An open block takes about 300 KB per million spans, and 1 KB per pod.
 const BLOCK_CACHE: Share = Share {
-    percent: 9,
+    percent: 7,
     least: ByteSize::mib(12),
     most: ByteSize::mib(1536),
     taken_percent: 100,
 };
 const COLUMN_CACHE: Share = Share {
-    percent: 8,
+    percent: 6,
     least: ByteSize::mib(8),
     most: ByteSize::mib(512),
     taken_percent: 100,
@@ -254,9 +254,9 @@ mod tests {
                 u64::from(all.jobs_max),
             ]
         };
-        assert_eq!(row(512), [111, 17, 8, 40, 35, 62, 13, 58, 1]);
-        assert_eq!(row(1 << 10), [239, 38, 19, 86, 76, 134, 28, 124, 1]);
-        assert_eq!(row(4 << 10), [1007, 161, 32, 362, 322, 564, 120, 262, 2]);
+        assert_eq!(row(512), [111, 17, 8, 31, 26, 62, 13, 58, 1]);
+        assert_eq!(row(1 << 10), [239, 38, 19, 67, 57, 134, 28, 124, 1]);
+        assert_eq!(row(4 << 10), [1007, 161, 32, 282, 241, 564, 120, 262, 2]);
         assert_eq!(row(64 << 10), [2048, 256, 32, 1536, 512, 2048, 128, 512, 2]);
     }
 
