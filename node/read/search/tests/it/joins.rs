@@ -11,7 +11,7 @@ use query::source::{ColumnRead, ColumnRef, TimeRange};
 use search::search::SearchAnswer;
 use search::whole_traces::{self, Visitor};
 
-use crate::fixture::{Fixture, NOW, SECOND, span, trace_id};
+use crate::fixture::{Fixture, NOW, SECOND, span, text, trace_id};
 
 const BLOCKS: u32 = 40;
 /// Traces that each block shares with the next.
@@ -146,5 +146,66 @@ async fn a_call_in_a_block_without_failures_fails_with_its_callee_in_another() {
     fixture.flush().await;
     let minute = Intervals::instant(NOW - SECOND, NOW + 60 * SECOND).unwrap();
     let query = "{ kind = client && span:failed = true } | count_over_time()";
+    assert_eq!(fixture.measure(query, minute).await.0.series[0].samples[0].1, 1.0);
+}
+
+const LONG_TRACES: u8 = 200;
+const SPANS_PER_PIECE: u8 = 100;
+
+/// Two blocks with a piece of every trace, whose span ids do not compress. Only trace 0 has the flavour `f4`, at its root.
+async fn long_traces_in_two_blocks() -> Fixture {
+    let id_of = |trace: u8, number: u8| twox_hash::XxHash3_64::oneshot(&[trace, number]).to_le_bytes().to_vec();
+    let mut fixture = Fixture::new();
+    for first in [0, SPANS_PER_PIECE] {
+        let piece = |trace: u8| {
+            (first..first + SPANS_PER_PIECE).map(move |number| Span {
+                span_id: id_of(trace, number),
+                parent_span_id: if number == 0 { Vec::new() } else { id_of(trace, 0) },
+                ..span(trace, 0, 0, first.into(), if (trace, number) == (0, 0) { 9 } else { 1 })
+            })
+        };
+        fixture.send(&Vec::from_iter((0..LONG_TRACES).flat_map(piece)));
+        fixture.flush().await;
+    }
+    fixture
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn split_traces_that_cannot_match_cost_no_span_ids() {
+    let fixture = long_traces_in_two_blocks().await;
+    let ids_of_one_block = 8 * u64::from(LONG_TRACES) * u64::from(SPANS_PER_PIECE);
+    for (query, traces) in [("{ traceDuration > 2m }", 0), ("{ traceDuration > 100s }", 10)] {
+        let answer = fixture.search(query, TimeRange::ALWAYS).await;
+        let has_read_ids = answer.stats.bytes > ids_of_one_block;
+        assert_eq!((answer.traces.len(), has_read_ids), (traces, traces > 0), "{query}");
+    }
+    let hour = Intervals::instant(NOW - SECOND, NOW + 3_600 * SECOND).unwrap();
+    for (spans, expected) in [
+        (r#"{ span.flavour = "f0" } >> { }"#, 0),
+        (r#"{ span.flavour = "f4" && kind = consumer } >> { }"#, 0),
+        (r#"{ span.flavour = "f4" } >> { }"#, 199),
+        (r#"{ span.flavour = "f0" || span.flavour = "f4" } >> { }"#, 199),
+        (r#"{ span.flavour = "f0" || duration > 5ms } >> { }"#, 199),
+        (r#"{ span.flavour = "f0" } !>> { }"#, 40_000),
+    ] {
+        let (found, answer) = fixture.measure(&format!("{spans} | count_over_time()"), hour).await;
+        let count: f64 = found.series.iter().map(|series| series.samples[0].1).sum();
+        let has_read_ids = answer.stats.bytes > ids_of_one_block;
+        assert_eq!((count as u32, has_read_ids), (expected, expected > 0), "{spans}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_copies_of_a_span_may_each_meet_one_condition() {
+    let mut fixture = Fixture::new();
+    for key in ["a", "b"] {
+        fixture.send(&[Span {
+            attributes: vec![text(key, "yes".to_owned())],
+            ..span(0, 0, 0, 0, 1)
+        }]);
+        fixture.flush().await;
+    }
+    let minute = Intervals::instant(NOW - SECOND, NOW + 60 * SECOND).unwrap();
+    let query = r#"{ span.a = "yes" && span.b = "yes" } | count_over_time()"#;
     assert_eq!(fixture.measure(query, minute).await.0.series[0].samples[0].1, 1.0);
 }

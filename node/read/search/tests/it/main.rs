@@ -41,6 +41,7 @@ mod remote_scans;
 #[path = "../../../../testing/fuzz/replay.rs"]
 mod replay;
 mod request_counts;
+mod round_trips;
 #[path = "../../../query/tests/suite/series.rs"]
 mod series;
 mod settled;
