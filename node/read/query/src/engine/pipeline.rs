@@ -157,7 +157,11 @@ impl<'p, 'c> Run<'p, 'c> {
                 found.remove_all(split_rows);
             }
             if is_relaxed(leaf) {
-                found = filter(ctx, leaf, &found)?;
+                // The chunk may be read only for its split traces, while its metadata rules out the others.
+                found = match leaf.may_match(ctx.chunk) {
+                    true => filter(ctx, leaf, &found)?,
+                    false => RowSet::empty(ctx.rows),
+                };
             }
             first_matches.add_all(&found);
             let _ = self.leaves[i].set(found);

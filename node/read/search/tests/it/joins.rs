@@ -209,3 +209,14 @@ async fn two_copies_of_a_span_may_each_meet_one_condition() {
     let query = r#"{ span.a = "yes" && span.b = "yes" } | count_over_time()"#;
     assert_eq!(fixture.measure(query, minute).await.0.series[0].samples[0].1, 1.0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_split_trace_costs_its_row_groups_only_their_trace_ids() {
+    let mut fixture = Fixture::new();
+    for (number, whole) in [(0, 1), (1, 2)] {
+        fixture.send(&[span(0, number, 0, 0, 1), span(whole, 0, 0, 0, 1)]);
+        fixture.flush().await;
+    }
+    let stats = fixture.search("{ traceDuration > 2h }", TimeRange::ALWAYS).await.stats;
+    assert_eq!((stats.row_groups, stats.reads), (2, 2));
+}
