@@ -24,8 +24,8 @@ use query::metrics::{MetricsPlan, Series};
 pub use query::reason::{Code, Reason};
 use query::source::TimeRange;
 use query::tags::ValueList;
-pub use search::classified_trace::with_verdicts;
 pub use search::stats::ScanStats;
+pub use search::trace::classified_trace::with_verdicts;
 use settings::retention_rules::RetentionRules;
 
 use crate::api_error::ApiError;

@@ -7,7 +7,7 @@
 //! ```
 //! Invariants: tables add up in any order; equal tables have equal bytes; the counts of a trace depend on no other trace.
 //!
-//! Out of scope: their place in a block (`block::summary`), and which spans a query has to count itself (`search::request_counts`).
+//! Out of scope: their place in a block (`block::summary`), and which spans a query has to count itself (`search::queries::request_counts`).
 
 mod counter;
 pub mod definitions;

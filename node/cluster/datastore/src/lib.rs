@@ -6,7 +6,7 @@
 //! ```text
 //! receiver ─► writer ─► router ─┬► proposal batcher (one per shard led here: gathers, compresses, proposes) ─► consensus ─► shard
 //!                               └► peer ─► peer service of the leader ─► its proposal batcher
-//! api ─► reader (a trace: at the leader of its shard) ─► snapshot of catalog and tails ─► search::search, search::trace
+//! api ─► reader (a trace: at the leader of its shard) ─► snapshot of catalog and tails ─► search::queries::search, search::trace
 //!                                                       tails led elsewhere are scanned there ([`read::snapshots`])
 //! flusher (one per generation): cut ─► spool ─► bucket ─► ring ─► log purge
 //! ```

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use search::fair_scheduler::ScanDelay;
+use search::execute::fair_scheduler::ScanDelay;
 use tokio::sync::watch;
 use wal::{RealVfs, Vfs, Wal, WalError};
 

@@ -63,9 +63,9 @@ pub enum PeerRequest {
     AdminStatus,
     /// To any member: the spans that it has received from these tenants, or from all. From feature level 2.
     Received(Vec<TenantId>),
-    /// To any member: scan these row groups (`search::scan_request::ScanRequest`).
+    /// To any member: scan these row groups (`search::distributed::scan_request::ScanRequest`).
     RemoteScan(Bytes),
-    /// To the leader of generations: scan their tails (`search::scan_request::ScanRequest`). From feature level 2.
+    /// To the leader of generations: scan their tails (`search::distributed::scan_request::ScanRequest`). From feature level 2.
     LiveScan(Bytes),
     /// To the leader of a generation: store the spans within the per-trace limits, and report the rest.
     Store {
@@ -93,7 +93,7 @@ pub enum PeerResponse {
         reached: LogIndex,
         upto: LogIndex,
     },
-    /// A `search::remote_scan::RemoteScanResponse` or a `search::live_scan::LiveScanResponse`.
+    /// A `search::distributed::remote_scan::RemoteScanResponse` or a `search::distributed::live_scan::LiveScanResponse`.
     ScanResult(Bytes),
     /// The state of a leased job (`shard::jobs::LeaseResponse`).
     Job(Bytes),

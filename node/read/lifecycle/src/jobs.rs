@@ -10,7 +10,7 @@ use catalog::{BlockRecord, CatalogView};
 use futures::future::BoxFuture;
 use model::{BlockId, TraceId};
 use search::error::chain;
-use search::summary::ErasedServices;
+use search::queries::summary::ErasedServices;
 use shard::compaction::{Merger, Rewrite};
 use shard::jobs::{JobFailure, JobOutput, JobRunner, JobSpec, TRACES_MAX};
 use shard::{Kind, Result};

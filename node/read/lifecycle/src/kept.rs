@@ -9,7 +9,7 @@ use anyhow::bail;
 use catalog::BlockRecord;
 use model::TraceId;
 use model::times::SPAN_REACH_NANOS;
-use search::select::Target;
+use search::queries::select::Target;
 use search::snapshot::Snapshot;
 use settings::retention_rules::is_pin;
 use shard::blocks::shared_traces::neighbours;

@@ -44,7 +44,7 @@ use futures::future::BoxFuture;
 use model::{Clock, TenantId};
 use query::TraceSelector;
 use search::context::QueryContext;
-use search::select::{Rules, Selection, Target};
+use search::queries::select::{Rules, Selection, Target};
 use search::snapshot::Snapshot;
 use settings::{LimitSettings, RetentionSettings};
 use shard::catalog_client::CatalogClient;
@@ -111,7 +111,7 @@ fn rules(queries: &[String], sample_percent: Option<f64>) -> query::Result<Arc<R
 
 /// Runs a selection with its own budget. A failure is reported in [`Selection::missing`].
 async fn select(host: &dyn Host, snapshot: &Arc<Snapshot>, target: Target<'_>, rules: &Arc<Rules>) -> Selection {
-    let selected = search::select::select(snapshot, target, rules, &host.background_context()).await;
+    let selected = search::queries::select::select(snapshot, target, rules, &host.background_context()).await;
     selected.unwrap_or_else(|error| {
         let mut failed = Selection::default();
         failed.missing.push(error.to_string());

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use anyhow::bail;
 use catalog::BlockRecord;
 use model::TraceId;
-use search::linked::linked_from;
-use search::select::{Rules, Target};
+use search::queries::linked::linked_from;
+use search::queries::select::{Rules, Target};
 use search::snapshot::Snapshot;
 use shard::cache::{Key, Kind, Stored};
 

@@ -1,7 +1,7 @@
 //! Searches for the traces that match `erase`, on every node: the live spans in each pass, and each block once.
 //!
 //! A match of a single span is final. A match of a whole trace is not ([`crate::suspects`]). Live spans are searched
-//! where they are; only the ids of the matches travel ([`search::live_scan`]).
+//! where they are; only the ids of the matches travel ([`search::distributed::live_scan`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use catalog::{BlockRecord, CatalogView, Tombstones};
 use model::{BlockId, TenantId, TraceId};
-use search::select::{Rules, Selection, Target};
+use search::queries::select::{Rules, Selection, Target};
 use search::snapshot::Snapshot;
 
 use crate::erasures::{Erasures, Findings};

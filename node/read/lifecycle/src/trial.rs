@@ -11,8 +11,8 @@ use block::{Columns, RowGroup};
 use catalog::BlockRecord;
 use model::TraceId;
 use search::context::QueryContext;
-use search::remote_plan::RemotePlan;
-use search::select::{SAMPLED, Selection, Target, select};
+use search::distributed::remote_plan::RemotePlan;
+use search::queries::select::{SAMPLED, Selection, Target, select};
 use search::snapshot::Snapshot;
 use settings::retention_rules::RetentionRules;
 
@@ -44,7 +44,7 @@ pub struct Share {
 
 /// Runs `proposed`, which must be within the limits of the settings, on the newest blocks that are not thinned.
 ///
-/// `snapshot_for` takes the snapshot for a plan of [`search::select::Rules::remote_plan`].
+/// `snapshot_for` takes the snapshot for a plan of [`search::queries::select::Rules::remote_plan`].
 ///
 /// Errors: a query does not parse, the budget is exhausted, a block cannot be read to sample trace sizes.
 pub async fn run<E, F>(

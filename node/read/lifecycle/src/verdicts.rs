@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::bail;
 use catalog::BlockRecord;
 use model::{TenantId, TraceId};
-use search::select::Target;
+use search::queries::select::Target;
 
 use crate::{Host, sorted, tenant_rules};
 
@@ -60,7 +60,7 @@ pub(crate) async fn judge(
             continue;
         }
         let context = host.background_context();
-        let selection = search::select::judge(&snapshot, traces.clone(), records, &rules, &context).await?;
+        let selection = search::queries::select::judge(&snapshot, traces.clone(), records, &rules, &context).await?;
         if let Some(missing) = selection.missing.first() {
             bail!("{missing}");
         }

@@ -10,8 +10,8 @@ use shard::blocks::Blocks;
 
 use crate::caches::Caches;
 use crate::chunk::row_group::FetchContext;
-use crate::fair_scheduler::FairScheduler;
-use crate::remote_scan::RemoteScanners;
+use crate::distributed::remote_scan::RemoteScanners;
+use crate::execute::fair_scheduler::FairScheduler;
 
 /// Limits and shared resources of one query.
 #[derive(Debug, Clone)]

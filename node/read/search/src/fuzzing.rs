@@ -17,10 +17,10 @@ use shard::command::ShardCommand;
 use shard::jobs::{LeaseRequest, LeaseResponse};
 use shard::shard_state::{Shard, ShardOptions};
 
-use crate::live_scan::LiveScanResponse;
-use crate::remote_scan::RemoteScanResponse;
-use crate::scan_request::ScanRequest;
-use crate::select::Selection;
+use crate::distributed::live_scan::LiveScanResponse;
+use crate::distributed::remote_scan::RemoteScanResponse;
+use crate::distributed::scan_request::ScanRequest;
+use crate::queries::select::Selection;
 use crate::trace::WholeTrace;
 
 const GROUP: GroupKey = GroupKey {

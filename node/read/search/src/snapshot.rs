@@ -21,7 +21,7 @@ use shard::shard_state::Shard;
 use shard::spool::SpooledBlock;
 use shard::{Error, Result};
 
-use crate::live_scan::ScannedTails;
+use crate::distributed::live_scan::ScannedTails;
 
 /// Maximum number of catalog views tried for one snapshot. A flush takes seconds and drops its spans once, so a second
 /// attempt is already rare.

@@ -2,7 +2,9 @@
 //!
 //! Blocks are read concurrently, so a lookup in many blocks takes no longer than the slowest read.
 
+pub mod classified_trace;
 mod lookup;
+pub mod viewed_trace;
 
 use std::sync::Arc;
 
@@ -19,8 +21,8 @@ use shard::blocks::Blocks;
 
 use self::lookup::Lookup;
 use crate::chunk::blob;
+use crate::distributed::live_scan::MALFORMED;
 use crate::error::chain;
-use crate::live_scan::MALFORMED;
 use crate::snapshot::Snapshot;
 
 /// Bytes of resources and scopes after which a trace for another node is cut.
@@ -118,7 +120,7 @@ pub struct TraceSources {
     pub blocks: bool,
     /// Live and spooled spans.
     pub recent: bool,
-    /// The results of leaders, which must have scanned for [`crate::remote_plan::RemotePlan::Spans`]. Needs `recent`.
+    /// The results of leaders, which must have scanned for [`crate::distributed::remote_plan::RemotePlan::Spans`]. Needs `recent`.
     pub leaders: bool,
     /// Only blocks that overlap this range are read.
     pub window: TimeRange,

@@ -161,7 +161,7 @@ async fn seen(file: &Value, tokens: &[String]) -> Option<BTreeSet<(usize, [&'sta
                     .map(|grant| (grant.spans, grant.hide)),
             );
             if !grants.is_empty() {
-                table = search::viewed_trace::apply(&View::new(grants).unwrap(), &table).unwrap();
+                table = search::trace::viewed_trace::apply(&View::new(grants).unwrap(), &table).unwrap();
             }
             let mut shown = Vec::new();
             (0..table.len() as u32).for_each(|row| table.write_span(row, &mut shown));

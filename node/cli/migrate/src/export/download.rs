@@ -18,7 +18,7 @@ const ATTEMPTS: u32 = 3;
 /// The last bytes of a file, which have the key-value metadata of its footer, the footer's length and the format's mark.
 const TAIL_BYTES: usize = 1024;
 
-/// A node's description of a file, from the footer's key `vivace.contents` (`search::export::file`).
+/// A node's description of a file, from the footer's key `vivace.contents` (`search::queries::export::file`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Contents {
     pub(super) rows: usize,

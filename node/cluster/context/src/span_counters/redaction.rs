@@ -14,7 +14,7 @@ use model::{SpanTable, ValueRef};
 use query::TraceSelector;
 use query::budget::Budget;
 use search::chunk::TableChunk;
-use search::summary::ErasedServices;
+use search::queries::summary::ErasedServices;
 
 /// The span name under which the spans of erased traces are counted.
 const REDACTED: &[u8] = b"<erased>";

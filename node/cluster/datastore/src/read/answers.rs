@@ -5,7 +5,7 @@ use std::sync::Arc;
 use query::answer::TraceMatch;
 use query::budget::Budget;
 use query::metrics::{MetricsPartial, MetricsPlan};
-use search::executor::ProgressObserver;
+use search::execute::executor::ProgressObserver;
 use search::stats::ScanStats;
 
 use backend::progress::Progress;
@@ -40,12 +40,12 @@ pub(super) struct SearchWatcher {
     pub(super) budget: Budget,
 }
 
-impl ProgressObserver<search::search::SearchAnswer> for SearchWatcher {
+impl ProgressObserver<search::queries::search::SearchAnswer> for SearchWatcher {
     fn wants_progress(&self) -> bool {
         self.preview.is_wanted()
     }
 
-    fn show(&self, so_far: search::search::SearchAnswer) {
+    fn show(&self, so_far: search::queries::search::SearchAnswer) {
         let held = HeldMemory::from(self.budget.afresh());
         // The final answer has the traces for which a preview has no memory.
         let fits = held
@@ -70,12 +70,12 @@ pub(super) struct MetricsWatcher {
     pub(super) series_max: usize,
 }
 
-impl ProgressObserver<search::metrics_query::MetricsAnswer> for MetricsWatcher {
+impl ProgressObserver<search::queries::metrics_query::MetricsAnswer> for MetricsWatcher {
     fn wants_progress(&self) -> bool {
         self.preview.is_wanted()
     }
 
-    fn show(&self, so_far: search::metrics_query::MetricsAnswer) {
+    fn show(&self, so_far: search::queries::metrics_query::MetricsAnswer) {
         let unfinished_to = so_far.unfinished_to;
         // A previewed series must remain in the final answer, which is not yet certain for ranked or truncated series.
         let progress = MetricsAnswer {
@@ -129,9 +129,9 @@ mod tests {
             budget: Budget::default(),
             series_max,
         };
-        watcher.show(search::metrics_query::MetricsAnswer {
+        watcher.show(search::queries::metrics_query::MetricsAnswer {
             partial,
-            ..search::metrics_query::MetricsAnswer::default()
+            ..search::queries::metrics_query::MetricsAnswer::default()
         });
         preview.next().now_or_never().unwrap().series.len()
     }

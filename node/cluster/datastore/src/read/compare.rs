@@ -22,7 +22,7 @@ use query::metrics::{MetricsPartial, MetricsPlan};
 use query::reason::{Code, Reason};
 use query::source::TimeRange;
 use search::context::QueryContext;
-use search::remote_plan::RemotePlan;
+use search::distributed::remote_plan::RemotePlan;
 use search::snapshot::Snapshot;
 use tokio::time::{Instant, timeout_at};
 
@@ -160,7 +160,7 @@ impl Store for Comparison<'_> {
     type Error = Stop;
 
     fn step(&self, window: TimeRange, spans: u64) -> usize {
-        search::compare::step(&self.stored, window, spans)
+        search::queries::compare::step(&self.stored, window, spans)
     }
 
     async fn sample_from(&self, level: u32, scans: &[Scan]) -> Result<Sample, Stop> {
@@ -173,7 +173,9 @@ impl Store for Comparison<'_> {
             for scan in scans {
                 let plan = RemotePlan::Requests(scan.clone(), collector.sampling());
                 let snapshot = self.in_time(self.snapshot.step(tenant, &plan, &context)).await??;
-                let scanning = Box::pin(search::compare::requests(&snapshot, scan, &collector, &context));
+                let scanning = Box::pin(search::queries::compare::requests(
+                    &snapshot, scan, &collector, &context,
+                ));
                 self.accept(self.in_time(scanning).await??)?;
             }
         }
@@ -187,7 +189,12 @@ impl Store for Comparison<'_> {
     async fn collect(&self, plan: Arc<MetricsPlan>) -> Result<MetricsPartial, Stop> {
         let (mut all, step) = (MetricsPartial::new(&plan), RemotePlan::Metrics(Arc::clone(&plan)));
         for snapshot in self.snapshot.steps(self.tenants, step, &self.context).await? {
-            let measuring = Box::pin(search::metrics_query::measure(&snapshot, &plan, &self.context, None));
+            let measuring = Box::pin(search::queries::metrics_query::measure(
+                &snapshot,
+                &plan,
+                &self.context,
+                None,
+            ));
             all.merge(self.in_time(measuring).await??.partial, self.series_max);
         }
         Ok(all)
@@ -240,7 +247,7 @@ impl Comparison<'_> {
         let (window, filter) = (question.window, question.new.filter());
         let (mut inventory, step) = (Inventory::default(), RemotePlan::Pods(window, filter.cloned()));
         for snapshot in self.snapshot.steps(self.tenants, step, &self.context).await? {
-            let (pods, stats) = search::compare::pods(&snapshot, window, filter, &self.context).await?;
+            let (pods, stats) = search::queries::compare::pods(&snapshot, window, filter, &self.context).await?;
             require_complete(stats)?;
             inventory.merge(&pods);
         }

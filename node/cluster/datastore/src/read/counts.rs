@@ -8,8 +8,8 @@ use counts::{Counts, Plan};
 use model::TenantId;
 use query::counting::CountsPlan;
 use search::context::QueryContext;
-use search::remote_plan::RemotePlan;
-use search::request_counts;
+use search::distributed::remote_plan::RemotePlan;
+use search::queries::request_counts;
 
 use super::query_snapshot::QuerySnapshot;
 use super::reader::Reader;

@@ -1,4 +1,4 @@
-//! Runs an export ([`search::export`]) on this node alone, over one snapshot.
+//! Runs an export ([`search::queries::export`]) on this node alone, over one snapshot.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ impl Reader {
         if !snapshot.missing.is_empty() {
             return Err(ApiError::new(Kind::Unavailable, snapshot.missing.join("; ")));
         }
-        let [spans, parts] = search::export::arrivals(&snapshot, since - since % grain, grain, &context).await;
+        let [spans, parts] = search::queries::export::arrivals(&snapshot, since - since % grain, grain, &context).await;
         let arrived = snapshot.blocks().map(|record| record.arrived_unix_nanos());
         let latest = arrived.filter(|arrived| *arrived <= now).max().unwrap_or(0);
         let limits = self.node_context.limits.load().of(query.tenant.as_str());
@@ -63,7 +63,7 @@ impl Reader {
             stalled.store(!is_sent, std::sync::atomic::Ordering::Relaxed);
             is_sent
         };
-        let writing = search::export::write(&snapshot, (query.selector, query.window), &context, send);
+        let writing = search::queries::export::write(&snapshot, (query.selector, query.window), &context, send);
         let mut missing = Reason::texts(&Box::pin(writing).await?.missing);
         missing.extend(
             has_stalled

@@ -7,7 +7,7 @@ use query::metrics::MetricsPlan;
 use query::reason::Reason;
 use query::source::TimeRange;
 use search::context::QueryContext;
-use search::remote_plan::RemotePlan;
+use search::distributed::remote_plan::RemotePlan;
 use std::sync::Arc;
 
 use super::query_snapshot::QuerySnapshot;
@@ -28,7 +28,7 @@ pub(super) async fn follow(
         let scan = |plan: Arc<MetricsPlan>| async {
             let remote_plan = RemotePlan::Metrics(Arc::clone(&plan));
             let snapshot = snapshot.step(tenant, &remote_plan, context).await?;
-            let found = search::metrics_query::measure(&snapshot, &{ plan }, context, None).await?;
+            let found = search::queries::metrics_query::measure(&snapshot, &{ plan }, context, None).await?;
             context.budget.release(found.partial.held_bytes());
             stats.lock().add(found.stats);
             Ok::<_, ApiError>(found.partial)

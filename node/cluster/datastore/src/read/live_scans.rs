@@ -1,4 +1,4 @@
-//! The coordinating side of live scans ([`search::live_scan`]): one request to each leader, for all its generations.
+//! The coordinating side of live scans ([`search::distributed::live_scan`]): one request to each leader, for all its generations.
 //!
 //! Owns [`LiveScans`], the state of one query's requests. A round asks for the generations that have no result yet. A
 //! result stays valid in later rounds while the watermarks of its generations stay the same.
@@ -18,9 +18,9 @@ use futures::future::join_all;
 use lifecycle::Hiding;
 use model::{LogIndex, NodeId, TenantId, TraceId};
 use search::context::QueryContext;
-use search::live_scan::{LiveResult, LiveScanResponse};
-use search::remote_plan::{Hidden, RemotePlan};
-use search::scan_request::{Pin, ScanQuery, ScanRequest, Tails};
+use search::distributed::live_scan::{LiveResult, LiveScanResponse};
+use search::distributed::remote_plan::{Hidden, RemotePlan};
+use search::distributed::scan_request::{Pin, ScanQuery, ScanRequest, Tails};
 use tokio::time::Instant;
 
 use super::live_tails::{LiveGeneration, LogBound};

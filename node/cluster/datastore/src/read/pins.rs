@@ -1,4 +1,4 @@
-//! The snapshots that this node keeps, as a leader, for the later steps of queries ([`search::scan_request::Pin`]).
+//! The snapshots that this node keeps, as a leader, for the later steps of queries ([`search::distributed::scan_request::Pin`]).
 //!
 //! A pin holds live tables in memory beyond their flush. The coordinating node releases it when its query ends; the pin of
 //! a node that has died expires.

@@ -21,9 +21,9 @@ use model::{NodeId, TenantId};
 use parking_lot::Mutex;
 use peer::call::LiveScan;
 use search::context::QueryContext;
-use search::live_scan::ScannedTails;
-use search::remote_plan::RemotePlan;
-use search::scan_request::ScanRequest;
+use search::distributed::live_scan::ScannedTails;
+use search::distributed::remote_plan::RemotePlan;
+use search::distributed::scan_request::ScanRequest;
 use search::snapshot::Snapshot;
 use seeded_bugs::SeededBug;
 

@@ -19,9 +19,9 @@ use parking_lot::Mutex;
 use query::budget::{Budget, Limits, SharedMemory};
 use search::caches::Caches;
 use search::context::QueryContext;
-use search::fair_scheduler::{Background, FairScheduler};
-use search::remote_plan::RemotePlan;
-use search::search::RankedPage;
+use search::distributed::remote_plan::RemotePlan;
+use search::execute::fair_scheduler::{Background, FairScheduler};
+use search::queries::search::RankedPage;
 use search::snapshot::Snapshot;
 use settings::retention_rules::RetentionRules;
 use shard::blocks::Blocks;
@@ -228,7 +228,7 @@ impl Reader {
                 let snapshot = snapshot
                     .step(tenant, &RemotePlan::Search(Arc::clone(&earlier)), &context)
                     .await?;
-                let found = Box::pin(search::search::search(&snapshot, &earlier, &context, None)).await?;
+                let found = Box::pin(search::queries::search::search(&snapshot, &earlier, &context, None)).await?;
                 traces.extend(found.traces.iter().map(|trace| trace.trace_id));
                 stats.add(ScanStats {
                     missing: found.stats.missing,
@@ -242,7 +242,7 @@ impl Reader {
                 let plan = Arc::new(query.plan.without_window(traces.len()));
                 let lookup = RemotePlan::Lookup(Arc::clone(&plan), traces.clone());
                 let snapshot = snapshot.step(tenant, &lookup, &context).await?;
-                let found = Box::pin(search::search::look_up(&snapshot, &plan, &traces, &context)).await?;
+                let found = Box::pin(search::queries::search::look_up(&snapshot, &plan, &traces, &context)).await?;
                 page.add_whole(at, &traces, found);
             }
         }
@@ -252,7 +252,10 @@ impl Reader {
             };
             let lookup = RemotePlan::Lookup(Arc::clone(&plan), traces.clone());
             let snapshot = snapshot.step(tenant, &lookup, &context).await?;
-            page.add(at, search::search::look_up(&snapshot, &plan, &traces, &context).await?);
+            page.add(
+                at,
+                search::queries::search::look_up(&snapshot, &plan, &traces, &context).await?,
+            );
         }
         let page = page.finish();
         stats.add(page.stats);
@@ -311,7 +314,7 @@ impl Reader {
         let requested = query.plan.intervals();
         let stored = self.stored_blocks(&query.tenants);
         let snapshots = |plan| snapshot.steps(&query.tenants, plan, &context);
-        let answering = search::metrics_source::answer(query.plan, &stored, snapshots, &context, observer);
+        let answering = search::queries::metrics_source::answer(query.plan, &stored, snapshots, &context, observer);
         let (plan, found) = Box::pin(answering).await?;
         stats.add(found.stats);
         let covered = plan.intervals().window();

@@ -4,7 +4,7 @@
 //! one node only. When a node joins or leaves, only its share moves.
 //!
 //! Invariants: a node that has just failed or was too slow gets no remote scans
-//! for a while; its blocks are scanned locally. Out of scope: the scan itself ([`search::remote_scan`]).
+//! for a while; its blocks are scanned locally. Out of scope: the scan itself ([`search::distributed::remote_scan`]).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use futures::future::BoxFuture;
 use model::{BlockId, Clock, NodeId};
 use parking_lot::Mutex;
 use query::budget::Limits;
-use search::remote_scan::RemoteScanners;
+use search::distributed::remote_scan::RemoteScanners;
 
 use crate::membership::members::restarting_nodes;
 use peer::PeerTransport;

@@ -15,8 +15,8 @@ use consensus::ring::RingView;
 use lifecycle::Hiding;
 use model::TenantId;
 use search::context::QueryContext;
-use search::live_scan::ScannedTails;
-use search::remote_plan::RemotePlan;
+use search::distributed::live_scan::ScannedTails;
+use search::distributed::remote_plan::RemotePlan;
 use search::snapshot::Snapshot;
 use seeded_bugs::SeededBug;
 

@@ -6,7 +6,7 @@ use backend::api_error::ApiError;
 use backend::querier::{ScanStats, SurveyAnswer, SurveyQuery};
 use comparison::scan::Stride;
 use comparison::survey::{SPANS_PER_SCAN, Surveyor};
-use search::remote_plan::RemotePlan;
+use search::distributed::remote_plan::RemotePlan;
 
 use super::query_snapshot::QuerySnapshot;
 use super::reader::Reader;
@@ -26,7 +26,7 @@ impl Reader {
             query.limits,
         );
         let mut survey = query.survey.clone();
-        survey.stride = Stride::every(search::compare::step(
+        survey.stride = Stride::every(search::queries::compare::step(
             &self.stored_blocks(&query.tenants),
             survey.window,
             SPANS_PER_SCAN,
@@ -39,7 +39,7 @@ impl Reader {
                 .steps(&query.tenants, RemotePlan::Survey(survey.clone()), &context)
                 .await?
             {
-                stats.add(search::survey::scan(&spans, &surveyor, &context).await?);
+                stats.add(search::queries::survey::scan(&spans, &surveyor, &context).await?);
             }
             scans += 1;
             if surveyor.has_enough() || scans == SCANS_MAX || !survey.stride.widen([true; 2]) {

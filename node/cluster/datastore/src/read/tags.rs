@@ -15,9 +15,9 @@ use query::reason::Reason;
 use query::source::TimeRange;
 use query::tags::{TagFilter, TagNames, TagValues};
 use search::context::QueryContext;
-use search::executor::ProgressObserver;
-use search::remote_plan::{RemotePlan, TagLookup};
-use search::scan::Scanned;
+use search::distributed::remote_plan::{RemotePlan, TagLookup};
+use search::execute::executor::ProgressObserver;
+use search::execute::scan::Scanned;
 
 use super::reader::Reader;
 use backend::api_error::ApiError;
@@ -46,7 +46,7 @@ impl Reader {
         let mut stats = ScanStats::default();
         for tenant in query.tenants.iter() {
             let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &context).await?;
-            let scan = search::tags::names(&snapshot, window, &wanted, &scopes, &context, Some(tags.clone()));
+            let scan = search::queries::tags::names(&snapshot, window, &wanted, &scopes, &context, Some(tags.clone()));
             if !tags.add(scan, query.time_max, tenant, &context, &mut stats).await? {
                 break;
             }
@@ -77,7 +77,8 @@ impl Reader {
         let mut stats = ScanStats::default();
         for tenant in query.tenants.iter() {
             let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &context).await?;
-            let scan = search::tags::values(&snapshot, window, &wanted, &query.field, &context, Some(tags.clone()));
+            let scan =
+                search::queries::tags::values(&snapshot, window, &wanted, &query.field, &context, Some(tags.clone()));
             if !tags.add(scan, query.time_max, tenant, &context, &mut stats).await? {
                 break;
             }

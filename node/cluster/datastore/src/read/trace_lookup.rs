@@ -11,7 +11,7 @@ use model::TenantId;
 use query::budget::{Limits, Reservation};
 use query::source::TimeRange;
 use search::context::QueryContext;
-use search::remote_plan::RemotePlan;
+use search::distributed::remote_plan::RemotePlan;
 use search::trace::whole_trace;
 
 use wire::tempopb::table::TRACE_V1;
@@ -152,7 +152,7 @@ impl Reader {
             held.grow(whole.spans.heap_bytes())?;
             let spans = match query.view.clone() {
                 Some(view) => {
-                    self.assemble(move || Ok(search::viewed_trace::apply(&view, &whole.spans)?))
+                    self.assemble(move || Ok(search::trace::viewed_trace::apply(&view, &whole.spans)?))
                         .await?
                 }
                 None => whole.spans,

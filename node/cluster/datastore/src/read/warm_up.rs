@@ -71,9 +71,9 @@ impl Reader {
             let tenants = [tenant];
             // Hitting a limit is fine; the next query reads other columns or another tenant.
             let (context, _cancel) = self.context(&tenants, None, limits);
-            let measured = search::metrics_query::measure(&blocks, &latencies, &context, None).await;
+            let measured = search::queries::metrics_query::measure(&blocks, &latencies, &context, None).await;
             let (context, _cancel) = self.context(&tenants, None, limits);
-            let found = search::search::search(&blocks, &calls, &context, None).await;
+            let found = search::queries::search::search(&blocks, &calls, &context, None).await;
             for error in [measured.err(), found.err()].into_iter().flatten() {
                 tracing::debug!(%error, tenant = %tenants[0], "warmed up in part");
             }

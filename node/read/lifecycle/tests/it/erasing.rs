@@ -100,7 +100,7 @@ async fn query_results(fixture: &Fixture) -> Vec<String> {
     };
     let (snapshot, context) = (fixture.snapshot().await, fixture.context(Budget::default()));
     let mut words = std::collections::BTreeSet::new();
-    for (names, mut values) in search::scan::scan(&snapshot, TimeRange::ALWAYS, &context, None, tags)
+    for (names, mut values) in search::execute::scan::scan(&snapshot, TimeRange::ALWAYS, &context, None, tags)
         .await
         .unwrap()
         .parts

@@ -10,7 +10,7 @@ use model::ManualClock;
 use object_store::ObjectStoreExt as _;
 use opentelemetry_proto::tonic::trace::v1::span::Link;
 use query::source::TimeRange;
-use search::select::is_sampled;
+use search::queries::select::is_sampled;
 use settings::retention_rules::RetentionRules;
 use shard::jobs::{JobOutput, JobRunner, JobSpec};
 
@@ -81,7 +81,7 @@ async fn rules_keep_complete_traces_and_metrics_are_unchanged_until_retention_en
             ["before 2023-11-14T23:11:40Z only kept traces are counted"]
         );
         let (snapshot, context) = (fixture.snapshot().await, node.host.background_context());
-        let compared = search::whole_traces::scan(
+        let compared = search::execute::whole_traces::scan(
             &snapshot,
             TimeRange::ALWAYS,
             &context,

@@ -5,7 +5,7 @@ use std::collections::btree_map::Entry;
 
 use opentelemetry_proto::tonic::trace::v1::Span;
 use proptest::prelude::*;
-use search::select::is_sampled;
+use search::queries::select::is_sampled;
 
 use crate::fixture::SECOND;
 use crate::node::{DAY, MINUTE, Node, id, span_of};

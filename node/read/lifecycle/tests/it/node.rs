@@ -14,7 +14,7 @@ use query::budget::Budget;
 use query::metrics::{Intervals, SeriesSet};
 use query::source::{Chunk, TimeRange};
 use search::context::QueryContext;
-use search::select::{Rules, Target};
+use search::queries::select::{Rules, Target};
 use search::snapshot::Snapshot;
 use settings::{LimitSettings, NodeSettings, RetentionSettings};
 use shard::catalog_client::CatalogClient;
@@ -302,7 +302,7 @@ impl Node {
             all.extend(traces.ordinals.iter().map(|ordinal| traces.ids[*ordinal as usize]));
             Ok(())
         };
-        let scanned = search::scan::scan(
+        let scanned = search::execute::scan::scan(
             &snapshot,
             TimeRange::ALWAYS,
             &self.host.background_context(),

@@ -101,7 +101,7 @@ async fn the_name_of_an_erased_service_leaves_summaries() {
     node.erasures.hide(&mut snapshot, &node.host.limits());
     let plan = metrics_plan("{ } | rate() by (resource.service.name)", first_hours(HOUR)).into_long_range();
     let snapshots = [snapshot.into()];
-    let answer = search::summary::answer(&snapshots, &plan, &node.host.background_context()).await;
+    let answer = search::queries::summary::answer(&snapshots, &plan, &node.host.background_context()).await;
     let groups = format!("{:?}", answer.unwrap().unwrap().1.partial.legs[0].groups);
     assert!(
         groups.contains("service-1") && !groups.contains("service-0"),

@@ -3,7 +3,7 @@
 //! A summary counts spans by service, deployment, kind, status, name and whether they are roots. Its groups are passed to the engine as a chunk with one span
 //! each, so filters and `by` mean exactly what they mean in a scan.
 //!
-//! Out of scope: reading summaries (`search::summary`) and adding them up (`summaries`).
+//! Out of scope: reading summaries (`search::queries::summary`) and adding them up (`summaries`).
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

@@ -8,7 +8,7 @@
 //! Columns are read lazily, from all sources at once. Invariants: rows are ordered by source and keep their order within it, so the rows of every
 //! gathered column ascend. A span that two sources hold appears twice, until [`super::folded`] has folded its copies.
 //!
-//! Out of scope: choosing the traces and locating their rows ([`crate::split_traces`]).
+//! Out of scope: choosing the traces and locating their rows ([`crate::execute::split_traces`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

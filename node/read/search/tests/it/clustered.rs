@@ -19,7 +19,7 @@ use query::metrics::{Intervals, SeriesSet};
 use query::source::TimeRange;
 use query::view::View;
 use query::{SearchPlan, SearchRequest};
-use search::remote_scan::RemoteScanners;
+use search::distributed::remote_scan::RemoteScanners;
 use shard::catalog_client::CatalogClient as _;
 
 use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, span, text, trace_id};
@@ -123,7 +123,7 @@ async fn sampled(fixture: &Fixture, step: usize, filter: Option<&str>) -> Vec<u1
     let mut scan = question.scans().remove(0);
     scan.stride = Stride::every(step);
     let collector = Arc::new(Collector::new(usize::MAX));
-    search::compare::requests(
+    search::queries::compare::requests(
         &fixture.snapshot().await,
         &scan,
         &collector,
@@ -159,7 +159,7 @@ async fn estimate(fixture: &Fixture, filter: &str, intervals: Intervals) -> (Vec
     let plan =
         Arc::new(metrics_plan(&format!("{filter} | count_over_time() with(sample=true)"), intervals).into_long_range());
     let context = fixture.context(Budget::default());
-    let answer = search::estimate::answer(&fixture.snapshot().await, &plan, 0.05, &context)
+    let answer = search::queries::estimate::answer(&fixture.snapshot().await, &plan, 0.05, &context)
         .await
         .unwrap();
     (
@@ -350,7 +350,7 @@ async fn a_search_that_ends_inside_a_block_inspects_only_the_row_groups_of_its_n
     let plan = Arc::new(SearchPlan::new(&query::parse("{ }").unwrap(), request).unwrap());
     let mut context = fixture.context(Budget::default());
     context.threads = 1;
-    let found = search::search::search(&fixture.snapshot().await, &plan, &context, None)
+    let found = search::queries::search::search(&fixture.snapshot().await, &plan, &context, None)
         .await
         .unwrap();
     assert_eq!(found.traces[0].trace_id.to_u128(), u128::from((1 << 40) + middle));

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use catalog::{Command, DeleteReason};
 use model::{LogIndex, TenantId};
 use query::budget::Budget;
+use search::distributed::scan_request::ScanRequest;
 use search::fuzzing;
-use search::scan_request::ScanRequest;
 use shard::catalog_checkpoint::build_checkpoint;
 use shard::catalog_client::CatalogClient;
 use shard::command::ShardCommand;
@@ -178,7 +178,7 @@ fn remote_scan() {
             let (query, source) = remote_scan.clone();
             seeds.push(ScanRequest::RowGroups(query, source).encode().to_vec());
             let context = fixture.context(Budget::default());
-            let response = runtime.block_on(search::remote_worker::run(
+            let response = runtime.block_on(search::distributed::remote_worker::run(
                 remote_scan,
                 Arc::clone(&view),
                 Arc::default(),

@@ -329,7 +329,7 @@ async fn small_row_groups_stay_open_in_little_memory() {
     };
     let plan = SearchPlan::new(&query::parse("{} | max(duration) > 1h").unwrap(), request).unwrap();
     let (snapshot, context) = (fixture.snapshot().await, fixture.context(Budget::new(limits)));
-    let answer = search::search::search(&snapshot, &Arc::new(plan), &context, None)
+    let answer = search::queries::search::search(&snapshot, &Arc::new(plan), &context, None)
         .await
         .unwrap();
     assert_eq!(answer.stats.joined, 250);
@@ -377,7 +377,7 @@ async fn messages_of_a_block_are_charged_once_and_only_where_they_are_read() {
             memory_max,
             ..Limits::default()
         }));
-        match search::search::search(&fixture.snapshot().await, &plan, &context, None).await {
+        match search::queries::search::search(&fixture.snapshot().await, &plan, &context, None).await {
             Ok(answer) => assert_eq!(Some(answer.traces.len()), expected, "{query}"),
             Err(error) => assert!(
                 expected.is_none() && error.to_string().contains("query_memory_max"),

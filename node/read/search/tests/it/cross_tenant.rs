@@ -5,7 +5,7 @@ use std::sync::Arc;
 use query::budget::Budget;
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
-use search::search::{RankedPage, look_up};
+use search::queries::search::{RankedPage, look_up};
 
 use crate::fixture::{Fixture, span};
 

@@ -7,7 +7,7 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use query::budget::{Budget, Limits};
 use query::metrics::Intervals;
 use query::metrics::attributes::Side;
-use search::estimate;
+use search::queries::estimate;
 
 use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, span};
 use crate::stand_ins::DAY;
@@ -128,7 +128,7 @@ async fn the_cost_of_a_scan_is_known_before_it_begins() {
     let intervals = Intervals::range(NOW, NOW + 60 * SECOND, SECOND).unwrap();
     let plan = Arc::new(metrics_plan("{ } | rate() by (span.flavour)", intervals));
     let (stored, scanning) = ([fixture.snapshot().await], fixture.context(Budget::default()));
-    search::metrics_query::measure(&stored[0], &plan, &scanning, None)
+    search::queries::metrics_query::measure(&stored[0], &plan, &scanning, None)
         .await
         .unwrap();
     let needed = scanning.budget.bytes_spent();
@@ -137,7 +137,7 @@ async fn the_cost_of_a_scan_is_known_before_it_begins() {
             bytes_max,
             ..Limits::default()
         }));
-        let verdict = search::cost::check(&stored, &plan, 0, &context).await;
+        let verdict = search::queries::cost::check(&stored, &plan, 0, &context).await;
         assert_eq!(matches!(verdict, Err(query::Error::Foreseen { .. })), is_refused);
         assert_eq!(context.budget.bytes_spent(), 0, "the pilot is not charged");
     }

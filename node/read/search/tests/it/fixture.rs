@@ -23,10 +23,10 @@ use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
 use search::caches::Caches;
 use search::context::QueryContext;
-use search::fair_scheduler::FairScheduler;
-use search::metrics_query::{MetricsAnswer, measure};
-use search::remote_scan::RemoteScanners;
-use search::search::{SearchAnswer, SearchObserver, search};
+use search::distributed::remote_scan::RemoteScanners;
+use search::execute::fair_scheduler::FairScheduler;
+use search::queries::metrics_query::{MetricsAnswer, measure};
+use search::queries::search::{SearchAnswer, SearchObserver, search};
 use search::snapshot::Snapshot;
 use search::stats::ScanStats;
 use search::trace::{TraceSources, whole_trace};
@@ -280,7 +280,9 @@ impl Fixture {
     /// The result from summaries; `None` if the plan needs a scan.
     pub(crate) async fn summarised(&self, plan: &MetricsPlan) -> Option<(SeriesSet, ScanStats)> {
         let (snapshots, context) = ([self.snapshot().await], self.context(Budget::default()));
-        let (plan, answer) = search::summary::answer(&snapshots, plan, &context).await.unwrap()?;
+        let (plan, answer) = search::queries::summary::answer(&snapshots, plan, &context)
+            .await
+            .unwrap()?;
         Some((answer.partial.finish(&plan, &context.budget).unwrap(), answer.stats))
     }
 

@@ -7,7 +7,7 @@ use catalog::SplitTraces;
 use query::budget::{Budget, Limits};
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
-use search::search::{SearchAnswer, search};
+use search::queries::search::{SearchAnswer, search};
 use shard::catalog_client::CatalogClient as _;
 
 use crate::fixture::{Fixture, NOW, SECOND, span, trace_id};

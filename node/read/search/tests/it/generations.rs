@@ -60,7 +60,7 @@ async fn a_trace_that_is_live_in_two_generations_is_joined() {
             after: None,
         };
         let plan = SearchPlan::new(&query::parse("{} | count() = 3").unwrap(), search).unwrap();
-        let found = search::search::search(&snapshot, &Arc::new(plan), &context, None)
+        let found = search::queries::search::search(&snapshot, &Arc::new(plan), &context, None)
             .await
             .unwrap();
         assert_eq!(found.traces.len(), 1, "spooled: {is_spooled}");
@@ -71,7 +71,7 @@ async fn a_trace_that_is_live_in_two_generations_is_joined() {
         };
         let plan = MetricsPlan::new(&query::parse("{} | count_over_time()").unwrap(), measure).unwrap();
         let plan = Arc::new(plan);
-        let sums = search::metrics_query::measure(&snapshot, &plan, &context, None)
+        let sums = search::queries::metrics_query::measure(&snapshot, &plan, &context, None)
             .await
             .unwrap();
         let series = sums.partial.finish(&plan, &Budget::default()).unwrap().series;

@@ -8,8 +8,8 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use query::budget::{Budget, Limits};
 use query::metrics::Intervals;
 use query::source::{ColumnRead, ColumnRef, TimeRange};
-use search::search::SearchAnswer;
-use search::whole_traces::{self, Visitor};
+use search::execute::whole_traces::{self, Visitor};
+use search::queries::search::SearchAnswer;
 
 use crate::fixture::{Fixture, NOW, SECOND, span, text, trace_id};
 

@@ -11,8 +11,8 @@ use query::metrics::Intervals;
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
 use search::context::QueryContext;
-use search::live_scan::ScannedTails;
-use search::remote_plan::RemotePlan;
+use search::distributed::live_scan::ScannedTails;
+use search::distributed::remote_plan::RemotePlan;
 use search::snapshot::Snapshot;
 
 use crate::fixture::{Fixture, NOW, SECOND, append_command, metrics_plan, span, trace_id};
@@ -34,7 +34,7 @@ async fn racing(stored: &[Span], late: Span, plan: Option<RemotePlan>) -> (Arc<S
         Duration::ZERO
     }));
     if let Some(plan) = plan {
-        let result = search::live_worker::run(Snapshot::clone(&snapshot), &plan, &context).await;
+        let result = search::distributed::live_worker::run(Snapshot::clone(&snapshot), &plan, &context).await;
         snapshot = Arc::new(Snapshot {
             scanned: Arc::new(ScannedTails::new(vec![result.unwrap()], &Budget::default()).unwrap()),
             ..Snapshot::of_blocks(Arc::clone(&snapshot.view), &fixture.tenant)
@@ -58,7 +58,7 @@ async fn found(text: &str, stored: &[Span], late: &Span) -> [Vec<u8>; 2] {
         .zip([None, Some(RemotePlan::Search(Arc::clone(&plan)))])
     {
         let (snapshot, context, _fixture) = racing(stored, late.clone(), of_leader).await;
-        let traces = search::search::search(&snapshot, &plan, &context, None)
+        let traces = search::queries::search::search(&snapshot, &plan, &context, None)
             .await
             .unwrap()
             .traces;
@@ -99,7 +99,7 @@ async fn a_late_span_does_not_make_its_trace_count_twice() {
         RemotePlan::Metrics(Arc::clone(&plan)),
     );
     let (snapshot, context, _fixture) = racing(&stored, span(0, 2, 0, 0, 1), Some(of_leader)).await;
-    let answer = search::metrics_query::measure(&snapshot, &plan, &context, None).await;
+    let answer = search::queries::metrics_query::measure(&snapshot, &plan, &context, None).await;
     let series = answer.unwrap().partial.finish(&plan, &context.budget).unwrap().series;
     assert_eq!(series[0].samples[0].1, 1.0);
 }

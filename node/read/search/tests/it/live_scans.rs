@@ -16,10 +16,10 @@ use query::source::TimeRange;
 use query::tags::{TagFilter, TagNames, TagValues};
 use query::{SearchPlan, SearchRequest, TraceSelector};
 use search::context::QueryContext;
-use search::live_scan::{LiveScanResponse, ScannedTails};
-use search::remote_plan::{Hidden, RemotePlan, TagLookup};
-use search::scan_request::{ScanQuery, ScanRequest, Tails};
-use search::select::{Rules, Target};
+use search::distributed::live_scan::{LiveScanResponse, ScannedTails};
+use search::distributed::remote_plan::{Hidden, RemotePlan, TagLookup};
+use search::distributed::scan_request::{ScanQuery, ScanRequest, Tails};
+use search::queries::select::{Rules, Target};
 use search::snapshot::Snapshot;
 use search::trace::{TraceSources, whole_trace};
 use shard::catalog_client::CatalogClient as _;
@@ -159,7 +159,7 @@ impl Cluster {
                 ScanRequest::Tails(query, tails).encode(),
                 self.snapshot_of([leader].into_iter()),
             );
-            let result = search::live_worker::run(snapshot, &plan_of(&request), &self.context()).await;
+            let result = search::distributed::live_worker::run(snapshot, &plan_of(&request), &self.context()).await;
             let response = query::codec::encode(&LiveScanResponse::Scanned(result.unwrap()));
             let Ok(LiveScanResponse::Scanned(result)) = query::codec::decode(&response) else {
                 panic!("the response cannot be read");
@@ -199,7 +199,9 @@ impl Cluster {
                 Some(RemotePlan::Search(Arc::clone(&plan))),
                 text,
                 async |snapshot, context| {
-                    let answer = search::search::search(snapshot, &plan, context, None).await.unwrap();
+                    let answer = search::queries::search::search(snapshot, &plan, context, None)
+                        .await
+                        .unwrap();
                     (answer.traces, answer.stats.missing)
                 },
             )
@@ -208,7 +210,7 @@ impl Cluster {
         let (plan, traces) = (search_plan("{} | count() > 1", window, 9), [0, 2, 3].map(trace_id));
         let lookup = RemotePlan::Lookup(Arc::clone(&plan), traces.into());
         self.check(Some(lookup), "lookup", async |snapshot, context| {
-            let answer = search::search::look_up(snapshot, &plan, &traces, context).await;
+            let answer = search::queries::search::look_up(snapshot, &plan, &traces, context).await;
             answer.unwrap().traces
         })
         .await;
@@ -224,7 +226,7 @@ impl Cluster {
                 Some(RemotePlan::Metrics(Arc::clone(&plan))),
                 text,
                 async |snapshot, context| {
-                    let answer = search::metrics_query::measure(snapshot, &plan, context, None)
+                    let answer = search::queries::metrics_query::measure(snapshot, &plan, context, None)
                         .await
                         .unwrap();
                     (
@@ -237,13 +239,13 @@ impl Cluster {
         }
         let days = Intervals::range(NOW - 24 * HOUR, NOW + 24 * HOUR, HOUR).unwrap();
         let plan = metrics_plan("{} | count_over_time() by (status)", days).into_long_range();
-        let widened = search::summary::widened(&[], &plan).unwrap().unwrap();
+        let widened = search::queries::summary::widened(&[], &plan).unwrap().unwrap();
         self.check(
             Some(RemotePlan::LiveMetrics(widened)),
             "summaries",
             async |snapshot, context| {
                 let snapshots = [Arc::clone(snapshot)];
-                let answer = search::summary::answer(&snapshots, &plan, context).await;
+                let answer = search::queries::summary::answer(&snapshots, &plan, context).await;
                 let (plan, answer) = answer.unwrap().unwrap();
                 answer.partial.finish(&plan, &context.budget).unwrap()
             },
@@ -260,7 +262,7 @@ impl Cluster {
         );
         let plan = RemotePlan::TagNames(lookup.clone(), scopes.into());
         self.check(Some(plan), "names", async |snapshot, context| {
-            let scanned = search::tags::names(snapshot, window, &wanted, &scopes, context, None).await;
+            let scanned = search::queries::tags::names(snapshot, window, &wanted, &scopes, context, None).await;
             let mut names = TagNames::new(3);
             scanned.unwrap().parts.into_iter().for_each(|part| names.merge(part));
             names
@@ -271,7 +273,7 @@ impl Cluster {
             Some(RemotePlan::TagValues(lookup, field.clone())),
             "values",
             async |snapshot, context| {
-                let scanned = search::tags::values(snapshot, window, &wanted, &field, context, None).await;
+                let scanned = search::queries::tags::values(snapshot, window, &wanted, &field, context, None).await;
                 let mut values = TagValues::new(3);
                 scanned.unwrap().parts.into_iter().for_each(|part| values.merge(part));
                 (values.is_cut(), values.into_list())
@@ -290,7 +292,9 @@ impl Cluster {
             for target in [Target::Live, Target::Blocks(oldest), Target::Blocks(others)] {
                 let name = format!("{text} in {target:?}");
                 self.check(rules.remote_plan(target, &view), &name, async |snapshot, context| {
-                    let selected = search::select::select(snapshot, target, &rules, context).await.unwrap();
+                    let selected = search::queries::select::select(snapshot, target, &rules, context)
+                        .await
+                        .unwrap();
                     (sample.map(|_| selected.traces), selected.found, selected.missing)
                 })
                 .await;
@@ -303,7 +307,7 @@ impl Cluster {
             Some(RemotePlan::Pods(window, None)),
             "pods",
             async |snapshot, context| {
-                search::compare::pods(snapshot, window, None, context)
+                search::queries::compare::pods(snapshot, window, None, context)
                     .await
                     .unwrap()
                     .0
@@ -336,7 +340,7 @@ impl Cluster {
             let plan = RemotePlan::Requests(scan.clone(), Collector::new(requests_max).sampling());
             self.check(Some(plan), "requests", async |snapshot, context| {
                 let collector = Arc::new(Collector::new(requests_max));
-                search::compare::requests(snapshot, &scan, &collector, context)
+                search::queries::compare::requests(snapshot, &scan, &collector, context)
                     .await
                     .unwrap();
                 let sample = collector.finish();
@@ -510,7 +514,7 @@ async fn a_search_with_enough_live_matches_opens_no_block() {
     for (limit, is_any_open) in [(5, false), (61, true)] {
         let plan = search_plan("{ status = error }", TimeRange::ALWAYS, limit);
         let [_, snapshot] = cluster.snapshots(Some(RemotePlan::Search(Arc::clone(&plan)))).await;
-        let answer = search::search::search(&snapshot, &plan, &cluster.context(), None).await;
+        let answer = search::queries::search::search(&snapshot, &plan, &cluster.context(), None).await;
         let is_open = |record: &Arc<catalog::BlockRecord>| cluster.fixture.blocks.cached(record.id).is_some();
         let found = (answer.unwrap().traces.len(), snapshot.blocks().any(is_open));
         assert_eq!(found, (limit, is_any_open));
@@ -580,7 +584,7 @@ async fn leaders_fold_parts_and_follow_links_as_one_node_does() {
         let scan = async |plan: Arc<query::metrics::MetricsPlan>| {
             let mut cluster = cluster.lock().await;
             let [_, coordinator] = cluster.snapshots(Some(RemotePlan::Metrics(Arc::clone(&plan)))).await;
-            let answer = search::metrics_query::measure(&coordinator, &plan, &cluster.context(), None).await;
+            let answer = search::queries::metrics_query::measure(&coordinator, &plan, &cluster.context(), None).await;
             answer.map(|answer| answer.partial)
         };
         let resolved = query::links::resolve(&query, intervals.window(), Default::default(), &scan).await;

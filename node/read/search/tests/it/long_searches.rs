@@ -31,7 +31,7 @@ async fn a_long_search_returns_the_newest_matches_that_its_budget_allows() {
             ..Limits::default()
         }));
         context.threads = 1;
-        search::search::search(&snapshot, &Arc::new(plan.clone()), &context, None).await
+        search::queries::search::search(&snapshot, &Arc::new(plan.clone()), &context, None).await
     };
     assert!(run(&plan, 20).await.is_err());
     let whole = run(&stopping, 1_000).await.unwrap();

@@ -1,7 +1,9 @@
-//! Checks that the imports between this crate's top-level modules have no cycles.
+//! Checks that the imports between this crate's modules have no cycles. A folder that only groups modules is no module here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+
+const FOLDERS: [&str; 4] = ["distributed", "execute", "plan", "queries"];
 
 /// For each module, the modules that it imports.
 type Imports = BTreeMap<String, BTreeSet<String>>;
@@ -9,7 +11,8 @@ type Imports = BTreeMap<String, BTreeSet<String>>;
 /// The first segments of the `crate::` paths in `source`, outside comments.
 fn imported_modules(source: &str) -> BTreeSet<String> {
     let code: Vec<&str> = source.lines().filter_map(|line| line.split("//").next()).collect();
-    let code = code.join("\n");
+    let without_folder = |code: String, folder: &&str| code.replace(&format!("crate::{folder}::"), "crate::");
+    let code = FOLDERS.iter().fold(code.join("\n"), without_folder);
     let paths = code
         .split("crate::")
         .skip(1)
@@ -51,8 +54,17 @@ fn cyclic(mut imports: Imports) -> Vec<String> {
 #[test]
 fn modules_import_each_other_without_cycles() {
     let mut imports = Imports::new();
-    for entry in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src")).unwrap() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let folders = FOLDERS.map(|folder| root.join(folder));
+    for entry in folders
+        .iter()
+        .chain([&root])
+        .flat_map(|folder| std::fs::read_dir(folder).unwrap())
+    {
         let path = entry.unwrap().path();
+        if folders.contains(&path) {
+            continue;
+        }
         let module = path.file_stem().unwrap().to_str().unwrap().to_owned();
         imports
             .entry(module)

@@ -160,7 +160,7 @@ async fn follow(fixture: &Fixture, text: &str, window: TimeRange, bounds: Bounds
         let (snapshot, context) = (&snapshot, &context);
         async move {
             Ok::<_, search::Error>(
-                search::metrics_query::measure(snapshot, &plan, context, None)
+                search::queries::metrics_query::measure(snapshot, &plan, context, None)
                     .await?
                     .partial,
             )
@@ -184,8 +184,11 @@ async fn found(
         .with_links(links);
     let plan = query::codec::decode(&query::codec::encode(&plan)).unwrap();
     let (snapshot, mut context) = (fixture.snapshot().await, fixture.context(Budget::default()));
-    context.scheduler = search::fair_scheduler::FairScheduler::new(2, Arc::new(model::ManualClock::at(SEARCHED_AT)));
-    let answer = search::search::search(&snapshot, &plan, &context, None).await.unwrap();
+    context.scheduler =
+        search::execute::fair_scheduler::FairScheduler::new(2, Arc::new(model::ManualClock::at(SEARCHED_AT)));
+    let answer = search::queries::search::search(&snapshot, &plan, &context, None)
+        .await
+        .unwrap();
     assert_eq!(answer.stats.missing, [""; 0]);
     (answer.traces, notes)
 }
@@ -224,7 +227,7 @@ async fn check(fixture: &Fixture, case: &Case, whole: &[Span]) -> Result<(), Tes
         let links = follow(fixture, text, intervals.window(), Bounds::default()).await.links;
         let plan = Arc::new(metrics_plan(text, intervals).with_links(links));
         let (snapshot, context) = (fixture.snapshot().await, fixture.context(Budget::default()));
-        let answer = search::metrics_query::measure(&snapshot, &plan, &context, None)
+        let answer = search::queries::metrics_query::measure(&snapshot, &plan, &context, None)
             .await
             .unwrap();
         let found = answer.partial.finish(&plan, &context.budget).unwrap().series;
@@ -354,7 +357,7 @@ async fn grouping_by_a_wait_follows_the_links_of_each_query() {
         let links = follow(fixture, text, intervals.window(), Bounds::default()).await.links;
         let plan = Arc::new(metrics_plan(text, intervals).with_links(links));
         let (snapshot, context) = (fixture.snapshot().await, fixture.context(Budget::default()));
-        let answer = search::metrics_query::measure(&snapshot, &plan, &context, None).await;
+        let answer = search::queries::metrics_query::measure(&snapshot, &plan, &context, None).await;
         let series = answer.unwrap().partial.finish(&plan, &context.budget).unwrap().series;
         matches!(series[0].labels[0].1, Static::Duration(_))
     };

@@ -12,9 +12,9 @@ use query::budget::{Budget, Limits};
 use query::metrics::{Intervals, MetricsPlan, MetricsRequest};
 use query::source::{Chunk, TimeRange};
 use query::tags::{TagFilter, TagNames, collect_tag_names};
-use search::executor::ProgressObserver;
-use search::metrics_query::measure;
-use search::search::SearchAnswer;
+use search::execute::executor::ProgressObserver;
+use search::queries::metrics_query::measure;
+use search::queries::search::SearchAnswer;
 
 use crate::fixture::{Fixture, NOW, SECOND, span, text, trace_id};
 
@@ -200,7 +200,7 @@ async fn an_exceeded_limit_fails_the_query_with_its_name() {
         let plan = query::parse(text).unwrap();
         let plan = Arc::new(query::SearchPlan::new(&plan, request(20)).unwrap());
         let context = fixture.context(Budget::new(limits));
-        let error = search::search::search(&snapshot, &plan, &context, None)
+        let error = search::queries::search::search(&snapshot, &plan, &context, None)
             .await
             .unwrap_err();
         assert!(error.to_string().contains(name), "{error}");
@@ -230,7 +230,9 @@ async fn a_too_expensive_trace_is_reported_and_the_others_are_returned() {
         let plan = query::parse("{ } >> { }").unwrap();
         let plan = Arc::new(query::SearchPlan::new(&plan, request(20)).unwrap());
         let (snapshot, context) = (fixture.snapshot().await, fixture.context(Budget::new(limits)));
-        let found = search::search::search(&snapshot, &plan, &context, None).await.unwrap();
+        let found = search::queries::search::search(&snapshot, &plan, &context, None)
+            .await
+            .unwrap();
         assert_eq!(found.stats.missing, missing, "{is_flushed}");
         assert_eq!(ids(&found.traces), (0..12).rev().collect::<Vec<u8>>(), "{is_flushed}");
 
@@ -253,7 +255,7 @@ async fn tag_names(fixture: &Fixture, names_max: usize) -> ((Vec<String>, Vec<St
     };
     let snapshot = fixture.snapshot().await;
     let context = fixture.context(Budget::default());
-    let scanned = search::scan::scan(&snapshot, TimeRange::ALWAYS, &context, None, work)
+    let scanned = search::execute::scan::scan(&snapshot, TimeRange::ALWAYS, &context, None, work)
         .await
         .unwrap();
     assert_eq!(scanned.stats.missing, Vec::<String>::new());

@@ -13,9 +13,9 @@ use query::budget::Budget;
 use query::metrics::Intervals;
 use query::source::TimeRange;
 use search::context::QueryContext;
-use search::remote_plan::{Hidden, RemotePlan};
-use search::remote_scan::RemoteScanners;
-use search::scan_request::{RowGroups, ScanQuery, ScanRequest};
+use search::distributed::remote_plan::{Hidden, RemotePlan};
+use search::distributed::remote_scan::RemoteScanners;
+use search::distributed::scan_request::{RowGroups, ScanQuery, ScanRequest};
 use shard::catalog_client::{CatalogClient as _, LocalCatalog};
 
 use crate::fixture::{Fixture, NOW, SECOND, span, trace_id};
@@ -59,7 +59,8 @@ impl RemoteScanners for FakePeers {
             let Hidden::Listed(hidden) = query.hidden.clone() else {
                 return None;
             };
-            let response = search::remote_worker::run((query, source), view, hidden.into(), &context).await;
+            let response =
+                search::distributed::remote_worker::run((query, source), view, hidden.into(), &context).await;
             Some(query::codec::encode(&response.unwrap()).into())
         }
         .boxed()
@@ -183,10 +184,12 @@ async fn queries_and_comparisons_stay_distributed_while_traces_are_hidden() {
         let mut count_scans = || scans.push(peers.scans.swap(0, Ordering::Relaxed) > 0);
         let found = fixture.find("{ }").await;
         count_scans();
-        let (inventory, _) = search::compare::pods(&snapshot, window, None, &context).await.unwrap();
+        let (inventory, _) = search::queries::compare::pods(&snapshot, window, None, &context)
+            .await
+            .unwrap();
         count_scans();
         let collector = Arc::new(Collector::new(100));
-        search::compare::requests(&snapshot, &scan, &collector, &context)
+        search::queries::compare::requests(&snapshot, &scan, &collector, &context)
             .await
             .unwrap();
         count_scans();
@@ -215,9 +218,9 @@ async fn a_stride_bounds_the_row_groups_that_a_comparison_reads() {
         fixture.flush().await;
         if [4, 16, 48].contains(&trace) {
             let (snapshot, context) = (fixture.snapshot().await, fixture.context(Budget::default()));
-            scan.stride = Stride::every(search::compare::step(&[Arc::clone(&snapshot)], scan.window, 4));
+            scan.stride = Stride::every(search::queries::compare::step(&[Arc::clone(&snapshot)], scan.window, 4));
             let collector = Arc::new(Collector::new(100));
-            let stats = search::compare::requests(&snapshot, &scan, &collector, &context).await;
+            let stats = search::queries::compare::requests(&snapshot, &scan, &collector, &context).await;
             let rows = collector.finish().requests.rows;
             let mut seconds = Vec::from_iter(rows.iter().map(|row| (row.start_unix_nanos - NOW) / SECOND));
             seconds.sort_unstable();
@@ -287,21 +290,23 @@ async fn blocks_unknown_to_another_node_are_returned() {
     let [mut remote_scan, _] = of_each_kind(&fixture);
     remote_scan.1.groups = vec![(known, vec![0]), (BlockId(5), vec![0])];
     let context = fixture.context(Budget::default());
-    let response = search::remote_worker::run(remote_scan.clone(), Arc::clone(&view), Arc::default(), &context)
-        .await
-        .unwrap();
+    let response =
+        search::distributed::remote_worker::run(remote_scan.clone(), Arc::clone(&view), Arc::default(), &context)
+            .await
+            .unwrap();
     assert_eq!(
         (response.unknown_blocks, response.stats.jobs_done),
         (vec![BlockId(5)], 1)
     );
     remote_scan.1.groups = vec![(known, vec![99])];
-    let response = search::remote_worker::run(remote_scan.clone(), Arc::clone(&view), Arc::default(), &context)
-        .await
-        .unwrap();
+    let response =
+        search::distributed::remote_worker::run(remote_scan.clone(), Arc::clone(&view), Arc::default(), &context)
+            .await
+            .unwrap();
     assert_eq!(response.unknown_blocks, [known], "a row group that does not exist");
     remote_scan.1.groups = vec![(known, vec![0])];
     remote_scan.0.tenant = model::TenantId::new("another").unwrap();
-    let response = search::remote_worker::run(remote_scan, view, Arc::default(), &context)
+    let response = search::distributed::remote_worker::run(remote_scan, view, Arc::default(), &context)
         .await
         .unwrap();
     assert_eq!((response.unknown_blocks, response.stats.jobs), (vec![known], 0));

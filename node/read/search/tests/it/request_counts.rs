@@ -327,7 +327,7 @@ fn any_spans() -> impl Strategy<Value = Vec<(Sent, u8)>> {
 
 async fn count(fixture: &Fixture, plan: Plan) -> (Counts, ScanStats) {
     let (query, context) = (CountsPlan { plan, filter: None }, fixture.context(Budget::default()));
-    search::request_counts::answer(&fixture.snapshot().await, &query, &context)
+    search::queries::request_counts::answer(&fixture.snapshot().await, &query, &context)
         .await
         .unwrap()
 }

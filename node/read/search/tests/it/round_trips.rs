@@ -15,8 +15,8 @@ use query::budget::Budget;
 use query::metrics::{Intervals, MetricsPlan, MetricsRequest};
 use query::source::{ColumnRead, ColumnRef, TimeRange};
 use search::context::QueryContext;
-use search::metrics_query::measure;
-use search::whole_traces::{self, Visitor};
+use search::execute::whole_traces::{self, Visitor};
+use search::queries::metrics_query::measure;
 use shard::circuit_breaker::CircuitBreakerReader;
 
 use crate::fixture::{Fixture, NOW, SECOND, span};

@@ -52,7 +52,7 @@ async fn smaller_stages_give_the_same_answers() {
                 Intervals::instant(NOW - SECOND, NOW + 99 * SECOND).unwrap(),
             ));
             let context = fixture.context(budget.afresh());
-            let answer = search::metrics_query::measure(&snapshot, &plan, &context, None)
+            let answer = search::queries::metrics_query::measure(&snapshot, &plan, &context, None)
                 .await
                 .unwrap();
             assert!(answer.stats.missing.is_empty());
@@ -69,7 +69,9 @@ async fn smaller_stages_give_the_same_answers() {
         };
         let plan = Arc::new(SearchPlan::new(&query::parse("{ } | count() = 2").unwrap(), request).unwrap());
         let context = fixture.context(budget);
-        let found = search::search::search(&snapshot, &plan, &context, None).await.unwrap();
+        let found = search::queries::search::search(&snapshot, &plan, &context, None)
+            .await
+            .unwrap();
         assert_eq!(found.traces.len(), usize::from(BLOCKS - 1));
         assert_eq!(pool.held(), context.budget.held(), "the indexes are released");
         answers.push(found.traces);

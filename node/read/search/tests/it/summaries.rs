@@ -396,6 +396,6 @@ async fn a_month_of_blocks_costs_a_read_each_and_then_only_the_new_ones() {
         ..Limits::default()
     }));
     let plan = metrics_plan(COUNT, month(HOUR));
-    let refused = search::summary::answer(&[fixture.snapshot().await], &plan, &context).await;
+    let refused = search::queries::summary::answer(&[fixture.snapshot().await], &plan, &context).await;
     assert!(refused.unwrap_err().to_string().contains("query_memory_max"));
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use query::budget::Budget;
 use query::metrics::Intervals;
-use search::metrics_query::measure;
+use search::queries::metrics_query::measure;
 use shard::cache::{Caches, Pool};
 
 use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, span, text};

@@ -370,7 +370,10 @@ async fn an_id_among_ten_billion_spans_takes_under_200_reads() {
     for (id, is_rare) in [(uuid, true), ("ORD-5f3a9c1b77e2", false)] {
         let month = Intervals::range(NOW - 30 * DAY, NOW + DAY, DAY).unwrap();
         let plan = crate::fixture::metrics_plan(&format!("{{ .* = `{id}` }} | rate()"), month);
-        assert_eq!(search::cost::is_pruned(&stored, &plan, &context).await, is_rare);
+        assert_eq!(
+            search::queries::cost::is_pruned(&stored, &plan, &context).await,
+            is_rare
+        );
     }
     // So many are read at once: directories, pages, the block and its row group are four reads in sequence.
     assert!(indexes.len() <= 64, "{} indexes", indexes.len());
@@ -474,7 +477,7 @@ async fn short_values_and_filters_of_tags_cost_one_row_group() {
         assert_eq!((found.traces.len(), found.stats.row_groups), (1, 1), "{id}");
         let filter = query::tags::TagFilter::new(TimeRange::ALWAYS, query::parse_lenient(&text).as_ref());
         let (filter, scopes) = (Arc::new(filter.unwrap()), [model::Scope::Resource]);
-        let names = search::tags::names(&snapshot, TimeRange::ALWAYS, &filter, &scopes, &context, None).await;
+        let names = search::queries::tags::names(&snapshot, TimeRange::ALWAYS, &filter, &scopes, &context, None).await;
         assert_eq!(names.unwrap().stats.row_groups, 1, "{id}");
     }
 }

@@ -25,7 +25,7 @@ async fn with_429_as_failure(fixture: &Fixture, needs_same_rules: bool) -> Found
         },
         filter: None,
     };
-    let (counts, stats) = search::request_counts::answer(&fixture.snapshot().await, &query, &context)
+    let (counts, stats) = search::queries::request_counts::answer(&fixture.snapshot().await, &query, &context)
         .await
         .unwrap();
     let points = counts[Breakdown::Services].series().flat_map(|series| series.points());

@@ -36,7 +36,7 @@ fn with_other_traces() -> Fixture {
 async fn count(fixture: &Fixture, snapshot: &Arc<Snapshot>, plan: Plan) -> (Counts, u64) {
     let context = fixture.context(Budget::default());
     let query = CountsPlan { plan, filter: None };
-    let (counts, _) = search::request_counts::answer(snapshot, &query, &context)
+    let (counts, _) = search::queries::request_counts::answer(snapshot, &query, &context)
         .await
         .unwrap();
     assert_eq!(context.budget.held(), counts.heap_bytes() as u64);

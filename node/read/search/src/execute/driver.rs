@@ -1,0 +1,191 @@
+//! The scan driver: every kind of query reads a snapshot through it, and differs only in its [`ScanOperator`].
+//!
+//! ```text
+//! leaders' results ─► stage ─► stage … ─► joins of the split traces that the operator has asked for
+//!                       └──────┴─► executor: local threads, other nodes
+//! ```
+//! Invariants: a split trace is joined once, after the last stage, and is charged to the query's memory while it waits. A scan whose
+//! first stages show that it will far exceed its bytes fails at once.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use model::TraceId;
+use query::source::TimeRange;
+use self_tracing::Span;
+
+use crate::context::QueryContext;
+use crate::distributed::live_scan::MALFORMED;
+use crate::error::Result;
+use crate::execute::executor;
+use crate::execute::operator::{JoinOrder, ScanOperator};
+use crate::plan::job::Job;
+use crate::plan::scan_plan::{ScanPlanner, SplitTraceHandling, report};
+use crate::plan::split_set::SplitSet;
+use crate::plan::stage::{Piece, Stage, Stages, Waiting};
+use crate::snapshot::Snapshot;
+use crate::stats::ScanStats;
+
+/// Traces of the first job in [`JoinOrder::Newest`]. Each further job joins three times as many as all earlier jobs together, which
+/// bounds how often a row group is reread.
+const JOINED_FIRST: usize = 16;
+
+/// Row groups that the coordinating node has sent, and the traces in them that it joins itself.
+pub(crate) type Assignment = (Vec<Job>, SplitSet);
+
+/// A result for the coordinating node, the traces that it has to join, and the cost.
+pub(crate) type Served<T> = (T, Vec<(TraceId, Piece)>, ScanStats);
+
+/// One scan. Errors of all methods: budget errors. Unreadable data is reported in the statistics instead.
+pub(crate) struct Driver<'a, W> {
+    snapshot: &'a Arc<Snapshot>,
+    context: &'a QueryContext,
+    /// `None` before [`Driver::plan`] and after the last stage.
+    planner: Option<ScanPlanner<'a>>,
+    has_begun: bool,
+    pub(crate) operator: Arc<W>,
+    pub(crate) stages: Arc<Stages>,
+    pub(crate) stats: ScanStats,
+}
+
+impl<'a, W: ScanOperator> Driver<'a, W> {
+    pub(crate) fn new(snapshot: &'a Arc<Snapshot>, context: &'a QueryContext, operator: W) -> Self {
+        Self {
+            snapshot,
+            context,
+            planner: None,
+            has_begun: false,
+            operator: Arc::new(operator),
+            stages: Arc::default(),
+            stats: ScanStats::default(),
+        }
+    }
+
+    /// Merges the results of the tails that their leaders have scanned, and charges their cost. A result that cannot be decoded
+    /// makes the answer partial.
+    pub(crate) async fn merge_live(&mut self) -> Result<()> {
+        let (operator, scanned) = (Arc::clone(&self.operator), Arc::clone(&self.snapshot.scanned));
+        if scanned.is_empty() {
+            return Ok(());
+        }
+        // The budget that never yields the CPU slot, because merges take locks.
+        let budget = self.context.budget.clone();
+        let merging = self.context.compute(&self.snapshot.tenant, move |_| {
+            let mut cost = ScanStats::default();
+            for result in &scanned.results {
+                result.stats.charge(&budget)?;
+                cost.add(result.stats.clone());
+                if !operator.merge_encoded(&result.found, None, &budget)? {
+                    report(vec![MALFORMED.to_owned()], &mut cost);
+                }
+            }
+            Ok(cost)
+        });
+        self.stats.add(merging.await?);
+        Ok(())
+    }
+
+    /// Selects the chunks that [`Driver::next`] lists.
+    pub(crate) fn plan(&mut self, window: TimeRange, split_handling: SplitTraceHandling) -> &mut ScanPlanner<'a> {
+        let planner = ScanPlanner::new(self.snapshot, self.context, window, split_handling, &mut self.stats);
+        self.planner.insert(planner)
+    }
+
+    /// The jobs of the next stage, and at last the joins. The caller [runs](Driver::run) those that it needs before it asks again.
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<Job>>> {
+        let Some(planner) = &mut self.planner else {
+            return Ok(None);
+        };
+        let mut next = None;
+        if !std::mem::replace(&mut self.has_begun, true) && self.operator.join_order() == JoinOrder::Newest {
+            next = planner.tails_first(&mut self.stats).await;
+        }
+        let later = self.stages.current().later;
+        if next.is_none() && !later.is_some_and(|later| self.operator.is_done_before(later)) {
+            if !self.operator.may_end_early(self.stages.latest_waiting().is_some()) {
+                planner.check_projected_bytes(&self.context.budget)?;
+            }
+            next = Span::child("plan").run(planner.next(&mut self.stats)).await?;
+        }
+        if let Some((jobs, stage)) = next {
+            self.stages.enter(stage);
+            return Ok(Some(jobs));
+        }
+        let mut waiting = self.stages.take_waiting(&self.context.budget);
+        if let Some(SplitTraceHandling::JoinOnly(traces)) = self.planner.take().map(|planner| planner.split_handling) {
+            // Two copies may match together where neither does alone, so no filter selects among these traces.
+            waiting = traces
+                .iter()
+                .map(|trace| (*trace, (Piece::UNKNOWN, 0..=usize::MAX)))
+                .collect();
+        }
+        let jobs = join_jobs(&*self.operator, &self.stages, self.context.scheduler.at_once(), waiting);
+        Ok(Some(jobs).filter(|jobs| !jobs.is_empty()))
+    }
+
+    pub(crate) async fn run(&mut self, jobs: Vec<Job>) -> Result<()> {
+        let is_join = matches!(jobs.first(), Some(Job::Join { .. }));
+        let span = Span::child(if is_join { "join" } else { "scan" }).with("vivace.jobs", jobs.len());
+        let shared = (Arc::clone(&self.operator) as Arc<dyn ScanOperator>, &self.stages);
+        span.run(executor::run(
+            self.snapshot,
+            self.context,
+            shared,
+            jobs,
+            &mut self.stats,
+        ))
+        .await
+    }
+
+    /// Runs the planned jobs that `is_wanted` accepts.
+    pub(crate) async fn run_planned(&mut self, mut is_wanted: impl FnMut(&Job) -> bool) -> Result<()> {
+        while let Some(mut jobs) = self.next().await? {
+            jobs.retain(&mut is_wanted);
+            self.run(jobs).await?;
+        }
+        Ok(())
+    }
+
+    /// Evaluates only `traces`, which are looked up by id here and at the leaders.
+    pub(crate) async fn look_up(&mut self, traces: &[TraceId]) -> Result<()> {
+        self.merge_live().await?;
+        self.run(traces.iter().copied().map(Job::Trace).collect()).await
+    }
+
+    /// Scans for the coordinating node, and returns the traces that it has to join.
+    pub(crate) async fn serve(&mut self, (jobs, split): Assignment) -> Result<Vec<(TraceId, Piece)>> {
+        self.stages.enter(Stage {
+            split,
+            ..Stage::default()
+        });
+        self.run(jobs).await?;
+        let waiting = self.stages.take_waiting(&self.context.budget).into_iter();
+        Ok(waiting.map(|(trace, (pieces, _))| (trace, pieces)).collect())
+    }
+}
+
+/// Traces of one stage and time lie in the same few blocks, and neighbouring ids in the same row groups.
+fn join_jobs(operator: &dyn ScanOperator, stages: &Stages, threads: usize, mut waiting: Vec<Waiting>) -> Vec<Job> {
+    waiting.retain(|(_, (pieces, _))| pieces.spans_max >= operator.spans_min() && operator.may_join(pieces));
+    let order = operator
+        .nanos_min()
+        .map_or(operator.join_order(), |_| JoinOrder::Bulk(usize::MAX));
+    let stage = |(_, (_, stages)): &Waiting| *stages.start();
+    waiting.sort_unstable_by_key(|one @ (trace, (pieces, _))| {
+        let leading = (order != JoinOrder::Newest).then(|| stage(one));
+        (leading, Reverse(pieces.start_unix_nanos), stage(one), *trace)
+    });
+    let (mut jobs, mut before) = (Vec::new(), 0);
+    for mut rest in waiting.chunk_by(|one, next| stage(one) == stage(next)) {
+        let share = rest.len().div_ceil(threads);
+        while !rest.is_empty() {
+            let count = rest.len().min(match order {
+                JoinOrder::Newest => JOINED_FIRST.max(3 * before),
+                JoinOrder::Bulk(traces_max) => share.min(traces_max),
+            });
+            jobs.push(stages.join_job(&rest[..count]));
+            (rest, before) = (&rest[count..], before + count);
+        }
+    }
+    jobs
+}

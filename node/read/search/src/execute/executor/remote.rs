@@ -1,0 +1,334 @@
+//! Distributed query execution: assigns row groups to other nodes, with work stealing.
+//!
+//! A query begins on local threads, and most queries end there. A longer one is distributed: each block is scanned on
+//! its home node, in batches of row groups, newest first, while local threads continue with their own jobs. Idle local
+//! threads steal jobs assigned to other nodes, and failed remote jobs run locally. Other nodes therefore affect only
+//! latency, never the result. The clustered blocks of a [selective](super::selectivity) scan stay local.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::FutureExt as _;
+use hashbrown::HashMap;
+use model::{BlockId, NodeId};
+use query::codec::decode;
+use query::reason::{Code, Reason};
+
+use super::Shared;
+use super::selectivity::is_clustered;
+use crate::distributed::remote_plan::Hidden;
+use crate::distributed::remote_scan::{RemoteScanResponse, RemoteScanners};
+use crate::distributed::scan_request::{RowGroups, ScanQuery, ScanRequest};
+use crate::plan::job::Job;
+use crate::stats::ScanStats;
+
+/// With fewer remote jobs than this, a query finishes locally before other nodes could help.
+const JOBS_MIN: usize = 4;
+/// Maximum number of row groups per remote scan: small, so that results arrive steadily and a failure wastes little
+/// work.
+const GROUPS_MAX: usize = 16;
+/// Concurrent remote scans per query and node: one runs while the next is in transit.
+const CONCURRENT_SCANS: usize = 2;
+
+enum RemoteOutcome {
+    /// An encoded [`RemoteScanResponse`].
+    Responded(Bytes),
+    /// Enough newer matches were found, or the query ended.
+    Abandoned,
+    /// The jobs must run locally.
+    Failed,
+}
+
+/// The positions of unclaimed jobs.
+#[derive(Default)]
+pub(super) struct PendingJobs {
+    local: BTreeSet<usize>,
+    /// Jobs assigned to other nodes, by node.
+    remote: BTreeMap<NodeId, BTreeSet<usize>>,
+}
+
+impl PendingJobs {
+    pub(super) fn new(count: usize) -> Self {
+        Self {
+            local: (0..count).collect(),
+            remote: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.first().is_none()
+    }
+
+    /// The newest pending job.
+    pub(super) fn first(&self) -> Option<usize> {
+        let assigned = self.remote.values().filter_map(BTreeSet::first);
+        self.local.first().into_iter().chain(assigned).min().copied()
+    }
+
+    /// The next job for a local thread: local jobs first, then one stolen from another node.
+    pub(super) fn take(&mut self) -> Option<usize> {
+        let own = self.local.pop_first();
+        own.or_else(|| {
+            let newest = self
+                .remote
+                .values_mut()
+                .min_by_key(|pending| pending.first().copied().unwrap_or(usize::MAX));
+            newest?.pop_first()
+        })
+    }
+
+    /// The node's newest job, and further ones that `fit` it.
+    fn take_for(&mut self, node: NodeId, fit: impl Fn(usize, usize) -> bool) -> Vec<usize> {
+        let Some(pending) = self.remote.get_mut(&node) else {
+            return Vec::new();
+        };
+        // Batches shrink, so that jobs remain for the first worker that becomes idle.
+        let count = pending.len().div_ceil(2 * CONCURRENT_SCANS).min(GROUPS_MAX);
+        let first = pending.first().copied().unwrap_or_default();
+        pending.extract_if(.., |at| fit(first, *at)).take(count).collect()
+    }
+}
+
+impl Shared {
+    /// Sends jobs to their home nodes if the query runs long enough. Resolves when no remote scan is outstanding.
+    pub(super) async fn distribute(self: &Arc<Self>) {
+        let may_travel = || self.stages.current().split.is_listed() && self.operator.remote_plan().is_some();
+        let Some(scanners) = self.context.scanners.as_ref().filter(|_| may_travel()) else {
+            return;
+        };
+        let read_before = self.state.lock().stats.row_groups as usize;
+        let mut share_delay = scanners.share_delay();
+        loop {
+            let job_events = self.job_events.notified();
+            if !self.has_pending_jobs() {
+                return;
+            }
+            tokio::select! {
+                () = &mut share_delay => break,
+                () = job_events => {}
+            }
+        }
+        let is_selective = self.is_selective(read_before).await;
+        // Only this node can confirm the parts of traces outside the window.
+        let stays_local = |job: &Job| job.outside().is_some() || (is_selective && is_clustered(job));
+        let nodes = self.assign_to_home_nodes(&**scanners, stays_local);
+        let senders = nodes.iter().flat_map(|node| [*node; CONCURRENT_SCANS]);
+        futures::future::join_all(senders.map(|node| self.send_scans(&**scanners, node))).await;
+    }
+
+    /// Assigns the pending jobs to their home nodes. Returns the nodes that received any.
+    fn assign_to_home_nodes(&self, scanners: &dyn RemoteScanners, stays_local: impl Fn(&Job) -> bool) -> Vec<NodeId> {
+        let pending: Vec<usize> = self.state.lock().pending.local.iter().copied().collect();
+        let mut homes: HashMap<BlockId, Option<NodeId>> = HashMap::new();
+        let mut assignments: Vec<(usize, NodeId)> = Vec::new();
+        for at in pending.into_iter().filter(|at| !stays_local(&self.jobs[*at])) {
+            let Some(block) = self.jobs[at].home() else { continue };
+            let home = *homes.entry(block).or_insert_with(|| scanners.home_of(block));
+            assignments.extend(home.map(|node| (at, node)));
+        }
+        if assignments.len() < JOBS_MIN {
+            return Vec::new();
+        }
+        let mut state = self.state.lock();
+        for (at, node) in assignments {
+            // A local thread may have taken the job meanwhile.
+            if state.pending.local.remove(&at) {
+                state.pending.remote.entry(node).or_default().insert(at);
+            }
+        }
+        state.pending.remote.keys().copied().collect()
+    }
+
+    /// Sends remote scans to a node one after another, until none is left or one fails.
+    async fn send_scans(self: &Arc<Self>, scanners: &dyn RemoteScanners, node: NodeId) {
+        while let Some(taken) = self.take_remote_scan(node) {
+            let outcome = self.run_remote_scan(scanners, node, &taken).await;
+            let continues = match outcome {
+                RemoteOutcome::Responded(answer) => {
+                    let shared = Arc::clone(self);
+                    // Merging thousands of series under a contended lock and notifying the observer is too slow for the
+                    // async runtime, which also serves peers.
+                    let merging = self
+                        .context
+                        .scheduler
+                        .spawn(move || shared.merge_response(&answer, &taken));
+                    merging.await.expect("merging a remote response does not panic")
+                }
+                RemoteOutcome::Abandoned => taken.iter().all(|at| self.end_job(*at, Ok(ScanStats::default()))),
+                RemoteOutcome::Failed => {
+                    self.requeue(&taken);
+                    false
+                }
+            };
+            if !continues {
+                break;
+            }
+        }
+        // The node's remaining jobs run locally.
+        let rest = self.state.lock().pending.remote.remove(&node);
+        self.requeue(&rest.unwrap_or_default().into_iter().collect::<Vec<_>>());
+    }
+
+    /// The node's next jobs that are still needed.
+    fn take_remote_scan(&self, node: NodeId) -> Option<Vec<usize>> {
+        loop {
+            let taken = {
+                let mut state = self.state.lock();
+                let taken = match state.failure {
+                    Some(_) => Vec::new(),
+                    None => state.pending.take_for(node, |one, other| {
+                        !self.operator.records_blocks() || self.jobs[one].home() == self.jobs[other].home()
+                    }),
+                };
+                state.in_flight.extend(taken.iter().copied());
+                taken
+            };
+            if taken.is_empty() {
+                return None;
+            }
+            // If these were the last pending jobs, the other senders switch to the shorter timeout.
+            self.job_events.notify_waiters();
+            let (skipped, wanted): (Vec<_>, Vec<_>) = taken.into_iter().partition(|at| self.can_skip(*at));
+            for at in skipped {
+                self.end_job(at, Ok(ScanStats::default()));
+            }
+            if !wanted.is_empty() {
+                return Some(wanted);
+            }
+        }
+    }
+
+    fn can_skip(&self, at: usize) -> bool {
+        self.operator.can_skip(&self.jobs[at])
+    }
+
+    async fn run_remote_scan(&self, scanners: &dyn RemoteScanners, node: NodeId, taken: &[usize]) -> RemoteOutcome {
+        let mut groups: BTreeMap<BlockId, Vec<usize>> = BTreeMap::new();
+        for at in taken {
+            if let Job::RowGroup {
+                group, id: Some(id), ..
+            } = self.jobs[*at]
+            {
+                groups.entry(id).or_default().push(group);
+            }
+        }
+        let blocks: Vec<BlockId> = groups.keys().copied().collect();
+        let split = self.stages.current().split.listed_for(&blocks);
+        let Some(((plan, floor), split)) = self.operator.remote_plan().zip(split) else {
+            return RemoteOutcome::Failed;
+        };
+        let (mut limits, groups) = (*self.context.budget.limits(), groups.into_iter().collect());
+        limits.bytes_max = limits.bytes_max.saturating_sub(self.context.budget.bytes_spent());
+        let query = ScanQuery {
+            tenant: self.snapshot.tenant.clone(),
+            plan,
+            view: self.context.view.clone(),
+            limits,
+            hidden: Hidden::of(&self.snapshot.hidden, &self.snapshot.hidden_by, |trace| {
+                let may_hold = |job: &Job| matches!(job, Job::RowGroup { block, .. } if block.may_contain_trace(trace));
+                taken.iter().filter_map(|at| self.jobs.get(*at)).any(may_hold)
+            }),
+        };
+        let request = ScanRequest::RowGroups(query, RowGroups { groups, split, floor });
+        let mut sending = scanners.send(node, request.encode());
+        // While local work remains, this scan does not delay the query.
+        let mut timeout = futures::future::pending().boxed();
+        let mut is_straggling = false;
+        loop {
+            let job_events = self.job_events.notified();
+            let has_failed = self.state.lock().failure.is_some();
+            if has_failed || taken.iter().all(|at| self.can_skip(*at)) {
+                return RemoteOutcome::Abandoned;
+            }
+            if !is_straggling && !self.has_pending_jobs() {
+                is_straggling = true;
+                timeout = scanners.straggler_timeout(node);
+            }
+            tokio::select! {
+                () = &mut timeout => return RemoteOutcome::Failed,
+                answer = &mut sending => return answer.map_or(RemoteOutcome::Failed, RemoteOutcome::Responded),
+                () = job_events => {}
+            }
+        }
+    }
+
+    /// Merges a remote response; returns whether to send this node more jobs.
+    fn merge_response(self: &Arc<Self>, answer: &[u8], taken: &[usize]) -> bool {
+        // Data that the remote node could not read may be readable locally. The whole response is discarded, so that
+        // nothing is counted twice.
+        let is_unpriced = |reason: &Reason| reason.code == Code::Unpriced;
+        let is_whole = |response: &RemoteScanResponse| response.stats.missing.iter().all(is_unpriced);
+        let Some(response) = decode(answer).ok().filter(is_whole) else {
+            self.requeue(taken);
+            return false;
+        };
+        let is_unknown = |at: &usize| {
+            let home = self.jobs[*at].home();
+            home.is_some_and(|block| response.unknown_blocks.contains(&block))
+        };
+        let (returned, done): (Vec<usize>, Vec<usize>) = taken.iter().copied().partition(is_unknown);
+        let block = done.first().and_then(|at| self.jobs[*at].home());
+        let block = block.filter(|_| self.operator.records_blocks());
+        let (budget, stats) = (&self.context.budget, response.stats);
+        let merged = stats
+            .charge(budget)
+            .and_then(|()| self.join_later(&self.jobs[taken[0]], response.split))
+            .and_then(|()| self.operator.merge_encoded(&response.found, block, budget));
+        if merged.map_err(|error| self.fail(error)) != Ok(true) {
+            self.requeue(taken);
+            return false;
+        }
+        // `end_job` counts the jobs, so the remote node's job counts are dropped.
+        let mut cost = Some(ScanStats {
+            jobs: 0,
+            jobs_done: 0,
+            ..stats
+        });
+        for at in done {
+            self.end_job(at, Ok(cost.take().unwrap_or_default()));
+        }
+        self.requeue(&returned);
+        if !self.operator.wants_progress() {
+            return true;
+        }
+        let reported = self.operator.report_progress(self.progress());
+        reported.map_err(|error| self.fail(error)).is_ok()
+    }
+
+    /// Returns jobs to the local queue, and starts threads in case all have exited.
+    fn requeue(self: &Arc<Self>, jobs: &[usize]) {
+        if jobs.is_empty() {
+            return;
+        }
+        {
+            let mut state = self.state.lock();
+            for at in jobs {
+                state.in_flight.remove(at);
+                state.pending.local.insert(*at);
+            }
+        }
+        for _ in 0..self.context.scheduler.at_once().min(jobs.len()) {
+            self.start_thread();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn threads_take_local_jobs_first_and_then_steal_the_newest() {
+        let mut pending = PendingJobs::new(3);
+        pending.remote.insert(NodeId(1), [4, 7, 8, 10, 11].into());
+        pending.remote.insert(NodeId(2), [3, 9].into());
+        pending.remote.insert(NodeId(3), BTreeSet::new());
+        assert_eq!(pending.take_for(NodeId(1), |one, other| one % 2 == other % 2), [4, 8]);
+        assert_eq!(pending.take_for(NodeId(1), |_, _| true), [7]);
+        assert!(pending.take_for(NodeId(4), |_, _| true).is_empty());
+        let taken: Vec<usize> = std::iter::from_fn(|| pending.take()).collect();
+        assert_eq!(taken, [0, 1, 2, 3, 9, 10, 11]);
+        assert!(pending.is_empty());
+    }
+}

@@ -1,0 +1,149 @@
+//! Late materialization of exemplars: a scan keeps only their rows, and the few that remain are looked up at its end.
+//!
+//! The first row groups of a block that is clustered, or sorted by random ids, are a random sample of it. They get the smallest
+//! hashes, so that the lookups of a block go to few row groups.
+
+use std::collections::BTreeMap;
+
+use block::{BlockIndex, Fence, PAGE_ROWS};
+use futures::StreamExt as _;
+use model::{BlockId, TraceId};
+use query::metrics::MetricsPartial;
+use query::metrics::exemplars::{Origin, RowAddress};
+use tokio::task::JoinSet;
+
+use crate::context::QueryContext;
+use crate::plan::opening::CONCURRENT_OPENS;
+use crate::snapshot::Snapshot;
+use crate::stats::ScanStats;
+
+/// `None` for a row group of one page, whose ids cost less than a later request.
+pub(crate) fn origin(block: BlockId, index: &BlockIndex, group: usize) -> Option<Origin> {
+    origin_among(block, index.fences(), index.is_clustered(), group)
+}
+
+fn origin_among(block: BlockId, fences: &[Fence], is_clustered: bool, group: usize) -> Option<Origin> {
+    let fence = fences.get(group).filter(|fence| fence.rows > PAGE_ROWS)?;
+    let rows = |fences: &[Fence]| fences.iter().map(|fence| u64::from(fence.rows)).sum::<u64>();
+    let bound = |group: usize| u64::MAX / rows(fences) * rows(&fences[..group]);
+    Some(Origin {
+        block,
+        group: group as u32,
+        hashes: if leads_with_sample(fences, is_clustered) {
+            bound(group)..=bound(group + 1)
+        } else {
+            0..=u64::MAX
+        },
+        seed: block::bloom::hash(0, &fence.first_trace.0),
+    })
+}
+
+/// Whether a block's leading row groups are a random sample of it.
+fn leads_with_sample(fences: &[Fence], is_clustered: bool) -> bool {
+    is_clustered || has_random_ids(fences)
+}
+
+/// False if trace ids follow the time, as X-Ray's do, or if some senders' ids are shorter than others'.
+pub(crate) fn has_random_ids(fences: &[Fence]) -> bool {
+    let [first, .., last] = fences else { return false };
+    let traces: f64 = fences.iter().map(|fence| f64::from(fence.traces)).sum();
+    let share_of_ids = first.last_trace.to_u128() as f64 / last.last_trace.to_u128() as f64;
+    (0.8..1.25).contains(&(share_of_ids * traces / f64::from(first.traces)))
+        && last.min_start <= first.min_start.midpoint(first.max_start)
+}
+
+struct Identified {
+    /// The trace and the start of each row.
+    rows: BTreeMap<RowAddress, (TraceId, u64)>,
+    bytes: u64,
+}
+
+/// Looks up the ascending `rows` of one row group. `None` if they are unreadable.
+async fn look_up(
+    snapshot: &Snapshot,
+    context: &QueryContext,
+    block: BlockId,
+    group: u32,
+    rows: Vec<u32>,
+) -> Option<Identified> {
+    let record = snapshot
+        .view
+        .block(block)
+        .filter(|record| record.tenant == snapshot.tenant)?;
+    let open = context.blocks.open_for_scan(&snapshot.view, record).await.ok()?;
+    let reading = async move {
+        let (found, bytes) = open.block().identify(group as usize, &rows).await.ok()?;
+        let addresses = rows.iter().map(|row| (block, group, *row));
+        Some(Identified {
+            rows: addresses.zip(found).collect(),
+            bytes,
+        })
+    };
+    // Each row group has a task, so that they are decoded in parallel. Dropping the set cancels it.
+    let mut task = JoinSet::new();
+    let span = self_tracing::Span::child("exemplars");
+    task.spawn(async move { span.run(reading).await });
+    task.join_next().await?.ok()?
+}
+
+/// Looks up the rows that the exemplars of `partial` name. An unreadable row costs only its exemplar. The bytes are bounded by the
+/// number of exemplars, and not charged, so that they cannot cost a finished scan its answer.
+pub(crate) async fn identify(
+    partial: &mut MetricsPartial,
+    snapshot: &Snapshot,
+    context: &QueryContext,
+    stats: &mut ScanStats,
+) {
+    let mut by_group = BTreeMap::<_, Vec<u32>>::new();
+    for (block, group, row) in partial.exemplar_rows() {
+        by_group.entry((block, group)).or_default().push(row);
+    }
+    let lookups =
+        futures::stream::iter(by_group).map(|((block, group), rows)| look_up(snapshot, context, block, group, rows));
+    let read: Vec<_> = lookups.buffer_unordered(CONCURRENT_OPENS).collect().await;
+    let mut known = BTreeMap::new();
+    for Identified { rows, bytes } in read.into_iter().flatten() {
+        known.extend(rows);
+        stats.bytes += bytes;
+        stats.reads += 1;
+    }
+    partial.identify_exemplars(&known);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The hashes of four row groups, each with the given last id and first start.
+    fn hashes(of: impl Fn(u128) -> (u128, u64)) -> Vec<[u64; 2]> {
+        let fence = |(id, min_start): (u128, u64)| Fence {
+            first_trace: TraceId::default(),
+            last_trace: TraceId(id.to_be_bytes()),
+            offset: 0,
+            length: 0,
+            rows: 2 * PAGE_ROWS,
+            traces: 1_000,
+            min_start,
+            max_start: min_start + 100,
+            max_end: min_start + 100,
+            tail_keys: Vec::new(),
+            tail_is_open: false,
+        };
+        let fences: Vec<_> = (1..=4).map(of).map(fence).collect();
+        let ranges = (0..4).map(|group| origin_among(BlockId(1), &fences, false, group).unwrap().hashes);
+        ranges
+            .map(|range| [range.start(), range.end()].map(|hash| hash.div_ceil(1 << 62)))
+            .collect()
+    }
+
+    #[test]
+    fn only_random_samples_divide_the_hashes() {
+        assert_eq!(hashes(|at| (at << 120, 5)), [[0, 1], [1, 2], [2, 3], [3, 4]]);
+        assert_eq!(hashes(|at| (at, 100 * at as u64)), [[0, 4]; 4], "ids follow the time");
+        assert_eq!(
+            hashes(|at| (at << if at == 1 { 60 } else { 120 }, 5)),
+            [[0, 4]; 4],
+            "some ids are short"
+        );
+    }
+}

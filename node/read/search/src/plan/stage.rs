@@ -1,0 +1,142 @@
+//! The stages of a scan: batches of a window's blocks, with their split traces.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use hashbrown::HashSet;
+use model::{BlockId, TraceId};
+use parking_lot::{Mutex, RwLock};
+use query::budget::Budget;
+use query::{Marks, SplitCandidate};
+
+use crate::plan::job::{Job, JoinedPlaces};
+use crate::plan::split_set::SplitSet;
+
+/// One stage of a scan: its split traces, and the blocks that may hold their parts.
+#[derive(Debug, Default)]
+pub(crate) struct Stage {
+    pub(crate) split: SplitSet,
+    /// Empty if the query joins no traces.
+    pub(crate) places: Arc<JoinedPlaces>,
+    /// An upper bound on the span start times in later stages; `None` for the last stage.
+    pub(crate) later: Option<u64>,
+}
+
+/// The facts about one piece of a split trace, or about all that were scanned.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Piece {
+    /// The joined trace starts no later.
+    pub(crate) start_unix_nanos: u64,
+    pub(crate) marks: Marks,
+    /// An upper bound on the matching spans.
+    pub(crate) spans_max: usize,
+}
+
+impl Piece {
+    pub(crate) const UNKNOWN: Self = Self::starting(u64::MAX);
+
+    pub(crate) fn of(candidate: &SplitCandidate) -> (TraceId, Self) {
+        (
+            candidate.trace_id,
+            Self {
+                marks: candidate.marks,
+                ..Self::starting(candidate.start_unix_nanos)
+            },
+        )
+    }
+
+    pub(crate) const fn starting(start_unix_nanos: u64) -> Self {
+        Self {
+            start_unix_nanos,
+            marks: Marks::ALL,
+            spans_max: usize::MAX,
+        }
+    }
+}
+
+/// A split trace, and the first and last stage in which it was seen.
+pub(crate) type Waiting = (TraceId, (Piece, RangeInclusive<usize>));
+
+/// Memory charged for each of them.
+const WAITING_BYTES: usize = 2 * size_of::<Waiting>();
+
+/// The stages that a query has started. Stages run in sequence, so all chunks being scanned belong to the last one.
+#[derive(Debug, Default)]
+pub(crate) struct Stages {
+    current: RwLock<Arc<Stage>>,
+    places: RwLock<Vec<Arc<JoinedPlaces>>>,
+    waiting: Mutex<BTreeMap<TraceId, (Piece, RangeInclusive<usize>)>>,
+}
+
+impl Stages {
+    pub(crate) fn enter(&self, stage: Stage) {
+        self.places.write().push(Arc::clone(&stage.places));
+        *self.current.write() = Arc::new(stage);
+    }
+
+    pub(crate) fn current(&self) -> Arc<Stage> {
+        Arc::clone(&self.current.read())
+    }
+
+    /// Has these traces of the current stage joined after the last.
+    pub(crate) fn join_later(
+        &self,
+        pieces: impl IntoIterator<Item = (TraceId, Piece)>,
+        budget: &Budget,
+    ) -> query::Result<()> {
+        let (stage, mut waiting) = (self.places.read().len().saturating_sub(1), self.waiting.lock());
+        let before = waiting.len();
+        for (trace, piece) in pieces {
+            let (known, stages) = waiting
+                .entry(trace)
+                .or_insert((Piece { spans_max: 0, ..piece }, stage..=stage));
+            known.start_unix_nanos = known.start_unix_nanos.min(piece.start_unix_nanos);
+            known.marks.add(piece.marks);
+            known.spans_max = known.spans_max.saturating_add(piece.spans_max);
+            *stages = *stages.start()..=stage;
+        }
+        budget.hold((waiting.len() - before) * WAITING_BYTES)
+    }
+
+    /// An upper bound on the starts of the traces that wait; `None` if none does.
+    pub(crate) fn latest_waiting(&self) -> Option<u64> {
+        self.waiting
+            .lock()
+            .values()
+            .map(|(piece, _)| piece.start_unix_nanos)
+            .max()
+    }
+
+    /// Ascending by trace.
+    pub(crate) fn take_waiting(&self, budget: &Budget) -> Vec<Waiting> {
+        let waiting = std::mem::take(&mut *self.waiting.lock());
+        budget.release(waiting.len() * WAITING_BYTES);
+        waiting.into_iter().collect()
+    }
+
+    /// The job that joins these traces, from the blocks of all stages in which they were seen.
+    pub(crate) fn join_job(&self, waiting: &[Waiting]) -> Job {
+        let seen = || waiting.iter().map(|(_, seen)| seen);
+        let first = seen().map(|(_, stages)| *stages.start()).min().unwrap_or(0);
+        let last = seen().map(|(_, stages)| *stages.end()).max().unwrap_or(0);
+        let (mut places, mut known) = (JoinedPlaces::default(), HashSet::<BlockId>::new());
+        for of_stage in self.places.read().iter().take(last.saturating_add(1)).skip(first) {
+            places.records.extend(
+                of_stage
+                    .records
+                    .iter()
+                    .filter(|record| known.insert(record.id))
+                    .cloned(),
+            );
+            let is_new = |block: &&Arc<_>| !places.spooled.iter().any(|other| Arc::ptr_eq(other, block));
+            let spooled: Vec<_> = of_stage.spooled.iter().filter(is_new).cloned().collect();
+            places.spooled.extend(spooled);
+        }
+        Job::Join {
+            traces: waiting.iter().map(|(trace, _)| *trace).collect(),
+            latest_start: seen().map(|(piece, _)| piece.start_unix_nanos).max().unwrap_or(0),
+            places: Arc::new(places),
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! Writes the spans that start in a window as one Parquet file, chunk by chunk.
+//!
+//! ```text
+//! a few chunks ─► threads: flatten, encode ─► row groups ─► the file's next bytes ─► sink ─► the next chunks … ─► split traces
+//! ```
+//! Invariants:
+//! - Each span is written once: split traces are left out of their chunks, and joined after them. Traces with LLM messages or
+//!   long spans are left out too, and written in slices ([`sliced`]).
+//! - No thread waits for the sink, and memory is that of a few chunks, however slowly the file is read.
+//! - The footer is written only if nothing was unreadable, so a file that can be opened is complete.
+
+mod arrivals;
+mod file;
+mod sliced;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use model::TraceId;
+use model::times::JOINED_WITHIN_NANOS;
+use parking_lot::Mutex;
+use query::TraceSelector;
+use query::budget::Budget;
+use query::flat::{Extent, FlatSpans, flatten_part, may_have_messages};
+use query::source::{Chunk, TimeRange};
+
+pub use self::arrivals::arrivals;
+use self::file::{EncodedRowGroup, SpanFile};
+use self::sliced::Slicer;
+use crate::chunk::row_group::FetchContext;
+use crate::context::QueryContext;
+use crate::error::Result;
+use crate::execute::driver::Driver;
+use crate::execute::operator::{ChunkOutcome, JoinOrder, ScanOperator, Site};
+use crate::plan::job::{Job, JoinedPlaces};
+use crate::plan::scan_plan::{SplitTraceHandling, tail_jobs};
+use crate::plan::stage::Piece;
+use crate::snapshot::Snapshot;
+use crate::stats::ScanStats;
+
+/// Chunks that are held at once.
+const CHUNKS_MAX: usize = 4;
+/// Split traces that one job joins, which makes a row group of about a chunk's size.
+const JOINED_AT_ONCE: usize = 4096;
+
+struct Export {
+    selector: Option<TraceSelector>,
+    window: TimeRange,
+    /// Live spans, which are encoded after the scan, because their table takes no spans while it is read.
+    live: Mutex<Vec<FlatSpans>>,
+    encoded: Mutex<Vec<EncodedRowGroup>>,
+    /// Traces to be written in slices, with the blocks that have their rows.
+    deferred: Mutex<Vec<(Vec<TraceId>, Arc<JoinedPlaces>)>>,
+    /// Traces with long spans, and their ends.
+    long: Mutex<Vec<(TraceId, u64)>>,
+}
+
+/// Passes the file to `sink` in pieces, and nothing if it has no spans. The snapshot must have all tails. If the statistics
+/// report missing data, or `sink` has returned false, the file was left unfinished.
+///
+/// Errors: budget errors.
+pub async fn write<F: Future<Output = bool>>(
+    snapshot: &Arc<Snapshot>,
+    (selector, window): (Option<TraceSelector>, TimeRange),
+    context: &QueryContext,
+    sink: impl Fn(Bytes) -> F,
+) -> Result<ScanStats> {
+    let export = Export {
+        selector,
+        window,
+        live: Mutex::default(),
+        encoded: Mutex::default(),
+        deferred: Mutex::default(),
+        long: Mutex::default(),
+    };
+    let (mut driver, mut file) = (Driver::new(snapshot, context, export), SpanFile::new()?);
+    let export = Arc::clone(&driver.operator);
+    driver.plan(window, SplitTraceHandling::Join);
+    while let Some(mut jobs) = driver.next().await? {
+        jobs.retain(|job| job.is_whole() || (job.outside().is_none() && job.may_start_in(window)));
+        while !jobs.is_empty() && driver.stats.missing.is_empty() {
+            driver
+                .run(jobs.split_off(jobs.len().saturating_sub(context.scheduler.at_once().min(CHUNKS_MAX))))
+                .await?;
+            if !export
+                .drain(snapshot, context, (&mut file, &sink), &mut driver.stats)
+                .await?
+            {
+                return Ok(driver.stats);
+            }
+        }
+        if !driver.stats.missing.is_empty() {
+            return Ok(driver.stats);
+        }
+    }
+    let mut stats = driver.stats;
+    export.defer_long(snapshot, context, &mut stats).await;
+    if export.drain(snapshot, context, (&mut file, &sink), &mut stats).await?
+        && let Some(footer) = file.finish()?
+    {
+        sink(footer).await;
+    }
+    Ok(stats)
+}
+
+impl Export {
+    fn encode(&self, flat: FlatSpans, budget: &Budget) -> query::Result<()> {
+        let held = flat.held_bytes();
+        if !flat.spans.is_empty() {
+            let encoded = EncodedRowGroup::new(flat, budget)?;
+            self.encoded.lock().push(encoded);
+        }
+        budget.release(held);
+        Ok(())
+    }
+
+    /// Writes the encoded row groups and the deferred traces. Returns whether the export goes on.
+    async fn drain<F: Future<Output = bool>>(
+        self: &Arc<Self>,
+        snapshot: &Arc<Snapshot>,
+        context: &QueryContext,
+        (file, sink): (&mut SpanFile, &impl Fn(Bytes) -> F),
+        stats: &mut ScanStats,
+    ) -> Result<bool> {
+        let encoded = std::mem::take(&mut *self.encoded.lock());
+        for group in encoded {
+            if !stats.missing.is_empty() || !sink(file.append(group)?).await {
+                return Ok(false);
+            }
+        }
+        let (deferred, mut missing) = (std::mem::take(&mut *self.deferred.lock()), Vec::new());
+        for traces in deferred {
+            let mut slicer = Slicer::new(snapshot, context, self, traces);
+            while stats.missing.is_empty()
+                && let Some(group) = slicer.next(&mut missing).await?
+            {
+                if !sink(file.append(group)?).await {
+                    return Ok(false);
+                }
+            }
+        }
+        stats.note_unavailable(missing);
+        Ok(stats.missing.is_empty())
+    }
+
+    /// Defers the traces with long spans, with every block up to an hour after their ends.
+    async fn defer_long(&self, snapshot: &Snapshot, context: &QueryContext, stats: &mut ScanStats) {
+        let (traces, ends): (Vec<_>, Vec<_>) = std::mem::take(&mut *self.long.lock()).into_iter().unzip();
+        let Some(end) = ends.into_iter().max() else { return };
+        let reach = TimeRange {
+            start_unix_nanos: self.window.start_unix_nanos.saturating_sub(JOINED_WITHIN_NANOS),
+            end_unix_nanos: end.saturating_add(JOINED_WITHIN_NANOS),
+        };
+        let mut missing = Vec::new();
+        let spooled = tail_jobs(snapshot, &context.blocks, (reach, 0), &mut Vec::new(), &mut missing).await;
+        stats.note_unavailable(missing);
+        let records = snapshot.blocks_in(reach).cloned().collect();
+        self.deferred
+            .lock()
+            .push((traces, Arc::new(JoinedPlaces { records, spooled })));
+    }
+}
+
+/// The blocks that a job reads. One that is open already is passed as a spooled one is.
+fn places_of(job: &Job) -> Arc<JoinedPlaces> {
+    match job {
+        Job::Join { places, .. } => Arc::clone(places),
+        Job::RowGroup { block, .. } => Arc::new(JoinedPlaces {
+            records: Vec::new(),
+            spooled: vec![Arc::clone(block)],
+        }),
+        Job::Live(_) | Job::Trace(_) => Arc::default(),
+    }
+}
+
+impl ScanOperator for Export {
+    fn join_order(&self) -> JoinOrder {
+        JoinOrder::Bulk(JOINED_AT_ONCE)
+    }
+
+    fn may_match(&self, _: &Site<'_>, chunk: &dyn Chunk) -> bool {
+        chunk.row_count() > 0 && chunk.start_range().overlaps(&self.window)
+    }
+
+    fn scan_chunk(&self, site: &Site<'_>, chunk: &dyn Chunk, budget: &Budget) -> query::Result<ChunkOutcome> {
+        let (job, is_split) = (site.job, |trace: &TraceId| site.is_split(trace));
+        let flatten = |extent| {
+            let flat = flatten_part(chunk, (self.selector.as_ref(), self.window), extent, &is_split, budget)?;
+            budget.hold(flat.held_bytes() + size_of_val(&*flat.long)).map(|()| flat)
+        };
+        let mut flat = match (!may_have_messages(chunk)?).then(|| flatten(Extent::Short)) {
+            None | Some(Err(query::Error::Exhausted { .. })) => flatten(Extent::Nothing)?,
+            Some(flat) => flat?,
+        };
+        self.long.lock().append(&mut flat.long);
+        if !flat.deferred.is_empty() {
+            self.deferred
+                .lock()
+                .push((std::mem::take(&mut flat.deferred), places_of(job)));
+        }
+        let mut outcome =
+            ChunkOutcome::joining(flat.split.clone(), Piece::starting(chunk.start_range().end_unix_nanos));
+        outcome.inspected.spans = flat.spans.len() as u64;
+        match job {
+            Job::Live(_) => self.live.lock().push(flat),
+            _ => self.encode(flat, budget)?,
+        }
+        Ok(outcome)
+    }
+
+    fn run_deferred(&self, FetchContext { budget, .. }: &FetchContext, _: &mut ScanStats) -> query::Result<()> {
+        std::iter::from_fn(|| self.live.lock().pop()).try_for_each(|flat| self.encode(flat, budget))
+    }
+}
