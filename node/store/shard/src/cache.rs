@@ -30,8 +30,8 @@ use crate::range_cache::Objects;
 const ENTRY_BYTES: usize = 192;
 /// Estimates the number of entries, which bounds how many evicted keys a pool remembers.
 const TYPICAL_BYTES: u64 = 32 << 10;
-/// Reservations take at most a pool's capacity divided by this.
-const RESERVED_DIVISOR: u64 = 2;
+/// The most of a pool that reservations may take. A live table without its counter is scanned by every reader.
+const RESERVED_PERCENT: u64 = 75;
 
 /// The key of one kind of entry.
 pub trait Key: Hash + Eq + Send + Sync + 'static {
@@ -386,10 +386,10 @@ impl AnyKey for ReservationNumber {
 }
 
 impl Reservation {
-    /// Evicts entries to make room. False, and without effect, if the pool's reservations would exceed half of it.
+    /// Evicts entries to make room. False, and without effect, if the pool's reservations would exceed their share of it.
     pub fn resize(&mut self, bytes: usize) -> bool {
         let pool = self.caches.pool_of(self.kind);
-        let total_max = pool.capacity() / RESERVED_DIVISOR;
+        let total_max = pool.capacity() * RESERVED_PERCENT / 100;
         let resized = |total: u64| Some(total - self.bytes + bytes as u64).filter(|total| *total <= total_max);
         let total = &self.caches.reserved[self.kind.pool() as usize];
         if total.try_update(Ordering::Relaxed, Ordering::Relaxed, resized).is_err() {

@@ -76,7 +76,7 @@ fn one_call_evicts_deleted_data_from_every_pool() {
 }
 
 #[test]
-fn a_reservation_displaces_entries_up_to_half_of_the_pool() {
+fn a_reservation_displaces_entries_up_to_its_share_of_the_pool() {
     let caches = Caches::with_pools_of(CAPACITY);
     let fill = || (0..1_000).for_each(|number| caches.insert(Day(number), 10 * KIB));
     fill();
@@ -85,14 +85,14 @@ fn a_reservation_displaces_entries_up_to_half_of_the_pool() {
         assert!(reservation.resize(kib * KIB));
         assert!(caches.pool_usage(Pool::Derived).bytes <= CAPACITY);
     }
-    assert!(!caches.reserve(Kind::LiveCounter).resize(200 * KIB));
+    assert!(!caches.reserve(Kind::LiveCounter).resize(400 * KIB));
     fill();
     assert_eq!(caches.usage(Kind::LiveCounter).bytes, 400 << 10);
     assert!(caches.pool_usage(Pool::Derived).bytes <= CAPACITY);
 
     drop(reservation);
     assert_eq!(caches.usage(Kind::LiveCounter).bytes, 0);
-    assert!(caches.reserve(Kind::LiveCounter).resize(200 * KIB));
+    assert!(caches.reserve(Kind::LiveCounter).resize(400 * KIB));
 }
 
 #[tokio::test]
