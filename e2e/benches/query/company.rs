@@ -42,8 +42,8 @@ fn pod_budgets() -> Value {
     let share = |percent: u64| format!("{}MiB", (2_048 - 64) * percent / 100);
     json!({
         "memory": {
-            "heads": share(25), "in_flight": share(4), "block_cache": share(6), "column_cache": share(8),
-            "queries": share(14), "span_metrics": share(3), "summaries": share(2),
+            "heads": share(25), "in_flight": share(4), "block_cache": share(7), "column_cache": share(6),
+            "queries": share(14), "span_metrics": share(3), "summaries": share(6),
         },
         "compaction": {"job_memory": "128MiB", "jobs_max": 2},
     })
