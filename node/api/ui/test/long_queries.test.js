@@ -22,7 +22,7 @@ test('chips, symptoms and columns of a query with many conditions', () =>
 
 // The steps of a regular expression cannot be counted. A quadratic one takes 10^10 of them for one of these texts.
 test('long texts are read in one pass', () => {
-  for (const filler of ['a', ' ', '\\"', '/* ', `root=1-${'0'.repeat(8)}-${'0'.repeat(24)};`]) {
+  for (const filler of ['a', ' ', '\\"', "='", '=a(', '/* ', `root=1-${'0'.repeat(8)}-${'0'.repeat(24)};`]) {
     const text = filler.repeat(3e5 / filler.length);
     for (const typed of [`${text}!`, `a=1 ${text}!`]) {
       assert.equal(idIn(typed), undefined);

@@ -114,6 +114,20 @@ test('pairs without braces become a filter', () => {
   }
 });
 
+test('a pair finds exactly the value that was typed', () => {
+  for (const [typed, expected] of [
+    ['url.full=http://shop.example/cart?a=1&b=2', '.url.full = "http://shop.example/cart?a=1&b=2"'],
+    ['(code=main() || a=b|c)&&d=1', '(.code = "main()" || .a = "b|c")&&.d = 1'],
+    ['version=1.10 zip!=007 count=0', '.version = "1.10" && .zip != "007" && .count = 0'],
+    ['ratio>1.10 llm:cost=0.50', '.ratio > 1.10 && llm:cost = 0.50'],
+    ['code=~503', '.code =~ "503"'],
+    [`a='1' service:'b "c" error:d' status='error'`, String.raw`.a = "1" && resource.service.name = "b \"c\" error:d" && status = error`],
+    [`a=it's b='c'd`, `.a = "it's" && .b = "'c'd"`],
+  ]) {
+    assert.equal(queryOf(typed), `{ ${expected} }`);
+  }
+});
+
 test('hints are replaced, and the symptom is split from its population', () => {
   assert.equal(slowestFirst('{ .a = "with" } with (most_recent=true)'), '{ .a = "with" } with(slowest=true)');
   assert.deepEqual(splitSymptom('{ (kind = server || kind = consumer) && status = error && duration >= 1s }'), {

@@ -114,11 +114,15 @@ export function soughtText(query) {
   return escapeRegex(text) === pattern ? text.toLowerCase() : '';
 }
 
+/** A whole value in single quotes, which has no escapes. */
+const SINGLE_QUOTED = String.raw`(?<!\w)'[^']*'(?![^\s)&|])`;
+/** A value without quotes ends at a space, `&&`, `||`, or a bracket that is not its own. */
+const UNQUOTED = String.raw`[^\s()&|](?:[^\s()&|]|&(?!&)|\|(?!\|)|\([^\s()]*\))*`;
 /** Only these keys take a colon, because any other text with one may be a value, such as the key of a cache. */
-const COLON_PAIR = new RegExp(String.raw`${QUOTED}|(?<!\S)(service|operation|error|status|kind):(?=\S)`, 'gs');
+const COLON_PAIR = new RegExp(String.raw`${QUOTED}|${SINGLE_QUOTED}|(?<!\S)(service|operation|error|status|kind):(?=\S)`, 'gs');
 /** Another text in quotes; or key, operator, value, and the space or `and` before another pair. */
 const PAIR = new RegExp(
-  String.raw`${QUOTED}|(?<![\w.:*-])([\w.:*-]+)\s*([=!]~|[!<>]?=|[<>])\s*(${QUOTED}|[^\s()&|]+)(\s+(?:and\s+)?(?=[\w.(*]))?`,
+  String.raw`${QUOTED}|(?<![\w.:*-])([\w.:*-]+)\s*([=!]~|[!<>]?=|[<>])\s*(${QUOTED}|${SINGLE_QUOTED}|${UNQUOTED})(\s+(?:and\s+)?(?=[\w.(*]))?`,
   'gis',
 );
 const ALIASES = new Map([
@@ -126,7 +130,7 @@ const ALIASES = new Map([
   ['operation', 'name'],
 ]);
 const QUALIFIED =
-  /^((span|resource|event|link|parent|trace|instrumentation)?[.:]|(name|status(Message)?|kind|duration|traceDuration|root(Service)?Name)$)/;
+  /^((span|resource|event|link|parent|trace|instrumentation)?[.:]|llm:|(name|status(Message)?|kind|duration|traceDuration|root(Service)?Name)$)/;
 /** Fields whose values are keywords. */
 const ENUMS = /^(span:)?(status|kind)$/;
 
@@ -135,9 +139,19 @@ function expandPair(whole, key, operator, value, gap) {
   if (key === undefined) return whole;
   const alias = key === 'error' && /^(true|false)$/.test(value) ? 'span:failed' : ALIASES.get(key);
   const field = alias ?? (QUALIFIED.test(key) ? key : `.${key}`);
-  const exceedsInteger = /^-?\d+$/.test(value) && Math.abs(Number(value)) >= 2 ** 63;
-  const isLiteral = ENUMS.test(field) || (/^(".*|true|false|nil|-?\d+(\.\d+)?([nuµm]?s|m|h)?)$/.test(value) && !exceedsInteger);
-  return `${field} ${operator} ${isLiteral ? value : literal(value)}${gap ? ' && ' : ''}`;
+  return `${field} ${operator} ${typedLiteral(field, operator, value)}${gap ? ' && ' : ''}`;
+}
+
+/** The TraceQL for the value of a pair. @param {string} field @param {string} operator @param {string} value */
+function typedLiteral(field, operator, value) {
+  const text = /^'(.*)'$/s.exec(value)?.[1] ?? value;
+  if (ENUMS.test(field)) return text;
+  if (value.startsWith('"')) return value;
+  if (text !== value || operator.endsWith('~')) return literal(text);
+  if (/^-?\d+$/.test(value) && Math.abs(Number(value)) >= 2 ** 63) return literal(value);
+  // The number 1.10 also equals the text "1.1". The text "1.10" equals only itself and that number.
+  if (field.includes('.') && /^!?=$/.test(operator) && /^-?(0\d+|\d+\.\d+)$/.test(value)) return literal(value);
+  return /^(true|false|nil|-?\d+(\.\d+)?([nuµm]?s|m|h)?)$/.test(value) ? value : literal(value);
 }
 
 /** A pattern that matches only this text. @param {string} text */
