@@ -44,7 +44,7 @@ jobs:
       - uses: actions/checkout@v5
         with: {fetch-depth: 0}
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - uses: actions/setup-go@v6
         with: {go-version: "1.26", cache: false}
       - uses: actions/setup-node@v5
@@ -52,7 +52,7 @@ jobs:
       - uses: actions/setup-python@v6
         with: {python-version: "3.11"}
       # The suites run cold, because their caches would displace the gate's.
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         if: matrix.suite == ''
         with:
           path: |

@@ -26,7 +26,7 @@ jobs:
           operator/image/release smoke ${{ matrix.platform }}
       - if: matrix.platform == 'macos'
         run: operator/image/release macos
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: programs-${{ matrix.platform }}
           path: target/dist/programs
@@ -42,9 +42,9 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with: {path: target/dist/programs, merge-multiple: true}
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - run: |
           micromamba create -y -p "$RUNNER_TEMP/tools" -c conda-forge cosign=3.0.4 syft=1.44.0 kubernetes-helm=4.2.0
           echo "$RUNNER_TEMP/tools/bin" >>"$GITHUB_PATH"
