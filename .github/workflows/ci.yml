@@ -35,7 +35,8 @@ jobs:
       matrix:
         include: ${{ fromJSON(needs.plan.outputs.jobs) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 75
+    # Building and running the fuzzers takes two hours on two busy cores.
+    timeout-minutes: ${{ matrix.suite == 'fuzz' && 180 || 75 }}
     env:
       SUITE: ${{ matrix.suite }}
       VIVACE_KUBERNETES: ${{ matrix.kubernetes || 'oldest' }}
