@@ -83,4 +83,8 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - uses: EmbarkStudios/cargo-deny-action@v2
-        with: {command: check advisories, rust-version: "${{ env.RUSTUP_TOOLCHAIN }}"}
+        with:
+          # cargo-deny panics on the dev-dependency of `crds` on itself.
+          arguments: --all-features --exclude-dev
+          command: check advisories
+          rust-version: ${{ env.RUSTUP_TOOLCHAIN }}
