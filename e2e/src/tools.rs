@@ -195,7 +195,8 @@ impl Tool {
                 ("packaged", Source::Debian(NODE_PACKAGES))
             }
             Self::Etcd => ("packaged", Source::Debian(&["etcd-server"])),
-            Self::PackagedPrometheus => ("packaged", Source::Debian(&["prometheus"])),
+            // Only some distributions package promtool by itself. Unlike a name, a pattern of apt may match nothing.
+            Self::PackagedPrometheus => ("packaged", Source::Debian(&["prometheus", "?exact-name(promtool)"])),
             Self::Lua => ("packaged", Source::Debian(&["lua5.1"])),
             Self::Helm => ("4.2.0", Source::Conda("kubernetes-helm")),
             Self::Kubectl => ("1.34.3", Source::Conda("kubernetes-client")),
