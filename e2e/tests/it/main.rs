@@ -82,5 +82,6 @@ mod ui_filters;
 mod ui_history;
 mod ui_incidents;
 mod ui_requests;
+mod ui_search;
 mod ui_sign_in;
 mod ui_trace;

@@ -12,6 +12,7 @@ import { searchWindow } from './core/time_range.js';
 import { loadThinning } from './core/thinning.js';
 import { finishSignIn, takeTokenFromUrl } from './core/sign_in.js';
 import { claimsOf, sessionToken, shareToken, signOut } from './core/token.js';
+import { enterVisit, restoreScroll } from './core/visit.js';
 import { copyButton } from './components/clipboard.js';
 import { dialog } from './components/dialog.js';
 import { environmentPicker } from './components/environment_picker.js';
@@ -129,12 +130,14 @@ function preloadRest() {
 }
 
 async function draw() {
+  enterVisit();
   const state = read();
   const [name, ...what] = screenOf(state);
   const about = JSON.stringify([name, state.tenant, state.env, ...what]);
   frame(state, name);
   if (open.about === about) {
     open.screen?.update?.(state);
+    restoreScroll();
     return;
   }
   endRequests();
@@ -162,6 +165,7 @@ async function draw() {
     replace(byId('screen'), place);
     // The URL may have changed while the module was loaded.
     mine.screen = module.open(place, read(), context);
+    restoreScroll();
     // The screen has asked for its counts by now, and the header may share them.
     await loading;
     if (open === mine) environments.load();

@@ -81,6 +81,7 @@ files![
     "core/token.js",
     "core/traceql.js",
     "core/url_state.js",
+    "core/visit.js",
     "endpoint/call_tree.js",
     "endpoint/endpoint.js",
     "errors/errors.js",

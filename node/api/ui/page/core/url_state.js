@@ -154,7 +154,8 @@ export const between = (fromMs, toMs) => ({ since: null, start: Math.floor(fromM
  */
 export function go(changes, { push = true } = {}) {
   const address = href(changes);
-  history[push && address !== written(read()) ? 'pushState' : 'replaceState'](null, '', address);
+  if (push && address !== written(read())) history.pushState(null, '', address);
+  else history.replaceState(history.state, '', address);
   dispatchEvent(new PopStateEvent('popstate'));
 }
 

@@ -5,6 +5,7 @@
 
 /** @import { Found } from './results.js' */
 import { between, edges, go, href, read, windowOf } from '../core/url_state.js';
+import { currentVisit } from '../core/visit.js';
 import { textOf } from '../trace/spans.js';
 import { fetchJson, hasRoot, pause, rethrowAbort } from '../core/api_client.js';
 import { serviceLabel } from '../components/colour.js';
@@ -290,6 +291,8 @@ export function open(root, state, context) {
     const needsLoad = !order || isSlowest !== (by === 'took');
     [order, isDown, isSlowest] = [Object.hasOwn(orders, key) ? key : 'started', !direction, by === 'took'];
     set(slowest, { 'aria-pressed': isSlowest });
+    // The screen stays open across visits that differ only in these.
+    currentVisit().isLive = isLive;
     if (needsLoad) reload();
     else {
       sort();
@@ -456,9 +459,16 @@ export function open(root, state, context) {
     const mine = loads;
     paging ??= search({ ...window.params, cursor })
       .finally(() => (paging = undefined))
-      .then((answer) => (mine === loads ? add(answer) : undefined));
+      .then(async (answer) => {
+        if (mine !== loads) return;
+        await add(answer);
+        // After Back, the chosen row may be on a later page.
+        if (list.selected === 0) list.select(Math.max(0, chosenIndex()), { scroll: false });
+      });
     return paging;
   }
+
+  const chosenIndex = () => sorted.findIndex((row) => rowId(row) === chosen);
 
   /** @param {import('../components/panel.js').OnProgress} onProgress */
   async function save(onProgress) {
@@ -474,6 +484,7 @@ export function open(root, state, context) {
 
   function toggleLive() {
     isLive = !isLive;
+    currentVisit().isLive = isLive;
     set(live, { 'aria-pressed': isLive });
     const mine = (liveRuns += 1);
     let polledMs = Date.now();
@@ -519,10 +530,10 @@ export function open(root, state, context) {
       replace(matches, await matchesText(query, allowed(window)));
       replace(sidebar, facets(query, allowed(window), ask));
     });
-    if (document.activeElement !== document.body) return;
+    // The focus would pause *Live*.
+    if (isLive || document.activeElement !== document.body) return;
     // Enter opens the first trace, or the one that the user has just come back from.
-    const last = sorted.findIndex((row) => rowId(row) === chosen);
-    list.select(Math.max(0, last));
+    list.select(Math.max(0, chosenIndex()));
     list.element.focus({ preventScroll: true });
   }
 
@@ -541,6 +552,7 @@ export function open(root, state, context) {
     );
   }
 
+  if (currentVisit().isLive) toggleLive();
   update();
   return {
     update,
