@@ -5,6 +5,7 @@ use std::ops::Range;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use serde_json::json;
 use vivace_e2e::browser::{Browser, Options, key};
+use vivace_e2e::shop::text;
 
 use crate::ui::{open_node, open_shop};
 use crate::ui_causes::{press, text_of, value, visit};
@@ -17,7 +18,12 @@ fn requests(numbers: Range<u32>) -> Vec<Span> {
     let start = now() - 2000 * MILLI;
     let request = |number: u32| Span {
         trace_id: u128::from(number + 1).to_be_bytes().into(),
-        ..span((1, 0), &format!("GET /{number}"), start + u64::from(number) * 1000, (0, 1))
+        ..span(
+            (1, 0),
+            &format!("GET /{number}"),
+            start + u64::from(number) * 1000,
+            (0, 1),
+        )
     };
     numbers.map(request).collect()
 }
@@ -81,5 +87,20 @@ async fn back_resumes_live() {
     text_of(&browser, ".matches", "1").await;
     send(&node, "shop", requests(1..2)).await;
     text_of(&browser, ".row.found", "GET /1").await;
+    browser.end().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn the_reason_of_a_failure_fits_its_column() {
+    let (node, browser, _fixture) = open_node("ui::failure-column", json!({}), Options::default()).await;
+    let mut spans = requests(0..1);
+    spans[0].attributes = vec![text("rpc.grpc.status_code", "4")];
+    send(&node, "shop", spans).await;
+    visit(&node, &browser, "q=error%3Dtrue").await;
+    text_of(&browser, ".row .errors", "gRPC DEADLINE_EXCEEDED").await;
+    let cut =
+        "[...document.querySelectorAll('.found .errors')].filter((one) => one.scrollWidth > one.clientWidth).length";
+    assert_eq!(value(&browser, cut).await, json!(0));
     browser.end().await.unwrap();
 }

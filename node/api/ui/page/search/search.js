@@ -32,7 +32,7 @@ import { nearest, nothingIn } from '../components/empty_state.js';
 import { changesLine, loadFindings } from '../components/changes.js';
 import { attempt, partialNotice, errorView } from '../components/error_view.js';
 import { virtualList } from '../components/virtual_list.js';
-import { minOf } from '../core/lists.js';
+import { maxOf, minOf } from '../core/lists.js';
 import { isMetrics, showSeries } from './series.js';
 import {
   asSubstring,
@@ -75,6 +75,9 @@ let chosen = '';
 
 /** @param {Found} row */
 const rowId = ({ id, span, trace }) => (trace ? id + span : id);
+
+/** Why a span has failed, or nothing. @param {Found} row */
+const failureOf = ({ matched }) => textOf(matched[0].attributes, FAILURE_REASON);
 
 /** A trace without a root has its busiest service until its topmost span is known. @param {Found} row */
 const labelOf = ({ service, name, services, trace }) =>
@@ -329,6 +332,7 @@ export function open(root, state, context) {
     longest = sorted.reduce((most, { seconds }) => Math.max(most, seconds), 1e-9);
     for (const head of list.header.children)
       set(head, { 'aria-sort': head.className === order ? (isDown ? 'descending' : 'ascending') : null });
+    if (listsSpans) set(body, { style: { '--failure-chars': maxOf([0, ...sorted.map((row) => failureOf(row).length)]) } });
     list.setCount(sorted.length);
     const unlisted = listsSpans ? traces.reduce((sum, { matches }) => sum + matches, 0) - sorted.length : 0;
     const listMore = () => {
@@ -368,7 +372,7 @@ export function open(root, state, context) {
 
   /** @param {Found} row */
   const spanCells = (row) => [
-    row.errors > 0 ? el('span.error', `! ${textOf(row.matched[0].attributes, FAILURE_REASON)}`) : '–',
+    row.errors > 0 ? el('span.error', `! ${failureOf(row)}`) : '–',
     ...columns.map((field) => el('span', { title: cellOf(row, field) }, cellOf(row, field))),
     labelOf(row.trace ?? row),
   ];
