@@ -57,7 +57,7 @@ fn of_release(service: &str, version: &str, spans: Vec<Span>) -> ResourceSpans {
     release
 }
 
-async fn import(node: &Node, resource_spans: Vec<ResourceSpans>) {
+pub(crate) async fn import(node: &Node, resource_spans: Vec<ResourceSpans>) {
     let post = http_client()
         .unwrap()
         .post(format!("{}/v1/import", node.otlp_http_url()))

@@ -13,6 +13,8 @@ use vivace_e2e::process::Node;
 use vivace_e2e::shop::{self, of_service, text};
 
 use crate::ui::{LOW_CONTRAST_TEXTS, open_node, open_shop};
+use crate::ui_causes::{press, value};
+use crate::ui_history::import;
 
 pub(crate) const TRACE: [u8; 16] = [0xab; 16];
 pub(crate) const MILLI: u64 = 1_000_000;
@@ -366,5 +368,37 @@ async fn a_dropped_file_is_shown_and_not_stored() {
     assert!(errors.iter().all(|error| error.contains("400")), "{errors:?}");
     browser.open(&format!("{}/?trace=c", node.http_url())).await.unwrap();
     browser.text("No span of this trace is here").await.unwrap();
+    browser.end().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn the_shown_spans_of_a_trace_beyond_its_size_limit_are_downloaded() {
+    let settings = json!({"limits": {"defaults": {"trace_bytes_max": "10KB"}}});
+    let (node, browser, _fixture) = open_node("ui::download", settings, Options::default()).await;
+    let start = now() - 60_000 * MILLI;
+    // Each import is below the limit.
+    for ids in [1..8, 8..15] {
+        let spans = ids.map(|id| span((id, id - 1), &"x".repeat(1000), start, (0, 9)));
+        import(&node, vec![of_service("batch", spans.collect())]).await;
+    }
+    open_trace(&node, &browser, &TRACE).await;
+    browser.text("trace exceeds max size").await.unwrap();
+    let intercept =
+        "URL.createObjectURL = (file) => (file.text().then((text) => (window.saved = JSON.parse(text))), '#')";
+    browser.run(intercept, &[]).await.unwrap();
+    browser
+        .run("HTMLAnchorElement.prototype.click = () => {}", &[])
+        .await
+        .unwrap();
+    press(&browser, "button", "Download").await;
+    let spans = "window.saved?.batches.flatMap((one) => one.scopeSpans).flatMap((one) => one.spans).length";
+    let saved = browser.until(spans).await.unwrap();
+    let heading = value(&browser, "document.querySelector('.trace-head').innerText").await;
+    assert!(
+        heading.as_str().unwrap().contains(&format!("{saved} spans")),
+        "{saved} of {heading}"
+    );
+    browser.text("The file is not the whole trace").await.unwrap();
     browser.end().await.unwrap();
 }

@@ -8,7 +8,7 @@ import { droppedNotice, runFacts } from '../agents/chat.js';
 import { countedCalls } from '../agents/duplicates.js';
 import { usageOf } from '../agents/model_calls.js';
 import { go, href, read } from '../core/url_state.js';
-import { fetchJson, fetchTrace, pause } from '../core/api_client.js';
+import { ApiError, fetchJson, fetchTrace, pause } from '../core/api_client.js';
 import { loadSettings, settings } from '../core/settings.js';
 import { serviceLabel } from '../components/colour.js';
 import { copyButton } from '../components/clipboard.js';
@@ -77,10 +77,18 @@ export function open(root, state, context) {
   return { update: () => shown?.update(), close: () => shown?.close() };
 }
 
-/** Saves the spans as they were sent, in a form that this page, `vivace import file` and Grafana open. @param {string} id */
-async function download(id) {
-  const { batches } = await fetchJson(`/api/traces/${id}`);
+/**
+ * Saves the spans as they were sent, in a form that this page, `vivace import file` and Grafana open.
+ * @param {string} id
+ * @param {HTMLElement} problems
+ */
+async function download(id, problems) {
+  // Version 1 refuses a trace beyond `trace_bytes_max`.
+  const { trace, lack } = await fetchJson(`/api/v2/traces/${id}`);
+  const batches = trace?.resourceSpans;
+  if (!batches?.length) throw new ApiError(404, lack || 'This trace is no longer stored.');
   saveFile(`trace-${id}.json`, 'application/json', JSON.stringify({ batches }));
+  replace(problems, lack && el('p.partial', { role: 'status' }, `The file is not the whole trace: ${lack}`));
 }
 
 /** @param {string} id */
@@ -166,7 +174,7 @@ export function shownTrace(root, { announce, keys, title }, trace, lack, origin)
       path,
       view.failed.length > 0 && button('Next error', () => viewer.step(view.failed, 1)),
       el('span.choice', { role: 'group', 'aria-label': 'View' }, viewer.buttons),
-      origin ?? [compare, button('Keep', () => showKeepRule(id)), button('Download', () => attempt(problems, () => download(id))), copies],
+      origin ?? [compare, button('Keep', () => showKeepRule(id)), button('Download', () => attempt(problems, () => download(id, problems))), copies],
     ),
     problems,
     viewer.body,
