@@ -46,7 +46,7 @@ impl Request<'_> {
         let mut call = span(2, "query", 3);
         call["attributes"] = json!([
             text("db.system.name", "postgresql"),
-            text("db.namespace", "shop"),
+            text("server.address", "shop"),
             text("db.query.text", &format!("SELECT {}", self.number)),
         ]);
         let release = if self.minutes_ago < 3 * HOUR_MINUTES {
