@@ -101,7 +101,7 @@ pub struct StatusCounts {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Listing {
-    /// Those of the wanted statuses, before the limit.
+    /// The number of groups with a wanted status, before the limit.
     pub group_count: usize,
     pub status_counts: StatusCounts,
     /// The most frequent first.

@@ -29,7 +29,7 @@ pub enum PeerKind {
 pub struct PeerChoice {
     pub name: String,
     pub kind: Option<PeerKind>,
-    /// That of a database.
+    /// The system of a database.
     pub system: Option<String>,
 }
 

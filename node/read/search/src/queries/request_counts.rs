@@ -78,7 +78,8 @@ pub fn quick_scan(stored: &[Arc<Snapshot>], plan: &Plan) -> Option<std::ops::Ran
 /// Empty sums that take only the series which the reader may see.
 fn empty_sums(plan: &Plan, snapshot: &Snapshot, context: &QueryContext) -> Arc<CountSums> {
     let view = context.view.clone().filter(|view| !view.has_all_spans());
-    let (erased, has_view) = (ErasedServices::new(&snapshot.hidden_by), view.is_some());
+    let erased = ErasedServices::new(&snapshot.hidden_by);
+    let has_view = view.is_some();
     let is_filtered = has_view || !erased.is_empty();
     // The engine that scans evaluates the view, on a span with the service's resource.
     let filter: ServiceFilter = Box::new(move |service: &Service| {

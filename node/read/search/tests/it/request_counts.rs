@@ -49,7 +49,7 @@ struct Sent {
     name: &'static str,
     attribute: (&'static str, &'static str),
     is_error: bool,
-    /// That of an error's status.
+    /// The message of an error's status.
     message: &'static str,
     is_running: bool,
     minute: u32,
