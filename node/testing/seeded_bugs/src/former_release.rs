@@ -1,6 +1,6 @@
 //! Lets the simulation upgrade a cluster: while the switch is on, blocks and rollups lack the tables that the last release lacks.
 //!
-//! It is no bug, so every build of the simulation has it. Nothing else turns it on.
+//! The switch is no seeded bug, so every build of the simulation has it. Only the simulation turns it on.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
