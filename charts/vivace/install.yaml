@@ -15,7 +15,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:
@@ -34,7 +34,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 ---
@@ -47,7 +47,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     grafana_dashboard: "1"
@@ -426,7 +426,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/part-of: tracing
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
   name: tracingclusters.tracing.vivace.dev
 spec:
   group: tracing.vivace.dev
@@ -6182,7 +6182,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/part-of: tracing
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
   name: tracingtenants.tracing.vivace.dev
 spec:
   group: tracing.vivace.dev
@@ -7492,7 +7492,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 rules:
@@ -7518,7 +7518,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 rules:
@@ -7605,7 +7605,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-view: "true"
@@ -7623,7 +7623,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
@@ -7640,7 +7640,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -7658,7 +7658,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: tracing-system-vivace-operator-read}
@@ -7672,7 +7672,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: tracing-system-vivace-operator}
@@ -7688,7 +7688,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 rules:
@@ -7709,7 +7709,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: vivace-operator-leader}
@@ -7724,7 +7724,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:
@@ -7738,7 +7738,7 @@ spec:
       labels:
         app.kubernetes.io/name: vivace-operator
         app.kubernetes.io/instance: vivace-operator
-        app.kubernetes.io/version: "0.5.0"
+        app.kubernetes.io/version: "0.6.0"
         app.kubernetes.io/part-of: tracing
         app.kubernetes.io/managed-by: Helm
     spec:
@@ -7749,7 +7749,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: vivace-operator:0.5.0
+          image: vivace-operator:0.6.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_NAME
@@ -7805,7 +7805,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
   annotations: {argocd.argoproj.io/sync-options: PruneLast=true}
@@ -7838,7 +7838,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:
@@ -7863,7 +7863,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
   annotations: {argocd.argoproj.io/sync-options: PruneLast=true}
@@ -7880,7 +7880,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:

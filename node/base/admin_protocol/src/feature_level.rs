@@ -19,7 +19,7 @@ pub const NEWEST: u32 = CLUSTERED_BLOCKS;
 #[cfg(test)]
 mod tests {
     /// The highest level of each released minor version. A release adds its row.
-    const RELEASED: [(&str, u32); 4] = [("0.1.", 1), ("0.2.", 3), ("0.3.", 3), ("0.4.", 4)];
+    const RELEASED: [(&str, u32); 5] = [("0.1.", 1), ("0.2.", 3), ("0.3.", 3), ("0.4.", 4), ("0.5.", 4)];
 
     /// The operator refuses a rollback by the minor version, so a released one must keep its level.
     #[test]
