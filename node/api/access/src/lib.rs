@@ -483,6 +483,7 @@ impl Access {
         let mode = match policy.settings.mode {
             AccessMode::Open => "open",
             AccessMode::Observe => "observe",
+            AccessMode::ProtectReads => "protect_reads",
             AccessMode::Required => "required",
         };
         let mut page = format!("mode: {mode}\npolicy: {:?}\ngrants:\n", policy.hash);
@@ -518,6 +519,7 @@ impl Access {
     pub fn summary(&self) -> &'static str {
         match self.mode() {
             AccessMode::Required => "access required",
+            AccessMode::ProtectReads => "access required for reading: senders without a grant are accepted and logged",
             AccessMode::Observe => "access observed: requests without a grant are served and logged",
             AccessMode::Open if self.exposed.is_empty() => "access open, on this machine only",
             AccessMode::Open => "access open: any client that can connect may read and write all data",

@@ -42,17 +42,26 @@ const DIGESTS_OF_NOTHING: [&str; 2] = [
 
 /// The handling of a request that no grant covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(rename_all = "snake_case")]
 pub enum AccessMode {
     /// The request is served without any check.
     Open,
     /// The request is served, counted and logged.
     Observe,
+    /// A request that sends spans is handled as in `Observe`, and any other as in `Required`.
+    ProtectReads,
     /// The request is refused.
     Required,
 }
 
-named! { AccessMode { Open = "open", Observe = "observe", Required = "required", } }
+named! { AccessMode { Open = "open", Observe = "observe", ProtectReads = "protect_reads", Required = "required", } }
+
+impl AccessMode {
+    /// Whether reading needs a grant.
+    pub fn protects_reads(self) -> bool {
+        matches!(self, Self::ProtectReads | Self::Required)
+    }
+}
 
 /// A permission that a grant gives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -77,8 +86,8 @@ pub struct TokenDigest(pub [u8; 32]);
 section! {
     /// Access control for writes and queries. This section is reloaded while the node runs.
     pub struct AccessSettings {
-        /// `required`, `observe` (all requests are served; those that would be refused are counted and logged) or
-        /// `open`.
+        /// `required`, `protect_reads` (as `required`, but every sender is accepted), `observe` (all requests are served)
+        /// or `open`. Requests that are served although `required` would refuse them are counted and logged, except in `open`.
         mode: AccessMode = AccessMode::Required,
         /// The trusted JWT issuers, by the names that grants use.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]

@@ -12,7 +12,7 @@ use crate::classification::Classification;
 use crate::prices::{self, ModelPrice};
 use crate::problem::{Problem, Problems};
 use crate::quantity::{ByteSize, Period};
-use crate::redaction::{self, RedactRule};
+use crate::redaction::{self, NamedRule, RedactRule};
 use crate::retention_rules::{inherit_erase, inherit_keep};
 use crate::section::{limits, named, section};
 
@@ -72,6 +72,9 @@ limits! {
         /// Rules that drop, hash or replace secrets before a span is stored. A tenant's list applies together with the default
         /// one.
         redact: Vec<RedactRule> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
+        /// The default rules that are switched off: `header-credentials`, `url-credentials`. The others apply after `redact`.
+        /// A tenant's list replaces the default one.
+        redact_disabled: Vec<NamedRule> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
         /// How long spans are kept after their block ends.
         retention: Period = Period::days(14),
         /// Size budget: bytes of blocks and indexes beyond which the tenant's oldest blocks are deleted. Absent: none.

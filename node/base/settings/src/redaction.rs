@@ -14,6 +14,8 @@ const TEXT_BYTES_MAX: usize = 1_024;
 /// The values of `with` that are not a replacement text.
 pub const DROP: &str = "drop";
 pub const HASH: &str = "hash";
+/// The rules that apply unless `redact_disabled` names them. Card numbers are a choice, because ordinary ids look like them.
+pub const DEFAULT_RULES: [NamedRule; 2] = [NamedRule::HeaderCredentials, NamedRule::UrlCredentials];
 
 /// The built-in rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -62,6 +64,18 @@ impl RedactRule {
 pub fn inherit(defaults: &[RedactRule], own: &[RedactRule]) -> Vec<RedactRule> {
     let own = own.iter().filter(|rule| !defaults.contains(rule));
     defaults.iter().chain(own).cloned().collect()
+}
+
+/// `written`, followed by the [`DEFAULT_RULES`] that are neither among them nor `disabled`.
+pub fn with_defaults(written: &[RedactRule], disabled: &[NamedRule]) -> Vec<RedactRule> {
+    let is_written = |named: &NamedRule| written.iter().any(|rule| rule.named == Some(*named));
+    let defaults = DEFAULT_RULES.into_iter();
+    let defaults = defaults.filter(|named| !disabled.contains(named) && !is_written(named));
+    let defaults = defaults.map(|named| RedactRule {
+        named: Some(named),
+        ..RedactRule::default()
+    });
+    written.iter().cloned().chain(defaults).collect()
 }
 
 pub(crate) fn check(rules: &[RedactRule], has_key: bool, problems: &mut Problems) {

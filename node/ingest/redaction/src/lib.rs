@@ -18,6 +18,7 @@
 pub mod fuzzing;
 mod hash;
 mod named;
+mod refusals;
 mod request;
 mod rule;
 mod search;
@@ -30,6 +31,7 @@ use regex::bytes::{RegexSet, RegexSetBuilder};
 use settings::{NodeSettings, Problem, RedactRule};
 
 pub use self::hash::Keys;
+pub use self::refusals::{ineffective, ineffective_hide, refusals};
 pub use self::request::{EditError, Hit, with_resource};
 use self::rule::{Action, Rule};
 pub use self::search::{Purpose, Rewritten, rewrite, without_secrets};

@@ -1,15 +1,15 @@
-//! Warnings of grants and rules that are valid, but may not protect what their authors meant. Earlier releases took them, so they
-//! cannot be refused. No warning quotes a pattern, which may spell a secret.
+//! Warnings of grants and rules that are valid, but may not protect what their authors meant. Those that surely do not are
+//! [`crate::refusals()`]. No warning quotes a pattern, which may spell a secret.
 
 use query::view::{SERVICE_KEY, WrittenKey};
-use settings::listen::SINGLE_TENANT;
-use settings::{AccessMode, Grant, NodeSettings, Problem, RedactRule, Role};
+use settings::{Grant, NodeSettings, Problem, RedactRule, Role};
+
+use crate::refusals::is_among;
 
 /// Words that other tools have for `drop` and `hash`.
 const ACTIONS: [&str; 10] = [
     "delete", "remove", "omit", "discard", "dropped", "hashed", "hmac", "sha256", "sha1", "md5",
 ];
-const NAMED: [&str; 3] = ["header-credentials", "url-credentials", "card-numbers"];
 
 /// The warnings for valid settings.
 pub fn warnings(settings: &NodeSettings) -> Vec<Problem> {
@@ -21,15 +21,6 @@ pub fn warnings(settings: &NodeSettings) -> Vec<Problem> {
         })
     };
     for (section, rules) in settings.limits.redact_lists() {
-        let is_other_tenant = section
-            .strip_prefix("limits.tenants.")
-            .is_some_and(|tenant| tenant != SINGLE_TENANT);
-        if is_other_tenant && !rules.is_empty() && !settings.tenancy.multitenancy_enabled {
-            add(
-                format!("{section}.redact"),
-                "has no effect without tenancy.multitenancy_enabled",
-            );
-        }
         for (at, rule) in rules.iter().enumerate() {
             let has_key = settings.limits.redact_key_file.is_some();
             of_rule(rule, has_key, |field, message| {
@@ -39,10 +30,10 @@ pub fn warnings(settings: &NodeSettings) -> Vec<Problem> {
     }
     if let Some(access) = &settings.access {
         let has_view = |grant: &Grant| grant.spans.is_some() || !grant.hide.is_empty();
-        if access.mode != AccessMode::Required && access.grants.iter().any(has_view) {
+        if !access.mode.protects_reads() && access.grants.iter().any(has_view) {
             add(
                 "access.mode".to_owned(),
-                "is not required, so a request without a token escapes the views of grants",
+                "does not protect reads, so a request without a token escapes the views of grants",
             );
         }
         for (at, grant) in access.grants.iter().enumerate() {
@@ -75,27 +66,13 @@ fn of_grant(grant: &Grant, mut warn: impl FnMut(&str, &str)) {
             warn("hide", &format!("{key:?} {warning}"));
         } else if !key.contains('*') && patterns.iter().any(|pattern| pattern.matches(SERVICE_KEY.as_bytes())) {
             warn("hide", "service.name cannot be hidden");
-        } else if is_among(key, &NAMED) {
-            warn(
-                "hide",
-                &format!("{key:?} is read as a key: only redact has named rules"),
-            );
         }
     }
 }
 
 fn of_rule(rule: &RedactRule, has_key: bool, mut warn: impl FnMut(&str, &str)) {
-    if let Some(key) = &rule.attribute {
-        if let Some(warning) = WrittenKey::new(key).warning {
-            warn("attribute", &warning);
-        } else if key.trim().is_empty() {
-            warn("attribute", "is blank");
-        } else if is_among(key, &NAMED) {
-            warn(
-                "attribute",
-                "is read as a key: a built-in rule belongs in the field named",
-            );
-        }
+    if let Some(warning) = rule.attribute.as_deref().and_then(|key| WrittenKey::new(key).warning) {
+        warn("attribute", &warning);
     }
     if let Some(warning) = rule.pattern.as_deref().and_then(of_pattern) {
         warn("pattern", warning);
@@ -126,13 +103,7 @@ fn of_pattern(pattern: &str) -> Option<&'static str> {
         r"has a doubled backslash, which matches a backslash: write [\\] if that is meant"
     } else if flags.is_some_and(|(_, flags)| flags.chars().all(|flag| "gims".contains(flag))) {
         "is between slashes, which are matched too: write [/] if that is meant"
-    } else if is_among(pattern, &NAMED) || pattern.starts_with("llm:") {
-        "is read as a regular expression: a name belongs in the field named or attribute"
     } else {
         return None;
     })
-}
-
-fn is_among(text: &str, words: &[&str]) -> bool {
-    words.iter().any(|word| text.trim().eq_ignore_ascii_case(word))
 }

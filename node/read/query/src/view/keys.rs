@@ -9,6 +9,8 @@ use crate::field::{Intrinsic, scope_from_word};
 
 /// The largest edit distance at which a name stands for one of `llm:`.
 const TYPOS_MAX: usize = 2;
+/// The characters between several keys in one text.
+const SEPARATORS: [char; 4] = [',', ';', '|', '\n'];
 
 /// The attributes that a written key names.
 #[derive(Debug)]
@@ -19,12 +21,33 @@ pub struct WrittenKey {
 }
 
 impl WrittenKey {
+    /// Why a key cannot protect what its author meant: it is an expression, or names only fields that are no attributes.
+    pub fn refusal(written: &str) -> Option<&'static str> {
+        let text = written.trim();
+        let has_anchor = text.starts_with('^') || text.ends_with('$');
+        if has_anchor
+            || text.starts_with(".*")
+            || ["\\", ".+", "(?", "attributes["].iter().any(|sign| text.contains(sign))
+        {
+            return Some(
+                "is an expression, but a key is expected, in which only * has a meaning: write user.id or *password*",
+            );
+        }
+        let mut members = text
+            .split(SEPARATORS)
+            .map(str::trim)
+            .filter(|member| !member.is_empty())
+            .peekable();
+        (members.peek().is_some() && members.all(is_no_attribute))
+            .then_some("is no attribute: names and status messages need a rule of redact with a pattern")
+    }
+
     pub fn new(written: &str) -> Self {
         let mut key = Self {
             patterns: vec![KeyPattern::new(written)],
             warning: None,
         };
-        for member in written.split([',', ';', '|', '\n']) {
+        for member in written.split(SEPARATORS) {
             // A space separates keys with dots, but is a part of `first name`.
             let words = Vec::from_iter(member.split_whitespace().filter(|word| *word != "-"));
             if words.iter().all(|word| word.contains(['.', ':'])) {
@@ -104,9 +127,52 @@ impl WrittenKey {
     }
 }
 
+/// Whether a text names an intrinsic, known or not, that no attribute stands behind.
+fn is_no_attribute(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    let mut names = Intrinsic::ALL.iter().filter_map(|which| which.scoped());
+    let is_intrinsic = text == "statusmessage"
+        || text.starts_with("llm:")
+        || text.starts_with("trace:")
+        || names.any(|name| name.eq_ignore_ascii_case(&text));
+    let mut key = WrittenKey {
+        patterns: Vec::new(),
+        warning: None,
+    };
+    key.read_intrinsic(&text);
+    is_intrinsic && key.patterns.is_empty() && !text.contains(char::is_whitespace)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_key_that_cannot_apply_is_refused() {
+        for written in [
+            ".*password.*",
+            r"user\.id",
+            "^user.id$",
+            "attributes[\"user.id\"]",
+            "span:name",
+            "statusMessage, event:name",
+            "llm:cost",
+            "llm:prompts",
+        ] {
+            assert!(WrittenKey::refusal(written).is_some(), "{written}");
+        }
+        for written in [
+            "*password*",
+            "name",
+            "span:user.id",
+            "user.id, span:name",
+            "price(usd)",
+            "llm:message",
+            "llm:*",
+        ] {
+            assert_eq!(WrittenKey::refusal(written), None, "{written}");
+        }
+    }
 
     #[test]
     fn a_key_is_understood_or_warned_of() {
