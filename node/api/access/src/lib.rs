@@ -1,9 +1,9 @@
 //! Authentication and authorization of each request by bearer token, JWT or client certificate, before its body is
-//! read. [`verify_token`] is the token check, and [`Access::authorize`] checks roles and tenants.
+//! read. [`authorization`] checks the token, the roles and the tenants.
 //!
 //! Owns [`Access`]. [`credential`] parses credentials, [`policy`] holds the active grants, and [`denial`] builds error
 //! responses; all three are pure. A [`verifier`] verifies JWTs with the [`keys`] of their issuers, and [`sign_in`]
-//! gets one for a user of the web UI. This module holds the active policy, updates metrics and logs.
+//! gets one for a user of the web UI. This module holds the active policy.
 //!
 //! Invariants:
 //! - identity belongs to the request, not to the connection: proxies and Grafana send many users' requests over one
@@ -21,6 +21,7 @@
     reason = "the server reads clocks and random numbers and passes them to the other crates"
 )]
 
+mod authorization;
 pub mod credential;
 mod denial;
 pub mod exposure;
@@ -44,17 +45,12 @@ use arc_swap::ArcSwapOption;
 use http::HeaderMap;
 use jiff::Timestamp;
 use model::{Clock, TenantId};
-use settings::{AccessMode, AccessSettings, NodeSettings, Role, TokenDigest};
+use settings::{AccessMode, AccessSettings, NodeSettings, Role};
 use tokio::sync::Notify;
 
-use crate::tenant::{TENANT_HEADER, Tenancy};
-use api_error::ApiError;
-use credential::{CredentialError, PresentedToken};
-use denial::Denial;
-use identity::Identity;
 use keys::IssuerKeys;
 use net::client_identity::Client;
-use policy::{ActiveGrant, Policy, Usage};
+use policy::{Policy, Usage};
 use telemetry::metrics::{AccessLabels, Metrics};
 use telemetry::notice::Notices;
 
@@ -281,193 +277,6 @@ impl Access {
         writers.flat_map(|grant| grant.tenants.iter().cloned()).collect()
     }
 
-    /// Authorizes a write. Returns its sender, and whether it used an ambient credential (one that browsers send
-    /// automatically).
-    pub async fn authorize_write(
-        &self,
-        tenancy: &Tenancy,
-        request: AccessRequest<'_>,
-    ) -> Result<(Sender, bool), ApiError> {
-        // Set in mode `observe` too.
-        let mut resource = None;
-        let decision = self.authorize(request, |grant| {
-            let tenant = grant.write_tenant(tenancy.named(request.headers)?)?;
-            if grant.is_new(&tenant) {
-                tenancy.admit(&tenant)?;
-            }
-            resource = grant.fixed_resource(&tenant);
-            Ok(tenant)
-        });
-        let (is_ambient, tenant) = match decision.await? {
-            Some(decision) => decision,
-            None => {
-                let tenant = tenancy.of_write(request.headers)?;
-                tenancy.admit(&tenant)?;
-                (false, tenant)
-            }
-        };
-        Ok((Sender { tenant, resource }, is_ambient))
-    }
-
-    /// Authorizes a request to the query port. If the request names no tenant, the tenant header is set to its grant's
-    /// only tenant, so that later code sees the tenant that was authorized here. Its view is noted for [`view::of`].
-    ///
-    /// Returns whether the request used an ambient credential (one that browsers send automatically).
-    pub async fn authorize_request(
-        &self,
-        port: &'static str,
-        tenancy: &Tenancy,
-        (roles, client): (&[Role], &Client),
-        headers: &mut HeaderMap,
-    ) -> Result<bool, ApiError> {
-        headers.remove(view::VIEW_HEADER);
-        let request = AccessRequest {
-            roles,
-            port,
-            client,
-            headers,
-        };
-        // Set in mode `observe` too.
-        let mut viewed = Vec::new();
-        let decision = self.authorize(request, |grant| {
-            if roles.iter().all(|role| matches!(role, Role::Admin | Role::Metrics)) {
-                return Ok(None);
-            }
-            let is_read = roles.contains(&Role::Read);
-            if tenancy.named(request.headers)?.is_some() {
-                let tenants = tenancy.of_read(request.headers)?;
-                grant.check_readable(&tenants)?;
-                if is_read && grant.may_have_view() {
-                    viewed = grant.view(&tenants)?;
-                }
-                return Ok(None);
-            }
-            // Samplers have the role `write`, and name no tenant: strategies are the same for all.
-            if !is_read {
-                return Ok(None);
-            }
-            let header = grant.default_tenant_header()?;
-            if grant.may_have_view() {
-                viewed = grant.view(&[grant.only_tenant().cloned().unwrap_or_else(TenantId::single)])?;
-            }
-            Ok(header)
-        });
-        let decision = decision.await?;
-        if !viewed.is_empty() {
-            view::note(&viewed, headers)?;
-        }
-        let Some((is_ambient, only_tenant)) = decision else {
-            return Ok(false);
-        };
-        if let Some(tenant) = only_tenant {
-            headers.insert(TENANT_HEADER, tenant);
-        }
-        Ok(is_ambient)
-    }
-
-    /// Authorizes a request for the data of all tenants at once.
-    pub async fn authorize_all_tenants(
-        &self,
-        port: &'static str,
-        client: &Client,
-        headers: &HeaderMap,
-    ) -> Result<(), ApiError> {
-        let request = AccessRequest {
-            roles: &[Role::Read],
-            port,
-            client,
-            headers,
-        };
-        self.authorize(request, ActiveGrant::check_all_readable).await.map(drop)
-    }
-
-    /// Whether the request is authenticated, regardless of its roles.
-    pub async fn is_authenticated(&self, headers: &HeaderMap) -> bool {
-        let policy = self.policy.load_full();
-        let Some(policy) = policy.filter(|policy| policy.settings.mode == AccessMode::Required) else {
-            return true;
-        };
-        let (presented, now) = (credential::presented_token(headers, &policy.token_headers), self.now());
-        let is_anonymous = matches!(presented, Ok(None));
-        let client = Client::default();
-        let grant = verify_token(&policy, (presented, headers, &client), &[], now).await;
-        !is_anonymous && grant.is_ok_and(|(grant, _)| !grant.has_expired(now))
-    }
-
-    /// The grant that a request's credential has for `roles`, and the subject of a JWT or certificate.
-    pub async fn identify(
-        &self,
-        roles: &[Role],
-        headers: &HeaderMap,
-        client: &Client,
-    ) -> Option<(String, Option<String>)> {
-        let policy = self.policy.load_full()?;
-        let presented = credential::presented_token(headers, &policy.token_headers);
-        let found = verify_token(&policy, (presented, headers, client), roles, self.now()).await;
-        let (grant, identity) = found.ok()?;
-        Some((grant.name.clone(), identity.map(|identity| identity.subject.clone())))
-    }
-
-    /// Authenticates the request, checks its roles and applies `check_tenant` to its grant. Returns whether the
-    /// credential is ambient, and the result of `check_tenant`. Returns `None` if the grant does not matter: the mode
-    /// is `open`, or the mode is `observe` and the request names its tenant or would be denied.
-    async fn authorize<T>(
-        &self,
-        request: AccessRequest<'_>,
-        check_tenant: impl FnOnce(&ActiveGrant) -> Result<T, Denial> + Send,
-    ) -> Result<Option<(bool, T)>, ApiError> {
-        let policy = self.policy.load_full();
-        let Some(policy) = policy.filter(|policy| policy.settings.mode != AccessMode::Open) else {
-            return Ok(None);
-        };
-        let is_required = policy.settings.mode == AccessMode::Required;
-        let (presented, now) = (
-            credential::presented_token(request.headers, &policy.token_headers),
-            self.now(),
-        );
-        let found = verify_token(
-            &policy,
-            (presented, request.headers, request.client),
-            request.roles,
-            now,
-        )
-        .await;
-        let (decision, subject) = match &found {
-            Err(denial) => (Err((None, denial.clone())), denial.subject()),
-            Ok((grant, identity)) => {
-                let decision = match grant.check(request.roles, now).and_then(|()| check_tenant(grant)) {
-                    Ok(decision) => Ok((grant, decision)),
-                    Err(denial) => Err((Some(grant), denial)),
-                };
-                (decision, identity.as_ref().map(|identity| identity.subject.as_str()))
-            }
-        };
-        match decision {
-            Ok((grant, decision)) => {
-                record_use(grant, subject, request, now);
-                let is_ambient = match presented {
-                    Ok(Some(presented)) => presented.is_basic,
-                    _ => policy.certificate(request.client).is_some(),
-                };
-                // A client with a token may omit the tenant header, even in mode `observe`.
-                let names_tenant = request.headers.get(TENANT_HEADER).is_some_and(|name| !name.is_empty());
-                Ok((is_required || !names_tenant).then_some((is_required && is_ambient, decision)))
-            }
-            Err((grant, denial)) => {
-                let outcome = if is_required { REFUSED } else { WOULD_REFUSE };
-                let name = grant.map_or("", |grant| grant.name.as_str());
-                self.metrics.access_requests.get_or_create(&labels(name, outcome)).inc();
-                let tenant = tenant_of(request, grant.and_then(|grant| grant.only_tenant()));
-                log_denial(&denial, request, (name, subject, tenant), presented, is_required);
-                if is_required {
-                    Err(denial.refusal(request))
-                } else {
-                    Ok(None)
-                }
-            }
-        }
-    }
-
     pub fn now(&self) -> Timestamp {
         let error = self.clock_error_nanos.load(Ordering::Relaxed);
         let now = i128::from(self.clock.unix_nanos()) - i128::from(error);
@@ -532,51 +341,6 @@ impl Access {
     }
 }
 
-/// The grant for a request, and the caller's identity if a JWT or certificate proves one.
-type Authenticated = (Arc<ActiveGrant>, Option<Arc<Identity>>);
-
-/// Checks a request's bearer token, basic auth password or client certificate, and returns the matching grant. Only an
-/// uncached JWT needs a signature check, and possibly a wait for its issuer's key.
-async fn verify_token(
-    policy: &Policy,
-    (presented, headers, client): (Result<Option<PresentedToken>, CredentialError>, &HeaderMap, &Client),
-    roles: &[Role],
-    now: Timestamp,
-) -> Result<Authenticated, Denial> {
-    let with_grant = |identity: Arc<Identity>| (Arc::clone(identity.grant(roles)), Some(identity));
-    if let (Ok(None), Some(certificate)) = (presented, policy.certificate(client)) {
-        return policy.certificate_identity(certificate, now).map(with_grant);
-    }
-    let denial = match policy.grant(presented) {
-        Ok(grant) => return Ok((Arc::clone(grant), None)),
-        Err(denial) => denial,
-    };
-    let verifier = &policy.verifier;
-    let Some(presented) = presented
-        .ok()
-        .flatten()
-        .filter(|presented| presented.is_jwt && !verifier.issuers.is_empty())
-    else {
-        return Err(denial);
-    };
-    if let Some(identity) = verifier.cached(&presented.digest, now) {
-        return Ok(with_grant(identity));
-    }
-    let token = credential::jwt(headers, &policy.token_headers).ok_or(denial)?;
-    let verified = verifier.verify(&token, presented.digest, now, |issuer, claims| {
-        policy.matching_grants(issuer, claims)
-    });
-    Box::pin(verified).await.map(with_grant)
-}
-
-/// A request's tenant, for logs: the tenant in its header, or else `only`, its grant's only tenant.
-fn tenant_of(request: AccessRequest<'_>, only: Option<&TenantId>) -> Option<TenantId> {
-    match request.headers.get(TENANT_HEADER).filter(|name| !name.is_empty()) {
-        Some(name) => TenantId::new(name.to_str().ok()?).ok(),
-        None => only.cloned(),
-    }
-}
-
 fn labels(grant: &str, outcome: &'static str) -> AccessLabels {
     AccessLabels {
         grant: grant.to_owned(),
@@ -591,55 +355,6 @@ fn join_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
         names.push(format!("and {rest} more"));
     }
     names.join(", ")
-}
-
-fn record_use(grant: &ActiveGrant, subject: Option<&str>, request: AccessRequest<'_>, now: Timestamp) {
-    grant.usage.allowed.inc();
-    let now = u64::try_from(now.as_second()).unwrap_or_default().max(1);
-    let last_used = &grant.usage.last_used;
-    for other in &grant.others {
-        other.last_used.store(now, Ordering::Relaxed);
-    }
-    // Most requests find this second already stored, and so avoid writing to a cache line that all threads share.
-    if last_used.load(Ordering::Relaxed) != now && last_used.swap(now, Ordering::Relaxed) == 0 {
-        let (role, port, peer) = (request.roles.first(), request.port, request.client.peer);
-        let tenant = tenant_of(request, grant.only_tenant());
-        let (grant, tenant) = (grant.name.as_str(), tenant.as_ref().map(TenantId::as_str));
-        tracing::info!(target: "access", grant, tenant, ?role, port, ?peer, subject, "a grant is used for the first time");
-    }
-}
-
-fn log_denial(
-    denial: &Denial,
-    request: AccessRequest<'_>,
-    (grant, subject, tenant): (&str, Option<&str>, Option<TenantId>),
-    presented: Result<Option<PresentedToken>, CredentialError>,
-    is_required: bool,
-) {
-    // Other tokens may have too little entropy for their digest to be logged.
-    let ours = presented.ok().flatten().filter(|presented| presented.is_ours);
-    let token_sha256 = ours.map(|presented| TokenDigest(presented.digest).short());
-    let (role, port, peer, reason) = (
-        request.roles.first(),
-        request.port,
-        request.client.peer,
-        denial.reason(),
-    );
-    let tenant = tenant.as_ref().map(TenantId::as_str);
-    // Logging is rate-limited per call site, so that anonymous requests cannot drown out invalid credentials.
-    macro_rules! warn {
-        ($message:literal) => {
-            tracing::warn!(target: "access", grant, tenant, ?role, port, ?peer, reason, subject, token_sha256, $message)
-        };
-    }
-    match (is_required, denial) {
-        (true, Denial::Missing) => warn!("a request was refused"),
-        (true, Denial::Invalid(_) | Denial::Several) => warn!("a request was refused"),
-        (true, _) => warn!("a request was refused"),
-        (false, Denial::Missing) => warn!("a request would be refused"),
-        (false, Denial::Invalid(_) | Denial::Several) => warn!("a request would be refused"),
-        (false, _) => warn!("a request would be refused"),
-    }
 }
 
 #[cfg(test)]

@@ -7,9 +7,12 @@ use http::HeaderValue;
 use http::header::AUTHORIZATION;
 use model::ManualClock;
 use serde_json::json;
+use settings::TokenDigest;
 
 use super::*;
-use api_error::Kind;
+use crate::identity::Identity;
+use crate::tenant::{TENANT_HEADER, Tenancy};
+use api_error::{ApiError, Kind};
 
 const SHOP: &str = "vvt_0123456789abcdefghijABCDEFGHIJ0123456789sho";
 const BOTH: &str = "vvt_0123456789abcdefghijABCDEFGHIJ0123456789two";
