@@ -17,6 +17,31 @@ use crate::{Access, AccessRequest, REFUSED, Sender, WOULD_REFUSE, labels, view};
 use api_error::ApiError;
 use net::client_identity::Client;
 
+/// Whether a request only sends spans, and so learns nothing about stored ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Intent {
+    Send,
+    Other,
+}
+
+impl Intent {
+    fn of(roles: &[Role]) -> Self {
+        if roles == [Role::Write] {
+            Self::Send
+        } else {
+            Self::Other
+        }
+    }
+
+    /// Whether a request without a grant is refused.
+    fn needs_grant(self, mode: AccessMode) -> bool {
+        match self {
+            Self::Send => mode == AccessMode::Required,
+            Self::Other => mode.protects_reads(),
+        }
+    }
+}
+
 impl Access {
     /// Authorizes a write. Returns its sender, and whether it used an ambient credential (one that browsers send
     /// automatically).
@@ -25,25 +50,63 @@ impl Access {
         tenancy: &Tenancy,
         request: AccessRequest<'_>,
     ) -> Result<(Sender, bool), ApiError> {
+        self.authorize_sender(tenancy, request, Intent::Send).await
+    }
+
+    /// As [`Access::authorize_write`], but `protect_reads` requires a grant too: an import's receipt tells which of its spans
+    /// are stored or erased.
+    pub async fn authorize_import(
+        &self,
+        tenancy: &Tenancy,
+        request: AccessRequest<'_>,
+    ) -> Result<(Sender, bool), ApiError> {
+        self.authorize_sender(tenancy, request, Intent::Other).await
+    }
+
+    async fn authorize_sender(
+        &self,
+        tenancy: &Tenancy,
+        request: AccessRequest<'_>,
+        intent: Intent,
+    ) -> Result<(Sender, bool), ApiError> {
         // Set in mode `observe` too.
         let mut resource = None;
-        let decision = self.authorize(request, |grant| {
-            let tenant = grant.write_tenant(tenancy.named(request.headers)?)?;
-            if grant.is_new(&tenant) {
-                tenancy.admit(&tenant)?;
-            }
+        let decision = self.authorize(request, intent, |grant| {
+            let tenant = write_tenant(grant, tenancy, request.headers)?;
             resource = grant.fixed_resource(&tenant);
             Ok(tenant)
         });
         let (is_ambient, tenant) = match decision.await? {
             Some(decision) => decision,
-            None => {
-                let tenant = tenancy.of_write(request.headers)?;
-                tenancy.admit(&tenant)?;
-                (false, tenant)
-            }
+            None => (false, self.tenant_without_grant(tenancy, request.headers)?),
         };
+        tenancy.check_ignored_header(request.headers)?;
         Ok((Sender { tenant, resource }, is_ambient))
+    }
+
+    /// The tenant of a sender that is accepted although no grant decides it.
+    fn tenant_without_grant(&self, tenancy: &Tenancy, headers: &HeaderMap) -> Result<TenantId, ApiError> {
+        let has_default = self
+            .policy
+            .load()
+            .as_ref()
+            .is_some_and(|policy| policy.takes_unnamed_senders);
+        if has_default && tenancy.named(headers)?.is_none() {
+            return Ok(tenancy.single().clone());
+        }
+        let tenant = tenancy.of_write(headers)?;
+        tenancy.admit(&tenant)?;
+        Ok(tenant)
+    }
+
+    /// Whether every request that needs one of `roles` is refused unless it has a credential.
+    pub fn needs_credential(&self, roles: &[Role]) -> bool {
+        self.policy.load().as_ref().is_some_and(|policy| {
+            let anonymous = policy.grant(Ok(None)).map_or(&[][..], |grant| &grant.roles);
+            let is_closed =
+                |role: &Role| Intent::of(&[*role]).needs_grant(policy.settings.mode) && !anonymous.contains(role);
+            roles.iter().all(is_closed)
+        })
     }
 
     /// Authorizes a request to the query port. If the request names no tenant, the tenant header is set to its grant's
@@ -66,7 +129,7 @@ impl Access {
         };
         // Set in mode `observe` too.
         let mut viewed = Vec::new();
-        let decision = self.authorize(request, |grant| {
+        let decision = self.authorize(request, Intent::of(roles), |grant| {
             if roles.iter().all(|role| matches!(role, Role::Admin | Role::Metrics)) {
                 return Ok(None);
             }
@@ -83,9 +146,16 @@ impl Access {
             if !is_read {
                 return Ok(None);
             }
-            let header = grant.default_tenant_header()?;
+            let (tenant, header) = match tenancy.is_multitenant() {
+                true => grant
+                    .default_tenant()
+                    .map(|(tenant, header)| (tenant, Some(header.clone())))?,
+                false => (tenancy.single(), None),
+            };
+            let tenants = std::slice::from_ref(tenant);
+            grant.check_readable(tenants)?;
             if grant.may_have_view() {
-                viewed = grant.view(&[grant.only_tenant().cloned().unwrap_or_else(TenantId::single)])?;
+                viewed = grant.view(tenants)?;
             }
             Ok(header)
         });
@@ -115,13 +185,15 @@ impl Access {
             client,
             headers,
         };
-        self.authorize(request, ActiveGrant::check_all_readable).await.map(drop)
+        self.authorize(request, Intent::Other, ActiveGrant::check_all_readable)
+            .await
+            .map(drop)
     }
 
     /// Whether the request is authenticated, regardless of its roles.
     pub async fn is_authenticated(&self, headers: &HeaderMap) -> bool {
         let policy = self.policy.load_full();
-        let Some(policy) = policy.filter(|policy| policy.settings.mode == AccessMode::Required) else {
+        let Some(policy) = policy.filter(|policy| policy.settings.mode.protects_reads()) else {
             return true;
         };
         let (presented, now) = (credential::presented_token(headers, &policy.token_headers), self.now());
@@ -147,17 +219,19 @@ impl Access {
 
     /// Authenticates the request, checks its roles and applies `check_tenant` to its grant. Returns whether the
     /// credential is ambient, and the result of `check_tenant`. Returns `None` if the grant does not matter: the mode
-    /// is `open`, or the mode is `observe` and the request names its tenant or would be denied.
+    /// is `open`, or it serves the request although `required` would not, or it is `observe` and the request names its tenant.
     async fn authorize<T>(
         &self,
         request: AccessRequest<'_>,
+        intent: Intent,
         check_tenant: impl FnOnce(&ActiveGrant) -> Result<T, Denial> + Send,
     ) -> Result<Option<(bool, T)>, ApiError> {
         let policy = self.policy.load_full();
         let Some(policy) = policy.filter(|policy| policy.settings.mode != AccessMode::Open) else {
             return Ok(None);
         };
-        let is_required = policy.settings.mode == AccessMode::Required;
+        let (mode, is_required) = (policy.settings.mode, intent.needs_grant(policy.settings.mode));
+        let names_tenant = request.headers.get(TENANT_HEADER).is_some_and(|name| !name.is_empty());
         let (presented, now) = (
             credential::presented_token(request.headers, &policy.token_headers),
             self.now(),
@@ -187,16 +261,22 @@ impl Access {
                     _ => policy.certificate(request.client).is_some(),
                 };
                 // A client with a token may omit the tenant header, even in mode `observe`.
-                let names_tenant = request.headers.get(TENANT_HEADER).is_some_and(|name| !name.is_empty());
-                Ok((is_required || !names_tenant).then_some((is_required && is_ambient, decision)))
+                Ok((mode.protects_reads() || !names_tenant).then_some((is_required && is_ambient, decision)))
             }
             Err((grant, denial)) => {
-                let outcome = if is_required { REFUSED } else { WOULD_REFUSE };
+                // In any mode, a sender retries rather than have its spans stored for the wrong tenant.
+                let is_refused = is_required
+                    || match denial {
+                        Denial::NeedsMultitenancy => true,
+                        Denial::Unverifiable(_) => intent == Intent::Send && self.is_multitenant && !names_tenant,
+                        _ => false,
+                    };
+                let outcome = if is_refused { REFUSED } else { WOULD_REFUSE };
                 let name = grant.map_or("", |grant| grant.name.as_str());
                 self.metrics.access_requests.get_or_create(&labels(name, outcome)).inc();
                 let tenant = tenant_of(request, grant.and_then(|grant| grant.only_tenant()));
-                log_denial(&denial, request, (name, subject, tenant), presented, is_required);
-                if is_required {
+                log_denial(&denial, request, (name, subject, tenant), presented, is_refused);
+                if is_refused {
                     Err(denial.refusal(request))
                 } else {
                     Ok(None)
@@ -204,6 +284,27 @@ impl Access {
             }
         }
     }
+}
+
+/// The tenant that a sender with this grant writes for.
+fn write_tenant(grant: &ActiveGrant, tenancy: &Tenancy, headers: &HeaderMap) -> Result<TenantId, Denial> {
+    if tenancy.is_multitenant() {
+        let tenant = grant.write_tenant(tenancy.named(headers)?)?;
+        if grant.is_new(&tenant) {
+            tenancy.admit(&tenant)?;
+        }
+        return Ok(tenant);
+    }
+    let single = tenancy.single();
+    let names_single = || headers.get(TENANT_HEADER).is_some_and(|name| name == single.as_str());
+    let has_other_rules = grant
+        .named_tenants()
+        .iter()
+        .any(|tenant| tenancy.lacks_rules_of(tenant.as_str()));
+    if grant.check_readable(std::slice::from_ref(single)).is_err() || (has_other_rules && !names_single()) {
+        return Err(Denial::NeedsMultitenancy);
+    }
+    Ok(single.clone())
 }
 
 /// The grant for a request, and the caller's identity if a JWT or certificate proves one.
@@ -272,7 +373,7 @@ fn log_denial(
     request: AccessRequest<'_>,
     (grant, subject, tenant): (&str, Option<&str>, Option<TenantId>),
     presented: Result<Option<PresentedToken>, CredentialError>,
-    is_required: bool,
+    is_refused: bool,
 ) {
     // Other tokens may have too little entropy for their digest to be logged.
     let ours = presented.ok().flatten().filter(|presented| presented.is_ours);
@@ -290,7 +391,7 @@ fn log_denial(
             tracing::warn!(target: "access", grant, tenant, ?role, port, ?peer, reason, subject, token_sha256, $message)
         };
     }
-    match (is_required, denial) {
+    match (is_refused, denial) {
         (true, Denial::Missing) => warn!("a request was refused"),
         (true, Denial::Invalid(_) | Denial::Several) => warn!("a request was refused"),
         (true, _) => warn!("a request was refused"),

@@ -18,6 +18,8 @@ const MISSING_TEXT: &str =
 const INVALID_TEXT: &str = "credential is not valid here: ask this store's administrator for a new one";
 const NO_TENANT_TEXT: &str = "credential is for several tenants: name one in X-Scope-OrgID";
 const UNVERIFIABLE_TEXT: &str = "credentials cannot be checked at the moment: try again";
+pub(super) const NO_MULTITENANCY_TEXT: &str =
+    "this node runs without multitenancy, so it cannot keep the tenant's spans apart or apply its rules: try again";
 const STREAMING_HINT: &str = ". Grafana forwards no identity while streaming is on";
 const MISSING_CHALLENGES: [&str; 2] = [r#"Bearer realm="vivace""#, r#"Basic realm="vivace", charset="UTF-8""#];
 const INVALID_CHALLENGES: [&str; 2] = [
@@ -26,7 +28,7 @@ const INVALID_CHALLENGES: [&str; 2] = [
 ];
 const INSUFFICIENT_CHALLENGES: [&str; 1] = [r#"Bearer realm="vivace", error="insufficient_scope""#];
 
-/// The retry delay for clients whose credential cannot be verified at the moment.
+/// The retry delay for clients that cannot be authorized at the moment.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// The logged reason for an unknown token.
 pub(super) const UNKNOWN: &str = "unknown credential";
@@ -54,6 +56,8 @@ pub(super) enum Denial {
     Tenant,
     /// The request names no tenant, and its grant is for several.
     NoTenant,
+    /// The sender's grant is for tenants that this node, which runs without multitenancy, cannot keep apart.
+    NeedsMultitenancy,
     /// The request names tenants of which its grants show different views.
     Views,
     /// The tenant header is invalid; refused as it is without access control.
@@ -78,6 +82,7 @@ impl Denial {
             Self::Expired(_) => "credential has ended",
             Self::Role(_) => "role",
             Self::Tenant => "tenant",
+            Self::NeedsMultitenancy => "no multitenancy",
             Self::Views => "different views",
             Self::NoTenant | Self::Header(_) => "no tenant named",
         }
@@ -99,7 +104,7 @@ impl Denial {
                 &INVALID_CHALLENGES
             }
             Self::Role(_) | Self::Tenant | Self::Views => &INSUFFICIENT_CHALLENGES,
-            Self::NoTenant | Self::Unverifiable(_) | Self::Header(_) => &[],
+            Self::NoTenant | Self::NeedsMultitenancy | Self::Unverifiable(_) | Self::Header(_) => &[],
         };
         let refusal = match self {
             Self::Missing => {
@@ -124,10 +129,8 @@ impl Denial {
                 "credential has different views of these tenants: read one at a time",
             ),
             Self::NoTenant => ApiError::new(Kind::Rejected, NO_TENANT_TEXT),
-            Self::Unverifiable(_) => ApiError {
-                retry_after: Some(RETRY_AFTER),
-                ..ApiError::new(Kind::Unavailable, UNVERIFIABLE_TEXT)
-            },
+            Self::Unverifiable(_) => unavailable(UNVERIFIABLE_TEXT),
+            Self::NeedsMultitenancy => unavailable(NO_MULTITENANCY_TEXT),
             Self::Header(refusal) => return refusal,
         };
         // A `Basic` challenge would make a browser open its login prompt for a page's fetch requests. Over plain HTTP
@@ -141,6 +144,14 @@ impl Denial {
             challenges
         };
         ApiError { challenges, ..refusal }
+    }
+}
+
+/// A refusal that exporters retry.
+pub(super) fn unavailable(message: &'static str) -> ApiError {
+    ApiError {
+        retry_after: Some(RETRY_AFTER),
+        ..ApiError::new(Kind::Unavailable, message)
     }
 }
 

@@ -10,6 +10,7 @@
 //!   connection;
 //! - only an explicit `mode: open` turns access control off on a running node: settings that are unreadable or lack the
 //!   `access` section leave the previous policy in force;
+//! - any valid policy applies at once, under the tenancy that the node runs with;
 //! - logs, metrics and responses never contain a credential; for a token with Vivace's prefix, eight hex digits of its
 //!   digest are logged;
 //! - an authorized request without a view costs one hash, one lookup and no allocation.
@@ -146,7 +147,7 @@ impl Access {
         self.mode() == AccessMode::Open
     }
 
-    /// Whether unauthorized requests are refused, rather than served.
+    /// Whether unauthorized senders are refused, rather than served.
     pub fn is_required(&self) -> bool {
         self.mode() == AccessMode::Required
     }
@@ -162,11 +163,6 @@ impl Access {
             (None, Some(previous)) if previous.settings.mode != AccessMode::Open => {
                 return Err(
                     "the settings have lost the section `access`: to open this node, write `access: {mode: open}`",
-                );
-            }
-            (Some(_), _) if settings.tenancy.multitenancy_enabled != self.is_multitenant => {
-                return Err(
-                    "`tenancy.multitenancy_enabled` has changed, which takes a restart, and `access` depends on it",
                 );
             }
             (None, Some(_)) => self.policy.store(None),

@@ -2,6 +2,9 @@
 //!
 //! Secrets are never compared: the digest of the presented token is looked up in a map. An invalid credential does not
 //! fall back to the anonymous grant.
+//!
+//! A grant means the same with and without multitenancy, so a policy never waits for the restart that changes it: one without
+//! `tenants` covers `single-tenant`, which is the only tenant of a node without multitenancy.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,7 +15,7 @@ use jiff::Timestamp;
 use model::TenantId;
 use quick_cache::sync::Cache;
 use settings::access::{ANY_TENANT, CLAIM_PREFIX};
-use settings::{AccessSettings, CertificateProof, JwtProof, Role};
+use settings::{AccessMode, AccessSettings, CertificateProof, JwtProof, Role};
 
 use super::credential::{CredentialError, PresentedToken};
 use super::denial::{Denial, UNKNOWN};
@@ -41,8 +44,6 @@ pub(super) struct Usage {
 /// The tenants of a grant.
 #[derive(Debug, Clone)]
 enum Tenants {
-    /// The only tenant, without multitenancy.
-    Single(TenantId),
     Any,
     /// Sorted.
     Named(Box<[TenantId]>),
@@ -91,6 +92,8 @@ pub(super) struct Policy {
     /// Headers other than `Authorization` that carry tokens.
     pub(super) token_headers: Vec<HeaderName>,
     pub(super) view_keys: ViewKeys,
+    /// Whether senders without a tenant and a grant write for `single-tenant`, as they did before multitenancy.
+    pub(super) takes_unnamed_senders: bool,
 }
 
 impl Policy {
@@ -113,6 +116,8 @@ impl Policy {
             certificates: Cache::new(CERTIFICATES_MAX),
             token_headers: Vec::new(),
             view_keys: ViewKeys::new(&settings.grants),
+            takes_unnamed_senders: settings.mode != AccessMode::Open
+                && settings.grants.iter().any(writes_for_single_tenant),
         };
         let headers = settings
             .issuers
@@ -208,8 +213,10 @@ impl Policy {
 
 impl ActiveGrant {
     fn new(grant: &settings::Grant, is_multitenant: bool, usage: Arc<Usage>) -> Self {
-        let tenants = if !is_multitenant {
-            Tenants::Single(TenantId::single())
+        // With multitenancy, a scraper of `/metrics` needs no tenant and gets none.
+        let has_spans = grant.roles.iter().any(|role| matches!(role, Role::Write | Role::Read));
+        let tenants = if grant.tenants.is_empty() && grant.tenants_from.is_none() && (has_spans || !is_multitenant) {
+            Tenants::Named([TenantId::single()].into())
         } else if grant.tenants.iter().any(|tenant| tenant == ANY_TENANT) {
             Tenants::Any
         } else {
@@ -291,7 +298,6 @@ impl ActiveGrant {
     /// The tenant that a request writes for; `named` comes from its header.
     pub(super) fn write_tenant(&self, named: Option<&str>) -> Result<TenantId, Denial> {
         match (&self.tenants, named) {
-            (Tenants::Single(tenant), _) => Ok(tenant.clone()),
             (Tenants::Any, Some(name)) => Ok(crate::tenant::parse(name)?),
             (Tenants::Named(tenants), Some(name)) => match find(tenants, name) {
                 Some(tenant) => Ok(tenant.clone()),
@@ -317,7 +323,7 @@ impl ActiveGrant {
     /// Checks that the grant covers all `tenants` of a query.
     pub(super) fn check_readable(&self, tenants: &[TenantId]) -> Result<(), Denial> {
         match &self.tenants {
-            Tenants::Single(_) | Tenants::Any => Ok(()),
+            Tenants::Any => Ok(()),
             Tenants::Named(known) if tenants.iter().all(|tenant| known.binary_search(tenant).is_ok()) => Ok(()),
             Tenants::Named(_) => Err(Denial::Tenant),
         }
@@ -360,11 +366,10 @@ impl ActiveGrant {
         fixed.all(|other| other.is_some()).then(|| Arc::clone(first))
     }
 
-    /// The header for a query that names no tenant. `None`: without multitenancy the header is ignored.
-    pub(super) fn default_tenant_header(&self) -> Result<Option<HeaderValue>, Denial> {
+    /// The tenant of a query that names none, with multitenancy.
+    pub(super) fn default_tenant(&self) -> Result<&OnlyTenant, Denial> {
         match (&self.tenants, &self.only_tenant) {
-            (Tenants::Single(_), _) => Ok(None),
-            (_, Some((_, header))) => Ok(Some(header.clone())),
+            (_, Some(only)) => Ok(only),
             (Tenants::Named(none), _) if none.is_empty() => Err(Denial::Tenant),
             _ => Err(Denial::NoTenant),
         }
@@ -375,10 +380,14 @@ impl ActiveGrant {
         self.only_tenant.as_ref().map(|(tenant, _)| tenant)
     }
 
+    /// The tenants that the grant or its claim names; none for `*`.
+    pub(super) fn named_tenants(&self) -> &[TenantId] {
+        self.tenants.names()
+    }
+
     /// The tenants as configured, for display.
     pub(super) fn tenant_names(&self) -> Vec<&str> {
         match &self.tenants {
-            Tenants::Single(_) => Vec::new(),
             Tenants::Any => vec![ANY_TENANT],
             Tenants::Named(tenants) => tenants.iter().map(TenantId::as_str).collect(),
         }
@@ -389,7 +398,7 @@ impl Tenants {
     fn names(&self) -> &[TenantId] {
         match self {
             Self::Named(tenants) => tenants,
-            Self::Single(_) | Self::Any => &[],
+            Self::Any => &[],
         }
     }
 
@@ -411,6 +420,10 @@ impl Tenants {
             _ => self,
         }
     }
+}
+
+fn writes_for_single_tenant(grant: &settings::Grant) -> bool {
+    grant.tenants.iter().any(|tenant| tenant == TenantId::SINGLE) && grant.roles_in_effect().contains(&Role::Write)
 }
 
 fn named<'n>(names: impl Iterator<Item = &'n str>) -> Tenants {

@@ -1,7 +1,7 @@
 //! Multi-tenancy: the header `X-Scope-OrgID`, checked once, and the cap on unconfigured tenants.
 //!
 //! Owns [`Tenancy`]. Invariant: a [`TenantId`] that leaves this module is valid; with multitenancy off the header is
-//! ignored. Reads may name several tenants (`a|b`), writes exactly one. Stored spans give a tenant no right to write
+//! ignored, unless a sender names a tenant whose rules would not apply. Reads may name several tenants (`a|b`), writes exactly one. Stored spans give a tenant no right to write
 //! unless `tenancy.tenants_auto` is on.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -14,6 +14,7 @@ use model::{InvalidTenant, TenantId};
 use parking_lot::RwLock;
 use settings::{LimitSettings, NodeSettings};
 
+use crate::denial::{NO_MULTITENANCY_TEXT, unavailable};
 use api_error::{ApiError, Kind};
 
 /// The header that names the tenant, over HTTP and as gRPC metadata.
@@ -26,6 +27,9 @@ const FEDERATED_MAX: usize = 64;
 #[derive(Debug)]
 pub struct Tenancy {
     multitenancy: bool,
+    single: TenantId,
+    /// The tenants other than `single` that have written rules of `redact`, or are suspended.
+    protected: RwLock<HashSet<String>>,
     auto: bool,
     auto_max: usize,
     /// Tenants that the settings name; they are always admitted.
@@ -50,6 +54,8 @@ impl Tenancy {
     pub fn new(settings: &NodeSettings) -> Self {
         Self {
             multitenancy: settings.tenancy.multitenancy_enabled,
+            single: TenantId::single(),
+            protected: RwLock::new(protected(&settings.limits)),
             auto: settings.tenancy.tenants_auto,
             auto_max: usize::try_from(settings.tenancy.tenants_auto_max).unwrap_or(usize::MAX),
             configured: RwLock::new(configured(&settings.limits)),
@@ -60,6 +66,30 @@ impl Tenancy {
     /// Replaces the configured tenants after a reload.
     pub fn configure(&self, limits: &LimitSettings) {
         *self.configured.write() = configured(limits);
+        *self.protected.write() = protected(limits);
+    }
+
+    /// The tenant of everything without multitenancy.
+    pub(crate) fn single(&self) -> &TenantId {
+        &self.single
+    }
+
+    /// Whether the tenant has rules that this node cannot apply, because it runs without multitenancy.
+    pub(crate) fn lacks_rules_of(&self, tenant: &str) -> bool {
+        !self.multitenancy && self.protected.read().contains(tenant)
+    }
+
+    /// Refuses a write whose header names a tenant of [`Tenancy::lacks_rules_of`].
+    pub(crate) fn check_ignored_header(&self, headers: &HeaderMap) -> Result<(), ApiError> {
+        let lines = headers
+            .get_all(TENANT_HEADER)
+            .iter()
+            .filter_map(|line| line.to_str().ok());
+        let mut names = lines.flat_map(|line| line.split([',', '|']));
+        match !self.multitenancy && names.any(|name| self.lacks_rules_of(name.trim())) {
+            true => Err(unavailable(NO_MULTITENANCY_TEXT)),
+            false => Ok(()),
+        }
     }
 
     pub fn creates_tenants(&self) -> bool {
@@ -93,7 +123,7 @@ impl Tenancy {
     /// The one tenant a write is for.
     pub fn of_write(&self, headers: &HeaderMap) -> Result<TenantId, ApiError> {
         if !self.multitenancy {
-            return Ok(TenantId::single());
+            return Ok(self.single.clone());
         }
         parse(header(headers)?)
     }
@@ -160,6 +190,13 @@ fn configured(limits: &LimitSettings) -> HashSet<TenantId> {
         .keys()
         .filter_map(|name| TenantId::new(name).ok())
         .collect()
+}
+
+fn protected(limits: &LimitSettings) -> HashSet<String> {
+    let own = limits.tenants.iter();
+    let with_rules = own.filter(|(_, own)| own.redact.as_ref().is_some_and(|rules| !rules.is_empty()));
+    let names = with_rules.map(|(name, _)| name).chain(&limits.suspended_tenants);
+    names.filter(|name| *name != TenantId::SINGLE).cloned().collect()
 }
 
 /// The header's value. If the header is repeated, or holds comma-separated values, all values must be equal: some

@@ -1,5 +1,7 @@
 //! Tests authorization and its counters for given settings and headers.
 
+mod modes;
+
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -269,14 +271,6 @@ fn a_reload_opens_access_only_for_an_explicit_mode_open() {
             .any(|line| line == "vivace_access_stale 1")
     );
     assert!(node.metrics.encode().contains("vivace_access_open 0"));
-
-    let mut single = required.clone();
-    single.tenancy.multitenancy_enabled = false;
-    single.access = Some(AccessSettings::default());
-    assert!(
-        node.access.configure(&single).is_err(),
-        "a change of multitenancy needs a restart"
-    );
 
     assert_eq!(node.access.configure(&settings("open", "")), Ok(true));
     node.access.set_stale(None);

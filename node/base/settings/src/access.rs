@@ -132,7 +132,7 @@ section! {
         #[serde(skip_serializing_if = "Option::is_none")]
         #[schemars(with = "Option<String>")]
         expires: Option<Timestamp> = None,
-        /// The tenants that the grant covers, `*` for all. None without multitenancy.
+        /// The tenants that the grant covers, `*` for all. None without multitenancy, which stands for `single-tenant`.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         tenants: Vec<String> = Vec::new(),
         /// Instead of `tenants`: the JWT claim that names them as a string or a list, such as `claim.teams`.

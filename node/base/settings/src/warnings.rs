@@ -73,7 +73,9 @@ impl NodeSettings {
                 "* is no wildcard, so this applies to no other tenant: {instead}"
             ));
         }
-        let is_unused = !self.tenancy.multitenancy_enabled && tenant != SINGLE_TENANT;
+        // A suspension holds for senders that name the tenant.
+        let is_unused =
+            !self.tenancy.multitenancy_enabled && tenant != SINGLE_TENANT && section != "limits.suspended_tenants";
         is_unused.then(|| {
             format!(
                 "applies to no new span, because without tenancy.multitenancy_enabled their tenant is {SINGLE_TENANT}"

@@ -2,13 +2,16 @@
 
 use admin_protocol::receipt::Receipt;
 use http::header::CONTENT_ENCODING;
-use http::{Method, Request, Response, StatusCode};
+use http::{HeaderMap, Method, Request, Response, StatusCode};
 use model::ownership::OUTLINE_REASON;
+use settings::Role;
 
 use super::{JSON, Receiver, respond};
+use access::{AccessRequest, Sender};
 use backend::api_error::{ApiError, Kind};
 use net::Received;
 use net::body::collect;
+use net::client_identity::Client;
 use net::grpc::Reply;
 use net::otlp_response::{BodyFormat, body_format, failure};
 
@@ -31,7 +34,7 @@ async fn import(receiver: &Receiver, request: Request<Received>) -> Result<Recei
             "an import is uncompressed application/x-protobuf",
         ));
     }
-    let sender = receiver.sender("otlp-http", headers, &body.client()).await?;
+    let sender = authorize(receiver, headers, &body.client()).await?;
     let mut permit = receiver.in_flight.permit();
     let body = collect(body, &receiver.body_limits, &mut permit).await?;
     let (body, outlines) = receiver.edit(&sender, body, &mut permit).await?;
@@ -42,4 +45,18 @@ async fn import(receiver: &Receiver, request: Request<Received>) -> Result<Recei
         .rejected
         .extend((outlines > 0).then(|| (OUTLINE_REASON.to_owned(), outlines)));
     Ok(receipt)
+}
+
+async fn authorize(receiver: &Receiver, headers: &HeaderMap, client: &Client) -> Result<Sender, ApiError> {
+    let request = AccessRequest {
+        roles: &[Role::Write],
+        port: "otlp-http",
+        client,
+        headers,
+    };
+    let (sender, is_ambient) = receiver.access.authorize_import(&receiver.tenancy, request).await?;
+    if is_ambient {
+        receiver.cors.check_named(headers)?;
+    }
+    Ok(sender)
 }
