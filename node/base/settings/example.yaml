@@ -25,6 +25,7 @@ listen:
   # connection_age_max: 30s # then a client is asked to reconnect; 0s: never; absent: 30s in a cluster, never on a standalone node
   http2_streams_max: 128 # requests in flight on one connection
   allowed_origins: [] # web pages whose browsers may send spans over OTLP/HTTP: https://shop.example, https://*.shop.example, http://localhost:*
+  allowed_hosts: [] # further names under which a port on loopback serves clients without a token: host.docker.internal
   request_wire_bytes_max: 64MiB # as sent, compressed or not; above it 413
   request_bytes_max: 64MiB # decompressed; above it 413, found while inflating
   inflate_ratio_max: 100 # decompressed bytes per sent byte after the first MiB
@@ -86,7 +87,7 @@ tenancy:
 
 # Access control. Absent: any client that reaches the ports may write and read. This section is reloaded while the node runs.
 # access:
-#   mode: required # observe: all requests are served, and would-be refusals are counted and logged; open: no checks
+#   mode: required # protect_reads: but every sender is accepted; observe: all requests are served, and would-be refusals are counted and logged; open: no checks
 #   issuers: # trusted JWT issuers, under names that grants refer to
 #     sso:
 #       issuer: https://sso.example.com/realms/dev # the claim "iss"; its discovery document says where the keys are
@@ -183,6 +184,7 @@ limits:
     # keep_percent: 1 # and this percentage of all others; absent: 0
     # erase: ['{ span.db.password != nil }'] # traces that are deleted at once, regardless of age
     # redact: [{named: card-numbers}, {attribute: user.email, with: drop}] # applied before a span is stored
+    # redact_disabled: [url-credentials] # default rules that are switched off; the other is header-credentials
     # prices: [{model: 'my-model*', input: 2.5, output: 10, cached_input: 1.25, cache_write: 3}] # of a million tokens, for llm:cost
     # classification: {health_checks: ['GET /status'], failure_codes: [429]} # overrides of what counts as a request or a failure
     queries_concurrent_max: 20 # per node

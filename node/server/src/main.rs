@@ -79,8 +79,7 @@ fn run(command: Command) -> anyhow::Result<()> {
                 }
             };
             if args.check_config {
-                let of_clients = Exposure::of(&settings, settings.access.as_ref());
-                for exposure in of_clients.into_iter().chain(Exposure::of_admin_port(&settings)) {
+                if let Some(exposure) = Exposure::of(&settings, settings.access.as_ref()) {
                     eprintln!("{exposure}");
                 }
                 for warning in context::warnings::warnings(&settings) {

@@ -37,7 +37,6 @@ mod verifier;
 pub mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -95,8 +94,8 @@ pub struct Access {
     /// `None`: the settings have no section `access`.
     policy: ArcSwapOption<Policy>,
     is_multitenant: bool,
-    /// The client ports that other machines can reach.
-    exposed: Vec<SocketAddr>,
+    /// Whether other machines can reach a client port.
+    is_exposed: bool,
     /// Holds the cached keys of issuers.
     data_dir: PathBuf,
     clock: Arc<dyn Clock>,
@@ -122,7 +121,7 @@ impl Access {
         let access = Self {
             policy: ArcSwapOption::empty(),
             is_multitenant: settings.tenancy.multitenancy_enabled,
-            exposed: exposure::exposed(settings).map(|(address, _)| address).collect(),
+            is_exposed: !settings.exposed_ports().is_empty(),
             data_dir: settings.node.data_dir.clone(),
             clock,
             clock_error_nanos: AtomicI64::new(0),
@@ -249,7 +248,7 @@ impl Access {
     }
 
     fn update_open_gauge(&self) {
-        let is_open = self.is_open() && !self.exposed.is_empty();
+        let is_open = self.is_open() && self.is_exposed;
         self.metrics.access_open.set(i64::from(is_open));
     }
 
@@ -326,7 +325,7 @@ impl Access {
             AccessMode::Required => "access required",
             AccessMode::ProtectReads => "access required for reading: senders without a grant are accepted and logged",
             AccessMode::Observe => "access observed: requests without a grant are served and logged",
-            AccessMode::Open if self.exposed.is_empty() => "access open, on this machine only",
+            AccessMode::Open if !self.is_exposed => "access open, on this machine only",
             AccessMode::Open => "access open: any client that can connect may read and write all data",
         }
     }

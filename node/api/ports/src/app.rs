@@ -19,6 +19,7 @@
 //! | watching sampling strategies | nothing | [`App::run`] | stop token |
 
 mod connection_budget;
+pub mod gate;
 mod last_scrape;
 mod optional_ports;
 mod outbound_certificates;
@@ -40,6 +41,7 @@ use access::exposure::Exposure;
 use backend::Backend;
 use connection_budget::{ConnectionBudget, RefusalNotice};
 use context::NodeContext;
+use gate::{QUERYING, SENDING, gated};
 use last_scrape::LastScrape;
 use net::certificates::expiry::ExpiryMonitor;
 use net::tls::ClientTls;
@@ -83,8 +85,7 @@ impl App {
     /// Errors: an address cannot be bound; the message names it and the cause.
     pub async fn bind(mut context: NodeContext, repeats: Option<Arc<RepeatGuard>>) -> anyhow::Result<Self> {
         let listen = &context.settings.listen;
-        let of_clients = Exposure::of(&context.settings, context.settings.access.as_ref());
-        for exposure in of_clients.into_iter().chain(Exposure::of_admin_port(&context.settings)) {
+        if let Some(exposure) = Exposure::of(&context.settings, context.settings.access.as_ref()) {
             exposure.log();
         }
         let tls = match &listen.tls {
@@ -186,12 +187,10 @@ impl App {
         api.admin = Some(admin);
         let api = Arc::new(api);
         let tasks = TaskTracker::new();
-        optional_ports.spawn(&receiver, &api, &limits, &stop, &tasks);
-        let Listeners {
-            otlp_grpc,
-            otlp_http,
-            http,
-        } = listeners;
+        optional_ports.spawn(&context, &receiver, &api, &limits, &stop, &tasks);
+        let otlp_grpc = gated(listeners.otlp_grpc, &context, "otlp-grpc", SENDING);
+        let otlp_http = gated(listeners.otlp_http, &context, "otlp-http", SENDING);
+        let http = gated(listeners.http, &context, "http", QUERYING);
         let shared = Arc::clone(&receiver);
         let service = move |request| crate::receiver::otlp_grpc::serve(Arc::clone(&shared), request);
         tasks.spawn(serve(otlp_grpc, limits.clone(), service, stop.clone(), tasks.clone()));

@@ -10,6 +10,7 @@
 //! - an idle HTTP/1 connection is kept for [`IDLE_TIMEOUT`], an idle HTTP/2 connection as long as it answers pings;
 //! - an error response reaches a client that is still sending, and does not break the next request ([`lingering`]);
 //! - on a TLS port, plaintext is detected by the first byte, and served or refused ([`tls`]);
+//! - a request in plain text is counted, and its host name checked, before any service sees it ([`plaintext`]);
 //! - a client that presented a certificate must reconnect after [`CERTIFICATE_AGE`] and when the trusted CAs change, so
 //!   that an expired or distrusted certificate stops working;
 //! - a connection past its maximum age ends with its next request, never while it is idle, when the client might just be
@@ -33,6 +34,7 @@ mod heads;
 mod lingering;
 mod long_query;
 pub mod otlp_response;
+pub mod plaintext;
 pub mod rpc_status;
 pub mod small_body;
 pub mod tls;
@@ -68,6 +70,7 @@ use heads::{HeaderTimeoutSocket, Requests, ResponseBody, too_large};
 pub use lingering::Received;
 use lingering::{UnreadBody, drain_body};
 pub use long_query::LongQuery;
+use plaintext::PlaintextGate;
 use tls::{Accepted, ClientTls};
 
 use crate::client_identity::Client;
@@ -108,6 +111,7 @@ pub struct Listener {
     address: SocketAddr,
     /// `None`: plaintext only.
     tls: Option<Arc<ClientTls>>,
+    gate: Option<PlaintextGate>,
 }
 
 impl Listener {
@@ -118,11 +122,19 @@ impl Listener {
             socket: Arc::new(socket),
             address,
             tls: None,
+            gate: None,
         })
     }
 
     pub fn with_tls(self, tls: Option<Arc<ClientTls>>) -> Self {
         Self { tls, ..self }
+    }
+
+    pub fn with_gate(self, gate: PlaintextGate) -> Self {
+        Self {
+            gate: Some(gate),
+            ..self
+        }
     }
 
     /// The address with the port that was actually bound.
@@ -166,7 +178,7 @@ pub async fn serve<S, F, B>(
         // Acks are small and latency-sensitive.
         let _ = stream.set_nodelay(true);
         let (http, tls, service) = (http.clone(), listener.tls.clone(), service.clone());
-        let (timeouts, stop) = (limits.timeouts, stop.clone());
+        let (gate, timeouts, stop) = (listener.gate.clone(), limits.timeouts, stop.clone());
         tasks.spawn(async move {
             let accepted = match tls {
                 None => Some(Accepted::plain(Either::Left(stream))),
@@ -175,7 +187,8 @@ pub async fn serve<S, F, B>(
                     accepted.and_then(Result::ok)
                 }
             };
-            if let Some(accepted) = accepted {
+            if let Some(mut accepted) = accepted {
+                accepted.gate = gate.filter(|_| matches!(accepted.socket, Either::Left(_)));
                 connection(http, accepted, peer, timeouts, service, stop).await;
             }
             drop(slot);
@@ -201,6 +214,7 @@ async fn connection<I, S, F, B>(
     let Accepted {
         socket,
         is_refused,
+        gate,
         certificate,
         mut authorities,
     } = accepted;
@@ -215,9 +229,12 @@ async fn connection<I, S, F, B>(
     let service = service_fn(|mut request: Request<Incoming>| {
         let open = requests.begin();
         let excess = std::mem::take(&mut *requests.excess.lock());
+        let foreign = gate.as_ref().and_then(|gate| gate.pass(&request));
         let refused = match is_refused {
             true => Some(tls::refuse_plaintext(&request)),
-            false => too_large(&request).or_else(|| long_query::restore(&mut request, &excess)),
+            false => foreign
+                .or_else(|| too_large(&request))
+                .or_else(|| long_query::restore(&mut request, &excess)),
         };
         let is_http2 = request.version() == Version::HTTP_2;
         let mut is_last = expires.is_some_and(|expires| Instant::now() >= expires);

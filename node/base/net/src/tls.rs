@@ -30,7 +30,8 @@ use tokio_util::either::Either;
 use crate::certificates::expiry::{CertificateFile, Usage};
 use crate::certificates::{FromFiles, TlsError, authorities, identity};
 use crate::client_identity::ClientCertificate;
-use crate::{grpc, otlp_response, text_response};
+use crate::grpc;
+use crate::plaintext::{self, PlaintextGate};
 use api_error::{ApiError, Kind};
 
 /// The first byte of a TLS connection: the record type of a handshake.
@@ -45,6 +46,8 @@ pub(super) struct Accepted<S> {
     pub(super) socket: S,
     /// The connection's requests are refused, because they are plaintext.
     pub(super) is_refused: bool,
+    /// `None` over TLS.
+    pub(super) gate: Option<PlaintextGate>,
     pub(super) certificate: Option<ClientCertificate>,
     /// Notified when the CAs that verified the certificate are replaced.
     pub(super) authorities: Option<watch::Receiver<()>>,
@@ -56,6 +59,7 @@ impl<S> Accepted<S> {
         Self {
             socket,
             is_refused: false,
+            gate: None,
             certificate: None,
             authorities: None,
         }
@@ -135,6 +139,7 @@ impl ClientTls {
                 certificate: presented.and_then(ClientCertificate::read),
                 socket: Either::Right(Box::new(stream)),
                 is_refused: false,
+                gate: None,
                 authorities: Some(authorities),
             })
         };
@@ -177,13 +182,9 @@ fn build(settings: &ClientTlsSettings, [certificate, key, ca]: &[Vec<u8>; 3]) ->
 /// The response to a plaintext request on a port that requires TLS. Over gRPC it is retryable, so a user who corrects
 /// the address in time loses no spans.
 pub(super) fn refuse_plaintext<B>(request: &Request<B>) -> Response<Bytes> {
-    let message = "this port speaks TLS: use https";
-    if grpc::is_call(request.headers()) {
-        return grpc::failure(&ApiError::new(Kind::Unavailable, message)).map(|_| Bytes::new());
-    }
-    let refusal = ApiError::new(Kind::Rejected, message);
-    if let Ok(format) = otlp_response::body_format(request.headers()) {
-        return otlp_response::failure(&refusal, format);
-    }
-    text_response(refusal.kind.http_status(), message)
+    let kind = match grpc::is_call(request.headers()) {
+        true => Kind::Unavailable,
+        false => Kind::Rejected,
+    };
+    plaintext::refusal(request, &ApiError::new(kind, "this port speaks TLS: use https"))
 }

@@ -43,6 +43,7 @@ mod schema;
 mod section;
 mod shape;
 pub mod span_metrics;
+mod start;
 pub mod storage;
 mod warnings;
 
@@ -59,6 +60,7 @@ pub use quantity::{ByteSize, Period};
 pub use redaction::RedactRule;
 pub use schema::json_schema;
 pub use span_metrics::SpanMetricsSettings;
+pub use start::ExposedPort;
 
 use listen::{ListenSettings, TenancySettings};
 use node::{
@@ -84,7 +86,7 @@ section! {
         cluster: ClusterSettings = ClusterSettings::default(),
         /// Multitenancy.
         tenancy: TenancySettings = TenancySettings::default(),
-        /// Access control. Absent: any client that reaches the ports may write and read.
+        /// Access control. Absent: the ports must be on loopback, where any client may write and read.
         #[serde(skip_serializing_if = "Option::is_none")]
         access: Option<AccessSettings> = None,
         /// The object store.

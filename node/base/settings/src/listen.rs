@@ -15,6 +15,7 @@ use crate::quantity::{ByteSize, Period};
 use crate::section::{named, section};
 
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+const HOSTS_MAX: usize = 64;
 
 section! {
     /// Addresses and connection limits. Every address is loopback unless written otherwise; port 0 takes any free port.
@@ -28,7 +29,7 @@ section! {
         /// Other nodes. Absent: this node is standalone.
         #[serde(skip_serializing_if = "Option::is_none")]
         peer: Option<SocketAddr> = None,
-        /// The admin API: membership, drains, health. Absent: there is none.
+        /// The admin API: membership, drains, health. Beyond loopback it needs `peer` and `cluster.tls`. Absent: there is none.
         #[serde(skip_serializing_if = "Option::is_none")]
         admin: Option<SocketAddr> = None,
         /// TLS on the three client ports above. Absent: plain text.
@@ -50,6 +51,10 @@ section! {
         // Not serialized while empty, because a node that is older than the operator refuses the key.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         allowed_origins: Vec<String> = Vec::new(),
+        /// Host names, such as a proxy's or `host.docker.internal`, under which a port on loopback serves clients without a
+        /// token. It always serves IP addresses and `localhost`, and refuses other names, so that no web page reaches it.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        allowed_hosts: Vec<String> = Vec::new(),
         /// Bytes of a request as sent, compressed or not; above it, or above `request_bytes_max` where that is less, 413.
         request_wire_bytes_max: ByteSize = ByteSize::mib(64),
         /// Bytes of a request after decompression; above it 413, found while inflating.
@@ -177,6 +182,14 @@ impl ListenSettings {
         problems.at_most("request_bytes_max", self.request_bytes_max, ByteSize::gib(1));
         problems.at_least("request_bytes_max", self.request_bytes_max, ByteSize::kib(1));
         check_origins(problems, "allowed_origins", &self.allowed_origins);
+        problems.names_at_most("allowed_hosts", self.allowed_hosts.len(), HOSTS_MAX, "names");
+        for (index, name) in self.allowed_hosts.iter().enumerate() {
+            let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+            if name.is_empty() || !name.bytes().all(is_plain) {
+                let message = "must be a host name without a scheme, a port or *, such as traces.example";
+                problems.add(&format!("allowed_hosts.{index}"), message);
+            }
+        }
     }
 }
 
@@ -199,6 +212,11 @@ pub(crate) fn check_origins(problems: &mut Problems, field: &str, patterns: &[St
             problems.add(&format!("{field}.{index}"), message);
         }
     }
+}
+
+/// Whether only this machine reaches a listener.
+pub fn is_loopback(address: SocketAddr) -> bool {
+    address.ip().to_canonical().is_loopback()
 }
 
 /// Two listeners clash on one port when the addresses are equal or one of them is unspecified.

@@ -47,7 +47,7 @@ section! {
         /// Whether `/api/mcp` serves the Model Context Protocol. Query results may then reach a language model.
         mcp_enabled: bool = false,
         /// Origins (`https://host:port`) of web pages that may call `/api/mcp`. Clients other than browsers need no entry,
-        /// nor do pages loaded from the same IP address or `localhost` that they call.
+        /// nor do pages loaded from the host that they call.
         mcp_origins: Vec<String> = Vec::new(),
         /// Searches and metrics queries that run for longer are distributed to the other nodes, each of which scans the blocks
         /// that it has cached. A query that reads few row groups, such as those of one service, stays on its node.

@@ -92,9 +92,7 @@ fn for_text(field: &str, text: &str) -> Option<&'static str> {
     if is_path_with_variable || VARIABLE.is_match(text) {
         Some("environment variables are not expanded, so the text is used as it is written: write the value")
     } else if is_path && text.contains("://") {
-        Some(
-            "is a path on this machine, and a URL names a local folder there: for a bucket, write type: S3 and s3: {bucket: NAME}",
-        )
+        Some("is a path on this machine, and cannot be a URL")
     } else if is_path && (text == "~" || text.starts_with("~/")) {
         Some("~ is not expanded, so this names a folder ~ in the working directory: write the whole path")
     } else {
@@ -146,12 +144,8 @@ mod tests {
                 "limits.tenants.shop: applies to no new span",
             ),
             (
-                "storage: {filesystem: {path: 's3://key:hunter2@traces'}}",
-                "storage.filesystem.path: is a path",
-            ),
-            (
-                "backup: {storage: {filesystem: {path: 'gs://copies'}}}",
-                "backup.storage.filesystem.path: is a path",
+                "limits: {redact_key_file: 's3://key:hunter2@keys'}",
+                "limits.redact_key_file: is a path",
             ),
             (
                 "node: {data_dir: '${dir}/data'}",

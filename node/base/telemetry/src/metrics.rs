@@ -50,6 +50,12 @@ pub struct DatagramLabels {
     pub reason: &'static str,
 }
 
+/// Labels of a client port.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub struct PortLabels {
+    pub port: &'static str,
+}
+
 /// Labels of refused requests.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct ReasonLabels {
@@ -141,9 +147,10 @@ pub struct Metrics {
     pub store_probed_unix: AtomicI64,
     /// Requests that were not acknowledged.
     pub refused_requests: Family<ReasonLabels, Count>,
-    /// Counted while access control is required or in observe mode.
+    /// Counted unless access is open.
     pub access_requests: Family<AccessLabels, Count>,
     pub redactions: TenantCounters<RedactionLabels>,
+    pub plaintext_requests: Family<PortLabels, Count>,
     pub access_open: Gauge,
     pub access_stale: Gauge,
     pub certificates_stale: Family<CertificateLabels, Gauge>,
@@ -225,6 +232,7 @@ impl Metrics {
             dropped_datagrams: registry.add("receiver_dropped_datagrams", "UDP datagrams whose spans were not stored, by transport and reason"),
             access_requests: registry.add("access_requests", "Requests checked by access control, by grant and outcome: allowed, refused or would_refuse"),
             redactions: registry.add("redactions", "Values that a rule of redact has dropped, hashed or replaced, by rule and tenant"),
+            plaintext_requests: registry.add("plaintext_requests", "Requests without TLS, by client port. Readiness and liveness probes do not count"),
             access_open: registry.add("access_open", "1 while other machines reach ports that ask for no credential"),
             access_stale: registry.add("access_stale", "1 while the settings cannot be applied and a former access policy is in force"),
             certificates_stale: registry.add("certificates_stale", "1 while new certificates cannot be used and the former ones are in effect, by the setting that names them"),

@@ -104,6 +104,9 @@ pub struct StandaloneArgs {
     /// IP address of all three ports [default: 127.0.0.1]
     #[arg(long, env = "VIVACE_LISTEN", value_name = "IP")]
     pub listen: Option<IpAddr>,
+    /// Start beyond loopback without a section access: every client may read and write all spans
+    #[arg(long, env = "VIVACE_OPEN")]
+    pub open: bool,
     /// Address of OTLP/gRPC [default: 127.0.0.1:4317]
     #[arg(long, value_name = "IP:PORT")]
     pub otlp_grpc_listen: Option<SocketAddr>,
@@ -156,14 +159,19 @@ impl StandaloneArgs {
             None => NodeSettings::default(),
         };
         self.apply_flags(&mut settings);
-        check(&settings)?;
         // A pipe cannot be read twice.
         let file = self.config.as_ref().filter(|path| path.is_file());
         if file.is_some_and(|path| settings::read_text(path).is_ok_and(|text| settings::access::is_emptied(&text))) {
             eprintln!("access: has no value, so nothing is granted: write its grants, or access: {{mode: open}}");
             settings.access = Some(settings::AccessSettings::default());
         }
-        Ok(settings)
+        let mut problems = problems(&settings)?;
+        // The flag is no `mode: open`, so one that is left behind opens no store that has required tokens.
+        problems.extend(settings.missing_access().filter(|_| !self.open));
+        match problems.is_empty() {
+            true => Ok(settings),
+            false => Err(SettingsError::Invalid(problems)),
+        }
     }
 
     /// Overrides the settings for which a flag is given.
@@ -209,8 +217,8 @@ impl StandaloneArgs {
     }
 }
 
-/// Validates the settings, the syntax of `log.level`, and the TLS files of the client ports.
-fn check(settings: &NodeSettings) -> Result<(), SettingsError> {
+/// The problems of the settings, of the syntax of `log.level`, and of the TLS files of the client ports.
+fn problems(settings: &NodeSettings) -> Result<Vec<Problem>, SettingsError> {
     let mut problems = match settings.validate() {
         Ok(()) => Vec::new(),
         Err(SettingsError::Invalid(problems)) => problems,
@@ -218,6 +226,8 @@ fn check(settings: &NodeSettings) -> Result<(), SettingsError> {
     };
     problems.extend(settings.limits.query_problems(query::TraceSelector::parse));
     problems.extend(redaction::problems(settings));
+    problems.extend(redaction::refusals(settings));
+    problems.extend(settings.start_problems());
     let field = "log.level";
     if let Err(message) = telemetry::logging::levels(&settings.log)
         && problems.iter().all(|problem| problem.field != field)
@@ -237,11 +247,7 @@ fn check(settings: &NodeSettings) -> Result<(), SettingsError> {
             message: error_chain(&error),
         });
     }
-    if problems.is_empty() {
-        Ok(())
-    } else {
-        Err(SettingsError::Invalid(problems))
-    }
+    Ok(problems)
 }
 
 #[cfg(test)]
@@ -311,7 +317,7 @@ mod tests {
         .unwrap();
         let config = file.display();
         let settings = settings_of(&format!(
-            "standalone --config {config} --listen 0.0.0.0 --http-listen 127.0.0.3:0 --data-dir /d --log-format json"
+            "standalone --config {config} --open --listen 0.0.0.0 --http-listen 127.0.0.3:0 --data-dir /d --log-format json"
         ));
         assert_eq!(settings.listen.http.to_string(), "127.0.0.3:0");
         assert_eq!(settings.listen.otlp_grpc.to_string(), "0.0.0.0:2");

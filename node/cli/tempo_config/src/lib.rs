@@ -89,6 +89,7 @@ pub fn translate(config: &str, overrides: Option<&str>, target: Option<Target>) 
     let tenants = overrides::translate(&mut translator);
     retention::translate(&mut translator, &tenants, input.unread);
     leftovers::judge(&mut translator.keys);
+    server::access(&mut translator);
 
     let settings = translator.draft.settings();
     let settings_yaml = yaml::print(&settings);

@@ -115,6 +115,13 @@ pub(crate) fn of(mut settings: Value, translator: &mut Translator) -> Vec<Value>
         translator
             .note("Multitenancy is off, so the operator accepts the TracingTenants only with spec.auth.mode: Header.");
     }
+    if spec["auth"]["mode"] == "Header" {
+        put(&mut spec, "auth.access.mode", json!("Open"));
+        translator.note(
+            "As in Tempo, any client that names a tenant may read and write its spans. To require tokens, set \
+             spec.auth.access.mode: Required.",
+        );
+    }
     if get(&spec, "receivers.jaeger.udp").is_some() {
         put(&mut spec, "receivers.jaeger.enabled", json!(true));
     }

@@ -5,7 +5,9 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use serde_json::{Value, json};
+use settings::NodeSettings;
 
+use crate::Target;
 use crate::conversion::Conversion::{Bytes, Choice, Count, Duration, Flag, Same, Text};
 use crate::conversion::{HAS_PLACEHOLDER, text};
 use crate::draft::{Rule, Translator};
@@ -81,6 +83,18 @@ pub(crate) fn translate(translator: &mut Translator) {
             );
             translator.keys.judge(key, outcome);
         }
+    }
+}
+
+/// Writes `mode: open` where a node would not start without a mode, because Tempo has no authentication.
+pub(crate) fn access(translator: &mut Translator) {
+    let settings = serde_json::from_value::<NodeSettings>(translator.draft.settings());
+    if translator.target == Target::Settings && settings.is_ok_and(|settings| settings.missing_access().is_some()) {
+        translator.draft.set("access.mode", json!("open"));
+        translator.note(
+            "As in Tempo, any client that can connect may read and write all spans. To require tokens, replace the section \
+             access with the one that `vivace token` prints.",
+        );
     }
 }
 

@@ -151,10 +151,12 @@ pub async fn unapplied_erase(context: &NodeContext) -> Option<&'static str> {
     (!is_same).then_some("the settings file has changed, and takes effect within 10 seconds")
 }
 
-/// Rejects the invalid queries and patterns of `keep`, `erase`, `redact` and grants, which the `settings` crate cannot check.
+/// Rejects the invalid queries and patterns of `keep`, `erase`, `redact` and grants, which the `settings` crate cannot check,
+/// and the rules that cannot apply.
 pub fn check_rules(settings: &NodeSettings) -> Result<(), SettingsError> {
     let mut problems = settings.limits.query_problems(query::TraceSelector::parse);
     problems.extend(redaction::problems(settings));
+    problems.extend(redaction::refusals(settings));
     if problems.is_empty() {
         Ok(())
     } else {
@@ -305,7 +307,7 @@ mod tests {
         let (path, key) = (folder.path().join("node.yaml"), folder.path().join("key"));
         let rules = |pattern| {
             format!(
-                "limits: {{redact_key_file: {key:?}, tenants: {{a: {{redact: [{{pattern: '{pattern}', with: hash}}]}}}}}}"
+                "tenancy: {{multitenancy_enabled: true}}\nlimits: {{redact_key_file: {key:?}, tenants: {{a: {{redact: [{{pattern: '{pattern}', with: hash}}]}}}}}}"
             )
         };
         std::fs::write(&path, rules("x")).unwrap();

@@ -290,18 +290,19 @@ async fn observe_mode_refuses_no_request() {
 }
 
 #[test]
-fn check_config_warns_of_ports_without_authentication() {
-    for (args, warning) in [
-        (&["--listen", "127.0.0.1"][..], ""),
-        (&["--listen", "0.0.0.0"], "without authentication"),
+fn check_config_refuses_ports_beyond_loopback_unless_they_are_opened() {
+    for (args, is_valid, warning) in [
+        (&["--listen", "127.0.0.1"][..], true, ""),
+        (&["--listen", "0.0.0.0"], false, "access: is missing"),
+        (&["--listen", "0.0.0.0", "--open"], true, "without authentication"),
     ] {
         let output = Command::new(env!("CARGO_BIN_EXE_vivace"))
             .args(["standalone", "--check-config"])
             .args(args)
             .output()
             .unwrap();
-        assert!(output.status.success());
-        assert_eq!(output.stdout, b"settings are valid\n");
+        assert_eq!(output.status.success(), is_valid);
+        assert_eq!(output.stdout == b"settings are valid\n", is_valid);
         let stderr = String::from_utf8(output.stderr).unwrap();
         assert_eq!(stderr.lines().count(), usize::from(!warning.is_empty()), "{stderr}");
         assert!(stderr.contains(warning), "{stderr}");

@@ -182,7 +182,9 @@ async fn pages_of_other_origins_are_refused() {
 
     let server = open("").await;
     assert_eq!(
-        post_ping(&server, "/api/mcp", &rebound).await.0,
+        post_ping(&server, "/api/mcp", &[("origin", "https://tools.example")])
+            .await
+            .0,
         404,
         "disabled MCP is 404 for every origin"
     );

@@ -23,6 +23,7 @@ use net::tls::ClientTls;
 use net::{ConnectionLimits, Listener, serve};
 use parking_lot::Mutex;
 use ports::api::Api;
+use ports::app::gate::{QUERYING, SENDING, gated};
 use ports::readiness::Readiness;
 use ports::receiver::Receiver;
 use process::cpu::CpuPool;
@@ -218,6 +219,9 @@ pub(crate) async fn open(yaml: &str) -> TestServer {
     let clock = Arc::new(ManualClock::at(1_700_000_000_000_000_000));
     let mut context = NodeContext::new(settings, clock.clone());
     context.cpu = CpuPool::new(1);
+    let grpc = gated(grpc, &context, "otlp-grpc", SENDING);
+    let http = gated(http, &context, "otlp-http", SENDING);
+    let query = gated(query, &context, "http", QUERYING);
     let readiness = Arc::new(Readiness::default());
     let receiver = Arc::new(Receiver::new(&context, recorder.clone(), readiness.clone()));
     let script = Arc::new(Script::default());

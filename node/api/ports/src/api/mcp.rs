@@ -84,7 +84,7 @@ impl Api {
     pub(super) fn check_mcp_origin(&self, uri: &Uri, headers: &HeaderMap) -> Result<(), ApiError> {
         // With MCP disabled, every origin gets the same response.
         let query = &self.settings.query;
-        if !query.mcp_enabled || origin::is_allowed_origin(uri, headers, &query.mcp_origins) {
+        if !query.mcp_enabled || origin::is_same_or_allowed_origin(uri, headers, &query.mcp_origins) {
             return Ok(());
         }
         Err(forbidden_origin())

@@ -9,17 +9,19 @@ use futures::FutureExt as _;
 use http::{Method, Request, Response};
 use http_body_util::BodyExt as _;
 use model::TenantId;
-use settings::NodeSettings;
 use settings::receivers::{Port, XraySettings};
+use settings::{NodeSettings, Role};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::gate::{SENDING, gated};
 use crate::api::compat::{self as query_api, System};
 use crate::api::{Api, ApiBody};
 use crate::receiver::cors::Cors;
 use crate::receiver::datagram::{self, UdpListener};
 use crate::receiver::sampling::Sampling;
 use crate::receiver::{Receiver, jaeger, xray, zipkin};
+use context::NodeContext;
 use net::tls::ClientTls;
 use net::{ConnectionLimits, Listener, Received, serve};
 
@@ -74,6 +76,7 @@ impl OptionalPorts {
 
     pub(super) fn spawn(
         self,
+        context: &NodeContext,
         receiver: &Arc<Receiver>,
         api: &Arc<Api>,
         limits: &ConnectionLimits,
@@ -105,7 +108,12 @@ impl OptionalPorts {
             zipkin_cors: Cors::of_setting("receivers.zipkin.allowed_origins", &zipkin.allowed_origins),
         });
         for (port, listener) in self.tcp {
-            let services = Arc::clone(&services);
+            let roles: &[Role] = match port {
+                Port::Zipkin => &[Role::Write, Role::Read],
+                Port::JaegerQuery | Port::JaegerQueryGrpc => &[Role::Read],
+                _ => SENDING,
+            };
+            let (listener, services) = (gated(listener, context, port.name(), roles), Arc::clone(&services));
             let service = move |request| Arc::clone(&services).handle(port, request).boxed();
             tasks.spawn(serve(listener, limits.clone(), service, stop.clone(), tasks.clone()));
         }

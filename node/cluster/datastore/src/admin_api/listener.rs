@@ -1,8 +1,8 @@
 //! The admin port's HTTP server.
 //!
 //! With `cluster.tls` a caller must present a node's certificate, signed by one of the cluster's authorities for the
-//! name `cluster.tls.peer_name`. Without TLS callers are not authenticated, and the node warns at startup unless
-//! the address is a loopback one.
+//! name `cluster.tls.peer_name`. Without TLS the port is on loopback and its callers are not authenticated, so it refuses web
+//! pages: by their `Origin`, and by a foreign host name.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use admin_protocol::{COMMAND_PATH, Command, STATUS_PATH};
 use bytes::Bytes;
+use http::header::ORIGIN;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -22,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Admin, CommandError};
 use backend::admin::AdminService as _;
+use net::plaintext::{has_own_name, refuse_foreign_name};
 use net::{response, text_response};
 use peer::tls::PeerTls;
 
@@ -67,9 +69,15 @@ pub(super) async fn serve(
 }
 
 async fn connection(admin: Arc<Admin>, socket: TcpStream, tls: Option<Arc<PeerTls>>) {
+    let is_plaintext = tls.is_none();
     let service = service_fn(move |request| {
         let admin = Arc::clone(&admin);
-        async move { Ok::<_, Infallible>(handle(&admin, request).await) }
+        async move {
+            if is_plaintext && !has_own_name(&request, &admin.context.settings.listen.allowed_hosts) {
+                return Ok(refuse_foreign_name(&request).map(Full::new));
+            }
+            Ok::<_, Infallible>(handle(&admin, request).await)
+        }
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
@@ -88,6 +96,10 @@ async fn connection(admin: Arc<Admin>, socket: TcpStream, tls: Option<Arc<PeerTl
 
 async fn handle(admin: &Admin, request: Request<Incoming>) -> Response<Full<Bytes>> {
     let (head, body) = request.into_parts();
+    // Browsers post text to any host without a preflight.
+    if head.headers.contains_key(ORIGIN) {
+        return text_response(StatusCode::FORBIDDEN, "this port is not for browsers");
+    }
     match (head.uri.path(), &head.method) {
         (STATUS_PATH, &Method::GET) => {
             let status = serde_json::to_string(&admin.status(head.uri.query()).await);

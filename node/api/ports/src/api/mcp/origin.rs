@@ -1,40 +1,23 @@
-//! Origin checks of the MCP endpoint, against DNS rebinding.
+//! The origin check of the MCP endpoint and of requests with an ambient credential, against cross-site requests (CSRF).
 //!
-//! A browser sends the origin of the requesting page in `Origin`; other clients send none and are allowed. With DNS
-//! rebinding, a page's host name is pointed at this node after the page has loaded, so the browser treats its requests
-//! as same-origin. A page is therefore allowed only if its origin is in `query.mcp_origins`, or if it was loaded from
-//! the request's own host and that host is an IP address or `localhost`, which cannot be rebound.
-
-use std::net::IpAddr;
+//! A browser sends the origin of the requesting page in `Origin`; other clients send none and are allowed. Not here: DNS
+//! rebinding, after which a foreign page has the request's own host (`net::plaintext`).
 
 use ::http::header::{HOST, ORIGIN};
 use ::http::uri::Authority;
 use ::http::{HeaderMap, Uri};
 
-/// The CSRF check for a request with an ambient credential: whether it comes from this node's own page or from an
-/// allowed origin. DNS rebinding is no risk here, because browsers store passwords by host name.
+/// Whether a request comes from no page, from this node's own page, or from an allowed origin.
 pub(in crate::api) fn is_same_or_allowed_origin(uri: &Uri, headers: &HeaderMap, allowed: &[String]) -> bool {
-    is_allowed_origin(uri, headers, allowed) || {
-        let origin = headers.get(ORIGIN).and_then(|origin| origin.to_str().ok());
-        let host = host(uri, headers);
-        origin
-            .and_then(host_of_origin)
-            .zip(host)
-            .is_some_and(|(page, host)| page.eq_ignore_ascii_case(host))
-    }
-}
-
-/// Whether the request's `Origin` is allowed.
-pub(super) fn is_allowed_origin(uri: &Uri, headers: &HeaderMap, allowed: &[String]) -> bool {
     let mut origins = headers.get_all(ORIGIN).iter();
     let origin = match (origins.next(), origins.next()) {
         (None, _) => return true,
         (Some(origin), None) => origin.to_str().unwrap_or_default(),
         (Some(_), Some(_)) => return false,
     };
-    let host = host(uri, headers);
-    let is_named = allowed.iter().any(|known| known.eq_ignore_ascii_case(origin));
-    is_named || host.is_some_and(|host| is_own_address(origin, host))
+    let mut hosts = host_of_origin(origin).into_iter().zip(host(uri, headers));
+    hosts.any(|(page, host)| page.eq_ignore_ascii_case(host))
+        || allowed.iter().any(|known| known.eq_ignore_ascii_case(origin))
 }
 
 /// HTTP/2 names the host in the request line, HTTP/1 in a header.
@@ -47,20 +30,6 @@ fn host_of_origin(origin: &str) -> Option<&str> {
     ["http://", "https://"]
         .into_iter()
         .find_map(|scheme| origin.strip_prefix(scheme))
-}
-
-/// Whether the origin is this host, and the host is `localhost` or an IP address, which DNS rebinding cannot affect.
-fn is_own_address(origin: &str, host: &str) -> bool {
-    let is_same = host_of_origin(origin).is_some_and(|page| page.eq_ignore_ascii_case(host));
-    let Ok(host) = host.parse::<Authority>() else {
-        return false;
-    };
-    let host = host.host();
-    let bare = host
-        .strip_prefix('[')
-        .and_then(|host| host.strip_suffix(']'))
-        .unwrap_or(host);
-    is_same && (bare.eq_ignore_ascii_case("localhost") || bare.parse::<IpAddr>().is_ok())
 }
 
 #[cfg(test)]
@@ -98,11 +67,11 @@ mod tests {
         }
         headers.insert(HOST, host.parse().unwrap());
         let allowed: Vec<_> = allowed.iter().map(|&origin| origin.to_owned()).collect();
-        let of_http1 = is_allowed_origin(&Uri::from_static("/api/mcp"), &headers, &allowed);
+        let of_http1 = is_same_or_allowed_origin(&Uri::from_static("/api/mcp"), &headers, &allowed);
         headers.remove(HOST);
         let uri = format!("http://{host}/api/mcp").parse().unwrap();
         assert_eq!(
-            is_allowed_origin(&uri, &headers, &allowed),
+            is_same_or_allowed_origin(&uri, &headers, &allowed),
             of_http1,
             "HTTP/2: {origins:?} {host}"
         );
@@ -112,28 +81,6 @@ mod tests {
     #[test]
     fn requests_without_an_origin_are_allowed() {
         assert!(is_allowed(&[], "tempo.example:3200", &[]));
-    }
-
-    #[test]
-    fn the_same_origin_is_allowed_only_for_an_ip_address_or_localhost() {
-        for host in [
-            "127.0.0.1:3200",
-            "10.1.2.3",
-            "[::1]:3200",
-            "localhost:3200",
-            "LOCALHOST",
-        ] {
-            assert!(is_allowed(&[&format!("http://{host}")], host, &[]), "{host}");
-            assert!(is_allowed(&[&format!("https://{host}")], host, &[]), "{host}");
-        }
-        // After DNS rebinding the browser treats these hosts as same-origin.
-        for host in [
-            "evil.example:3200",
-            "localhost.evil.example:3200",
-            "127.0.0.1.evil.example",
-        ] {
-            assert!(!is_allowed(&[&format!("http://{host}")], host, &[]), "{host}");
-        }
     }
 
     #[test]
