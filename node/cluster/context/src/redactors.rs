@@ -2,6 +2,7 @@
 //!
 //! Invariants:
 //! - A tenant with rules gets a redactor that can apply all of them, or its spans are refused.
+//! - The default rules need neither the settings file nor the key, and are in no stored record.
 //! - Queries ask for the hashes of every rule under which stored spans arrived ([`Hashing`]).
 
 use std::collections::{HashMap, HashSet};
@@ -15,7 +16,8 @@ use redaction::{Keys, Redactor};
 pub use redaction::{Purpose, Rewritten};
 use serde::{Deserialize, Serialize};
 use settings::policy::Scope;
-use settings::{LimitSettings, RedactRule};
+use settings::redaction::{NamedRule, inherit, with_defaults};
+use settings::{LimitSettings, LimitsPatch, RedactRule};
 
 use backend::api_error::{ApiError, Kind};
 use telemetry::notice::Notices;
@@ -38,13 +40,18 @@ pub struct Hashing {
     pub key: String,
 }
 
-/// `Ok(None)`: the tenant has no rules.
-type Compiled = Result<Option<Arc<Redactor>>, &'static str>;
+/// The rules of the defaults or of a tenant.
+#[derive(Debug, Clone)]
+struct Compiled {
+    /// `Ok(None)`: there are none, not even default ones.
+    redactor: Result<Option<Arc<Redactor>>, &'static str>,
+    has_written_rules: bool,
+}
 
 #[derive(Debug)]
 struct State {
     default: Compiled,
-    /// The tenants with rules of their own.
+    /// The tenants with a `redact` or a `redact_disabled` of their own.
     tenants: HashMap<String, Compiled>,
     suspended: HashSet<String>,
     /// The hashing that these redactors do.
@@ -60,6 +67,8 @@ struct State {
 #[derive(Default, Clone, PartialEq)]
 struct Inputs {
     lists: Vec<(String, Vec<RedactRule>)>,
+    /// Each `redact_disabled` that is written.
+    disabled: Vec<(Scope, Vec<NamedRule>)>,
     suspended: Vec<String>,
     stored: Vec<Hashing>,
     /// The key file's last readable content, with which searches go on while spans are refused.
@@ -100,7 +109,12 @@ impl Redactors {
                 .map_err(|problem| format!("{}: {problem}", path.display()))
         });
         let mut known = self.inputs.lock();
+        let disabled = limits.tenants.iter();
+        let disabled = disabled.filter_map(|(tenant, own)| Some((Some(tenant.clone()), own.redact_disabled.clone()?)));
         let inputs = Inputs {
+            disabled: disabled
+                .chain([(None, limits.defaults.redact_disabled.clone())])
+                .collect(),
             lists: limits
                 .redact_lists()
                 .map(|(section, rules)| (section, rules.to_vec()))
@@ -137,7 +151,7 @@ impl Redactors {
         *known = inputs;
     }
 
-    /// The redactor for a tenant's spans; `None` if it has no rules.
+    /// The redactor for a tenant's spans; `None` if it has no rules and has switched off the default ones.
     ///
     /// Errors: the rules or their key cannot be read, or the tenant is suspended.
     pub fn for_spans(&self, tenant: &TenantId) -> Result<Option<Arc<Redactor>>, ApiError> {
@@ -157,7 +171,10 @@ impl Redactors {
     pub fn for_queries(&self, tenant: &TenantId) -> Vec<Arc<Redactor>> {
         let (state, scopes) = (self.state.load(), [None, Some(tenant.to_string())]);
         let current = [&state.default].into_iter().chain(state.tenants.get(tenant.as_str()));
-        let current = current.flatten().flatten().filter(|redactor| redactor.hashes());
+        let current = current
+            .flat_map(|compiled| &compiled.redactor)
+            .flatten()
+            .filter(|redactor| redactor.hashes());
         let former = scopes.iter().filter_map(|scope| state.former.get(scope)).flatten();
         current.chain(former).cloned().collect()
     }
@@ -185,11 +202,11 @@ impl State {
         self.tenants.get(tenant.as_str()).unwrap_or(&self.default)
     }
 
-    fn usable(&self, compiled: &Compiled) -> Compiled {
-        match compiled {
-            Ok(Some(_)) if self.is_file_unreadable => Err(NO_RULES),
+    fn usable(&self, compiled: &Compiled) -> Result<Option<Arc<Redactor>>, &'static str> {
+        match &compiled.redactor {
+            Ok(_) if self.is_file_unreadable && compiled.has_written_rules => Err(NO_RULES),
             Ok(Some(redactor)) if redactor.lacks_key() || (self.is_key_unreadable && redactor.hashes()) => Err(NO_KEY),
-            _ => compiled.clone(),
+            redactor => redactor.clone(),
         }
     }
 }
@@ -201,8 +218,7 @@ fn compile(inputs: &Inputs, limits: &LimitSettings) -> State {
         .and_then(|text| Keys::parse(text).ok())
         .unwrap_or_default();
     let (fingerprints, mut hashing) = (keys.fingerprints(), Vec::<Hashing>::new());
-    let mut compile = |tenant: Scope, own: &[RedactRule]| -> Compiled {
-        let rules = settings::redaction::inherit(&limits.defaults.redact, own);
+    let mut redactor = |tenant: Scope, rules: Vec<RedactRule>| {
         if rules.is_empty() {
             return Ok(None);
         }
@@ -221,10 +237,20 @@ fn compile(inputs: &Inputs, limits: &LimitSettings) -> State {
         }
         Ok(Some(Arc::new(redactor)))
     };
-    let default = compile(None, &[]);
-    let own = limits.tenants.iter();
-    let own =
-        own.filter_map(|(tenant, patch)| Some((tenant.clone(), compile(Some(tenant.clone()), patch.redact.as_ref()?))));
+    let mut compile = |tenant: Scope, own: &LimitsPatch| {
+        let written = inherit(&limits.defaults.redact, own.redact.as_deref().unwrap_or_default());
+        let disabled = own.redact_disabled.as_ref().unwrap_or(&limits.defaults.redact_disabled);
+        Compiled {
+            redactor: redactor(tenant, with_defaults(&written, disabled)),
+            has_written_rules: !written.is_empty(),
+        }
+    };
+    let default = compile(None, &LimitsPatch::default());
+    let own = limits
+        .tenants
+        .iter()
+        .filter(|(_, own)| own.redact.is_some() || own.redact_disabled.is_some());
+    let own = own.map(|(tenant, own)| (tenant.clone(), compile(Some(tenant.clone()), own)));
     let (tenants, mut former, mut lost_key) = (own.collect(), HashMap::<_, Vec<_>>::new(), None);
     let current: HashMap<_, _> = hashing.iter().map(|now| (&now.tenant, &now.rules)).collect();
     for stored in &inputs.stored {
@@ -268,5 +294,42 @@ fn unavailable(message: &'static str) -> ApiError {
     ApiError {
         retry_after: Some(RETRY_AFTER),
         ..ApiError::new(Kind::Unavailable, message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn labels(redactors: &Redactors, tenant: &str) -> Result<String, Kind> {
+        let redactor = redactors.for_spans(&TenantId::new(tenant).unwrap());
+        let redactor = redactor.map_err(|refusal| refusal.kind)?;
+        Ok(Vec::from_iter(redactor.iter().flat_map(|redactor| redactor.labels())).join(" "))
+    }
+
+    #[test]
+    fn the_default_rules_follow_the_written_ones_unless_they_are_disabled() {
+        let tenants = "own: {redact: [{attribute: a}, {named: header-credentials, with: drop}]},
+            one: {redact_disabled: [url-credentials]}, none: {redact_disabled: [url-credentials, header-credentials]}";
+        let mut limits = settings::parse(&format!("{{limits: {{tenants: {{{tenants}}}}}}}"))
+            .unwrap()
+            .limits;
+        let redactors = Redactors::new(&limits, Arc::default());
+        for (tenant, expected) in [
+            ("other", "header-credentials url-credentials"),
+            ("own", "a header-credentials url-credentials"),
+            ("one", "header-credentials"),
+            ("none", ""),
+        ] {
+            assert_eq!(labels(&redactors, tenant).as_deref(), Ok(expected), "{tenant}");
+        }
+        limits.defaults.redact_disabled.push(NamedRule::HeaderCredentials);
+        redactors.configure(&limits, &[], false);
+        assert_eq!(labels(&redactors, "other").as_deref(), Ok("url-credentials"));
+
+        // The settings file cannot be read.
+        redactors.configure(&limits, &[], true);
+        assert_eq!(labels(&redactors, "other").as_deref(), Ok("url-credentials"));
+        assert_eq!(labels(&redactors, "own"), Err(Kind::Unavailable));
     }
 }

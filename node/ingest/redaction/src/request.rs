@@ -86,9 +86,9 @@ impl<'a, T: Clone> Memo<'a, T> {
     }
 }
 
-struct RequestEditor<'a, 'r, F> {
+struct RequestEditor<'a, 'r> {
     redactor: &'r Redactor,
-    on_hit: F,
+    on_hit: &'r mut dyn FnMut(Hit<'_>),
     kept_pairs: Memo<'a, ()>,
     /// Keys and names. Values that repeat are in `kept_pairs`.
     kept_texts: Memo<'a, ()>,
@@ -104,7 +104,12 @@ struct RequestEditor<'a, 'r, F> {
 
 impl Redactor {
     /// The redacted request; `None` if no rule has changed it.
-    pub fn request(&self, request: &[u8], on_hit: impl FnMut(Hit<'_>)) -> Result<Option<Vec<u8>>, EditError> {
+    pub fn request(&self, request: &[u8], mut on_hit: impl FnMut(Hit<'_>)) -> Result<Option<Vec<u8>>, EditError> {
+        self.edit(request, &mut on_hit)
+    }
+
+    /// Not generic, so that it is compiled in this crate, which every profile optimises.
+    fn edit(&self, request: &[u8], on_hit: &mut dyn FnMut(Hit<'_>)) -> Result<Option<Vec<u8>>, EditError> {
         let mut editor = RequestEditor {
             redactor: self,
             on_hit,
@@ -147,7 +152,7 @@ impl Redactor {
     }
 }
 
-impl<F: FnMut(Hit<'_>)> RequestEditor<'_, '_, F> {
+impl RequestEditor<'_, '_> {
     fn redact(&mut self, place: &Place, text: &[u8]) -> Option<Vec<u8>> {
         let (redactor, mut rules) = (self.redactor, Vec::new());
         if !redactor.may_match(text) {
@@ -162,7 +167,10 @@ impl<F: FnMut(Hit<'_>)> RequestEditor<'_, '_, F> {
     }
 }
 
-impl<'a, F: FnMut(Hit<'_>)> Editor<'a> for RequestEditor<'a, '_, F> {
+impl<'a> Editor<'a> for RequestEditor<'a, '_> {
+    /// Still malformed, so that ingest empties the attribute, counts it and tells the sender.
+    const UNREADABLE: &'static [u8] = &[0];
+
     fn attribute(&mut self, place: &Place, key: &'a [u8], value: &'a [u8]) -> Result<Edit, Malformed> {
         if place.top_key().is_none() {
             match self.joined_key_bytes_left.checked_sub(place.path().len()) {

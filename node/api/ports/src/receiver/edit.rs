@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use model::ShardId;
 use redaction::EditError;
+use wire::ingest::{IngestLimits, scan};
 
 use super::{INLINE_BYTES_MAX, Receiver};
 use access::Sender;
@@ -33,7 +35,8 @@ impl Receiver {
             return Ok((message, outlines));
         }
         let (bytes, rules) = (message.len(), redactor.as_ref().map(Arc::clone));
-        let work = move || -> Result<_, EditError> {
+        let sent = message.clone();
+        let edit = move || -> Result<_, EditError> {
             let message = match has_owner {
                 true => redaction::with_resource(&message, &fixed.unwrap_or_default(), &view_keys.unwrap_or_default())?
                     .into(),
@@ -43,12 +46,13 @@ impl Receiver {
             let redacted = rules.map(|rules| rules.request(&message, |hit| hits[hit.rule] += 1));
             Ok((redacted.transpose()?.flatten().map_or(message, Bytes::from), hits))
         };
+        let work = move || edit().map_err(|error| refusal(error, &sent));
         let edited = if bytes <= INLINE_BYTES_MAX {
             work()
         } else {
             self.cpu.run(work).await?
         };
-        let (message, hits) = edited.map_err(|error| ApiError::new(Kind::Rejected, error.to_string()))?;
+        let (message, hits) = edited?;
         permit.grow(message.len().saturating_sub(bytes))?;
         let labels = redactor.iter().flat_map(|redactor| redactor.labels());
         for (rule, count) in labels.zip(hits).filter(|(_, count)| *count > 0) {
@@ -60,4 +64,11 @@ impl Receiver {
         }
         Ok((message, outlines))
     }
+}
+
+/// The refusal of a request that cannot be edited. For a malformed one it is that of ingest, which says where the fault is.
+fn refusal(error: EditError, request: &[u8]) -> ApiError {
+    let of_ingest = || scan(request, &IngestLimits::default(), |_| ShardId(0)).err();
+    let of_ingest = matches!(error, EditError::Malformed(_)).then(of_ingest).flatten();
+    of_ingest.map_or_else(|| ApiError::new(Kind::Rejected, error.to_string()), ApiError::from)
 }

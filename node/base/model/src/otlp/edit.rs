@@ -151,6 +151,9 @@ impl std::fmt::Display for Place {
 
 /// Decides the edits of messages that live for `'a`.
 pub trait Editor<'a> {
+    /// The replacement of a value that is malformed or nested too deeply, which must not pass unread.
+    const UNREADABLE: &'static [u8] = &[];
+
     /// The fate of an attribute by its key. `value` and a replacement are `AnyValue` messages. After [`Edit::Keep`] the
     /// value's texts and nested attributes are visited.
     fn attribute(&mut self, place: &Place, key: &'a [u8], value: &'a [u8]) -> Result<Edit, Malformed>;
@@ -256,8 +259,10 @@ impl<'a, E: Editor<'a>> Walk<'_, E> {
             Edit::Remove => Edit::Remove,
             mut of_value => Edit::from(edit_fields(pair, |entry| match entry.number {
                 1 => Ok(self.editor.text(&self.place, entry.bytes()?).into()),
-                // A malformed value is emptied, as ingest would do.
-                2 if of_value == Edit::Keep => Ok(self.value(entry.bytes()?, depth).unwrap_or(Some(Vec::new())).into()),
+                2 if of_value == Edit::Keep => Ok(self
+                    .value(entry.bytes()?, depth)
+                    .unwrap_or_else(|_| Some(E::UNREADABLE.to_vec()))
+                    .into()),
                 // A pair may repeat its value. The replacement is written once.
                 2 => Ok(std::mem::replace(&mut of_value, Edit::Remove)),
                 _ => Ok(Edit::Keep),
@@ -268,9 +273,8 @@ impl<'a, E: Editor<'a>> Walk<'_, E> {
     }
 
     fn value(&mut self, value: &'a [u8], depth: usize) -> Result<Option<Vec<u8>>, Malformed> {
-        // Ingest empties such a value. It is emptied here too, so that it cannot pass unread.
         if depth > Value::DEPTH_MAX {
-            return Ok(Some(Vec::new()));
+            return Ok(Some(E::UNREADABLE.to_vec()));
         }
         let mut as_text = None;
         let edited = edit_fields(value, |entry| match (entry.number, entry.value) {
