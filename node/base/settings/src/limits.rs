@@ -178,6 +178,12 @@ impl LimitSettings {
         }
     }
 
+    /// The limits of a query over `tenants`, in any order: the strictest of each. Spans are found as long as any tenant keeps them.
+    pub fn of_query<'t>(&self, tenants: impl IntoIterator<Item = &'t str>) -> Limits {
+        let each = tenants.into_iter().map(|tenant| self.of(tenant));
+        each.reduce(Limits::joined).unwrap_or_else(|| self.defaults.clone())
+    }
+
     /// Whether the cluster or any tenant has a size budget.
     pub fn has_budget(&self) -> bool {
         let mut own = self.tenants.values().map(|patch| patch.retention_bytes_max.flatten());
@@ -302,6 +308,32 @@ impl Limits {
         limits
     }
 
+    /// The limits of a query over two tenants. Those that no query reads are the default ones.
+    fn joined(self, other: Self) -> Self {
+        // Only a changed `metrics_range_max` refuses a scan, so it is stricter than the default even if it is longer.
+        let ranges = [self.metrics_range_max, other.metrics_range_max];
+        let changed = ranges
+            .into_iter()
+            .filter(|range| *range != Self::default().metrics_range_max);
+        macro_rules! strictest {
+            ($($field:ident),*) => {
+                Self {
+                    $($field: self.$field.min(other.$field),)*
+                    metrics_range_max: changed.min().unwrap_or(self.metrics_range_max),
+                    retention: self.retention.max(other.retention),
+                    thin_after: self.thins_after().into_iter().chain(other.thins_after()).min(),
+                    ..Self::default()
+                }
+            };
+        }
+        strictest! {
+            trace_bytes_max, trace_spans_max, queries_concurrent_max, queries_queued_max, query_time_max, query_bytes_max,
+            query_spans_max, query_join_steps_max, query_samples_max, query_memory_max, queries_memory_max, trim_trace_ids,
+            search_range_max, search_limit_max, spans_per_spanset_max, tag_values_bytes_max, tag_names_max, metrics_series_max,
+            exemplars_max
+        }
+    }
+
     /// The effective rate; `None` if unlimited.
     pub fn ingest_rate_where(&self, multitenancy: bool) -> Option<ByteSize> {
         self.ingest_rate.or(multitenancy.then_some(INGEST_RATE_SHARED))
@@ -370,4 +402,24 @@ pub(crate) fn check_tenant_id(problems: &mut Problems, tenant: &str) {
 pub fn is_tenant_id(text: &str) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!_.*'()-".contains(&byte);
     (1..=150).contains(&text.len()) && text.bytes().all(allowed) && text != "." && text != ".."
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_query_over_several_tenants_has_the_strictest_limits_in_any_order() {
+        let tenants = "a: {trace_bytes_max: 1MB, retention: 90d}, b: {search_range_max: 1h, metrics_range_max: 2d}";
+        let limits = crate::parse(&format!("limits: {{tenants: {{{tenants}}}}}"))
+            .unwrap()
+            .limits;
+        let joined = limits.of_query(["a", "b", "c"]);
+        assert_eq!(joined, limits.of_query(["c", "b", "a"]));
+        assert_eq!(joined.trace_bytes_max, ByteSize::mb(1));
+        assert_eq!(
+            [joined.search_range_max, joined.metrics_range_max, joined.retention],
+            [Period::hours(1), Period::days(2), Period::days(90)]
+        );
+    }
 }

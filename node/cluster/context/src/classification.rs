@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use classifier::{Conditions, Effects, Overrides, PeerType, Rule, RuleRole, RuleText, Rules, TenantRules};
+use model::TenantId;
 use parking_lot::Mutex;
 use settings::LimitSettings;
 use settings::classification::{self as written, Classification, Patterns};
@@ -36,6 +37,14 @@ pub fn tenant_rules(limits: Arc<ArcSwap<LimitSettings>>) -> TenantRules {
             .entry((!is_default).then(|| tenant.as_str().to_owned()));
         entry.or_insert_with(|| Rules::new(&overrides(section))).clone()
     })
+}
+
+/// For spans that may be of any of `tenants`: the rules that all of them have, or else the default ones.
+pub fn shared_rules(limits: &LimitSettings, tenants: &[TenantId]) -> TenantRules {
+    let mut sections = tenants.iter().map(|tenant| limits.classification(tenant.as_str()));
+    let shared = sections.next().filter(|first| sections.all(|other| other == *first));
+    let rules = Rules::new(&overrides(shared.unwrap_or(&limits.defaults.classification)));
+    TenantRules::new(move |_| rules.clone())
 }
 
 pub fn overrides(section: &Classification) -> Overrides {

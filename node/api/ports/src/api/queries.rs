@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue};
-use model::TraceId;
+use model::{TenantId, TraceId};
 use prost::Message as _;
 use query::SearchPlan;
 use query::field::{Field, Name, scope_from_word};
@@ -60,7 +60,7 @@ pub(super) struct Caller {
     pub(super) view_grants: Vec<GrantView>,
     /// The tenants' redactors that hash values.
     redactors: Vec<Arc<Redactor>>,
-    /// A federated read has the limits of its first tenant.
+    /// A federated read has the strictest limits of its tenants.
     pub(super) limits: Limits,
     pub(super) prices: Box<super::price_list::PriceList>,
     pub(super) consistency: Consistency,
@@ -113,8 +113,7 @@ impl Api {
     /// Identifies the caller from the headers of a request or the metadata of a call.
     pub(super) fn caller(&self, headers: &HeaderMap) -> Result<Caller, ApiError> {
         let tenants = self.tenancy.of_read(headers)?;
-        let first = tenants.first().map_or("", |tenant| tenant.as_str());
-        let limits = self.limits.load().of(first);
+        let limits = self.limits.load().of_query(tenants.iter().map(TenantId::as_str));
         let redactors = Vec::from_iter(tenants.iter().flat_map(|tenant| self.redaction.for_queries(tenant)));
         let view_grants = access::view::of(headers)?;
         let written = |grant: &GrantView| {
@@ -463,13 +462,12 @@ impl Api {
         caller: &Caller,
         work: impl Future<Output = Result<T, ApiError>>,
     ) -> Result<T, ApiError> {
-        let Some(tenant) = caller.tenants.first() else {
-            return Err(ApiError::new(Kind::Internal, "the query names no tenant"));
-        };
-        let (concurrent, queued) = (caller.limits.queries_concurrent_max, caller.limits.queries_queued_max);
-        let _permit = Span::child("queue")
-            .run(self.queue.acquire(tenant, concurrent, queued))
-            .await?;
+        let limits = self.limits.load_full();
+        let places = Vec::from_iter(caller.tenants.iter().map(|tenant| {
+            let own = limits.of(tenant.as_str());
+            (tenant, own.queries_concurrent_max, own.queries_queued_max)
+        }));
+        let _permit = Span::child("queue").run(self.queue.acquire_all(&places)).await?;
         work.await
     }
 

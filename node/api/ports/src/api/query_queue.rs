@@ -45,13 +45,15 @@ struct TenantQueue {
 pub(crate) struct QueryPermit {
     owner: QueryQueue,
     tenant: TenantId,
+    /// Whether it counts towards the node's limit as well as the tenant's.
+    holds_node: bool,
 }
 
 impl Drop for QueryPermit {
     fn drop(&mut self) {
         {
             let mut state = self.owner.state.lock();
-            state.running -= 1;
+            state.running -= usize::from(self.holds_node);
             if let Some(queue) = state.queues.get_mut(&self.tenant) {
                 queue.running -= 1;
             }
@@ -172,6 +174,22 @@ impl QueryQueue {
             .map_err(|_| ApiError::new(Kind::Unavailable, "the node is stopping"))
     }
 
+    /// Waits for a permit of each tenant, given with its `concurrent` and `queued`. Together they count once for the node.
+    ///
+    /// Queries cannot wait for each other in a circle: `places` is sorted by tenant, and none waits with a place of the node.
+    pub(crate) async fn acquire_all(&self, places: &[(&TenantId, u32, u32)]) -> Result<Vec<QueryPermit>, ApiError> {
+        let mut permits = Vec::<QueryPermit>::new();
+        for (tenant, concurrent, queued) in places {
+            if let Some(former) = permits.last_mut() {
+                former.holds_node = false;
+                self.state.lock().running -= 1;
+                self.admit();
+            }
+            permits.push(self.acquire(tenant, *concurrent, *queued).await?);
+        }
+        Ok(permits)
+    }
+
     fn admit(&self) {
         loop {
             let (permit, grant) = {
@@ -194,6 +212,7 @@ impl QueryQueue {
                 let permit = QueryPermit {
                     owner: self.clone(),
                     tenant,
+                    holds_node: true,
                 };
                 (permit, grant)
             };
@@ -229,6 +248,18 @@ mod tests {
         assert_eq!((queue.waiting.get(), queue.waiting_for_node.get()), (55, 2));
         drop(held);
         assert_eq!(queue.waiting_for_node.get(), 0);
+    }
+
+    #[test]
+    fn a_query_over_several_tenants_counts_for_each_and_once_for_the_node() {
+        let queue = queue_of(2);
+        let [a, b, c] = ["a", "b", "c"].map(|name| TenantId::new(name).unwrap());
+        let is_admitted = |tenant| queue.acquire(tenant, 1, 0).now_or_never().unwrap().is_ok();
+        let permits = queue.acquire_all(&[(&a, 1, 0), (&b, 1, 0)]).now_or_never().unwrap();
+        assert_eq!([&a, &b, &c].map(is_admitted), [false, false, true]);
+        drop(permits);
+        assert_eq!([&a, &b, &c].map(is_admitted), [true; 3]);
+        assert_eq!(queue.state.lock().running, 0);
     }
 
     #[tokio::test]

@@ -11,9 +11,15 @@ use settings::span_metrics::processors::Processor;
 /// Grafana's usual name for the data source.
 const PROMETHEUS: &str = "Prometheus";
 
-/// A read of several tenants has the data sources of the first, as it has its limits.
+/// A read of several tenants has the data sources that they share, or else those of a tenant without an entry.
 pub(super) fn for_page(links: &LinkSettings, span_metrics: &SpanMetricsSettings, tenants: &[&str]) -> Value {
-    let tenant = tenants.first().copied().unwrap_or(settings::listen::SINGLE_TENANT);
+    let of = |tenant| of_tenant(links, span_metrics, tenant, tenants);
+    let mut each = tenants.iter().copied().map(of);
+    let shared = each.next().filter(|first| each.all(|other| other == *first));
+    shared.unwrap_or_else(|| of(""))
+}
+
+fn of_tenant(links: &LinkSettings, span_metrics: &SpanMetricsSettings, tenant: &str, tenants: &[&str]) -> Value {
     let own = links.tenants.get(tenant).cloned().unwrap_or_default();
     let generator = span_metrics.of(tenant);
     let while_generated = || generator.makes(Processor::SpanMetricsCount).then_some(PROMETHEUS);
@@ -48,6 +54,12 @@ mod tests {
             let found = ["logs_datasource", "metrics_datasource", "tenant_label"].map(|key| page[key].clone());
             assert_eq!(found, expected);
             assert_eq!(page.to_string().contains("loki-a"), tenant == "a");
+        }
+        for tenants in [["a", "b"], ["b", "a"]] {
+            assert_eq!(
+                for_page(&settings.links, &settings.span_metrics, &tenants)["logs_datasource"],
+                "Loki"
+            );
         }
     }
 }

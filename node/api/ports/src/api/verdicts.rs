@@ -1,7 +1,5 @@
 //! The roles and failures of a trace's spans, for the web UI and for MCP.
 
-use std::sync::Arc;
-
 use super::Api;
 use super::answer::reserve_decoded;
 use super::queries::Caller;
@@ -9,16 +7,13 @@ use backend::api_error::{ApiError, Kind};
 use backend::querier::{TraceAnswer, with_verdicts};
 
 impl Api {
-    /// A trace of several tenants is classified by the rules of the first.
+    /// A trace of several tenants is classified by the rules that they share, or else by the default ones.
     pub(super) async fn classified(&self, caller: &Caller, mut answer: TraceAnswer) -> Result<TraceAnswer, ApiError> {
         let Some(tenant) = caller.tenants.first() else {
             return Ok(answer);
         };
-        let budget = answer
-            .held
-            .further_budget()
-            .with_rules(context::classification::tenant_rules(Arc::clone(&self.limits)))
-            .for_tenant(tenant);
+        let rules = context::classification::shared_rules(&self.limits.load(), &caller.tenants);
+        let budget = answer.held.further_budget().with_rules(rules).for_tenant(tenant);
         let classifying = tokio::task::spawn_blocking(move || {
             // The table of the spans, their verdicts and the new trace take about as much.
             let _decoded = reserve_decoded(&answer)?;

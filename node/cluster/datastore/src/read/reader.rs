@@ -125,8 +125,8 @@ impl Reader {
         }
     }
 
-    /// A query's context, and a guard that cancels the query on drop. A federated query's memory is charged to its
-    /// first tenant.
+    /// A query's context, and a guard that cancels the query on drop. A federated query's memory is charged to each of
+    /// its tenants.
     pub(crate) fn context(
         &self,
         tenants: &[TenantId],
@@ -134,7 +134,7 @@ impl Reader {
         limits: Limits,
     ) -> (QueryContext, CancelOnDrop) {
         let mut shared = vec![Arc::clone(&self.memory)];
-        shared.extend(tenants.first().map(|tenant| self.tenant_memory(tenant)));
+        shared.extend(tenants.iter().map(|tenant| self.tenant_memory(tenant)));
         let context = self.context_within(Budget::sharing(limits, shared), THREADS_MAX);
         let cancel = CancelOnDrop(context.budget.clone());
         (QueryContext { view, ..context }, cancel)

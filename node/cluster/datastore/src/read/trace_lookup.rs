@@ -115,11 +115,11 @@ impl Reader {
     }
 
     fn trace_context(&self, query: &TraceQuery) -> (QueryContext, CancelOnDrop) {
-        let tenant = query.tenants.first().map_or("", |tenant| tenant.as_str());
+        let tenants = query.tenants.iter().map(|tenant| tenant.as_str());
         // Trace size has its own limit; this budget only charges the memory shared with other queries.
         let limits = Limits {
             memory_max: u64::MAX,
-            ..budget_limits(&self.node_context.limits.load().of(tenant))
+            ..budget_limits(&self.node_context.limits.load().of_query(tenants))
         };
         // The view is applied to the whole trace, which decides whether its foreign spans are shown.
         self.context(&query.tenants, None, limits)
