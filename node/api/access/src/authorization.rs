@@ -9,11 +9,11 @@ use model::TenantId;
 use settings::{AccessMode, Role, TokenDigest};
 
 use crate::credential::{self, CredentialError, PresentedToken};
-use crate::denial::Denial;
+use crate::denial::{Denial, unavailable};
 use crate::identity::Identity;
 use crate::policy::{ActiveGrant, Policy};
 use crate::tenant::{TENANT_HEADER, Tenancy};
-use crate::{Access, AccessRequest, REFUSED, Sender, WOULD_REFUSE, labels, view};
+use crate::{Access, AccessRequest, LOCKED, REFUSED, Sender, WOULD_REFUSE, labels, view};
 use api_error::ApiError;
 use net::client_identity::Client;
 
@@ -194,7 +194,7 @@ impl Access {
     pub async fn is_authenticated(&self, headers: &HeaderMap) -> bool {
         let policy = self.policy.load_full();
         let Some(policy) = policy.filter(|policy| policy.settings.mode.protects_reads()) else {
-            return true;
+            return !self.is_locked();
         };
         let (presented, now) = (credential::presented_token(headers, &policy.token_headers), self.now());
         let is_anonymous = matches!(presented, Ok(None));
@@ -227,6 +227,9 @@ impl Access {
         check_tenant: impl FnOnce(&ActiveGrant) -> Result<T, Denial> + Send,
     ) -> Result<Option<(bool, T)>, ApiError> {
         let policy = self.policy.load_full();
+        if policy.is_none() && self.store_requires_tokens.load(Ordering::Relaxed) {
+            return Err(unavailable(LOCKED));
+        }
         let Some(policy) = policy.filter(|policy| policy.settings.mode != AccessMode::Open) else {
             return Ok(None);
         };

@@ -10,12 +10,13 @@
 //!   connection;
 //! - only an explicit `mode: open` turns access control off on a running node: settings that are unreadable or lack the
 //!   `access` section leave the previous policy in force;
+//! - a node without that section serves nobody if its store has required tokens ([`Access::follow_store`]);
 //! - any valid policy applies at once, under the tenancy that the node runs with;
 //! - logs, metrics and responses never contain a credential; for a token with Vivace's prefix, eight hex digits of its
 //!   digest are logged;
 //! - an authorized request without a view costs one hash, one lookup and no allocation.
 //!
-//! Without `access` in the settings every request is allowed.
+//! Otherwise every request is allowed without `access` in the settings.
 
 #![allow(
     clippy::disallowed_methods,
@@ -39,7 +40,7 @@ pub mod view;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use arc_swap::ArcSwapOption;
 use http::HeaderMap;
@@ -55,6 +56,8 @@ use telemetry::metrics::{AccessLabels, Metrics};
 use telemetry::notice::Notices;
 
 const NOTICE: &str = "access";
+const LOCKED: &str = "this store has required tokens, and the node's settings have no section `access`, so no request is served: \
+    write that section again, or `access: {mode: open}` to open the store";
 const ALLOWED: &str = "allowed";
 const REFUSED: &str = "refused";
 const WOULD_REFUSE: &str = "would_refuse";
@@ -93,6 +96,8 @@ pub struct Sender {
 pub struct Access {
     /// `None`: the settings have no section `access`.
     policy: ArcSwapOption<Policy>,
+    /// Whether the last mode that was written for this store protects reads.
+    store_requires_tokens: AtomicBool,
     is_multitenant: bool,
     /// Whether other machines can reach a client port.
     is_exposed: bool,
@@ -120,6 +125,7 @@ impl Access {
     pub fn new(settings: &NodeSettings, clock: Arc<dyn Clock>, metrics: Arc<Metrics>, notices: Arc<Notices>) -> Self {
         let access = Self {
             policy: ArcSwapOption::empty(),
+            store_requires_tokens: AtomicBool::new(false),
             is_multitenant: settings.tenancy.multitenancy_enabled,
             is_exposed: !settings.exposed_ports().is_empty(),
             data_dir: settings.node.data_dir.clone(),
@@ -132,13 +138,33 @@ impl Access {
         if let Some(settings) = &settings.access {
             access.apply_policy(settings);
         }
-        access.update_open_gauge();
+        access.report_state();
         access
     }
 
     fn mode(&self) -> AccessMode {
-        let policy = self.policy.load();
-        policy.as_ref().map_or(AccessMode::Open, |policy| policy.settings.mode)
+        let unwritten = if self.is_locked() {
+            AccessMode::Required
+        } else {
+            AccessMode::Open
+        };
+        self.written_mode().unwrap_or(unwritten)
+    }
+
+    /// The mode of the policy in force; `None` without a section `access`.
+    pub fn written_mode(&self) -> Option<AccessMode> {
+        self.policy.load().as_ref().map(|policy| policy.settings.mode)
+    }
+
+    /// Notes whether the store has required tokens. If so, a node without a section `access` refuses every request.
+    pub fn follow_store(&self, requires_tokens: bool) {
+        if self.store_requires_tokens.swap(requires_tokens, Ordering::Relaxed) != requires_tokens {
+            self.report_state();
+        }
+    }
+
+    fn is_locked(&self) -> bool {
+        self.store_requires_tokens.load(Ordering::Relaxed) && self.policy.load().is_none()
     }
 
     /// Whether access control is off.
@@ -167,7 +193,7 @@ impl Access {
             (None, Some(_)) => self.policy.store(None),
             (Some(new), _) => self.apply_policy(new),
         }
-        self.update_open_gauge();
+        self.report_state();
         Ok(true)
     }
 
@@ -247,7 +273,9 @@ impl Access {
         self.clock_error_nanos.store(error, Ordering::Relaxed);
     }
 
-    fn update_open_gauge(&self) {
+    fn report_state(&self) {
+        self.notices
+            .warn_of(NOTICE, 1, self.is_locked().then(|| LOCKED.to_owned()));
         let is_open = self.is_open() && self.is_exposed;
         self.metrics.access_open.set(i64::from(is_open));
     }

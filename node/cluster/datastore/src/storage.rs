@@ -17,6 +17,7 @@ mod retention_grace;
 pub(crate) mod retention_schedule;
 pub(crate) mod scrub;
 pub(crate) mod shards;
+mod stored_access;
 pub(crate) mod stored_blocks;
 mod stored_waits;
 
@@ -70,6 +71,7 @@ impl Storage {
         let (settings, ring) = (&context.settings, &membership.ring);
         let spool_dir = disk::spool_dir(&settings.node.data_dir);
         policies::follow(context, ring, background).await;
+        stored_access::keep(context, ring, background);
         let stored = StoredBlocks::open(context, ring, objects, &spool_dir).await?;
         let owning = stored.clone().keep_owning(context.clone(), Arc::clone(ring));
         let recording = policies::record(context.clone(), Arc::clone(ring));

@@ -139,3 +139,15 @@ fn a_role_needs_a_credential_unless_the_mode_or_the_anonymous_grant_gives_it() {
         assert_eq!(needs, expected, "{mode} {more}");
     }
 }
+
+#[test]
+fn a_store_that_has_required_tokens_serves_nobody_without_the_section() {
+    let node = Node::new(&NodeSettings::default());
+    node.access.follow_store(true);
+    assert_eq!(node.written("", ""), Err(Kind::Unavailable));
+    assert_eq!(node.read("", "").unwrap_err().0, Kind::Unavailable);
+    assert!(!node.is_authenticated("") && node.notices.lines().contains("mode: open"));
+    node.reload(&single("open"));
+    assert!(node.read("", "").is_ok());
+    assert_eq!(node.notices.lines(), "");
+}

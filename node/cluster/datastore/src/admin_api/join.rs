@@ -9,7 +9,7 @@ use super::Admin;
 const PREAMBLE: &str = "\
 # A new node joins with these settings and an empty data directory. It needs as well:
 # - `listen.peer`, a name and zone of its own (`cluster.name`, `cluster.zone`), a certificate of the same authority (`cluster.tls`);
-# - `storage`, `tenancy`, `access`, `limits` and `span_metrics` as the others have them. Without `access` it serves any client.
+# - `storage`, `tenancy`, `access`, `limits` and `span_metrics` as the others have them.
 ";
 
 impl Admin {

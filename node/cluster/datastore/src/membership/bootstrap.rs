@@ -111,7 +111,10 @@ pub(crate) async fn open_ring(
         background.spawn(|stop| members::discover(Arc::clone(&ring), transport.clone(), seeds, stop))
     });
     let mut views = ring.views();
-    let founded = tokio::time::timeout(RECOVERY_TIMEOUT, views.wait_for(|view| view.state.is_bootstrapped())).await;
+    // A new node reads the ring up to its own admission, so that it knows whether the store requires tokens.
+    let is_current =
+        views.wait_for(|view| view.state.is_bootstrapped() && (!is_new || view.state.nodes.contains_key(&id)));
+    let founded = tokio::time::timeout(RECOVERY_TIMEOUT, is_current).await;
     founded.context("cannot recover the ring: a majority of its voters is unreachable")??;
     drop(views);
     if let Some(discovery) = discovery {

@@ -1,5 +1,5 @@
 //! The records that stay with the cluster's data: each tenant's last policy and retention, what was hashed under which key,
-//! and the epoch.
+//! the epoch, and whether tokens are required ([`super::stored_access`]).
 //!
 //! ```text
 //! leader's limits ─► policies ─┬► ring ─┬► every node's limits and redactors ([`context::policies`])
@@ -46,6 +46,7 @@ const EPOCH: &str = "(epoch)";
 const DEFAULTS: &str = "(defaults)";
 const HASHING: &str = "(hashing)";
 const RETENTION: &str = "(retention)";
+const ACCESS: &str = "(access)";
 
 const NOTICE: &str = "stored policies";
 const POLL: Duration = Duration::from_secs(1);
@@ -73,6 +74,8 @@ enum Record {
         tenant: Scope,
         retention: RecordedRetention,
     },
+    /// Whether the last mode of `access` that a node has applied protects reads.
+    RequiresTokens(bool),
 }
 
 impl Record {
@@ -80,6 +83,7 @@ impl Record {
         let digest = |of: Value| XxHash3_128::oneshot(of.to_string().as_bytes());
         let name = match self {
             Self::Epoch(_) => EPOCH.to_owned(),
+            Self::RequiresTokens(_) => ACCESS.to_owned(),
             Self::Policy { tenant: None, .. } => DEFAULTS.to_owned(),
             // Such an id could be the name of another record.
             Self::Policy { tenant: Some(id), .. } if id.starts_with('(') => {
@@ -115,7 +119,7 @@ fn stored(records: &Records) -> Stored {
         match record {
             Record::Policy { tenant, policy } => drop(stored.policies.insert(tenant, policy)),
             Record::Hashing { of, .. } => stored.hashing.push(of),
-            Record::Epoch(_) | Record::Retention { .. } => {}
+            Record::Epoch(_) | Record::Retention { .. } | Record::RequiresTokens(_) => {}
         }
     }
     stored
@@ -131,7 +135,7 @@ fn recorded_retentions(records: &Records) -> Retentions {
                 let retention = policy.retention.map(RecordedRetention::settled);
                 of_policies.extend(retention.map(|retention| (tenant.clone(), retention)));
             }
-            Record::Epoch(_) | Record::Hashing { .. } => {}
+            Record::Epoch(_) | Record::Hashing { .. } | Record::RequiresTokens(_) => {}
         }
     }
     // Version 0.3 has recorded only policies, and a retention may be shortened together with the upgrade.
@@ -156,6 +160,22 @@ pub(crate) fn epoch(state: &RingState) -> Option<u64> {
     }
 }
 
+/// Whether the store has required tokens, and no node has opened it since.
+pub(super) fn requires_tokens(state: &RingState) -> bool {
+    let record = TenantId::new(ACCESS).ok().and_then(|name| state.tenants.get(&name));
+    record.is_some_and(|record| {
+        !matches!(
+            serde_json::from_slice(&record.settings),
+            Ok(Record::RequiresTokens(false))
+        )
+    })
+}
+
+pub(super) async fn set_requires_tokens(ring: &RingClient, is_required: bool) -> anyhow::Result<()> {
+    ring.propose(Record::RequiresTokens(is_required).put()?).await?;
+    Ok(())
+}
+
 /// The holder in a tenant's stored policy.
 pub(crate) fn holder(state: &RingState, tenant: &TenantId) -> Option<String> {
     let wanted = Record::Policy {
@@ -176,18 +196,23 @@ pub(crate) struct Backup {
     /// Apart from the others, because version 0.3 refuses a kind of record that it does not know.
     #[serde(default)]
     retentions: Vec<Record>,
+    /// Likewise apart, for version 0.5.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    requires_tokens: bool,
 }
 
 impl Backup {
     fn of(records: Records) -> Self {
+        let requires_tokens = records.values().any(|record| *record == Record::RequiresTokens(true));
         let (retentions, records) = records
             .into_values()
-            .filter(|record| !matches!(record, Record::Epoch(_)))
+            .filter(|record| !matches!(record, Record::Epoch(_) | Record::RequiresTokens(_)))
             .partition(|record| matches!(record, Record::Retention { .. }));
         Self {
             format: FORMAT,
             records,
             retentions,
+            requires_tokens,
         }
     }
 
@@ -217,6 +242,9 @@ impl Backup {
 
     /// Idempotent.
     pub(crate) async fn restore(&self, ring: &RingClient) -> anyhow::Result<()> {
+        if self.requires_tokens {
+            set_requires_tokens(ring, true).await?;
+        }
         for record in self.records.iter().chain(&self.retentions) {
             ring.propose(record.put()?).await?;
         }
@@ -291,7 +319,7 @@ pub(super) async fn record(context: NodeContext, ring: Arc<RingClient>) {
                         renewals > 0 && has_expired(&of.tenant, *until_unix_nanos, view.state.catalog.view(), now)
                     }
                     Record::Retention { tenant, .. } => !retentions.contains_key(tenant),
-                    Record::Epoch(_) => false,
+                    Record::Epoch(_) | Record::RequiresTokens(_) => false,
                 }));
                 wanted.extend(
                     retentions
@@ -412,6 +440,16 @@ mod tests {
         let file = serde_json::to_value(Backup::of(records)).unwrap();
         assert_eq!(file["records"].as_array().unwrap().len(), 2);
         assert_eq!(file["retentions"][0]["retention"]["retention"]["current"], "90d");
+    }
+
+    #[test]
+    fn the_need_for_tokens_stays_out_of_the_list_of_records() {
+        let record = Record::RequiresTokens(true);
+        let file = serde_json::to_string(&Backup::of([(record.name().unwrap(), record)].into())).unwrap();
+        assert_eq!(
+            file,
+            r#"{"format":1,"records":[],"retentions":[],"requires_tokens":true}"#
+        );
     }
 
     #[tokio::test]
