@@ -11,6 +11,7 @@
 mod cards;
 mod credentials;
 mod escapes;
+pub(crate) mod screen;
 #[cfg(test)]
 mod tests;
 

@@ -1,6 +1,7 @@
 //! Edits an OTLP request: applies the rules, and sets the resource attributes that a grant fixes.
 //!
 //! Most attributes of a request repeat. Those that no rule has changed are remembered, so each costs one hash and one comparison.
+//! The default rules alone need not even that for most ([`screen`]).
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, Hasher as _};
@@ -15,6 +16,7 @@ use model::value::field;
 
 use crate::Redactor;
 use crate::hash::hash;
+use crate::named::screen;
 use crate::rule::{Action, redact_text};
 
 /// Maximum bytes of the joined keys of all values inside maps, for each byte of a request. Rules are matched against
@@ -227,6 +229,9 @@ impl<'a> Editor<'a> for RequestEditor<'a, '_> {
     }
 
     fn text(&mut self, place: &Place, text: &'a [u8]) -> Option<Vec<u8>> {
+        if self.redactor.screens_texts && !screen::may_hold_credential(text) {
+            return None;
+        }
         let repeats = place.path().is_empty() || place.path().len() == text.len();
         if text.len() < self.redactor.text_bytes_min || repeats && self.kept_texts.get(text).is_some() {
             return None;
@@ -240,11 +245,12 @@ impl<'a> Editor<'a> for RequestEditor<'a, '_> {
 
     fn integer(&mut self, place: &Place, integer: i64) -> Option<Vec<u8>> {
         let digits = integer.unsigned_abs().checked_ilog10().unwrap_or(0) as usize + 1 + usize::from(integer < 0);
-        (digits >= self.redactor.text_bytes_min).then(|| self.redact(place, integer.to_string().as_bytes()))?
+        (!self.redactor.screens_texts && digits >= self.redactor.text_bytes_min)
+            .then(|| self.redact(place, integer.to_string().as_bytes()))?
     }
 
     fn was_kept(&mut self, pair: &'a [u8]) -> bool {
-        self.kept_pairs.get(pair).is_some()
+        (self.redactor.screens_attributes && screen::is_harmless(pair)) || self.kept_pairs.get(pair).is_some()
     }
 
     fn note_kept(&mut self, pair: &'a [u8]) {

@@ -11,13 +11,14 @@ use settings::redaction::NamedRule;
 use super::compile;
 use super::escapes::json_escape;
 
-const HEADER_WORDS: &str = "authorization|cookie|api[_-]?key|-token|-secret";
-const PARAMETER_WORDS: &str = "token|secret|pass(?:word|wd|phrase)?|pwd|sig(?:nature)?|credentials?|accesskeyid|(?:api|access|account|secret|private|subscription)[_-]?key";
+pub(super) const HEADER_WORDS: &str = "authorization|cookie|api[_-]?key|-token|-secret";
+pub(super) const PARAMETER_WORDS: &str = "token|secret|pass(?:word|wd|phrase)?|pwd|sig(?:nature)?|credentials?|accesskeyid|(?:api|access|account|secret|private|subscription)[_-]?key";
 /// The start of an assignment in any encoding.
 const ENCODED_SIGN: &str = r#"[\]"'\s+]*[=:%\\]"#;
 /// The bytes around a name that are looked at to tell its syntax.
 const CONTEXT_BYTES: usize = 48;
 
+/// [`super::screen`] must pass whatever this or [`URL_PREFILTER`] matches.
 pub(super) static HEADER_PREFILTER: LazyLock<Regex> =
     LazyLock::new(|| compile(&format!(r"(?:{HEADER_WORDS}){ENCODED_SIGN}|(?:bearer|basic)[ +%\\]")));
 pub(super) static URL_PREFILTER: LazyLock<Regex> = LazyLock::new(|| {
