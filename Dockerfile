@@ -3,6 +3,11 @@
 #   docker build -t vivace:VERSION .
 #   docker build -t vivace-operator:VERSION --target operator .
 #
+# To try a node, with its ports published on this machine only:
+#
+#   docker run --rm --tmpfs /data:uid=10001 -p 127.0.0.1:3200:3200 -p 127.0.0.1:4317-4318:4317-4318 \
+#       vivace:VERSION serve --data-dir /data --listen 0.0.0.0 --open
+#
 # `--platform linux/amd64,linux/arm64` cross-compiles, without emulation. `--build-context programs=DIR` takes prebuilt
 # static programs. `--build-arg VIVACE_REVISION=$(git rev-parse HEAD)` is shown by `vivace --version`.
 

@@ -9,7 +9,7 @@
 //! - `VIVACE_BENCH_ROUNDS` repeats the run, each time on a fresh node.
 //! - `VIVACE_BIN` names the binary (default: the newest build, which should be a release build).
 //! - `VIVACE_BENCH_SPAN_METRICS=1` repeats each round with span metrics and reports their cost.
-//! - `VIVACE_BENCH_REDACT=1` repeats each round with ten rules of redaction.
+//! - `VIVACE_BENCH_REDACT=1` repeats each round without the default rules of redaction, and with ten rules.
 //! - `VIVACE_BENCH_ACCESS=1` repeats each round with token authentication, and again while other clients send 100
 //!   invalid tokens a second.
 //!
@@ -61,12 +61,16 @@ fn main() -> anyhow::Result<()> {
             measured.compare("metrics from spans", &with, "<= 0.25 and 1.05");
         }
         if has_redaction {
+            let settings =
+                json!({"limits": {"defaults": {"redact_disabled": ["header-credentials", "url-credentials"]}}});
+            let without = runtime.block_on(measure(spans, round, settings, None, 0))?;
+            without.compare("the default rules of redaction", &measured, "<= 1.10");
             let scratch = Scratch::new("bench-redact")?;
             let key = scratch.path().join("key");
             std::fs::write(&key, TOKEN)?;
             let settings = json!({"limits": {"redact_key_file": key, "defaults": {"redact": ten_rules()}}});
             let with = runtime.block_on(measure(spans, round, settings, None, 0))?;
-            measured.compare("ten rules of redaction", &with, "<= 1.15");
+            without.compare("ten rules of redaction", &with, "<= 1.15");
         }
         if has_access {
             let grant = json!({"name": "load", "token_sha256": [TOKEN_SHA256], "roles": ["write", "metrics"]});

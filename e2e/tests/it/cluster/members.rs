@@ -121,6 +121,9 @@ impl Cluster {
             "flush": {"tail_bytes": "1MiB", "tail_age": "2s"},
             "log": {"level": "info"},
         });
+        if namespace.is_some() {
+            settings["access"] = json!({"mode": "open"});
+        }
         if !self.span_metrics.is_null() {
             settings["span_metrics"] = self.span_metrics.clone();
         }

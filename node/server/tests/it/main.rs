@@ -16,6 +16,7 @@ mod certificate_expiry;
 mod classification;
 mod client_certificates;
 mod clocks;
+mod closed_node;
 mod cluster;
 mod compare;
 mod connections;

@@ -91,6 +91,41 @@ async fn no_receiver_stores_a_secret_and_its_plain_value_finds_and_erases_its_tr
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn credentials_are_redacted_by_default_and_a_copy_of_an_older_span_stays_one_span() {
+    let folder = tempfile::tempdir().unwrap();
+    let start = now_unix_nanos() - 5_000_000_000;
+    let secrets = json!({"attributes": [
+        attribute("url.full", "https://shop.example/?token=hunter2hunter2"),
+        attribute("http.request.header.cookie", "sid=hunter2"),
+    ]});
+    let request = |trace| traces("shop", &[merged(root(trace, 2, start), &secrets)]);
+    let disabled = "limits: {defaults: {redact_disabled: [header-credentials, url-credentials]}}";
+    let node = start_with(folder.path(), disabled).await;
+    send(post(node.otlp_http, "/v1/traces", &request(1))).await;
+    let stored = send(get(node.http, "/api/traces/1")).await.to_string();
+    assert!(!stored.contains("[redacted]"), "{stored}");
+    node.stop().await;
+
+    let node = start_with(folder.path(), "receivers: {log_events: true}").await;
+    for trace in [1, 2] {
+        send(post(node.otlp_http, "/v1/traces", &request(trace))).await;
+    }
+    let event = merged(
+        json!({"eventName": "retry", "timeUnixNano": start, "flags": 1}),
+        &secrets,
+    );
+    send(post(node.otlp_http, "/v1/logs", &logs(&[merged(ids(2), &event)]))).await;
+    let stored = send(get(node.http, "/api/traces/2")).await.to_string();
+    assert!(
+        !stored.contains("hunter2") && stored.matches("[redacted]").count() == 4,
+        "{stored}"
+    );
+    let stored = send(get(node.http, "/api/traces/1")).await.to_string();
+    assert_eq!(stored.matches("url.full").count(), 1, "{stored}");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dry_run_shows_what_each_rule_would_change() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with(&folder.path().join("data"), "").await;
