@@ -307,8 +307,7 @@ fn doubtful_rules_and_grants_are_taken_with_one_warning() {
         r#"pattern: "\bhunter2""#,
         r"pattern: 'hunter\\d'",
         "pattern: /hunter2/i",
-        "attribute: card-numbers",
-        "attribute: 'span:name'",
+        "attribute: 'span:user.id'",
         "attribute: a, with: Hash",
         "attribute: a, with: delete",
     ];
@@ -317,7 +316,7 @@ fn doubtful_rules_and_grants_are_taken_with_one_warning() {
         "hide: ",
         "resource: ",
         "expires: ",
-        "hide: [resource.service.name]",
+        "hide: ['user.id, service.name']",
         "resource: {a: '{Claim.b}'}",
     ];
     let rules = rules.map(|rule| format!("limits: {{defaults: {{redact: [{{{rule}}}]}}}}"));

@@ -177,7 +177,7 @@ async fn tls_sessions_are_not_resumed_with_a_client_ca() {
                 let mut stream = connector.connect(name, socket).await.unwrap();
                 // Session tickets arrive after the handshake.
                 stream
-                    .write_all(b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")
+                    .write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")
                     .await
                     .unwrap();
                 stream.read_to_end(&mut Vec::new()).await.unwrap();

@@ -39,7 +39,7 @@ async fn a_connection_without_a_complete_head_is_closed() {
             "",
             "P",
             "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
-            "POST /v1/traces HTTP/1.1\r\nhost: x\r\nx-slow: ",
+            "POST /v1/traces HTTP/1.1\r\nhost: localhost\r\nx-slow: ",
         ] {
             let mut stream = TcpStream::connect(address).await.unwrap();
             stream.write_all(sent_text.as_bytes()).await.unwrap();
@@ -54,8 +54,7 @@ async fn a_connection_without_a_complete_head_is_closed() {
 async fn a_slow_body_times_out() {
     let server = open("listen: {body_rate_grace: 200ms}").await;
     let mut stream = TcpStream::connect(server.http).await.unwrap();
-    let head =
-        "POST /v1/traces HTTP/1.1\r\nhost: x\r\ncontent-type: application/x-protobuf\r\ncontent-length: 100\r\n\r\n";
+    let head = "POST /v1/traces HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/x-protobuf\r\ncontent-length: 100\r\n\r\n";
     stream.write_all(head.as_bytes()).await.unwrap();
     stream.write_all(b"ab").await.unwrap();
     let (response, _) = read_to_end(&mut stream).await;
@@ -75,7 +74,7 @@ async fn a_refusal_reaches_a_client_that_is_still_sending() {
     ] {
         let mut stream = TcpStream::connect(server.http).await.unwrap();
         let head = format!(
-            "POST /v1/traces HTTP/1.1\r\nhost: x\r\ncontent-type: {content_type}\r\nx-scope-orgid: {tenant}\r\n\
+            "POST /v1/traces HTTP/1.1\r\nhost: localhost\r\ncontent-type: {content_type}\r\nx-scope-orgid: {tenant}\r\n\
              content-length: {}\r\n\r\n",
             20 << 20
         );
@@ -99,7 +98,7 @@ async fn a_refusal_does_not_break_the_next_request_of_the_connection() {
     let server = open("").await;
     let head = |content_type: &str, length: usize| {
         format!(
-            "POST /v1/traces HTTP/1.1\r\nhost: x\r\ncontent-type: {content_type}\r\ncontent-length: {length}\r\n\r\n"
+            "POST /v1/traces HTTP/1.1\r\nhost: localhost\r\ncontent-type: {content_type}\r\ncontent-length: {length}\r\n\r\n"
         )
     };
     let mut stream = TcpStream::connect(server.http).await.unwrap();
@@ -111,7 +110,7 @@ async fn a_refusal_does_not_break_the_next_request_of_the_connection() {
         }
         stream.write_all(&[0; 10_000]).await.unwrap();
     }
-    let good = head("application/x-protobuf", 0).replace("host: x", "host: x\r\nconnection: close");
+    let good = head("application/x-protobuf", 0).replace("host: localhost", "host: localhost\r\nconnection: close");
     stream.write_all(good.as_bytes()).await.unwrap();
     let (responses, _) = read_to_end(&mut stream).await;
     assert!(
@@ -146,8 +145,7 @@ async fn a_normal_http2_batch_is_drained_before_the_refusal() {
 async fn a_body_cut_short_has_no_effect() {
     let server = open("").await;
     let mut stream = TcpStream::connect(server.http).await.unwrap();
-    let head =
-        "POST /v1/traces HTTP/1.1\r\nhost: x\r\ncontent-type: application/x-protobuf\r\ncontent-length: 100\r\n\r\nab";
+    let head = "POST /v1/traces HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/x-protobuf\r\ncontent-length: 100\r\n\r\nab";
     stream.write_all(head.as_bytes()).await.unwrap();
     stream.shutdown().await.unwrap();
     read_to_end(&mut stream).await;
@@ -189,7 +187,7 @@ async fn heads_that_are_too_large_are_refused() {
         let mut stream = TcpStream::connect(server.http).await.unwrap();
         let headers: String = (0..count).map(|number| format!("x-{number}: y\r\n")).collect();
         let head = format!(
-            "POST /v1/traces HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-type: application/x-protobuf\r\n\
+            "POST /v1/traces HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-type: application/x-protobuf\r\n\
              content-length: 1\r\n{headers}\r\nx"
         );
         stream.write_all(head.as_bytes()).await.unwrap();
@@ -282,8 +280,7 @@ async fn a_client_that_disconnects_releases_its_in_flight_bytes() {
     let _ = task.await;
     // The first call keeps running in its own task until the runtime stops, so a second client does the disconnecting.
     let mut sender = TcpStream::connect(server.http).await.unwrap();
-    let head =
-        "POST /v1/traces HTTP/1.1\r\nhost: x\r\ncontent-type: application/x-protobuf\r\ncontent-length: 3\r\n\r\nabc";
+    let head = "POST /v1/traces HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/x-protobuf\r\ncontent-length: 3\r\n\r\nabc";
     sender.write_all(head.as_bytes()).await.unwrap();
     until("the second request has reached the store", || {
         server.receiver.in_flight_bytes() == 9

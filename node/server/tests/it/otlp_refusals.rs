@@ -188,7 +188,8 @@ async fn the_message_is_also_the_reason_phrase() {
     );
     for (address, status, expected) in [(server.http, 413, big), (server.api, 421, &wrong_port)] {
         let mut stream = TcpStream::connect(address).await.unwrap();
-        let head = "POST /v1/traces HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\nconnection: close\r\n";
+        let head =
+            "POST /v1/traces HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\nconnection: close\r\n";
         let request = format!("{head}content-length: 2000\r\n\r\n{}", " ".repeat(2000));
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut response = String::new();

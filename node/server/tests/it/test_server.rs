@@ -201,9 +201,10 @@ pub(crate) struct TestServer {
     pub(crate) tasks: TaskTracker,
 }
 
-/// Starts a server with these settings.
+/// Starts a server with these settings. The default rules of redaction are off, so that any bytes pass as a request.
 pub(crate) async fn open(yaml: &str) -> TestServer {
     let mut settings = settings::parse(yaml).unwrap();
+    settings.limits.defaults.redact_disabled = settings::redaction::DEFAULT_RULES.into();
     let loopback = "127.0.0.1:0".parse().unwrap();
     let tls = settings
         .listen

@@ -115,7 +115,7 @@ async fn request_lines_that_are_too_long_are_refused() {
     ] {
         let last = "&limit=x";
         let head = format!(
-            "GET {path}{}{last} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n",
+            "GET {path}{}{last} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n",
             "a".repeat(length - path.len() - last.len())
         );
         let stream = tokio::net::TcpStream::connect(server.api).await.unwrap();
