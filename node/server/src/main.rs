@@ -121,6 +121,7 @@ async fn standalone(
     let stop = stop_on_signal()?;
     let mut context = NodeContext::new(settings, Arc::new(SystemClock::new()));
     context.background_runtime = Some(background_runtime);
+    context.are_rules_checked = args.rules_checked;
     let flags = args.clone();
     context.apply_flags = Arc::new(move |settings| flags.apply_flags(settings));
     context::reload::note_emptied(args.config.as_deref(), &context);

@@ -134,6 +134,9 @@ pub struct StandaloneArgs {
     /// Check the settings, print one line per problem, start nothing
     #[arg(long)]
     pub check_config: bool,
+    /// Only warn of rules that cannot apply; for the operator, which refuses new ones itself
+    #[arg(long, env = "VIVACE_RULES_CHECKED", hide = true)]
+    pub rules_checked: bool,
     /// Format of the log lines [default: text]
     #[arg(long, env = "VIVACE_LOG_FORMAT", value_name = "FORMAT")]
     pub log_format: Option<LogForm>,
@@ -166,6 +169,9 @@ impl StandaloneArgs {
             settings.access = Some(settings::AccessSettings::default());
         }
         let mut problems = problems(&settings)?;
+        if !self.rules_checked {
+            problems.extend(redaction::refusals(&settings));
+        }
         // The flag is no `mode: open`, so one that is left behind opens no store that has required tokens.
         problems.extend(settings.missing_access().filter(|_| !self.open));
         match problems.is_empty() {
@@ -226,7 +232,6 @@ fn problems(settings: &NodeSettings) -> Result<Vec<Problem>, SettingsError> {
     };
     problems.extend(settings.limits.query_problems(query::TraceSelector::parse));
     problems.extend(redaction::problems(settings));
-    problems.extend(redaction::refusals(settings));
     problems.extend(settings.start_problems());
     let field = "log.level";
     if let Err(message) = telemetry::logging::levels(&settings.log)
@@ -289,6 +294,15 @@ mod tests {
             let access = settings_of(&format!("standalone --config {}", file.path().display())).access;
             assert_eq!(access.map(|access| (access.mode, access.grants.len())), expected);
         }
+    }
+
+    #[test]
+    fn a_node_starts_with_a_rule_that_cannot_apply_if_the_operator_has_checked_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("node.yaml");
+        std::fs::write(&file, "limits: {defaults: {redact: [{attribute: '.*password.*'}]}}").unwrap();
+        let settings = settings_of(&format!("serve --config {} --rules-checked", file.display()));
+        assert_eq!(redaction::refusals(&settings).len(), 1);
     }
 
     #[test]

@@ -116,10 +116,10 @@ pub(crate) fn of(mut settings: Value, translator: &mut Translator) -> Vec<Value>
             .note("Multitenancy is off, so the operator accepts the TracingTenants only with spec.auth.mode: Header.");
     }
     if spec["auth"]["mode"] == "Header" {
-        put(&mut spec, "auth.access.mode", json!("Open"));
+        put(&mut spec, "auth.access.mode", json!("ProtectReads"));
         translator.note(
-            "As in Tempo, any client that names a tenant may read and write its spans. To require tokens, set \
-             spec.auth.access.mode: Required.",
+            "As in Tempo, any client may send spans for any tenant. To require tokens of senders too, set spec.auth.access.mode: \
+             Required.",
         );
     }
     if get(&spec, "receivers.jaeger.udp").is_some() {

@@ -53,6 +53,8 @@ pub struct NodeContext {
     pub limit_sources: Arc<LimitSources>,
     /// The file from which the settings are reloaded, if there is one.
     pub settings_file: Arc<OnceLock<PathBuf>>,
+    /// The operator refuses new rules that cannot apply, so those in the settings were running before and are only warnings.
+    pub are_rules_checked: bool,
     /// Applies the flags and environment variables, which take precedence over that file.
     pub apply_flags: Arc<dyn Fn(&mut NodeSettings) + Send + Sync>,
     /// The traces that `erase` hides, and the progress of their deletion.
@@ -116,6 +118,7 @@ impl NodeContext {
             incidents: Arc::new(ArcSwap::from_pointee(settings.incidents.clone())),
             limit_sources: Arc::new(LimitSources::new(settings.limits.clone())),
             settings_file: Arc::default(),
+            are_rules_checked: false,
             apply_flags: Arc::new(|_| {}),
             erasures,
             redaction,

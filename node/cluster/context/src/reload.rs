@@ -58,7 +58,7 @@ pub fn reload(path: &Path, context: &NodeContext) -> Reload {
         context.access.set_stale(Some(&problem));
         return Reload::Refused(problem);
     }
-    let settings = text.and_then(|text| Ok((parse(&text)?, Emptied::of(&text))));
+    let settings = text.and_then(|text| Ok((parse(&text, context)?, Emptied::of(&text))));
     context
         .notices
         .set(NOTICE, settings.is_err().then(|| REFUSED.to_owned()));
@@ -126,19 +126,19 @@ pub fn note_emptied(path: Option<&Path>, context: &NodeContext) {
     });
 }
 
-fn read(path: &Path) -> Result<NodeSettings, SettingsError> {
-    parse(&settings::read_text(path)?)
-}
-
-fn parse(text: &str) -> Result<NodeSettings, SettingsError> {
-    settings::parse(text).and_then(|settings| check_rules(&settings).map(|()| settings))
+fn parse(text: &str, context: &NodeContext) -> Result<NodeSettings, SettingsError> {
+    let settings = settings::parse(text)?;
+    check_rules(&settings, context.are_rules_checked)?;
+    Ok(settings)
 }
 
 /// Why the file may have queries of `erase` that are not in effect. Reads it now, since the last poll may be older
 /// than an edit. The problems themselves are left out, because they may quote a secret.
 pub async fn unapplied_erase(context: &NodeContext) -> Option<&'static str> {
     let path = context.settings_file.get()?.clone();
-    let Ok(settings) = tokio::time::timeout(READ_TIME_MAX, blocking::call(move || read(&path))).await else {
+    let reader = context.clone();
+    let read = blocking::call(move || parse(&settings::read_text(&path)?, &reader));
+    let Ok(settings) = tokio::time::timeout(READ_TIME_MAX, read).await else {
         return Some("the settings file cannot be read at the moment");
     };
     let Ok(NodeSettings { limits: written, .. }) = settings else {
@@ -152,11 +152,13 @@ pub async fn unapplied_erase(context: &NodeContext) -> Option<&'static str> {
 }
 
 /// Rejects the invalid queries and patterns of `keep`, `erase`, `redact` and grants, which the `settings` crate cannot check,
-/// and the rules that cannot apply.
-pub fn check_rules(settings: &NodeSettings) -> Result<(), SettingsError> {
+/// and the rules that cannot apply, unless [`NodeContext::are_rules_checked`].
+pub fn check_rules(settings: &NodeSettings, are_rules_checked: bool) -> Result<(), SettingsError> {
     let mut problems = settings.limits.query_problems(query::TraceSelector::parse);
     problems.extend(redaction::problems(settings));
-    problems.extend(redaction::refusals(settings));
+    if !are_rules_checked {
+        problems.extend(redaction::refusals(settings));
+    }
     if problems.is_empty() {
         Ok(())
     } else {
@@ -224,6 +226,18 @@ mod tests {
             assert_eq!(reload(&path, &context), Reload::Applied);
             assert_eq!(context.incidents.load().receivers_of("shop").count(), count);
         }
+    }
+
+    #[test]
+    fn a_rule_that_cannot_apply_is_refused_unless_the_operator_has_checked_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("node.yaml");
+        std::fs::write(&path, "limits: {defaults: {redact: [{attribute: '.*password.*'}]}}").unwrap();
+        let mut context = NodeContext::new(NodeSettings::default(), Arc::new(ManualClock::at(0)));
+        assert!(matches!(reload(&path, &context), Reload::Refused(_)));
+        context.are_rules_checked = true;
+        assert_eq!(reload(&path, &context), Reload::Applied);
+        assert!(context.notices.first_of("protection").is_some());
     }
 
     #[test]

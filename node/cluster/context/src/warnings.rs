@@ -16,7 +16,7 @@ pub fn warnings(settings: &NodeSettings) -> Vec<Problem> {
 
 /// The grants and rules of `redact` and `keep` that may not protect what was meant.
 fn of_protection(settings: &NodeSettings) -> Vec<Problem> {
-    let mut all = redaction::warnings(settings);
+    let mut all = [redaction::refusals(settings), redaction::warnings(settings)].concat();
     all.extend(ineffective_keeps(&settings.limits).into_iter().map(|section| {
         Problem {
             field: format!("{section}.keep"),

@@ -137,7 +137,7 @@ fn stored(context: &NodeContext, team: &str) -> Option<SpanTable> {
 /// The values that each reader sees, by tenant and team; `None` if the settings are refused.
 async fn seen(file: &Value, tokens: &[String]) -> Option<BTreeSet<(usize, [&'static str; 3])>> {
     let settings = settings::parse(&file.to_string()).ok()?;
-    context::reload::check_rules(&settings).ok()?;
+    context::reload::check_rules(&settings, false).ok()?;
     assert_eq!(settings::parse(&settings.to_yaml()).unwrap(), settings);
     let context = NodeContext::new(settings, Arc::new(ManualClock::at(NOW * 1_000_000_000)));
     let mut seen = BTreeSet::new();

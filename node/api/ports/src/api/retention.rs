@@ -27,7 +27,7 @@ impl Api {
         let limits = &mut settings.limits.defaults;
         (limits.keep, limits.keep_percent, limits.erase) =
             (rules.keep.clone(), rules.keep_percent, rules.erase.clone());
-        let checked = settings.validate().and_then(|()| check_rules(&settings));
+        let checked = settings.validate().and_then(|()| check_rules(&settings, false));
         checked.map_err(|problems| refuse(problems.to_string().replace("limits.defaults.", "")))?;
         // The rules are left out: one for `erase` may quote a secret.
         let asked = Asked::new("retention-trial", None, None);

@@ -19,6 +19,7 @@ fn values_become_a_cluster_and_its_tenants() {
     };
     for (pointer, expected) in [
         ("/auth/mode", json!("Header")),
+        ("/auth/access/mode", json!("ProtectReads")),
         ("/retention/default", json!("7d")),
         ("/limits/ingestBytesPerSecond", json!("30M")),
         ("/receivers", json!({"jaeger": {"enabled": true}})),

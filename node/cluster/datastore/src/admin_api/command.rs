@@ -100,7 +100,7 @@ impl Admin {
         settings.limits = limits;
         settings
             .validate()
-            .and_then(|()| context::reload::check_rules(&settings))
+            .and_then(|()| context::reload::check_rules(&settings, self.context.are_rules_checked))
             .map_err(|problems| CommandError::refused(problems.to_string()))?;
         self.context.set_limits(Written {
             limits: settings.limits,
