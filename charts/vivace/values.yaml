@@ -9,7 +9,7 @@ global:
 cluster:
   create: false
   name: main
-  # Empty: one small node that keeps its spans on its volume and requires tokens.
+  # Empty: one small node that keeps its spans on its volume.
   spec: {}
 
 # Operator replicas; one leads, the others stand by.
@@ -47,6 +47,8 @@ crds:
 watchNamespaces: []
 # Only TracingClusters with these labels, as in kubectl -l.
 watchLabelSelector: ""
+# Namespaces whose Grafana and Prometheus get the read tokens of every cluster. One that may read all Secrets needs no entry.
+monitoringNamespaces: []
 
 rbac:
   create: true

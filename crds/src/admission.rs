@@ -3,13 +3,15 @@
 //!
 //! Owns [`Admission`]. The rules run in the `kube-cel` engine, so that a plain `cargo test` checks every rule.
 //! The end-to-end suite checks that the real API server agrees. Not here: the cost of rules,
-//! ratcheting, and a server's handling of metadata.
+//! the ratcheting of unchanged fields, and a server's handling of metadata.
 
 use std::fmt;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::core::cel::{CompiledSchema, compile_schema, validate_compiled};
 use serde_json::{Map, Value};
+
+use crate::rule::{HAS_STORED, STORED};
 
 /// One reason for a refusal.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,7 +50,7 @@ impl Admission {
             .and_then(|schema| schema.open_api_v3_schema.as_ref());
         let schema = serde_json::to_value(schema).expect("a schema is plain data");
         let mut for_rules = schema.clone();
-        remove_null_rules(&mut for_rules);
+        adapt_rules(&mut for_rules);
         let rules = compile_schema(&for_rules);
         Self { schema, rules }
     }
@@ -89,15 +91,25 @@ fn keeps_unknown(schema: &Value) -> bool {
     schema["x-kubernetes-preserve-unknown-fields"] == true
 }
 
-fn remove_null_rules(schema: &mut Value) {
+/// Removes the rules against nulls, and gives ratcheted rules the plain or null `oldSelf` that `kube-cel` has for an optional one.
+fn adapt_rules(schema: &mut Value) {
     let is_null_rule = |rule: &Value| {
         rule["message"]
             .as_str()
             .is_some_and(|text| text.ends_with(crate::protective::NO_VALUE))
     };
     match schema {
-        Value::Object(map) => map.values_mut().for_each(remove_null_rules),
-        Value::Array(list) => list.retain(|rule| !is_null_rule(rule)),
+        Value::Object(map) => map.values_mut().for_each(adapt_rules),
+        Value::Array(list) => {
+            list.retain(|rule| !is_null_rule(rule));
+            for rule in list.iter_mut().filter(|rule| rule["optionalOldSelf"] == true) {
+                let expression = rule["rule"].as_str().unwrap_or_default();
+                rule["rule"] = expression
+                    .replace(HAS_STORED, "oldSelf != null")
+                    .replace(STORED, "oldSelf")
+                    .into();
+            }
+        }
         _ => {}
     }
 }

@@ -34,7 +34,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::rule::{FORBIDDEN, INVALID, REQUIRED, immutable, rule, rules, value};
+use crate::rule::{FORBIDDEN, INVALID, REQUIRED, immutable, ratcheted, rule, rules, value};
 use autoscaling::Autoscaling;
 use client_tls::ClientTls;
 use exposure::{Exposure, Receivers};
@@ -302,6 +302,18 @@ fn replication_factor(root: &str) -> String {
     )
 }
 
+/// CEL for the written mode of access control; empty if there is none.
+fn access_mode(root: &str) -> String {
+    value(root, "auth.access.mode", "''")
+}
+
+/// CEL for [`Exposure::entry_point`].
+fn is_exposed(root: &str) -> String {
+    let service = format!("{} != 'ClusterIP'", value(root, "exposure.service.type", "'ClusterIP'"));
+    let routes = ["ingress", "gateway", "route"].map(|kind| value(root, &format!("exposure.{kind}.enabled"), "false"));
+    format!("{service} || {}", routes.join(" || "))
+}
+
 fn cluster_rules() -> Vec<Rule> {
     let factor = replication_factor("self");
     let zones = value("self", "topology.zones", "[]");
@@ -396,12 +408,31 @@ fn cluster_rules() -> Vec<Rule> {
         crate::protective::redaction_stays(),
         rule(
             FORBIDDEN,
-            ".auth.access",
-            "to open a protected store, set auth.access.mode: Open; omitting the section could be a mistake",
+            ".auth.access.mode",
+            "omitting Required would admit every sender, and could be a mistake: write ProtectReads for that",
             format!(
-                "{} == 'Open' || (has(self.auth) && has(self.auth.access))",
-                value("oldSelf", "auth.access.mode", "'Open'")
+                "{} != 'Required' || {} != ''",
+                access_mode("oldSelf"),
+                access_mode("self")
             ),
+        ),
+        ratcheted(
+            REQUIRED,
+            ".auth.access.mode",
+            "must be written with auth.mode Header: Required, or ProtectReads to let any client send spans for any tenant",
+            |spec| {
+                format!(
+                    "{} == 'Header' && {} == ''",
+                    value(spec, "auth.mode", "'None'"),
+                    access_mode(spec)
+                )
+            },
+        ),
+        ratcheted(
+            REQUIRED,
+            ".auth.access.mode",
+            "must be written where exposure leads to the nodes from outside: Required, or ProtectReads to let anybody send spans",
+            |spec| format!("({}) && {} == ''", is_exposed(spec), access_mode(spec)),
         ),
         rule(
             FORBIDDEN,
@@ -421,7 +452,7 @@ fn cluster_rules() -> Vec<Rule> {
             format!(
                 "!{} || !({} in ['Disabled', 'OpenShift'])",
                 value("self", "exposure.route.enabled", "false"),
-                value("self", "clientTls.mode", "'Disabled'")
+                value("self", "clientTls.mode", "'SelfSigned'")
             ),
         ),
         rule(

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::rule::{FORBIDDEN, rule};
 
 /// The ends of the fields' paths. `*` stands for the values of a map.
-const FIELDS: [&str; 22] = [
+const FIELDS: [&str; 25] = [
     "spec.retention",
     "retention.default",
     "retention.thinAfter",
@@ -27,6 +27,9 @@ const FIELDS: [&str; 22] = [
     "tenancy.namespaceSelector.matchLabels",
     "tenancy.namespaceSelector.matchLabels.*",
     "tenancy.namespaceSelector.matchExpressions",
+    "senderNamespaceSelector.matchLabels",
+    "senderNamespaceSelector.matchLabels.*",
+    "senderNamespaceSelector.matchExpressions",
     "grants.spans",
     "grants.hide",
     "grants.resource",
@@ -40,7 +43,8 @@ const FIELDS: [&str; 22] = [
 
 /// The end of every message about a null.
 pub const NO_VALUE: &str = "has no value: write one, or remove the key";
-const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+/// The annotation in which a client-side apply keeps its manifest.
+pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Makes the protective fields below `path` nullable, and adds the rules that refuse their nulls.
 pub(crate) fn refuse_nulls(schema: &mut Value, path: &str) {

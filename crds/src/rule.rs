@@ -19,6 +19,17 @@ pub(crate) fn rule(reason: Reason, field: &str, message: &str, expression: impl 
     Rule::new(expression).message(message).reason(reason).field_path(field)
 }
 
+/// CEL for whether a rule of [`ratcheted`] has a stored object, and for that object.
+pub(crate) const HAS_STORED: &str = "oldSelf.hasValue()";
+pub(crate) const STORED: &str = "oldSelf.value()";
+
+/// A rule that refuses a fault only if the stored object lacks it, so that a resource from before the rule can still be edited.
+/// `has_fault` gives the CEL for an object.
+pub(crate) fn ratcheted(reason: Reason, field: &str, message: &str, has_fault: impl Fn(&str) -> String) -> Rule {
+    let expression = format!("!({}) || ({HAS_STORED} && {})", has_fault("self"), has_fault(STORED));
+    rule(reason, field, message, expression).optional_old_self(true)
+}
+
 /// The rules in the form in which the schema holds them.
 pub(crate) fn rules(rules: impl IntoIterator<Item = Rule>) -> Value {
     let rules: Vec<Rule> = rules.into_iter().collect();

@@ -15,7 +15,7 @@ use crate::cluster::access::{AccessRole, JwtProof, Restriction};
 use crate::cluster::grafana::Correlations;
 use crate::cluster::incidents::TenantIncidents;
 use crate::cluster::policy::at_least_an_hour;
-use crate::cluster::redaction::RedactRule;
+use crate::cluster::redaction::{DefaultRule, RedactRule};
 use crate::cluster::rollouts::{ROLLOUTS_MAX, RolloutStatus, TenantRollouts};
 use crate::cluster::span_metrics::TenantSpanMetrics;
 use crate::cluster::status::{SpanMetricsStatus, Usage};
@@ -171,6 +171,10 @@ section! {
         #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
         #[serde(skip_serializing_if = "Vec::is_empty")]
         redact: Vec<RedactRule> = Vec::new(),
+        /// The default rules of redaction that are switched off. Replaces the cluster's list. Default: the cluster's. Change: live.
+        #[schemars(length(max = 2), extend("x-kubernetes-list-type" = "set"))]
+        #[serde(skip_serializing_if = "Option::is_none")]
+        redact_disabled: Option<Vec<DefaultRule>> = None,
         /// Corrections of what counts as a request, a call or a failure. Replaces the cluster's overrides. Default: the cluster's. Change: live.
         #[serde(skip_serializing_if = "Option::is_none")]
         classification: Option<Classification> = None,
@@ -178,7 +182,7 @@ section! {
 }
 
 section! {
-    /// Identities that have access besides the tokens in the tenant's Secrets, if the cluster has auth.access.
+    /// Identities that have access besides the tokens in the tenant's Secrets, unless the cluster's auth.access.mode is Open.
     #[schemars(extend("x-kubernetes-validations" = rules([crate::protective::views_stay()])))]
     pub struct TenantAccess {
         /// ServiceAccounts of its own namespace whose pods may send spans, * for all. They present a projected token
@@ -222,8 +226,9 @@ section! {
     /// The tenant's data source.
     pub struct TenantGrafana {
         /// Whether the data source of the whole tenant is created, if the cluster has one per tenant. Those of its views do not
-        /// depend on it. Change: live.
-        enabled: bool = true,
+        /// depend on it. Default: true, unless a grant has a view of the tenant. Change: live.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        enabled: Option<bool> = None,
         /// Its name in Grafana, after that of the cluster's data source. Default: the display name. Change: live.
         #[schemars(length(min = 1, max = 190))]
         name: Option<String> = None,
@@ -245,7 +250,7 @@ pub struct TracingTenantStatus {
     /// When it was accepted first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub accepted_at: Option<Time>,
-    /// Accepted, Synced, DatasourceReady, SpanMetricsWritten, ReceiversAccepted, BudgetEnforced, Ready.
+    /// Accepted, Synced, AccessProtected, DatasourceReady, SpanMetricsWritten, ReceiversAccepted, BudgetEnforced, Ready.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
     /// The effective limits, after the cluster's defaults and bounds.

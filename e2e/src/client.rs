@@ -182,6 +182,7 @@ pub struct Tempo {
     client: reqwest::Client,
     url: String,
     tenant: Option<String>,
+    token: Option<String>,
 }
 
 /// A trace from `/api/v2/traces/{id}`.
@@ -239,7 +240,15 @@ impl Tempo {
             client: http_client()?,
             url: url.to_owned(),
             tenant: tenant.map(str::to_owned),
+            token: None,
         })
+    }
+
+    /// Sends this bearer token with each request.
+    #[must_use]
+    pub fn with_token(self, token: &str) -> Self {
+        let token = Some(token.to_owned());
+        Self { token, ..self }
     }
 
     /// Sends a GET and returns the response, whatever its status.
@@ -247,6 +256,9 @@ impl Tempo {
         let mut get = self.client.get(format!("{}{path}", self.url)).header(ACCEPT, accept);
         if let Some(tenant) = &self.tenant {
             get = get.header(TENANT_HEADER, tenant);
+        }
+        if let Some(token) = &self.token {
+            get = get.bearer_auth(token);
         }
         strict::send(get).await.with_context(|| format!("GET {path}"))
     }

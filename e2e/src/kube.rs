@@ -166,6 +166,17 @@ impl Kube {
         Ok(())
     }
 
+    /// Waits for the token that the operator puts into this Secret of the namespace "default".
+    pub async fn issued_token(&self, secret: &str) -> anyhow::Result<String> {
+        let (path, mut token) = (format!("/api/v1/namespaces/default/secrets/{secret}"), None);
+        let is_issued = async || {
+            token = secret_text(&self.get(&path).await?.unwrap_or_default(), "token");
+            Ok(token.is_some())
+        };
+        self.until(Duration::from_secs(120), secret, is_issued).await?;
+        token.context("no token")
+    }
+
     /// A ServiceAccount token like the default one of a pod.
     pub async fn token(&self, namespace: &str, account: &str) -> anyhow::Result<String> {
         self.token_for(namespace, account, &[]).await

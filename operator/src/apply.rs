@@ -127,7 +127,8 @@ pub async fn apply<'a>(context: &Context, plan: &'a Plan<'_>) -> Result<Applied<
     if plan.is_idle {
         return Ok(applied);
     }
-    if let (Some(writes), Some(read)) = (&plan.access.writes, &observed.token_secrets) {
+    if let Some(writes) = &plan.access.writes {
+        let read = &observed.token_secrets;
         tokens::write(client, cluster, read, writes, &mut applied.access, observed.now).await?;
     }
     // After the other Secret writes, which are conditional on the resource versions that were read.

@@ -11,16 +11,19 @@ pub(crate) mod notifications;
 pub mod pod_template;
 pub(crate) mod ports;
 pub mod privacy;
+pub(crate) mod ratchet;
 pub mod retention_rules;
 pub mod secrets;
 pub(crate) mod sizes;
 pub mod span_metrics;
 pub(crate) mod tenant_policy;
 pub mod tenants;
+pub(crate) mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use crds::cluster::security::AuthMode;
 use crds::cluster::storage::{ConfigMapKey, StorageType};
 use crds::{Period, QuantityError, TracingCluster, TracingClusterSpec};
 use k8s_openapi::api::core::v1::ResourceRequirements;
@@ -49,7 +52,7 @@ pub(crate) const TLS: &str = "/etc/vivace/tls";
 pub(crate) const REDACT_KEY: &str = "/etc/vivace/redact-key";
 
 /// The operator's own configuration.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Environment {
     /// The operator's version, which is also the default node version.
     pub version: String,
@@ -61,6 +64,10 @@ pub struct Environment {
     pub assigns_ids: bool,
     /// The only CPU architecture of the default node image, as the label `kubernetes.io/arch` names it.
     pub architecture: Option<String>,
+    /// The namespaces that the operator watches; empty for all.
+    pub watched_namespaces: Vec<String>,
+    /// The namespaces whose Grafana and Prometheus get the read tokens of every cluster.
+    pub monitoring_namespaces: Vec<String>,
 }
 
 /// Referenced objects, read before validation.
@@ -92,6 +99,10 @@ pub struct Lookups {
     pub stored_tenants: StoredTenants,
     /// The limits in the nodes' current settings.
     pub former_limits: Box<LimitSettings>,
+    /// The access control in those settings; `None` if they are missing or damaged.
+    pub former_access: Option<AccessSettings>,
+    /// The names of the cluster's own tokens that a multi-tenant cluster has kept from its time with one tenant.
+    pub kept_tokens: Vec<&'static str>,
     /// Whether every node has reported `former_limits`.
     pub has_synced_limits: bool,
     /// The oldest version that a node runs, or ran when one last answered.
@@ -167,6 +178,8 @@ pub struct Cluster {
     pub template_fault: Option<pod_template::Fault>,
     /// Set if `spec` is the last valid one instead of the written one.
     pub hold: Option<last_valid::Hold>,
+    /// The faults for which a new spec would be refused, and which this one had when it began to run.
+    pub tolerated: Vec<Problem>,
     /// Never empty.
     pub groups: Vec<Group>,
     /// Desired node count over all groups.
@@ -194,6 +207,12 @@ pub struct Cluster {
     /// The nodes' settings, including tenants.
     pub settings: NodeSettings,
     pub tenants: Tenants,
+    /// Whether the spec has several tenants, and the nodes have been restarted for that.
+    pub serves_tenants: bool,
+    /// The names of the cluster's own tokens for the tenant `single-tenant`: [`names::WRITE_TOKEN`], [`names::READ_TOKEN`].
+    pub client_tokens: Vec<&'static str>,
+    /// The tenants of which the cluster's grants have views; `*` stands for all.
+    pub viewed_tenants: BTreeSet<String>,
     /// Which tenants get span metrics, and where they are sent.
     pub span_metrics: SpanMetricsPlan,
     /// The credentials for remote-write receivers.
@@ -206,6 +225,8 @@ pub struct Cluster {
     pub is_single: bool,
     /// Whether [`crate::version::has_safeguards`] holds for the running nodes and for the desired ones.
     pub has_safeguards: bool,
+    /// Likewise [`crate::version::has_safe_defaults`].
+    pub has_safe_defaults: bool,
     /// Whether raw node settings were merged in.
     pub is_overridden: bool,
     /// Hash of the Secret with the store's credentials.
@@ -218,6 +239,9 @@ pub struct Cluster {
     pub assigns_ids: bool,
     pub operator_version: String,
     pub operator_namespace: String,
+    /// As in [`Environment`].
+    pub watched_namespaces: Vec<String>,
+    pub monitoring_namespaces: Vec<String>,
 }
 
 impl Cluster {
@@ -243,6 +267,16 @@ impl Cluster {
             .iter()
             .find(|host| gateway.enabled && gateway.queries && !host.contains('*'));
         of_route.or(of_gateway).map(|host| format!("https://{host}"))
+    }
+
+    /// Whether the spec has several tenants, and the nodes have yet to be restarted for that.
+    pub(crate) fn awaits_tenancy(&self) -> bool {
+        self.spec.auth.mode == AuthMode::Header && !self.serves_tenants
+    }
+
+    /// `namespace/name` of the Secret with one of the cluster's own tokens.
+    pub(crate) fn secret_id(&self, token: &str) -> String {
+        format!("{}/{}", self.namespace, names::cluster_token(&self.name, token))
     }
 
     pub fn has_certificates(&self) -> bool {

@@ -32,6 +32,7 @@ use crate::cluster::{Environment, Lookups, awaits_copy};
 use crate::names;
 use crate::objects::kinds::resource_type;
 use crate::objects::purge;
+use crate::observe::monitoring::written_anywhere;
 use crate::ownership::{self, NameConflict, Owner};
 use crate::refusal::{self, tolerate};
 use crate::status::Conditions;
@@ -182,8 +183,13 @@ async fn report_progress(
 async fn clean_up(client: &Client, resource: &TracingCluster, environment: &Environment) -> Result<Blocker, Error> {
     let namespace = resource.namespace().unwrap_or_default();
     let policy = resource.spec.deletion_policy;
-    let owner = Owner::from(Locator::of(resource));
-    if Box::pin(grafana::retire_files(client, Locator::of(resource))).await? == grafana::Progress::Waiting {
+    let cluster = Locator {
+        watched_namespaces: &environment.watched_namespaces,
+        ..Locator::of(resource)
+    };
+    let owner = Owner::from(cluster);
+    grafana::delete_resources(client, cluster).await?;
+    if Box::pin(grafana::retire_files(client, cluster)).await? == grafana::Progress::Waiting {
         return Ok(Blocker::InProgress("Grafana deletes the data sources".to_owned()));
     }
     // A resource that was refused from the start has not adopted the volumes that carry its name.
@@ -210,6 +216,7 @@ async fn clean_up(client: &Client, resource: &TracingCluster, environment: &Envi
         tolerate(&[404], claims.delete(&claim.name_any(), &DeleteParams::default()).await)?;
     }
     kept_secrets::delete(client, &owner).await?;
+    delete_senders_copies(client, cluster).await?;
     if policy != DeletionPolicy::DeleteAll || resource.spec.storage.r#type == StorageType::Filesystem {
         return Ok(Blocker::Nothing);
     }
@@ -221,6 +228,23 @@ async fn clean_up(client: &Client, resource: &TracingCluster, environment: &Envi
         return Ok(left_behind(resource, NAMESPACE_ENDS));
     }
     Ok(emptied)
+}
+
+/// Deletes the copies of the write token and the CA. Like the originals they stay while the volumes do, so pods can still start.
+async fn delete_senders_copies(client: &Client, cluster: Locator<'_>) -> Result<(), Error> {
+    let copied = [
+        names::cluster_token(cluster.name, names::WRITE_TOKEN),
+        names::cluster_ca(cluster.name),
+    ];
+    let owner = Owner::from(cluster);
+    for (kind, object) in written_anywhere(client, cluster).await? {
+        if copied.contains(&object.name_any()) && owner.owns(&object.metadata) {
+            let namespace = object.namespace().unwrap_or_default();
+            let api = Api::<DynamicObject>::namespaced_with(client.clone(), &namespace, &resource_type(kind));
+            tolerate(&[404], api.delete(&object.name_any(), &DeleteParams::default()).await)?;
+        }
+    }
+    Ok(())
 }
 
 /// Deletes the purge Job and what was created for it. After a change of the policy the Job must not start later.

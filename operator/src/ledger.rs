@@ -28,6 +28,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt as _;
 use serde::{Deserialize, Serialize};
+use settings::listen::SINGLE_TENANT;
 use settings::{AccessSettings, Role, TokenDigest};
 
 use crate::cluster::tenants::{Candidate, oldest_first};
@@ -46,7 +47,7 @@ const GRANTS_MAX: usize = 2_500;
 /// Longest name of a grant in the nodes' settings.
 const NAME_MAX: usize = 150;
 
-/// Names of the tokens that every cluster has.
+/// Names of a cluster's own tokens.
 pub const WRITE: &str = names::WRITE_TOKEN;
 pub const READ: &str = names::READ_TOKEN;
 pub const METRICS: &str = "metrics";
@@ -124,9 +125,15 @@ pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
         revoke: annotation(&cluster.annotations, names::REVOKE_TOKEN),
     };
     let mut grants = vec![own(OPERATOR, &[], &[Role::Admin]), own(METRICS, &[], &[Role::Metrics])];
-    let is_multitenant = cluster.spec.auth.mode == AuthMode::Header;
-    if !is_multitenant {
-        grants.extend([own(WRITE, &[], &[Role::Write]), own(READ, &[], &[Role::Read])]);
+    // The grants of a single-tenant cluster name no tenant.
+    let single = Vec::from_iter((cluster.spec.auth.mode == AuthMode::Header).then(|| SINGLE_TENANT.to_owned()));
+    for (name, role) in [(WRITE, Role::Write), (READ, Role::Read)] {
+        grants.extend(
+            cluster
+                .client_tokens
+                .contains(&name)
+                .then(|| own(name, &single, &[role])),
+        );
     }
     if shares_incident_scrape(cluster) {
         grants.push(own(
@@ -135,7 +142,7 @@ pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
             &[Role::Read],
         ));
     }
-    let written = cluster.spec.auth.access.iter().flat_map(|access| &access.grants);
+    let written = cluster.spec.auth.grants().iter();
     for written in written.filter(|grant| grant.jwt.is_none() && grant.certificate.is_none()) {
         let roles: Vec<Role> = written.roles.iter().copied().map(privacy::role).collect();
         grants.push(Grant {
@@ -143,7 +150,7 @@ pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
             ..own(&written.name, &written.tenants, &roles)
         });
     }
-    let tenants = is_multitenant.then(|| oldest_first(cluster, candidates));
+    let tenants = cluster.serves_tenants.then(|| oldest_first(cluster, candidates));
     for (verdict, tenant) in tenants.into_iter().flatten() {
         let annotations = tenant.annotations();
         let of_tenant = |name: &str, role: Role| Grant {
@@ -429,6 +436,7 @@ impl Ledger {
             mode: match mode {
                 AccessMode::Open => settings::AccessMode::Open,
                 AccessMode::Observe => settings::AccessMode::Observe,
+                AccessMode::ProtectReads => settings::AccessMode::ProtectReads,
                 AccessMode::Required => settings::AccessMode::Required,
             },
             grants: in_force.chain(ended).collect(),

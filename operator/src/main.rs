@@ -40,6 +40,9 @@ struct Args {
     /// Namespaces to watch, separated by commas [default: all]
     #[arg(long, env = "WATCH_NAMESPACES", value_delimiter = ',')]
     watch_namespaces: Vec<String>,
+    /// Namespaces whose Grafana and Prometheus get the read tokens of every cluster, separated by commas
+    #[arg(long, env = "VIVACE_MONITORING_NAMESPACES", value_delimiter = ',')]
+    monitoring_namespaces: Vec<String>,
     /// Only TracingClusters with these labels, as in kubectl -l
     #[arg(long, env = "WATCH_LABELS")]
     watch_labels: Option<String>,
@@ -121,6 +124,8 @@ async fn main() -> anyhow::Result<()> {
             node_image: args.node_image.clone(),
             namespace: args.namespace.clone(),
             assigns_ids,
+            watched_namespaces: args.watch_namespaces.clone(),
+            monitoring_namespaces: args.monitoring_namespaces.clone(),
             architecture: match (args.architecture.as_str(), std::env::consts::ARCH) {
                 ("auto", "x86_64") => Some("amd64".to_owned()),
                 ("auto", "aarch64") => Some("arm64".to_owned()),

@@ -32,6 +32,7 @@ mod span_metrics;
 mod stateful_set;
 mod tenant_scrape;
 pub mod token;
+pub mod trust;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,6 +55,8 @@ use crate::objects::endpoint::StorePods;
 use crate::objects::grafana::inventory::{Grafanas, Inventory};
 use crate::objects::prometheus::{Prometheuses, Selection};
 use crate::objects::sidecar::Sidecars;
+use crate::objects::token::SecretData;
+use crate::objects::trust::Trust;
 use crate::token::Token;
 
 pub(crate) use config_map::FILE as SETTINGS_FILE;
@@ -124,13 +127,16 @@ pub struct ObjectInputs {
     pub sidecars: Sidecars,
     pub grafanas: Grafanas,
     pub prometheuses: Prometheuses,
-    /// The data sources offer tokens to the Grafanas of all namespaces, since before version 0.3.
-    pub shares_tokens_by_default: bool,
+    pub trust: Trust,
+    /// The other namespaces that get the cluster's write token and its CA.
+    pub sender_namespaces: Vec<String>,
+    /// The Secret with that token, once it exists.
+    pub for_senders: Option<SecretData>,
     /// The value of the restart annotation for the pod template.
     pub restarted_at: Option<String>,
     /// The object store's own pods, as far as known.
     pub store: StorePods,
-    /// The nodes' access settings; `None` while a node is too old to parse them.
+    /// The nodes' access settings.
     pub access: Option<AccessSettings>,
     /// Set if the founder may rebuild the cluster from its bucket.
     pub rebuild: Option<Rebuild>,
@@ -150,8 +156,8 @@ pub struct Objects {
     pub service_account: Option<ServiceAccount>,
     /// The nodes' settings first, then the ConfigMaps for Grafana's sidecar, then those with the CA for clients.
     pub config_maps: Vec<ConfigMap>,
-    /// Headers and provisioning files for Grafana (with read tokens), tokens for Prometheus, and remote-write
-    /// credentials. The store's credentials and the nodes' certificates are not among them.
+    /// Headers and provisioning files for Grafana (with read tokens), tokens for Prometheus and for senders, and
+    /// remote-write credentials. The store's credentials and the nodes' certificates are not among them.
     pub secrets: Vec<Secret>,
     pub services: Vec<Service>,
     pub disruption_budget: Option<PodDisruptionBudget>,
@@ -184,9 +190,10 @@ pub fn build(cluster: &Cluster, given: &ObjectInputs) -> Objects {
     let for_grafana = grafana::build(cluster, &grafanas, given, &mut optional);
     let mut secrets = for_grafana.secrets;
     secrets.extend(span_metrics::secret(cluster));
+    secrets.extend(token::for_senders(cluster, given));
     span_metrics::monitor(cluster, given, &mut secrets, &mut optional);
     changes::monitor(cluster, given, &mut secrets, &mut optional);
-    let prometheus = given.prometheuses.select(cluster, &mut optional);
+    let prometheus = given.prometheuses.select(cluster, &given.trust, &mut optional);
     policy::certificate(cluster, &mut optional);
     client_tls::certificate(cluster, &mut optional);
     let mut ignored = Ignored::default();
@@ -203,7 +210,7 @@ pub fn build(cluster: &Cluster, given: &ObjectInputs) -> Objects {
         service_account: account::build(cluster),
         config_maps: std::iter::once(config_map::build(cluster, given, &grafanas))
             .chain(for_grafana.config_maps)
-            .chain(client_tls::ca_maps(cluster, given.client_ca.as_ref()))
+            .chain(client_tls::ca_maps(cluster, given))
             .collect(),
         secrets,
         services: service::build(cluster),
@@ -215,9 +222,9 @@ pub fn build(cluster: &Cluster, given: &ObjectInputs) -> Objects {
         pod_hashes,
         ignored,
         missing: optional.missing,
-        datasources: grafana::datasources::wanted(cluster, given, &Inventory::unseen("")),
+        datasources: grafana::datasources::wanted(cluster, given, &Inventory::unseen(""), &given.tokens),
         grafanas,
-        sidecar: given.sidecars.delivery(cluster),
+        sidecar: given.sidecars.delivery(cluster, &given.trust),
         prometheus,
     }
 }
@@ -272,6 +279,21 @@ fn labelled(cluster: &Cluster, name: impl Into<String>, labels: &BTreeMap<String
     let mut metadata = metadata(cluster, name);
     metadata.labels.get_or_insert_default().extend(labels.clone());
     metadata
+}
+
+/// Metadata of an object in any namespace. In another one it has no owner reference, and is found by its labels.
+fn metadata_in(cluster: &Cluster, namespace: &str, name: String, labels: BTreeMap<String, String>) -> ObjectMeta {
+    let mut all = names::labels(&cluster.name);
+    all.insert(names::NAMESPACE.to_owned(), cluster.namespace.clone());
+    all.extend(labels);
+    ObjectMeta {
+        name: Some(name),
+        owner_references: (namespace == cluster.namespace).then(|| vec![owner(cluster)]),
+        annotations: (namespace != cluster.namespace).then(names::unpruned),
+        namespace: Some(namespace.to_owned()),
+        labels: Some(all),
+        ..ObjectMeta::default()
+    }
 }
 
 /// Metadata of a Secret that outlives the resource, and so has no owner (`apply::kept_secrets`).

@@ -13,7 +13,7 @@ pub mod certificates;
 pub mod client_tls;
 pub(crate) mod grafana;
 pub mod lookup;
-mod monitoring;
+pub(crate) mod monitoring;
 pub mod nodes;
 pub mod placement;
 pub mod prefix_conflict;
@@ -29,8 +29,10 @@ pub mod zones;
 
 mod machines;
 mod scheduler;
+mod trust;
 
 use crds::TracingCluster;
+use crds::cluster::access::AccessMode;
 use crds::cluster::client_tls::ClientTlsMode;
 use jiff::Timestamp;
 
@@ -60,16 +62,11 @@ pub enum ObserveError {
 /// Reads the state of a cluster whose spec is not validated yet. [`complete`] fills in the rest.
 pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestamp) -> Result<Observed, ObserveError> {
     let (client, cluster) = (&context.client, Locator::of(resource));
-    let lookups = lookup::read(client, resource).await?;
+    let mut lookups = lookup::read(client, resource).await?;
     let certificate_secrets = certificates::read(client, cluster).await?;
     let client_tls_secrets = Box::new(client_tls::read(client, cluster).await?);
-    let mut token_secrets = tokens::read(client, cluster).await?;
-    if let Some(tokens) = &mut token_secrets {
-        // A lost ConfigMap must not come back without access control because a node does not answer.
-        let mut conditions = resource.status.iter().flat_map(|status| &status.conditions);
-        tokens.is_in_settings |= conditions
-            .any(|known| known.type_ == "AccessProtected" && ["Required", "Pushing"].contains(&known.reason.as_str()));
-    }
+    let token_secrets = tokens::read(client, cluster).await?;
+    lookups.kept_tokens = tokens::kept(client, cluster, &token_secrets).await?;
     let workload = workload::read(client, cluster, now).await?;
     let mut observed = Observed {
         now,
@@ -84,6 +81,11 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
         client_tls: client_tls_secrets.state(),
         client_tls_secrets,
         token_secrets,
+        access: resource
+            .status
+            .as_ref()
+            .and_then(|status| status.access.clone())
+            .unwrap_or_default(),
         lookups,
         ..Observed::default()
     };
@@ -121,8 +123,7 @@ fn can_restart_with_client_tls(cluster: Locator<'_>, observed: &Observed) -> boo
     let spec = &cluster.spec.client_tls;
     let has_ca = spec.ca_secret_ref.is_none() || observed.client_tls.ca_not_after > Some(observed.now);
     let has_certificate = observed.client_tls.has_certificate || (spec.mode == ClientTlsMode::SelfSigned && has_ca);
-    let version = observed.lookups.oldest_version.as_deref();
-    observed.pods.len() == 1 && has_certificate && version.is_some_and(version::supports_access_control)
+    observed.pods.len() == 1 && has_certificate
 }
 
 /// Reads the state that depends on the validated cluster, above all on which tenants are accepted. Validation needs
@@ -134,8 +135,8 @@ pub async fn complete(
     observed: &mut Observed,
 ) -> Result<(), kube::Error> {
     let (client, candidates) = (&context.client, &observed.lookups.candidates);
-    if let Some(tokens) = &mut observed.token_secrets {
-        tokens.secrets = tokens::read_secrets(client, cluster, &grants(cluster, candidates)).await?;
+    if cluster.spec.auth.access_mode() != AccessMode::Open {
+        observed.token_secrets.secrets = tokens::read_secrets(client, cluster, &grants(cluster, candidates)).await?;
         if are_keys_needed(cluster, candidates) {
             observed.service_accounts = service_accounts::read(client).await?;
         }
@@ -144,6 +145,7 @@ pub async fn complete(
     let served = context.served.read().await.clone();
     let status = resource.status.as_ref();
     observed.external_state = Box::pin(lookup::external_state(client, cluster, served, status, observed.now)).await?;
+    observed.external_state.trusted_accounts = Box::pin(trust::accounts(client, cluster, &observed.access)).await?;
     observed.external_state.missing_secrets = Box::pin(secrets::missing(client, cluster)).await?;
     observed.external_state.placement = Box::pin(placement::read(client, cluster, observed)).await?;
     observed.external_state.room = Box::pin(room::find(client, cluster, observed)).await?;

@@ -102,9 +102,7 @@ pub fn plan<'a>(
     fresh: &mut dyn FnMut() -> Token,
 ) -> Result<Plan<'a>, Vec<Problem>> {
     let access = access::plan(cluster, observed, fresh);
-    if let Some(settings) = &access.settings {
-        cluster.check_access(settings)?;
-    }
+    cluster.check_access(&access.settings)?;
     let inputs = object_inputs(cluster, observed, &access);
     let mut objects = build(cluster, &inputs);
     let view = ClusterView::new(cluster, observed, &objects.pod_hashes);

@@ -13,6 +13,7 @@ pub mod status_writer;
 pub mod tenant_status;
 pub(crate) mod unreadable;
 
+mod access;
 mod backup;
 mod conditions;
 mod erasure;
@@ -33,6 +34,7 @@ use serde::Serialize;
 
 use crate::apply::Applied;
 use crate::cluster::last_valid::{self, Hold};
+use crate::observe::rollouts::sort_and_bound;
 use crate::plan::{ClusterView, Plan};
 use crate::version;
 pub use conditions::Conditions;
@@ -103,6 +105,7 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
         operator_version: Some(cluster.operator_version.clone()),
         effective: Some(effective(&view)),
         endpoints: Some(endpoints(cluster, observed.client_ca().as_ref())),
+        access: Some(access::update(plan, &view, applied)),
         members: members(&view, decision, &before.members),
         certificates: certificates(applied, &observed.client_tls),
         datasources: match applied.objects() {
@@ -130,6 +133,7 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
     let workloads = &cluster.spec.rollouts.workloads;
     status.rollouts = rollouts::report(&mut conditions, &observed.rollouts, &cluster.uid, workloads);
     status.rollouts.extend(rollouts::of_tenants(&observed.rollouts));
+    sort_and_bound(&mut status.rollouts);
     status.conditions = conditions.finish();
     status.phase = Some(phase.to_owned());
     status.applied_spec.clone_from(&before.applied_spec);

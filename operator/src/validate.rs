@@ -4,6 +4,7 @@
 //! holds:** the settings in a [`Cluster`] have passed the validation that the node itself runs. Not here: the version skew
 //! policy, which depends on the running version ([`crate::version`]).
 
+mod access;
 mod buckets;
 mod incidents;
 mod protocols;
@@ -28,14 +29,14 @@ use crate::cluster::secrets::StoreKeys;
 use crate::cluster::sizes::{self, NodeCounts};
 use crate::cluster::tenants::resolve;
 use crate::cluster::{
-    Cluster, DATA, Environment, Group, Lookups, PREFIX, Problem, checked, location, pod_template, span_metrics,
-    tenant_policy,
+    Cluster, DATA, Environment, Group, Lookups, PREFIX, Problem, checked, last_valid, location, pod_template, privacy,
+    ratchet, span_metrics, tenant_policy, views,
 };
 use crate::names;
 use crate::quantity::{millis, units, written};
 use crate::version::{
-    has_links, has_safeguards, records_incidents, repairs_from_backups, routes_notifications, supports_access_control,
-    supports_backups,
+    has_links, has_safe_defaults, has_safeguards, records_incidents, repairs_from_backups, routes_notifications,
+    supports_access_control, supports_backups,
 };
 
 const MEMORY_BYTES_MIN: u64 = 256 << 20;
@@ -60,9 +61,12 @@ pub fn validate(
     let volume_bytes = checked("spec.persistence.size", volume.bytes(), &mut problems);
     let version = version(spec, environment, &mut problems);
     let prefix = prefix(&name, &namespace, spec, &mut problems);
-    let (candidates, stored) = (&lookups.candidates, &lookups.stored_tenants);
-    let former = &lookups.former_limits.tenants;
-    let mut tenants = resolve(&name, &namespace, spec, candidates, stored, former, &mut problems);
+    let candidates = &lookups.candidates;
+    let running = last_valid::recorded(resource);
+    let faults = ratchet::of_cluster(spec, running.as_ref());
+    problems.extend(faults.refused);
+    access::check(spec, running.as_ref(), lookups, &mut problems);
+    let mut tenants = resolve(&name, &namespace, spec, lookups, &mut problems);
     let has_safeguards = has_safeguards(&version) && lookups.oldest_version.as_deref().is_none_or(has_safeguards);
     tenant_policy::carry_over(&mut tenants, spec, lookups, has_safeguards);
     let span_metrics = span_metrics::plan(spec, &tenants, candidates, &mut problems);
@@ -84,6 +88,7 @@ pub fn validate(
         },
         template_fault: pod_template.fault,
         hold: None,
+        tolerated: faults.tolerated,
         groups: groups(resource),
         name,
         namespace,
@@ -98,6 +103,8 @@ pub fn validate(
             .architecture
             .clone()
             .filter(|_| spec.image.repository.is_none()),
+        has_safe_defaults: has_safe_defaults(&version)
+            && lookups.oldest_version.as_deref().is_none_or(has_safe_defaults),
         version,
         resources: compute.resources,
         cpu_millis: compute.cpu_millis,
@@ -116,6 +123,9 @@ pub fn validate(
         prefix,
         settings: NodeSettings::default(),
         tenants,
+        serves_tenants: access::serves_tenants(resource),
+        client_tokens: access::client_tokens(spec, lookups),
+        viewed_tenants: views::of_specs(running.iter().chain([spec])),
         span_metrics,
         span_metrics_files: lookups.span_metrics_files.clone(),
         span_metrics_missing: lookups.span_metrics_missing.clone(),
@@ -128,6 +138,8 @@ pub fn validate(
         assigns_ids: environment.assigns_ids,
         operator_version: environment.version.clone(),
         operator_namespace: environment.namespace.clone(),
+        watched_namespaces: environment.watched_namespaces.clone(),
+        monitoring_namespaces: environment.monitoring_namespaces.clone(),
     };
     cluster.settings = settings_of::settings_of(&cluster, lookups.redact_key_waits)?;
     cluster
@@ -142,6 +154,9 @@ pub fn validate(
     cluster.settings.storage.move_from = folder.map(|folder| Path::new(DATA).join(folder));
     hold_back_client_tls(&mut cluster, lookups);
     // All nodes read one settings file, and older ones would refuse it.
+    if !cluster.has_safe_defaults {
+        privacy::without_disabled_rules(&mut cluster.settings.limits);
+    }
     if !lookups.oldest_version.as_deref().is_none_or(supports_backups) {
         cluster.settings.backup = None;
     }

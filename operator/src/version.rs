@@ -63,6 +63,12 @@ pub fn sets_zones(text: &str) -> bool {
     parse(text).is_none_or(|version| version >= (0, 5, 0))
 }
 
+/// Whether nodes of this version know the access mode `protect_reads`, and redact and check rules by default. True for text that
+/// does not parse as a version.
+pub fn has_safe_defaults(text: &str) -> bool {
+    parse(text).is_none_or(|version| version >= (0, 6, 0))
+}
+
 /// Why the change from `running` to `wanted` is forbidden, if it is. `finalized` is the version whose formats are
 /// enabled.
 pub fn refused(running: &str, wanted: &str, finalized: Option<&str>) -> Option<String> {

@@ -7,7 +7,7 @@ spec:
   args:
     - name: new
     - name: namespace
-    # The Secret of the TracingTenant "shop". Without access control, leave out this argument and the header.
+    # A Secret in the Rollout's namespace: that of the TracingTenant "shop", or else a copy of the token of trc-main-read.
     - {name: token, valueFrom: {secretKeyRef: {name: trt-shop-read, key: token}}}
   metrics:
     - name: traces

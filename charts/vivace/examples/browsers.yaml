@@ -10,5 +10,10 @@ spec:
     otlp:
       http:
         allowedOrigins: ["https://shop.example.com", "https://*.shop.example.com"]
+  # A page sends the token of trc-main-browser. That token is public, so its grant marks every span that it sends.
+  auth:
+    access:
+      mode: Required
+      grants: [{name: browser, roles: [Write], resource: {service.namespace: browser}}]
   exposure:
     ingress: {enabled: true, host: traces.example.com}

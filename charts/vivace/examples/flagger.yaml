@@ -1,5 +1,7 @@
 # Flagger rolls a canary back when its traces fail, and promotes it only after they pass: see docs/query/rollouts.md.
-# The TracingCluster is tracing/main. With access control, a token goes into the URLs: http://flagger:TOKEN@main-query...
+# The TracingCluster is tracing/main. Flagger reads no Secret for a webhook, so the token is the password in the URLs:
+#   TRACING_TOKEN=$(kubectl get secret trc-main-read -n tracing -o jsonpath='{.data.token}' | base64 -d) envsubst <flagger.yaml | kubectl apply -f -
+# Flux fills it in with postBuild.substituteFrom. Everybody who may read this Canary can then read the traces.
 apiVersion: flagger.app/v1beta1
 kind: Canary
 metadata:
@@ -16,10 +18,10 @@ spec:
     webhooks:
       - name: traces
         type: rollout
-        url: "http://main-query.tracing:3200/api/compare?ok=pass,inconclusive"
+        url: "http://flagger:${TRACING_TOKEN}@main-query.tracing:3200/api/compare?ok=pass,inconclusive"
         timeout: 30s
         retries: 4 # a store that does not answer counts as a failed check
       - name: traces-passed
         type: confirm-promotion
-        url: "http://main-query.tracing:3200/api/compare?ok=pass"
+        url: "http://flagger:${TRACING_TOKEN}@main-query.tracing:3200/api/compare?ok=pass"
         timeout: 30s

@@ -6,5 +6,6 @@ metadata:
 spec:
   size: demo
   storage: {type: Filesystem}
+  auth: {access: {mode: Required}}
   exposure:
     gateway: {enabled: true, parentRefs: [{name: public, namespace: gateways}], hostnames: [traces.example.com]}

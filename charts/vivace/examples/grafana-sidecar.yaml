@@ -1,4 +1,4 @@
-# A data source for a Grafana with the sidecar of its Helm chart, and the dashboard.
+# A data source with its token, and the dashboard, for a Grafana with the sidecar of its Helm chart that may not read all Secrets.
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster
 metadata:
@@ -8,5 +8,5 @@ spec:
   storage: {type: Filesystem}
   spanMetrics: {enabled: Always}
   grafana:
-    sidecar: {enabled: Always, kind: ConfigMap}
+    sidecar: {namespace: monitoring}
     dashboards: {mode: ConfigMap, folder: Tracing}

@@ -10,6 +10,5 @@ spec:
     credentials: {secretRef: {name: s3}}
   auth:
     access: {mode: Required}
-  clientTls: {mode: SelfSigned}
   exposure:
     route: {enabled: true, queryHost: traces.apps.example.com, otlpGrpcHost: otlp.apps.example.com}

@@ -11,5 +11,7 @@ spec:
     s3: {bucket: traces}
     credentials: {secretRef: {name: s3}}
   auth:
-    access: {mode: Required}
-  clientTls: {mode: SelfSigned}
+    access:
+      mode: Required
+      # These namespaces get the Secret trc-main-write and the CA.
+      senderNamespaceSelector: {matchLabels: {tracing.vivace.dev/send: main}}

@@ -1,5 +1,5 @@
-# For platform teams: no new TracingCluster without access control. Existing open clusters keep running, but any change
-# of their spec must also turn access control on.
+# For platform teams: no new TracingCluster that can be read without a token. Existing ones keep running, but any change
+# of their spec must also protect them.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -14,8 +14,8 @@ spec:
   validations:
     - expression: >-
         (oldObject != null && object.spec == oldObject.spec) ||
-        (has(object.spec.auth) && has(object.spec.auth.access) && object.spec.auth.access.mode != 'Open')
-      message: "clients have to present a token here: set spec.auth.access.mode: Required, or Observe until every client has one"
+        !(object.spec.?auth.?access.?mode.orValue('') in ['Open', 'Observe'])
+      message: "clients have to present a token here: set spec.auth.access.mode: Required, or ProtectReads until every sender has one"
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

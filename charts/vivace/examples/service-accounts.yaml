@@ -20,7 +20,6 @@ spec:
           tenants: ["*"]
           roles: [Write]
           jwt: {issuer: kubernetes, subject: "system:serviceaccount:observability:collector"}
-  clientTls: {mode: SelfSigned}
 ---
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingTenant

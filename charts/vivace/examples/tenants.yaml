@@ -10,6 +10,7 @@ spec:
     credentials: {mode: NodeIdentity}
   auth:
     mode: Header
+    access: {mode: Required}
     tenancy: {mode: Strict, namespaceSelector: {matchLabels: {tracing.example.com/tenant: "true"}}}
   retention: {default: 14d, maximum: 90d}
   limits: {ingestBytesPerSecond: 20Mi}

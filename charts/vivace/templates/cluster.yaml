@@ -1,11 +1,15 @@
 {{- include "vivace.defaults" . -}}
 {{- /* Helm lets go of the demo cluster once it has moved into a bucket, even if a later upgrade reuses cluster.create. */}}
-{{- $storage := "Filesystem" }}
+{{- $live := dict }}
 {{- if and .Values.cluster.create (not .Values.cluster.spec) (.Capabilities.APIVersions.Has "tracing.vivace.dev/v1alpha1/TracingCluster") }}
-{{- $storage = dig "spec" "storage" "type" $storage (lookup "tracing.vivace.dev/v1alpha1" "TracingCluster" .Release.Namespace .Values.cluster.name) }}
+{{- $live = lookup "tracing.vivace.dev/v1alpha1" "TracingCluster" .Release.Namespace .Values.cluster.name }}
 {{- end }}
-{{- if and .Values.cluster.create (eq $storage "Filesystem") }}
-{{- $demo := dict "size" "demo" "storage" (dict "type" "Filesystem") "auth" (dict "access" (dict "mode" "Required")) }}
+{{- if and .Values.cluster.create (eq (dig "spec" "storage" "type" "Filesystem" $live) "Filesystem") }}
+{{- $demo := dict "size" "demo" "storage" (dict "type" "Filesystem") }}
+{{- /* An upgrade keeps the mode of access control that the cluster has. */}}
+{{- with dig "spec" "auth" "access" "mode" "" $live }}
+{{- $_ := set $demo "auth" (dict "access" (dict "mode" .)) }}
+{{- end }}
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster
 metadata:

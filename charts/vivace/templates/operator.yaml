@@ -53,6 +53,10 @@ spec:
             - name: WATCH_NAMESPACES
               value: {{ join "," . | quote }}
             {{- end }}
+            {{- with .Values.monitoringNamespaces }}
+            - name: VIVACE_MONITORING_NAMESPACES
+              value: {{ join "," . | quote }}
+            {{- end }}
             {{- with .Values.watchLabelSelector }}
             - name: WATCH_LABELS
               value: {{ . | quote }}

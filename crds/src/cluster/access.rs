@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -14,12 +15,21 @@ use crate::rule::{INVALID, rule, rules};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum AccessMode {
     /// The request is served without any check.
-    #[default]
     Open,
-    /// The request is served, counted and logged; for the period in which clients get their tokens.
+    /// The request is served, counted and logged.
     Observe,
+    /// Queries, status and metrics are refused. Spans are accepted, counted and logged.
+    #[default]
+    ProtectReads,
     /// The request is refused.
     Required,
+}
+
+impl AccessMode {
+    /// Whether reading needs a token.
+    pub fn protects_reads(self) -> bool {
+        matches!(self, Self::ProtectReads | Self::Required)
+    }
 }
 
 /// A permission of a token.
@@ -172,7 +182,8 @@ impl Restriction {
 }
 
 /// Access control for writes and queries.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = rules([
     rule(
         INVALID,
@@ -223,9 +234,15 @@ impl Restriction {
     crate::protective::views_stay(),
 ])))]
 pub struct Access {
-    /// The treatment of requests without a valid token. Exporters drop refused spans, so set Observe first, and Required when
-    /// every client has its token. Required. Change: live.
-    pub mode: AccessMode,
+    /// The treatment of requests without a valid token. Write it with auth.mode Header or outside exposure. Default:
+    /// ProtectReads. Change: live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "AccessMode")]
+    pub mode: Option<AccessMode>,
+    /// Namespaces that get current copies of the Secret trc-CLUSTER-write and of the ConfigMap trc-CLUSTER-ca. Default: none.
+    /// Change: live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sender_namespace_selector: Option<LabelSelector>,
     /// Trusted issuers of JWTs, for grants and for the readers of TracingTenants. Default: none. Change: live.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]

@@ -13,9 +13,9 @@ use crate::section::section;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum ClientTlsMode {
     /// No TLS: clients connect in plain text.
-    #[default]
     Disabled,
     /// The operator keeps a CA for clients, separate from the peer CA, and renews the certificates before they expire.
+    #[default]
     SelfSigned,
     /// cert-manager issues it. The issuer has to sign cluster-internal names, which public issuers refuse.
     CertManager,
@@ -37,47 +37,47 @@ pub enum ClientPlaintext {
 }
 
 section! {
-    /// TLS between clients and nodes. Without it spans and tokens are readable on the network.
+    /// TLS between clients and nodes. In plain text, spans and tokens are readable on the network.
     #[schemars(extend("x-kubernetes-validations" = rules([
         rule(
             REQUIRED,
             ".issuerRef",
             "goes with clientTls.mode CertManager, and only with it",
-            format!("has(self.issuerRef) == ({} == 'CertManager')", value("self", "mode", "'Disabled'")),
+            format!("has(self.issuerRef) == ({} == 'CertManager')", value("self", "mode", "'SelfSigned'")),
         ),
         rule(
             REQUIRED,
             ".secretRef",
             "goes with clientTls.mode Secret, and only with it",
-            format!("has(self.secretRef) == ({} == 'Secret')", value("self", "mode", "'Disabled'")),
+            format!("has(self.secretRef) == ({} == 'Secret')", value("self", "mode", "'SelfSigned'")),
         ),
         rule(
             FORBIDDEN,
             ".caSecretRef",
             "goes only with clientTls.mode SelfSigned",
-            format!("!has(self.caSecretRef) || {} == 'SelfSigned'", value("self", "mode", "'Disabled'")),
+            format!("!has(self.caSecretRef) || {} == 'SelfSigned'", value("self", "mode", "'SelfSigned'")),
         ),
         rule(
             FORBIDDEN,
             ".plaintext",
-            "plain text can be refused only where there is TLS: set clientTls.mode",
+            "plain text can be refused only where there is TLS: choose another clientTls.mode",
             format!(
                 "{} != 'Refuse' || {} != 'Disabled'",
                 value("self", "plaintext", "'Allow'"),
-                value("self", "mode", "'Disabled'")
+                value("self", "mode", "'SelfSigned'")
             ),
         ),
         rule(
             FORBIDDEN,
             ".clientCaRef",
-            "clients present certificates only where there is TLS: set clientTls.mode",
-            format!("!has(self.clientCaRef) || {} != 'Disabled'", value("self", "mode", "'Disabled'")),
+            "clients present certificates only where there is TLS: choose another clientTls.mode",
+            format!("!has(self.clientCaRef) || {} != 'Disabled'", value("self", "mode", "'SelfSigned'")),
         ),
     ])))]
     pub struct ClientTls {
         /// Source of the certificate that nodes present to clients. Lifetimes are those of tls. Change: rolling
         /// restart.
-        mode: ClientTlsMode = ClientTlsMode::Disabled,
+        mode: ClientTlsMode = ClientTlsMode::SelfSigned,
         /// cert-manager's issuer. Change: live.
         issuer_ref: Option<IssuerReference> = None,
         /// Secret with tls.crt, tls.key and ca.crt. Change: rolling restart; the Secret's content is reloaded live.

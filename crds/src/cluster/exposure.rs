@@ -272,3 +272,17 @@ section! {
         extra_egress: Vec<NetworkPolicyEgressRule> = Vec::new(),
     }
 }
+
+impl Exposure {
+    /// The first way by which clients outside Kubernetes reach the nodes.
+    pub fn entry_point(&self) -> Option<&'static str> {
+        match self.service.r#type {
+            ServiceType::LoadBalancer => Some("a load balancer"),
+            ServiceType::NodePort => Some("a port of every Kubernetes node"),
+            ServiceType::ClusterIP if self.ingress.enabled => Some("an Ingress"),
+            ServiceType::ClusterIP if self.gateway.enabled => Some("a Gateway"),
+            ServiceType::ClusterIP if self.route.enabled => Some("a Route"),
+            ServiceType::ClusterIP => None,
+        }
+    }
+}

@@ -43,6 +43,10 @@ section! {
 section! {
     /// The data source.
     pub struct Datasource {
+        /// Whether the cluster's own data source is created, which shows all its spans. Those of tenants and views do not depend
+        /// on it. Default: true, unless a grant has a view of these spans. Change: live.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        enabled: Option<bool> = None,
         /// Its name in Grafana. Default: namespace/name of the cluster. Change: live.
         #[schemars(length(min = 1, max = 190))]
         name: Option<String> = None,
@@ -120,8 +124,8 @@ section! {
         /// Value of the label. Change: live.
         #[schemars(length(max = 63))]
         label_value: String = "1".to_owned(),
-        /// Namespace to write to. The data sources bring their read tokens there. Default: the cluster's own, or without
-        /// access control the one that Grafana's sidecar watches. Change: live.
+        /// Namespace to write to. The data sources bring their read tokens there. Default: the one that Grafana's sidecar
+        /// watches, if that Grafana may have the tokens. Change: live.
         #[schemars(length(min = 1, max = 63))]
         namespace: Option<String> = None,
     }

@@ -4,7 +4,7 @@
 
 use kube::core::Rule;
 
-use super::redaction::RedactRule;
+use super::redaction::{DefaultRule, RedactRule};
 use crate::classification::Classification;
 use crate::quantity::{Period, Size};
 use crate::rule::{INVALID, rule, rules, seconds};
@@ -115,6 +115,10 @@ section! {
         #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
         #[serde(skip_serializing_if = "Vec::is_empty")]
         redact: Vec<RedactRule> = Vec::new(),
+        /// The default rules of redaction that are switched off. The others apply after redact. Default: none. Change: live.
+        #[schemars(length(max = 2), extend("x-kubernetes-list-type" = "set"))]
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        redact_disabled: Vec<DefaultRule> = Vec::new(),
         /// Name of a Secret whose key `key` has the key of hash: a line of 32 characters or more, and then any former keys.
         /// Default: none. Change: rolling restart; the Secret's content is reloaded live.
         #[schemars(length(min = 1, max = 253))]

@@ -15,6 +15,14 @@ pub enum NamedRule {
     CardNumbers,
 }
 
+/// A built-in rule that applies without being written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum DefaultRule {
+    HeaderCredentials,
+    UrlCredentials,
+}
+
 /// One rule of redaction. It has one of attribute, pattern and named.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RedactRule {

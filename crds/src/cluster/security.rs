@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::access::{Access, AccessMode};
+use super::access::{Access, AccessGrant, AccessMode};
 use super::placement::LocalReference;
 use crate::quantity::Period;
 use crate::rule::{FORBIDDEN, INVALID, REQUIRED, rule, rules, seconds, value};
@@ -104,8 +104,7 @@ pub enum AuthMode {
     /// Everything belongs to one tenant, single-tenant.
     #[default]
     None,
-    /// By the header X-Scope-OrgID. Without auth.access the header is trusted from any client: restrict the ports with
-    /// a gateway or a NetworkPolicy.
+    /// By the header X-Scope-OrgID. It is trusted from any sender unless auth.access.mode is Required.
     Header,
 }
 
@@ -136,7 +135,7 @@ section! {
     pub struct Auth {
         /// How a tenant is recognised. Change: rolling restart.
         mode: AuthMode = AuthMode::None,
-        /// Access control for writes and queries. Default: open to every client. Change: live.
+        /// Access control for writes and queries. Default: reading needs a token, and sending does not. Change: live.
         #[serde(skip_serializing_if = "Option::is_none")]
         access: Option<Access> = None,
         /// Admission of tenants.
@@ -145,9 +144,20 @@ section! {
 }
 
 impl Auth {
-    /// The mode of access control; `Open` without the section `access`.
+    pub fn written_access_mode(&self) -> Option<AccessMode> {
+        self.access.as_ref()?.mode
+    }
+
+    pub fn grants(&self) -> &[AccessGrant] {
+        self.access.as_ref().map_or(&[], |access| &access.grants)
+    }
+
+    pub fn sender_selector(&self) -> Option<&LabelSelector> {
+        self.access.as_ref()?.sender_namespace_selector.as_ref()
+    }
+
     pub fn access_mode(&self) -> AccessMode {
-        self.access.as_ref().map_or(AccessMode::Open, |access| access.mode)
+        self.written_access_mode().unwrap_or_default()
     }
 }
 
@@ -172,7 +182,7 @@ section! {
         /// Namespaces beside the cluster's own that may hold TracingTenants for it. Default: none. Change: live.
         namespace_selector: Option<LabelSelector> = None,
         /// TracingTenants of other namespaces that may adopt the existing spans of their tenant: NAMESPACE/NAME, or
-        /// NAMESPACE/* for all of a namespace. Others are refused if auth.access uses tokens. Default: none. Change: live.
+        /// NAMESPACE/* for all of a namespace. Others are refused unless auth.access.mode is Open. Default: none. Change: live.
         #[schemars(length(max = 64), inner(length(min = 3, max = 317)), extend("x-kubernetes-list-type" = "set"))]
         #[serde(skip_serializing_if = "Vec::is_empty")]
         adopt: Vec<String> = Vec::new(),

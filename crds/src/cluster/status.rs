@@ -10,8 +10,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::access::AccessMode;
 use super::placement::ClusterSize;
 use super::rollouts::{ROLLOUTS_MAX, RolloutStatus};
+use super::security::AuthMode;
 
 /// Declares a part of the status: every field may be absent.
 macro_rules! part {
@@ -117,6 +119,8 @@ part! {
         retired: Vec<String>,
         /// Where to send spans and queries.
         endpoints: Option<Endpoints>,
+        /// Access control as the nodes have it.
+        access: Option<AccessStatus>,
         /// The bucket.
         storage: Option<StorageStatus>,
         /// Certificates and their expiry.
@@ -144,6 +148,30 @@ part! {
         applied_spec: Option<String>,
     }
 }
+
+part! {
+    /// Access control as the nodes have it.
+    pub struct AccessStatus {
+        /// The mode in the nodes' settings: Observe while an open cluster is not ready for a stricter one.
+        #[schemars(with = "AccessMode")]
+        mode: Option<AccessMode>,
+        /// The auth.mode that the nodes run; a change takes a restart.
+        #[schemars(with = "AuthMode")]
+        auth_mode: Option<AuthMode>,
+        /// The time by which Grafana and Prometheus have their tokens. An open cluster asks for tokens from then on.
+        tokens_delivered_by: Option<Time>,
+        /// The Secrets with the cluster's own tokens for sending and for queries.
+        #[schemars(length(max = 2), extend("x-kubernetes-list-type" = "atomic"))]
+        secrets: Vec<String>,
+        /// ServiceAccounts, as NAMESPACE/NAME, that may read the cluster's Secrets. A Grafana or Prometheus in their namespaces
+        /// gets read tokens without being named.
+        #[schemars(length(max = TRUSTED_ACCOUNTS_MAX), extend("x-kubernetes-list-type" = "atomic"))]
+        trusted_accounts: Vec<String>,
+    }
+}
+
+/// The entries of `status.access.trustedAccounts`.
+pub const TRUSTED_ACCOUNTS_MAX: usize = 64;
 
 part! {
     /// Effective values, after the size preset, defaults and spec.config.

@@ -139,8 +139,8 @@ const CLUSTER: &[Case] = &[
     ),
     created(
         "spec.exposure.service.loadBalancerSourceRanges: restricts only",
-        "{exposure: {service: {type: LoadBalancer, loadBalancerSourceRanges: [10.0.0.0/8, 'fd00::/8']}}}",
-        "{exposure: {service: {type: NodePort, loadBalancerSourceRanges: [10.0.0.0/8]}}}",
+        "{auth: {access: {mode: Required}}, exposure: {service: {type: LoadBalancer, loadBalancerSourceRanges: [10.0.0.0/8, 'fd00::/8']}}}",
+        "{auth: {access: {mode: Required}}, exposure: {service: {type: NodePort, loadBalancerSourceRanges: [10.0.0.0/8]}}}",
     ),
     created(
         "spec.storage.credentials.secretKeys: the keys of a Secret",
@@ -337,12 +337,12 @@ const CLUSTER: &[Case] = &[
     created(
         "spec.clientTls.caSecretRef: goes only with",
         "{clientTls: {mode: SelfSigned, caSecretRef: {name: ca}}}",
-        "{clientTls: {caSecretRef: {name: ca}}}",
+        "{clientTls: {mode: Disabled, caSecretRef: {name: ca}}}",
     ),
     created(
         "spec.clientTls.clientCaRef: clients present certificates only where",
         "{clientTls: {mode: SelfSigned, clientCaRef: {name: clients}}}",
-        "{clientTls: {clientCaRef: {name: clients}}}",
+        "{clientTls: {mode: Disabled, clientCaRef: {name: clients}}}",
     ),
     created(
         "spec.clientTls.clientCaRef: auth.access.grants has a certificate",
@@ -351,18 +351,18 @@ const CLUSTER: &[Case] = &[
     ),
     created(
         "spec.clientTls.plaintext: plain text can be refused only where",
-        "{clientTls: {mode: SelfSigned, plaintext: Refuse}}",
         "{clientTls: {plaintext: Refuse}}",
+        "{clientTls: {mode: Disabled, plaintext: Refuse}}",
     ),
     created(
         "spec.clientTls.plaintext: Ingress and Gateway connect to the nodes",
-        "{clientTls: {mode: SelfSigned}, exposure: {ingress: {enabled: true, host: a}}}",
-        "{clientTls: {mode: SelfSigned, plaintext: Refuse}, exposure: {ingress: {enabled: true, host: a}}}",
+        "{clientTls: {mode: SelfSigned}, auth: {access: {mode: Required}}, exposure: {ingress: {enabled: true, host: a}}}",
+        "{clientTls: {mode: SelfSigned, plaintext: Refuse}, auth: {access: {mode: Required}}, exposure: {ingress: {enabled: true, host: a}}}",
     ),
     created(
         "spec.clientTls.plaintext: Ingress and Gateway connect to the nodes",
         "{clientTls: {mode: SelfSigned, plaintext: Refuse}, exposure: {gateway: {parentRefs: [{name: a}]}}}",
-        "{clientTls: {mode: SelfSigned, plaintext: Refuse}, exposure: {gateway: {enabled: true, parentRefs: [{name: a}]}}}",
+        "{clientTls: {mode: SelfSigned, plaintext: Refuse}, auth: {access: {mode: Required}}, exposure: {gateway: {enabled: true, parentRefs: [{name: a}]}}}",
     ),
     created(
         "spec.tls.renewBefore: must be shorter",
@@ -376,7 +376,7 @@ const CLUSTER: &[Case] = &[
     ),
     created(
         "spec.auth.tenancy.mode: Strict needs",
-        "{auth: {mode: Header, tenancy: {mode: Strict}}}",
+        "{auth: {mode: Header, access: {mode: Required}, tenancy: {mode: Strict}}}",
         "{auth: {tenancy: {mode: Strict}}}",
     ),
     created(
@@ -440,16 +440,48 @@ const CLUSTER: &[Case] = &[
         "{auth: {access: {mode: Required, grants: [{name: a, roles: [Read], tenantsFrom: claim.teams, jwt: {issuer: kubernetes}}]}}}",
     ),
     changed(
-        "spec.auth.access: to open a protected store",
+        "spec.auth.access.mode: omitting Required",
         "{auth: {access: {mode: Required}}}",
         "{auth: {access: {mode: Open}}}",
         "{auth: {mode: None}}",
     ),
     changed(
-        "spec.auth.access: to open a protected store",
-        "{auth: {access: {mode: Observe}}}",
+        "spec.auth.access.mode: omitting Required",
         "{auth: {access: {mode: Required}}}",
+        "{auth: {access: {mode: ProtectReads}}}",
+        "{auth: {access: {grants: []}}}",
+    ),
+    created(
+        "spec.auth.access.mode: must be written with auth.mode Header",
+        "{auth: {mode: Header, access: {mode: ProtectReads}}}",
+        "{auth: {mode: Header, access: {}}}",
+    ),
+    changed(
+        "spec.auth.access.mode: must be written with auth.mode Header",
+        "{auth: {mode: Header, access: {mode: Open}}}",
+        "{auth: {mode: None}}",
+        "{auth: {mode: Header}}",
+    ),
+    created(
+        "spec.auth.access.mode: must be written where exposure",
+        "{exposure: {service: {type: ClusterIP}, ingress: {host: a}}}",
+        "{exposure: {ingress: {enabled: true, host: a}}}",
+    ),
+    created(
+        "spec.auth.access.mode: must be written where exposure",
+        "{auth: {access: {mode: Required}}, exposure: {route: {enabled: true, queryHost: a.example}}}",
+        "{exposure: {route: {enabled: true, queryHost: a.example}}}",
+    ),
+    created(
+        "spec.auth.access.mode: must be written where exposure",
         "{}",
+        "{exposure: {gateway: {enabled: true, parentRefs: [{name: a}]}}}",
+    ),
+    changed(
+        "spec.auth.access.mode: must be written where exposure",
+        "{}",
+        "{auth: {access: {mode: Open}}, exposure: {service: {type: NodePort}}}",
+        "{exposure: {service: {type: NodePort}}}",
     ),
     created(
         "spec.receivers.otlp.grpc.enabled: one of grpc and http",
@@ -463,18 +495,18 @@ const CLUSTER: &[Case] = &[
     ),
     created(
         "spec.exposure.ingress.host: an Ingress needs a host",
-        "{exposure: {ingress: {enabled: true, host: traces.example.com}}}",
-        "{exposure: {ingress: {enabled: true}}}",
+        "{auth: {access: {mode: Required}}, exposure: {ingress: {enabled: true, host: traces.example.com}}}",
+        "{auth: {access: {mode: Required}}, exposure: {ingress: {enabled: true}}}",
     ),
     created(
         "spec.exposure.gateway.parentRefs: name at least one",
-        "{exposure: {gateway: {enabled: true, parentRefs: [{name: public}]}}}",
-        "{exposure: {gateway: {enabled: true}}}",
+        "{auth: {access: {mode: Required}}, exposure: {gateway: {enabled: true, parentRefs: [{name: public}]}}}",
+        "{auth: {access: {mode: Required}}, exposure: {gateway: {enabled: true}}}",
     ),
     created(
         "spec.exposure.route.queryHost: name at least one",
-        "{clientTls: {mode: SelfSigned}, exposure: {route: {enabled: true, otlpGrpcHost: a.example}}}",
-        "{clientTls: {mode: SelfSigned}, exposure: {route: {enabled: true}}}",
+        "{clientTls: {mode: SelfSigned}, auth: {access: {mode: Required}}, exposure: {route: {enabled: true, otlpGrpcHost: a.example}}}",
+        "{clientTls: {mode: SelfSigned}, auth: {access: {mode: Required}}, exposure: {route: {enabled: true}}}",
     ),
     created(
         "spec.exposure.route.queryHost: each port needs",
@@ -483,8 +515,8 @@ const CLUSTER: &[Case] = &[
     ),
     created(
         "spec.clientTls.mode: exposure.route passes TLS on",
-        "{clientTls: {mode: SelfSigned}, exposure: {route: {enabled: true, queryHost: a.example}}}",
-        "{clientTls: {mode: OpenShift}, exposure: {route: {enabled: true, queryHost: a.example}}}",
+        "{clientTls: {mode: SelfSigned}, auth: {access: {mode: Required}}, exposure: {route: {enabled: true, queryHost: a.example}}}",
+        "{clientTls: {mode: OpenShift}, auth: {access: {mode: Required}}, exposure: {route: {enabled: true, queryHost: a.example}}}",
     ),
 ];
 
@@ -577,6 +609,16 @@ fn try_all(admission: &Admission, cases: &[Case], object: impl Fn(&str, &str) ->
 #[test]
 fn cluster_rules_accept_and_refuse() {
     try_all(admission(0), CLUSTER, cluster);
+}
+
+#[test]
+fn a_stored_cluster_without_a_written_mode_can_be_edited() {
+    for fault in ["auth: {mode: Header}", "exposure: {service: {type: LoadBalancer}}"] {
+        let stored = cluster(&format!("{{{fault}}}"), "main");
+        let edited = cluster(&format!("{{{fault}, replicas: 5}}"), "main");
+        assert!(admission(0).admit(edited.clone(), None).is_err(), "{fault}");
+        assert_eq!(admission(0).admit(edited, Some(&stored)).err(), None, "{fault}");
+    }
 }
 
 #[test]

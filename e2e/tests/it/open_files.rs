@@ -32,8 +32,7 @@ async fn start_under(ulimit: &str, fixture: &Fixture) -> Node {
 
 /// Connects [`SENDERS`] times, and returns the connections whose request was answered.
 async fn served_senders(node: &Node) -> Vec<TcpStream> {
-    let request =
-        "POST /v1/traces HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/x-protobuf\r\ncontent-length: 0\r\n\r\n";
+    let request = "POST /v1/traces HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/x-protobuf\r\ncontent-length: 0\r\n\r\n";
     let mut served = Vec::new();
     for _ in 0..SENDERS {
         let mut sender = TcpStream::connect(node.otlp_http).await.unwrap();

@@ -6,6 +6,7 @@
 mod access;
 mod argocd;
 mod chart;
+mod defaults;
 mod deletion;
 mod examples;
 pub(crate) mod grafana;
@@ -132,6 +133,14 @@ impl Harness {
             .await
             .unwrap()
             .unwrap_or_default()
+    }
+
+    /// A client of the first node of "main", with the token of this grant.
+    async fn reader(&self, grant: &str) -> Tempo {
+        let pod = self.pod("main-node-0").await;
+        let url = format!("http://{}:3200", pod["status"]["podIP"].as_str().unwrap());
+        let token = self.kube.issued_token(&format!("trc-main-{grant}")).await.unwrap();
+        Tempo::new(&url, None).unwrap().with_token(&token)
     }
 
     /// The resource version of every object that the operator may have written.
@@ -314,6 +323,7 @@ async fn specs_are_validated_and_every_example_gets_its_pods() {
     let mut harness = Harness::start("operator::examples").await;
     harness.control.install().await.unwrap();
     misconfiguration::invalid_specs_are_refused(&harness).await;
+    defaults::new_rules_spare_the_stored_spec(&harness).await;
     harness.kube.apply(&grafana::datasource_crd()).await.unwrap();
     harness.start_operator().await;
     examples::every_example_gets_its_pods(&harness).await;
@@ -356,6 +366,7 @@ async fn single_node(test: &str) -> (Harness, Ledger) {
 #[ignore = "needs Kubernetes' control plane"]
 async fn a_single_node_follows_its_spec_and_the_plugin() {
     let (mut harness, ledger) = single_node("operator::cluster").await;
+    defaults::only_a_trusted_grafana_reads(&harness).await;
     grafana::every_provisioning_method_works(&harness).await;
     reconcile::a_settled_cluster_is_not_written_to(&harness).await;
     plugin::commands_work(&harness).await;
@@ -389,7 +400,7 @@ async fn send_and_read(harness: &Harness, ledger: &Ledger, first: u64) {
     let reply = otlp.export(ledger.workload().request(0, first, 50)).await;
     ledger.settle(sent, reply.outcome());
     assert_eq!(reply, Reply::Accepted);
-    let tempo = Tempo::new(&format!("http://{ip}:3200"), None).unwrap();
+    let tempo = harness.reader("read").await;
     for id in ledger.traces_of(TENANT) {
         let floor = ledger.floor();
         let spans = flatten(tempo.trace(id).await.unwrap().resource_spans);

@@ -17,12 +17,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use vivace_e2e::client::{Otlp, Reply};
+use vivace_e2e::client::{Otlp, Reply, Tempo};
 use vivace_e2e::kube::{Kube, condition, path_of};
 use vivace_e2e::ledger::Ledger;
 
 pub(crate) use load::Load;
-use load::read_all;
+use load::{Endpoints, read_all};
 
 pub(crate) const TENANT: &str = "single-tenant";
 const CLUSTER: &str = "/apis/tracing.vivace.dev/v1alpha1/namespaces/default/tracingclusters/main";
@@ -107,9 +107,19 @@ impl ScenarioContext<'_> {
         self.url(1, "main-query", 3200).await
     }
 
-    /// The ingest URL and the query URL.
-    async fn service_urls(&self) -> [String; 2] {
-        [self.ingest_url().await, self.query_url().await]
+    async fn endpoints(&self) -> Endpoints {
+        Endpoints {
+            ingest_url: self.ingest_url().await,
+            query_url: self.query_url().await,
+            read_token: self.kube.issued_token("trc-main-read").await.unwrap(),
+        }
+    }
+
+    /// A client of one pod, with the token of this grant.
+    async fn node(&self, pod: &Value, grant: &str) -> Tempo {
+        let url = format!("http://{}:3200", pod["status"]["podIP"].as_str().unwrap());
+        let token = self.kube.issued_token(&format!("trc-main-{grant}")).await.unwrap();
+        Tempo::new(&url, None).unwrap().with_token(&token)
     }
 
     /// Creates the standard three-node cluster and writes a few spans.
@@ -133,7 +143,7 @@ impl ScenarioContext<'_> {
         let reply = otlp.export(ledger.workload().request(0, 0, 50)).await;
         ledger.settle(sent, reply.outcome());
         assert_eq!(reply, Reply::Accepted);
-        read_all(&self.query_url().await, ledger).await;
+        read_all(&self.endpoints().await, ledger).await;
         println!(
             "{what}: from kubectl apply to Ready {ready:?}, to the first span read back through the Services {:?}",
             began.elapsed()
@@ -142,7 +152,7 @@ impl ScenarioContext<'_> {
 
     /// Starts a writer and a reader that run until they are stopped.
     pub(crate) async fn load(&self, ledger: &Arc<Ledger>) -> Load {
-        let load = Load::start(ledger.clone(), 1_000, self.service_urls().await);
+        let load = Load::start(ledger.clone(), 1_000, self.endpoints().await);
         load.wait_for_acks(5).await;
         load
     }

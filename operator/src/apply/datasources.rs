@@ -3,17 +3,20 @@
 use crds::cluster::access::AccessMode;
 use crds::cluster::security::AuthMode;
 use crds::cluster::status::DatasourceStatus;
-use serde_json::{Value, json};
+use kube::api::DynamicObject;
+use serde_json::json;
 
 use super::grafana_api::Synced;
 use super::objects::Outcome;
 use crate::cluster::Cluster;
+use crate::ledger::READ;
 use crate::names;
 use crate::objects::delivery::Delivery;
 use crate::objects::grafana::conflicts::Placement;
 use crate::objects::grafana::inventory::{Instance, Scope};
-use crate::objects::grafana::{Datasource, Way, operator};
+use crate::objects::grafana::{Datasource, Target, Way, operator};
 use crate::objects::sidecar::{self, DATASOURCES};
+use crate::objects::trust;
 use crate::plan::Plan;
 
 /// One data source on one way into Grafana.
@@ -60,7 +63,10 @@ pub(super) fn provisioned(plan: &Plan<'_>, outcome: &Outcome, by_api: &[Synced])
                 Way::Sidecar => by_sidecar.clone(),
                 Way::Api(index) => by_api.get(index).map(|synced| synced.delivery(&source.uid)),
             };
-            let problem = conflict.clone().or_else(|| missing_tenant(cluster, source));
+            let problem = conflict
+                .clone()
+                .or_else(|| missing_tenant(cluster, source))
+                .or_else(|| missing_token(cluster, target));
             let has_problem = problem.is_some();
             let Some(delivery) = problem.map(Delivery::Failed).or_else(evidence) else {
                 continue;
@@ -91,7 +97,9 @@ pub(super) fn provisioned(plan: &Plan<'_>, outcome: &Outcome, by_api: &[Synced])
 /// The remedy for a data source whose queries name no tenant, although the nodes need one.
 fn missing_tenant(cluster: &Cluster, source: &Datasource) -> Option<String> {
     let auth = &cluster.spec.auth;
-    let needs_header = auth.mode == AuthMode::Header && auth.access_mode() == AccessMode::Open;
+    let has_default_tenant = auth.access_mode() != AccessMode::Open
+        && (cluster.client_tokens.contains(&READ) || source.json_data.get("oauthPassThru") == Some(&json!(true)));
+    let needs_header = auth.mode == AuthMode::Header && !has_default_tenant;
     // Somebody may add the header's value in Grafana, or a proxy the header.
     let spec = &cluster.spec.grafana.datasource;
     let may_get_header = source.json_data.contains_key("httpHeaderName1") || spec.editable || spec.url.is_some();
@@ -99,6 +107,20 @@ fn missing_tenant(cluster: &Cluster, source: &Datasource) -> Option<String> {
         "the data source names no tenant, so the nodes refuse its queries: remove spec.grafana.datasource.perTenant"
             .to_owned()
     })
+}
+
+/// The remedy for a Grafana that has data sources only while reading is open.
+fn missing_token(cluster: &Cluster, target: &Target) -> Option<String> {
+    let namespace = target.untrusted_namespace.as_ref()?;
+    let line = match target.way {
+        Way::Operator => r#"operator.instanceSelector: {"matchLabels":{"dashboards":"grafana"}}"#.to_owned(),
+        Way::Sidecar | Way::Api(_) => format!("sidecar.namespace: {namespace}"),
+    };
+    Some(format!(
+        "the Grafana in namespace {namespace} gets no token, and loses its data sources when reading needs one: write \
+         spec.grafana.{line}{}",
+        trust::in_chart(cluster, namespace)
+    ))
 }
 
 /// The conditions that grafana-operator has set on the current generation of a GrafanaDatasource.
@@ -121,7 +143,7 @@ fn report(plan: &Plan<'_>, outcome: &Outcome, name: &str) -> Delivery {
             ("DatasourceSynchronized", false) | ("InvalidSpec", true) => {
                 Delivery::Failed(format!("GrafanaDatasource {name}: {text}"))
             }
-            ("NoMatchingInstance", true) => Delivery::Failed(no_instance(plan, &live?.data["spec"])),
+            ("NoMatchingInstance", true) => Delivery::Failed(no_instance(plan, live?)),
             _ => return None,
         })
     });
@@ -133,10 +155,13 @@ fn report(plan: &Plan<'_>, outcome: &Outcome, name: &str) -> Delivery {
     reports.min().unwrap_or_else(silent)
 }
 
-/// The remedy for a GrafanaDatasource with this spec, which no Grafana imports.
-fn no_instance(plan: &Plan<'_>, spec: &Value) -> String {
+/// The remedy for a GrafanaDatasource that no Grafana imports.
+fn no_instance(plan: &Plan<'_>, resource: &DynamicObject) -> String {
     const START: &str = "grafana-operator finds no ready Grafana that matches";
-    let scope = Scope::of(&plan.cluster.namespace, spec);
+    let scope = Scope::of(
+        resource.metadata.namespace.as_deref().unwrap_or_default(),
+        &resource.data["spec"],
+    );
     let is_local = |instance: &Instance| instance.metadata.namespace.as_ref() == Some(&plan.cluster.namespace);
     let instances = plan.observed.external_state.grafanas.instances.iter();
     let Some(grafana) = instances.min_by_key(|instance| (!scope.selects(instance), !is_local(instance))) else {
@@ -155,7 +180,13 @@ fn no_instance(plan: &Plan<'_>, spec: &Value) -> String {
     } else {
         "allowCrossNamespaceImport: true".to_owned()
     };
+    let may_move = scope.selects(grafana) && plan.cluster.spec.grafana.operator.allow_cross_namespace_import;
+    let in_chart = if may_move {
+        trust::in_chart(plan.cluster, namespace)
+    } else {
+        String::new()
+    };
     format!(
-        "{START}: to give Grafana {namespace}/{name} the data sources, with any read tokens, write spec.grafana.operator.{field}"
+        "{START}: to give Grafana {namespace}/{name} the data sources, with any read tokens, write spec.grafana.operator.{field}{in_chart}"
     )
 }

@@ -38,7 +38,7 @@ fn selector(cluster: &str) -> String {
 pub(super) async fn keep(client: &Client, cluster: &Cluster, observed: &Observed) -> Result<(), Error> {
     let owner = Owner::from(cluster.locator());
     let (between_nodes, for_clients) = (&observed.certificate_secrets, &observed.client_tls_secrets);
-    let ledger = observed.token_secrets.as_ref().and_then(|read| read.stored.as_ref());
+    let ledger = observed.token_secrets.stored.as_ref();
     let read = [
         &between_nodes.ca,
         &between_nodes.leaf,

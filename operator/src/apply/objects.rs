@@ -70,7 +70,7 @@ pub(super) async fn apply(
         places.insert((kind.to_owned(), cluster.namespace.clone()));
     }
     // A token must not stay in a namespace that the spec no longer names.
-    for (kind, _, namespace) in &external.sidecars.written {
+    for (kind, namespace) in &external.places {
         places.insert(((*kind).to_owned(), namespace.clone()));
     }
     for object in &wanted {

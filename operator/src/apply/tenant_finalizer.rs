@@ -105,6 +105,9 @@ mod tests {
     fn verdict(is_ok: bool) -> Verdict {
         Verdict {
             grants: Vec::new(),
+            has_views: false,
+            privacy_problem: None,
+            tolerated: Vec::new(),
             namespace: "a".to_owned(),
             name: "t".to_owned(),
             uid: "u".to_owned(),

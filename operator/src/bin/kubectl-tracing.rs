@@ -84,7 +84,7 @@ enum Command {
         #[arg(long, value_name = "SERVICE=FAULT", default_value = "payment=slow-pod")]
         incident: String,
     },
-    /// Print a client's configuration for a protected cluster; it refers to Secrets and shows no token
+    /// Print a client's configuration; it refers to Secrets and shows no token
     Connect {
         /// TracingTenant, or TracingCluster where that has a single tenant
         tenant: String,
@@ -424,7 +424,7 @@ impl Session {
         Ok(report)
     }
 
-    /// Resolves a TracingTenant, or a single-tenant TracingCluster, by name.
+    /// Resolves a TracingTenant, or a TracingCluster that has tokens of its own, by name.
     async fn target(&self, name: &str) -> anyhow::Result<(plugin::connect::Target, QueryAccess)> {
         let tenants = Api::<TracingTenant>::namespaced(self.client.clone(), &self.namespace);
         let tenant = tenants.get_opt(name).await?;
@@ -433,17 +433,22 @@ impl Session {
         let namespace = namespace.unwrap_or_else(|| self.namespace.clone());
         let cluster = reference.map_or(name, |reference| &reference.name);
         let clusters = Api::<TracingCluster>::namespaced(self.client.clone(), &namespace);
-        let spec = match clusters.get_opt(cluster).await {
+        let found = match clusters.get_opt(cluster).await {
             // A team may have read access only to its own namespace.
             Err(kube::Error::Api(status)) if status.code == 403 && tenant.is_some() => None,
-            found => Some(found?.map(|cluster| cluster.spec).with_context(|| {
+            found => Some(found?.with_context(|| {
                 format!("there is no TracingTenant {name} and no TracingCluster {cluster} in {namespace}: try -n")
             })?),
         };
+        let access = found
+            .as_ref()
+            .and_then(|cluster| cluster.status.as_ref()?.access.as_ref());
+        let has_own_tokens = access.is_some_and(|access| !access.secrets.is_empty());
+        let spec = found.map(|cluster| cluster.spec);
         let auth = spec.as_ref().map(|spec| &spec.auth);
         let is_open = auth.is_some_and(|auth| auth.access_mode() == AccessMode::Open);
         let has_tenants = auth.is_none_or(|auth| auth.mode == AuthMode::Header);
-        if has_tenants && tenant.is_none() {
+        if has_tenants && tenant.is_none() && !has_own_tokens {
             bail!(
                 "{cluster} has several tenants: name a TracingTenant, `kubectl tracing tenants {}` shows them",
                 shell::word(cluster)

@@ -40,7 +40,7 @@ pub fn accepted_at(status: &TracingTenantStatus) -> Option<Time> {
 }
 
 /// Whether the condition `Accepted` is true.
-pub(super) fn is_accepted(tenant: &TracingTenant) -> bool {
+pub(crate) fn is_accepted(tenant: &TracingTenant) -> bool {
     let mut conditions = tenant.status.iter().flat_map(|status| &status.conditions);
     conditions.any(|condition| condition.type_ == "Accepted" && condition.status == "True")
 }

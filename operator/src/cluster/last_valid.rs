@@ -8,7 +8,7 @@ use crds::{TracingCluster, TracingClusterSpec};
 use serde_json::json;
 
 use super::locator::Locator;
-use super::{Problem, awaits_copy, location, privacy};
+use super::{Problem, awaits_copy, location, privacy, ratchet};
 
 /// Why the written spec is not applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,7 +61,7 @@ pub(crate) fn recorded(resource: &TracingCluster) -> Option<TracingClusterSpec> 
 }
 
 /// The resource with its last valid spec, less the access that the written spec takes away. With `takes_changes`, changed
-/// grants and the namespace selector are the written ones, which may make the result invalid; otherwise such grants are left out.
+/// grants and the namespace selectors are the written ones, which may make the result invalid; otherwise such grants are left out.
 pub(crate) fn resource(written: &TracingCluster, takes_changes: bool) -> Option<Box<TracingCluster>> {
     let mut spec = recorded(written)?;
     let here = Locator::of(written);
@@ -76,9 +76,22 @@ pub(crate) fn resource(written: &TracingCluster, takes_changes: bool) -> Option<
             .namespace_selector
             .clone_from(&auth.tenancy.namespace_selector);
     }
-    if let (Some(access), Some(new)) = (&mut spec.auth.access, &auth.access) {
-        let problems =
-            Vec::from_iter(privacy::cluster_problems(&written.spec).chain(slips.into_iter().map(Problem::from)));
+    let refused = ratchet::of_cluster(&written.spec, Some(&spec)).refused;
+    if let Some(access) = &mut spec.auth.access {
+        // A misspelt section revokes nothing.
+        let is_lost = auth.access.is_none() && privacy::has_slip(&slips, "spec.auth");
+        let new = if is_lost {
+            access.clone()
+        } else {
+            auth.access.clone().unwrap_or_default()
+        };
+        if takes_changes && !privacy::has_slip(&slips, "spec.auth.access.senderNamespaceSelector") {
+            access
+                .sender_namespace_selector
+                .clone_from(&new.sender_namespace_selector);
+        }
+        let problems = privacy::cluster_problems(&written.spec).chain(refused);
+        let problems = Vec::from_iter(problems.chain(slips.into_iter().map(Problem::from)));
         let kept = new.grants.iter().enumerate().filter(|(at, grant)| {
             let place = format!("spec.auth.access.grants[{at}]");
             let former = access.grants.iter().find(|former| former.name == grant.name);

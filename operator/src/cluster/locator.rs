@@ -16,6 +16,8 @@ pub struct Locator<'a> {
     pub spec: &'a TracingClusterSpec,
     /// A standalone node, which has no admin port.
     pub is_single: bool,
+    /// Further namespaces to search if the operator may not list all.
+    pub watched_namespaces: &'a [String],
 }
 
 impl<'a> Locator<'a> {
@@ -27,6 +29,7 @@ impl<'a> Locator<'a> {
             uid: metadata.uid.as_deref().unwrap_or_default(),
             spec: &resource.spec,
             is_single: NodeCounts::of(resource).is_single,
+            watched_namespaces: &[],
         }
     }
 
@@ -44,6 +47,7 @@ impl Cluster {
             uid: &self.uid,
             spec: &self.spec,
             is_single: self.is_single,
+            watched_namespaces: &self.watched_namespaces,
         }
     }
 }

@@ -6,13 +6,14 @@
 
 use crds::TracingClusterSpec;
 use crds::cluster::access::{AccessRole, Restriction};
-use crds::cluster::redaction::{NamedRule, RedactRule};
+use crds::cluster::redaction::{DefaultRule, NamedRule, RedactRule};
 use crds::protective::{Slip, slips};
 use crds::tenant::{TenantGrant, TracingTenant};
 use settings::redaction::{self as written, HASH};
 use settings::{AccessSettings, Grant, JwtProof, NodeSettings, Role};
 
 use super::Problem;
+use super::ratchet::{self, HiddenKeys};
 use crate::names::{READ_TOKEN, WRITE_TOKEN};
 
 pub(crate) fn role(role: AccessRole) -> Role {
@@ -42,6 +43,22 @@ pub(crate) fn in_settings(rules: &[RedactRule]) -> Vec<settings::RedactRule> {
     rules.iter().map(convert).collect()
 }
 
+pub(super) fn disabled_in_settings(rules: &[DefaultRule]) -> Vec<written::NamedRule> {
+    let convert = |rule: &DefaultRule| match rule {
+        DefaultRule::HeaderCredentials => written::NamedRule::HeaderCredentials,
+        DefaultRule::UrlCredentials => written::NamedRule::UrlCredentials,
+    };
+    rules.iter().map(convert).collect()
+}
+
+/// Leaves out `redact_disabled`, for nodes that have no default rules and would refuse the key.
+pub(crate) fn without_disabled_rules(limits: &mut settings::LimitSettings) {
+    limits.defaults.redact_disabled.clear();
+    for patch in limits.tenants.values_mut() {
+        patch.redact_disabled = None;
+    }
+}
+
 /// The first problem that nodes would find in the settings, with its field after `section`.
 pub(super) fn first_problem(settings: &NodeSettings, section: &str) -> Option<(String, String)> {
     let general = settings.validate().err().map(|error| error.problems().to_vec());
@@ -54,11 +71,15 @@ pub(super) fn first_problem(settings: &NodeSettings, section: &str) -> Option<(S
     problems.find_map(|problem| Some((problem.field.strip_prefix(section)?.to_owned(), problem.message)))
 }
 
-pub(super) fn rule_problem(rules: &[RedactRule]) -> Option<Problem> {
+fn rule_problem(rules: &[RedactRule]) -> Option<Problem> {
     let mut settings = NodeSettings::default();
     (settings.limits.defaults.redact, settings.limits.redact_key_file) = (in_settings(rules), Some("key".into()));
     let (field, message) = (!rules.is_empty()).then(|| first_problem(&settings, "limits.defaults."))??;
     Some(Problem::new(format!("spec.limits.{field}"), message))
+}
+
+pub(super) fn tenant_rule_problem(tenant: &TracingTenant, rules: &[RedactRule]) -> Option<Problem> {
+    rule_problem(rules).or_else(|| ratchet::of_tenant_rules(tenant, rules).refused.into_iter().next())
 }
 
 fn key_problem(rules: &[RedactRule], spec: &TracingClusterSpec) -> Option<Problem> {
@@ -97,7 +118,7 @@ pub(super) fn policy_slip(tenant: &TracingTenant) -> Option<Problem> {
 /// has never had a valid list.
 pub fn valid_rules(tenant: &TracingTenant) -> Vec<RedactRule> {
     let written = &tenant.spec.limits.redact;
-    let is_valid = |rules: &[RedactRule]| rule_problem(rules).is_none();
+    let is_valid = |rules: &[RedactRule]| tenant_rule_problem(tenant, rules).is_none();
     let former = tenant.status.as_ref().and_then(|status| status.redact.as_ref());
     if is_valid(written) && (former.is_none() || policy_slip(tenant).is_none()) {
         return written.clone();
@@ -156,7 +177,8 @@ fn restriction_problem(place: &str, roles: &[AccessRole], has_jwt: bool, restric
         .map(|(field, message)| Problem::new(format!("{place}.{field}"), message))
 }
 
-fn grant_problem(at: usize, grant: &TenantGrant) -> Option<Problem> {
+fn grant_problem(tenant: &TracingTenant, at: usize, hidden: &HiddenKeys<'_>) -> Option<Problem> {
+    let grant = &tenant.spec.access.grants[at];
     let place = format!("spec.access.grants[{at}]");
     if [READ_TOKEN, WRITE_TOKEN, "ca"].contains(&grant.name.as_str()) {
         return Some(Problem::new(
@@ -175,31 +197,36 @@ fn grant_problem(at: usize, grant: &TenantGrant) -> Option<Problem> {
         ));
     }
     restriction_problem(&place, &grant.roles, grant.jwt.is_some(), &grant.restriction)
+        .or_else(|| ratchet::of_tenant_grant(tenant, at, hidden).refused.into_iter().next())
 }
 
-/// The grants of a tenant that nodes accept.
-pub(crate) fn valid_grants(tenant: &TracingTenant) -> Vec<TenantGrant> {
+/// The grants of a tenant that nodes accept; `hidden` comes from their settings.
+pub(crate) fn valid_grants(tenant: &TracingTenant, hidden: &HiddenKeys<'_>) -> Vec<TenantGrant> {
     let slips = slips(tenant);
     let grants = tenant.spec.access.grants.iter().enumerate();
     grants
         .filter(|(at, _)| !has_slip(&slips, &format!("spec.access.grants[{at}]")))
-        .filter(|(at, grant)| grant_problem(*at, grant).is_none())
+        .filter(|(at, _)| grant_problem(tenant, *at, hidden).is_none())
         .map(|(_, grant)| grant.clone())
         .collect()
 }
 
 /// The first rule or grant of a tenant that is not in effect as written.
-pub fn tenant_problem(tenant: &TracingTenant, spec: &TracingClusterSpec) -> Option<Problem> {
-    let (rules, grants) = (&tenant.spec.limits.redact, tenant.spec.access.grants.iter());
-    let of_rules = rule_problem(rules).or_else(|| key_problem(rules, spec));
+pub(super) fn tenant_problem(
+    tenant: &TracingTenant,
+    spec: &TracingClusterSpec,
+    hidden: &HiddenKeys<'_>,
+) -> Option<Problem> {
+    let rules = &tenant.spec.limits.redact;
+    let of_rules = tenant_rule_problem(tenant, rules).or_else(|| key_problem(rules, spec));
     let slip = slips(tenant).into_iter().next().map(Problem::from);
     slip.or(of_rules)
-        .or_else(|| grants.enumerate().find_map(|(at, grant)| grant_problem(at, grant)))
+        .or_else(|| (0..tenant.spec.access.grants.len()).find_map(|at| grant_problem(tenant, at, hidden)))
 }
 
 /// The invalid rules and grants of a cluster.
 pub(crate) fn cluster_problems(spec: &TracingClusterSpec) -> impl Iterator<Item = Problem> {
-    let grants = spec.auth.access.iter().flat_map(|access| &access.grants).enumerate();
+    let grants = spec.auth.grants().iter().enumerate();
     let of_grants = grants.filter_map(|(at, grant)| {
         restriction_problem(
             &format!("spec.auth.access.grants[{at}]"),

@@ -21,9 +21,9 @@ use settings::span_metrics::remote_write::{
 use settings::span_metrics::{HistogramKind, TenantGeneratorSettings};
 use settings::{NodeSettings, Period, SpanMetricsSettings};
 
-use super::Problem;
 use super::adoption::StoredTenants;
 use super::tenants::{Candidate, Tenants, resolve, tenant_id};
+use super::{Lookups, Problem};
 
 /// Mount path of the Secret with the remote-write credentials.
 pub(crate) const SECRETS: &str = "/etc/vivace/span-metrics";
@@ -115,15 +115,12 @@ pub fn sources(
     let mut found: BTreeMap<_, _> = own.flat_map(|receiver| files(CLUSTER, namespace, receiver)).collect();
     // Among resources with one tenant id, only the accepted one supplies credentials. Nodes are polled later, so a new
     // resource waits one run: its Secret must not replace that of the accepted resource.
-    let tenants = resolve(
-        cluster,
-        namespace,
-        spec,
-        candidates,
-        &StoredTenants::Unknown,
-        &BTreeMap::new(),
-        &mut Vec::new(),
-    );
+    let lookups = Lookups {
+        candidates: candidates.to_vec(),
+        stored_tenants: StoredTenants::Unknown,
+        ..Lookups::default()
+    };
+    let tenants = resolve(cluster, namespace, spec, &lookups, &mut Vec::new());
     let accepted = tenants.verdicts.iter().filter(|verdict| verdict.outcome.is_ok());
     let accepted: BTreeSet<_> = accepted
         .map(|verdict| (verdict.namespace.as_str(), verdict.name.as_str()))

@@ -44,7 +44,7 @@ pub(super) fn entry(
             let own = patch.erase.get_or_insert_default();
             *own = settings::retention_rules::inherit_erase(erased, own);
         }
-        let of_rules = privacy::rule_problem(&tenant.spec.limits.redact).filter(|_| lacks_rules);
+        let of_rules = privacy::tenant_rule_problem(tenant, &tenant.spec.limits.redact).filter(|_| lacks_rules);
         let found = privacy::policy_slip(tenant)
             .or(of_rules)
             .map(|problem| problem.to_string());

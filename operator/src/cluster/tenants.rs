@@ -19,8 +19,7 @@ use settings::classification::Classification;
 use settings::{ByteSize, LimitSettings, Limits, LimitsPatch};
 
 use crate::cluster::adoption::{self, StoredTenants};
-use crate::cluster::privacy;
-use crate::cluster::{Cluster, Problem, retention_rules, tenant_policy};
+use crate::cluster::{Cluster, Lookups, Problem, privacy, ratchet, retention_rules, tenant_policy, views};
 
 /// The tenant id of a single-tenant cluster.
 const SINGLE: &str = settings::listen::SINGLE_TENANT;
@@ -62,6 +61,12 @@ pub struct Verdict {
     pub grafana: TenantGrafana,
     /// The valid ones of `spec.access.grants`.
     pub grants: Vec<crds::tenant::TenantGrant>,
+    /// Whether one of `spec.access.grants` has a view, or may have lost it to a mistake.
+    pub has_views: bool,
+    /// The first rule or grant that is not in effect as written.
+    pub privacy_problem: Option<Problem>,
+    /// As [`Cluster::tolerated`].
+    pub tolerated: Vec<Problem>,
     pub outcome: Result<TenantEffective, (Rejection, String)>,
     /// Describes values that were clamped to the cluster's bounds.
     pub note: Option<String>,
@@ -105,17 +110,17 @@ pub fn names(tenant: &TracingTenant, cluster: &str, namespace: &str) -> bool {
     reference.name == cluster && reference.namespace.as_deref().unwrap_or(&own) == namespace
 }
 
-/// Resolves the tenants of a cluster. `stored` lists the tenants that have spans; `former` has the entries of the
-/// nodes' settings; `problems` collects errors in the cluster's own limits.
+/// Resolves the tenants of a cluster; `problems` collects errors in the cluster's own limits.
 pub(crate) fn resolve(
     cluster: &str,
     namespace: &str,
     spec: &TracingClusterSpec,
-    candidates: &[Candidate],
-    stored: &StoredTenants,
-    former: &BTreeMap<String, LimitsPatch>,
+    lookups: &Lookups,
     problems: &mut Vec<Problem>,
 ) -> Tenants {
+    let stored = &lookups.stored_tenants;
+    let former = &lookups.former_limits.tenants;
+    let hidden = ratchet::hidden_keys(lookups.former_access.as_ref());
     let written = spec.limits.clone();
     let written = TenantLimits {
         ingest_bytes_per_second: written.ingest_bytes_per_second,
@@ -126,6 +131,7 @@ pub(crate) fn resolve(
         query_concurrency: written.query_concurrency,
         classification: written.classification,
         redact: Vec::new(),
+        redact_disabled: Some(written.redact_disabled),
     };
     let mut defaults = match limits(&written) {
         Ok(patch) => Limits::default().patched(&patch),
@@ -163,7 +169,8 @@ pub(crate) fn resolve(
     }));
     defaults.erase = spec.retention.erase.clone().unwrap_or_default();
 
-    let mut oldest_first: Vec<&Candidate> = candidates
+    let mut oldest_first: Vec<&Candidate> = lookups
+        .candidates
         .iter()
         .filter(|candidate| names(&candidate.tenant, cluster, namespace))
         .collect();
@@ -217,16 +224,31 @@ pub(crate) fn resolve(
                 tenants.suspended.extend(entry.is_suspended.then(|| id.clone()));
                 (Ok(effective(&limits, spec.auth.mode == AuthMode::Header)), entry.note)
             }
-            Err(rejection) => (Err(rejection), None),
+            Err(rejection) => {
+                // The nodes would store its senders' spans as the single tenant's, without its rules.
+                let is_unprotected = rejection.0 == Rejection::SingleTenant && !tenant.spec.limits.redact.is_empty();
+                if is_unprotected && !tenants.suspended.contains(&id) {
+                    tenants.suspended.push(id.clone());
+                }
+                (Err(rejection), None)
+            }
         };
+        let written_grants = &tenant.spec.access.grants;
+        let grants = privacy::valid_grants(tenant, &hidden);
         tenants.verdicts.push(Verdict {
             namespace: own,
             name: tenant.name_any(),
             uid: tenant.uid().unwrap_or_default(),
             tenant_id: id,
             display_name: tenant.spec.display_name.clone(),
-            grafana: tenant.spec.grafana.clone(),
-            grants: privacy::valid_grants(tenant),
+            grafana: TenantGrafana {
+                enabled: views::written_choice(tenant),
+                ..tenant.spec.grafana.clone()
+            },
+            has_views: grants.len() < written_grants.len() || grants.iter().any(|grant| grant.restriction.has_view()),
+            grants,
+            privacy_problem: privacy::tenant_problem(tenant, spec, &hidden),
+            tolerated: ratchet::tolerated_in_tenant(tenant, &hidden),
             outcome,
             note,
             is_leaving,
@@ -405,6 +427,7 @@ fn limits(written: &TenantLimits) -> Result<LimitsPatch, (&'static str, String)>
         live_traces_max: count(written.max_live_traces),
         search_range_max: range.map_err(|message| ("maxSearchRange", message))?,
         queries_concurrent_max: count(written.query_concurrency),
+        redact_disabled: written.redact_disabled.as_deref().map(privacy::disabled_in_settings),
         classification: classification.map_err(|message| ("classification", message))?,
         ..LimitsPatch::default()
     })

@@ -1,6 +1,6 @@
-//! Takes the data sources of a deleted cluster out of Grafana. grafana-operator does that itself.
+//! Takes the data sources of a deleted cluster out of Grafana. grafana-operator does that when their resources are deleted.
 //!
-//! **Always holds:** no Grafana blocks a deletion, and no token stays in another namespace.
+//! **Always holds:** no Grafana blocks a deletion, and no read token stays in another namespace.
 
 use std::time::Duration;
 
@@ -15,9 +15,12 @@ use crate::api::patch_params;
 use crate::cluster::locator::Locator;
 use crate::grafana_client::{Problem, Session};
 use crate::names;
+use crate::objects::DiscoveredKinds;
+use crate::objects::grafana::operator::HEADERS_SUFFIX;
 use crate::objects::kinds::resource_type;
-use crate::objects::sidecar::Sidecar;
-use crate::observe::grafana::{pods, sidecars_of, written_anywhere, written_file};
+use crate::objects::sidecar::{Sidecar, is_for_sidecar};
+use crate::observe::grafana::{own_resources, pods, sidecars_of, written_file};
+use crate::observe::monitoring::written_anywhere;
 use crate::ownership::Owner;
 use crate::refusal::{is_permanent, tolerate};
 
@@ -36,7 +39,10 @@ pub(super) enum Progress {
 pub(super) async fn retire_files(client: &Client, cluster: Locator<'_>) -> Result<Progress, Error> {
     let owner = Owner::from(cluster);
     let mut objects = written_anywhere(client, cluster).await?;
-    objects.retain(|(_, object)| owner.owns(&object.metadata));
+    objects.retain(|(_, object)| {
+        let name = object.name_any();
+        owner.owns(&object.metadata) && (is_for_sidecar(&name) || name.ends_with(HEADERS_SUFFIX))
+    });
     if objects.is_empty() {
         return Ok(Progress::Done);
     }
@@ -71,6 +77,18 @@ pub(super) async fn retire_files(client: &Client, cluster: Locator<'_>) -> Resul
         tolerate(&[404], api.delete(&object.name_any(), &DeleteParams::default()).await)?;
     }
     Ok(progress)
+}
+
+/// Deletes the GrafanaDatasources that have no owner reference, because they are in another namespace.
+pub(super) async fn delete_resources(client: &Client, cluster: Locator<'_>) -> Result<(), Error> {
+    let kind = resource_type(DiscoveredKinds::GRAFANA_DATASOURCE);
+    for resource in own_resources(client, cluster).await? {
+        if let (Some(namespace), Some(name), None) = (resource.namespace, resource.name, resource.owner_references) {
+            let api = Api::<DynamicObject>::namespaced_with(client.clone(), &namespace, &kind);
+            tolerate(&[404], api.delete(&name, &DeleteParams::default()).await)?;
+        }
+    }
+    Ok(())
 }
 
 /// One attempt for each Grafana of `spec.grafana.api`.

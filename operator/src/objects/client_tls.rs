@@ -17,7 +17,7 @@ use settings::ClientTlsSettings;
 use settings::listen::Plaintext;
 
 use super::policy::{add_certificate, dns_names};
-use super::{OptionalObjects, config_map_of, metadata};
+use super::{ObjectInputs, OptionalObjects, config_map_of, metadata, metadata_in};
 use crate::cluster::Cluster;
 use crate::cluster::locator::Locator;
 use crate::names;
@@ -168,6 +168,10 @@ pub(crate) fn host_names(cluster: &Cluster) -> Vec<String> {
         .filter(|name| name.is_ascii() && !name.is_empty())
         .cloned();
     let mut names: Vec<String> = inside.chain(dns_names(cluster)).chain(outside).collect();
+    // For a forwarded port. Another's CA may refuse this name, or exclude it by a name constraint.
+    let tls = &cluster.spec.client_tls;
+    names
+        .extend((tls.mode == ClientTlsMode::SelfSigned && tls.ca_secret_ref.is_none()).then(|| "localhost".to_owned()));
     names.sort();
     names.dedup();
     names
@@ -184,9 +188,8 @@ pub(super) fn certificate(cluster: &Cluster, optional: &mut OptionalObjects<'_>)
     add_certificate(cluster, &name, &host_names(cluster), &["server auth"], issuer, optional);
 }
 
-/// ConfigMaps with the CA: one for the cluster, and one in each TracingTenant's namespace for clients that need no
-/// Secret.
-pub(super) fn ca_maps(cluster: &Cluster, ca: Option<&ClientCa>) -> Vec<ConfigMap> {
+/// ConfigMaps with the CA, in the namespaces of the cluster, of its senders and of each TracingTenant.
+pub(super) fn ca_maps(cluster: &Cluster, given: &ObjectInputs) -> Vec<ConfigMap> {
     let mut maps = Vec::new();
     if cluster.spec.client_tls.mode == ClientTlsMode::OpenShift {
         let mut metadata = metadata(cluster, names::service_ca(&cluster.name));
@@ -197,11 +200,19 @@ pub(super) fn ca_maps(cluster: &Cluster, ca: Option<&ClientCa>) -> Vec<ConfigMap
             ..ConfigMap::default()
         });
     }
-    let Some(ClientCa(Some(pem))) = ca else {
+    let Some(ClientCa(Some(pem))) = &given.client_ca else {
         return maps;
     };
     let map = |metadata| config_map_of(metadata, [(CA_KEY, pem.clone())]);
     maps.push(map(metadata(cluster, names::cluster_ca(&cluster.name))));
+    for namespace in &given.sender_namespaces {
+        maps.push(map(metadata_in(
+            cluster,
+            namespace,
+            names::cluster_ca(&cluster.name),
+            BTreeMap::new(),
+        )));
+    }
     for verdict in cluster.tenants.active() {
         let mut labels: BTreeMap<String, String> = names::labels(&cluster.name);
         labels.insert(names::NAMESPACE.to_owned(), cluster.namespace.clone());

@@ -23,11 +23,10 @@ pub(super) mod ui_links;
 
 use crds::cluster::grafana::DashboardsMode;
 use crds::cluster::observability::When;
-use k8s_openapi::api::core::v1::Secret;
 use serde_json::{Map, Value, json};
 
 use super::client_tls::ClientCa;
-use super::{DiscoveredKinds, ObjectInputs, OptionalObjects, metadata, opaque_secret, sidecar};
+use super::{DiscoveredKinds, ObjectInputs, OptionalObjects, sidecar};
 use crate::cluster::Cluster;
 use crate::token::Token;
 use sidecar_objects::SidecarObjects;
@@ -163,17 +162,6 @@ pub fn uid(namespace: &str, cluster: &str, tenant: Option<&str>) -> String {
     format!("trc-{:032x}", twox_hash::XxHash3_128::oneshot(text.as_bytes()))
 }
 
-/// The Secret with the data sources' header values and passwords; `None` if there are none.
-fn headers(cluster: &Cluster, target: &Target) -> Option<Secret> {
-    let secrets = target.written().flat_map(Datasource::secrets);
-    let data: Vec<_> = secrets.map(|secret| (secret.key, secret.value)).collect();
-    (!data.is_empty()).then(|| opaque_secret(metadata(cluster, headers_name(cluster)), data))
-}
-
-fn headers_name(cluster: &Cluster) -> String {
-    format!("{}-grafana", cluster.name)
-}
-
 /// Objects for grafana-operator and for the sidecar. Returns the Secrets and ConfigMaps among them.
 pub(super) fn build(
     cluster: &Cluster,
@@ -188,12 +176,11 @@ pub(super) fn build(
         DiscoveredKinds::GRAFANA_DATASOURCE,
     );
     if is_served && let Some(target) = on(Way::Operator) {
-        objects.secrets.extend(headers(cluster, target));
-        for source in target.written() {
-            operator::add_datasource(cluster, source, given, optional);
-        }
+        objects
+            .secrets
+            .extend(operator::add_datasources(cluster, target, given, optional));
     }
-    let namespace = on(Way::Sidecar).and(given.sidecars.for_datasources(cluster));
+    let namespace = on(Way::Sidecar).and(given.sidecars.for_datasources(cluster, &given.trust));
     if let Some((target, namespace)) = on(Way::Sidecar).zip(namespace) {
         objects.add_datasources(cluster, given, target, namespace);
     }

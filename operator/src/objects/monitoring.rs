@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use crds::cluster::access::AccessMode;
 use crds::cluster::observability::When;
 use serde_json::{Value, json};
 
@@ -284,7 +285,7 @@ fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
 
 /// Alerts on authentication, if access control is on.
 fn of_access(cluster: &Cluster) -> Vec<Alert> {
-    if cluster.spec.auth.access.is_none() {
+    if cluster.spec.auth.access_mode() == AccessMode::Open {
         return Vec::new();
     }
     let of = cluster.promql_matchers();

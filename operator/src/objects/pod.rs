@@ -361,6 +361,10 @@ fn environment(cluster: &Cluster, group: &Group) -> Vec<EnvVar> {
         variables.push(plain("VIVACE_ADVERTISE", format!("{host}:{}", names::PEER)));
         variables.extend(group.zone.clone().map(|zone| plain("VIVACE_ZONE", zone)));
     }
+    // The operator refuses new rules that cannot apply, and the nodes must not refuse those that run (`cluster::ratchet`).
+    if crate::version::has_safe_defaults(&cluster.version) {
+        variables.push(plain("VIVACE_RULES_CHECKED", "true".to_owned()));
+    }
     if has_workload_identity(cluster, StorageType::S3)
         && let Some(credentials) = &cluster.spec.storage.credentials
         && let Some(role) = credentials.role_arn.clone()

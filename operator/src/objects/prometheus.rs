@@ -1,12 +1,11 @@
 //! Gives monitors and rules the labels by which a Prometheus selects them, and judges whether one does. Pure.
 //!
-//! **Always holds:** no label is overwritten; labels are added for one Prometheus only; a monitor with read tokens is not
-//! labelled for a Prometheus in another namespace, which would copy them, unless the spec sends them there already.
+//! **Always holds:** no label is overwritten; labels are added for one Prometheus only; a monitor with read tokens, which
+//! Prometheus copies, is written only if that Prometheus is trusted, or selects the labels that the spec gives the monitor.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crds::cluster::access::AccessMode;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt as _;
 use kube::core::{DynamicObject, Selector, SelectorExt as _};
@@ -14,7 +13,8 @@ use serde_json::{Value, json};
 
 use super::delivery::Delivery;
 use super::kinds::{kind_of, type_meta};
-use super::{DiscoveredKinds, OptionalObjects, labelled, sidecar};
+use super::trust::{self, Trust};
+use super::{DiscoveredKinds, OptionalObjects, labelled};
 use crate::cluster::Cluster;
 use crate::names;
 
@@ -76,6 +76,13 @@ fn fields(object: &DynamicObject) -> Option<(&'static str, &'static str)> {
     found.map(|(_, theirs, ours)| (theirs, ours))
 }
 
+/// Whether a monitor scrapes tenants' data.
+fn has_read_tokens(cluster: &Cluster, object: &DynamicObject) -> bool {
+    [names::changes, names::span_metrics]
+        .iter()
+        .any(|name| name(&cluster.name) == object.name_any())
+}
+
 impl Prometheuses {
     fn has_namespace(&self, selector: Option<&LabelSelector>, own: &str, namespace: &str) -> bool {
         let labels = self.namespaces.get(namespace).cloned().unwrap_or_default();
@@ -83,7 +90,7 @@ impl Prometheuses {
     }
 
     /// The labels to add for `server` to select `object`, or what the user has to do.
-    fn labels_for(&self, cluster: &Cluster, server: &DynamicObject, object: &DynamicObject) -> Result<Labels, String> {
+    fn labels_for(&self, server: &DynamicObject, object: &DynamicObject) -> Result<Labels, String> {
         let (theirs, ours) = fields(object).unwrap_or_default();
         let (spec, at, namespace) = (
             &server.data["spec"],
@@ -105,43 +112,38 @@ impl Prometheuses {
         let missing = required(&wanted, object.labels());
         let all = Labels::from_iter(missing.clone().into_iter().chain(object.labels().clone()));
         let line = format!("write spec.observability.{ours}.labels: {}", json!(missing));
-        let has_read_tokens = cluster.spec.auth.access_mode() != AccessMode::Open
-            && [names::changes, names::span_metrics]
-                .iter()
-                .any(|name| name(&cluster.name) == object.name_any());
-        let may_copy = !has_read_tokens || at == cluster.namespace || at == sidecar::home(cluster);
         match (selects(&wanted, &all), missing.is_empty()) {
             (false, true) => Err(format!(
                 "change its {theirs}Selector, which excludes the object's labels"
             )),
             (false, false) => Err(line),
-            (true, false) if !may_copy => Err(format!("to let it copy read tokens into namespace {at}, {line}")),
             (true, _) => Ok(missing),
         }
     }
 
-    /// The server that the spec's labels point to; or else the one that can take the most objects, and then the oldest.
-    fn choose(&self, cluster: &Cluster, objects: &[DynamicObject]) -> Option<&DynamicObject> {
+    /// The server that the spec's labels point to; or else a trusted one, the one that can take the most objects, and the oldest.
+    fn choose(&self, cluster: &Cluster, trust: &Trust, objects: &[DynamicObject]) -> Option<&DynamicObject> {
         let own = names::labels(&cluster.name);
         self.servers.iter().max_by_key(|server| {
             let (mut named, mut taken) = (0, 0);
             for object in objects.iter().filter(|object| fields(object).is_some()) {
-                if let Ok(missing) = self.labels_for(cluster, server, object) {
+                if let Ok(missing) = self.labels_for(server, object) {
                     named += usize::from(missing.is_empty() && *object.labels() != own);
                     taken += 1;
                 }
             }
-            (named, taken, Reverse(server.creation_timestamp()))
+            let is_trusted = trust.includes(cluster, &server.namespace().unwrap_or_default());
+            (named, is_trusted, taken, Reverse(server.creation_timestamp()))
         })
     }
 
     /// Labels the monitors and rules among `optional`.
-    pub(super) fn select(&self, cluster: &Cluster, optional: &mut OptionalObjects<'_>) -> Selection {
+    pub(super) fn select(&self, cluster: &Cluster, trust: &Trust, optional: &mut OptionalObjects<'_>) -> Selection {
         let mut selection = Selection::default();
         if optional.objects.iter().all(|object| fields(object).is_none()) {
             return selection;
         }
-        let Some(server) = self.choose(cluster, &optional.objects) else {
+        let Some(server) = self.choose(cluster, trust, &optional.objects) else {
             let message = "the operator sees no Prometheus resource: if yours selects by labels, as kube-prometheus-stack's does, \
                            write labels: {release: NAME} in serviceMonitor, podMonitor and prometheusRule of spec.observability";
             selection.delivery = Some(Delivery::Pending(message.to_owned()));
@@ -156,15 +158,36 @@ impl Prometheuses {
         }
         let at = server.namespace().unwrap_or_default();
         let (name, mut problem) = (format!("Prometheus {at}/{}", server.name_any()), None);
-        for object in optional.objects.iter_mut().filter(|object| fields(object).is_some()) {
-            match self.labels_for(cluster, server, object) {
-                Ok(missing) => object.labels_mut().extend(missing),
-                Err(remedy) => {
-                    let kind = type_meta(&kind_of(object)).kind;
-                    problem.get_or_insert(format!("{name} does not select {kind} {}: {remedy}", object.name_any()));
-                }
+        let own_labels = names::labels(&cluster.name);
+        optional.objects.retain_mut(|object| {
+            if fields(object).is_none() {
+                return true;
             }
-        }
+            let labels = self.labels_for(server, object);
+            let is_named = *object.labels() != own_labels && labels.as_ref().is_ok_and(Labels::is_empty);
+            let is_withheld = has_read_tokens(cluster, object) && !is_named && !trust.includes(cluster, &at);
+            let remedy = match labels {
+                Err(remedy) => remedy,
+                Ok(mut missing) if is_withheld => {
+                    // Any written label names a Prometheus that selects all monitors.
+                    if missing.is_empty() {
+                        missing.insert("prometheus".to_owned(), server.name_any());
+                    }
+                    format!(
+                        "to let it copy read tokens into namespace {at}, write spec.observability.podMonitor.labels: {}{}",
+                        json!(missing),
+                        trust::in_chart(cluster, &at)
+                    )
+                }
+                Ok(missing) => {
+                    object.labels_mut().extend(missing);
+                    return true;
+                }
+            };
+            let kind = type_meta(&kind_of(object)).kind;
+            problem.get_or_insert(format!("{name} does not select {kind} {}: {remedy}", object.name_any()));
+            !is_withheld
+        });
         let mut conditions = server.data["status"]["conditions"].as_array().into_iter().flatten();
         let is_available =
             conditions.any(|it| it["type"] == "Available" && (it["status"] == "True" || it["status"] == "Degraded"));
@@ -204,7 +227,7 @@ impl Prometheuses {
             Some((
                 kind_of(object),
                 object.name_any(),
-                self.labels_for(cluster, server, object).ok()?,
+                self.labels_for(server, object).ok()?,
             ))
         };
         let mut selectable = Vec::from_iter(self.of_operator.iter().filter_map(labels));

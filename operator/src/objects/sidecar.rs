@@ -1,16 +1,16 @@
 //! Chooses the namespace of the objects for the sidecar of Grafana's chart, and judges whether a sidecar reads them. Pure.
 //!
-//! **Always holds:** a Grafana in another namespace gets tokens only if the spec says so; among several Grafanas none is
-//! guessed; objects stay where they are while Grafana's pod is being replaced.
+//! **Always holds:** only a trusted namespace gets tokens; among several Grafanas none is guessed, and an untrusted one displaces
+//! no trusted one; objects stay where they are while Grafana's pod is being replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::cluster::access::AccessMode;
 use crds::cluster::grafana::SidecarKind;
 use crds::cluster::observability::When;
 
 use super::delivery::Delivery;
 use super::grafana::inventory::LabelledObject;
+use super::trust::{self, Trust};
 use crate::cluster::Cluster;
 
 pub(super) const DASHBOARD_LABEL: &str = "grafana_dashboard";
@@ -153,28 +153,31 @@ impl Sidecars {
             .collect()
     }
 
-    /// The one namespace in which an object reaches Grafana: by its sidecars, by the object's present place, or by labels.
+    /// The one eligible namespace in which an object reaches Grafana: by its sidecars, by the object's present place, or by labels.
     fn discover<'a>(
         &'a self,
         cluster: &'a Cluster,
         content: &str,
         sidecars: impl Iterator<Item = &'a Sidecar>,
+        is_eligible: &dyn Fn(&str) -> bool,
     ) -> Option<&'a str> {
         let (home, name) = (home(cluster), name(cluster, content));
         let written = self.written.iter().find(|(_, written, _)| *written == name);
         let written = written.map(|(.., namespace)| namespace.as_str());
+        let sidecars = sidecars.filter(|sidecar| is_eligible(&sidecar.namespace));
         let mut found = BTreeSet::from_iter(sidecars.map(|sidecar| sidecar.inbox(home)));
         if found.is_empty() {
             found.extend(self.labelled.iter().map(String::as_str).chain(written));
         }
+        found.retain(|namespace| is_eligible(namespace));
         let mut known = written.into_iter().chain([home]);
         known
             .find(|known| found.contains(known))
             .or(found.first().copied().filter(|_| found.len() == 1))
     }
 
-    /// The namespace of the data sources; `None` if they are not written.
-    pub(super) fn for_datasources<'a>(&'a self, cluster: &'a Cluster) -> Option<&'a str> {
+    /// The namespace of the data sources; `None` if they are not written. It is untrusted only while reading is open.
+    pub(super) fn for_datasources<'a>(&'a self, cluster: &'a Cluster, trust: &Trust) -> Option<&'a str> {
         let (grafana, home) = (&cluster.spec.grafana, home(cluster));
         let sidecars = || self.of_datasources(cluster);
         if grafana.sidecar.enabled == When::Never {
@@ -183,19 +186,19 @@ impl Sidecars {
         if grafana.sidecar.namespace.is_some() || self.labelled.contains(home) {
             return Some(home);
         }
-        let is_open = cluster.spec.auth.access_mode() == AccessMode::Open;
-        // A sidecar elsewhere that watches this namespace would carry the tokens off.
-        let is_local = sidecars().all(|sidecar| sidecar.namespace == home || !sidecar.watches(home));
-        let found = self.discover(cluster, DATASOURCES, sidecars());
+        let trusted = self.discover(cluster, DATASOURCES, sidecars(), &|namespace| {
+            trust.includes(cluster, namespace)
+        });
+        let found = trusted.or_else(|| self.discover(cluster, DATASOURCES, sidecars(), &|_| trust.is_reading_open));
         // A provisioned data source would lock the same one against Grafana's API.
-        let found = found.filter(|found| grafana.api.is_empty() && (is_open || (*found == home && is_local)));
+        let found = found.filter(|_| grafana.api.is_empty());
         found.or(is_requested(cluster).then_some(home))
     }
 
     /// The namespace of the dashboard, if a sidecar is known.
     pub(super) fn for_dashboards<'a>(&'a self, cluster: &'a Cluster) -> Option<&'a str> {
         let spec = &cluster.spec.grafana.sidecar;
-        let found = || self.discover(cluster, DASHBOARDS, self.of_dashboards());
+        let found = || self.discover(cluster, DASHBOARDS, self.of_dashboards(), &|_| true);
         spec.namespace
             .as_deref()
             .or_else(found)
@@ -209,16 +212,21 @@ impl Sidecars {
     }
 
     /// Whether a sidecar reads the data sources; `None` if none is wanted or known.
-    pub(super) fn delivery(&self, cluster: &Cluster) -> Option<Delivery> {
-        let (grafana, namespace) = (&cluster.spec.grafana, self.for_datasources(cluster));
+    pub(super) fn delivery(&self, cluster: &Cluster, trust: &Trust) -> Option<Delivery> {
+        let (grafana, namespace) = (&cluster.spec.grafana, self.for_datasources(cluster, trust));
         if namespace.is_none() && (grafana.sidecar.enabled == When::Never || !grafana.api.is_empty()) {
             return None;
         }
         let failed = |at: &str, fields: &[String]| {
             let fields = fields.join(" and spec.grafana.sidecar.");
+            let in_chart = if trust.includes(cluster, at) {
+                String::new()
+            } else {
+                trust::in_chart(cluster, at)
+            };
             Delivery::Failed(format!(
                 "the Grafana in namespace {at} has no data source: to give it those of this cluster, with any read tokens, write \
-                 spec.grafana.sidecar.{fields}"
+                 spec.grafana.sidecar.{fields}{in_chart}"
             ))
         };
         let deliveries = self.of_datasources(cluster).map(|sidecar| {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use crds::cluster::security::AuthMode;
 use k8s_openapi::api::core::v1::Secret;
 use serde_json::{Value, json};
+use settings::listen::SINGLE_TENANT;
 
 use super::client_tls::encrypt;
 use super::monitoring::authorize;
@@ -32,16 +33,17 @@ pub(super) struct TenantScrape<'a> {
 impl TenantScrape<'_> {
     /// The read tokens of the scraped tenants, by tenant id.
     fn tokens(&self, cluster: &Cluster, given: &ObjectInputs) -> BTreeMap<String, String> {
-        let tenants = cluster
-            .tenants
-            .verdicts
-            .iter()
-            .filter(|verdict| (self.is_scraped)(&verdict.tenant_id));
-        let tokens = tenants.filter_map(|verdict| {
+        let of_tenants = cluster.tenants.verdicts.iter().map(|verdict| {
             let secret_id = format!("{}/{}", verdict.namespace, names::tenant_token(&verdict.name, READ));
-            let token = given.tokens.get(&secret_id)?;
-            Some((verdict.tenant_id.clone(), token.as_str().to_owned()))
+            (verdict.tenant_id.as_str(), secret_id)
         });
+        let secrets = std::iter::once((SINGLE_TENANT, cluster.secret_id(READ))).chain(of_tenants);
+        let tokens = secrets
+            .filter(|(tenant, _)| (self.is_scraped)(tenant))
+            .filter_map(|(tenant, secret_id)| {
+                let token = given.tokens.get(&secret_id)?;
+                Some((tenant.to_owned(), token.as_str().to_owned()))
+            });
         tokens.collect()
     }
 

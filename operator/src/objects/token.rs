@@ -8,9 +8,9 @@ use kube::core::ObjectMeta;
 use settings::Role;
 
 use super::client_tls::{CA_KEY, CLIENT_FOLDER, ClientCa, ca_by_environment, ingest_url};
-use super::{add_common_metadata, opaque_secret};
+use super::{ObjectInputs, add_common_metadata, metadata_in, opaque_secret};
 use crate::cluster::Cluster;
-use crate::ledger::Grant;
+use crate::ledger::{Grant, WRITE};
 use crate::names;
 use crate::token::Token;
 
@@ -41,9 +41,19 @@ pub(crate) fn with_headers_of(secret: &Secret, token: &Token) -> Option<Secret> 
     Some(secret)
 }
 
-/// The Secret of a grant. With a write token, an SDK needs only `envFrom` while nodes accept plaintext; once they
-/// require TLS, the Secret must also be mounted for its CA file.
-pub(crate) fn secret(cluster: &Cluster, grant: &Grant, token: &Token, ca: Option<&ClientCa>) -> Secret {
+/// The keys and values of a token's Secret.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SecretData(BTreeMap<&'static str, String>);
+
+impl std::fmt::Debug for SecretData {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_set().entries(self.0.keys()).finish()
+    }
+}
+
+/// With a write token, an SDK needs only `envFrom` while nodes accept plaintext; once they require TLS, the Secret must also be
+/// mounted for its CA file.
+pub(crate) fn data(cluster: &Cluster, grant: &Grant, token: &Token, ca: Option<&ClientCa>) -> SecretData {
     let mut data = BTreeMap::from([(KEY, token.as_str().to_owned())]);
     let pem = ca.and_then(|ca| ca.0.clone());
     data.extend(pem.map(|pem| (CA_KEY, pem)));
@@ -62,6 +72,23 @@ pub(crate) fn secret(cluster: &Cluster, grant: &Grant, token: &Token, ca: Option
             ("OTEL_DOTNET_EXPERIMENTAL_OTLP_RETRY", "in_memory".to_owned()),
         ]);
     }
+    SecretData(data)
+}
+
+/// The copies of the cluster's write Secret in the namespaces of senders.
+pub(super) fn for_senders(cluster: &Cluster, given: &ObjectInputs) -> Vec<Secret> {
+    let Some(SecretData(data)) = &given.for_senders else {
+        return Vec::new();
+    };
+    let copies = given.sender_namespaces.iter().map(|namespace| {
+        let name = names::cluster_token(&cluster.name, WRITE);
+        opaque_secret(metadata_in(cluster, namespace, name, BTreeMap::new()), data.clone())
+    });
+    copies.collect()
+}
+
+/// The Secret of a grant.
+pub(crate) fn secret(cluster: &Cluster, grant: &Grant, token: &Token, ca: Option<&ClientCa>) -> Secret {
     let mut labels = names::kept_labels(&cluster.name);
     labels.insert(names::NAMESPACE.to_owned(), cluster.namespace.clone());
     labels.insert(names::TOKEN.to_owned(), grant.name.clone());
@@ -80,5 +107,5 @@ pub(crate) fn secret(cluster: &Cluster, grant: &Grant, token: &Token, ca: Option
         ..ObjectMeta::default()
     };
     add_common_metadata(&mut metadata, cluster);
-    opaque_secret(metadata, data)
+    opaque_secret(metadata, data(cluster, grant, token, ca).0)
 }

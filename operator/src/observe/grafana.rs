@@ -12,7 +12,7 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
-use kube::api::{Api, DynamicObject, ListParams};
+use kube::api::{Api, DynamicObject};
 use kube::core::ObjectMeta;
 use kube::{Client, ResourceExt as _};
 use serde_json::Value;
@@ -28,9 +28,7 @@ use crate::objects::grafana::inventory::{
     Coverage, Foreign, ForeignResource, Grafanas, Instance, Inventory, LOKI, LabelledObject, MountedFiles, PROMETHEUS,
     Scope, host_of, is_uid,
 };
-use crate::objects::grafana::operator::{is_requested, shares_token_by_default};
 use crate::objects::grafana::provisioning::{Contents, WrittenFile};
-use crate::objects::kinds::resource_type;
 use crate::objects::sidecar::{DATASOURCES, Sidecar, Sidecars, is_for_sidecar};
 use crate::ownership::Owner;
 use crate::refusal::tolerate;
@@ -41,11 +39,12 @@ const CONFIG_MAP: &str = "v1/ConfigMap";
 const SECRET: &str = "v1/Secret";
 const PROVISIONING_FOLDER: &str = "/provisioning/datasources";
 
-/// `status` is that of the last reconciliation.
+/// `written` has the cluster's objects in any namespace, and `status` is that of the last reconciliation.
 pub(super) async fn read(
     client: &Client,
     cluster: &Cluster,
     served: &DiscoveredKinds,
+    written: &[(&'static str, DynamicObject)],
     status: Option<&TracingClusterStatus>,
     now: Timestamp,
 ) -> Result<(Sidecars, Grafanas), kube::Error> {
@@ -56,16 +55,18 @@ pub(super) async fn read(
         ..Grafanas::default()
     };
     let owner = Owner::from(cluster.locator());
-    for (kind, object) in written_anywhere(client, cluster.locator()).await? {
+    for (kind, object) in written.iter().filter(|(_, object)| is_for_sidecar(&object.name_any())) {
         sidecars
             .written
             .insert((kind, object.name_any(), object.namespace().unwrap_or_default()));
         grafanas
             .written
-            .extend(written_file(kind, &object).filter(|_| owner.owns(&object.metadata)));
+            .extend(written_file(kind, object).filter(|_| owner.owns(&object.metadata)));
     }
     if served.has(DiscoveredKinds::GRAFANA_DATASOURCE) {
         read_resources(client, cluster, &mut grafanas).await?;
+        let own = own_resources(client, cluster.locator()).await?;
+        grafanas.resource_namespaces = own.into_iter().filter_map(|resource| resource.namespace).collect();
     }
     let may_use_sidecar = cluster.spec.grafana.sidecar.enabled != When::Never;
     // A Grafana of grafana-operator may also have files, and one that had ours has to delete them.
@@ -81,26 +82,12 @@ pub(super) async fn read(
     Ok((sidecars, grafanas))
 }
 
-/// The cluster's objects for Grafana's sidecar in any namespace, each with its kind.
-pub(crate) async fn written_anywhere(
-    client: &Client,
-    cluster: Locator<'_>,
-) -> Result<Vec<(&'static str, DynamicObject)>, kube::Error> {
-    let ours = format!(
-        "{},{}={}",
-        names::list_selector(cluster.name),
-        names::NAMESPACE,
-        cluster.namespace
-    );
-    let mut found = Vec::new();
-    for kind in [CONFIG_MAP, SECRET] {
-        let objects = list(client, cluster, kind, &ours).await?.into_iter();
-        found.extend(
-            objects
-                .filter(|object| is_for_sidecar(&object.name_any()))
-                .map(|object| (kind, object)),
-        );
-    }
+/// The cluster's GrafanaDatasources in any namespace.
+pub(crate) async fn own_resources(client: &Client, cluster: Locator<'_>) -> Result<Vec<ObjectMeta>, kube::Error> {
+    let selector = names::list_selector(cluster.name);
+    let mut found = list_metadata(client, cluster, DiscoveredKinds::GRAFANA_DATASOURCE, &selector).await?;
+    let owner = Owner::from(cluster);
+    found.retain(|resource| owner.owns(resource));
     Ok(found)
 }
 
@@ -317,24 +304,6 @@ fn entry_of(source: Foreign) -> Entry {
         uid: source.uid.unwrap_or_default(),
         is_default: source.is_default,
     }
-}
-
-pub(super) async fn shares_tokens_by_default(
-    client: &Client,
-    cluster: &Cluster,
-    served: &DiscoveredKinds,
-) -> Result<bool, kube::Error> {
-    let kind = DiscoveredKinds::GRAFANA_DATASOURCE;
-    if !served.has(kind) || is_requested(cluster) {
-        return Ok(false);
-    }
-    let api = Api::<DynamicObject>::namespaced_with(client.clone(), &cluster.namespace, &resource_type(kind));
-    let ours = ListParams::default().labels(&names::list_selector(&cluster.name));
-    let found = tolerate(&[403, 404], api.list(&ours).await)?;
-    Ok(found
-        .iter()
-        .flatten()
-        .any(|live| live.metadata.deletion_timestamp.is_none() && shares_token_by_default(live)))
 }
 
 async fn inventory_of(

@@ -12,11 +12,12 @@ use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Namespace, Secret};
 use kube::api::{Api, ListParams};
+use kube::core::Selector;
 use kube::{Client, ResourceExt as _};
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use settings::LimitSettings;
+use settings::{AccessMode, AccessSettings, LimitSettings};
 
 use crate::api::{config_map_value, list_visible, secret_value};
 use crate::cluster::secrets::{StoreKeys, references};
@@ -48,10 +49,12 @@ pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<L
         }
     }));
     let clusters = list_visible(client, &namespace, &ListParams::default()).await?;
+    let former = former_settings(client, resource).await?;
     let mut lookups = Lookups {
         candidates,
         conflicting_cluster: prefix_conflict::conflicting_cluster(resource, &clusters),
-        former_limits: former_limits(client, resource).await?,
+        former_access: former.as_ref().map(|former| former.access.clone()),
+        former_limits: former.map(|former| former.limits).unwrap_or_default(),
         ..Lookups::default()
     };
     let storage = &resource.spec.storage;
@@ -127,19 +130,46 @@ async fn namespace_labels(
     Ok(labels.collect())
 }
 
-/// The limits in the nodes' ConfigMap; the defaults if it is missing or damaged.
-async fn former_limits(client: &Client, resource: &TracingCluster) -> Result<Box<LimitSettings>, kube::Error> {
-    #[derive(serde::Deserialize)]
-    struct File {
-        limits: Box<LimitSettings>,
+/// The other namespaces that the selector for senders matches.
+async fn sender_namespaces(client: &Client, cluster: &Cluster) -> Result<Vec<String>, kube::Error> {
+    let Some(Ok(selector)) = cluster.spec.auth.sender_selector().cloned().map(Selector::try_from) else {
+        return Ok(Vec::new());
+    };
+    let selected = ListParams::default().labels_from(&selector);
+    let found = Api::<Namespace>::all(client.clone()).list_metadata(&selected).await?;
+    let active = found
+        .into_iter()
+        .filter(|found| found.metadata.deletion_timestamp.is_none());
+    Ok(active
+        .map(|found| found.name_any())
+        .filter(|name| *name != cluster.namespace)
+        .collect())
+}
+
+/// The sections of the nodes' settings from which the next ones follow.
+#[derive(serde::Deserialize)]
+struct FormerSettings {
+    #[serde(default)]
+    limits: Box<LimitSettings>,
+    #[serde(default = "open_access")]
+    access: AccessSettings,
+}
+
+fn open_access() -> AccessSettings {
+    AccessSettings {
+        mode: AccessMode::Open,
+        ..AccessSettings::default()
     }
+}
+
+/// `None` if the nodes' ConfigMap is missing or damaged.
+async fn former_settings(client: &Client, resource: &TracingCluster) -> Result<Option<FormerSettings>, kube::Error> {
     let (namespace, name) = (
         resource.namespace().unwrap_or_default(),
         names::config(&resource.name_any()),
     );
     let text = config_map_value(client, &namespace, &name, SETTINGS_FILE).await?;
-    let file = text.and_then(|text| serde_saphyr::from_str::<File>(&text).ok());
-    Ok(file.map(|file| file.limits).unwrap_or_default())
+    Ok(text.and_then(|text| serde_saphyr::from_str(&text).ok()))
 }
 
 /// The referenced CA ConfigMaps (for clients and issuers) that are missing or hold no certificate.
@@ -231,11 +261,19 @@ pub(super) async fn external_state(
     status: Option<&TracingClusterStatus>,
     now: Timestamp,
 ) -> Result<ExternalState, kube::Error> {
-    let (sidecars, grafanas) = Box::pin(grafana::read(client, cluster, &served, status, now)).await?;
+    let written = monitoring::written_anywhere(client, cluster.locator()).await?;
+    let (sidecars, grafanas) = Box::pin(grafana::read(client, cluster, &served, &written, status, now)).await?;
+    let unowned = written
+        .iter()
+        .filter(|(_, object)| object.owner_references().is_empty());
+    let places = unowned.map(|(kind, object)| (*kind, object.namespace().unwrap_or_default()));
+    let of_resources = grafanas.resource_namespaces.iter();
+    let of_resources = of_resources.map(|namespace| (DiscoveredKinds::GRAFANA_DATASOURCE, namespace.clone()));
     Ok(ExternalState {
+        places: places.chain(of_resources).collect(),
         sidecars,
         grafanas,
-        shares_tokens_by_default: grafana::shares_tokens_by_default(client, cluster, &served).await?,
+        sender_namespaces: sender_namespaces(client, cluster).await?,
         prometheuses: monitoring::prometheuses(client, cluster, &served).await?,
         served,
         store: store_pods::store(client, cluster).await?,

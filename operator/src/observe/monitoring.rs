@@ -1,7 +1,7 @@
 //! Discovers the Prometheus resources that may take the cluster's monitors, and lists other tools' objects for `grafana` too.
 //!
-//! A list that is forbidden for all namespaces falls back to the cluster's and the one that its spec names. What the operator
-//! may not see is absent, which leaves a condition Unknown.
+//! A list that is forbidden for all namespaces falls back to the watched ones, the cluster's and the one that its spec names.
+//! What the operator may not see is absent, which leaves a condition Unknown.
 
 use std::collections::BTreeSet;
 
@@ -55,6 +55,25 @@ pub(super) async fn list_metadata(
     where_allowed(client, cluster, kind, request).await
 }
 
+/// The cluster's ConfigMaps and Secrets that may be in any namespace, each with its kind.
+pub(crate) async fn written_anywhere(
+    client: &Client,
+    cluster: Locator<'_>,
+) -> Result<Vec<(&'static str, DynamicObject)>, kube::Error> {
+    let ours = format!(
+        "{},{}={}",
+        names::list_selector(cluster.name),
+        names::NAMESPACE,
+        cluster.namespace
+    );
+    let mut found = Vec::new();
+    for kind in ["v1/ConfigMap", "v1/Secret"] {
+        let objects = list(client, cluster, kind, &ours).await?;
+        found.extend(objects.into_iter().map(|object| (kind, object)));
+    }
+    Ok(found)
+}
+
 /// The API server's cache answers, so that a list of all namespaces does not scan etcd.
 fn list_params(labels: &str) -> ListParams {
     ListParams::default().labels(labels).match_any()
@@ -72,7 +91,8 @@ async fn where_allowed<T, F: Future<Output = Result<Vec<T>, kube::Error>>>(
     }
     let mut found = Vec::new();
     let named = cluster.spec.grafana.sidecar.namespace.as_deref();
-    for namespace in BTreeSet::from([cluster.namespace, named.unwrap_or(cluster.namespace)]) {
+    let watched = cluster.watched_namespaces.iter().map(String::as_str);
+    for namespace in BTreeSet::from_iter(watched.chain(named).chain([cluster.namespace])) {
         let api = Api::namespaced_with(client.clone(), namespace, &resource);
         found.extend(tolerate(&[403, 404], request(api).await)?.into_iter().flatten());
     }

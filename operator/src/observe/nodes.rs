@@ -27,8 +27,7 @@ impl Nodes {
         if !cluster.is_single {
             return Self::Http(HttpAdmin::new(http, observed.certificate_secrets.trust()));
         }
-        let tokens = observed.token_secrets.as_ref();
-        let token = tokens.and_then(|tokens| tokens.of_operator(cluster));
+        let token = observed.token_secrets.of_operator(cluster);
         let ca = ClientCa(observed.client_tls.ca.clone());
         Self::Standalone(Box::new(StandaloneAdmin::new(http, token, ca)))
     }

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use crds::TracingCluster;
 use crds::cluster::rollouts::{ROLLOUTS_MAX, RolloutStatus, RolloutVerdict};
-use crds::cluster::security::AuthMode;
 use futures::StreamExt as _;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::apps::v1::ReplicaSet;
@@ -87,12 +86,13 @@ pub async fn read(
 /// The resources that name workloads, each with the rollouts from its status.
 fn subscribers(resource: &TracingCluster, cluster: &Cluster, observed: &Observed) -> Vec<Subscriber> {
     let token = |namespace: &str, secret: String| {
-        let ledger = &observed.token_secrets.as_ref()?.ledger;
+        let ledger = &observed.token_secrets.ledger;
         ledger.usable(&format!("{namespace}/{secret}")).cloned()
     };
-    let mut subscribers = if cluster.spec.auth.mode == AuthMode::Header {
+    let mut subscribers = Vec::new();
+    if cluster.serves_tenants {
         let tenants = oldest_first(cluster, &observed.lookups.candidates).into_iter();
-        let subscribers = tenants.map(|(verdict, tenant)| {
+        subscribers.extend(tenants.map(|(verdict, tenant)| {
             let workloads = tenant.spec.rollouts.workloads.iter();
             let rollouts = tenant.status.as_ref().map(|status| status.rollouts.clone());
             Subscriber {
@@ -105,21 +105,27 @@ fn subscribers(resource: &TracingCluster, cluster: &Cluster, observed: &Observed
                 rollouts: rollouts.unwrap_or_default(),
                 problem: None,
             }
-        });
-        subscribers.collect()
-    } else {
+        }));
+    }
+    if cluster.client_tokens.contains(&READ) {
         let workloads = cluster.spec.rollouts.workloads.iter();
         let workloads = workloads.filter_map(|name| name.split_once('/'));
         let workloads = workloads.map(|(namespace, name)| (namespace.to_owned(), name.to_owned()));
-        let rollouts = resource.status.as_ref().map(|status| status.rollouts.clone());
-        vec![Subscriber {
+        let mut rollouts = resource
+            .status
+            .as_ref()
+            .map(|status| status.rollouts.clone())
+            .unwrap_or_default();
+        // The cluster's status repeats its tenants' rollouts, without their messages.
+        rollouts.retain(|rollout| rollout.message.is_some());
+        subscribers.push(Subscriber {
             uid: cluster.uid.clone(),
             workloads: workloads.collect(),
             token: token(&cluster.namespace, names::cluster_token(&cluster.name, READ)),
-            rollouts: rollouts.unwrap_or_default(),
+            rollouts,
             ..Subscriber::default()
-        }]
-    };
+        });
+    }
     subscribers.retain(|subscriber| !subscriber.workloads.is_empty());
     subscribers
 }

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use admin_protocol::feature_level;
 use crds::TracingClusterStatus;
-use crds::cluster::status::{AutoscalingStatus, GroupStatus, MoveStatus, Operation, OperationKind};
+use crds::cluster::status::{AccessStatus, AutoscalingStatus, GroupStatus, MoveStatus, Operation, OperationKind};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Toleration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::admin::{AccessView, Member, NodeStatus, RaftId};
+use crate::admin::{Member, NodeStatus, RaftId};
 use crate::cluster::adoption::StoredTenants;
 use crate::cluster::{Cluster, Lookups};
 use crate::objects::client_tls::ClientCa;
@@ -177,8 +177,9 @@ pub struct Observed {
     pub certificate_secrets: CertificateSecrets,
     pub client_tls: ClientTlsState,
     pub client_tls_secrets: Box<ClientTlsSecrets>,
-    /// `None` if the cluster has no access control.
-    pub token_secrets: Option<TokenSecrets>,
+    pub token_secrets: TokenSecrets,
+    /// `status.access` of the last reconciliation.
+    pub access: AccessStatus,
     /// `None` if no grant admits ServiceAccounts, or the issuer cannot be read.
     pub service_accounts: Option<ServiceAccountIssuer>,
     /// Inputs of validation.
@@ -197,8 +198,12 @@ pub struct ExternalState {
     pub sidecars: Sidecars,
     pub prometheuses: Prometheuses,
     pub grafanas: Grafanas,
-    /// The data sources offer tokens to the Grafanas of all namespaces, since before version 0.3.
-    pub shares_tokens_by_default: bool,
+    /// The ServiceAccounts of monitoring pods that may read the cluster's Secrets, as `namespace/name`.
+    pub trusted_accounts: Vec<String>,
+    /// The other namespaces that `auth.access.senderNamespaceSelector` selects.
+    pub sender_namespaces: Vec<String>,
+    /// Kind and namespace of the cluster's objects that no owner reference ties to it.
+    pub places: BTreeSet<(&'static str, String)>,
     pub missing_secrets: Vec<MissingSecret>,
     pub placement: Placement,
     /// A free machine for a pod that should move.
@@ -413,19 +418,9 @@ fn age(now: Timestamp, since: Option<&Time>) -> Duration {
     })
 }
 
-/// Whether every node can parse the settings section `access`. An unreachable node counts as too old.
-pub fn nodes_support_access(observed: &Observed) -> bool {
-    let mut pods = observed.pods.keys();
-    pods.all(|pod| {
-        let node = observed.nodes.get(pod);
-        node.is_some_and(|node| node.access != AccessView::Unknown)
-    })
-}
-
-/// Whether client TLS must be deferred: nodes could not restart without a certificate, or with a version that does not
-/// know the setting. The pods of a new cluster wait for their certificate instead.
+/// Whether client TLS must be deferred, because nodes could not restart without a certificate. The pods of a new cluster wait for
+/// theirs instead.
 pub fn must_defer_client_tls(observed: &Observed) -> bool {
     let state = &observed.client_tls;
-    let can_follow = state.has_certificate && nodes_support_access(observed);
-    !(state.is_in_settings || observed.pods.is_empty() || can_follow)
+    !(state.is_in_settings || observed.pods.is_empty() || state.has_certificate)
 }

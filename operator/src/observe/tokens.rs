@@ -5,17 +5,17 @@
 
 use std::collections::BTreeMap;
 
+use crds::cluster::security::AuthMode;
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt as _};
 
-use crate::api::config_map_value;
 use crate::cluster::Cluster;
 use crate::cluster::locator::Locator;
-use crate::ledger::{ExistingSecret, Grant, Ledger, OPERATOR};
+use crate::ledger::{ExistingSecret, Grant, Ledger, OPERATOR, READ, WRITE};
 use crate::names;
-use crate::objects::{SETTINGS_FILE, token};
+use crate::objects::token;
 use crate::observe::ObserveError;
 use crate::observe::certificates::own;
 use crate::refusal::tolerate;
@@ -34,24 +34,18 @@ pub struct TokenSecrets {
     pub stored: Option<Secret>,
     /// The grants' Secrets, by `namespace/name`.
     pub secrets: BTreeMap<String, Secret>,
-    /// Whether the nodes' settings have a section `access` already.
-    pub is_in_settings: bool,
 }
 
 impl std::fmt::Debug for TokenSecrets {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("TokenSecrets")
             .field("secrets", &self.secrets.keys())
-            .field("is_in_settings", &self.is_in_settings)
             .finish_non_exhaustive()
     }
 }
 
-/// Reads the ledger; `None` without access control. The grants' Secrets follow after validation ([`read_secrets`]).
-pub async fn read(client: &Client, cluster: Locator<'_>) -> Result<Option<TokenSecrets>, ObserveError> {
-    if cluster.spec.auth.access.is_none() {
-        return Ok(None);
-    }
+/// Reads the ledger. The grants' Secrets follow after validation ([`read_secrets`]).
+pub async fn read(client: &Client, cluster: Locator<'_>) -> Result<TokenSecrets, ObserveError> {
     let name = names::access(cluster.name);
     let api = Api::<Secret>::namespaced(client.clone(), cluster.namespace);
     let stored = own(&api, cluster, &name).await?;
@@ -63,13 +57,33 @@ pub async fn read(client: &Client, cluster: Locator<'_>) -> Result<Option<TokenS
             ledger.ok_or(ObserveError::DamagedLedger(name))?
         }
     };
-    let settings = config_map_value(client, cluster.namespace, &names::config(cluster.name), SETTINGS_FILE).await?;
-    Ok(Some(TokenSecrets {
+    Ok(TokenSecrets {
         secrets: BTreeMap::new(),
         ledger,
         stored,
-        is_in_settings: settings.is_some_and(|file| file.lines().any(|line| line.starts_with("access:"))),
-    }))
+    })
+}
+
+/// The cluster's own tokens that stay with several tenants: each for as long as its Secret exists.
+pub(super) async fn kept(
+    client: &Client,
+    cluster: Locator<'_>,
+    read: &TokenSecrets,
+) -> Result<Vec<&'static str>, kube::Error> {
+    let api = Api::<Secret>::namespaced(client.clone(), cluster.namespace);
+    let mut kept = Vec::new();
+    for token in [WRITE, READ]
+        .into_iter()
+        .filter(|_| cluster.spec.auth.mode == AuthMode::Header)
+    {
+        let name = names::cluster_token(cluster.name, token);
+        let secret_id = format!("{}/{name}", cluster.namespace);
+        let is_known = read.stored.is_none() || read.ledger.secret_ids().any(|known| *known == secret_id);
+        // A generated token that has left the ledger is dead, and must not come back.
+        let is_alive = |secret: Secret| is_known || !secret.labels().contains_key(names::TOKEN);
+        kept.extend(api.get_opt(&name).await?.is_some_and(is_alive).then_some(token));
+    }
+    Ok(kept)
 }
 
 /// Reads the grants' Secrets: ours with one list call, the rest one by one.

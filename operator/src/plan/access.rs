@@ -2,7 +2,8 @@
 //! random tokens are passed in.
 //!
 //! The lifecycle of a token is in [`crate::ledger`]. **Always holds:** a Secret publishes a new token only after every
-//! node accepts it; objects refer only to Secrets that already hold a token.
+//! node accepts it; objects refer only to Secrets that already hold a token; an open cluster asks for tokens only once Grafana and
+//! Prometheus have theirs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,19 +13,19 @@ use settings::AccessSettings;
 
 use crate::admin::AccessView;
 use crate::cluster::Cluster;
-use crate::ledger::{ExistingSecret, Ledger, METRICS, OPERATOR, TokenProblem, grants};
-use crate::names;
-use crate::objects::token;
-use crate::observe::state::{Observed, nodes_support_access};
-use crate::observe::tokens::TokenSecrets;
+use crate::ledger::{ExistingSecret, Ledger, METRICS, OPERATOR, TokenProblem, WRITE, grants};
+use crate::objects::token::{self, SecretData};
+use crate::observe::state::Observed;
 use crate::plan::jwt;
 use crate::token::Token;
 
 /// The rollout progress of a cluster's access control.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct AccessState {
-    /// Whether the nodes' settings include access control; false while any node is too old to parse it.
-    pub is_configured: bool,
+    /// The mode in the nodes' settings.
+    pub mode: AccessMode,
+    /// Why that is not the spec's mode.
+    pub delay: Option<Delay>,
     /// Nodes that enforce the current policy.
     pub have: usize,
     /// Desired number of nodes.
@@ -41,14 +42,24 @@ pub struct AccessState {
     pub jwt: jwt::AccessProblems,
 }
 
+/// Why the nodes do not get the spec's mode yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Delay {
+    /// A node would refuse the mode, or does not say its version.
+    OldNodes,
+    /// The clients that the operator configures do not have their tokens.
+    Tokens,
+}
+
 /// The planned changes to access control.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct AccessPlan {
-    /// The `access` section of the nodes' settings; `None` without access control, or while a node is too old to parse
-    /// it.
-    pub settings: Option<AccessSettings>,
+    /// The `access` section of the nodes' settings.
+    pub settings: AccessSettings,
     /// Published tokens, by `namespace/name` of their Secrets.
     pub tokens: BTreeMap<String, Token>,
+    /// The Secret with the cluster's write token, as the namespaces of senders get it.
+    pub for_senders: Option<SecretData>,
     /// The state before this plan is applied.
     pub state: AccessState,
     /// The Secrets to write; `None` if no tokens are required.
@@ -77,31 +88,28 @@ impl std::fmt::Debug for TokenWrites {
 
 /// Plans access control from the nodes' status and the Secrets.
 pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> Token) -> AccessPlan {
-    let (Some(access), Some(read)) = (&cluster.spec.auth.access, &observed.token_secrets) else {
-        return AccessPlan::default();
-    };
-    let is_configured = read.is_in_settings || nodes_support_access(observed);
-    if access.mode == AccessMode::Open {
+    let read = &observed.token_secrets;
+    let (mode, delay) = mode_of_nodes(cluster, observed);
+    if mode == AccessMode::Open {
         // Tokens are kept in case access control is enabled again.
-        let settings = Ledger::default().settings(AccessMode::Open, &[]);
+        let settings = Ledger::default().settings(mode, &[]);
         let (have, of) = in_force(&settings, observed);
         return AccessPlan {
             state: AccessState {
-                is_configured,
+                mode,
                 have,
                 of,
                 ..AccessState::default()
             },
-            settings: is_configured.then_some(settings),
+            settings,
             ..AccessPlan::default()
         };
     }
     let grants = grants(cluster, &observed.lookups.candidates);
     let found = read.found(cluster, &grants);
-    let is_configured = is_configured || had_policy(cluster, read, &found);
     let mut ledger = read.ledger.clone();
     let problems = ledger.update(&grants, &found, observed.now, fresh);
-    let mut settings = ledger.settings(access.mode, &grants);
+    let mut settings = ledger.settings(mode, &grants);
     let issuer = observed.service_accounts.as_ref();
     let jwt = jwt::add(&mut settings, cluster, &observed.lookups.candidates, issuer);
     let (have, of) = in_force(&settings, observed);
@@ -112,7 +120,8 @@ pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> T
     let is_generated = |secret_id: &String| !matches!(found.get(secret_id), Some(ExistingSecret::Foreign(_)));
     let mut state = AccessState {
         generated: of_clients.map(|grant| grant.secret_id()).filter(is_generated).collect(),
-        is_configured,
+        mode,
+        delay,
         have,
         of,
         problems,
@@ -142,7 +151,19 @@ pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> T
         };
         Some((secret_id, secret))
     });
+    // A revoked token is copied until its successor is published, because a pod cannot start without its Secret.
+    let write_id = cluster.secret_id(WRITE);
+    let write_grant = grants.iter().find(|grant| grant.secret_id() == write_id);
+    let for_senders = match (write_grant, found.get(&write_id)) {
+        (Some(grant), Some(ExistingSecret::Own(Some(token)) | ExistingSecret::Foreign(Some(token))))
+            if !state.problems.contains_key(&write_id) =>
+        {
+            Some(token::data(cluster, grant, token, ca.as_ref()))
+        }
+        _ => None,
+    };
     AccessPlan {
+        for_senders,
         tokens: published.collect(),
         writes: Some(TokenWrites {
             secrets: secrets.collect(),
@@ -150,20 +171,37 @@ pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> T
             is_in_force,
         }),
         state,
-        settings: is_configured.then_some(settings),
+        settings,
     }
 }
 
-/// Whether the nodes enforced a policy before, which a deleted ConfigMap must not disable. A published operator token
-/// proves it, because tokens are published only after every node accepts them.
-fn had_policy(cluster: &Cluster, read: &TokenSecrets, found: &BTreeMap<String, ExistingSecret>) -> bool {
-    let secret = names::cluster_token(&cluster.name, OPERATOR);
-    let secret_id = format!("{}/{secret}", cluster.namespace);
-    match found.get(&secret_id) {
-        Some(ExistingSecret::Own(Some(_))) => true,
-        Some(ExistingSecret::Foreign(_) | ExistingSecret::Taken) => false,
-        _ => read.ledger.was_published(&secret_id),
+/// The mode for the nodes' settings. An open cluster passes through `Observe`; one that is new, or protected already, does not.
+fn mode_of_nodes(cluster: &Cluster, observed: &Observed) -> (AccessMode, Option<Delay>) {
+    let wanted = cluster.spec.auth.access_mode();
+    let current = observed.lookups.former_access.as_ref().map(|access| access.mode);
+    if wanted == AccessMode::ProtectReads && !cluster.has_safe_defaults {
+        let is_required = current.map_or(observed.access.mode == Some(AccessMode::Required), |mode| {
+            mode == settings::AccessMode::Required
+        });
+        let mode = if is_required {
+            AccessMode::Required
+        } else {
+            AccessMode::Observe
+        };
+        return (mode, Some(Delay::OldNodes));
     }
+    let is_stopped = cluster.spec.hibernated && observed.pods.is_empty();
+    if !wanted.protects_reads() || current.is_none_or(settings::AccessMode::protects_reads) || is_stopped {
+        return (wanted, None);
+    }
+    let delivered_by = observed.access.tokens_delivered_by.as_ref();
+    if delivered_by.is_none_or(|time| time.0 > observed.now) {
+        return (AccessMode::Observe, Some(Delay::Tokens));
+    }
+    if wanted == AccessMode::ProtectReads && observed.versions().count() < observed.saved.pods() as usize {
+        return (AccessMode::Observe, Some(Delay::OldNodes));
+    }
+    (wanted, None)
 }
 
 impl AccessState {

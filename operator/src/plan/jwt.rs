@@ -93,9 +93,7 @@ pub(super) fn add(
     service_accounts: Option<&ServiceAccountIssuer>,
 ) -> AccessProblems {
     let mut problems = AccessProblems::default();
-    let Some(configured) = &cluster.spec.auth.access else {
-        return problems;
-    };
+    let configured = cluster.spec.auth.access.clone().unwrap_or_default();
     let issuers = configured.issuers.iter();
     settings
         .issuers

@@ -9,6 +9,7 @@ use super::{applied_pods, approved_rebuild};
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::ObjectInputs;
+use crate::objects::trust::Trust;
 use crate::observe::state::Observed;
 use crate::quantity::written;
 
@@ -48,10 +49,15 @@ pub(super) fn object_inputs(cluster: &Cluster, observed: &Observed, access: &Acc
         sidecars: external_state.sidecars,
         grafanas: external_state.grafanas,
         prometheuses: external_state.prometheuses,
-        shares_tokens_by_default: external_state.shares_tokens_by_default,
+        trust: Trust {
+            accounts: external_state.trusted_accounts,
+            is_reading_open: !access.state.mode.protects_reads(),
+        },
+        sender_namespaces: external_state.sender_namespaces,
+        for_senders: access.for_senders.clone(),
         restarted_at: saved.restarted_at.clone(),
         store: external_state.store,
-        access: access.settings.clone(),
+        access: Some(access.settings.clone()),
         rebuild: approved_rebuild(cluster, observed),
         tokens: access.tokens.clone(),
         receivers: external_state.receivers,

@@ -252,7 +252,7 @@ fn curl(target: &Target) -> String {
     let (read_in, read) = target.secret(READ);
     let [read_in, read, map] = [read_in, &read, &target.authority()].map(shell::word);
     let port = names::QUERY;
-    // The certificate is not valid for localhost, so curl keeps the Service's name and uses `--connect-to`.
+    // The certificate may not be valid for localhost, so curl keeps the Service's name and uses `--connect-to`.
     let (url, options) = match target.encryption {
         Encryption::None => (format!("http://localhost:{port}"), String::new()),
         Encryption::Known | Encryption::Own => {

@@ -54,6 +54,10 @@ pub fn restored_copy(cluster: &TracingCluster, name: &str, options: &CopyOptions
         spec.storage.restore_from = Some(prefix.unwrap_or(default_prefix));
     }
     spec.paused = false;
+    // The API server refuses a new multi-tenant cluster without a written mode.
+    if spec.auth.mode == AuthMode::Header {
+        spec.auth.access.get_or_insert_default().mode = Some(cluster.spec.auth.access_mode());
+    }
     spec.hibernated = false;
     drop_addresses(&mut spec);
     // A cloud trusts a ServiceAccount by its name.
@@ -105,6 +109,9 @@ fn make_drill(spec: &mut TracingClusterSpec) {
     spec.observability.prometheus_rule.enabled = When::Never;
     spec.span_metrics = Default::default();
     spec.rollouts = Default::default();
+    if let Some(access) = &mut spec.auth.access {
+        access.sender_namespace_selector = None;
+    }
     if spec.auth.mode != AuthMode::Header {
         return;
     }
@@ -114,7 +121,7 @@ fn make_drill(spec: &mut TracingClusterSpec) {
         .auth
         .access
         .as_mut()
-        .filter(|access| access.mode != AccessMode::Open)
+        .filter(|access| access.mode != Some(AccessMode::Open))
     {
         access.grants.retain(|grant| grant.name != DRILL_GRANT);
         access.grants.push(AccessGrant {

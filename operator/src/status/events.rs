@@ -8,7 +8,7 @@ use crds::{TracingClusterSpec, TracingClusterStatus, TracingTenantStatus};
 
 use crate::status::backup::RESTORED;
 use crate::status::by_type;
-use crate::status::conditions::access::OPEN_TO_OUTSIDE;
+use crate::status::conditions::access::{OPEN_TO_OUTSIDE, SPEC_OUTDATED};
 use crate::status::conditions::{UNSEEN, text_of};
 
 /// An event to publish.
@@ -204,6 +204,8 @@ pub fn between(before: &TracingClusterStatus, after: &TracingClusterStatus) -> V
                 (true, reason, "Observe")
             }
             "AccessProtected" if reason == OPEN_TO_OUTSIDE => (true, reason, "Observe"),
+            SPEC_OUTDATED => (true, *kind, "Plan"),
+            "GrafanaReady" if is_false => (true, "GrafanaNotReady", "Apply"),
             "WritesAccepted" | "RetentionMet" | "CopiesApart" | "ClaimsIntact" if is_false => (true, reason, "Observe"),
             "ScalingLimited" if reason != "SignalsMissing" => (true, reason, "Plan"),
             RESTORED => (!is_true && reason != "Copying", reason, "Restore"),

@@ -64,6 +64,8 @@ pub(super) fn effective(view: &ClusterView<'_>) -> Effective {
 pub(super) fn endpoints(cluster: &Cluster, ca: Option<&ClientCa>) -> Endpoints {
     let Otlp { grpc, http } = &cluster.spec.receivers.otlp;
     let hosts = client_tls::hosts(cluster);
+    // A client that has only the address lacks a private CA.
+    let ca = client_tls::ca_by_environment(cluster, ca);
     let scheme = if ca.is_some() { "https" } else { "http" };
     let ingress = &cluster.spec.exposure.ingress;
     let host = ingress.host.iter().filter(|_| ingress.enabled);

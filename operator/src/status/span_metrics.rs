@@ -80,14 +80,14 @@ pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, obse
     }
     let scrape = cluster.spec.span_metrics.scrape;
     if scrape == When::Always && lacks_tokens(cluster) {
-        let message = "there is no PodMonitor, because with several tenants it needs tokens: write spec.auth.access, or use \
+        let message = "there is no PodMonitor, because with several tenants it needs tokens: write spec.auth.access.mode: Required, or use \
                        spec.spanMetrics.remoteWrite and leave out spec.spanMetrics.scrape";
         return conditions.set(CONDITION, false, "ScrapeNeedsTokens", message);
     }
     if settings.remote_write.is_empty() {
         let hint = match scrape {
             When::Auto if lacks_tokens(cluster) => {
-                "; with several tenants a PodMonitor needs tokens: name a receiver, or write spec.auth.access"
+                "; with several tenants a PodMonitor needs tokens: name a receiver, or write spec.auth.access.mode: Required"
             }
             _ => "",
         };

@@ -17,11 +17,18 @@ use crate::ledger::{READ, WRITE};
 use crate::names;
 use crate::observe::state::Observed;
 use crate::plan::access::AccessState;
-use crate::status::conditions::{retention, writes};
+use crate::status::conditions::{access, retention, writes};
 use crate::status::{Conditions, erasure, rollouts, span_metrics, synced, usage};
 
 /// Whether nodes accept the tenant's tokens and its other identities; `None` without access control.
 fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<(bool, &'static str, String)> {
+    if cluster.awaits_tenancy() {
+        let message = format!(
+            "the nodes of TracingCluster {} have one tenant until their restart",
+            cluster.name
+        );
+        return Some((false, "AwaitsRestart", message));
+    }
     if cluster.spec.auth.access_mode() == AccessMode::Open {
         return None;
     }
@@ -221,18 +228,19 @@ pub fn of_tenant(
             let text = format!("{have} of {of} nodes have its limits");
             conditions.set("Synced", is_synced, if is_synced { "Synced" } else { "Pushing" }, &text);
             if applied.objects().is_some() {
-                let is_enabled = verdict.grafana.enabled;
+                let is_enabled =
+                    cluster.shows_all_spans(&verdict.tenant_id, verdict.has_views, verdict.grafana.enabled);
+                let absence = if is_enabled || verdict.grafana.enabled.is_some() {
+                    "it has no data source of its own"
+                } else {
+                    "it has views, and so no data source for all its spans: to get one, write spec.grafana.enabled: true"
+                };
                 let ways = applied
                     .grafana()
                     .iter()
                     .filter(|way| Some(&way.status.uid) == datasource_uid.as_ref());
                 match (&datasource_uid, datasources::verdict(ways)) {
-                    (None, _) => conditions.set(
-                        "DatasourceReady",
-                        !is_enabled,
-                        "NotWanted",
-                        "it has no data source of its own",
-                    ),
+                    (None, _) => conditions.set("DatasourceReady", !is_enabled, "NotWanted", absence),
                     (Some(uid), None) => conditions.set_unknown(
                         "DatasourceReady",
                         "Described",
@@ -243,6 +251,8 @@ pub fn of_tenant(
             } else {
                 conditions.keep("DatasourceReady");
             }
+            access::tenant_condition(&mut conditions, cluster, applied.access());
+            access::outdated_condition(&mut conditions, &verdict.tolerated);
             writes::condition(&mut conditions, observed, Some(&verdict.tenant_id));
             retention::condition(&mut conditions, observed, Some(&verdict.tenant_id));
             span_metrics::tenant_condition(&mut conditions, cluster, observed, &verdict.tenant_id);
@@ -258,10 +268,7 @@ pub fn of_tenant(
             let of_limits = cluster.tenants.problems.get(&verdict.tenant_id).cloned();
             let invalid_rule = of_limits
                 .or_else(|| retention_rules::problem(&tenant.spec.retention))
-                .or_else(|| {
-                    privacy::tenant_problem(tenant, &cluster.spec)
-                        .map(|problem| format!("{}: {}", problem.field, problem.message))
-                });
+                .or_else(|| verdict.privacy_problem.as_ref().map(ToString::to_string));
             match &invalid_rule {
                 Some(problem) => conditions.set("Stalled", true, "InvalidRule", problem),
                 None => erasure::condition(&mut conditions, cluster, observed, Some(&verdict.tenant_id)),

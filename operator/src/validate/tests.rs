@@ -12,6 +12,7 @@ fn environment() -> Environment {
         namespace: "vivace-system".to_owned(),
         assigns_ids: false,
         architecture: None,
+        ..Environment::default()
     }
 }
 
@@ -45,8 +46,8 @@ fn versions_without_access_control_are_refused_for_protected_clusters() {
         ("auth: {access: {mode: Required}}", true),
         ("auth: {access: {mode: Observe}}", true),
         ("clientTls: {mode: SelfSigned}", true),
-        ("auth: {access: {mode: Open}}", false),
-        ("clientTls: {mode: Disabled}", false),
+        ("auth: {access: {mode: Open}}", true),
+        ("auth: {access: {mode: Open}}, clientTls: {mode: Disabled}", false),
     ] {
         let found = problems(&format!("version: 0.0.9, {spec}"));
         let is_reported = found

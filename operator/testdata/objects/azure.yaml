@@ -7,7 +7,7 @@ spec:
     type: Azure
     azure: {account: traces, container: traces}
     credentials: {mode: WorkloadIdentity, azureClientId: 01234567-89ab-cdef-0123-456789abcdef}
-  auth: {mode: Header}
+  auth: {mode: Header, access: {mode: Open}}
   observability: {serviceMonitor: {enabled: Always}, logLevel: debug, logFormat: text}
   persistence: {size: 30Gi, storageClassName: premium}
 ---

@@ -29,6 +29,10 @@ data:
       http: "[::]:3200"
       otlp_grpc: "[::]:4317"
       otlp_http: "[::]:4318"
+      tls:
+        certificate_file: /etc/vivace/client-tls/tls.crt
+        key_file: /etc/vivace/client-tls/tls.key
+        plaintext: allow
     log:
       format: json
     node:
@@ -484,6 +488,9 @@ spec:
         - mountPath: /etc/vivace/config
           name: config
           readOnly: true
+        - mountPath: /etc/vivace/client-tls
+          name: client-tls
+          readOnly: true
         - mountPath: /etc/vivace/span-metrics
           name: span-metrics
           readOnly: true
@@ -513,6 +520,10 @@ spec:
           defaultMode: 288
           name: demo-config
         name: config
+      - name: client-tls
+        secret:
+          defaultMode: 288
+          secretName: demo-client-tls
       - name: span-metrics
         secret:
           defaultMode: 288

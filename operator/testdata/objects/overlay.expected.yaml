@@ -26,6 +26,10 @@ data:
       otlp_grpc: "[::]:4317"
       otlp_http: "[::]:4318"
       peer: "[::]:7946"
+      tls:
+        certificate_file: /etc/vivace/client-tls/tls.crt
+        key_file: /etc/vivace/client-tls/tls.key
+        plaintext: allow
     log:
       format: json
     node:
@@ -568,6 +572,9 @@ spec:
         - mountPath: /etc/vivace/tls
           name: tls
           readOnly: true
+        - mountPath: /etc/vivace/client-tls
+          name: client-tls
+          readOnly: true
         - mountPath: /etc/vivace/storage-ca
           name: storage-ca
           readOnly: true
@@ -607,6 +614,10 @@ spec:
         secret:
           defaultMode: 288
           secretName: my-tls
+      - name: client-tls
+        secret:
+          defaultMode: 288
+          secretName: main-client-tls
       - configMap:
           defaultMode: 288
           items:

@@ -48,6 +48,10 @@ data:
       otlp_grpc: "[::]:4317"
       otlp_http: "[::]:4318"
       peer: "[::]:7946"
+      tls:
+        certificate_file: /etc/vivace/client-tls/tls.crt
+        key_file: /etc/vivace/client-tls/tls.key
+        plaintext: allow
     log:
       format: json
     node:
@@ -636,6 +640,9 @@ spec:
         - mountPath: /etc/vivace/tls
           name: tls
           readOnly: true
+        - mountPath: /etc/vivace/client-tls
+          name: client-tls
+          readOnly: true
         - mountPath: /etc/vivace/span-metrics
           name: span-metrics
           readOnly: true
@@ -664,6 +671,10 @@ spec:
         secret:
           defaultMode: 288
           secretName: main-peer-tls
+      - name: client-tls
+        secret:
+          defaultMode: 288
+          secretName: main-client-tls
       - name: span-metrics
         secret:
           defaultMode: 288

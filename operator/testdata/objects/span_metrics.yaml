@@ -4,7 +4,7 @@ kind: TracingCluster
 metadata: {name: main, namespace: tracing, uid: 11111111-2222-3333-4444-555555555555}
 spec:
   storage: {type: S3, s3: {bucket: traces, endpoint: "http://minio.store.svc:9000"}, credentials: {secretRef: {name: keys}}}
-  auth: {mode: Header}
+  auth: {mode: Header, access: {mode: Open}}
   exposure: {networkPolicy: {enabled: true}}
   spanMetrics:
     interval: 30s

@@ -55,6 +55,10 @@ data:
       otlp_grpc: "[::]:4317"
       otlp_http: "[::]:4318"
       peer: "[::]:7946"
+      tls:
+        certificate_file: /etc/vivace/client-tls/tls.crt
+        key_file: /etc/vivace/client-tls/tls.key
+        plaintext: allow
     log:
       format: json
     node:
@@ -619,6 +623,9 @@ spec:
         - mountPath: /etc/vivace/tls
           name: tls
           readOnly: true
+        - mountPath: /etc/vivace/client-tls
+          name: client-tls
+          readOnly: true
         - mountPath: /etc/vivace/span-metrics
           name: span-metrics
           readOnly: true
@@ -646,6 +653,10 @@ spec:
         secret:
           defaultMode: 288
           secretName: main-peer-tls
+      - name: client-tls
+        secret:
+          defaultMode: 288
+          secretName: main-client-tls
       - name: span-metrics
         secret:
           defaultMode: 288
@@ -838,6 +849,9 @@ spec:
         - mountPath: /etc/vivace/tls
           name: tls
           readOnly: true
+        - mountPath: /etc/vivace/client-tls
+          name: client-tls
+          readOnly: true
         - mountPath: /etc/vivace/span-metrics
           name: span-metrics
           readOnly: true
@@ -865,6 +879,10 @@ spec:
         secret:
           defaultMode: 288
           secretName: main-peer-tls
+      - name: client-tls
+        secret:
+          defaultMode: 288
+          secretName: main-client-tls
       - name: span-metrics
         secret:
           defaultMode: 288
@@ -1057,6 +1075,9 @@ spec:
         - mountPath: /etc/vivace/tls
           name: tls
           readOnly: true
+        - mountPath: /etc/vivace/client-tls
+          name: client-tls
+          readOnly: true
         - mountPath: /etc/vivace/span-metrics
           name: span-metrics
           readOnly: true
@@ -1084,6 +1105,10 @@ spec:
         secret:
           defaultMode: 288
           secretName: main-peer-tls
+      - name: client-tls
+        secret:
+          defaultMode: 288
+          secretName: main-client-tls
       - name: span-metrics
         secret:
           defaultMode: 288
@@ -1436,6 +1461,41 @@ spec:
         cluster_namespace: tracing
         namespace: "{{ or $labels.namespace \"tracing\" }}"
         severity: warning
+    - alert: VivaceSpansUnauthorized
+      annotations:
+        description: >-
+          Label grant says whose token is refused, if any grant knows it; NAME:former is
+          one that was replaced. The nodes' log (target access) has tenant and address,
+          their page /status/access when a grant was last used. Give that client the token of
+          its Secret.
+        runbook_url: >-
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacespansunauthorized
+        summary: "Clients send spans without a valid token, and lose them: exporters do not retry such requests."
+      expr: >-
+        (sum by (grant)
+        (rate(vivace_access_requests_total{namespace="tracing",pod=~"(main-eu-west-1a|main-eu-west-1b|main-eu-west-1c)-[0-9]+",outcome="refused"}[5m]))
+        > 0) and on ()
+        (sum(rate(vivace_receiver_refused_requests_total{namespace="tracing",pod=~"(main-eu-west-1a|main-eu-west-1b|main-eu-west-1c)-[0-9]+",reason=~"unauthenticated|forbidden"}[5m])) > 0) or on () (sum(rate(vivace_receiver_refused_requests_total{namespace="tracing",pod=~"(main-eu-west-1a|main-eu-west-1b|main-eu-west-1c)-[0-9]+",reason=~"unauthenticated|forbidden"}[5m])) > 0)
+      for: 5m
+      labels:
+        cluster_name: main
+        cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
+        severity: warning
+    - alert: VivaceAccessStale
+      annotations:
+        description: The page /status of the node says what is wrong with its settings.
+        runbook_url: >-
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivaceaccessstale
+        summary: "A node cannot apply its settings: tokens that were revoked since are still accepted."
+      expr: >-
+        vivace_access_stale{namespace="tracing",pod=~"(main-eu-west-1a|main-eu-west-1b|main-eu-west-1c)-[0-9]+"} > 0
+      for: 5m
+      labels:
+        cluster_name: main
+        cluster_namespace: tracing
+        namespace: "{{ or $labels.namespace \"tracing\" }}"
+        severity: warning
     - alert: VivaceClusterStalled
       annotations:
         description: Condition Stalled of the TracingCluster says why, and ends with what to do.
@@ -1554,7 +1614,7 @@ metadata:
     name: main
     uid: 11111111-2222-3333-4444-555555555555
 spec:
-  allowCrossNamespaceImport: true
+  allowCrossNamespaceImport: false
   datasource:
     access: proxy
     isDefault: false

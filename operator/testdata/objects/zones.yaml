@@ -11,7 +11,7 @@ spec:
     prefix: traces/main
     s3: {bucket: traces, region: eu-west-1, kmsKeyId: alias/traces}
     credentials: {mode: WorkloadIdentity, roleArn: "arn:aws:iam::123456789012:role/traces"}
-  auth: {mode: Header, tenancy: {mode: Strict}}
+  auth: {mode: Header, access: {mode: Required}, tenancy: {mode: Strict}}
   retention: {default: 14d, maximum: 30d}
   limits: {ingestBytesPerSecond: 50Mi, ingestBurstBytes: 100Mi}
   receivers: {otlp: {http: {allowedOrigins: ["https://shop.example.com", "https://*.shop.example.com"]}}}

@@ -14,7 +14,6 @@ use vivace_operator::ledger::{Ledger, grants};
 use vivace_operator::objects::{DiscoveredKinds, ObjectInputs, Objects, build};
 use vivace_operator::observe::service_accounts::ServiceAccountIssuer;
 use vivace_operator::observe::state::Observed;
-use vivace_operator::observe::tokens::TokenSecrets;
 use vivace_operator::plan::access;
 use vivace_operator::plan::jwt::{AccessProblem, AccessProblems};
 use vivace_operator::token::Token;
@@ -109,30 +108,6 @@ fn tokens_go_to_the_oldest_tenants_first() {
         secrets,
         ["trt-shop-write", "trt-shop-read", "trt-bank-write", "trt-bank-read"]
     );
-}
-
-/// Even while a node does not respond, and so might be of a version that cannot parse the policy.
-#[test]
-fn nodes_keep_their_policy_when_their_config_map_is_deleted() {
-    let input = input(&format!("{CLUSTER}{ONE_TENANT}"));
-    let cluster = validated(&input);
-    let (_, _, mut observed) = converged();
-    observed.nodes.pop_first();
-    observed.lookups = input.lookups.clone();
-    let is_configured = |observed: &Observed| {
-        let plan = access::plan(&cluster, observed, &mut Token::random);
-        plan.settings.is_some()
-    };
-    let mut secrets = TokenSecrets::default();
-    let grants = grants(&cluster, &input.lookups.candidates);
-    secrets
-        .ledger
-        .update(&grants, &BTreeMap::new(), observed.now, &mut Token::random);
-    observed.token_secrets = Some(secrets.clone());
-    assert!(!is_configured(&observed));
-    secrets.ledger.mark_published("tracing/trc-main-operator", observed.now);
-    observed.token_secrets = Some(secrets);
-    assert!(is_configured(&observed));
 }
 
 #[test]
@@ -303,7 +278,10 @@ spec:
     assert_eq!(refusal(protected, "", &observed), None);
     name(&mut observed, Some([("shop".to_owned(), TenantUse::default())].into()));
     assert_eq!(refusal(protected, "", &observed), Some(Rejection::Claimed));
-    assert_eq!(refusal("tenancy: {namespaceSelector: {}}", "", &observed), None);
+    assert_eq!(
+        refusal("tenancy: {namespaceSelector: {}}, access: {mode: Open}", "", &observed),
+        None
+    );
     for (adopted, wanted) in [
         ("web/shop", None),
         ("web/*", None),
@@ -332,14 +310,13 @@ pub(crate) fn planned(text: &str, service_accounts: Option<&str>) -> (AccessSett
     let input = input(text);
     let cluster = validated(&input);
     let (_, _, mut observed) = converged();
-    observed.token_secrets = Some(TokenSecrets::default());
     observed.lookups = input.lookups.clone();
     observed.service_accounts = service_accounts.map(|issuer| ServiceAccountIssuer {
         issuer: issuer.to_owned(),
         keys: "{}".to_owned(),
     });
     let plan = access::plan(&cluster, &observed, &mut Token::random);
-    let planned = plan.settings.unwrap();
+    let planned = plan.settings;
     cluster.check_access(&planned).unwrap();
 
     let given = ObjectInputs {

@@ -18,8 +18,7 @@ fn validated(storage: &str, oldest_version: &str) -> Result<Cluster, Vec<Problem
         version: "0.5.0".to_owned(),
         node_image: "vivace".to_owned(),
         namespace: "ops".to_owned(),
-        assigns_ids: false,
-        architecture: None,
+        ..Environment::default()
     };
     let lookups = Lookups {
         oldest_version: Some(oldest_version.to_owned()),

@@ -20,7 +20,6 @@ use vivace_operator::objects::client_tls::ClientCa;
 use vivace_operator::objects::{DiscoveredKinds, Objects, build};
 use vivace_operator::observe::client_tls;
 use vivace_operator::observe::state::{Observed, must_defer_client_tls};
-use vivace_operator::observe::tokens::TokenSecrets;
 use vivace_operator::plan::access;
 use vivace_operator::plan::client_certificates::renewal;
 use vivace_operator::token::Token;
@@ -203,13 +202,14 @@ fn a_new_ca_is_written_through_grafanas_api() {
 }
 
 #[test]
-fn nodes_restart_only_if_client_tls_is_enabled() {
+fn nodes_restart_only_if_client_tls_changes() {
     let hash = |more: &str| {
         let input = input(&format!("{CLUSTER}{more}"));
         hash_of(&build(&validated(&input), &input.given).stateful_sets[0])
     };
     assert_eq!(hash(""), hash("  clientTls: {}\n"));
-    assert_ne!(hash(""), hash(SELF_SIGNED));
+    assert_eq!(hash(""), hash(SELF_SIGNED));
+    assert_ne!(hash(""), hash("  clientTls: {mode: Disabled}\n"));
     assert_ne!(
         hash(SELF_SIGNED),
         hash("  clientTls: {mode: SelfSigned, plaintext: Refuse}\n")
@@ -218,21 +218,19 @@ fn nodes_restart_only_if_client_tls_is_enabled() {
     let mut early = input(&format!("{CLUSTER}{SELF_SIGNED}"));
     early.lookups.client_tls_waits = true;
     let objects = build(&validated(&early), &early.given);
-    assert_eq!(hash(""), hash_of(&objects.stateful_sets[0]));
+    assert_eq!(
+        hash("  clientTls: {mode: Disabled}\n"),
+        hash_of(&objects.stateful_sets[0])
+    );
 }
 
 #[test]
-fn client_tls_is_deferred_until_running_nodes_support_it() {
+fn client_tls_is_deferred_until_there_is_a_certificate() {
     let (_, _, mut observed) = converged();
     assert!(must_defer_client_tls(&observed), "there is no certificate");
     observed.client_tls.has_certificate = true;
     assert!(!must_defer_client_tls(&observed));
     assert_eq!(observed.client_ca(), None, "no pod serves TLS yet");
-    let silent = observed.nodes.pop_first().unwrap();
-    assert!(must_defer_client_tls(&observed), "{} may be too old", silent.0);
-    // TLS that is already in the settings is not withdrawn because a node is down.
-    observed.client_tls.is_in_settings = true;
-    assert!(!must_defer_client_tls(&observed));
     observed.pods.values_mut().for_each(|pod| pod.has_client_tls = true);
     assert_eq!(observed.client_ca(), Some(ClientCa(None)));
     // A new cluster starts with client TLS.
@@ -294,8 +292,7 @@ fn gateways_authenticate_with_client_certificates() {
     let mut input = input(&format!(
         "{text}  clientTls: {{mode: SelfSigned, clientCaRef: {{name: clients}}}}\n"
     ));
-    let (_, _, mut observed) = converged();
-    observed.token_secrets = Some(TokenSecrets::default());
+    let (_, _, observed) = converged();
     for is_requested in [true, false] {
         if !is_requested {
             let authorities = input.cluster.spec.client_tls.client_ca_ref.clone();
@@ -303,7 +300,7 @@ fn gateways_authenticate_with_client_certificates() {
         }
         let cluster = validated(&input);
         let plan = access::plan(&cluster, &observed, &mut Token::random);
-        let policy = plan.settings.unwrap();
+        let policy = plan.settings;
         cluster.check_access(&policy).unwrap();
         let grant = |name: &str| policy.grants.iter().find(|grant| grant.name == name);
         let gateway = grant("tracing/trc-main-gateway");

@@ -161,6 +161,7 @@ async fn typed_fields_reach_pods_services_and_volumes() {
         "nodeSelector": {"pool": "tracing"},
         "tolerations": tolerations,
         "priorityClassName": "high",
+        "auth": {"access": {"mode": "Required"}},
         "exposure": {"service": {"type": "LoadBalancer", "loadBalancerSourceRanges": ["10.0.0.0/8"]}},
         "persistence": {"size": "1.5Ti"},
     }))

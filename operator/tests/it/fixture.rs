@@ -159,6 +159,9 @@ pub(crate) fn check(status: &TracingClusterStatus) {
 fn verdict() -> Verdict {
     Verdict {
         grants: Vec::new(),
+        has_views: false,
+        privacy_problem: None,
+        tolerated: Vec::new(),
         namespace: "tracing".to_owned(),
         name: "shop".to_owned(),
         uid: String::new(),

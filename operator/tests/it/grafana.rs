@@ -65,7 +65,10 @@ fn any_tenant_id_yields_a_distinct_valid_label() {
         .iter()
         .enumerate()
         .map(|(index, id)| tenant(&format!("t{index}"), &format!("tenantId: {id}")));
-    let found = datasources(&format!("  auth: {{mode: Header}}\n{}", tenants.collect::<String>()));
+    let found = datasources(&format!(
+        "  auth: {{mode: Header, access: {{mode: Open}}}}\n{}",
+        tenants.collect::<String>()
+    ));
     let labels = found.iter().map(|object| {
         object["metadata"]["labels"]["tracing.vivace.dev/tenant"]
             .as_str()
@@ -90,7 +93,10 @@ fn colliding_data_source_names_are_made_distinct() {
         tenant("f", &format!("grafana: {{name: {0}}}", "y".repeat(190))),
         tenant("g", &format!("grafana: {{name: {0}}}", "y".repeat(190))),
     ];
-    let found = datasources(&format!("  auth: {{mode: Header}}\n{}", tenants.concat()));
+    let found = datasources(&format!(
+        "  auth: {{mode: Header, access: {{mode: Open}}}}\n{}",
+        tenants.concat()
+    ));
     let names = found
         .iter()
         .map(|object| object["spec"]["datasource"]["name"].as_str().unwrap());
@@ -148,7 +154,7 @@ fn the_address_decides_about_the_ca_and_about_streaming() {
     ] {
         let exposure = if url.contains("proxy") { ingress } else { route };
         let spec = format!(
-            "  exposure: {{{exposure}}}\n  clientTls: {{mode: SelfSigned, plaintext: {plaintext}}}\n  grafana: {{datasource: {{{url}}}}}\n"
+            "  auth: {{access: {{mode: Open}}}}\n  exposure: {{{exposure}}}\n  clientTls: {{mode: SelfSigned, plaintext: {plaintext}}}\n  grafana: {{datasource: {{{url}}}}}\n"
         );
         let input = input(&format!("{CLUSTER}{spec}").replace("pods=3", "pods=3 client_ca=PEM"));
         let source = build(&validated(&input), &input.given).datasources.remove(0);

@@ -170,7 +170,7 @@ async fn the_health_check_is_the_evidence() {
         );
         edit(&grafana.kubernetes, json!({"grafana": {"datasource": {"url": null}}})).await;
         for text in [
-            "http://main-query.a.svc:3200",
+            "https://main-query.a.svc:3200",
             "no such host",
             "spec.grafana.datasource.url",
         ] {

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use tokio::sync::RwLock;
 use vivace_operator::admin::{TIMEOUT, standalone};
 use vivace_operator::api;
+use vivace_operator::cluster::Environment;
 use vivace_operator::context::{Context, Counters};
 use vivace_operator::controller::reconcile;
 use vivace_operator::parsed::Parsed;
@@ -32,6 +33,8 @@ struct Store {
     requests: u64,
     /// Resources that the operator is forbidden to list.
     forbidden: BTreeSet<String>,
+    /// The users whom a SubjectAccessReview allows everything.
+    privileged: BTreeSet<String>,
 }
 
 /// A request's parsed path.
@@ -208,6 +211,13 @@ impl Store {
                 self.events.push(sent);
                 return (StatusCode::CREATED, body.to_owned());
             }
+            if key.2 == "subjectaccessreviews" {
+                if self.forbidden.contains(&key.2) {
+                    return refusal(StatusCode::FORBIDDEN, "denied");
+                }
+                sent["status"] = json!({"allowed": self.privileged.contains(sent["spec"]["user"].as_str().unwrap())});
+                return (StatusCode::CREATED, sent.to_string());
+            }
             key.3 = sent["metadata"]["name"].as_str().unwrap().to_owned();
             return match self.objects.contains_key(&key) {
                 true => refusal(StatusCode::CONFLICT, "exists"),
@@ -261,6 +271,10 @@ pub(crate) struct Kubernetes {
 
 impl Kubernetes {
     pub(crate) async fn new() -> Self {
+        Self::with(environment()).await
+    }
+
+    pub(crate) async fn with(environment: Environment) -> Self {
         let store = Arc::new(Mutex::new(Store::default()));
         let respond = async |State(store): State<Arc<Mutex<Store>>>,
                              method: Method,
@@ -288,7 +302,7 @@ impl Kubernetes {
         };
         let context = Context {
             client: client.clone(),
-            environment: environment(),
+            environment,
             recorder: Recorder::new(client, reporter),
             served: RwLock::default(),
             nodes: standalone::client(TIMEOUT).unwrap(),
@@ -357,6 +371,14 @@ impl Kubernetes {
     pub(crate) fn forbid(&self, resources: &[&str]) {
         let resources = resources.iter().map(|resource| (*resource).to_owned());
         self.store.lock().unwrap().forbidden = resources.collect();
+    }
+
+    /// Lets these ServiceAccounts, as `namespace:name`, read all Secrets, and no others.
+    pub(crate) fn privilege(&self, accounts: &[&str]) {
+        let users = accounts
+            .iter()
+            .map(|account| format!("system:serviceaccount:{account}"));
+        self.store.lock().unwrap().privileged = users.collect();
     }
 
     /// Every object, as resource and name.

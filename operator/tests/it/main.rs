@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod access;
+mod access_changes;
 mod alerts;
 mod api;
 mod argocd;
@@ -33,10 +34,12 @@ mod ownership;
 mod placement;
 mod platforms;
 mod protocols;
+mod ratchet;
 mod recreated;
 mod refusals;
 mod reverts;
 mod rollouts;
+mod senders;
 mod sim;
 mod slips;
 mod span_metrics;
@@ -46,6 +49,7 @@ mod teams;
 #[path = "../../src/test_yaml.rs"]
 mod test_yaml;
 mod translated;
+mod trust;
 mod unreadable;
 mod usage;
 mod volumes;

@@ -37,7 +37,10 @@ async fn requests_and_settings_do_not_grow_with_the_nodes() {
         let kubernetes = waiting_for_volumes(nodes).await;
         let before = kubernetes.requests();
         kubernetes.runs("a", "shop", 1).await;
-        let settings = kubernetes.get("v1/a/configmaps/shop-config").unwrap()["data"].take();
+        let mut settings = kubernetes.settings("a", "shop");
+        for grant in settings.access.iter_mut().flat_map(|access| &mut access.grants) {
+            grant.token_sha256.clear();
+        }
         costs.push((
             kubernetes.requests() - before,
             kubernetes.names().len() - nodes as usize,

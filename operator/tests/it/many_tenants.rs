@@ -12,7 +12,7 @@ async fn with_tenants(count: usize) -> Kubernetes {
     let kubernetes = Kubernetes::new().await;
     let spec = json!({
         "storage": {"type": "S3", "s3": {"bucket": "traces"}, "credentials": {"mode": "NodeIdentity"}},
-        "auth": {"mode": "Header", "tenancy": {"namespaceSelector": {}}},
+        "auth": {"mode": "Header", "access": {"mode": "Open"}, "tenancy": {"namespaceSelector": {}}},
         "clientTls": {"mode": "SelfSigned"},
         "grafana": {"sidecar": {"enabled": "Always"}},
     });

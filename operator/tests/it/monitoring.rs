@@ -75,7 +75,7 @@ async fn read_tokens_leave_the_namespace_only_while_the_spec_says_so() {
         )
         .await;
         assert_eq!(release(&kubernetes, "a/prometheusrules/main"), "stack");
-        assert_eq!(release(&kubernetes, "a/podmonitors/main-changes"), Value::Null);
+        assert!(!kubernetes.names().contains("podmonitors/main-changes"));
         assert!(!kubernetes.names().contains("secrets/a-main-datasources"));
         kubernetes.put(
             CLUSTER,

@@ -12,7 +12,7 @@ const TENANT: &str = "tracing.vivace.dev/v1alpha1/a/tracingtenants/shop";
 
 fn resource(version: &str, receivers: &Value) -> Value {
     let storage = json!({"type": "S3", "s3": {"bucket": "traces"}, "credentials": {"mode": "NodeIdentity"}});
-    let spec = json!({"version": version, "storage": storage, "auth": {"mode": "Header"}, "incidents": {"receivers": receivers}});
+    let spec = json!({"version": version, "storage": storage, "auth": {"mode": "Header", "access": {"mode": "Open"}}, "incidents": {"receivers": receivers}});
     let metadata = json!({"name": "main", "namespace": "a"});
     let resource = json!({"apiVersion": "tracing.vivace.dev/v1alpha1", "kind": "TracingCluster", "metadata": metadata, "spec": spec});
     ADMISSIONS[0].admit(resource, None).unwrap()

@@ -34,6 +34,16 @@ pub(crate) fn environment() -> Environment {
         namespace: "vivace-system".to_owned(),
         assigns_ids: false,
         architecture: Some("amd64".to_owned()),
+        ..Environment::default()
+    }
+}
+
+/// An operator whose nodes have the safe defaults.
+pub(crate) fn current_environment() -> Environment {
+    Environment {
+        version: "0.6.0".to_owned(),
+        node_image: "vivace".to_owned(),
+        ..environment()
     }
 }
 
@@ -360,7 +370,7 @@ fn only_static_settings_change_the_pod_hash() {
         "  limits: {ingestBytesPerSecond: 1Mi, maxSearchRange: 2d}\n",
         "  replicas: 5\n",
         "  config: {limits: {defaults: {links_max: 7}}}\n",
-        "  exposure: {service: {type: LoadBalancer}}\n",
+        "  auth: {access: {mode: Required}}\n  exposure: {service: {type: LoadBalancer}}\n",
         "  receivers: {otlp: {grpc: {port: 80}}}\n",
         "  grafana: {correlations: {logsDatasourceUid: loki}}\n",
         "  upgrade: {minReadySeconds: 1}\n",
@@ -377,7 +387,7 @@ fn only_static_settings_change_the_pod_hash() {
         "  version: 0.5.0\n",
         "  image: {digest: 'sha256:0000000000000000000000000000000000000000000000000000000000000000'}\n",
         "  resources: {requests: {cpu: 3}}\n",
-        "  auth: {mode: Header}\n",
+        "  auth: {mode: Header, access: {mode: Required}}\n",
         "  observability: {logLevel: debug}\n",
         "  podTemplate: {spec: {priorityClassName: high}}\n",
         "  podTemplate: {metadata: {labels: {team: observability}}}\n",
@@ -441,7 +451,7 @@ fn an_ingress_and_a_gateway_can_leave_the_queries_out() {
     let minimal = std::fs::read_to_string(testdata("objects/minimal.yaml")).unwrap();
     for queries in [true, false] {
         let mut input = input(&format!(
-            "{minimal}  exposure: {{ingress: {{enabled: true, host: a.example, queries: {queries}}}, \
+            "{minimal}  auth: {{access: {{mode: Required}}}}\n  exposure: {{ingress: {{enabled: true, host: a.example, queries: {queries}}}, \
              gateway: {{enabled: true, parentRefs: [{{name: a}}], queries: {queries}}}}}\n"
         ));
         input.given.served = DiscoveredKinds(DiscoveredKinds::ALL.into());

@@ -183,9 +183,6 @@ async fn grafana_operator_gets_tokens_for_other_namespaces_only_if_the_spec_asks
     };
     let asking = json!({"instanceSelector": {"matchLabels": {"team": "a"}}});
     assert!(!is_shared(json!({"instanceSelector": null})).await);
-    // Version 0.2 wrote this by default.
-    kubernetes.put(&path, json!({"spec": {"allowCrossNamespaceImport": true}}));
-    assert!(is_shared(json!({"instanceSelector": null})).await);
     assert!(is_shared(asking.clone()).await);
     assert!(!is_shared(json!({"instanceSelector": null})).await);
 

@@ -95,7 +95,7 @@ fn ports_that_would_collide_or_bypass_the_policy_are_refused() {
             "spec.receivers.otlp.http.port",
         ),
         (
-            "receivers: {xray: {enabled: true}}, auth: {mode: Header}",
+            "receivers: {xray: {enabled: true}}, auth: {mode: Header, access: {mode: Open}}",
             "spec.receivers.xray.tenant",
         ),
         (

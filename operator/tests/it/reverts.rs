@@ -51,7 +51,7 @@ const TEXTS: &[&str] = &[
 
 /// Specs with the sections that no example has.
 const MORE: &[&str] = &[
-    "{exposure: {service: {type: LoadBalancer, loadBalancerSourceRanges: [10.1.0.0/16]}}}",
+    "{auth: {access: {mode: Observe}}, exposure: {service: {type: LoadBalancer, loadBalancerSourceRanges: [10.1.0.0/16]}}}",
     "{version: 0.5.0, links: [{name: a, url: 'https://a'}], \
      backup: {storage: {type: S3, s3: {bucket: safe}, role: {arn: 'arn:a'}}}}",
     "{incidents: {receivers: [{name: a, type: Slack, secretName: a}]}}",
@@ -419,7 +419,11 @@ fn every_field_of_a_cluster_can_be_reverted() {
 
 #[test]
 fn every_field_of_a_tenant_can_be_reverted() {
-    let cluster = with(&examples()[0][0], "/spec/auth/mode", json!("Header"));
+    let cluster = with(
+        &examples()[0][0],
+        "/spec/auth",
+        json!({"mode": "Header", "access": {"mode": "Open"}}),
+    );
     let cluster = ADMISSIONS[0].admit(cluster, None).unwrap();
     every_field_heals(1, |tenant| (cluster.clone(), Some(tenant)));
 }

@@ -3,6 +3,7 @@
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 use vivace_operator::objects::DiscoveredKinds;
+use vivace_operator::token::Token;
 
 use crate::kubernetes::{Kubernetes, merge};
 
@@ -36,8 +37,18 @@ pub(crate) fn grafana(more: &[(&str, &str)]) -> Value {
     })
 }
 
+/// The cluster is open and has no TLS, unless `spec` says otherwise.
 pub(crate) async fn beside_the_stack(mut spec: Value) -> Kubernetes {
-    let kubernetes = Kubernetes::new().await;
+    if spec["auth"]["access"]["mode"].is_null() {
+        merge(&mut spec, &json!({"auth": {"access": {"mode": "Open"}}}));
+    }
+    if spec["clientTls"].is_null() {
+        spec["clientTls"] = json!({"mode": "Disabled"});
+    }
+    install(Kubernetes::new().await, spec).await
+}
+
+pub(crate) async fn install(kubernetes: Kubernetes, mut spec: Value) -> Kubernetes {
     kubernetes
         .context()
         .served
@@ -133,6 +144,14 @@ pub(crate) fn add_tenant(kubernetes: &Kubernetes, name: &str, mut spec: Value) {
     spec["clusterRef"] = json!({"name": "main"});
     let tenant = json!({"apiVersion": "tracing.vivace.dev/v1alpha1", "kind": "TracingTenant", "spec": spec});
     kubernetes.put(&tenant_path(name), tenant);
+}
+
+/// Supplies one of the cluster's tokens, which no node then has to accept first. Returns it.
+pub(crate) fn supply_token(kubernetes: &Kubernetes, name: &str) -> String {
+    let token = Token::random().as_str().to_owned();
+    let secret = json!({"data": {"token": ByteString(token.clone().into_bytes())}});
+    kubernetes.put(&format!("v1/a/secrets/trc-main-{name}"), secret);
+    token
 }
 
 pub(crate) fn tenant_path(name: &str) -> String {

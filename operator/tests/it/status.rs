@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crds::TracingClusterStatus;
 use crds::cluster::observability::When;
-use crds::cluster::security::{AuthMode, TlsMode};
+use crds::cluster::security::TlsMode;
 use crds::cluster::status::OperationKind;
 use crds::cluster::upgrade::UpgradeStrategy;
 use serde_json::{Value, json};
@@ -166,7 +166,7 @@ async fn scraping_several_tenants_reports_that_it_needs_tokens() {
     let mut operator = Operator::new().await;
     let text = "span_metrics: {defaults: {processors: [span-metrics]}}";
     operator.cluster.settings.span_metrics = settings::parse(text).unwrap().span_metrics;
-    operator.cluster.spec.auth.mode = AuthMode::Header;
+    operator.cluster.spec.auth = crate::test_yaml::parse("{mode: Header, access: {mode: Open}}");
     for (scrape, status, reason) in [
         (When::Always, "False", "ScrapeNeedsTokens"),
         (When::Auto, "True", "ForScraping"),

@@ -3,7 +3,6 @@
 use crds::cluster::redaction::RedactRule;
 use crds::tenant::TracingTenantStatus;
 use serde_json::json;
-use vivace_operator::cluster::privacy::tenant_problem;
 use vivace_operator::objects::build;
 use vivace_operator::validate::validate;
 
@@ -34,7 +33,7 @@ fn tenant_input(tenant: &str) -> Input {
 }
 
 fn wrong_field(input: &Input) -> String {
-    let problem = tenant_problem(&input.lookups.candidates[0].tenant, &input.cluster.spec);
+    let problem = validated(input).tenants.verdicts.remove(0).privacy_problem;
     problem.unwrap().field
 }
 
@@ -73,7 +72,6 @@ fn each_view_has_a_data_source_with_its_own_credential() {
     assert_eq!(
         Vec::from_iter(found),
         [
-            json!([null, "tracing/trt-shop-read", null]),
             json!(["web", "tracing/trt-shop-web", false]),
             json!(["all", null, true]),
             json!(["support", "tracing/trc-main-support", false]),

@@ -10,6 +10,7 @@ use vivace_operator::objects::build;
 use vivace_operator::observe::state::Observed;
 use vivace_operator::plan::growth::{self, Growth};
 use vivace_operator::plan::{PlannedAction, decide, plan};
+use vivace_operator::token::Token;
 use vivace_operator::{names, status};
 
 use crate::kubernetes::Kubernetes;
@@ -180,7 +181,8 @@ async fn growth_changes_the_claim_alone_and_its_obstacles_name_the_remedy() {
     let resource = crate::test_yaml::parse(
         "{apiVersion: x, kind: y, metadata: {name: main}, spec: {storage: {type: Filesystem}}}",
     );
-    let before = plan(&cluster, &observed, &mut || unreachable!()).unwrap().objects;
+    let token = Token::random();
+    let before = plan(&cluster, &observed, &mut || token.clone()).unwrap().objects;
     for (max_size, expandable, expected, size) in [
         ("10Gi", None, "MaxSizeTooSmall: raise spec.persistence.maxSize", None),
         ("20Gi", None, "AtMaxSize: raise that", None),
@@ -199,7 +201,7 @@ async fn growth_changes_the_claim_alone_and_its_obstacles_name_the_remedy() {
         if max_size == "2Ti" {
             kubernetes.forbid(&["persistentvolumeclaims"]);
         }
-        let plan = plan(&cluster, &observed, &mut || unreachable!()).unwrap();
+        let plan = plan(&cluster, &observed, &mut || token.clone()).unwrap();
         let applied = Box::pin(apply(kubernetes.context(), &plan)).await.unwrap();
         let conditions = status::after_apply(&resource, &plan, &applied).conditions;
         let found = conditions

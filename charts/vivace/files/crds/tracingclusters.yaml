@@ -72,7 +72,7 @@ spec:
                 nullable: true
                 properties:
                   access:
-                    description: "Access control for writes and queries. Default: open to every client. Change: live."
+                    description: "Access control for writes and queries. Default: reading needs a token, and sending does not. Change: live."
                     nullable: true
                     properties:
                       grants:
@@ -301,14 +301,74 @@ spec:
                         - name
                         x-kubernetes-list-type: map
                       mode:
-                        description: "The treatment of requests without a valid token. Exporters drop refused spans, so set Observe first, and Required when every client has its token. Required. Change: live."
+                        description: "The treatment of requests without a valid token. Write it with auth.mode Header or outside exposure. Default: ProtectReads. Change: live."
                         enum:
                         - Open
                         - Observe
+                        - ProtectReads
                         - Required
                         type: string
-                    required:
-                    - mode
+                      senderNamespaceSelector:
+                        description: "Namespaces that get current copies of the Secret trc-CLUSTER-write and of the ConfigMap trc-CLUSTER-ca. Default: none. Change: live."
+                        properties:
+                          matchExpressions:
+                            description: >-
+                              matchExpressions is a list of label selector requirements. The requirements are
+                              ANDed.
+                            items:
+                              description: >-
+                                A label selector requirement is a selector that contains values, a key, and an
+                                operator that relates the key and values.
+                              properties:
+                                key:
+                                  description: key is the label key that the selector applies to.
+                                  maxLength: 1024
+                                  type: string
+                                operator:
+                                  description: >-
+                                    operator represents a key's relationship to a set of values. Valid operators
+                                    are In, NotIn, Exists and DoesNotExist.
+                                  maxLength: 1024
+                                  type: string
+                                values:
+                                  description: >-
+                                    values is an array of string values. If the operator is In or NotIn, the values
+                                    array must be non-empty. If the operator is Exists or DoesNotExist, the values
+                                    array must be empty. This array is replaced during a strategic merge patch.
+                                  items:
+                                    maxLength: 1024
+                                    type: string
+                                  maxItems: 64
+                                  type: array
+                              required:
+                              - key
+                              - operator
+                              type: object
+                            maxItems: 64
+                            nullable: true
+                            type: array
+                          matchLabels:
+                            additionalProperties:
+                              maxLength: 1024
+                              nullable: true
+                              type: string
+                            description: >-
+                              matchLabels is a map of {key,value} pairs. A single {key,value} in the
+                              matchLabels map is equivalent to an element of matchExpressions, whose key field is
+                              "key", the operator is "In", and the values array contains only "value". The
+                              requirements are ANDed.
+                            maxProperties: 64
+                            nullable: true
+                            type: object
+                            x-kubernetes-validations:
+                            - message: "an entry has no value: write one, or remove the key"
+                              rule: self.all(key, type(self[key]) == string)
+                        type: object
+                        x-kubernetes-validations:
+                        - message: "matchExpressions or matchLabels has no value: write one, or remove the key"
+                          rule: >-
+                            size(dyn(self)) == size([has(self.matchExpressions),
+                            has(self.matchLabels)].filter(isSet, isSet))
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .grants
@@ -356,7 +416,7 @@ spec:
                     description: Admission of tenants.
                     properties:
                       adopt:
-                        description: "TracingTenants of other namespaces that may adopt the existing spans of their tenant: NAMESPACE/NAME, or NAMESPACE/* for all of a namespace. Others are refused if auth.access uses tokens. Default: none. Change: live."
+                        description: "TracingTenants of other namespaces that may adopt the existing spans of their tenant: NAMESPACE/NAME, or NAMESPACE/* for all of a namespace. Others are refused unless auth.access.mode is Open. Default: none. Change: live."
                         items:
                           maxLength: 317
                           minLength: 3
@@ -851,8 +911,8 @@ spec:
                     - name
                     type: object
                   mode:
-                    default: Disabled
-                    description: "Source of the certificate that nodes present to clients. Lifetimes are those of tls. Default: Disabled. Change: rolling restart."
+                    default: SelfSigned
+                    description: "Source of the certificate that nodes present to clients. Lifetimes are those of tls. Default: SelfSigned. Change: rolling restart."
                     enum:
                     - Disabled
                     - SelfSigned
@@ -883,23 +943,23 @@ spec:
                 - fieldPath: .issuerRef
                   message: goes with clientTls.mode CertManager, and only with it
                   reason: FieldValueRequired
-                  rule: "has(self.issuerRef) == ((has(self.mode) ? self.mode : 'Disabled') == 'CertManager')"
+                  rule: "has(self.issuerRef) == ((has(self.mode) ? self.mode : 'SelfSigned') == 'CertManager')"
                 - fieldPath: .secretRef
                   message: goes with clientTls.mode Secret, and only with it
                   reason: FieldValueRequired
-                  rule: "has(self.secretRef) == ((has(self.mode) ? self.mode : 'Disabled') == 'Secret')"
+                  rule: "has(self.secretRef) == ((has(self.mode) ? self.mode : 'SelfSigned') == 'Secret')"
                 - fieldPath: .caSecretRef
                   message: goes only with clientTls.mode SelfSigned
                   reason: FieldValueForbidden
-                  rule: "!has(self.caSecretRef) || (has(self.mode) ? self.mode : 'Disabled') == 'SelfSigned'"
+                  rule: "!has(self.caSecretRef) || (has(self.mode) ? self.mode : 'SelfSigned') == 'SelfSigned'"
                 - fieldPath: .plaintext
-                  message: "plain text can be refused only where there is TLS: set clientTls.mode"
+                  message: "plain text can be refused only where there is TLS: choose another clientTls.mode"
                   reason: FieldValueForbidden
-                  rule: "(has(self.plaintext) ? self.plaintext : 'Allow') != 'Refuse' || (has(self.mode) ? self.mode : 'Disabled') != 'Disabled'"
+                  rule: "(has(self.plaintext) ? self.plaintext : 'Allow') != 'Refuse' || (has(self.mode) ? self.mode : 'SelfSigned') != 'Disabled'"
                 - fieldPath: .clientCaRef
-                  message: "clients present certificates only where there is TLS: set clientTls.mode"
+                  message: "clients present certificates only where there is TLS: choose another clientTls.mode"
                   reason: FieldValueForbidden
-                  rule: "!has(self.clientCaRef) || (has(self.mode) ? self.mode : 'Disabled') != 'Disabled'"
+                  rule: "!has(self.clientCaRef) || (has(self.mode) ? self.mode : 'SelfSigned') != 'Disabled'"
               commonMetadata:
                 description: >-
                   Labels and annotations of every object that the operator creates for this
@@ -1916,6 +1976,9 @@ spec:
                         default: false
                         description: "Whether it may be edited in Grafana, if the sidecar provisions it; edits are reverted. Default: false. Change: live."
                         type: boolean
+                      enabled:
+                        description: "Whether the cluster's own data source is created, which shows all its spans. Those of tenants and views do not depend on it. Default: true, unless a grant has a view of these spans. Change: live."
+                        type: boolean
                       isDefault:
                         default: false
                         description: "Whether it is Grafana's default, unless another is declared to be. Default: false. Change: live."
@@ -2058,7 +2121,7 @@ spec:
                         maxLength: 63
                         type: string
                       namespace:
-                        description: "Namespace to write to. The data sources bring their read tokens there. Default: the cluster's own, or without access control the one that Grafana's sidecar watches. Change: live."
+                        description: "Namespace to write to. The data sources bring their read tokens there. Default: the one that Grafana's sidecar watches, if that Grafana may have the tokens. Change: live."
                         maxLength: 63
                         minLength: 1
                         type: string
@@ -2609,6 +2672,17 @@ spec:
                     nullable: true
                     type: array
                     x-kubernetes-list-type: atomic
+                  redactDisabled:
+                    description: "The default rules of redaction that are switched off. The others apply after redact. Default: none. Change: live."
+                    items:
+                      description: A built-in rule that applies without being written.
+                      enum:
+                      - header-credentials
+                      - url-credentials
+                      type: string
+                    maxItems: 2
+                    type: array
+                    x-kubernetes-list-type: set
                   redactKeySecretName:
                     description: "Name of a Secret whose key `key` has the key of hash: a line of 32 characters or more, and then any former keys. Default: none. Change: rolling restart; the Secret's content is reloaded live."
                     maxLength: 253
@@ -2621,7 +2695,8 @@ spec:
                     size(dyn(self)) == size([has(self.classification), has(self.ingestBurstBytes),
                     has(self.ingestBytesPerSecond), has(self.maxLiveTraces),
                     has(self.maxSearchRange), has(self.maxTraceBytes), has(self.maximum), has(self.prices),
-                    has(self.queryConcurrency), has(self.redact), has(self.redactKeySecretName)].filter(isSet, isSet))
+                    has(self.queryConcurrency), has(self.redact), has(self.redactDisabled),
+                    has(self.redactKeySecretName)].filter(isSet, isSet))
               links:
                 description: "Links from the web UI to other tools, such as a pod's dashboard or a runbook. Default: none. Change: live."
                 items:
@@ -3913,10 +3988,20 @@ spec:
               message: "omitting the rules would store secrets, and could be a mistake: write redact: [] to remove them"
               reason: FieldValueForbidden
               rule: "!has(oldSelf.limits) || !has(oldSelf.limits.redact) || size(oldSelf.limits.redact) == 0 || (has(self.limits) && has(self.limits.redact))"
-            - fieldPath: .auth.access
-              message: "to open a protected store, set auth.access.mode: Open; omitting the section could be a mistake"
+            - fieldPath: .auth.access.mode
+              message: "omitting Required would admit every sender, and could be a mistake: write ProtectReads for that"
               reason: FieldValueForbidden
-              rule: "(has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.mode) ? oldSelf.auth.access.mode : 'Open') == 'Open' || (has(self.auth) && has(self.auth.access))"
+              rule: "(has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.mode) ? oldSelf.auth.access.mode : '') != 'Required' || (has(self.auth) && has(self.auth.access) && has(self.auth.access.mode) ? self.auth.access.mode : '') != ''"
+            - fieldPath: .auth.access.mode
+              message: "must be written with auth.mode Header: Required, or ProtectReads to let any client send spans for any tenant"
+              optionalOldSelf: true
+              reason: FieldValueRequired
+              rule: "!((has(self.auth) && has(self.auth.mode) ? self.auth.mode : 'None') == 'Header' && (has(self.auth) && has(self.auth.access) && has(self.auth.access.mode) ? self.auth.access.mode : '') == '') || (oldSelf.hasValue() && (has(oldSelf.value().auth) && has(oldSelf.value().auth.mode) ? oldSelf.value().auth.mode : 'None') == 'Header' && (has(oldSelf.value().auth) && has(oldSelf.value().auth.access) && has(oldSelf.value().auth.access.mode) ? oldSelf.value().auth.access.mode : '') == '')"
+            - fieldPath: .auth.access.mode
+              message: "must be written where exposure leads to the nodes from outside: Required, or ProtectReads to let anybody send spans"
+              optionalOldSelf: true
+              reason: FieldValueRequired
+              rule: "!(((has(self.exposure) && has(self.exposure.service) && has(self.exposure.service.type) ? self.exposure.service.type : 'ClusterIP') != 'ClusterIP' || (has(self.exposure) && has(self.exposure.ingress) && has(self.exposure.ingress.enabled) ? self.exposure.ingress.enabled : false) || (has(self.exposure) && has(self.exposure.gateway) && has(self.exposure.gateway.enabled) ? self.exposure.gateway.enabled : false) || (has(self.exposure) && has(self.exposure.route) && has(self.exposure.route.enabled) ? self.exposure.route.enabled : false)) && (has(self.auth) && has(self.auth.access) && has(self.auth.access.mode) ? self.auth.access.mode : '') == '') || (oldSelf.hasValue() && ((has(oldSelf.value().exposure) && has(oldSelf.value().exposure.service) && has(oldSelf.value().exposure.service.type) ? oldSelf.value().exposure.service.type : 'ClusterIP') != 'ClusterIP' || (has(oldSelf.value().exposure) && has(oldSelf.value().exposure.ingress) && has(oldSelf.value().exposure.ingress.enabled) ? oldSelf.value().exposure.ingress.enabled : false) || (has(oldSelf.value().exposure) && has(oldSelf.value().exposure.gateway) && has(oldSelf.value().exposure.gateway.enabled) ? oldSelf.value().exposure.gateway.enabled : false) || (has(oldSelf.value().exposure) && has(oldSelf.value().exposure.route) && has(oldSelf.value().exposure.route.enabled) ? oldSelf.value().exposure.route.enabled : false)) && (has(oldSelf.value().auth) && has(oldSelf.value().auth.access) && has(oldSelf.value().auth.access.mode) ? oldSelf.value().auth.access.mode : '') == '')"
             - fieldPath: .clientTls.plaintext
               message: "Ingress and Gateway connect to the nodes in plain text: set Allow while exposure.ingress or exposure.gateway is enabled"
               reason: FieldValueForbidden
@@ -3924,7 +4009,7 @@ spec:
             - fieldPath: .clientTls.mode
               message: "exposure.route passes TLS on to the nodes: set SelfSigned, CertManager or Secret; OpenShift's service certificate does not cover the routes' hosts"
               reason: FieldValueRequired
-              rule: "!(has(self.exposure) && has(self.exposure.route) && has(self.exposure.route.enabled) ? self.exposure.route.enabled : false) || !((has(self.clientTls) && has(self.clientTls.mode) ? self.clientTls.mode : 'Disabled') in ['Disabled', 'OpenShift'])"
+              rule: "!(has(self.exposure) && has(self.exposure.route) && has(self.exposure.route.enabled) ? self.exposure.route.enabled : false) || !((has(self.clientTls) && has(self.clientTls.mode) ? self.clientTls.mode : 'SelfSigned') in ['Disabled', 'OpenShift'])"
             - fieldPath: .clientTls.clientCaRef
               message: "auth.access.grants has a certificate: name the ConfigMap with the CAs of client certificates"
               reason: FieldValueRequired
@@ -3951,6 +4036,48 @@ spec:
               observedGeneration: -1
             description: The observed state of a cluster.
             properties:
+              access:
+                description: Access control as the nodes have it.
+                properties:
+                  authMode:
+                    description: The auth.mode that the nodes run; a change takes a restart.
+                    enum:
+                    - None
+                    - Header
+                    type: string
+                  mode:
+                    description: "The mode in the nodes' settings: Observe while an open cluster is not ready for a stricter one."
+                    enum:
+                    - Open
+                    - Observe
+                    - ProtectReads
+                    - Required
+                    type: string
+                  secrets:
+                    description: The Secrets with the cluster's own tokens for sending and for queries.
+                    items:
+                      maxLength: 1024
+                      type: string
+                    maxItems: 2
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  tokensDeliveredBy:
+                    description: >-
+                      The time by which Grafana and Prometheus have their tokens. An open cluster
+                      asks for tokens from then on.
+                    format: date-time
+                    type: string
+                  trustedAccounts:
+                    description: >-
+                      ServiceAccounts, as NAMESPACE/NAME, that may read the cluster's Secrets. A
+                      Grafana or Prometheus in their namespaces gets read tokens without being named.
+                    items:
+                      maxLength: 1024
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
               appliedSpec:
                 description: >-
                   The last valid spec, as JSON. It stays in effect while the spec is invalid or

@@ -274,8 +274,7 @@ spec:
                         type: string
                     type: object
                   enabled:
-                    default: true
-                    description: "Whether the data source of the whole tenant is created, if the cluster has one per tenant. Those of its views do not depend on it. Default: true. Change: live."
+                    description: "Whether the data source of the whole tenant is created, if the cluster has one per tenant. Those of its views do not depend on it. Default: true, unless a grant has a view of the tenant. Change: live."
                     type: boolean
                   name:
                     description: "Its name in Grafana, after that of the cluster's data source. Default: the display name. Change: live."
@@ -552,14 +551,25 @@ spec:
                     nullable: true
                     type: array
                     x-kubernetes-list-type: atomic
+                  redactDisabled:
+                    description: "The default rules of redaction that are switched off. Replaces the cluster's list. Default: the cluster's. Change: live."
+                    items:
+                      description: A built-in rule that applies without being written.
+                      enum:
+                      - header-credentials
+                      - url-credentials
+                      type: string
+                    maxItems: 2
+                    type: array
+                    x-kubernetes-list-type: set
                 type: object
                 x-kubernetes-validations:
                 - message: "redact has no value: write one, or remove the key"
                   rule: >-
                     size(dyn(self)) == size([has(self.classification), has(self.ingestBurstBytes),
                     has(self.ingestBytesPerSecond), has(self.maxLiveTraces),
-                    has(self.maxSearchRange), has(self.maxTraceBytes), has(self.queryConcurrency),
-                    has(self.redact)].filter(isSet, isSet))
+                    has(self.maxSearchRange), has(self.maxTraceBytes), has(self.queryConcurrency), has(self.redact),
+                    has(self.redactDisabled)].filter(isSet, isSet))
               retention:
                 description: How long spans are kept.
                 nullable: true
@@ -872,8 +882,8 @@ spec:
                 type: string
               conditions:
                 description: >-
-                  Accepted, Synced, DatasourceReady, SpanMetricsWritten, ReceiversAccepted,
-                  BudgetEnforced, Ready.
+                  Accepted, Synced, AccessProtected, DatasourceReady, SpanMetricsWritten,
+                  ReceiversAccepted, BudgetEnforced, Ready.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

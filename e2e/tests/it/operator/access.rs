@@ -65,7 +65,6 @@ async fn a_protected_cluster_accepts_the_tokens_of_its_tenants() {
     cluster["spec"]["auth"] = json!({
         "mode": "Header", "access": {"mode": "Required", "grants": [gateway]}, "tenancy": {"namespaceSelector": {}},
     });
-    cluster["spec"]["clientTls"] = json!({"mode": "SelfSigned"});
     cluster["spec"]["grafana"] = json!({"sidecar": {"enabled": "Always"}});
     harness.kube.apply(&cluster).await.unwrap();
     let tenant = json!({
@@ -261,19 +260,22 @@ async fn clients_connect_with_tls(
     let is_encrypted = |file: &str| file.contains("https://");
     let file = harness.secret_value("default-main-datasources", "default-main.yaml", is_encrypted);
     let file: Value = serde_saphyr::from_str(&file.await).unwrap();
-    let source = &file["datasources"][0];
-    let text = |value: &Value| value.as_str().unwrap().to_owned();
-    let secrets = &source["secureJsonData"];
-    let get = client_trusting(&text(&secrets["tlsCACert"]), "main-query.default.svc", ip)
-        .get(format!("{}/api/v2/traces/{trace}", text(&source["url"])))
-        .header(
-            text(&source["jsonData"]["httpHeaderName1"]),
-            text(&secrets["httpHeaderValue1"]),
-        )
-        .basic_auth(text(&source["basicAuthUser"]), secrets["basicAuthPassword"].as_str());
-    let response = strict::send(get).await.unwrap();
+    let response = get_as_grafana(&file["datasources"][0], ip, &format!("/api/v2/traces/{trace}")).await;
     assert_eq!(response.status(), StatusCode::OK);
     assert!(response.text().await.unwrap().contains("\"spans\""));
+}
+
+/// Sends a request to a pod with nothing but the URL, CA, header and password of a provisioned data source.
+pub(super) async fn get_as_grafana(source: &Value, ip: &str, path: &str) -> reqwest::Response {
+    let text = |value: &Value| value.as_str().unwrap().to_owned();
+    let secrets = &source["secureJsonData"];
+    let mut get = client_trusting(&text(&secrets["tlsCACert"]), "main-query.default.svc", ip)
+        .get(format!("{}{path}", text(&source["url"])))
+        .basic_auth(text(&source["basicAuthUser"]), secrets["basicAuthPassword"].as_str());
+    if let Some(header) = source["jsonData"]["httpHeaderName1"].as_str() {
+        get = get.header(header, text(&secrets["httpHeaderValue1"]));
+    }
+    strict::send(get).await.unwrap()
 }
 
 /// A client that trusts only this CA, and reaches a pod by the name of its Service.
@@ -316,25 +318,25 @@ async fn plaintext_can_be_refused(harness: &Harness, ip: &str, request: &ExportT
 
 /// The example admission policy refuses clusters without access control, but existing ones can still be deleted.
 async fn an_admission_policy_can_require_access_control(harness: &Harness) {
-    let open = minimal("open", &harness.s3);
+    let mut open = minimal("open", &harness.s3);
+    open["spec"]["auth"] = json!({"access": {"mode": "Open"}});
     harness.kube.apply(&open).await.unwrap();
     let policy = std::fs::read_to_string(charts().join("examples/require-access.yaml")).unwrap();
     for object in documents(&policy).unwrap() {
         harness.kube.apply(&object).await.unwrap();
     }
+    open["metadata"]["name"] = json!("another");
     let mut text = String::new();
     let refused = harness
         .kube
         .until(LONG_TIMEOUT, "a refusal of an open cluster", async || {
-            let applied = harness.kube.dry_run(&minimal("another", &harness.s3)).await;
+            let applied = harness.kube.dry_run(&open).await;
             text = applied.err().map(|error| error.to_string()).unwrap_or_default();
             Ok(!text.is_empty())
         });
     refused.await.unwrap();
-    assert!(text.contains("spec.auth.access.mode: Required"), "{text}");
-    let mut protected = minimal("another", &harness.s3);
-    protected["spec"]["auth"] = json!({"access": {"mode": "Required"}});
-    harness.kube.dry_run(&protected).await.unwrap();
+    assert!(text.contains("spec.auth.access.mode"), "{text}");
+    harness.kube.dry_run(&minimal("another", &harness.s3)).await.unwrap();
     harness
         .kube
         .delete(&format!("{CLUSTERS}/open"), json!({}))

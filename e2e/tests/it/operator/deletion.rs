@@ -9,7 +9,7 @@ use super::{CLUSTERS, Harness, LONG_TIMEOUT, PODS, blocks_of_main, minimal, send
 
 pub(super) async fn a_tenant_with_policy_delete_waits_for_its_spans_to_expire(harness: &Harness) {
     const TENANTS: &str = "/apis/tracing.vivace.dev/v1alpha1/namespaces/default/tracingtenants";
-    let tenants = json!({"spec": {"auth": {"mode": "Header"}}});
+    let tenants = json!({"spec": {"auth": {"mode": "Header", "access": {"mode": "ProtectReads"}}}});
     harness.kube.merge(&format!("{CLUSTERS}/other"), tenants).await.unwrap();
     let tenant = |name: &str, policy: &str| {
         json!({

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
-use vivace_e2e::kube::condition;
+use vivace_e2e::kube::{condition, secret_text};
 
 use super::{CLUSTERS, Harness, LONG_TIMEOUT, SHORT_TIMEOUT};
 
@@ -137,7 +137,7 @@ pub(super) async fn every_provisioning_method_works(harness: &Harness) {
     assert_eq!(found[0]["spec"]["datasource"]["type"], "tempo");
     assert_eq!(
         found[0]["spec"]["datasource"]["url"],
-        "http://main-query.default.svc:3200"
+        "https://main-query.default.svc:3200"
     );
     // An immutable field is changed by recreating the object, under the same uid.
     let selector = json!({"spec": {"grafana": {"operator": {"instanceSelector": {"matchLabels": {"team": "a"}}}}}});
@@ -153,7 +153,7 @@ pub(super) async fn every_provisioning_method_works(harness: &Harness) {
     // The sidecar's file and Grafana's own API carry the same uid.
     let (url, sources) = server().await;
     let spec = json!({"spec": {"grafana": {
-        "sidecar": {"enabled": "Always", "kind": "ConfigMap"},
+        "sidecar": {"enabled": "Always", "namespace": "default"},
         "api": [{"url": url, "tokenSecretRef": {"name": "grafana", "key": "token"}}],
     }}});
     harness.kube.merge(&path, spec).await.unwrap();
@@ -171,13 +171,8 @@ pub(super) async fn every_provisioning_method_works(harness: &Harness) {
         .await
         .unwrap();
     harness.wait("main", "GrafanaReady", "True").await;
-    let map = harness
-        .kube
-        .get("/api/v1/namespaces/default/configmaps/default-main-datasources")
-        .await
-        .unwrap()
-        .unwrap();
-    let file = map["data"]["default-main.yaml"].as_str().unwrap().to_owned();
+    let secret = "/api/v1/namespaces/default/secrets/default-main-datasources";
+    let file = secret_text(&harness.kube.get(secret).await.unwrap().unwrap(), "default-main.yaml").unwrap();
     assert!(file.contains(uid.as_str().unwrap()), "{file}");
     let stored = sources.lock().unwrap().clone();
     let source = stored.get(uid.as_str().unwrap()).expect("Grafana has the data source");

@@ -79,7 +79,7 @@ async fn every_generated_query_returns_each_tenants_numbers() {
 /// Returns the node's address, once it sends span metrics to a Prometheus that also scrapes it.
 async fn deploy(harness: &Harness) -> (String, Prometheus) {
     let mut cluster = minimal("main", &harness.s3);
-    cluster["spec"]["auth"] = json!({"mode": "Header"});
+    cluster["spec"]["auth"] = json!({"mode": "Header", "access": {"mode": "Open"}});
     cluster["spec"]["config"] = json!({"flush": {"tail_age": "5s"}, "retention": {"interval": "5s"}});
     cluster["spec"]["retention"] = json!({"maxBytes": "100Gi"});
     cluster["spec"]["grafana"] = json!({"sidecar": {"enabled": "Always", "kind": "ConfigMap"}});

@@ -30,6 +30,8 @@ pub(super) async fn commands_work(harness: &Harness) {
     let ring: Value = serde_json::from_str(&stdout_of(&["ring", "main", "-o", "json"])).unwrap();
     assert_eq!(ring["members"][0]["pod"], "main-node-0");
     assert!(stdout_of(&["tenants", "main"]).starts_with("NAMESPACE"));
+    let commands = stdout_of(&["connect", "main", "--for", "curl"]);
+    assert!(commands.contains("trc-main-read"), "{commands}");
     stdout_of(&["pause", "main"]);
     harness.wait("main", "Paused", "True").await;
     stdout_of(&["retention", "main", "4d"]);

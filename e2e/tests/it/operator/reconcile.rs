@@ -217,13 +217,9 @@ pub(super) async fn retention_is_pushed_without_a_restart(harness: &Harness) {
         .await
         .unwrap();
     let pod = harness.pod("main-node-0").await;
-    let ip = pod["status"]["podIP"].as_str().unwrap().to_owned();
-    let overrides = vivace_e2e::strict::get(format!("http://{ip}:3200/status/overrides/anybody"))
-        .await
-        .unwrap()
-        .text()
-        .await
-        .unwrap();
+    let node = harness.reader("operator").await;
+    let response = node.get("/status/overrides/anybody", "*/*").await.unwrap();
+    let overrides = response.text().await.unwrap();
     assert!(overrides.contains("retention: 3d"), "{overrides}");
     assert_eq!(pod["metadata"]["uid"], uid, "the pod was restarted");
 }

@@ -15,7 +15,7 @@ use vivace_e2e::kube::{Kube, condition};
 use vivace_e2e::s3::Availability;
 use vivace_e2e::spans::Workload;
 
-use super::{CLUSTERS, Harness, LONG_TIMEOUT, PODS, grafana, minimal, proxies, secret};
+use super::{CLUSTERS, Harness, LONG_TIMEOUT, PODS, defaults, grafana, minimal, proxies, secret};
 
 const TENANTS: &str = "/apis/tracing.vivace.dev/v1alpha1/namespaces/default/tracingtenants";
 /// Counts that stay zero here, or leave zero too briefly to be seen for certain.
@@ -141,7 +141,7 @@ async fn manifests(harness: &Harness) -> Vec<Value> {
         "size": "small",
         "topology": {"zones": ["a", "b", "c"]},
         "resources": {"requests": {"cpu": "50m"}, "limits": {"memory": "768Mi"}},
-        "auth": {"mode": "Header"},
+        "auth": {"mode": "Header", "access": {"mode": "ProtectReads"}},
         "retention": {"maxBytes": "100Gi"},
         "autoscaling": {"mode": "Operator", "minReplicas": 3, "maxReplicas": 3, "targets": {"ingestBytesPerSecond": "1Ki"}, "scaleUp": {"stabilization": "1s"}},
         "exposure": {"ingress": {"enabled": true, "host": "traces.example.com"}},
@@ -155,7 +155,7 @@ async fn manifests(harness: &Harness) -> Vec<Value> {
         .extend(options.as_object().unwrap().clone());
     let rule = json!({"apiGroups": ["apps"], "resources": ["replicasets"], "verbs": ["list"]});
     let rbac = "rbac.authorization.k8s.io";
-    vec![
+    let objects = [
         secret(),
         json!({"apiVersion": format!("{rbac}/v1"), "kind": "Role", "metadata": {"name": "rollouts"}, "rules": [rule]}),
         json!({
@@ -171,7 +171,8 @@ async fn manifests(harness: &Harness) -> Vec<Value> {
             json!({"rollouts": {"workloads": ["shop"]}, "retention": {"maxBytes": "10Gi"}, "limits": {"redact": rules}}),
         ),
         tenant("twin", json!({"tenantId": "shop"})),
-    ]
+    ];
+    [defaults::privileged_grafana(), objects.into()].concat()
 }
 
 async fn an_application_is_rolled_out(kube: &Kube) {

@@ -18,7 +18,7 @@ async fn statuses_have_the_buckets_listing_and_the_state_of_budgets() {
     harness.control.install().await.unwrap();
     harness.start_operator().await;
     let mut cluster = minimal("main", &harness.s3);
-    cluster["spec"]["auth"] = json!({"mode": "Header"});
+    cluster["spec"]["auth"] = json!({"mode": "Header", "access": {"mode": "ProtectReads"}});
     cluster["spec"]["config"] = json!({"flush": {"tail_age": "1s"}});
     cluster["spec"]["retention"] = json!({"maxBytes": "100Gi"});
     let tenant = json!({

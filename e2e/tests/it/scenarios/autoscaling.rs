@@ -6,7 +6,6 @@
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use vivace_e2e::client::Tempo;
 use vivace_e2e::kube::condition;
 use vivace_e2e::process::vivace_bin;
 
@@ -98,12 +97,8 @@ impl Run<'_> {
         let (mut sums, mut samples) = (vec![0.0; pods.len()], 0.0);
         while Instant::now() < end {
             for (pod, sum) in pods.iter().zip(&mut sums) {
-                let url = format!("http://{}:3200", pod["status"]["podIP"].as_str().unwrap());
-                let status: Value = Tempo::new(&url, None)
-                    .unwrap()
-                    .json("/admin/v1/status", &[])
-                    .await
-                    .unwrap();
+                let node = self.context.node(pod, "operator").await;
+                let status: Value = node.json("/admin/v1/status", &[]).await.unwrap();
                 *sum += status["signals"]["cpuMillis"].as_f64().unwrap();
             }
             samples += 1.0;
@@ -136,7 +131,7 @@ impl Run<'_> {
         let now = jiff::Timestamp::now().as_second();
         let (start, end) = ((now - 7_200).to_string(), (now + 600).to_string());
         let parameters = [("q", "{} | count_over_time()"), ("start", &start), ("end", &end)];
-        let tempo = Tempo::new(&self.context.query_url().await, None).unwrap();
+        let tempo = self.context.endpoints().await.reader();
         let answer: Value = tempo.json("/api/metrics/query", &parameters).await.unwrap();
         answer["series"][0]["value"]
             .as_f64()

@@ -3,7 +3,6 @@
 use std::time::Instant;
 
 use serde_json::json;
-use vivace_e2e::client::Tempo;
 use vivace_e2e::kube::condition;
 use vivace_e2e::ledger::Ledger;
 
@@ -23,7 +22,7 @@ pub(super) async fn volumes_outlive_the_resource(context: &ScenarioContext<'_>, 
     assert!(context.kube.items(CLAIMS).await.unwrap().len() >= 3);
     reapply(context).await;
     context.ready().await;
-    load.update_urls(context.service_urls().await);
+    load.update_endpoints(context.endpoints().await);
     load.check("the resource is deleted with Retain and recreated").await;
 }
 
@@ -43,7 +42,7 @@ pub(super) async fn the_bucket_outlives_the_volumes(context: &ScenarioContext<'_
     let (key, value) = advice.split_once('=').unwrap();
     context.change(json!({"metadata": {"annotations": {key: value}}})).await;
     context.ready().await;
-    let read = read_all(&context.query_url().await, ledger).await;
+    let read = read_all(&context.endpoints().await, ledger).await;
     println!(
         "{read} traces are back from the bucket alone after {:?}",
         began.elapsed()
@@ -59,8 +58,7 @@ pub(super) async fn delete_all(context: &ScenarioContext<'_>) {
 async fn wait_until_all_is_uploaded(context: &ScenarioContext<'_>) {
     let mut nodes = Vec::new();
     for pod in context.kube.items(PODS).await.unwrap() {
-        let url = format!("http://{}:3200", pod["status"]["podIP"].as_str().unwrap());
-        nodes.push(Tempo::new(&url, None).unwrap());
+        nodes.push(context.node(&pod, "metrics").await);
     }
     let waited = context.kube.until(LONG_TIMEOUT, "everything in the bucket", async || {
         let (mut is_stored, mut folds) = (true, 0.0);

@@ -76,7 +76,7 @@ async fn begin(context: &ScenarioContext<'_>) -> (Arc<Ledger>, Load) {
 
 pub(super) async fn end(context: &ScenarioContext<'_>, ledger: &Ledger, load: Load) {
     load.end().await;
-    let read = read_all(&context.query_url().await, ledger).await;
+    let read = read_all(&context.endpoints().await, ledger).await;
     println!(
         "{} spans of {read} traces acknowledged and read back, none lost",
         ledger.acknowledged()

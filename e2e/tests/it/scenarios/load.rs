@@ -22,6 +22,20 @@ const PAUSE_MILLIS: u64 = 150;
 /// A client's request timeout.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The settings of the clients. The writer has no token.
+#[derive(Clone)]
+pub(super) struct Endpoints {
+    pub(super) ingest_url: String,
+    pub(super) query_url: String,
+    pub(super) read_token: String,
+}
+
+impl Endpoints {
+    pub(super) fn reader(&self) -> Tempo {
+        Tempo::new(&self.query_url, None).unwrap().with_token(&self.read_token)
+    }
+}
+
 /// The clients' observations since the last check.
 #[derive(Debug, Default)]
 pub(crate) struct Observations {
@@ -40,13 +54,13 @@ pub(crate) struct Load {
     pause_millis: Arc<AtomicU64>,
     observations: Arc<Mutex<Observations>>,
     checked_at: Mutex<Instant>,
-    urls: Arc<Mutex<[String; 2]>>,
+    endpoints: Arc<Mutex<Endpoints>>,
     tasks: Vec<JoinHandle<()>>,
 }
 
 impl Load {
-    /// Starts writing at sequence number `first`. Spans go to the first URL and queries to the second.
-    pub(super) fn start(ledger: Arc<Ledger>, first: u64, urls: [String; 2]) -> Self {
+    /// Starts writing at sequence number `first`.
+    pub(super) fn start(ledger: Arc<Ledger>, first: u64, endpoints: Endpoints) -> Self {
         let mut load = Self {
             ledger,
             is_stopped: Arc::default(),
@@ -54,7 +68,7 @@ impl Load {
             pause_millis: Arc::new(AtomicU64::new(PAUSE_MILLIS)),
             observations: Arc::default(),
             checked_at: Mutex::new(Instant::now()),
-            urls: Arc::new(Mutex::new(urls)),
+            endpoints: Arc::new(Mutex::new(endpoints)),
             tasks: Vec::new(),
         };
         load.tasks.push(tokio::spawn(write(load.shared(), first)));
@@ -69,13 +83,13 @@ impl Load {
             acknowledged: self.acknowledged.clone(),
             pause_millis: self.pause_millis.clone(),
             observations: self.observations.clone(),
-            urls: self.urls.clone(),
+            endpoints: self.endpoints.clone(),
         }
     }
 
     /// Recreated Services have new addresses.
-    pub(super) fn update_urls(&self, urls: [String; 2]) {
-        *self.urls.lock().unwrap() = urls;
+    pub(super) fn update_endpoints(&self, endpoints: Endpoints) {
+        *self.endpoints.lock().unwrap() = endpoints;
     }
 
     /// Waits until this many more requests are acknowledged.
@@ -131,12 +145,12 @@ struct Shared {
     acknowledged: Arc<AtomicU64>,
     pause_millis: Arc<AtomicU64>,
     observations: Arc<Mutex<Observations>>,
-    urls: Arc<Mutex<[String; 2]>>,
+    endpoints: Arc<Mutex<Endpoints>>,
 }
 
 impl Shared {
-    fn url(&self, index: usize) -> String {
-        self.urls.lock().unwrap()[index].clone()
+    fn endpoints(&self) -> Endpoints {
+        self.endpoints.lock().unwrap().clone()
     }
 
     fn is_running(&self) -> bool {
@@ -184,7 +198,7 @@ impl Shared {
 async fn write(shared: Shared, mut first: u64) {
     let mut last = Instant::now();
     while shared.is_running() {
-        let mut otlp = Otlp::grpc(&shared.url(0), None).unwrap();
+        let mut otlp = Otlp::grpc(&shared.endpoints().ingest_url, None).unwrap();
         let sent = shared.ledger.send(0, first, BATCH);
         let export = otlp.export(shared.ledger.workload().request(0, first, BATCH));
         let reply = tokio::time::timeout(REQUEST_TIMEOUT, export).await;
@@ -208,7 +222,7 @@ async fn read(shared: Shared) {
         let floor = shared.ledger.floor();
         let traces = shared.ledger.traces_of(TENANT);
         let id = traces[(mix(7, iteration) % traces.len() as u64) as usize];
-        let tempo = Tempo::new(&shared.url(1), None).unwrap();
+        let tempo = shared.endpoints().reader();
         let response = match tokio::time::timeout(REQUEST_TIMEOUT, tempo.trace(id)).await {
             Ok(response) => response.map_err(|error| format!("{error:#}")),
             Err(_) => Err("timed out".to_owned()),
@@ -219,8 +233,8 @@ async fn read(shared: Shared) {
 }
 
 /// Reads back every acknowledged trace; returns their number.
-pub(super) async fn read_all(url: &str, ledger: &Ledger) -> usize {
-    let tempo = Tempo::new(url, None).unwrap();
+pub(super) async fn read_all(endpoints: &Endpoints, ledger: &Ledger) -> usize {
+    let tempo = endpoints.reader();
     let (floor, traces) = (ledger.floor(), ledger.traces_of(TENANT));
     let (mut read, mut spans) = (0, Vec::new());
     for id in traces.iter().copied() {

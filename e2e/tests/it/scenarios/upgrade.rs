@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use vivace_e2e::client::Tempo;
 use vivace_e2e::kube::condition;
 use vivace_e2e::ledger::Ledger;
 use vivace_e2e::spans::Workload;
@@ -11,7 +12,7 @@ use super::{PODS, ScenarioContext, TENANT, lifecycle};
 use crate::cluster::upgrade::{FORMER_LEVEL, LEVEL};
 
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
-pub(super) const FORMER_VERSION: &str = "0.4.0";
+pub(super) const FORMER_VERSION: &str = "0.5.0";
 /// Without a new feature level the operator has nothing to finalize, and the rollback stays open.
 const FINALIZED: &str = if LEVEL > FORMER_LEVEL { VERSION } else { FORMER_VERSION };
 
@@ -68,7 +69,17 @@ impl ScenarioContext<'_> {
             assert_ne!(found["status"]["finalizedVersion"], VERSION);
             let mut members = found["status"]["members"].as_array().unwrap().iter();
             assert!(members.all(|member| member["walBytes"].as_u64() > Some(0)), "{found:#}");
-            load.check(&format!("the nodes run vivace:{tag}")).await;
+            let (reason, anonymous) = if version == VERSION {
+                ("ReadsProtected", 401)
+            } else {
+                ("NodesTooOld", 200)
+            };
+            self.wait(reason, |cluster| condition(cluster, "AccessProtected").1 == reason)
+                .await;
+            let tempo = Tempo::new(&self.query_url().await, None).unwrap();
+            assert_eq!(tempo.get("/api/search", "*/*").await.unwrap().status(), anonymous);
+            let seen = load.check(&format!("the nodes run vivace:{tag}")).await;
+            assert!(!seen.unanswered.concat().contains("401"), "{seen:?}");
         }
         self.change(json!({"metadata": {"annotations": {"tracing.vivace.dev/finalize": VERSION}}}))
             .await;

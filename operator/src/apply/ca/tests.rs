@@ -32,6 +32,7 @@ fn cluster(annotations: &str) -> Cluster {
         namespace: "operators".to_owned(),
         assigns_ids: false,
         architecture: None,
+        ..Environment::default()
     };
     validate(&resource, &Lookups::default(), &environment).unwrap()
 }

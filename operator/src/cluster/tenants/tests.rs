@@ -33,15 +33,12 @@ fn resolved(cluster: &str, candidates: &[Candidate]) -> Tenants {
 
 fn resolved_where(stored: &StoredTenants, cluster: &str, candidates: &[Candidate]) -> Tenants {
     let mut problems = Vec::new();
-    let tenants = resolve(
-        "main",
-        "tracing",
-        &spec(cluster),
-        candidates,
-        stored,
-        &BTreeMap::new(),
-        &mut problems,
-    );
+    let lookups = Lookups {
+        candidates: candidates.to_vec(),
+        stored_tenants: stored.clone(),
+        ..Lookups::default()
+    };
+    let tenants = resolve("main", "tracing", &spec(cluster), &lookups, &mut problems);
     assert_eq!(problems, Vec::new());
     tenants
 }

@@ -1,12 +1,13 @@
 //! The data sources that a cluster wants, before any conflict with others in a Grafana. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crds::cluster::access::{AccessMode, JwtProof, Restriction};
 use crds::cluster::client_tls::ClientPlaintext;
 use crds::cluster::grafana::Correlations;
 use crds::cluster::security::AuthMode;
 use serde_json::json;
+use settings::listen::SINGLE_TENANT;
 
 use super::inventory::{Inventory, host_of};
 use super::json_data::{Discovered, JsonData, Series, with_defaults_of};
@@ -16,6 +17,7 @@ use crate::ledger::READ;
 use crate::names::{self, KUBERNETES};
 use crate::objects::ObjectInputs;
 use crate::objects::client_tls::{self, ClientCa};
+use crate::token::Token;
 
 /// How Grafana reaches the query port.
 struct Address {
@@ -48,7 +50,13 @@ impl Address {
 }
 
 /// The desired data sources: one, or one per tenant in a multi-tenant cluster, and one for each grant with a view.
-pub(crate) fn wanted(cluster: &Cluster, given: &ObjectInputs, inventory: &Inventory) -> Vec<Datasource> {
+/// `tokens` are those that the Grafana may have.
+pub(crate) fn wanted(
+    cluster: &Cluster,
+    given: &ObjectInputs,
+    inventory: &Inventory,
+    tokens: &BTreeMap<String, Token>,
+) -> Vec<Datasource> {
     let wanted = &cluster.spec.grafana.datasource;
     let address = Address::of(cluster, given.client_ca.as_ref());
     let discovered = Discovered::of(cluster, inventory);
@@ -77,7 +85,7 @@ pub(crate) fn wanted(cluster: &Cluster, given: &ObjectInputs, inventory: &Invent
             // The user's identity would replace a token, and with it the view.
             overlay.insert("oauthPassThru".to_owned(), json!(view.forwards_identity));
         }
-        let token = given.tokens.get(&format!("{}/{}", token.0, token.1)).cloned();
+        let token = tokens.get(&format!("{}/{}", token.0, token.1)).cloned();
         let json_data = JsonData {
             correlations: &discovered.complete(correlations, &series),
             series: &series,
@@ -113,7 +121,10 @@ pub(crate) fn wanted(cluster: &Cluster, given: &ObjectInputs, inventory: &Invent
     let correlations = &cluster.spec.grafana.correlations;
     let is_multitenant = cluster.spec.auth.mode == AuthMode::Header;
     let mut sources = Vec::new();
-    if !is_multitenant || !wanted.per_tenant {
+    let is_enforced = cluster.spec.auth.access_mode() != AccessMode::Open;
+    // With several tenants, the token stands for the single tenant's header.
+    let has_single_tenant = !cluster.serves_tenants || (is_enforced && cluster.client_tokens.contains(&READ));
+    if (has_single_tenant || !wanted.per_tenant) && shows_single_tenant(cluster) {
         let token = (cluster.namespace.as_str(), names::cluster_token(&cluster.name, READ));
         sources.push(make(None, None, token, name.clone(), correlations));
     }
@@ -123,7 +134,8 @@ pub(crate) fn wanted(cluster: &Cluster, given: &ObjectInputs, inventory: &Invent
         let correlations = with_defaults_of(&verdict.grafana.correlations, correlations);
         let tenant = is_multitenant.then_some(verdict.tenant_id.as_str());
         let token = |grant| (verdict.namespace.as_str(), names::tenant_token(&verdict.name, grant));
-        if is_multitenant && wanted.per_tenant && verdict.grafana.enabled {
+        let shows_all = cluster.shows_all_spans(&verdict.tenant_id, verdict.has_views, verdict.grafana.enabled);
+        if is_multitenant && wanted.per_tenant && shows_all {
             sources.push(make(tenant, None, token(READ), name.clone(), &correlations));
         }
         for view in verdict
@@ -140,7 +152,7 @@ pub(crate) fn wanted(cluster: &Cluster, given: &ObjectInputs, inventory: &Invent
             ));
         }
     }
-    let grants = cluster.spec.auth.access.iter().flat_map(|access| &access.grants);
+    let grants = cluster.spec.auth.grants().iter();
     for grant in grants.filter(|grant| grant.certificate.is_none()) {
         let Some(view) = GrantView::of(&grant.name, grant.jwt.as_ref(), &grant.restriction) else {
             continue;
@@ -173,11 +185,26 @@ pub(crate) fn wanted(cluster: &Cluster, given: &ObjectInputs, inventory: &Invent
         }
     }
     // Without a credential a data source would show everything, or nothing, under the name of a view.
-    let is_enforced = cluster.spec.auth.access_mode() != AccessMode::Open;
     let has_credential = |source: &Datasource| source.token.is_some() || source.json_data["oauthPassThru"] == true;
     sources.retain(|source| source.grant.is_none() || (is_enforced && has_credential(source)));
+    // Until their restart, the nodes would show the single tenant's spans under another tenant's name.
+    let is_served = |tenant: &str| !cluster.awaits_tenancy() || tenant == SINGLE_TENANT;
+    sources.retain(|source| source.tenant.as_deref().is_none_or(is_served));
     naming::make_distinct(&mut sources);
     sources
+}
+
+/// Whether the cluster's own data source is wanted, as far as views are concerned.
+fn shows_single_tenant(cluster: &Cluster) -> bool {
+    let verdict = cluster
+        .tenants
+        .active()
+        .find(|verdict| verdict.tenant_id == SINGLE_TENANT);
+    let asked_by_tenant = verdict
+        .and_then(|verdict| verdict.grafana.enabled)
+        .filter(|is_enabled| *is_enabled);
+    let written = cluster.spec.grafana.datasource.enabled.or(asked_by_tenant);
+    cluster.shows_all_spans(SINGLE_TENANT, verdict.is_some_and(|verdict| verdict.has_views), written)
 }
 
 /// A grant with a view that Grafana can use.

@@ -3,6 +3,8 @@
 //! Owns [`Grafanas`], which `observe` fills, and [`Inventory`], its part for one way of provisioning. **Always holds:** of a foreign
 //! data source only what links and conflicts need is kept, so no credential in its URL or fields goes further.
 
+use std::collections::BTreeSet;
+
 use aws_lc_rs::digest::{SHA256, digest};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -205,6 +207,8 @@ pub struct Grafanas {
     pub resources: Vec<ForeignResource>,
     /// The cluster's GrafanaDatasources that are not a tenant's.
     pub own_resources: Vec<Entry>,
+    /// The namespaces that have any GrafanaDatasource of the cluster.
+    pub resource_namespaces: BTreeSet<String>,
     /// Whether the last status lists a GrafanaDatasource.
     pub had_resources: bool,
     /// One for each entry of `spec.grafana.api`.

@@ -3,23 +3,25 @@
 //! `instanceSelector` and `uid` are immutable and `allowCrossNamespaceImport` cannot be disabled again, so a change to any of the
 //! three recreates the object ([`IMMUTABLE`]).
 //!
-//! **Always holds:** a token is offered to other namespaces only if the spec asks for grafana-operator, because anybody can give a
-//! Grafana the default label. The exception is a cluster that offered its tokens before version 0.3, whose Grafana keeps working.
+//! **Always holds:** a token is offered to all namespaces only if the spec asks for grafana-operator, because anybody can give a
+//! Grafana the default label. Otherwise the data sources are written into the trusted namespace of such a Grafana, and stay there.
+
+use std::collections::BTreeMap;
 
 use crds::cluster::access::AccessMode;
 use crds::cluster::observability::When;
-use kube::ResourceExt as _;
-use kube::core::{DynamicObject, ObjectMeta};
+use k8s_openapi::api::core::v1::Secret;
+use kube::core::ObjectMeta;
 use serde_json::{Value, json};
 
 use super::inventory::Scope;
-use super::{Datasource, IMMUTABLE, TOKEN, TOKEN_KEY_SUFFIX, headers_name};
+use super::{Datasource, IMMUTABLE, TOKEN, Target};
 use crate::cluster::Cluster;
 use crate::names;
-use crate::objects::{DiscoveredKinds, ObjectInputs, OptionalObjects, dashboard, labelled};
+use crate::objects::{DiscoveredKinds, ObjectInputs, OptionalObjects, dashboard, labelled, metadata_in, opaque_secret};
 
-/// Annotation of a data source with access control whose spec [`is_requested`].
-const REQUESTED: &str = "tracing.vivace.dev/requested";
+/// The end of the name of the Secret with the data sources' header values and passwords.
+pub(crate) const HEADERS_SUFFIX: &str = "-grafana";
 
 /// Whether the spec asks for grafana-operator, instead of leaving it to discovery.
 pub(crate) fn is_requested(cluster: &Cluster) -> bool {
@@ -27,14 +29,76 @@ pub(crate) fn is_requested(cluster: &Cluster) -> bool {
     spec.enabled == When::Always || spec.instance_selector.is_some()
 }
 
-/// Whether a GrafanaDatasource offers its token to other namespaces unasked, as operators before version 0.3 wrote it.
-pub(crate) fn shares_token_by_default(live: &DynamicObject) -> bool {
-    let spec = &live.data["spec"];
-    let values = spec["valuesFrom"].as_array().into_iter().flatten();
-    let mut keys = values.filter_map(|value| value["valueFrom"]["secretKeyRef"]["key"].as_str());
-    spec["allowCrossNamespaceImport"] == true
-        && keys.any(|key| key.ends_with(TOKEN_KEY_SUFFIX))
-        && !live.annotations().contains_key(REQUESTED)
+/// The way of the GrafanaDatasources to their Grafanas. It depends on access control and not on a token, because a new tenant's
+/// token follows its data source and must not recreate it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Route<'a> {
+    namespace: &'a str,
+    crosses_namespaces: bool,
+    /// The namespace of a Grafana that imports them and may have no tokens.
+    pub(super) untrusted_namespace: Option<&'a str>,
+}
+
+impl<'a> Route<'a> {
+    pub(super) fn of(cluster: &'a Cluster, given: &'a ObjectInputs) -> Self {
+        let as_written = Self {
+            namespace: &cluster.namespace,
+            crosses_namespaces: cluster.spec.grafana.operator.allow_cross_namespace_import,
+            untrusted_namespace: None,
+        };
+        if cluster.spec.auth.access_mode() == AccessMode::Open || is_requested(cluster) {
+            return as_written;
+        }
+        let scope = as_written.scope(cluster);
+        let instances = given
+            .grafanas
+            .instances
+            .iter()
+            .filter(|instance| scope.includes(instance));
+        let namespaces = instances.filter_map(|instance| instance.metadata.namespace.as_deref());
+        let (trusted, untrusted): (Vec<&str>, Vec<&str>) = namespaces.partition(|at| given.trust.includes(cluster, at));
+        let is_new = |at: &str| !given.grafanas.resource_namespaces.contains(at);
+        let chosen = trusted
+            .into_iter()
+            .min_by_key(|at| (is_new(at), *at != cluster.namespace));
+        match (chosen, untrusted.first()) {
+            (None, Some(namespace)) if given.trust.is_reading_open => Self {
+                untrusted_namespace: Some(namespace),
+                ..as_written
+            },
+            _ => Self {
+                namespace: chosen.unwrap_or(&cluster.namespace),
+                crosses_namespaces: false,
+                untrusted_namespace: None,
+            },
+        }
+    }
+
+    /// The Grafanas that import the data sources.
+    pub(super) fn scope(self, cluster: &Cluster) -> Scope {
+        Scope::of(self.namespace, &self.spec(cluster))
+    }
+
+    /// The spec fields that all GrafanaDatasources share.
+    fn spec(self, cluster: &Cluster) -> Value {
+        let mut spec = operator_spec(cluster);
+        spec["allowCrossNamespaceImport"] = json!(self.crosses_namespaces);
+        spec
+    }
+
+    fn metadata(self, cluster: &Cluster, name: String, labels: BTreeMap<String, String>) -> ObjectMeta {
+        match self.namespace == cluster.namespace {
+            true => labelled(cluster, name, &labels),
+            false => metadata_in(cluster, self.namespace, name, labels),
+        }
+    }
+
+    fn headers_name(self, cluster: &Cluster) -> String {
+        match self.namespace == cluster.namespace {
+            true => format!("{}{HEADERS_SUFFIX}", cluster.name),
+            false => format!("{}-{}{HEADERS_SUFFIX}", cluster.namespace, cluster.name),
+        }
+    }
 }
 
 pub(super) fn add_dashboard(cluster: &Cluster, optional: &mut OptionalObjects<'_>) {
@@ -62,30 +126,34 @@ fn operator_spec(cluster: &Cluster) -> Value {
     })
 }
 
-/// The Grafanas that import the data sources.
-pub(crate) fn scope(cluster: &Cluster, given: &ObjectInputs) -> Scope {
-    Scope::of(&cluster.namespace, &datasource_spec(cluster, given))
-}
-
-/// The spec fields that all GrafanaDatasources share. A new tenant's token follows its data source and must not recreate it, so they
-/// depend on access control and not on a token.
-fn datasource_spec(cluster: &Cluster, given: &ObjectInputs) -> Value {
-    let mut spec = operator_spec(cluster);
-    let has_tokens = cluster.spec.auth.access_mode() != AccessMode::Open;
-    if has_tokens && !is_requested(cluster) && !given.shares_tokens_by_default {
-        spec["allowCrossNamespaceImport"] = json!(false);
-    }
-    spec
-}
-
-/// Adds the GrafanaDatasource of a data source.
-pub(super) fn add_datasource(
+/// Adds the GrafanaDatasources, and returns the Secret with their header values and passwords, if they have any.
+pub(super) fn add_datasources(
     cluster: &Cluster,
-    source: &Datasource,
+    target: &Target,
     given: &ObjectInputs,
     optional: &mut OptionalObjects<'_>,
-) {
-    let mut spec = datasource_spec(cluster, given);
+) -> Option<Secret> {
+    let route = Route::of(cluster, given);
+    // The finalizer of a resource in the former namespace deletes the data source with its uid, so the successor has to wait.
+    if given
+        .grafanas
+        .resource_namespaces
+        .iter()
+        .any(|former| former != route.namespace)
+    {
+        return None;
+    }
+    for source in target.written() {
+        add_datasource(cluster, source, route, optional);
+    }
+    let secrets = target.written().flat_map(Datasource::secrets);
+    let data = Vec::from_iter(secrets.map(|secret| (secret.key, secret.value)));
+    let metadata = route.metadata(cluster, route.headers_name(cluster), BTreeMap::new());
+    (!data.is_empty()).then(|| opaque_secret(metadata, data))
+}
+
+fn add_datasource(cluster: &Cluster, source: &Datasource, route: Route<'_>, optional: &mut OptionalObjects<'_>) {
+    let mut spec = route.spec(cluster);
     spec["uid"] = json!(source.uid);
     spec["datasource"] = source.common_fields();
     let mut values = Vec::new();
@@ -93,7 +161,7 @@ pub(super) fn add_datasource(
         spec["datasource"]["secureJsonData"][&secret.field] = json!(format!("${{{}}}", secret.key));
         values.push(json!({
             "targetPath": format!("secureJsonData.{}", secret.field),
-            "valueFrom": {"secretKeyRef": {"name": headers_name(cluster), "key": secret.key}},
+            "valueFrom": {"secretKeyRef": {"name": route.headers_name(cluster), "key": secret.key}},
         }));
     }
     if let Some(pem) = source.authority() {
@@ -104,14 +172,10 @@ pub(super) fn add_datasource(
     }
     let tenant = source.tenant.iter();
     let labels = tenant.map(|tenant| (names::TENANT.to_owned(), names::label(tenant)));
-    let mut metadata = labelled(cluster, names::object(&source.uid), &labels.collect());
+    let metadata = route.metadata(cluster, names::object(&source.uid), labels.collect());
     if let Some(token) = &source.token {
         // grafana-operator watches only its own Secrets, so a new token needs a new generation.
         spec["datasource"]["jsonData"][TOKEN] = json!(token.digest().short());
-    }
-    if cluster.spec.auth.access_mode() != AccessMode::Open && is_requested(cluster) {
-        let annotations = metadata.annotations.get_or_insert_default();
-        annotations.insert(REQUESTED.to_owned(), "true".to_owned());
     }
     optional.add(DiscoveredKinds::GRAFANA_DATASOURCE, immutable(metadata, &spec), spec);
 }

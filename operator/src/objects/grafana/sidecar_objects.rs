@@ -2,8 +2,6 @@
 //!
 //! **Always holds:** a ConfigMap has no token, and neither has an object in a namespace that the spec no longer names.
 
-use std::collections::BTreeMap;
-
 use crds::cluster::grafana::SidecarKind;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::core::ObjectMeta;
@@ -11,10 +9,10 @@ use serde_json::json;
 
 use super::conflicts::Entry;
 use super::{Datasource, Target, naming, provisioning};
-use crate::cluster::{Cluster, owner};
+use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::sidecar::{self, DASHBOARD_LABEL, DASHBOARDS, DATASOURCES};
-use crate::objects::{ObjectInputs, config_map_of, dashboard, opaque_secret};
+use crate::objects::{ObjectInputs, config_map_of, dashboard, metadata_in, opaque_secret};
 
 /// The data sources in the annotation [`names::CLAIMS`], which is limited in size.
 const CLAIMS_MAX: usize = 64;
@@ -65,7 +63,7 @@ impl SidecarObjects {
             };
             let stem = format!("{}-{}{suffix}", cluster.namespace, cluster.name);
             let labels = [(spec.label.clone(), spec.label_value.clone())].into();
-            let mut metadata = metadata(cluster, namespace, format!("{stem}-{DATASOURCES}"), labels);
+            let mut metadata = metadata_in(cluster, namespace, format!("{stem}-{DATASOURCES}"), labels);
             if let Some(claims) = claims(cluster, &sources).filter(|_| number == 0) {
                 let annotations = metadata.annotations.get_or_insert_default();
                 annotations.insert(names::CLAIMS.to_owned(), claims);
@@ -83,7 +81,7 @@ impl SidecarObjects {
                 .is_some_and(|new| new == file.namespace || readers.iter().any(|sidecar| sidecar.watches(new)));
             let is_watched = readers.iter().any(|sidecar| sidecar.is_ready && sidecar.reloads());
             if !has_successor && let Some(text) = file.retired(&owner, is_watched, given.grafanas.observed_at) {
-                let metadata = metadata(cluster, &file.namespace, file.name.clone(), file.labels.clone());
+                let metadata = metadata_in(cluster, &file.namespace, file.name.clone(), file.labels.clone());
                 self.add(file.is_secret, metadata, file.key.clone(), text);
             }
         }
@@ -93,7 +91,7 @@ impl SidecarObjects {
         let dashboards = &cluster.spec.grafana.dashboards;
         let mut labels = dashboards.labels.clone();
         labels.insert(DASHBOARD_LABEL.to_owned(), "1".to_owned());
-        let mut metadata = metadata(cluster, namespace, sidecar::name(cluster, DASHBOARDS), labels);
+        let mut metadata = metadata_in(cluster, namespace, sidecar::name(cluster, DASHBOARDS), labels);
         let annotations = metadata.annotations.get_or_insert_default();
         annotations.insert("grafana_folder".to_owned(), dashboards.folder.clone());
         let key = format!("{}-{}.json", cluster.namespace, cluster.name);
@@ -111,19 +109,4 @@ fn claims(cluster: &Cluster, sources: &[Datasource]) -> Option<String> {
     };
     let claims = Vec::from_iter(sources.iter().filter(is_contested).take(CLAIMS_MAX).map(Entry::from));
     (!claims.is_empty()).then(|| json!(claims).to_string())
-}
-
-/// In another namespace an object has no owner reference, and is found by its labels.
-fn metadata(cluster: &Cluster, namespace: &str, name: String, labels: BTreeMap<String, String>) -> ObjectMeta {
-    let mut all = names::labels(&cluster.name);
-    all.insert(names::NAMESPACE.to_owned(), cluster.namespace.clone());
-    all.extend(labels);
-    ObjectMeta {
-        name: Some(name),
-        owner_references: (namespace == cluster.namespace).then(|| vec![owner(cluster)]),
-        annotations: (namespace != cluster.namespace).then(names::unpruned),
-        namespace: Some(namespace.to_owned()),
-        labels: Some(all),
-        ..ObjectMeta::default()
-    }
 }

@@ -3,6 +3,8 @@
 //! **Always holds:** a Grafana that both the sidecar and grafana-operator are seen to serve gets new data sources on one way only,
 //! because a provisioned one is read-only for the other. That is grafana-operator if the spec asks for it, and else the sidecar.
 
+use std::collections::BTreeMap;
+
 use crds::cluster::observability::When;
 
 use super::conflicts::{self, History, Placement};
@@ -37,6 +39,8 @@ impl Way {
 pub struct Target {
     pub way: Way,
     pub inventory: Inventory,
+    /// The namespace of a Grafana that may have no tokens. The data sources then lack them.
+    pub untrusted_namespace: Option<String>,
     pub placements: Vec<Placement>,
 }
 
@@ -51,11 +55,12 @@ pub(crate) fn all(cluster: &Cluster, given: &ObjectInputs) -> Vec<Target> {
     let grafanas = &given.grafanas;
     let is_served = given.served.has(DiscoveredKinds::GRAFANA_DATASOURCE);
     let mut uses_operator = is_served && cluster.spec.grafana.operator.enabled != When::Never;
-    let scope = operator::scope(cluster, given);
+    let route = operator::Route::of(cluster, given);
+    let scope = route.scope(cluster);
     let instances = Vec::from_iter(grafanas.instances.iter().filter(|instance| scope.includes(instance)));
 
-    let mut uses_sidecar = given.sidecars.delivery(cluster).is_some();
-    let namespace = given.sidecars.for_datasources(cluster);
+    let mut uses_sidecar = given.sidecars.delivery(cluster, &given.trust).is_some();
+    let namespace = given.sidecars.for_datasources(cluster, &given.trust);
     let readers = namespace.map_or_else(Vec::new, |namespace| given.sidecars.reading(cluster, namespace));
     if uses_operator && !readers.is_empty() && !instances.is_empty() {
         let has_instance = |sidecar: &&Sidecar| instances.iter().any(|instance| instance.runs_with(sidecar));
@@ -81,9 +86,17 @@ pub(crate) fn all(cluster: &Cluster, given: &ObjectInputs) -> Vec<Target> {
         inventories.push((Way::Api(index), inventory));
     }
     let targets = inventories.into_iter().map(|(way, inventory)| {
-        let wanted = datasources::wanted(cluster, given, &inventory);
+        let untrusted = match way {
+            Way::Operator => route.untrusted_namespace,
+            Way::Sidecar => namespace.filter(|namespace| !given.trust.includes(cluster, namespace)),
+            Way::Api(_) => None,
+        };
+        let no_tokens = BTreeMap::new();
+        let tokens = untrusted.map_or(&given.tokens, |_| &no_tokens);
+        let wanted = datasources::wanted(cluster, given, &inventory, tokens);
         Target {
             way,
+            untrusted_namespace: untrusted.map(str::to_owned),
             placements: conflicts::resolve(cluster, way, &inventory, wanted),
             inventory,
         }

@@ -29,6 +29,7 @@ fn cluster() -> Cluster {
         namespace: "operators".to_owned(),
         assigns_ids: false,
         architecture: None,
+        ..Environment::default()
     };
     validate(&resource, &Lookups::default(), &environment).unwrap()
 }

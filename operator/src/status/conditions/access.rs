@@ -1,40 +1,103 @@
-//! The access control condition: whether tokens are required, and how to enable that. Pure.
+//! The conditions `AccessProtected` and `SpecOutdated`, of a cluster and of its tenants. Pure.
 
 use crds::cluster::access::AccessMode;
-use crds::cluster::exposure::ServiceType;
 
 use super::Conditions;
-use crate::cluster::Cluster;
-use crate::plan::access::AccessState;
+use crate::cluster::{Cluster, Problem};
+use crate::plan::access::{AccessState, Delay};
 
 /// The reason for an open cluster that is exposed outside Kubernetes; also published as an event.
 pub(in crate::status) const OPEN_TO_OUTSIDE: &str = "OpenToOutside";
+pub(in crate::status) const SPEC_OUTDATED: &str = "SpecOutdated";
+const CONDITION: &str = "AccessProtected";
 
-/// This condition does not affect Ready: an open store works, as it did before there was access control.
+/// This condition does not affect Ready, because an open store works.
 pub(super) fn access_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, state: &AccessState) {
     let (is_protected, reason, message) = evaluate(cluster, state);
-    conditions.set("AccessProtected", is_protected, reason, message);
+    conditions.set(
+        CONDITION,
+        is_protected,
+        reason,
+        message + &first_problem(cluster, state),
+    );
+    outdated_condition(conditions, &cluster.tolerated);
+}
+
+/// The cluster's condition for one of its tenants, without the problems of the cluster's own grants.
+pub(in crate::status) fn tenant_condition(conditions: &mut Conditions<'_>, cluster: &Cluster, state: &AccessState) {
+    // Without the progress of the policy, or a change of one tenant's token would rewrite the status of all.
+    let state = AccessState {
+        mode: state.mode,
+        delay: state.delay,
+        ..AccessState::default()
+    };
+    let (is_protected, reason, message) = evaluate(cluster, &state);
+    conditions.set(
+        CONDITION,
+        is_protected,
+        reason,
+        format!("in TracingCluster {}, {message}", cluster.name),
+    );
+}
+
+/// Names the fields for which a new spec would be refused. This condition does not affect Ready.
+pub(in crate::status) fn outdated_condition(conditions: &mut Conditions<'_>, tolerated: &[Problem]) {
+    if !tolerated.is_empty() {
+        let problems = Vec::from_iter(tolerated.iter().map(Problem::to_string));
+        conditions.set(SPEC_OUTDATED, true, "RefusedWhenNew", problems.join("; "));
+    }
 }
 
 fn evaluate(cluster: &Cluster, state: &AccessState) -> (bool, &'static str, String) {
-    let mode = cluster.spec.auth.access_mode();
+    const REQUIRE: &str = "write spec.auth.access.mode: Required when vivace_access_requests_total{outcome=\"would_refuse\"} of \
+                           the nodes stops increasing";
     let AccessState { have, of, waiting, .. } = state;
-    if mode == AccessMode::Open {
-        let entry_point = outside(cluster);
-        let clients = entry_point.map_or_else(
-            || "any client that reaches the nodes".to_owned(),
-            |entry_point| format!("{entry_point} leads to the nodes from outside, and any client that reaches them"),
-        );
-        let message = format!(
-            "{clients} reads and writes everything: write spec.auth.access.mode: Observe, give the clients their tokens, then write \
-             Required"
-        );
-        return (false, entry_point.map_or("Open", |_| OPEN_TO_OUTSIDE), message);
+    let waits = if *waiting > 0 {
+        format!("; {waiting} tokens are not published yet")
+    } else {
+        String::new()
+    };
+    match (state.mode, state.delay) {
+        (AccessMode::Open, _) => {
+            let entry_point = cluster.spec.exposure.entry_point();
+            let clients = entry_point.map_or_else(
+                || "any client that reaches the nodes".to_owned(),
+                |entry_point| {
+                    format!("{entry_point} leads to the nodes from outside, and any client that reaches them")
+                },
+            );
+            let message = format!("{clients} reads and writes everything: write spec.auth.access.mode: ProtectReads");
+            (false, entry_point.map_or("Open", |_| OPEN_TO_OUTSIDE), message)
+        }
+        (AccessMode::Observe, None) => (false, "Observing", format!("all requests are served; {REQUIRE}")),
+        (AccessMode::Observe, Some(Delay::OldNodes)) => {
+            let message = "reading is still open to any client, until every node answers and runs version 0.6 or later";
+            (false, "NodesTooOld", message.to_owned())
+        }
+        (AccessMode::Observe, Some(Delay::Tokens)) => {
+            let message = "reading is still open to any client, until every node accepts the tokens, and Grafana and Prometheus \
+                           have had time to load theirs";
+            (false, "DeliveringTokens", message.to_owned())
+        }
+        _ if have < of => (
+            false,
+            "Pushing",
+            format!("{have} of {of} nodes enforce the current access policy"),
+        ),
+        (AccessMode::ProtectReads, _) => {
+            let message = format!("reading needs a token, and every sender is accepted; {REQUIRE}{waits}");
+            (true, "ReadsProtected", message)
+        }
+        (AccessMode::Required, None) => (true, "Required", format!("every node asks for a token{waits}")),
+        (AccessMode::Required, Some(_)) => {
+            let message = format!("senders need a token too, until every node runs version 0.6 or later{waits}");
+            (true, "Required", message)
+        }
     }
-    if !state.is_configured {
-        let message = "a node runs a version without access control, or does not answer: the setting takes effect when all nodes support it";
-        return (false, "NodesTooOld", message.to_owned());
-    }
+}
+
+/// The first token, grant or issuer that cannot work, as the end of a message.
+fn first_problem(cluster: &Cluster, state: &AccessState) -> String {
     let secrets = state.problems.iter();
     let secrets = secrets.map(|(secret_id, problem)| format!("; Secret {secret_id} {problem}"));
     let grants = state.jwt.grants.iter();
@@ -50,36 +113,5 @@ fn evaluate(cluster: &Cluster, state: &AccessState) -> (bool, &'static str, Stri
             )
         })
     });
-    let problem = issuers.chain(secrets).chain(grants).next().unwrap_or_default();
-    if mode == AccessMode::Observe {
-        let message = "all requests are served; write Required when vivace_access_requests_total{outcome=\"would_refuse\"} of the \
-                       nodes stops increasing";
-        return (false, "Observing", format!("{message}{problem}"));
-    }
-    if have < of {
-        return (
-            false,
-            "Pushing",
-            format!("{have} of {of} nodes enforce the current access policy{problem}"),
-        );
-    }
-    let waits = if *waiting > 0 {
-        format!("; {waiting} tokens are not published yet")
-    } else {
-        String::new()
-    };
-    (true, "Required", format!("every node asks for a token{waits}{problem}"))
-}
-
-/// How the nodes are reached from outside Kubernetes.
-fn outside(cluster: &Cluster) -> Option<&'static str> {
-    let exposure = &cluster.spec.exposure;
-    match exposure.service.r#type {
-        ServiceType::LoadBalancer => Some("a load balancer"),
-        ServiceType::NodePort => Some("a port of every Kubernetes node"),
-        ServiceType::ClusterIP if exposure.ingress.enabled => Some("an Ingress"),
-        ServiceType::ClusterIP if exposure.gateway.enabled => Some("a Gateway"),
-        ServiceType::ClusterIP if exposure.route.enabled => Some("a Route"),
-        ServiceType::ClusterIP => None,
-    }
+    issuers.chain(secrets).chain(grants).next().unwrap_or_default()
 }

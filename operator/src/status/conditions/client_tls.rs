@@ -63,10 +63,6 @@ fn evaluate(cluster: &Cluster, observed: &Observed) -> Option<(bool, &'static st
         );
         return Some((false, "SecretNotFound", message));
     }
-    if cluster.settings.listen.tls.is_none() {
-        let message = "a node runs a version without TLS for clients, or does not answer: the setting takes effect when all nodes support it";
-        return Some((false, "NodesTooOld", message.to_owned()));
-    }
     let authorities = cluster.spec.client_tls.client_ca_ref.as_ref();
     if let Some(map) = authorities.filter(|map| cluster.missing_authorities.contains(map)) {
         let message = format!(

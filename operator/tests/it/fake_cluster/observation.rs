@@ -126,7 +126,8 @@ impl FakeCluster {
             certificate_secrets: CertificateSecrets::default(),
             client_tls: ClientTlsState::default(),
             client_tls_secrets: Box::default(),
-            token_secrets: None,
+            token_secrets: Default::default(),
+            access: Default::default(),
             service_accounts: None,
             lookups: Lookups::default(),
             external_state: ExternalState {
