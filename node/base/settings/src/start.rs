@@ -101,11 +101,16 @@ fn url_as_folder(field: &str, path: &str) -> Option<Problem> {
         (true, _) => "…".to_owned(),
     };
     let folder = format!("./{scheme}:/{}{query}", place.trim_start_matches('/'));
+    let omitted = if folder.contains('…') {
+        ", with the URL's own text for …"
+    } else {
+        ""
+    };
     Some(Problem {
         field: field.to_owned(),
         message: format!(
             "is a URL, but a folder of this machine is expected. A node that has run with it has its data in the folder {folder} \
-             below its working directory: to go on using that, write {folder} here. For a bucket, write type: S3 and \
+             below its working directory: to go on using that, write {folder} here{omitted}. For a bucket, write type: S3 and \
              s3: {{bucket: NAME}}; storage.move_from moves a folder's blocks into it"
         ),
     })

@@ -105,7 +105,7 @@ pub struct StandaloneArgs {
     #[arg(long, env = "VIVACE_LISTEN", value_name = "IP")]
     pub listen: Option<IpAddr>,
     /// Start beyond loopback without a section access: every client may read and write all spans
-    #[arg(long, env = "VIVACE_OPEN")]
+    #[arg(long, env = "VIVACE_OPEN", value_parser = clap::builder::BoolishValueParser::new())]
     pub open: bool,
     /// Address of OTLP/gRPC [default: 127.0.0.1:4317]
     #[arg(long, value_name = "IP:PORT")]

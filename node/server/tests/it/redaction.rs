@@ -126,6 +126,27 @@ async fn credentials_are_redacted_by_default_and_a_copy_of_an_older_span_stays_o
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn malformed_input_gets_the_answers_of_ingest() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start_with(folder.path(), "").await;
+    let answer = async |body: Vec<u8>| {
+        let request = new_client().post(format!("http://{}/v1/traces", node.otlp_http));
+        let response = request
+            .header("content-type", "application/x-protobuf")
+            .body(body)
+            .send();
+        response.await.unwrap().text().await.unwrap()
+    };
+    let mut body = wire::json::export(request(1).to_string().as_bytes()).unwrap().message;
+    assert_contains(&answer(body[..body.len() - 1].to_vec()).await, "at byte");
+    // The length of the text, which then ends beyond its value.
+    let at = body.windows(EMAIL.len()).position(|text| text == EMAIL.as_bytes());
+    body[at.unwrap() - 1] += 1;
+    assert_contains(&answer(body).await, "emptied");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dry_run_shows_what_each_rule_would_change() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with(&folder.path().join("data"), "").await;

@@ -149,3 +149,29 @@ fn unusable_files_are_errors() {
     );
     assert!(translate(&"{a: ".repeat(100_000), None, None).is_err());
 }
+
+#[test]
+fn the_open_mode_is_written_where_a_mode_is_needed() {
+    let yaml = |config, target| tempo_config::translate(config, None, Some(target)).unwrap().yaml;
+    let mode = |config| {
+        settings::parse(&yaml(config, tempo_config::Target::Settings))
+            .unwrap()
+            .access
+            .map(|access| access.mode)
+    };
+    assert_eq!(
+        mode("server: {http_listen_port: 3200}"),
+        Some(settings::AccessMode::Open)
+    );
+    assert_eq!(mode("server: {http_listen_address: localhost}"), None);
+    for (config, is_open) in [
+        ("multitenancy_enabled: true", true),
+        ("server: {http_listen_port: 3200}", false),
+    ] {
+        assert_eq!(
+            yaml(config, tempo_config::Target::Resources).contains("mode: Open"),
+            is_open,
+            "{config}"
+        );
+    }
+}
