@@ -152,7 +152,7 @@ fn unusable_files_are_errors() {
 
 #[test]
 fn the_open_mode_is_written_where_a_mode_is_needed() {
-    let yaml = |config, target| tempo_config::translate(config, None, Some(target)).unwrap().yaml;
+    let yaml = |config, target| translate(config, None, Some(target)).unwrap().yaml;
     let mode = |config| {
         settings::parse(&yaml(config, tempo_config::Target::Settings))
             .unwrap()
