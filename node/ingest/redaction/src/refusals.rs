@@ -102,7 +102,7 @@ mod tests {
             ("pattern: card-numbers", Some("pattern")),
             ("pattern: 'llm:messages'", Some("pattern")),
             ("attribute: first name", None),
-            ("pattern: '/home/'", None),
+            ("pattern: '/token/'", None),
             (r"pattern: 'llm:\w+'", None),
         ] {
             let expected = Vec::from_iter(field.map(|field| format!("limits.defaults.redact[0].{field}")));
