@@ -86,11 +86,11 @@ impl Access {
 
     /// The tenant of a sender that is accepted although no grant decides it.
     fn tenant_without_grant(&self, tenancy: &Tenancy, headers: &HeaderMap) -> Result<TenantId, ApiError> {
-        let has_default = self
-            .policy
-            .load()
-            .as_ref()
-            .is_some_and(|policy| policy.takes_unnamed_senders);
+        let has_default = self.policy.load().as_ref().is_some_and(|policy| {
+            // Such a token may be a tenant's revoked or expired one, and its spans must not reach another tenant.
+            let presented = credential::presented_token(headers, &policy.token_headers);
+            policy.takes_unnamed_senders && !matches!(presented, Ok(Some(token)) if token.is_ours || token.is_jwt)
+        });
         if has_default && tenancy.named(headers)?.is_none() {
             return Ok(tenancy.single().clone());
         }

@@ -80,7 +80,11 @@ fn a_sender_without_a_tenant_gets_single_tenant_only_if_a_writer_names_it() {
         ("open", former("write"), Err(Kind::Unauthenticated)),
     ] {
         let node = Node::new(&settings(mode, &more));
-        assert_eq!(node.written("", ""), expected.map(str::to_owned), "{mode} {more}");
+        for token in ["", UNKNOWN] {
+            assert_eq!(node.written(token, ""), expected.map(str::to_owned), "{mode} {more}");
+        }
+        let revoked = format!("{}{UNKNOWN}", credential::TOKEN_PREFIX);
+        assert_eq!(node.written(&revoked, ""), Err(Kind::Unauthenticated), "{mode} {more}");
     }
 }
 
