@@ -181,8 +181,10 @@ async fn growth_changes_the_claim_alone_and_its_obstacles_name_the_remedy() {
     let resource = crate::test_yaml::parse(
         "{apiVersion: x, kind: y, metadata: {name: main}, spec: {storage: {type: Filesystem}}}",
     );
-    let token = Token::random();
-    let before = plan(&cluster, &observed, &mut || token.clone()).unwrap().objects;
+    let tokens: [Token; 4] = std::array::from_fn(|_| Token::random());
+    let mut tokens = tokens.into_iter().cycle();
+    let mut same_tokens = || tokens.next().unwrap();
+    let before = plan(&cluster, &observed, &mut same_tokens).unwrap().objects;
     for (max_size, expandable, expected, size) in [
         ("10Gi", None, "MaxSizeTooSmall: raise spec.persistence.maxSize", None),
         ("20Gi", None, "AtMaxSize: raise that", None),
@@ -201,7 +203,7 @@ async fn growth_changes_the_claim_alone_and_its_obstacles_name_the_remedy() {
         if max_size == "2Ti" {
             kubernetes.forbid(&["persistentvolumeclaims"]);
         }
-        let plan = plan(&cluster, &observed, &mut || token.clone()).unwrap();
+        let plan = plan(&cluster, &observed, &mut same_tokens).unwrap();
         let applied = Box::pin(apply(kubernetes.context(), &plan)).await.unwrap();
         let conditions = status::after_apply(&resource, &plan, &applied).conditions;
         let found = conditions

@@ -151,7 +151,7 @@ fn unusable_files_are_errors() {
 }
 
 #[test]
-fn the_open_mode_is_written_where_a_mode_is_needed() {
+fn the_access_mode_is_written_where_one_is_needed() {
     let yaml = |config, target| translate(config, None, Some(target)).unwrap().yaml;
     let mode = |config| {
         settings::parse(&yaml(config, tempo_config::Target::Settings))
@@ -164,13 +164,13 @@ fn the_open_mode_is_written_where_a_mode_is_needed() {
         Some(settings::AccessMode::Open)
     );
     assert_eq!(mode("server: {http_listen_address: localhost}"), None);
-    for (config, is_open) in [
+    for (config, is_written) in [
         ("multitenancy_enabled: true", true),
         ("server: {http_listen_port: 3200}", false),
     ] {
         assert_eq!(
-            yaml(config, tempo_config::Target::Resources).contains("mode: Open"),
-            is_open,
+            yaml(config, tempo_config::Target::Resources).contains("mode: ProtectReads"),
+            is_written,
             "{config}"
         );
     }
