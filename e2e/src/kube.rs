@@ -168,7 +168,8 @@ impl Kube {
 
     /// Waits for the token that the operator puts into this Secret of the namespace "default".
     pub async fn issued_token(&self, secret: &str) -> anyhow::Result<String> {
-        let (path, mut token) = (format!("/api/v1/namespaces/default/secrets/{secret}"), None);
+        let path = format!("/api/v1/namespaces/default/secrets/{secret}");
+        let mut token = None;
         let is_issued = async || {
             token = secret_text(&self.get(&path).await?.unwrap_or_default(), "token");
             Ok(token.is_some())

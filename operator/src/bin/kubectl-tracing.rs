@@ -249,7 +249,7 @@ impl Session {
                 self.render(&found, || plugin::tenants(&found))?
             }
             Command::Usage { name } => {
-                let report = self.usage(&name).await?;
+                let report = Box::pin(self.usage(&name)).await?;
                 self.render(&report, || usage::text::report(&report, plugin::usage::ROWS))?
             }
             Command::Retention {

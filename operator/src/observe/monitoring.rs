@@ -1,7 +1,7 @@
 //! Discovers the Prometheus resources that may take the cluster's monitors, and lists other tools' objects for `grafana` too.
 //!
 //! A list that is forbidden for all namespaces falls back to the watched ones, the cluster's and the one that its spec names.
-//! What the operator may not see is absent, which leaves a condition Unknown.
+//! An object that the operator may not list counts as absent, which leaves a condition Unknown.
 
 use std::collections::BTreeSet;
 

@@ -59,7 +59,8 @@ pub(super) async fn only_a_trusted_grafana_reads(harness: &Harness) {
     }
     let look = json!({"metadata": {"annotations": {"example.com/look": "trust"}}});
     kube.merge(&format!("{CLUSTERS}/main"), look).await.unwrap();
-    let (secret, mut file) = ("/api/v1/namespaces/monitoring/secrets/default-main-datasources", None);
+    let secret = "/api/v1/namespaces/monitoring/secrets/default-main-datasources";
+    let mut file = None;
     let is_provisioned = async || {
         file = secret_text(&kube.get(secret).await?.unwrap_or_default(), "default-main.yaml");
         Ok(file.is_some())
