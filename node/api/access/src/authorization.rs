@@ -233,7 +233,8 @@ impl Access {
         let Some(policy) = policy.filter(|policy| policy.settings.mode != AccessMode::Open) else {
             return Ok(None);
         };
-        let (mode, is_required) = (policy.settings.mode, intent.needs_grant(policy.settings.mode));
+        let mode = policy.settings.mode;
+        let is_required = intent.needs_grant(mode);
         let names_tenant = request.headers.get(TENANT_HEADER).is_some_and(|name| !name.is_empty());
         let (presented, now) = (
             credential::presented_token(request.headers, &policy.token_headers),

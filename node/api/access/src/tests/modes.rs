@@ -51,7 +51,8 @@ fn an_import_needs_a_grant_where_reading_does() {
         ("protect_reads", SHOP, true),
         ("observe", "", true),
     ] {
-        let (node, headers) = (Node::new(&single(mode)), headers(token, ""));
+        let node = Node::new(&single(mode));
+        let headers = headers(token, "");
         let request = AccessRequest {
             roles: &[Role::Write],
             port: "otlp-http",

@@ -18,7 +18,8 @@ pub const QUERYING: &[Role] = &[Role::Read, Role::Metrics, Role::Admin];
 /// The listener of the port `name`, whose requests need one of `roles`. On loopback it serves foreign names only while all of
 /// these need a credential, which no web page has.
 pub fn gated(listener: Listener, context: &NodeContext, name: &'static str, roles: &'static [Role]) -> Listener {
-    let (is_exposed, access) = (!is_loopback(listener.address()), Arc::clone(&context.access));
+    let is_exposed = !is_loopback(listener.address());
+    let access = Arc::clone(&context.access);
     let requests = context
         .metrics
         .plaintext_requests
