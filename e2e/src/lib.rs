@@ -11,6 +11,7 @@
 //! | [`ledger`] | acknowledged spans, against which reads are checked |
 //! | [`client`] | OTLP and Tempo clients |
 //! | [`strict`] | validation of query responses against the strictest known clients |
+//! | [`releases`] | what each release has stored, as fixtures |
 //! | [`noisy_neighbour`] | tenants at ten times their limits, and a quiet tenant |
 //! | [`kube`] | a real Kubernetes whose pods are our binaries as processes, or containers on a real node |
 //! | [`browser`], [`shop`] | a headless Chromium and sample traces, for the web UI |
@@ -29,6 +30,7 @@ pub mod kube;
 pub mod ledger;
 pub mod noisy_neighbour;
 pub mod process;
+pub mod releases;
 pub mod s3;
 pub mod scratch;
 pub mod shop;

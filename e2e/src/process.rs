@@ -361,6 +361,15 @@ impl Node {
     }
 }
 
+/// Lets the variables of Debian's libfaketime move the program's wall clock, and nothing else.
+pub fn preload_faketime(command: &mut std::process::Command) -> anyhow::Result<()> {
+    let library = format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH);
+    anyhow::ensure!(Path::new(&library).is_file(), "install Debian's libfaketime");
+    command.env("LD_PRELOAD", library);
+    command.envs([("FAKETIME_DONT_FAKE_MONOTONIC", "1"), ("NO_FAKE_STAT", "1")]);
+    Ok(())
+}
+
 /// A free loopback address, for programs that cannot bind port 0 and report the result.
 ///
 /// The port is below the kernel's ephemeral range, so that no other socket gets it before the program binds it. A

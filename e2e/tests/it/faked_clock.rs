@@ -1,10 +1,10 @@
 //! The wall clock of one node, which Debian's libfaketime moves.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use vivace_e2e::client::Tempo;
-use vivace_e2e::process::{Node, Process};
+use vivace_e2e::process::{Node, Process, preload_faketime};
 
 use crate::fixture::{Fixture, eventually};
 
@@ -37,24 +37,12 @@ impl FakedClock {
     }
 
     pub(crate) async fn start(&self, fixture: &Fixture) -> Node {
-        let library = format!(
-            "/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1",
-            std::env::consts::ARCH
-        );
-        assert!(Path::new(&library).is_file(), "install Debian's libfaketime");
         let mut command = fixture.options.command().await.unwrap();
+        preload_faketime(&mut command).unwrap();
         command
-            .env("LD_PRELOAD", library)
             .env("FAKETIME_FMT", "%s")
-            .env("FAKETIME_TIMESTAMP_FILE", &self.file);
-        command.envs(
-            [
-                "FAKETIME_CACHE_DURATION",
-                "FAKETIME_DONT_FAKE_MONOTONIC",
-                "NO_FAKE_STAT",
-            ]
-            .map(|name| (name, "1")),
-        );
+            .env("FAKETIME_TIMESTAMP_FILE", &self.file)
+            .env("FAKETIME_CACHE_DURATION", "1");
         let process = Process::start("vivace", command, &fixture.options.log_dir).await;
         let node = Node::from_process(process.unwrap()).await.unwrap();
         let tempo = Tempo::new(&node.http_url(), None).unwrap();
