@@ -293,31 +293,6 @@ impl<'a> Decoded<'a> {
     }
 }
 
-/// Whether `span` is an earlier state of `folded`: a copy that was sent again, and lacks only what parts have added.
-#[deprecated(note = "copies may each have other parts: use `Member::is_copy_of`")]
-pub fn is_earlier_copy(span: &[u8], folded: &[u8]) -> Result<bool, Malformed> {
-    let (own, other) = (Decoded::read(span)?, Decoded::read(folded)?);
-    let identity = |row: &Decoded<'_>| {
-        let view = &row.view;
-        let numbers = (view.kind, view.start_unix_nanos, view.end_unix_nanos, view.flags);
-        (
-            numbers,
-            [view.name, view.parent_span_id, view.trace_state].map(<[u8]>::to_vec),
-        )
-    };
-    let attributes: HashSet<_> = other.attributes.iter().collect();
-    let has_late_error = other.is_error && !own.is_error;
-    let has_more = own.attributes.len() < other.attributes.len()
-        || own.events.len() + own.links.len() < other.events.len() + other.links.len()
-        || has_late_error;
-    Ok(has_more
-        && identity(&own) == identity(&other)
-        && (own.view.status == other.view.status || has_late_error)
-        && own.attributes.iter().all(|attribute| attributes.contains(attribute))
-        && other.events.starts_with(&own.events)
-        && other.links.starts_with(&own.links))
-}
-
 /// Writes the one `Span` message of a main row and its parts, which are given in the order of [`Group::parts`].
 pub fn fold<'a>(main: &'a [u8], parts: impl IntoIterator<Item = &'a [u8]>, out: &mut Vec<u8>) -> Result<(), Malformed> {
     use span_field::{DROPPED_EVENTS, DROPPED_LINKS, EVENTS, KIND, LINKS, NAME, PARENT_SPAN_ID, STATUS};

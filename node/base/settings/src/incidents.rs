@@ -117,12 +117,6 @@ named!(ReceiverType {
 });
 
 impl NotificationReceiver {
-    /// Whether its lists `tenants`, `environments` and `namespaces` match.
-    #[deprecated(note = "ignores `services` and `opt_in`: use `IncidentSettings::receivers_of` and `matches_service`")]
-    pub fn matches(&self, tenant: &str, environment: &str, namespace: &str) -> bool {
-        self.allows_tenant(tenant) && allows(&self.environments, environment) && allows(&self.namespaces, namespace)
-    }
-
     /// Whether `tenants` has this tenant, or is empty. `*` may be part of a tenant's id, so it is no wildcard here.
     pub fn allows_tenant(&self, tenant: &str) -> bool {
         self.tenants.is_empty() || self.tenants.iter().any(|allowed| allowed == tenant)

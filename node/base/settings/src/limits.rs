@@ -210,13 +210,6 @@ impl LimitSettings {
         std::iter::once(("limits.defaults".to_owned(), self.defaults.redact.as_slice())).chain(own)
     }
 
-    /// The tenant's own `erase`, or else the default one.
-    #[deprecated(note = "both lists apply: use `erase_rules`")]
-    pub fn erase_of(&self, tenant: &str) -> &[String] {
-        let own = self.tenants.get(tenant).and_then(|patch| patch.erase.as_ref());
-        own.unwrap_or(&self.defaults.erase)
-    }
-
     /// The queries of `keep` and `erase` that `parse` refuses. This crate does not know TraceQL.
     pub fn query_problems<T, E: std::fmt::Display>(&self, parse: impl Fn(&str) -> Result<T, E>) -> Vec<Problem> {
         let defaults = (

@@ -143,12 +143,6 @@ impl IdentitySettings {
 }
 
 impl MemorySettings {
-    /// Bytes for metrics from spans on a machine with plenty of memory.
-    #[deprecated(note = "use `memory::Budgets`, which knows how much memory there is")]
-    pub fn span_metrics_bytes(&self) -> usize {
-        self.span_metrics.unwrap_or(ByteSize::mib(128)).as_usize()
-    }
-
     pub(crate) fn check(&self, problems: &mut Problems) {
         for (field, written, least) in [
             ("heads", self.heads, ByteSize::mib(16)),

@@ -125,10 +125,6 @@ section! {
     }
 }
 
-/// Smallest part of a multipart upload that all stores accept.
-#[deprecated(note = "not used by any release; the node uploads parts of 16 MiB")]
-pub const UPLOAD_PART: ByteSize = ByteSize::mib(8);
-
 impl StorageSettings {
     /// Size of the disk cache in bytes; 0 disables it.
     pub fn read_cache_bytes(&self) -> u64 {

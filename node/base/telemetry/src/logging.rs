@@ -50,7 +50,7 @@ fn directives(level: &str) -> String {
     if level.contains(['=', ',']) {
         std::iter::once("openraft=off")
             .chain(level.split(','))
-            .flat_map(in_server_crates)
+            .flat_map(with_package_name)
             .collect::<Vec<_>>()
             .join(",")
     } else {
@@ -58,65 +58,21 @@ fn directives(level: &str) -> String {
     }
 }
 
-/// The crates that a directive may name as `server`, or as modules of it.
-const SERVER_CRATES: [&str; 12] = [
-    "access",
-    "backend",
-    "commands",
-    "context",
-    "datastore",
-    "net",
-    "object_store_client",
-    "peer",
-    "ports",
-    "process",
-    "remote_write",
-    "telemetry",
-];
-/// The targets of version 0.1 below `server::`, and of 0.2.0 below `server_base::` or after `server_`, that have
-/// another name today. Any other one is a crate of its name or a module of `ports`.
-const FORMER_TARGETS: [(&str, &str); 3] = [
-    ("node", "datastore"),
-    ("span_metrics::remote_write", "remote_write"),
-    ("span_metrics", "remote_write"),
+/// The targets to which a bare level applies.
+const OWN_TARGETS: [&str; 20] = [
+    "access", "backend", "block", "commands", "consensus", "context", "datastore", "lifecycle", "net", "object_store_client",
+    "peer", "ports", "process", "query", "remote_write", "shard", "telemetry", "vivace", "wal", "wire",
 ];
 
-/// The directive, and its equivalents if it names a crate by its folder, or the server or one of its modules by a former name.
-fn in_server_crates(directive: &str) -> Vec<String> {
-    let (target, level) = directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()));
-    let prefixes = ["server::", "server_base::", "server_api::", "server_"];
-    let is_base = |name: &&str| !["commands", "datastore", "ports"].contains(name);
-    let targets: Vec<String> = match (target, prefixes.iter().find_map(|prefix| target.strip_prefix(prefix))) {
-        ("server", _) => SERVER_CRATES.map(str::to_owned).into(),
-        ("server_base", _) => SERVER_CRATES.into_iter().filter(is_base).map(str::to_owned).collect(),
-        ("server_api", _) => vec!["ports".to_owned()],
-        (_, Some(path)) => {
-            let renamed = FORMER_TARGETS
-                .iter()
-                .find_map(|(former, today)| Some(format!("{today}{}", path.strip_prefix(former)?)));
-            vec![renamed.unwrap_or_else(|| path.to_owned()), format!("ports::{path}")]
-        }
-        // Some crates log under the name of their package.
-        (_, None) if !target.is_empty() && !level.is_empty() => vec![format!("vivace_{target}")],
-        (_, None) => Vec::new(),
-    };
-    let equivalents = targets.into_iter().map(|target| target + level);
-    equivalents.chain([directive.to_owned()]).collect()
+/// The directive, and its equivalent for a crate that logs under the name of its package.
+fn with_package_name(directive: &str) -> Vec<String> {
+    let names_target = directive.find(['=', '[']).is_some_and(|end| end > 0);
+    let of_package = names_target.then(|| format!("vivace_{directive}"));
+    of_package.into_iter().chain([directive.to_owned()]).collect()
 }
 
 fn own_crates(level: &str) -> String {
-    let below = [
-        "vivace",
-        "shard",
-        "lifecycle",
-        "consensus",
-        "block",
-        "query",
-        "wal",
-        "wire",
-    ];
-    let directives = below.iter().chain(&SERVER_CRATES).map(|name| format!("{name}={level}"));
-    directives.collect::<Vec<_>>().join(",")
+    OWN_TARGETS.map(|name| format!("{name}={level}")).join(",")
 }
 
 /// Rate-limits log lines per call site.
@@ -227,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn directives_reach_the_modules_of_server_in_all_its_crates() {
+    fn a_level_reaches_all_crates_and_a_directive_its_target() {
         let enabled = |level: &str| {
             let filter = EnvFilter::new(directives(level));
             tracing::subscriber::with_default(tracing_subscriber::registry().with(filter), || {
@@ -239,16 +195,8 @@ mod tests {
             })
         };
         assert_eq!(enabled("debug"), [true; 3]);
-        assert_eq!(enabled("server=debug"), [true; 3]);
-        assert_eq!(
-            enabled("server_base=debug,server_node::read=debug"),
-            [true, false, true]
-        );
-        assert_eq!(enabled("peer=debug,server_api::receiver=debug"), [true, true, false]);
-        assert_eq!(enabled("warn,server::peer=debug"), [true, false, false]);
-        assert_eq!(enabled("server::receiver=debug"), [false, true, false]);
-        assert_eq!(enabled("server::node::read=debug"), [false, false, true]);
-        assert_eq!(enabled("server=debug,server::node=info"), [true, true, false]);
+        assert_eq!(enabled("peer=debug,ports::receiver=debug"), [true, true, false]);
+        assert_eq!(enabled("debug,datastore=info"), [true, true, false]);
     }
 
     #[test]

@@ -27,7 +27,7 @@ pub struct AdminArgs {
     #[arg(long, env = "VIVACE_ADMIN_URL", default_value = DEFAULT_URL, value_name = "URL")]
     pub url: String,
     /// PEM: the certificate authority of the nodes [default: the file in VIVACE_CA_FILE]
-    #[arg(long = "ca-file", alias = "ca", env = "VIVACE_ADMIN_CA", value_name = "FILE")]
+    #[arg(long = "ca-file", env = "VIVACE_ADMIN_CA", value_name = "FILE")]
     pub ca: Option<PathBuf>,
     /// PEM: the client certificate and its key
     #[arg(long, env = "VIVACE_ADMIN_IDENTITY", value_name = "FILE")]

@@ -32,7 +32,7 @@ impl Cli {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run a node, as a single-node cluster or as a member of a larger one.
-    #[command(name = "serve", visible_alias = "standalone", aliases = ["start", "run"])]
+    #[command(name = "serve")]
     Standalone(StandaloneArgs),
     /// Send generated traces to an OTLP receiver and measure it.
     Load(super::load::LoadArgs),

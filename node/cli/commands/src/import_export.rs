@@ -123,9 +123,6 @@ pub struct QueryApiArgs {
     /// Traces per search; a range with more is divided
     #[arg(long, default_value_t = 500, value_parser = value_parser!(u32).range(2..))]
     limit: u32,
-    /// Has no effect: every import finds the traces that Cassandra leaves out of a search
-    #[arg(long, hide = true)]
-    thorough: bool,
     #[command(flatten)]
     destination: DestinationArgs,
 }

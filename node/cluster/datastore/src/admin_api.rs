@@ -12,7 +12,7 @@
 //! | 200 | the command was executed, now or earlier |
 //! | 400 | the request is malformed |
 //! | 409, with the reason | the command is refused |
-//! | 421, with the leader | the command cannot be [`forward`]ed: the ring has no leader, or one of an older release |
+//! | 421, with the leader | the command cannot be [`forward`]ed: the ring has no leader |
 //! | 503, with the reason | the outcome is unknown; retry |
 
 mod command;

@@ -6,7 +6,7 @@ pub(crate) mod bootstrap;
 pub(crate) mod bootstrap_mode;
 pub(crate) mod clocks;
 pub(crate) mod disk_watchdog;
-mod feature_level;
+pub(crate) mod feature_level;
 pub(crate) mod identity;
 pub(crate) mod members;
 pub(crate) mod peer_service;
@@ -83,6 +83,8 @@ impl Membership {
         let wal_driver = platform.wal_driver.clone();
         let abort = move |error: &WalError| platform::abort(wal_driver.as_deref(), error);
         background.spawn(|stop| ring::exit_if_damaged(Arc::clone(&ring), abort, stop));
+        let raising = feature_level::raise_to_oldest(Arc::clone(&ring), Arc::clone(&context.notices));
+        background.spawn(|stop| stop.run_until_cancelled_owned(raising));
         let count = u32::try_from(ring.ring_view().state.map.shards.len()).unwrap_or(u32::MAX);
         let configured = settings.shards.count;
         let is_ignored = match peers {

@@ -11,7 +11,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_protocol::feature_level;
 use futures::future::BoxFuture;
 use lifecycle::{Eraser, RuleJobs, Scanner, Thinner};
 use model::backoff::Backoff;
@@ -149,32 +148,13 @@ impl RuleTasks {
             let mut notice = None;
             if reader.ring.group().is_leader() {
                 self.eraser.plan(reader, &runner).await;
-                notice = match self.may_thin().await {
-                    Ok(true) => self.thinner.plan(reader).await,
-                    Ok(false) => None,
-                    Err(error) => Some(format!("nothing is thinned until all nodes are upgraded: {error:#}")),
-                };
+                notice = self.thinner.plan(reader).await;
             } else {
                 self.eraser.on_leadership_lost();
                 self.thinner.on_leadership_lost(reader);
             }
             set_notice(&context.notices, THINNING_NOTICE, notice);
         }
-    }
-
-    /// Whether thinning may run. Raises the feature level when `thin_after` is first configured; nodes of earlier
-    /// releases refuse that setting anyway.
-    async fn may_thin(&self) -> anyhow::Result<bool> {
-        let (ring, limits) = (&self.reader.ring, self.reader.node_context.limits.load_full());
-        if ring.ring_view().state.feature_level >= feature_level::IMPORTS_AND_THINNING {
-            return Ok(true);
-        }
-        let is_wanted =
-            limits.defaults.thin_after.is_some() || limits.tenants.values().any(|own| own.thin_after.is_some());
-        if is_wanted {
-            ring.require_feature_level(feature_level::IMPORTS_AND_THINNING).await?;
-        }
-        Ok(is_wanted)
     }
 }
 

@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::body::Body;
 use tonic::server::Grpc;
-use tonic::{Code, Request, Status, Streaming};
+use tonic::{Code, Request, Status};
 
 use super::codec::{Envelope, EnvelopeCodec, PartLimit, Raw};
 use super::frames;
@@ -38,7 +38,7 @@ use super::hello::{self, ConnectionKind, Hello, HelloError};
 use super::multiplex::{self, Mode};
 use super::stream_network::StreamListener;
 use super::{
-    APPEND, APPEND_BYTES_MAX, ASK, ASK_BYTES_MAX, CALL, CALLEE_PING_AFTER, CONNECTION_WINDOW, CONTROL_BYTES_MAX,
+    APPEND_BYTES_MAX, ASK, ASK_BYTES_MAX, CALL, CALLEE_PING_AFTER, CONNECTION_WINDOW,
     Duplex, FRAME_BYTES_MAX, PING_TIMEOUT, PeerTransport, SNAPSHOT_BYTES_MAX, STREAM_WINDOW, Security,
 };
 use net::certificates::TlsError;
@@ -145,7 +145,7 @@ impl PeerListener {
         };
         self.transport.address_book().observe(caller.from, &caller.address);
         let caller = Arc::new(caller);
-        if matches!(caller.kind, ConnectionKind::Control | ConnectionKind::Data) {
+        if caller.kind == ConnectionKind::Data {
             return self.serve_grpc(caller, stream, stop).await;
         }
         let stopped = async {
@@ -211,7 +211,6 @@ impl PeerListener {
             _ = served.as_mut() => return,
             () = stop.cancelled() => {}
         }
-        // Append streams never end by themselves, so in-flight appends may get no response, as in a crash.
         served.as_mut().graceful_shutdown();
         let _ = tokio::time::timeout(LINGER, served).await;
     }
@@ -226,37 +225,19 @@ impl PeerListener {
     }
 
     async fn route(self, caller: Arc<Hello>, request: http::Request<Incoming>) -> Response<Body> {
-        match (request.uri().path(), caller.kind) {
-            (CALL, kind) => {
-                let bytes_max = match kind {
-                    ConnectionKind::Data => SNAPSHOT_BYTES_MAX,
-                    _ => CONTROL_BYTES_MAX,
-                };
+        match request.uri().path() {
+            CALL => {
                 let groups = self.groups;
                 let service = tower::service_fn(move |request: Request<Envelope>| {
                     let (groups, envelope) = (groups.clone(), request.into_inner());
                     async move { call(&groups, envelope).await.map(tonic::Response::new) }
                 });
                 let mut grpc = Grpc::new(EnvelopeCodec(PartLimit::Whole))
-                    .max_decoding_message_size(bytes_max)
-                    .max_encoding_message_size(bytes_max);
+                    .max_decoding_message_size(SNAPSHOT_BYTES_MAX)
+                    .max_encoding_message_size(SNAPSHOT_BYTES_MAX);
                 grpc.unary(service, request).await
             }
-            (APPEND, ConnectionKind::Data) => {
-                let groups = self.groups;
-                let append = tower::service_fn(move |request: Request<Streaming<Envelope>>| {
-                    let groups = groups.clone();
-                    async move {
-                        let responses = append(groups, request.into_inner()).await?;
-                        Ok::<_, Status>(tonic::Response::new(responses))
-                    }
-                });
-                let mut grpc = Grpc::new(EnvelopeCodec(PartLimit::Entries))
-                    .max_decoding_message_size(APPEND_BYTES_MAX)
-                    .max_encoding_message_size(APPEND_BYTES_MAX);
-                grpc.streaming(append, request).await
-            }
-            (ASK, ConnectionKind::Data) => {
+            ASK => {
                 let handler = self.handler;
                 let ask = tower::service_fn(move |request: Request<Bytes>| {
                     let parent = request.metadata().get(self_tracing::TRACEPARENT);

@@ -33,8 +33,6 @@ pub(super) const HELLO_BYTES_MAX: usize = HEAD_BYTES + ADDRESS_BYTES_MAX;
 /// A connection's purpose. Control traffic has its own connection, so that no large message delays a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConnectionKind {
-    /// Votes, heartbeats and transfers over gRPC, from callers of version 0.2.
-    Control,
     /// Everything else.
     Data,
     /// One group's entries, as a framed stream.
@@ -84,12 +82,11 @@ pub enum HelloRefusal {
     TooOld { level: u32 },
     /// The caller's program is below [`OLDEST_PEER`].
     #[error(
-        "the caller runs version 0.1: upgrade all nodes to 0.2 first, or stop them all and start them on this version \
-         (docs/operate/upgrades.md)"
+        "the caller runs a version before 0.5: stop all nodes, and start them on this version (docs/operate/upgrades.md)"
     )]
     Unsupported,
     /// The peer uses another protocol, or an unsupported version of this one.
-    #[error("the other side does not speak the peer protocol; if it runs version 0.1, upgrade it to 0.2 first")]
+    #[error("the other side does not speak the peer protocol")]
     NotUnderstood,
     /// The callee has not joined any cluster yet.
     #[error("the node has not joined a cluster yet")]
@@ -124,7 +121,6 @@ impl Hello {
         out.put_slice(&MAGIC);
         out.put_u8(VERSION);
         out.put_u8(match self.kind {
-            ConnectionKind::Control => 1,
             ConnectionKind::Data => 2,
             ConnectionKind::Appends => 3,
             ConnectionKind::Calls => 4,
@@ -150,7 +146,6 @@ impl Hello {
         }
         rest.advance(5);
         let kind = match rest.get_u8() {
-            1 => ConnectionKind::Control,
             2 => ConnectionKind::Data,
             3 => ConnectionKind::Appends,
             4 => ConnectionKind::Calls,
@@ -303,7 +298,7 @@ mod tests {
     const US: HelloResponder = HelloResponder {
         cluster: 7,
         node: NodeId(2),
-        feature_level: 3,
+        feature_level: 5,
     };
 
     async fn handshake(hello: &Hello, us: HelloResponder) -> (Result<HelloResponder, String>, Result<Hello, String>) {
@@ -314,7 +309,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_handshake_identifies_both_sides() {
-        for caller in [hello(7, 2, 3), hello(7, 0, 4), hello(0, 0, 3)] {
+        for caller in [hello(7, 2, 5), hello(7, 0, 6), hello(0, 0, 5)] {
             let (called, accepted) = handshake(&caller, US).await;
             assert_eq!((called, accepted), (Ok(US), Ok(caller)));
         }
@@ -324,11 +319,11 @@ mod tests {
     async fn a_refused_caller_learns_the_reason() {
         let empty = HelloResponder { cluster: 0, ..US };
         let cases = [
-            (hello(8, 2, 3), US, HelloRefusal::OtherCluster { cluster: 7 }),
-            (hello(7, 3, 3), US, HelloRefusal::OtherNode { node: NodeId(2) }),
-            (hello(7, 2, 2), US, HelloRefusal::TooOld { level: 3 }),
-            (hello(0, 0, 3), empty, HelloRefusal::NotJoined),
-            (hello(7, 2, 3), empty, HelloRefusal::NotJoined),
+            (hello(8, 2, 5), US, HelloRefusal::OtherCluster { cluster: 7 }),
+            (hello(7, 3, 5), US, HelloRefusal::OtherNode { node: NodeId(2) }),
+            (hello(7, 2, 4), US, HelloRefusal::TooOld { level: 5 }),
+            (hello(0, 0, 5), empty, HelloRefusal::NotJoined),
+            (hello(7, 2, 5), empty, HelloRefusal::NotJoined),
         ];
         for (caller, us, refusal) in cases {
             let expected = format!("refused: {refusal}");
@@ -338,11 +333,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_cluster_that_was_never_finalized_takes_version_0_2_and_refuses_0_1() {
+    async fn a_cluster_that_was_never_finalized_refuses_a_peer_below_the_oldest_level() {
         let us = HelloResponder { feature_level: 0, ..US };
-        assert_eq!(handshake(&hello(7, 2, 2), us).await.0, Ok(us));
-        let (called, accepted) = handshake(&hello(7, 2, 1), us).await;
-        assert_eq!(called, Err(format!("refused: {}", HelloRefusal::TooOld { level: 2 })));
+        assert_eq!(handshake(&hello(7, 2, 4), us).await.0, Ok(us));
+        let (called, accepted) = handshake(&hello(7, 2, 3), us).await;
+        assert_eq!(called, Err(format!("refused: {}", HelloRefusal::TooOld { level: 4 })));
         assert_eq!(accepted, Err(format!("refused: {}", HelloRefusal::Unsupported)));
     }
 
@@ -350,7 +345,7 @@ mod tests {
     async fn a_malformed_hello_is_refused_without_further_reads() {
         let longest = Hello {
             address: "x".repeat(ADDRESS_BYTES_MAX).into(),
-            ..hello(7, 2, 3)
+            ..hello(7, 2, 5)
         };
         assert!(handshake(&longest, US).await.1.is_ok());
         let mut too_long = longest.encode();

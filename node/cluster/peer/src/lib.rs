@@ -11,8 +11,6 @@
 //!   appends   entries, a connection for each group                                               │
 //!   data      Call: snapshots; Ask: all other requests ([`request`])                             └► gRPC
 //! ```
-//! The listener also serves Raft over gRPC (`Call` on a connection `control`, and the stream `Append`). A node of version 0.2 sends
-//! that below feature level 2, and after each start until it has read the level from the ring.
 //!
 //! Invariants:
 //! - a message reaches the intended node or fails; a node that restarts with an empty disk is a different node;
@@ -71,7 +69,6 @@ use net::certificates::TlsError;
 use telemetry::error_chain;
 
 const CALL: &str = "/vivace.peer.v1.Peer/Call";
-const APPEND: &str = "/vivace.peer.v1.Peer/Append";
 const ASK: &str = "/vivace.peer.v1.Peer/Ask";
 
 /// Maximum size of a message of entries: the log reader caps a run of entries at 2 MiB or one entry.

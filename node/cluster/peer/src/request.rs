@@ -49,29 +49,29 @@ pub enum PeerRequest {
     },
     /// To any member of a generation without a leader: entries above `after` that it knows to be committed.
     Copy { group: GroupKey, after: LogIndex },
-    /// To any member, from the ring's leader: the lease of a job (`shard::jobs::LeaseRequest`). Needs feature level 2.
+    /// To any member, from the ring's leader: the lease of a job (`shard::jobs::LeaseRequest`).
     Job(Bytes),
     /// To any member: the lagging shard replicas that it knows of.
     Behind,
-    /// To any member: its log, spool and volume. From feature level 2.
+    /// To any member: its log, spool and volume.
     DiskUsage,
-    /// To any member: its part of the progress of erasure. A release that does not know it refuses it.
+    /// To any member: its part of the progress of erasure.
     Erasure,
-    /// To the ring's leader: run this [`admin_protocol::Command`], as JSON. A release that does not know it refuses it.
+    /// To the ring's leader: run this [`admin_protocol::Command`], as JSON.
     AdminCommand(Bytes),
-    /// To the ring's leader: its admin status. A release that does not know it refuses it.
+    /// To the ring's leader: its admin status.
     AdminStatus,
-    /// To any member: the spans that it has received from these tenants, or from all. From feature level 2.
+    /// To any member: the spans that it has received from these tenants, or from all.
     Received(Vec<TenantId>),
     /// To any member: scan these row groups (`search::distributed::scan_request::ScanRequest`).
     RemoteScan(Bytes),
-    /// To the leader of generations: scan their tails (`search::distributed::scan_request::ScanRequest`). From feature level 2.
+    /// To the leader of generations: scan their tails (`search::distributed::scan_request::ScanRequest`).
     LiveScan(Bytes),
     /// To the leader of a generation: store the spans within the per-trace limits, and report the rest.
     Store {
         group: GroupKey,
         frame: Bytes,
-        /// The leader may hold the sub-batch for others. Needs [`admin_protocol::feature_level::SMALL_WRITES`].
+        /// The leader may hold the sub-batch for others.
         is_small: bool,
     },
 }

@@ -30,8 +30,6 @@ const NAME: &str = "peers.vivace.internal";
 const CLUSTER: u128 = 77;
 const TIMEOUT: Duration = Duration::from_secs(30);
 const SLEEP: &str = "sleep";
-/// The nodes that use [`GrpcCaller`].
-const GRPC_CALLERS: [u64; 3] = [21, 22, 23];
 
 /// A state machine that sums the payload sizes.
 #[derive(Debug, Default)]
@@ -208,10 +206,7 @@ impl TestNode {
             election_min: Duration::from_millis(800),
             election_max: Duration::from_millis(1600),
         };
-        let network: Arc<dyn PeerNetwork> = match GRPC_CALLERS.contains(&id) {
-            true => Arc::new(GrpcCaller(transport.clone())),
-            false => Arc::new(transport.clone()),
-        };
+        let network = Arc::new(transport.clone());
         let groups = Groups::new(options, wal, vfs, network).unwrap();
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
         let server = PeerListener::new(transport.clone(), groups.clone(), handler);
@@ -321,64 +316,6 @@ async fn a_group_of_three_replicates_over_tls() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_of_three_replicates_in_plaintext_mode() {
     replicate(three_nodes(|_| Security::Plaintext).await).await;
-}
-
-/// Raft over gRPC, as a node of version 0.2 sends it until it knows the cluster's feature level.
-#[derive(Debug)]
-struct GrpcCaller(PeerTransport);
-
-impl PeerNetwork for GrpcCaller {
-    fn call(
-        &self,
-        Peer { node, group }: Peer,
-        _: TrafficClass,
-        message: PeerMessage,
-        timeout: Duration,
-    ) -> BoxFuture<'static, Result<PeerMessage, PeerError>> {
-        let channel = self.0.channel(node, ConnectionKind::Control);
-        let calling = async move {
-            let mut client = client(channel, CONTROL_BYTES_MAX).await?;
-            let (request, path) = (
-                Request::new(Envelope { group, message }),
-                PathAndQuery::from_static(CALL),
-            );
-            let response = client.unary(request, path, EnvelopeCodec(PartLimit::Whole)).await?;
-            Ok(response.into_inner().message)
-        };
-        with_timeout(calling, timeout).boxed()
-    }
-
-    fn stream(
-        &self,
-        Peer { node, group }: Peer,
-        requests: BoxStream<'static, PeerMessage>,
-    ) -> BoxFuture<'static, Result<BoxStream<'static, Result<PeerMessage, PeerError>>, PeerError>> {
-        let envelopes = requests.map(move |message| Envelope { group, message });
-        let channel = self.0.link(node).data.clone();
-        async move {
-            let mut client = client(channel, APPEND_BYTES_MAX).await.map_err(peer_error)?;
-            let path = PathAndQuery::from_static(APPEND);
-            let responses = client.streaming(Request::new(envelopes), path, EnvelopeCodec(PartLimit::Entries));
-            let responses = responses.await.map_err(peer_error)?.into_inner();
-            Ok(responses
-                .map_ok(|envelope| envelope.message)
-                .map_err(peer_error)
-                .boxed())
-        }
-        .boxed()
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_of_three_replicates_over_grpc() {
-    let mut nodes = Vec::new();
-    for id in GRPC_CALLERS {
-        nodes.push(TestNode::start(id, CLUSTER, Security::Plaintext).await);
-    }
-    for node in &nodes {
-        nodes.iter().for_each(|other| node.learn_address(other));
-    }
-    replicate(nodes).await;
 }
 
 #[tokio::test]
@@ -590,11 +527,6 @@ async fn a_message_for_an_unknown_group_is_refused() {
 async fn an_entry_that_is_too_large_ends_the_stream_with_a_reason() {
     let nodes = three_nodes(|_| Security::Plaintext).await;
     let _ring = open_ring(&nodes).await;
-    refuses_a_large_entry(&nodes[0].transport).await;
-    refuses_a_large_entry(&GrpcCaller(nodes[0].transport.clone())).await;
-}
-
-async fn refuses_a_large_entry(network: &dyn PeerNetwork) {
     let to = Peer {
         node: NodeId(2),
         group: GroupId::Ring,
@@ -604,7 +536,7 @@ async fn refuses_a_large_entry(network: &dyn PeerNetwork) {
         parts: vec![Bytes::from(vec![0; consensus::ENTRY_BYTES_MAX + 1])],
     };
     let requests = futures::stream::iter([message]).boxed();
-    let refused = match network.stream(to, requests).await {
+    let refused = match nodes[0].transport.stream(to, requests).await {
         Err(error) => error,
         Ok(mut responses) => responses.next().await.unwrap().unwrap_err(),
     };

@@ -49,8 +49,6 @@ pub struct Scan<'a> {
     /// Sorted by shard, part and trace id; the runs of one trace stay in request order.
     runs: Vec<Run>,
     body_bytes: usize,
-    /// The number of rows that were removed from their runs, and a hash of those rows.
-    left_out: Option<(usize, u64)>,
 }
 
 /// One accepted span.
@@ -132,7 +130,6 @@ pub fn scan<'a>(
             rows: Vec::with_capacity(body.len() / ROW_BODY_BYTES_GUESS),
             runs: Vec::new(),
             body_bytes: body.len(),
-            left_out: None,
         },
     };
     otlp::walk(body, &mut scanner).map_err(|(location, source)| Error::Otlp {
@@ -471,7 +468,7 @@ impl<'a> Scan<'a> {
 
     /// Accepted spans.
     pub fn span_count(&self) -> usize {
-        self.rows.len() - self.left_out.map_or(0, |(rows, _)| rows)
+        self.rows.len()
     }
 
     /// Packs the accepted spans: one sub-batch per shard, more when the request is larger than [`PART_BYTES`]. Copies each
@@ -479,7 +476,6 @@ impl<'a> Scan<'a> {
     ///
     /// The result is sorted by shard, and empty if no span was accepted. The hash of each part is derived from `hash`.
     pub fn into_sub_batches(mut self, tenant: &TenantId, hash: BatchHash) -> Vec<Routed> {
-        let hash = self.left_out.map_or(hash, |(_, rows)| hash.without(rows));
         let mut writer = BodyWriter::new(&mut self.resources, &mut self.scopes);
         let same = |a: &Run, b: &Run| (a.shard, a.part) == (b.shard, b.part);
         let rows = &self.rows;

@@ -90,29 +90,7 @@ impl_enum_codec! { Subject { 0: CallTree, 1: Instrumentation, 2: RuleTrial(overr
 impl_codec! {
     Survey { subject, search, window, stride, now_unix_nanos }
     Example { trace, span }
-}
-
-/// Version 0.4 knows no trial, so an empty one is left out. Observations are always a whole message.
-impl Codec for Observations {
-    fn write(&self, out: &mut Vec<u8>) {
-        self.requests.write(out);
-        self.mistakes.write(out);
-        if self.trial.spans > 0 {
-            self.trial.write(out);
-        }
-    }
-
-    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
-        Ok(Self {
-            requests: Codec::read(from)?,
-            mistakes: Codec::read(from)?,
-            trial: if from.is_empty() {
-                Default::default()
-            } else {
-                Codec::read(from)?
-            },
-        })
-    }
+    Observations { requests, mistakes, trial }
 }
 
 /// The finished spans of a chunk that match the search within the window.

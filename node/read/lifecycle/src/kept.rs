@@ -66,11 +66,7 @@ pub(crate) async fn judge(
     let found = sorted::union([&found[..], &linked]);
     let unmatched_split = sorted::difference(&selection.split, &found);
     let kept_before = held_by_thinned(host, &snapshot, record, &unmatched_split).await?;
-    let mut traces = sorted::difference(&sorted::union([&found[..], &kept_before]), &dropped_before);
-    // Below feature level 2 the summary needs a block with spans.
-    if traces.is_empty() && !host.catalog().is_scaled_out() {
-        traces.extend(selection.first_of_sample());
-    }
+    let traces = sorted::difference(&sorted::union([&found[..], &kept_before]), &dropped_before);
     let all_bits = selection.found.iter().fold(0, |all, (_, bits)| all | bits);
     // A part of a trace matches a query on single spans only if the whole does, but a span seems to run without its end.
     let may_match_alone = keep.len() > own_rules || rules.selectors.iter().any(query::TraceSelector::needs_whole_trace);

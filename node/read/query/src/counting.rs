@@ -200,40 +200,24 @@ impl_codec! {
     ExactSteps { start_unix_nanos, end_unix_nanos, step_nanos }
 }
 
-/// The detailed tables follow only if they have series, because version 0.4 knows none. Counts are always the end of a message.
 impl Codec for Counts {
     fn write(&self, out: &mut Vec<u8>) {
-        Breakdown::BASIC.iter().for_each(|one| self[*one].write(out));
+        Breakdown::ALL.iter().for_each(|one| self[*one].write(out));
         self.is_lossy.write(out);
         self.rules.write(out);
-        if Breakdown::DETAILED.iter().any(|one| self[*one].cell_count() > 0) {
-            Breakdown::DETAILED.iter().for_each(|one| self[*one].write(out));
-        }
     }
 
     fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
         let mut counts = Self::default();
-        for breakdown in Breakdown::BASIC {
+        for breakdown in Breakdown::ALL {
             counts[breakdown] = Codec::read(from)?;
         }
         counts.is_lossy = Codec::read(from)?;
         counts.rules = Codec::read(from)?;
-        if !from.is_empty() {
-            for breakdown in Breakdown::DETAILED {
-                counts[breakdown] = Codec::read(from)?;
-            }
-        }
         Ok(counts)
     }
 }
 
-/// In place of [`Plan::needs_same_rules`]: the sender's built-in rules follow. Version 0.4 writes 1, without them.
-const NEEDS_RULES: u8 = 2;
-/// Before that byte: [`Plan::peers`] follow. Version 0.4 refuses it, as it does the detailed tables.
-const HAS_PEERS: u8 = 3;
-
-/// A node refuses a plan that needs the same rules from a node with other built-in ones. The sender then counts the spans itself,
-/// so that a rolling upgrade is no change of traffic.
 impl Codec for Plan {
     fn write(&self, out: &mut Vec<u8>) {
         self.start_minute.write(out);
@@ -243,14 +227,8 @@ impl Codec for Plan {
         self.breakdowns.write(out);
         self.service.write(out);
         self.environment.write(out);
-        if let Some(peers) = &self.peers {
-            HAS_PEERS.write(out);
-            peers.write(out);
-        }
-        match self.needs_same_rules {
-            true => (NEEDS_RULES, Rules::default().id()).write(out),
-            false => false.write(out),
-        }
+        self.peers.write(out);
+        self.needs_same_rules.write(out);
     }
 
     fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
@@ -262,20 +240,10 @@ impl Codec for Plan {
             breakdowns: Codec::read(from)?,
             service: Codec::read(from)?,
             environment: Codec::read(from)?,
-            peers: match from.split_first() {
-                Some((&HAS_PEERS, rest)) => {
-                    *from = rest;
-                    Some(Codec::read(from)?)
-                }
-                _ => None,
-            },
+            peers: Codec::read(from)?,
+            needs_same_rules: Codec::read(from)?,
             merges_error_sites: false,
             scanning: Scanning::Usual,
-            needs_same_rules: match u8::read(from)? {
-                0 => false,
-                NEEDS_RULES if RulesId::read(from)? == Rules::default().id() => true,
-                _ => return Err(Malformed),
-            },
         })
     }
 }
@@ -319,17 +287,12 @@ mod tests {
     use crate::codec::{decode, encode};
 
     #[test]
-    fn a_plan_that_needs_the_same_rules_is_refused_from_another_release() {
+    fn a_plan_keeps_its_peers_and_its_need_for_the_same_rules() {
         let strict = Plan {
             needs_same_rules: true,
             peers: Some(vec!["db".to_owned()]),
             ..Plan::everything()
         };
         assert_eq!(decode(&encode(&strict)), Ok(strict));
-        let lenient = encode(&Plan::everything());
-        let with_ending = |ending: &[u8]| decode::<Plan>(&[&lenient[..lenient.len() - 1], ending].concat());
-        assert_eq!(with_ending(&[0]), Ok(Plan::everything()));
-        assert_eq!(with_ending(&[1]), Err(Malformed));
-        assert_eq!(with_ending(&[NEEDS_RULES, 7]), Err(Malformed));
     }
 }

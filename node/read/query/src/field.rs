@@ -340,15 +340,6 @@ impl Field {
         matches!(self.name, Name::Intrinsic(which, _) if which.reads_step())
     }
 
-    /// Whether nodes of feature level 2 know the field.
-    pub fn is_of_level_two(&self) -> bool {
-        match self.name {
-            Name::Intrinsic(which, _) => !which.is_llm() && !which.is_classified() && !which.is_templated(),
-            Name::Root(..) => false,
-            Name::Attribute(..) | Name::Any(_) => true,
-        }
-    }
-
     /// The field's key in results: an attribute name without its scope, or an intrinsic spelled as by
     /// [`Field::intrinsic`].
     pub fn key(&self) -> &str {

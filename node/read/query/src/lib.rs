@@ -81,12 +81,6 @@ pub mod view;
 mod walk;
 mod words;
 
-/// The former name of [`codec`].
-#[deprecated(note = "use `codec`")]
-pub mod travel {
-    pub use crate::codec::{Codec as Travels, Malformed};
-}
-
 pub use engine::pipeline::Marks;
 pub use engine::search::{ChunkFinds, Find, Finds, Inspected, SplitCandidate, search_chunk};
 pub use error::{Error, Kind, Result};

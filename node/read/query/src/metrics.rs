@@ -51,8 +51,6 @@ pub use finish::{AdvisedSeries, Series, SeriesExemplar, SeriesSet};
 pub use partial::MetricsPartial;
 use weight::Sampling;
 
-#[expect(deprecated)]
-pub use scan::metrics_chunk_sampling;
 pub use scan::{ChunkMetrics, Elsewhere, SpanKey, metrics_chunk, metrics_chunk_at, metrics_chunk_joining};
 
 /// The time intervals of a metrics query, one per sample.
@@ -239,8 +237,6 @@ pub struct MetricsPlan {
     /// Whether spans without an end are counted too, for the dependency APIs: a one-way call never ends, and may lack a name.
     pub(crate) counts_running: bool,
     reads_parts: bool,
-    is_in_former_syntax: bool,
-    is_of_level_two: bool,
     /// See [`MetricsPlan::of_side`].
     pub(crate) only_side: Option<attributes::Side>,
     /// See [`MetricsPlan::within`].
@@ -324,8 +320,6 @@ impl MetricsPlan {
             collection: None,
             counts_running: query.is_hinted("running"),
             reads_parts: query.fields().iter().any(Field::is_added_by_parts),
-            is_in_former_syntax: query.is_in_former_syntax(),
-            is_of_level_two: query.is_of_level_two(),
             only_side: None,
             view: None,
         })
@@ -367,16 +361,6 @@ impl MetricsPlan {
     /// Whether a part of a span in another chunk can change the result, so that its trace has to be joined.
     pub fn reads_parts(&self) -> bool {
         self.reads_parts || self.counts_running || self.collects()
-    }
-
-    /// Whether nodes of version 0.1 read the plan's text as this version does.
-    pub fn is_in_former_syntax(&self) -> bool {
-        self.is_in_former_syntax
-    }
-
-    /// See [`Query::is_of_level_two`].
-    pub fn is_of_level_two(&self) -> bool {
-        self.is_of_level_two
     }
 
     /// The query as text, from which [`crate::parse()`] gives the same query.
@@ -552,16 +536,6 @@ impl MetricsPlan {
     /// False only if the chunk has no part of a span that can make the span match.
     pub fn may_gain_from(&self, chunk: &dyn Chunk) -> bool {
         self.legs.iter().any(|leg| leg.spans.may_gain_from(chunk))
-    }
-
-    /// Whether the plan takes exemplars from the ordinary spans of some resources, such as those of one service.
-    #[deprecated(note = "exemplars are no longer prefetched")]
-    pub fn has_exemplars_of_resources(&self) -> bool {
-        let is_of_resources = |leg: &Leg| {
-            let filter = leg.spans.only_filter();
-            filter.is_some_and(|filter| filter.selects_resources() && filter.is_decided_by_resources())
-        };
-        self.exemplars > 0 && !self.is_comparison() && self.legs.iter().all(is_of_resources)
     }
 
     /// The test by which a join leaves out traces that cannot contribute.

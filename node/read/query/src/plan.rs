@@ -54,8 +54,6 @@ pub struct SearchPlan {
     pub(crate) bindings: Bindings,
     /// `None` if the query follows no links; empty until they are resolved.
     pub(crate) links: Option<Links>,
-    is_in_former_syntax: bool,
-    is_of_level_two: bool,
 }
 
 /// A pipeline, compiled.
@@ -393,8 +391,6 @@ impl SearchPlan {
             stops_within: None,
             bindings: Bindings::new(query)?,
             links: query.follows_links().then(Links::default),
-            is_in_former_syntax: query.is_in_former_syntax(),
-            is_of_level_two: query.is_of_level_two(),
         })
     }
 
@@ -469,16 +465,6 @@ impl SearchPlan {
     /// The number of span ids that travel with the plan.
     pub fn listed_spans(&self) -> usize {
         self.links.as_ref().map_or(0, Links::spans)
-    }
-
-    /// Whether nodes of version 0.1 read the plan's text as this version does.
-    pub fn is_in_former_syntax(&self) -> bool {
-        self.is_in_former_syntax
-    }
-
-    /// See [`Query::is_of_level_two`].
-    pub fn is_of_level_two(&self) -> bool {
-        self.is_of_level_two
     }
 
     /// The time range that is searched. Spans that began up to a day before the request's may still be running in it.

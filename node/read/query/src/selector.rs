@@ -59,11 +59,6 @@ impl TraceSelector {
         crate::words::sought_by_any(&Vec::from_iter(selectors.iter().map(|selector| &selector.0.plan)))
     }
 
-    /// See [`crate::ast::Query::is_of_level_two`].
-    pub fn is_of_level_two(&self) -> bool {
-        self.0.is_of_level_two()
-    }
-
     /// Whether the query is one filter on the name of the service alone.
     pub fn reads_only_service(&self) -> bool {
         let Some(filter) = self.0.plan.only_filter().filter(|filter| !filter.needs_roots()) else {

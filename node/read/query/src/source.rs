@@ -290,56 +290,7 @@ pub trait Chunk: Send + Sync {
     }
 
     /// The physical columns of a column; empty when no row has it.
-    ///
-    /// Every chunk must implement this method. The default serves only those that implement the deprecated [`Chunk::columns`].
-    #[expect(deprecated, reason = "older implementations override these methods")]
-    fn read_column(&self, read: ColumnRead<'_>) -> Result<Vec<ColumnCow<'_>>> {
-        match (read.reuse, read.rows) {
-            (Reuse::Likely, None) => self.columns(read.column),
-            (Reuse::Likely, Some(rows)) => self.columns_at(read.column, rows),
-            (Reuse::Once, None) => self.columns_once(read.column),
-            (Reuse::Once, Some(rows)) => self.columns_once_at(read.column, rows),
-            (Reuse::Uncached, None) => self.columns_uncached(read.column),
-            (Reuse::Uncached, Some(rows)) => self.columns_uncached_at(read.column, rows),
-        }
-    }
-
-    #[deprecated(note = "use `read_column` with `ColumnRead::all`")]
-    fn columns(&self, column: &ColumnRef) -> Result<Vec<ColumnCow<'_>>> {
-        self.read_column(ColumnRead::all(column))
-    }
-
-    #[deprecated(note = "use `read_column` with `ColumnRead::at`")]
-    #[expect(deprecated, reason = "older implementations rely on this default")]
-    fn columns_at(&self, column: &ColumnRef, rows: &[u32]) -> Result<Vec<ColumnCow<'_>>> {
-        let _ = rows;
-        self.columns(column)
-    }
-
-    #[deprecated(note = "use `read_column` with `Reuse::Once`")]
-    #[expect(deprecated, reason = "older implementations rely on this default")]
-    fn columns_once(&self, column: &ColumnRef) -> Result<Vec<ColumnCow<'_>>> {
-        self.columns(column)
-    }
-
-    #[deprecated(note = "use `read_column` with `Reuse::Once`")]
-    #[expect(deprecated, reason = "older implementations rely on this default")]
-    fn columns_once_at(&self, column: &ColumnRef, rows: &[u32]) -> Result<Vec<ColumnCow<'_>>> {
-        let _ = rows;
-        self.columns_once(column)
-    }
-
-    #[deprecated(note = "use `read_column` with `Reuse::Uncached`")]
-    #[expect(deprecated, reason = "older implementations rely on this default")]
-    fn columns_uncached(&self, column: &ColumnRef) -> Result<Vec<ColumnCow<'_>>> {
-        self.columns(column)
-    }
-
-    #[deprecated(note = "use `read_column` with `Reuse::Uncached`")]
-    #[expect(deprecated, reason = "older implementations rely on this default")]
-    fn columns_uncached_at(&self, column: &ColumnRef, rows: &[u32]) -> Result<Vec<ColumnCow<'_>>> {
-        self.columns_at(column, rows)
-    }
+    fn read_column(&self, read: ColumnRead<'_>) -> Result<Vec<ColumnCow<'_>>>;
 
     /// False only if no row has this value in this column (Bloom filters, dictionaries, min and max). Must be cheap: it
     /// is called before anything is read. Trace ids and span ids are hex text. A row also has the number or boolean that
@@ -407,20 +358,6 @@ pub trait Chunk: Send + Sync {
     /// called. `bytes` is its memory use. Storage whose spans never change overrides both methods.
     fn remember(&self, name: &str, note: Note, bytes: usize) {
         let _ = (name, note, bytes);
-    }
-
-    /// The cached filter of a column's values, if any. A hit is charged as a read of the column.
-    #[deprecated(note = "the engine no longer calls it")]
-    fn column_filter(&self, column: &ColumnRef) -> Result<Option<Note>> {
-        let _ = column;
-        Ok(None)
-    }
-
-    /// Caches a filter of a whole column, unless it is cached. `build` returns it with its bytes of memory.
-    #[deprecated(note = "the engine no longer calls it")]
-    fn keep_column_filter(&self, column: &ColumnRef, build: &dyn Fn() -> (Note, usize)) -> Result<()> {
-        let _ = (column, build);
-        Ok(())
     }
 
     /// All attribute keys that occur in this scope, each once, in any order. Must not read the columns of single

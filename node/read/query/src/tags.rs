@@ -41,18 +41,13 @@ pub fn intrinsic_tags() -> Vec<&'static str> {
         .iter()
         .filter(|which| which.is_classified() || which.is_templated())
         .filter_map(|which| which.scoped());
-    let mut tags = Vec::from_iter(
-        INTRINSIC_TAGS
-            .into_iter()
-            .chain(["llm:cacheWriteTokens"])
-            .chain(classified),
-    );
+    let mut tags = Vec::from_iter(PLAIN_INTRINSICS.iter().copied().chain(classified));
     tags.sort_unstable();
     tags
 }
 
-/// The [`intrinsic_tags`] of version 0.2. The length is a part of the public type.
-pub const INTRINSIC_TAGS: [&str; 37] = [
+/// The [`intrinsic_tags`] that need no classification.
+const PLAIN_INTRINSICS: &[&str] = &[
     "duration",
     "event:name",
     "event:timeSinceStart",
@@ -62,6 +57,7 @@ pub const INTRINSIC_TAGS: [&str; 37] = [
     "link:spanID",
     "link:traceID",
     "link:wait",
+    "llm:cacheWriteTokens",
     "llm:cachedTokens",
     "llm:conversation",
     "llm:cost",

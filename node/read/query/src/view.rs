@@ -216,15 +216,6 @@ impl View {
         self.grants.iter().any(|(filter, _)| matches!(filter, Predicate::All))
     }
 
-    /// [`View::can_judge_counts_by`] the built-in rules.
-    #[deprecated(
-        since = "0.5.0",
-        note = "use `can_judge_counts_by`, which knows the attributes of a tenant's rules"
-    )]
-    pub fn can_judge_counts(&self, breakdowns: &[Breakdown]) -> bool {
-        self.can_judge_counts_by(&Rules::default(), breakdowns)
-    }
-
     /// Whether these stored tables give the counts of the viewed spans: the grants select by the attributes of a
     /// [`counts::Service`] alone, and hide none that is counted or that the rules read.
     pub fn can_judge_counts_by(&self, rules: &Rules, breakdowns: &[Breakdown]) -> bool {

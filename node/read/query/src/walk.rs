@@ -101,17 +101,6 @@ impl Query {
         }
         fields
     }
-
-    /// Whether nodes of version 0.1 read the query's text as this version does.
-    pub(crate) fn is_in_former_syntax(&self) -> bool {
-        let is_new = |field: &Field| matches!(field.name, Name::Any(_) | Name::Intrinsic(Intrinsic::Running, _));
-        !self.follows_links() && !self.fields().iter().any(is_new)
-    }
-
-    /// Whether nodes of feature level 2 can parse the query.
-    pub fn is_of_level_two(&self) -> bool {
-        self.fields().iter().all(Field::is_of_level_two)
-    }
 }
 
 /// A function that may replace a comparison.

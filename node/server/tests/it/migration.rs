@@ -482,7 +482,7 @@ async fn jaeger_and_zipkin_are_imported_beyond_their_search_limit() {
     assert_eq!(node.json("/api/traces/1").await, source.json("/api/traces/1").await);
     assert_contains(&vivace(&resumable).await.unwrap(), "read 0 traces");
     assert_contains(
-        &vivace(&format!("{} --thorough", line("zipkin"))).await.unwrap(),
+        &vivace(&line("zipkin")).await.unwrap(),
         "stored 0, already there 24",
     );
 

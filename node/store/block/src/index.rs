@@ -364,12 +364,6 @@ impl BlockIndex {
         self.attribute_stats.summaries().collect()
     }
 
-    /// The former name of [`BlockIndex::attribute_stats`].
-    #[deprecated(note = "use `attribute_stats`")]
-    pub fn catalogue(&self) -> Vec<AttributeSummary> {
-        self.attribute_stats()
-    }
-
     /// Whether [`BlockIndex::attribute_stats`] covers every attribute of the section.
     pub fn catalogue_is_whole(&self) -> bool {
         self.catalogue_is_whole

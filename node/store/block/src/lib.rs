@@ -52,15 +52,6 @@ pub mod trace_index;
 pub mod word_index;
 mod writer;
 
-/// The former name of [`trace_index`].
-#[deprecated(note = "use `trace_index`")]
-pub mod tindex {
-    pub use crate::trace_index::*;
-}
-/// The former name of [`AttributeSummary`].
-#[deprecated(note = "use `AttributeSummary`")]
-pub type CatalogueEntry = AttributeSummary;
-
 pub use error::{Error, Kind, Result};
 pub use filter::{Filters, TraceFilter, TraceHash};
 pub use footer::{NamedSection, sections};
@@ -77,6 +68,4 @@ pub use reader::{Block, Columns, RowGroup, SectionLocation};
 pub use rewrite::{rewrite, rewrite_forgetting, rewrite_recounting};
 pub use rows::{Attribute, AttributeView, CountsView, Owners, RowsView, SpanRows, Sparse, SparseView, Text, TextView};
 pub use schema::{AttributeDef, AttributeKey, BlockStats, ColumnStats, Field, Schema};
-#[expect(deprecated)]
-pub use writer::Parts;
 pub use writer::{BlockSummary, BlockWriter, SectionSummary};

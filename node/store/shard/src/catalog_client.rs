@@ -51,16 +51,6 @@ pub trait CatalogClient: Send + Sync + 'static {
     fn pause_uploads(&self, _is_paused: bool) -> BoxFuture<'_, Result<()>> {
         Box::pin(async { Ok(()) })
     }
-
-    /// Whether every node understands the commands, fields and messages of feature level 2.
-    fn is_scaled_out(&self) -> bool {
-        false
-    }
-
-    /// Whether every node has feature level 4: it reads clustered blocks, and merges those of several tenants at once.
-    fn allows_clustered_blocks(&self) -> bool {
-        false
-    }
 }
 
 /// An in-memory catalog for a single process.
@@ -123,13 +113,5 @@ impl CatalogClient for LocalCatalog {
     fn pause_uploads(&self, is_paused: bool) -> BoxFuture<'_, Result<()>> {
         self.are_uploads_paused.store(is_paused, Ordering::Relaxed);
         Box::pin(async { Ok(()) })
-    }
-
-    fn is_scaled_out(&self) -> bool {
-        true
-    }
-
-    fn allows_clustered_blocks(&self) -> bool {
-        true
     }
 }

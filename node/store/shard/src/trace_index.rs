@@ -256,8 +256,7 @@ impl Indexer {
                 None => uncovered.push(Arc::clone(record)),
             }
         }
-        let depth = self.catalog.is_scaled_out().then(|| depth_of(view, tenant));
-        plan(uncovered, indexes, depth, self.new_entries_max())
+        plan(uncovered, indexes, depth_of(view, tenant), self.new_entries_max())
     }
 
     async fn commit(&self, claim: &IndexClaim, output: Result<JobOutput>) -> Result<Outcome> {

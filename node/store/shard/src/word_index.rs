@@ -76,10 +76,6 @@ impl WordIndexer {
     ///
     /// Errors: the directory of an index cannot be read; the other tenants are planned.
     pub async fn plan(&self) -> Result<()> {
-        // Below feature level 2 a tenant may have too few indexes.
-        if !self.indexer.catalog.is_scaled_out() {
-            return Ok(());
-        }
         // The claims are read before the view, so that an index that is committed in between is not planned again.
         let busy = self.state.lock().busy.clone();
         let view = self.indexer.catalog.view();

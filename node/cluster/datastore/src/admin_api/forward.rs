@@ -1,12 +1,11 @@
 //! Forwards to the ring's leader the commands that only it can run, and the requests for its status.
 //!
 //! Invariants: a forwarded request is never forwarded again; commands are idempotent, so one with an unknown outcome is
-//! sent again. A leader of a release without these requests refuses them, and the caller is told its name.
+//! sent again.
 
 use std::time::Duration;
 
 use admin_protocol::{Command, NodeStatus};
-use consensus::PeerError;
 use tokio::time::Instant;
 
 use super::{Admin, CommandError};
@@ -43,9 +42,6 @@ impl Admin {
                         });
                     }
                     Err(CallError::NotLeader(_)) => {}
-                    Err(CallError::Malformed | CallError::Sealed | CallError::Transport(PeerError::Refused(_))) => {
-                        return Err(CommandError::NotLeader(Some(leader)));
-                    }
                     Err(_) => {
                         let why = format!("the ring's leader, {}, does not answer", self.name_of(leader));
                         error = CommandError::Unknown(why);

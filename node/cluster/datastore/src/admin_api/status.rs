@@ -134,7 +134,7 @@ impl Admin {
         let others = || reachable.iter().copied().filter(|node| is_leader && *node != self.me());
         let (behind, disks) = tokio::join!(
             replica_lag::cluster_lag(&self.shards, self.me(), self.peers.as_ref(), others()),
-            self.disk_usages(view, others().collect()),
+            self.disk_usages(others().collect()),
         );
         let member = |node: &NodeRecord| {
             let [copies, behind] = [&copies, &behind].map(|counts| counts.get(&node.id).copied().unwrap_or_default());
@@ -166,11 +166,9 @@ impl Admin {
     }
 
     /// The disk usage of this node, and of those `others` that answer.
-    async fn disk_usages(&self, view: &RingView, others: Vec<NodeId>) -> BTreeMap<NodeId, DiskUsage> {
+    async fn disk_usages(&self, others: Vec<NodeId>) -> BTreeMap<NodeId, DiskUsage> {
         let mut usages = BTreeMap::from([(self.me(), self.shards.disk_usage().await)]);
-        if let Some(peers) = &self.peers
-            && view.state.feature_level >= feature_level::SCALE_OUT
-        {
+        if let Some(peers) = &self.peers {
             usages.extend(peers.ask_all(&others, GetDiskUsage {}, DISK_USAGE_TIMEOUT).await);
         }
         usages

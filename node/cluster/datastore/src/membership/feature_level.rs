@@ -1,26 +1,27 @@
-//! The cluster's feature level. Raising it rules out a rollback, so only the admin API and the settings may cause that,
-//! never a sender's or a reader's request.
+//! The cluster's feature level. Raising it above [`OLDEST_PEER`] rules out a rollback, so only the admin API may cause that.
+//!
+//! A cluster that was never finalized may be below that level, and its leader raises it. Until then a member may run a program
+//! that would apply the leader's commands in another way, so no job runs, nothing is deleted, and shards only move.
 
-use admin_protocol::feature_level;
-use consensus::ring::{Body, NodeRecord};
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin_protocol::feature_level::{NEWEST, OLDEST_PEER};
+use consensus::ring::{Body, NodeRecord, RingState};
+use itertools::Itertools as _;
+use telemetry::notice::Notices;
 
 use super::ring::RingClient;
-use backend::api_error::{ApiError, Kind};
+
+const NOTICE: &str = "upgrade";
+const POLL: Duration = Duration::from_millis(500);
+
+/// Whether every member is known to run a program that this one works with.
+pub(crate) fn has_oldest_level(state: &RingState) -> bool {
+    state.feature_level >= OLDEST_PEER
+}
 
 impl RingClient {
-    /// Errors: [`Kind::Rejected`] below `level`, with the remedy for `feature`.
-    pub(crate) fn check_feature_level(&self, level: u32, feature: &str) -> Result<(), ApiError> {
-        let current = self.ring_view().state.feature_level;
-        if current >= level {
-            return Ok(());
-        }
-        let message = format!(
-            "{feature} needs feature level {level}, and the cluster is at {current}: an administrator has to finalize the \
-             upgrade (`vivace admin finalize {level}`), after which it cannot be rolled back"
-        );
-        Err(ApiError::new(Kind::Rejected, message))
-    }
-
     /// The ring commands that raise the feature level, in order.
     pub(crate) fn commands_to_raise_level(&self, level: u32) -> Vec<Body> {
         let view = self.ring_view();
@@ -33,27 +34,42 @@ impl RingClient {
             .cloned();
         let update = outdated.map(|own| {
             Body::PutNode(NodeRecord {
-                feature_level: feature_level::NEWEST,
+                feature_level: NEWEST,
                 ..own
             })
         });
         update.into_iter().chain([Body::RaiseFeatureLevel(level)]).collect()
     }
+}
 
-    /// Raises the level for a setting that needs it.
-    ///
-    /// Errors: [`Kind::Rejected`] while a member runs a program that does not know `level`.
-    pub(crate) async fn require_feature_level(&self, level: u32) -> Result<(), ApiError> {
-        if self.ring_view().state.feature_level >= level {
-            return Ok(());
+/// Raises the ring to [`OLDEST_PEER`] while this node leads it, and names the members that prevent that. Ends at that level.
+pub(super) async fn raise_to_oldest(ring: Arc<RingClient>, notices: Arc<Notices>) {
+    while !has_oldest_level(&ring.ring_view().state) {
+        let notice = blocked_notice(&ring);
+        if notice.is_none() && ring.group().is_leader() {
+            for command in ring.commands_to_raise_level(OLDEST_PEER) {
+                if let Err(error) = ring.propose(command).await {
+                    tracing::warn!(%error, "cannot raise the feature level; retrying");
+                }
+            }
         }
-        for body in self.commands_to_raise_level(level) {
-            let result = self
-                .command(body)
-                .await
-                .map_err(|error| ApiError::new(Kind::Unavailable, error.to_string()))?;
-            result.map_err(|error| ApiError::new(Kind::Rejected, format!("upgrade all nodes first: {error}")))?;
+        if notice != notices.of(NOTICE, 0) {
+            notice.iter().for_each(|notice| tracing::warn!("{notice}"));
+            notices.set(NOTICE, notice);
         }
-        Ok(())
+        tokio::time::sleep(POLL).await;
     }
+    notices.set(NOTICE, None);
+}
+
+fn blocked_notice(ring: &RingClient) -> Option<String> {
+    let view = ring.ring_view();
+    let others = view.state.nodes.values().filter(|node| node.id != ring.node());
+    let mut blocking = others.filter(|node| node.feature_level < OLDEST_PEER).peekable();
+    blocking.peek()?;
+    Some(format!(
+        "nothing is merged or deleted until these members have run this version: {}. Start them on it, or remove one that is \
+         gone with `vivace admin remove NODE --lost`",
+        blocking.map(|node| &node.pod).join(", ")
+    ))
 }

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_protocol::feature_level;
 use consensus::ring::{Body, LeaseName, NodeRecord, NodeState, RingCommandError, RingView, ShardRecord};
 use consensus::{Group, GroupStatus, Machine};
 use model::{LogIndex, NodeId};
@@ -20,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use wal::{Level, Wal};
 
 use super::disk_watchdog::stalled_nodes;
+use super::feature_level::has_oldest_level;
 use super::placement;
 use super::ring::RingClient;
 use crate::storage::shards::Shards;
@@ -225,6 +225,7 @@ impl ActiveNodes {
                 || status.silent.get(node).is_some_and(|silent| *silent < SILENT_MAX)
         };
         self.since.elapsed() >= STABLE_FOR
+            && has_oldest_level(&view.state)
             && self.zones.keys().all(answers)
             && restarting_nodes(view).is_empty()
             && stalled_nodes(view).is_empty()
@@ -338,7 +339,7 @@ async fn leader_step(ring: &RingClient, wanted: DesiredSettings, active: &Active
 /// The next shard map, if one is due. Until the nodes have settled, single moves restore replicas.
 fn next_map(view: &RingView, wanted: DesiredSettings, are_settled: bool) -> Option<Vec<ShardRecord>> {
     let (state, replicas) = (&view.state, wanted.replicas);
-    if !wanted.follow_nodes || state.feature_level < feature_level::SCALE_OUT {
+    if !wanted.follow_nodes {
         return placement::shard_map(state, replicas)
             .or_else(|| are_settled.then(|| placement::spread_one(state))?)
             .or_else(|| placement::split(state, wanted.shards));

@@ -9,7 +9,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_protocol::feature_level;
 use catalog::{CatalogView, Change, Command, GroupKey, RingTime};
 use consensus::ring::{Body, RingChange, RingCommand, RingCommandError, RingMachine, RingResponse, RingResults};
 use consensus::{ConsensusError, Group, Payload};
@@ -296,14 +295,6 @@ impl CatalogClient for RingClient {
                 .map(drop)
                 .map_err(|error| shard::Error::Ring(error.to_string()))
         })
-    }
-
-    fn allows_clustered_blocks(&self) -> bool {
-        self.view.borrow().state.feature_level >= feature_level::CLUSTERED_BLOCKS
-    }
-
-    fn is_scaled_out(&self) -> bool {
-        self.view.borrow().state.feature_level >= feature_level::SCALE_OUT
     }
 }
 

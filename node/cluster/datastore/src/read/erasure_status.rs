@@ -95,7 +95,7 @@ impl Reader {
                     }
                 }
                 Some(_) => for_all.push(format!("{name} has other queries of erase")),
-                None if rules.is_some() => for_all.push(format!("{name} does not answer, or is of an earlier release")),
+                None if rules.is_some() => for_all.push(format!("{name} does not answer")),
                 None => {}
             }
         }

@@ -54,6 +54,7 @@ use super::retention_schedule::RetentionSchedule;
 use super::stored_blocks::StoredBlocks;
 use crate::Background;
 use crate::membership::Membership;
+use crate::membership::feature_level::has_oldest_level;
 use crate::membership::ring::RingClient;
 use crate::read::usage::Usage;
 use context::NodeContext;
@@ -72,7 +73,7 @@ pub(super) const DELETION_NOTICE: &str = "deletion";
 const MINIMUM_NOTICE: &str = "minimum wait";
 const BUDGET_NOTICE: &str = "size budget";
 
-/// Whether this node leads the ring; checked before each job.
+/// Whether this node leads the ring, and all members understand its commands; checked before each job.
 pub(super) type IsLeader = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// Starts all maintenance tasks. Returns the worker for the jobs that other nodes lease to this one.
@@ -91,8 +92,10 @@ pub(super) fn start(
         context.notices.set_of(MINIMUM_NOTICE, part, Some(notice));
     }
     let catalog = Arc::clone(ring) as Arc<dyn CatalogClient>;
-    let group = ring.group().clone();
-    let is_leader: IsLeader = Arc::new(move || group.is_leader());
+    let is_leader: IsLeader = {
+        let ring = Arc::clone(ring);
+        Arc::new(move || ring.group().is_leader() && has_oldest_level(&ring.ring_view().state))
+    };
     let clock_watch = ClockWatch {
         context: context.clone(),
         catalog: Arc::clone(&catalog),
@@ -257,8 +260,7 @@ pub(super) fn start(
     Ok(worker)
 }
 
-/// A notice for each wait that is set below the minimum that the catalog's rules need. Such values are accepted, because
-/// released versions accept them.
+/// A notice for each wait that is set below the minimum that the catalog's rules need.
 fn raised_settings(settings: &RetentionSettings) -> Vec<String> {
     let waits = [
         (

@@ -1,7 +1,7 @@
 //! Connects [`shard::jobs`] to the cluster: the nodes that take jobs, and the leader's loop that keeps their slots
 //! filled.
 //!
-//! Below feature level 2 the leader is its own only worker. An idle cluster sends no message for jobs.
+//! An idle cluster sends no message for jobs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -137,7 +137,7 @@ pub(super) struct ClusterWorkers {
 impl Workers for ClusterWorkers {
     fn available(&self) -> Vec<NodeId> {
         let mut nodes = Vec::new();
-        if self.peers.is_some() && self.ring.is_scaled_out() {
+        if self.peers.is_some() {
             let view = self.ring.ring_view();
             let restarting = restarting_nodes(&view);
             let active = view.state.nodes.values().filter(|node| node.state == NodeState::Active);

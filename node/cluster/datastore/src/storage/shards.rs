@@ -277,7 +277,7 @@ impl Shards {
             stop.clone(),
         ));
         let ring = Arc::clone(&shared.ring);
-        let batcher = ProposalBatcher::open(group.clone(), members.len(), &shared.context, ring, &tasks);
+        let batcher = ProposalBatcher::open(group.clone(), members.len(), &shared.context, &tasks);
         let replica = Replica {
             key,
             shard,

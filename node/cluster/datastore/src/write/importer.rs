@@ -18,7 +18,6 @@ mod overlap;
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use admin_protocol::feature_level;
 use admin_protocol::receipt::Receipt;
 use block::{BlockStats, BlockWriter, Schema, SectionSummary};
 use bytes::Bytes;
@@ -91,8 +90,6 @@ impl Importer {
             )
         };
         let _running = self.running.try_acquire().map_err(busy)?;
-        self.ring
-            .check_feature_level(feature_level::IMPORTS_AND_THINNING, "an import")?;
         self.check_backlog(&tenant)?;
         let now = self.context.clock.unix_nanos().min(self.ring.now().unix_nanos);
         let limits = self.context.limits.load().of(tenant.as_str());

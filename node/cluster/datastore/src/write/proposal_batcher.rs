@@ -18,7 +18,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use admin_protocol::feature_level;
 use bytes::Bytes;
 use consensus::{ConsensusError, Group, Payload, Submitted};
 use model::{Clock, NodeId};
@@ -31,7 +30,6 @@ use wire::frame::{ENTRY_BODY_BYTES_MAX, EntryBuilder, EntryStream, SubBatch};
 use super::pacing::{Pacing, RequestSize, Stage};
 use super::state_machine::ShardMachine;
 use super::writer::INLINE_BYTES_MAX;
-use crate::membership::ring::RingClient;
 use backend::api_error::{ApiError, Kind};
 use context::NodeContext;
 use process::batch_queue::BatchQueue;
@@ -90,7 +88,6 @@ pub(crate) struct ProposalBatcher {
 struct Task {
     queue: Arc<Queue>,
     group: Group<ShardMachine>,
-    ring: Arc<RingClient>,
     is_replicated: bool,
     clock: Arc<dyn Clock>,
     cpu: CpuPool,
@@ -112,7 +109,6 @@ impl ProposalBatcher {
         group: Group<ShardMachine>,
         members: usize,
         context: &NodeContext,
-        ring: Arc<RingClient>,
         tasks: &TaskTracker,
     ) -> Self {
         let settings = &context.settings.replication;
@@ -122,7 +118,6 @@ impl ProposalBatcher {
         let task = Task {
             queue: Arc::clone(&queue),
             group: group.clone(),
-            ring,
             is_replicated: members > 1,
             clock: Arc::clone(&context.clock),
             cpu: context.cpu.clone(),
@@ -255,8 +250,7 @@ impl Task {
     /// The entry as part of a stream; `None` if it is better compressed alone. A large entry gains little from a
     /// history, and a single copy would lose a whole stream to one damaged record.
     fn continue_stream(&mut self, builder: &EntryBuilder, salt: u64) -> Option<Bytes> {
-        let is_known_to_all = self.ring.ring_view().state.feature_level >= feature_level::SCALE_OUT;
-        if !self.is_replicated || !is_known_to_all || builder.body_bytes() > INLINE_BYTES_MAX {
+        if !self.is_replicated || builder.body_bytes() > INLINE_BYTES_MAX {
             self.stream = None;
             return None;
         }

@@ -13,7 +13,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_protocol::feature_level;
 use bytes::Bytes;
 use catalog::GroupKey;
 use consensus::ring::{HashRange, ShardRecord};
@@ -257,8 +256,7 @@ impl Router {
             return Err(WriteError::NotLeader(None));
         };
         let (group, frame) = (key, sub_batch.frame().clone());
-        let level = self.ring.ring_view().state.feature_level;
-        let is_small = size == RequestSize::Small && level >= feature_level::SMALL_WRITES;
+        let is_small = size == RequestSize::Small;
         let store = Store { group, frame, is_small };
         let response = peers.forward(node, store, due, REQUEST_TIMEOUT).await;
         response.map_err(|error| match error {

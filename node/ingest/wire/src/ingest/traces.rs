@@ -15,10 +15,10 @@ use std::hash::Hasher as _;
 use model::otlp::{self, Repeated};
 use model::proto::Malformed;
 use model::table::TraceSize;
-use model::{Limit, ShardId, TraceId, llm_messages};
+use model::{Limit, TraceId, llm_messages};
 use twox_hash::XxHash3_64;
 
-use super::{IngestLimits, Outcome, Oversize, Rejection, Run, Scan, rewrite};
+use super::{IngestLimits, Outcome, Oversize, Rejection, rewrite};
 use crate::error::{Error, FrameReason};
 use crate::frame::{BodyWriter, FrameSpan, SharedTable, SubBatch, SubBatchHeader};
 
@@ -274,57 +274,6 @@ fn trace_and_start(span: &[u8]) -> Result<(TraceId, u64), FrameReason> {
     let view = otlp::read_span(span, |_: Repeated<'_>| Ok::<_, Malformed>(())).map_err(|_| FrameReason::Count)?;
     let trace_id = <[u8; 16]>::try_from(view.trace_id).map_err(|_| FrameReason::Count)?;
     Ok((TraceId(trace_id), view.start_unix_nanos))
-}
-
-impl Scan<'_> {
-    /// [`SubBatch::limit_traces`] for a whole request, on a node that leads all of its shards.
-    #[deprecated(note = "only the leader of a shard knows its traces: use `SubBatch::limit_traces` there")]
-    pub fn limit_traces(
-        &mut self,
-        limits: &TraceLimits,
-        largest: TraceSize,
-        mut live: impl FnMut(ShardId, &[TraceId]) -> Vec<TraceSize>,
-    ) {
-        if limits.has_capacity(largest, self.rows.len() as u64, self.body_bytes as u64) {
-            return;
-        }
-        let Self {
-            rows,
-            runs,
-            outcome,
-            limits: ingest,
-            ..
-        } = self;
-        let (mut rejected, mut rejected_rows) = (0, XxHash3_64::new());
-        for runs in runs.chunk_by_mut(|a, b| a.shard == b.shard) {
-            let (shard, traces) = (runs[0].shard, runs.iter().map(|run| run.trace_id).collect());
-            let mut quotas = TraceQuotas::new(limits, ingest, traces, |traces| live(shard, traces));
-            for run in runs {
-                let first = run.first_row as usize;
-                let admitted = rows[first..first + run.row_count as usize]
-                    .iter_mut()
-                    .map_while(|row| quotas.admit(run.trace_id, &mut row.span).then_some(()))
-                    .count();
-                let kept = u32::try_from(admitted).unwrap_or(u32::MAX);
-                if kept < run.row_count {
-                    rejected_rows.write_u32(run.first_row + kept);
-                    rejected_rows.write_u32(run.row_count - kept);
-                    rejected += (run.row_count - kept) as usize;
-                    run.row_count = kept;
-                }
-            }
-            // `quotas.excess.spans` is incomplete: spans after a trace's first rejected one were not checked.
-            outcome.count_excess(&TraceExcess {
-                spans: 0,
-                ..quotas.excess
-            });
-        }
-        if rejected > 0 {
-            runs.retain(|run: &Run| run.row_count > 0);
-            self.left_out = Some((rejected, rejected_rows.finish()));
-            outcome.reject(Rejection::TraceSize, rejected as u64);
-        }
-    }
 }
 
 /// The size of a trace with one more span, or which limit that would exceed.

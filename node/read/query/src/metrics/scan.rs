@@ -94,18 +94,6 @@ fn unpacked(mut found: ChunkMetrics) -> ChunkMetrics {
     found
 }
 
-/// [`metrics_chunk_joining`]; every chunk gives its own exemplars.
-#[deprecated(note = "use `metrics_chunk_at`")]
-pub fn metrics_chunk_sampling(
-    plan: &MetricsPlan,
-    chunk: &dyn Chunk,
-    elsewhere: Option<&Elsewhere<'_>>,
-    _weight: u32,
-    budget: &Budget,
-) -> Result<ChunkMetrics> {
-    metrics_chunk_joining(plan, chunk, elsewhere, budget)
-}
-
 /// [`metrics_chunk_joining`] whose exemplars only name their rows, if the chunk has an `origin`. Series go to the `accumulator`, if
 /// there is one, and the rest of the result has to be merged into it.
 pub fn metrics_chunk_at(

@@ -15,10 +15,6 @@ use crate::rowset::RowSet;
 use crate::source::ColumnRef;
 use crate::value::Static;
 
-/// The former path of [`model::weight::ONE`].
-#[deprecated(note = "use `model::weight::ONE`")]
-pub const ONE: u64 = model::weight::ONE;
-
 /// Query-time sampling: the fraction of the spans that is measured.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Sampling {

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use query::budget::Budget;
 use query::field::{Name, PRECEDENCE, scope_word};
 use query::source::{Chunk, ColumnRead, ColumnRef, Note, TimeRange, TraceRows};
-use query::tags::{INTRINSIC_TAGS, TagFilter, TagNames, TagValue, TagValues, collect_tag_names, collect_tag_values};
+use query::tags::{TagFilter, TagNames, TagValue, TagValues, collect_tag_names, collect_tag_values};
 
 use crate::chunk::MemoryChunk;
 use crate::golden::check_file;
@@ -78,15 +78,12 @@ impl Chunk for CachingChunk {
         self.chunk.traces()
     }
 
-    // The deprecated methods stay here, to show that an implementation for 0.4 is still called.
-    fn columns(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
+    fn read_column(&self, read: ColumnRead<'_>) -> query::Result<Vec<ColumnCow<'_>>> {
         self.reads.fetch_add(1, Ordering::Relaxed);
-        self.chunk.read_column(ColumnRead::all(column))
-    }
-
-    fn columns_uncached(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
-        self.uncached_reads.fetch_add(1, Ordering::Relaxed);
-        self.read_column(ColumnRead::all(column))
+        if read.reuse == query::source::Reuse::Uncached && read.rows.is_none() {
+            self.uncached_reads.fetch_add(1, Ordering::Relaxed);
+        }
+        self.chunk.read_column(read)
     }
 
     fn recall(&self, name: &str) -> query::Result<Option<Note>> {
@@ -178,7 +175,7 @@ fn suggestions() {
 
 #[test]
 fn every_offered_intrinsic_is_a_field() {
-    for tag in INTRINSIC_TAGS {
+    for tag in query::tags::intrinsic_tags() {
         let field = query::parse_field(tag).unwrap();
         assert!(matches!(field.name, Name::Intrinsic(which, _) if [which.bare(), which.scoped()].contains(&Some(tag))));
     }

@@ -1,8 +1,8 @@
 //! The one request by which a node has another evaluate a plan, on row groups ([`crate::distributed::remote_scan`]) or on the live spans that it
 //! leads ([`crate::distributed::live_scan`]).
 //!
-//! Only nodes of the same [`FORMAT`] scan for each other. Any other refuses, and the coordinating node reads the row groups or mirrors
-//! the live spans itself. So a new kind of plan, or a corrected result, needs no feature level.
+//! Only nodes of the same minor version ([`FORMAT`]) scan for each other. Any other refuses, and the coordinating node reads the row
+//! groups or mirrors the live spans itself. So a new kind of plan, or a corrected result, needs no feature level.
 
 use std::sync::Arc;
 
@@ -16,8 +16,8 @@ use query::{impl_codec, impl_enum_codec};
 
 use crate::distributed::remote_plan::{Hidden, RemotePlan};
 
-/// Raise it in every release that changes a request, a response or the result of a plan. Versions up to 0.2 used 1 to 4.
-const FORMAT: u8 = 7;
+/// Begins every request. A patch release that changes a request, a response or the result of a plan raises the revision.
+const FORMAT: &[u8] = concat!(env!("CARGO_PKG_VERSION_MAJOR"), ".", env!("CARGO_PKG_VERSION_MINOR"), "r1;").as_bytes();
 
 #[derive(Debug, Clone)]
 pub enum ScanRequest {
@@ -80,13 +80,13 @@ impl_enum_codec! {
 
 impl ScanRequest {
     pub fn encode(&self) -> Bytes {
-        let mut out = vec![FORMAT];
+        let mut out = FORMAT.to_vec();
         self.write(&mut out);
         out.into()
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
-        match decode(bytes.strip_prefix(&[FORMAT]).ok_or(Malformed)?)? {
+        match decode(bytes.strip_prefix(FORMAT).ok_or(Malformed)?)? {
             Self::RowGroups(query, _) | Self::Tails(query, _) if !query.plan.is_valid(&query.hidden) => Err(Malformed),
             request => Ok(request),
         }

@@ -72,8 +72,6 @@ pub struct Selection {
     pub times: TimeCoverage,
     /// The number of traces that got a verdict, if there is a sample.
     pub traces: u64,
-    /// The first of these traces in the order (is split, sample hash).
-    first: Option<(bool, u64, TraceId)>,
     /// Traces of the target that may have parts elsewhere, ascending. Not sent to other nodes.
     pub split: Vec<TraceId>,
     /// Parts that could not be read; the selection may lack traces unless this is empty.
@@ -81,16 +79,10 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// The trace that the smallest non-empty sample would contain, preferring traces that are not split.
-    pub fn first_of_sample(&self) -> Option<TraceId> {
-        self.first.map(|(_, _, trace)| trace)
-    }
-
     fn add(&mut self, other: Self) {
         self.found.extend(other.found);
         self.times.add_all(&other.times);
         self.traces += other.traces;
-        self.first = self.first.into_iter().chain(other.first).min();
     }
 
     /// The verdicts on `traces`, which are split.
@@ -105,7 +97,6 @@ impl Selection {
             },
             found,
             traces: traces.len() as u64,
-            first: traces.iter().map(|trace| (true, sample_hash(trace), *trace)).min(),
             ..Self::default()
         }
     }
@@ -117,7 +108,6 @@ impl Codec for Selection {
         self.found.write(out);
         self.times.intervals().to_vec().write(out);
         self.traces.write(out);
-        self.first.map(|(is_split, _, trace)| (is_split, trace)).write(out);
     }
 
     fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
@@ -125,12 +115,10 @@ impl Codec for Selection {
         for (start, end) in Vec::<(u64, u64)>::read(from)? {
             times.add(start, end.max(start));
         }
-        let (traces, first) = <(u64, Option<(bool, TraceId)>)>::read(from)?;
         Ok(Self {
             found,
             times,
-            traces,
-            first: first.map(|(is_split, trace)| (is_split, sample_hash(&trace), trace)),
+            traces: Codec::read(from)?,
             ..Self::default()
         })
     }
@@ -291,11 +279,7 @@ impl ScanOperator for SelectionScan {
         );
         combine(&mut found);
         budget.hold(size_of_val(found.as_slice()))?;
-        let ranked = whole
-            .iter()
-            .map(|trace| (site.job.is_whole(), sample_hash(trace), *trace));
         let mut selection = self.selection.lock();
-        selection.first = ranked.chain(selection.first).min();
         selection.traces += whole.len() as u64;
         if !found.is_empty() {
             let range = chunk.time_range();

@@ -271,14 +271,14 @@ pub(crate) fn of_each_kind(fixture: &Fixture) -> [(ScanQuery, RowGroups); 2] {
 }
 
 #[test]
-fn a_request_of_another_format_is_refused() {
-    let mut request = ScanRequest::Release(7).encode().to_vec();
-    let own = request[0];
-    assert!(own > 4, "released versions would misread the request");
-    for format in 0..=u8::MAX {
-        request[0] = format;
-        assert_eq!(ScanRequest::decode(&request).is_ok(), format == own);
-    }
+fn a_request_of_another_minor_version_is_refused() {
+    let request = ScanRequest::Release(7).encode();
+    let (own, _) = env!("CARGO_PKG_VERSION").rsplit_once('.').unwrap();
+    let rest = request.strip_prefix(own.as_bytes()).expect("a request names its version");
+    assert!(ScanRequest::decode(&request).is_ok());
+    assert!(ScanRequest::decode(&[b"0.5", rest].concat()).is_err());
+    // Version 0.5 begins its requests with the byte 7, and refuses any other.
+    assert!(ScanRequest::decode(&[7, 2, 7]).is_err() && request[0] != 7);
 }
 
 /// A block that the other node does not know is scanned locally; a block of another tenant is not scanned there.

@@ -29,20 +29,6 @@ impl RowGroup {
 }
 
 impl Block {
-    /// Reads the columns of [`Block::identify_prefetched`] into the reader's cache, and leaves errors to it.
-    #[deprecated(note = "use `identify`")]
-    pub async fn prefetch_identities(&self, group: usize) {
-        drop(self.row_group(group, Columns::Some(&FIELDS.map(Field::ordinal))).await);
-    }
-
-    /// [`Block::identify`] from whole columns.
-    #[deprecated(note = "use `identify`")]
-    pub async fn identify_prefetched(&self, group: usize, rows: &[u32]) -> Result<(Vec<(TraceId, u64)>, u64)> {
-        let read = |fetched: &RowGroup| Ok((fetched.identify(rows)?, fetched.bytes() as u64));
-        self.read_row_group(group, Columns::Some(&FIELDS.map(Field::ordinal)), read)
-            .await
-    }
-
     /// The trace and the start of each of the ascending `rows` of a row group, and the bytes that were read for them.
     pub async fn identify(&self, group: usize, rows: &[u32]) -> Result<(Vec<(TraceId, u64)>, u64)> {
         let first = self.try_identify(group, rows, ReadAttempt::First).await;

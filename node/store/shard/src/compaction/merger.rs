@@ -143,8 +143,7 @@ impl Merger {
         self.upload(inputs, results).await
     }
 
-    /// Writes a block again with some of its traces, and with its times. Below feature level 2 a block must
-    /// have spans: if none is kept, the output deletes the block.
+    /// Writes a block again with some of its traces, and with its times. If none is kept, the block remains for its summary.
     #[boxed::future]
     pub async fn rewrite(&self, block: BlockId, rewrite: Rewrite) -> Result<JobOutput> {
         let view = self.catalog.view();
@@ -154,12 +153,7 @@ impl Merger {
         let thins = matches!(rewrite, Rewrite::Thin { .. });
         let written = self.write(&view, &job, Some(rewrite)).await?.pop();
         count(&self.metrics.rewritten_bytes_in, job.bytes());
-        let Some((mut record, merged)) = written else {
-            return Ok(JobOutput::change(Command::Delete {
-                ids: vec![block],
-                reason: DeleteReason::Operator,
-            }));
-        };
+        let (mut record, merged) = written.ok_or_else(JobFailure::unexpected)?;
         record.extent.is_thinned |= thins;
         record.extent.settlement.clone_from(&job.inputs[0].extent.settlement);
         self.upload(&[block], vec![(vec![record], merged)]).await
@@ -185,7 +179,7 @@ impl Merger {
                 .is_some_and(|merged| merged.summary.sections.iter().any(|section| section.traces.is_some()))
         };
         let (has_main_spans, has_seam) = (has_spans(0), has_spans(1));
-        let has_main = has_main_spans || (!has_seam && self.catalog.is_scaled_out());
+        let has_main = has_main_spans || !has_seam;
         let mut results = Vec::new();
         for (merged, is_seam) in written.into_iter().zip([false, true]) {
             let mut shared = shared.clone();
@@ -305,13 +299,10 @@ impl Merger {
             .map(|open| open.block().clone().with_rules(self.blocks.rules.clone()))
             .collect();
         let (dir, options, new_id) = (self.scratch_dir.clone(), self.options, Arc::clone(&self.new_block_id));
-        // A clustered input proves the feature level, which this node's view of the ring may not show yet.
-        let may_cluster =
-            self.catalog.allows_clustered_blocks() || inputs.iter().any(|input| input.index().is_clustered());
         let row_group_spans = self.row_group_spans;
         let writing = async move {
             let mut merge = Merge::new(&inputs, options);
-            if may_cluster && rewrite.is_none() {
+            if rewrite.is_none() {
                 let spill = SpillFile::create(dir.join(format!("{}.spill", new_id())))?;
                 merge = merge.with_clustering(Clustering::new(row_group_spans, spill));
             }

@@ -136,14 +136,8 @@ impl Retention {
     async fn forget(&self, objects: Vec<ObjectId>, batches: &Mutex<Batches>) -> Result<()> {
         count(&self.metrics.objects_deleted, objects.len() as u64);
         batches.lock().deleted += objects.len();
-        if self.catalog.is_scaled_out() && !objects.is_empty() {
-            return self.catalog.change(Command::ForgetObjects { objects }).await.map(drop);
-        }
-        let mut forgetting = stream::iter(objects)
-            .map(|object| self.catalog.change(Command::ForgetObject { object }))
-            .buffer_unordered(DELETES_IN_FLIGHT);
-        while let Some(forgotten) = forgetting.next().await {
-            forgotten?;
+        if !objects.is_empty() {
+            self.catalog.change(Command::ForgetObjects { objects }).await?;
         }
         Ok(())
     }

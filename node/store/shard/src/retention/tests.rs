@@ -584,19 +584,6 @@ async fn a_run_drops_a_fifth_of_a_large_catalog_and_deletes_every_object_that_is
 }
 
 #[tokio::test]
-async fn below_feature_level_2_each_object_is_forgotten_by_its_own_command() {
-    let (fixture, retention) = many_expired(1_100);
-    *fixture.catalog.is_scaled_out.lock() = false;
-    retention.run(&days(1)).await.unwrap();
-    fixture.advance(HOUR);
-    let commands = Arc::new(std::sync::atomic::AtomicUsize::new(0));
-    let counted = Arc::clone(&commands);
-    *fixture.catalog.observer.lock() = Some(Box::new(move |_| _ = counted.fetch_add(1, Ordering::Relaxed)));
-    assert_eq!(retention.run(&days(2)).await.unwrap().objects_deleted, 1_100);
-    assert_eq!(commands.load(Ordering::Relaxed), 1_100);
-}
-
-#[tokio::test]
 async fn a_clock_jump_during_a_long_run_ends_its_deletions() {
     let (fixture, retention) = many_expired(1_000);
     retention.run(&days(1)).await.unwrap();

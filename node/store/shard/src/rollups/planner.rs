@@ -79,10 +79,6 @@ impl RollupPlanner {
     ///
     /// Errors: a directory cannot be read or a rollup not dropped; the other tenants are planned.
     pub async fn plan(&self, now_unix_nanos: u64) -> Result<()> {
-        // Below feature level 2 a tenant may have too few indexes.
-        if !self.indexer.catalog.is_scaled_out() {
-            return Ok(());
-        }
         // The claims are read before the view, so that a rollup that is committed in between is not planned again.
         let busy = self.state.lock().busy.clone();
         let view = self.indexer.catalog.view();

@@ -102,7 +102,7 @@ impl Indexer {
             object: self.upload(id, key, (&file, sink), directory..bytes).await?,
             blocks: u32::try_from(covered.len()).unwrap_or(u32::MAX),
             entries: covered.iter().map(|record| entries(record)).sum(),
-            hashes: hashes_of(covered).filter(|_| self.catalog.is_scaled_out()),
+            hashes: hashes_of(covered),
         }))
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use block::trace_index::{BLOCKS_MAX, INDEX_ENTRIES_MAX};
-use catalog::{BlockRecord, CatalogView, ObjectId, TRACE_INDEXES_MAX};
+use catalog::{BlockRecord, CatalogView, ObjectId};
 use model::TenantId;
 
 use crate::compaction::BLOCK_SPANS_MAX;
@@ -39,30 +39,23 @@ pub fn depth_of(view: &CatalogView, tenant: &TenantId) -> u32 {
     depth_for(traces, CELL_TRACES).min(depth_of_shards(view))
 }
 
-/// The indexes that a tenant needs, at most one for each cell. `uncovered` are its blocks that no index covers. Without
-/// a `depth`, indexes have no hash range and their number is limited.
+/// The indexes that a tenant needs, at most one for each cell. `uncovered` are its blocks that no index covers.
 pub fn plan(
     uncovered: Vec<Arc<BlockRecord>>,
     indexes: Vec<ExistingIndex>,
-    depth: Option<u32>,
+    depth: u32,
     new_entries_max: u64,
 ) -> Vec<(HashCell, PlannedIndex)> {
-    let count = indexes.len();
     let mut cells = BTreeMap::<HashCell, (Vec<_>, Vec<_>)>::new();
     for record in uncovered {
-        let cell = HashCell::of(record.extent.hashes, depth.unwrap_or(0));
+        let cell = HashCell::of(record.extent.hashes, depth);
         cells.entry(cell).or_default().0.push(record);
     }
     for index in indexes {
-        let cell = HashCell::of(hashes_of(&index.blocks), depth.unwrap_or(0));
+        let cell = HashCell::of(hashes_of(&index.blocks), depth);
         cells.entry(cell).or_default().1.push(index);
     }
-    let planned = cells.into_iter().filter_map(|(cell, (blocks, indexes))| {
-        let choice = choose(&blocks, &indexes, new_entries_max)?;
-        // Checked before the work is done, because the catalog would refuse one more index.
-        let fits = depth.is_some() || choice.blocks.is_empty() || count - choice.old.len() < TRACE_INDEXES_MAX;
-        fits.then_some((cell, choice))
-    });
+    let planned = cells.into_iter().filter_map(|(cell, (blocks, indexes))| Some((cell, choose(&blocks, &indexes, new_entries_max)?)));
     planned.collect()
 }
 

@@ -156,7 +156,7 @@ impl Jobs {
                 blocks: blocks.clone(),
             });
             let uncovered = tenant.uncovered.values().cloned().collect();
-            let cells = plan(uncovered, existing.collect(), Some(*depth), ENTRIES_MAX as u64).into_iter();
+            let cells = plan(uncovered, existing.collect(), *depth, ENTRIES_MAX as u64).into_iter();
             let free = cells.filter(|(cell, _)| !tenant.busy.contains(cell));
             indexes.extend(
                 free.map(|(cell, index)| Work::Index(id.clone(), cell, index))

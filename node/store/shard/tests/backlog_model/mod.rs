@@ -48,7 +48,7 @@ const START: u64 = 20_000 * 24 * HOUR_SECONDS * SECOND;
 pub(crate) struct Cluster {
     pub(crate) spans_per_second: u64,
     pub(crate) nodes: u64,
-    /// The nodes that take jobs: all, or one below feature level 2.
+    /// The nodes that take jobs.
     pub(crate) workers: u64,
     /// The number of tenants, which send equal shares.
     pub(crate) tenants: u64,

@@ -159,28 +159,6 @@ fn a_batch_with_rejected_spans_gets_a_different_hash() {
     assert_eq!(hash(0), None);
 }
 
-/// The older whole-request API applies the same limits.
-#[test]
-#[expect(deprecated, reason = "tests the deprecated public API")]
-fn scan_applies_the_same_trace_limits() {
-    let limits = TraceLimits {
-        bytes_max: 1 << 20,
-        spans_max: 5,
-    };
-    let live = TraceSize { bytes: 150, spans: 3 };
-    let spans = || [spans_of(2, 6, 50), spans_of(1, 4, 50)].concat();
-    let (sub_batch, outcome) = limited(spans(), &limits, live);
-    let body = body_of(spans());
-    let mut scan = scan(&body, &IngestLimits::default(), one_shard).unwrap();
-    scan.limit_traces(&limits, live, |_, traces| {
-        let size = |trace: &TraceId| if trace.0[0] == 1 { live } else { TraceSize::default() };
-        traces.iter().map(size).collect()
-    });
-    assert_eq!(*scan.outcome(), outcome);
-    assert_eq!(outcome.rejected(), 3);
-    assert_eq!(stored(scan), spans_in(sub_batch));
-}
-
 #[test]
 fn the_rejection_names_the_trace_and_its_limit() {
     let message = |spans: Vec<Span>, limits: TraceLimits| {
