@@ -260,6 +260,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "comparison",
             "compat",
             "context",
+            "conventions",
             "counts",
             "error-groups",
             "incidents",
@@ -386,6 +387,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "vivace-operator",
         &[
             "admin-protocol",
+            "conventions",
             "crds",
             "query",
             "quoting",

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
+use conventions::wildcard;
 use crds::TracingClusterSpec;
 use crds::cluster::observability::When;
 use crds::cluster::span_metrics::{
@@ -148,7 +149,7 @@ pub(crate) fn is_allowed(url: &str, patterns: &[String]) -> bool {
     host(url).is_some_and(|host| {
         patterns
             .iter()
-            .any(|pattern| matches(&pattern.to_ascii_lowercase(), &host))
+            .any(|pattern| wildcard::matches(&pattern.to_ascii_lowercase(), host.as_bytes()))
     })
 }
 
@@ -160,19 +161,6 @@ fn host(url: &str) -> Option<String> {
     };
     let (host, _) = receiver.host_and_port()?;
     Some(host.to_ascii_lowercase())
-}
-
-/// Glob match, in which `*` stands for any characters.
-fn matches(pattern: &str, text: &str) -> bool {
-    match pattern.split_once('*') {
-        None => pattern == text,
-        Some((start, rest)) => text.strip_prefix(start).is_some_and(|text| {
-            text.char_indices()
-                .map(|(at, _)| at)
-                .chain([text.len()])
-                .any(|at| matches(rest, &text[at..]))
-        }),
-    }
 }
 
 fn receiver(scope: &str, wanted: &RemoteWrite) -> RemoteWriteSettings {

@@ -3,10 +3,9 @@
 //! Each key determines the algorithms that it verifies. Keys of unsupported types are skipped, because issuers also
 //! publish keys for other consumers.
 
-use aws_lc_rs::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use compat::json::Tree;
+use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyOperations, PublicKeyUse};
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind};
 use serde::Deserialize;
 
 /// Maximum size of a key set.
@@ -14,35 +13,6 @@ pub(super) const BYTES_MAX: usize = 256 << 10;
 const KEYS_MAX: usize = 64;
 /// Maximum number of keys that are tried for a token without a key id (`kid`).
 const CANDIDATES_MAX: usize = 4;
-const RSA: [Algorithm; 6] = [
-    Algorithm::RS256,
-    Algorithm::RS384,
-    Algorithm::RS512,
-    Algorithm::PS256,
-    Algorithm::PS384,
-    Algorithm::PS512,
-];
-
-/// A signature algorithm (RFC 7518). All are asymmetric.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Algorithm {
-    RS256,
-    RS384,
-    RS512,
-    PS256,
-    PS384,
-    PS512,
-    ES256,
-    ES384,
-    EdDSA,
-}
-
-/// A public key in the form that signature verification needs.
-#[derive(Debug)]
-pub(super) enum PublicKey {
-    Rsa(RsaPublicKeyComponents<Vec<u8>>),
-    Curve(Vec<u8>),
-}
 
 /// The keys of one issuer.
 #[derive(Debug)]
@@ -54,23 +24,7 @@ pub struct KeySet {
 struct Key {
     id: Option<String>,
     algorithms: Vec<Algorithm>,
-    key: PublicKey,
-}
-
-/// A JSON Web Key, as the issuer publishes it.
-#[derive(Deserialize)]
-struct Jwk {
-    kty: String,
-    kid: Option<String>,
-    #[serde(rename = "use")]
-    usage: Option<String>,
-    key_ops: Option<Vec<String>>,
-    alg: Option<String>,
-    crv: Option<String>,
-    n: Option<String>,
-    e: Option<String>,
-    x: Option<String>,
-    y: Option<String>,
+    key: DecodingKey,
 }
 
 impl KeySet {
@@ -96,7 +50,7 @@ impl KeySet {
     }
 
     /// The candidate keys for a signature; empty if the key is unknown.
-    pub(super) fn candidates(&self, id: Option<&str>, algorithm: Algorithm) -> impl Iterator<Item = &PublicKey> {
+    pub(super) fn candidates(&self, id: Option<&str>, algorithm: Algorithm) -> impl Iterator<Item = &DecodingKey> {
         let fits = move |key: &&Key| {
             let is_named = id.is_none() || key.id.as_deref() == id;
             is_named && key.algorithms.contains(&algorithm)
@@ -113,91 +67,51 @@ impl KeySet {
 impl Key {
     /// `None` if the key is malformed or not for a supported signature algorithm.
     fn parse(Tree(json): Tree) -> Option<Self> {
-        let key: Jwk = serde_json::from_value(json).ok()?;
-        let verifies = |operations: &Vec<String>| operations.iter().any(|operation| operation == "verify");
-        if key.usage.is_some_and(|usage| usage != "sig") || !key.key_ops.as_ref().is_none_or(verifies) {
+        let jwk = Jwk::deserialize(&json).ok()?;
+        let common = &jwk.common;
+        let is_for_signatures = matches!(common.public_key_use, None | Some(PublicKeyUse::Signature));
+        let verifies = |operations: &Vec<_>| operations.contains(&KeyOperations::Verify);
+        if !is_for_signatures || !common.key_operations.as_ref().is_none_or(verifies) {
             return None;
         }
-        let bytes = |text: &Option<String>| URL_SAFE_NO_PAD.decode(text.as_ref()?).ok();
-        let (possible, public): (&[Algorithm], _) = match (key.kty.as_str(), key.crv.as_deref()) {
-            ("RSA", _) => (&RSA, PublicKey::rsa(&bytes(&key.n)?, &bytes(&key.e)?)),
-            ("EC", Some("P-256")) => (
-                &[Algorithm::ES256],
-                PublicKey::point(&bytes(&key.x)?, &bytes(&key.y)?, 32),
-            ),
-            ("EC", Some("P-384")) => (
-                &[Algorithm::ES384],
-                PublicKey::point(&bytes(&key.x)?, &bytes(&key.y)?, 48),
-            ),
-            ("OKP", Some("Ed25519")) => (&[Algorithm::EdDSA], Some(PublicKey::Curve(bytes(&key.x)?))),
+        let possible: &[Algorithm] = match &jwk.algorithm {
+            AlgorithmParameters::RSA(_) => AlgorithmFamily::Rsa.algorithms(),
+            AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P256 => &[Algorithm::ES256],
+            AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P384 => &[Algorithm::ES384],
+            AlgorithmParameters::OctetKeyPair(key) if key.curve == EllipticCurve::Ed25519 => &[Algorithm::EdDSA],
             _ => return None,
         };
-        let algorithms = match &key.alg {
+        // From the JSON, because `Jwk` does not know the name `Ed25519`.
+        let algorithms = match json["alg"].as_str() {
             Some(name) => vec![algorithm(name).filter(|algorithm| possible.contains(algorithm))?],
             None => possible.to_vec(),
         };
-        Some(Self {
-            id: key.kid,
-            algorithms,
-            key: public?,
-        })
+        let key = DecodingKey::from_jwk(&jwk).ok()?;
+        let key = match key.kind() {
+            DecodingKeyKind::RsaModulusExponent { n, e } => {
+                DecodingKey::from_rsa_raw_components(without_leading_zeros(n)?, without_leading_zeros(e)?)
+            }
+            // A point is a format byte and two coordinates of the curve's size.
+            DecodingKeyKind::SecretOrDer(point) => match (possible, point.len()) {
+                ([Algorithm::ES256], 65) | ([Algorithm::ES384], 97) | ([Algorithm::EdDSA], _) => key,
+                _ => return None,
+            },
+        };
+        let id = jwk.common.key_id;
+        Some(Self { id, algorithms, key })
     }
 }
 
-impl PublicKey {
-    /// `None` if a component is zero.
-    fn rsa(n: &[u8], e: &[u8]) -> Option<Self> {
-        // Some issuers encode numbers with leading zeros.
-        let number = |bytes: &[u8]| {
-            let begin = bytes.iter().position(|byte| *byte != 0)?;
-            bytes.get(begin..).map(<[u8]>::to_vec)
-        };
-        let (n, e) = (number(n)?, number(e)?);
-        Some(Self::Rsa(RsaPublicKeyComponents { n, e }))
-    }
-
-    /// An elliptic curve point from two coordinates that are `length` bytes long each.
-    fn point(x: &[u8], y: &[u8], length: usize) -> Option<Self> {
-        const UNCOMPRESSED: u8 = 4;
-        let point = [&[UNCOMPRESSED], x, y].concat();
-        (x.len() == length && y.len() == length).then_some(Self::Curve(point))
-    }
-
-    /// Whether `signature` is a valid signature of `message` for this key.
-    pub(super) fn verifies(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
-        let rsa = |parameters: &'static RsaParameters| match self {
-            Self::Rsa(key) => key.verify(parameters, message, signature).is_ok(),
-            Self::Curve(_) => false,
-        };
-        let curve = |algorithm: &'static dyn VerificationAlgorithm| match self {
-            Self::Curve(key) => UnparsedPublicKey::new(algorithm, key)
-                .verify(message, signature)
-                .is_ok(),
-            Self::Rsa(_) => false,
-        };
-        match algorithm {
-            Algorithm::RS256 => rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
-            Algorithm::RS384 => rsa(&signature::RSA_PKCS1_2048_8192_SHA384),
-            Algorithm::RS512 => rsa(&signature::RSA_PKCS1_2048_8192_SHA512),
-            Algorithm::PS256 => rsa(&signature::RSA_PSS_2048_8192_SHA256),
-            Algorithm::PS384 => rsa(&signature::RSA_PSS_2048_8192_SHA384),
-            Algorithm::PS512 => rsa(&signature::RSA_PSS_2048_8192_SHA512),
-            Algorithm::ES256 => curve(&signature::ECDSA_P256_SHA256_FIXED),
-            Algorithm::ES384 => curve(&signature::ECDSA_P384_SHA384_FIXED),
-            Algorithm::EdDSA => curve(&signature::ED25519),
-        }
-    }
+/// Some issuers encode numbers with leading zeros, which aws-lc refuses. `None` for zero.
+fn without_leading_zeros(number: &[u8]) -> Option<&[u8]> {
+    number.get(number.iter().position(|byte| *byte != 0)?..)
 }
 
 /// Asymmetric algorithms only: with a shared secret, any verifier could forge tokens.
 pub(super) fn algorithm(name: &str) -> Option<Algorithm> {
-    match name {
-        // RFC 9864 names the curve.
-        "EdDSA" | "Ed25519" => Some(Algorithm::EdDSA),
-        "ES256" => Some(Algorithm::ES256),
-        "ES384" => Some(Algorithm::ES384),
-        _ => RSA.into_iter().find(|algorithm| format!("{algorithm:?}") == name),
-    }
+    // RFC 9864 names the curve.
+    let algorithm: Algorithm = if name == "Ed25519" { "EdDSA" } else { name }.parse().ok()?;
+    (algorithm.family() != AlgorithmFamily::Hmac).then_some(algorithm)
 }
 
 #[cfg(test)]
@@ -219,13 +133,14 @@ mod tests {
 
     #[test]
     fn a_key_verifies_only_the_algorithms_that_it_declares() {
+        let rsa = AlgorithmFamily::Rsa.algorithms();
         let algorithms = |changes: Value| Key::parse(Tree(key(changes))).map(|key| key.algorithms);
         assert_eq!(algorithms(json!({})), Some(vec![Algorithm::RS256]));
         assert_eq!(algorithms(json!({"alg": "PS384"})), Some(vec![Algorithm::PS384]));
-        assert_eq!(algorithms(json!({"alg": null})), Some(RSA.to_vec()));
+        assert_eq!(algorithms(json!({"alg": null})), Some(rsa.to_vec()));
         assert_eq!(
             algorithms(json!({"alg": null, "use": null, "key_ops": ["verify"]})),
-            Some(RSA.to_vec())
+            Some(rsa.to_vec())
         );
         for changes in [
             json!({"alg": "ES256"}),
@@ -235,6 +150,9 @@ mod tests {
             json!({"key_ops": ["encrypt"]}),
             json!({"kty": "oct", "k": "AAAA"}),
             json!({"kty": "EC", "crv": "P-521", "x": "AA", "y": "AA"}),
+            json!({"kty": "EC", "crv": "P-256", "alg": "ES256", "x": "AA", "y": "AA"}),
+            json!({"kty": "oct", "alg": "HS256", "k": "AAAA"}),
+            json!({"n": "AA"}),
             json!({"n": "?"}),
             json!({"n": 1}),
         ] {

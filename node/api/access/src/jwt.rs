@@ -10,10 +10,12 @@ use std::fmt;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jiff::{SignedDuration, Timestamp};
+use jsonwebtoken::Algorithm;
+use jsonwebtoken::crypto::verify;
 use serde_json::{Map, Value};
 use settings::{IssuerSettings, JwtProof};
 
-use super::jwks::{Algorithm, KeySet, PublicKey, algorithm};
+use super::jwks::{KeySet, algorithm};
 
 /// The tolerated clock skew.
 pub(super) const LEEWAY: SignedDuration = SignedDuration::from_secs(60);
@@ -110,8 +112,7 @@ impl<'t> UnverifiedJwt<'t> {
 
     pub(super) fn signature(&self, keys: &KeySet) -> Signature {
         let id = self.key_id.as_deref();
-        let signature = URL_SAFE_NO_PAD.decode(self.signature).unwrap_or_default();
-        let signed_with = |key: &PublicKey| key.verifies(self.algorithm, self.message.as_bytes(), &signature);
+        let signed_with = |key| verify(self.signature, self.message.as_bytes(), key, self.algorithm).unwrap_or(false);
         if keys.candidates(id, self.algorithm).any(signed_with) {
             Signature::Valid
         } else if id.is_some_and(|id| keys.contains_id(id)) {

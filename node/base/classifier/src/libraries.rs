@@ -150,13 +150,11 @@ pub(crate) const DEFAULT_EXCHANGES: &[&str] = &["<default>", "amq.default"];
 /// Reply queues of RabbitMQ and NATS, which have a random name for each client.
 pub(crate) const TEMPORARY_QUEUES: &[&str] = &["amq.gen-*", "amq.rabbitmq.reply-to*", "_INBOX.*"];
 
-/// A pattern may begin or end with `*`.
+/// In a pattern, `*` stands for any text.
 pub(crate) fn is_listed(patterns: &[&str], text: &str) -> bool {
-    patterns.iter().any(|pattern| match pattern.as_bytes() {
-        [b'*', end @ ..] => text.as_bytes().ends_with(end),
-        [start @ .., b'*'] => text.as_bytes().starts_with(start),
-        _ => text == *pattern,
-    })
+    patterns
+        .iter()
+        .any(|pattern| conventions::wildcard::matches(pattern, text.as_bytes()))
 }
 
 fn texts(list: &[&str]) -> Vec<String> {

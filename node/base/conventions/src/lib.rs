@@ -8,6 +8,7 @@ pub mod llm_messages;
 mod name_limit;
 mod name_pattern;
 mod status_code;
+pub mod wildcard;
 
 use std::net::IpAddr;
 

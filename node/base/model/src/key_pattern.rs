@@ -1,5 +1,7 @@
 //! Patterns for attribute keys, as redaction rules and views name them: `user.email`, `gen_ai.input.*`.
 
+use conventions::wildcard;
+
 use crate::{Scope, llm_messages};
 
 /// A key in which `*` stands for any text. ASCII case is ignored, because keys are often made from header names.
@@ -57,22 +59,8 @@ impl KeyPattern {
         if self.is_llm_messages {
             return llm_messages::is_key(key) || llm_messages::is_presumed_key(key);
         }
-        let [first, middle @ .., last] = self.pieces.as_slice() else {
-            return self.pieces.iter().any(|whole| whole.eq_ignore_ascii_case(key));
-        };
-        let Some(inner_len) = key.len().checked_sub(first.len() + last.len()) else {
-            return false;
-        };
-        let (start, rest) = key.split_at(first.len());
-        let (mut inner, end) = rest.split_at(inner_len);
-        let skip_past = |piece: &[u8]| {
-            let found = inner
-                .windows(piece.len())
-                .position(|here| here.eq_ignore_ascii_case(piece));
-            found.map(|at| inner = inner.split_at(at + piece.len()).1).is_some()
-        };
-        let mut middle = middle.iter().map(|piece| &**piece).filter(|piece| !piece.is_empty());
-        start.eq_ignore_ascii_case(first) && end.eq_ignore_ascii_case(last) && middle.all(skip_past)
+        let pieces = self.pieces.iter().map(|piece| &**piece);
+        wildcard::matches_pieces(pieces, key, <[u8]>::eq_ignore_ascii_case)
     }
 }
 

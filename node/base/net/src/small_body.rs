@@ -53,7 +53,9 @@ where
     B: Body<Data = Bytes> + Send,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    Ok(wire::json::repaired(&read_posted(body).await?).into())
+    let body = read_posted(body).await?;
+    wire::json::check_encoding(&body).map_err(|reason| ApiError::new(Kind::Rejected, reason.to_string()))?;
+    Ok(wire::json::repaired(&body).into())
 }
 
 /// Reads the one message of a gRPC call, decompressed and without its prefix.

@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use conventions::wildcard;
+
 use crate::limits::check_tenant_id;
 use crate::problem::Problems;
 use crate::section::{named, section};
@@ -162,22 +164,10 @@ impl NotificationReceiver {
 
 /// An empty list allows any name.
 fn allows(patterns: &[String], name: &str) -> bool {
-    patterns.is_empty() || patterns.iter().any(|pattern| matches_pattern(pattern, name))
-}
-
-/// Each `*` stands for any text. Case matters.
-fn matches_pattern(pattern: &str, name: &str) -> bool {
-    let Some((prefix, after_prefix)) = pattern.split_once('*') else {
-        return pattern == name;
-    };
-    let (middle, suffix) = after_prefix.rsplit_once('*').unwrap_or(("", after_prefix));
-    let Some(inner) = name.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix)) else {
-        return false;
-    };
-    let mut pieces = middle.split('*');
-    pieces
-        .try_fold(inner, |rest, piece| rest.split_once(piece).map(|(_, after)| after))
-        .is_some()
+    patterns.is_empty()
+        || patterns
+            .iter()
+            .any(|pattern| wildcard::matches(pattern, name.as_bytes()))
 }
 
 impl IncidentSettings {
@@ -221,26 +211,6 @@ impl IncidentSettings {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-
-    #[test]
-    fn a_star_stands_for_any_text() {
-        for (pattern, name, is_match) in [
-            ("pay", "pay", true),
-            ("pay", "Pay", false),
-            ("pay", "payment", false),
-            ("*", "", true),
-            ("team-*", "team-ä", true),
-            ("team-*", "my-team-a", false),
-            ("*-api", "shop-api", true),
-            ("a*a", "a", false),
-            ("a*b*c*d", "a-b-c-d", true),
-            ("a*b*c*d", "a-c-b-d", false),
-        ] {
-            assert_eq!(matches_pattern(pattern, name), is_match, "{pattern} {name}");
-        }
-    }
-
     #[test]
     fn a_tenant_gets_only_the_optional_receivers_that_it_may_choose_and_has_chosen() {
         let yaml = "incidents:

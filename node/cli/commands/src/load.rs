@@ -273,7 +273,7 @@ async fn run_copies(args: &LoadArgs, mut plans: Vec<Plan>, tally: &Arc<Tally>) -
         *spans = layout.copies * templates.spans();
     }
     let (until, shown) = (plan.until, Arc::clone(tally));
-    let _bar = ProgressBar::show((), move |elapsed| progress(until, &shown, elapsed));
+    let _bar = ProgressBar::show(std::io::sink(), move |elapsed| progress(until, &shown, elapsed));
     run_at_each(&plans, templates, tally).await
 }
 

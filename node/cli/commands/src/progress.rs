@@ -1,93 +1,82 @@
-//! A progress bar on standard error, if that is a terminal.
+//! Progress on standard error, if that is a terminal.
 
-use std::io::{self, IsTerminal as _, Write};
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::io::{self, Write};
+use std::time::Duration;
 
-use parking_lot::Mutex;
+use indicatif::ProgressStyle;
 
-const WIDTH: usize = 30;
+const STEPS: u64 = 1_000;
 const REDRAW_EVERY: Duration = Duration::from_millis(250);
-const CLEAR_LINE: &str = "\r\x1b[K";
 
-#[derive(PartialEq, Eq)]
-enum State {
-    Drawing,
-    /// The output is in the middle of a line.
-    Paused,
-    Ended,
+/// A line in this template of `indicatif`. It appears with its first message, and is cleared when it is dropped.
+pub(super) fn line(template: &str) -> indicatif::ProgressBar {
+    let style = ProgressStyle::with_template(template).expect("the templates are valid");
+    indicatif::ProgressBar::new(STEPS).with_style(style.progress_chars("#-"))
 }
 
-/// The bar is shown until this is dropped. Output that is written through it replaces the bar's line.
-pub(super) struct ProgressBar<W> {
+/// The bar is shown until this is dropped. Output that is written through it appears above the bar.
+pub(super) struct ProgressBar<W: Write> {
     out: W,
-    state: Arc<Mutex<State>>,
+    /// A line that is not complete, which the bar would overwrite.
+    unfinished: Vec<u8>,
+    bar: indicatif::ProgressBar,
 }
 
-impl<W> ProgressBar<W> {
+impl<W: Write> ProgressBar<W> {
     /// `describe` turns the elapsed time into the share that is done, and a text.
     pub(super) fn show(out: W, describe: impl Fn(Duration) -> (f64, String) + Send + 'static) -> Self {
-        let is_shown = io::stderr().is_terminal();
-        let state = Arc::new(Mutex::new(if is_shown { State::Drawing } else { State::Ended }));
-        let (shared, begun) = (Arc::clone(&state), Instant::now());
-        let draw = move || {
-            let state = shared.lock();
-            if *state == State::Drawing {
-                let (share, text) = describe(begun.elapsed());
-                eprint!("{CLEAR_LINE}{}  {text}", bar(share));
-            }
-            *state != State::Ended
-        };
+        let bar = line("[{bar:30}] {percent:>3} %  {wide_msg}");
+        let shown = bar.clone();
         tokio::spawn(async move {
-            while draw() {
+            while !shown.is_hidden() && !shown.is_finished() {
+                let (share, text) = describe(shown.elapsed());
+                shown.set_position((share * STEPS as f64) as u64);
+                shown.set_message(text);
                 tokio::time::sleep(REDRAW_EVERY).await;
             }
         });
-        Self { out, state }
+        let unfinished = Vec::new();
+        Self { out, unfinished, bar }
     }
-}
-
-fn bar(share: f64) -> String {
-    let share = share.clamp(0.0, 1.0);
-    let filled = "#".repeat((share * WIDTH as f64) as usize);
-    format!("[{filled:-<WIDTH$}] {:3.0} %", share * 100.0)
 }
 
 impl<W: Write> Write for ProgressBar<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let mut state = self.state.lock();
-        if *state == State::Drawing {
-            eprint!("{CLEAR_LINE}");
-        }
-        self.out.write_all(bytes)?;
-        if *state != State::Ended {
-            *state = if bytes.ends_with(b"\n") {
-                State::Drawing
-            } else {
-                State::Paused
-            };
+        self.unfinished.extend_from_slice(bytes);
+        if bytes.ends_with(b"\n") {
+            self.flush()?;
         }
         Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.out.flush()
+        let text = std::mem::take(&mut self.unfinished);
+        self.bar
+            .suspend(|| self.out.write_all(&text).and_then(|()| self.out.flush()))
     }
 }
 
-impl<W> Drop for ProgressBar<W> {
+impl<W: Write> Drop for ProgressBar<W> {
     fn drop(&mut self) {
-        if std::mem::replace(&mut *self.state.lock(), State::Ended) == State::Drawing {
-            eprint!("{CLEAR_LINE}");
-        }
+        self.bar.finish_and_clear();
+        // As with `BufWriter`, only a caller that flushes learns of an error.
+        let _ = self.flush();
     }
 }
 
 #[cfg(test)]
 mod tests {
-    #[test]
-    fn the_bar_has_one_width_for_any_share() {
-        assert_eq!(super::bar(0.5), "[###############---------------]  50 %");
-        assert_eq!(super::bar(7.0), "[##############################] 100 %");
+    use super::*;
+
+    #[tokio::test]
+    async fn output_passes_in_whole_lines_and_none_is_lost() {
+        let mut out = Vec::new();
+        let mut bar = ProgressBar::show(&mut out, |_| (7.0, String::new()));
+        for piece in ["one", " line\n", "the rest"] {
+            bar.write_all(piece.as_bytes()).unwrap();
+        }
+        assert_eq!(bar.out, b"one line\n");
+        drop(bar);
+        assert_eq!(out, b"one line\nthe rest");
     }
 }

@@ -288,12 +288,10 @@ fn print(operation: &Operation, response: Fetched, screen: Screen) -> anyhow::Re
         Operation::Trace(id) => {
             let found = tempopb::TraceByIdResponse::decode(body)?;
             let trace = found.trace.filter(|trace| !trace.resource_spans.is_empty());
-            let mut trace = trace.ok_or_else(|| match found.message.as_str() {
+            let trace = trace.ok_or_else(|| match found.message.as_str() {
                 "" => anyhow::anyhow!("there is no trace {id}"),
                 missing => anyhow::anyhow!("there is no trace {id} in what could be read; incomplete: {missing}"),
             })?;
-            // Nodes of earlier versions return shared span ids as they were sent.
-            wire::assemble::separate_shared_ids(&mut trace);
             with_notes(tree::print(&trace, screen), unless_empty(found.message))
         }
         Operation::Search(_) => with_notes(table::print_search(&Message::decode(body)?), missing),

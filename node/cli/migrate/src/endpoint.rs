@@ -18,8 +18,6 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_
 const RESPONSE_BYTES_MAX: usize = 1 << 30;
 const DOWNLOAD_TIME_MAX: Duration = Duration::from_secs(6 * 3_600);
 const MESSAGE_CHARS_MAX: usize = 2_000;
-/// Version 0.2 sends no codes: a part of its sentence for the code `refused`.
-const AT_SIZE_LIMIT: &str = "has reached the size limit of a live trace";
 
 #[derive(Debug, Clone)]
 pub struct Endpoint {
@@ -65,10 +63,6 @@ struct StatusError(StatusCode, String);
 pub(crate) fn not_found(error: &anyhow::Error) -> Option<&str> {
     let StatusError(status, message) = error.downcast_ref::<StatusError>()?;
     (*status == StatusCode::NOT_FOUND).then_some(message.as_str())
-}
-
-pub(crate) fn is_bad_request(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), Some(StatusError(StatusCode::BAD_REQUEST, _)))
 }
 
 /// Whether a node refused a query for its size, so that a smaller one may succeed.
@@ -233,10 +227,9 @@ fn message(body: &[u8]) -> String {
 /// The reasons why a node's answer lacks stored spans. Spans that it has refused are not missing, and no retry brings them.
 fn missing_data(headers: &HeaderMap) -> Option<String> {
     let reasons = message(headers.get("x-vivace-partial")?.as_bytes());
-    let has_all = match headers.get("x-vivace-partial-code") {
-        Some(codes) => codes == "refused",
-        None => reasons.split("; ").all(|reason| reason.contains(AT_SIZE_LIMIT)),
-    };
+    let has_all = headers
+        .get("x-vivace-partial-code")
+        .is_some_and(|codes| codes == "refused");
     (!has_all).then_some(reasons)
 }
 
@@ -245,20 +238,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_code_of_a_partial_answer_decides_where_there_is_one() {
-        for (text, codes, is_missing) in [
-            ("any words", Some("refused"), false),
-            (AT_SIZE_LIMIT, Some("refused, unavailable"), true),
-            (AT_SIZE_LIMIT, Some("limit"), true),
-            (AT_SIZE_LIMIT, None, false),
-            ("block 1: away", None, true),
+    fn the_code_of_a_partial_answer_decides() {
+        for (codes, is_missing) in [
+            (Some("refused"), false),
+            (Some("refused, unavailable"), true),
+            (Some("limit"), true),
+            (None, true),
         ] {
             let mut headers = HeaderMap::new();
-            headers.insert("x-vivace-partial", text.parse().unwrap());
+            headers.insert("x-vivace-partial", "any words".parse().unwrap());
             if let Some(codes) = codes {
                 headers.insert("x-vivace-partial-code", codes.parse().unwrap());
             }
-            assert_eq!(missing_data(&headers).is_some(), is_missing, "{text} {codes:?}");
+            assert_eq!(missing_data(&headers).is_some(), is_missing, "{codes:?}");
         }
     }
 }

@@ -87,7 +87,9 @@ pub fn read_until(
     if let Err(error) = read
         && !reader.is_stopped
     {
-        (reader.each)(Item::Problem(format!("{}{error:#}", reader.member)));
+        // An error may quote a member's name or header.
+        let text = quoting::terminal::line(&format!("{}{error:#}", reader.member));
+        (reader.each)(Item::Problem(text));
     }
 }
 
@@ -138,13 +140,9 @@ impl Reader<'_> {
             // The tag is also a line feed, with which text may begin.
             [RESOURCE_SPANS, ..] if head.iter().any(is_binary) => self.bare_protobuf(&mut input),
             _ => {
-                let bom: &[u8] = match head.as_slice() {
-                    [b'{' | b'[', 0, ..] => b"\xff\xfe",
-                    [0, b'{' | b'[', ..] => b"\xfe\xff",
-                    _ => b"",
-                };
+                wire::json::check_encoding(&head)?;
                 let mut text = DecodeReaderBytesBuilder::new();
-                let text = text.utf8_passthru(true).strip_bom(true).build(bom.chain(input));
+                let text = text.utf8_passthru(true).strip_bom(true).build(input);
                 json::read(&mut BufReader::with_capacity(BUFFER_BYTES, text), self)
             }
         }

@@ -54,6 +54,7 @@ pub fn from_request(body: &[u8], bytes_max: usize) -> Result<(Converted, Vec<Val
     struct Named {
         id: String,
     }
+    wire::json::check_encoding(body).map_err(|reason| Error::malformed(reason.to_string()))?;
     let body = repaired(body);
     let list = serde_json::from_str::<Request<'_>>(&body)?.documents;
     let documents = serde::Deserializer::deserialize_seq(list, Documents)?;

@@ -99,6 +99,9 @@ pub enum JsonReason {
     /// Not UTF-8.
     #[error("invalid UTF-8")]
     Utf8,
+    /// Zero bytes alternate with others.
+    #[error("the text is UTF-16 without a byte order mark: encode it as UTF-8")]
+    Utf16,
     /// A bad `\` escape, or half of a surrogate pair.
     #[error("invalid escape in string")]
     Escape,

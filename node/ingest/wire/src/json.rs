@@ -18,7 +18,7 @@ pub use export::{ExportRequest, export};
 pub(crate) use lexer::DEPTH_MAX;
 pub use logs::logs_request;
 pub use read::read;
-pub use text::{as_utf8, repaired, repaired_with};
+pub use text::{as_utf8, check_encoding, repaired, repaired_with};
 pub use write::{growth, quote, write, write_as, write_within};
 
 use crate::error::Error;

@@ -4,7 +4,8 @@ use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::KeySize;
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _,
-    RSA_PKCS1_SHA256, RSA_PSS_SHA256, RsaEncoding, RsaKeyPair,
+    RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512, RSA_PSS_SHA256, RSA_PSS_SHA384, RSA_PSS_SHA512, RsaEncoding,
+    RsaKeyPair,
 };
 use serde_json::json;
 
@@ -166,7 +167,7 @@ fn the_key_and_not_the_token_chooses_the_algorithm() {
 }
 
 #[test]
-fn every_algorithm_family_is_supported() {
+fn every_algorithm_is_supported() {
     let (rsa, edwards) = (RsaKeyPair::generate(KeySize::Rsa2048), Ed25519KeyPair::generate());
     let (rsa, edwards) = (rsa.unwrap(), edwards.unwrap());
     let p256 = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
@@ -180,7 +181,11 @@ fn every_algorithm_family_is_supported() {
         };
         match algorithm {
             "RS256" => by_rsa(&RSA_PKCS1_SHA256),
+            "RS384" => by_rsa(&RSA_PKCS1_SHA384),
+            "RS512" => by_rsa(&RSA_PKCS1_SHA512),
             "PS256" => by_rsa(&RSA_PSS_SHA256),
+            "PS384" => by_rsa(&RSA_PSS_SHA384),
+            "PS512" => by_rsa(&RSA_PSS_SHA512),
             "ES256" => p256.sign(&random, message).unwrap().as_ref().to_vec(),
             "ES384" => p384.sign(&random, message).unwrap().as_ref().to_vec(),
             _ => edwards.sign(message).as_ref().to_vec(),
@@ -191,18 +196,34 @@ fn every_algorithm_family_is_supported() {
     let [n, e, x] =
         [&public[9..265], &public[267..], edwards.public_key().as_ref()].map(|part| URL_SAFE_NO_PAD.encode(part));
     let of_rsa = json!({"kty": "RSA", "n": n, "e": e});
+    let of_edwards = json!({"kty": "OKP", "crv": "Ed25519", "x": x});
+    let leading_zero = json!({"n": URL_SAFE_NO_PAD.encode(&public[8..265])});
     for (algorithm, key) in [
         ("RS256", of_rsa.clone()),
-        ("PS256", of_rsa),
+        ("RS256", with(of_rsa.clone(), &leading_zero)),
+        ("RS384", of_rsa.clone()),
+        ("RS512", of_rsa.clone()),
+        ("PS256", of_rsa.clone()),
+        ("PS384", of_rsa.clone()),
+        ("PS512", of_rsa),
         ("ES256", jwk(&p256)),
         ("ES384", with(jwk(&p384), &json!({"crv": "P-384", "alg": "ES384"}))),
-        ("EdDSA", json!({"kty": "OKP", "crv": "Ed25519", "x": x})),
+        ("EdDSA", of_edwards.clone()),
+        ("EdDSA", with(of_edwards.clone(), &json!({"alg": "Ed25519"}))),
+        ("Ed25519", with(of_edwards.clone(), &json!({"alg": "Ed25519"}))),
+        ("Ed25519", with(of_edwards, &json!({"alg": "EdDSA"}))),
     ] {
         let keys = KeySet::parse(json!({"keys": [key]}).to_string().as_bytes()).unwrap();
         let parts = [json!({"alg": algorithm}), json!({"aud": "vivace", "exp": NOW + 3_600})];
         let message = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
         let signature = URL_SAFE_NO_PAD.encode(sign(algorithm, message.as_bytes()));
         assert_eq!(verdict(&keys, &format!("{message}.{signature}")), "good", "{algorithm}");
+        let of_other_text = URL_SAFE_NO_PAD.encode(sign(algorithm, b"other"));
+        assert_ne!(
+            verdict(&keys, &format!("{message}.{of_other_text}")),
+            "good",
+            "{algorithm}"
+        );
     }
 }
 

@@ -11,6 +11,7 @@
 //! not come from an origin that only `*` allows, or any page could write with its visitors' credentials.
 
 use bytes::Bytes;
+use conventions::wildcard;
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_HEADERS,
@@ -122,7 +123,7 @@ impl Cors {
     fn allows_by(&self, origin: &HeaderValue, selects: impl Fn(&str) -> bool) -> bool {
         let origin = origin.as_bytes().to_ascii_lowercase();
         let mut patterns = self.patterns.iter().filter(|pattern| selects(pattern));
-        origin.len() <= ORIGIN_BYTES_MAX && patterns.any(|pattern| matches(pattern.as_bytes(), &origin))
+        origin.len() <= ORIGIN_BYTES_MAX && patterns.any(|pattern| wildcard::matches(pattern, &origin))
     }
 }
 
@@ -131,34 +132,6 @@ fn names_host(pattern: &str) -> bool {
     let host = pattern.split_once("://").map_or(pattern, |(_, host)| host);
     let host = host.rsplit_once(':').map_or(host, |(host, _)| host);
     host.bytes().any(|byte| byte.is_ascii_alphanumeric())
-}
-
-/// Glob matching: each `*` in `pattern` matches zero or more bytes of `text`.
-///
-/// Only the last `*` is backtracked, so the time is at most the product of the two lengths.
-fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    let (mut at, mut read) = (0, 0);
-    let mut star = None;
-    while read < text.len() {
-        match pattern.get(at) {
-            Some(b'*') => {
-                star = Some((at, read));
-                at += 1;
-            }
-            Some(byte) if *byte == text[read] => {
-                at += 1;
-                read += 1;
-            }
-            _ => match &mut star {
-                Some((star_at, taken)) => {
-                    *taken += 1;
-                    (at, read) = (*star_at + 1, *taken);
-                }
-                None => return false,
-            },
-        }
-    }
-    pattern[at..].iter().all(|byte| *byte == b'*')
 }
 
 #[cfg(test)]

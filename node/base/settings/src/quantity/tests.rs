@@ -77,6 +77,10 @@ fn periods_are_read() {
         ("1h30m", 5_400_000_000_000),
         ("14d", 1_209_600_000_000_000),
         ("2w", 1_209_600_000_000_000),
+        ("30m1h", 5_400_000_000_000),
+        ("1s1s", 2_000_000_000),
+        ("007ms", 7_000_000),
+        ("18446744073709551615ns", u64::MAX.into()),
         ("213503d", 213_503 * 86_400_000_000_000),
     ] {
         assert_eq!(nanos(text), Ok(expected), "{text}");
@@ -136,6 +140,10 @@ fn printed_quantities_round_trip() {
     }
     assert_eq!(Period::days(14).to_string(), "14d");
     assert_eq!(Period::minutes(90).to_string(), "1h30m");
+    assert_eq!(
+        Period(Duration::from_nanos(u64::MAX)).to_string(),
+        "213503d23h34m33s709ms551us615ns"
+    );
     assert_eq!(ByteSize::mib(64).to_string(), "64MiB");
     assert_eq!(ByteSize::mb(30).to_string(), "30MB");
 }

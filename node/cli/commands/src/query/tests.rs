@@ -115,10 +115,7 @@ fn span(id: u8, parent: u8, name: &str, from: u64, to: u64, is_error: bool) -> S
         name: name.into(),
         start_time_unix_nano: start + from * 1_000_000,
         end_time_unix_nano: start + to * 1_000_000,
-        status: is_error.then(|| Status {
-            code: 2,
-            ..Default::default()
-        }),
+        attributes: Vec::from_iter(is_error.then(|| text("span:failure", "error status"))),
         ..Default::default()
     }
 }

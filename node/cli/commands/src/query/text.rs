@@ -3,6 +3,7 @@
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use jiff::{SignedDuration, Timestamp};
 use model::TraceId;
 use prost::Message as _;
@@ -86,10 +87,10 @@ pub(super) async fn mentions(
 async fn find_words(node: &ApiClient, text: &str, args: &QueryArgs, accept: &str) -> anyhow::Result<Fetched> {
     let mut args = args.clone();
     if args.since.is_none() && args.start.is_none() {
-        let settings = node.get("/api/status/ui", &[], "application/json").await.ok();
-        let seconds = settings.and_then(|settings| json_of(&settings)["search_range_max_seconds"].as_u64());
-        // Nodes of version 0.1 allow a week.
-        args.since = Some(seconds.map_or(Period::hours(7 * 24), Period::secs));
+        let settings = node.get("/api/status/ui", &[], "application/json").await?;
+        let seconds = json_of(&settings)["search_range_max_seconds"].as_u64();
+        let seconds = seconds.context("the node does not tell its longest range: give --since")?;
+        args.since = Some(Period::secs(seconds));
     }
     let (path, parameters) = request(&Operation::Words(text.to_owned()), &args);
     node.get(&path, &parameters, accept).await
@@ -97,7 +98,7 @@ async fn find_words(node: &ApiClient, text: &str, args: &QueryArgs, accept: &str
 
 /// Scans a long range in slices, newest first, until it has enough traces. Each slice has a query's limits to itself.
 async fn scan(node: &ApiClient, text: &Operation, args: &QueryArgs, accept: &str) -> anyhow::Result<Fetched> {
-    let (now, mut progress) = (time_arg::now(), Progress::default());
+    let (now, mut progress) = (time_arg::now(), Progress::new());
     let since = now.saturating_sub(args.since.unwrap_or(Period::hours(1)).duration())?;
     let (start, end) = (
         args.start.unwrap_or(since.max(Timestamp::UNIX_EPOCH)),
@@ -139,36 +140,32 @@ async fn scan(node: &ApiClient, text: &Operation, args: &QueryArgs, accept: &str
 }
 
 /// A line on a terminal's standard error, from the first second on. Dropping it clears the line.
-#[derive(Default)]
 struct Progress {
     seconds: u64,
-    ticks: Option<tokio::time::Interval>,
+    ticks: tokio::time::Interval,
+    line: indicatif::ProgressBar,
 }
 
 impl Progress {
+    fn new() -> Self {
+        let mut ticks = tokio::time::interval(Duration::from_secs(1));
+        ticks.reset();
+        let line = crate::progress::line("scanning: {wide_msg}");
+        Self {
+            seconds: 0,
+            ticks,
+            line,
+        }
+    }
+
     async fn during<T>(&mut self, state: &str, work: impl Future<Output = T>) -> T {
         let mut work = std::pin::pin!(work);
-        let ticks = self.ticks.get_or_insert_with(|| {
-            let mut ticks = tokio::time::interval(Duration::from_secs(1));
-            ticks.reset();
-            ticks
-        });
         loop {
             tokio::select! {
                 done = &mut work => return done,
-                _ = ticks.tick() => self.seconds += 1,
+                _ = self.ticks.tick() => self.seconds += 1,
             }
-            if std::io::stderr().is_terminal() {
-                eprint!("\r\u{1b}[Kscanning: {state}{} s", self.seconds);
-            }
-        }
-    }
-}
-
-impl Drop for Progress {
-    fn drop(&mut self) {
-        if self.seconds > 0 && std::io::stderr().is_terminal() {
-            eprint!("\r\u{1b}[K");
+            self.line.set_message(format!("{state}{} s", self.seconds));
         }
     }
 }

@@ -110,7 +110,7 @@ fn failure_reason(span: &Span) -> String {
             messages.push(message);
         }
     }
-    let evidence = cell(text_of(&span.attributes, "span:failure").unwrap_or("error status"));
+    let evidence = cell(text_of(&span.attributes, "span:failure").unwrap_or_default());
     // For HTTP, `error.type` is the status code.
     messages.retain(|message| !evidence.contains(message));
     if messages.is_empty() {
@@ -167,11 +167,6 @@ fn lines<'a>(spans: &[(&'a str, &'a Span)]) -> Vec<Line<'a>> {
     for siblings in children.values_mut() {
         siblings.sort_by_key(|at| (spans[*at].1.start_time_unix_nano, &spans[*at].1.span_id));
     }
-    let has_attribute = |span: &Span, key| span.attributes.iter().any(|pair| pair.key == key);
-    // Nodes of earlier versions add no verdicts.
-    let is_classified = spans
-        .iter()
-        .any(|(_, span)| has_attribute(span, "span:role") || has_attribute(span, "span:failure"));
     let mut lines = Vec::with_capacity(spans.len());
     let mut seen = vec![false; spans.len()];
     let tops = children.get(&None).cloned().unwrap_or_default();
@@ -193,10 +188,7 @@ fn lines<'a>(spans: &[(&'a str, &'a Span)]) -> Vec<Line<'a>> {
                 branch,
                 span,
                 is_orphan: depth == 0 && !span.parent_span_id.is_empty(),
-                has_failed: match is_classified {
-                    true => has_attribute(span, "span:failure"),
-                    false => span.status.as_ref().is_some_and(|status| status.code == 2),
-                },
+                has_failed: text_of(&span.attributes, "span:failure").is_some(),
             });
             let deeper = match depth {
                 0 => String::new(),

@@ -3,10 +3,8 @@
 //! A download that breaks is begun again. Its file appears only after its last bytes have arrived.
 
 use anyhow::{Context as _, Result, ensure};
-use object_store::ObjectStoreExt as _;
 use object_store::buffered::BufWriter;
 use object_store::path::Path;
-use parquet::file::metadata::ParquetMetaDataReader;
 use reqwest::Response;
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt as _;
@@ -36,18 +34,18 @@ impl Export {
         &self,
         hour: Window,
         path: &Path,
-        accepts: impl Fn(Option<&Contents>) -> bool,
+        accepts: impl Fn(&Contents) -> bool,
     ) -> Result<Contents> {
         let [start, end] = [hour.start, hour.end].map(|time| timestamp(time).to_string());
         let query = [("q", self.query.clone()), ("start", start), ("end", end)];
         let mut attempt = 1;
-        let (mut file, (bytes, tail)) = loop {
+        let (mut file, contents) = loop {
             let Some(response) = self.api.export(&query).await? else {
                 return Ok(Contents::default());
             };
             let mut file = self.create(path);
             let error = match copy(response, &mut file).await {
-                Ok(copied) => break (file, copied),
+                Ok(contents) => break (file, contents),
                 Err(error) => error.context(format!(
                     "{path} is not written; if the node broke off, its log says why"
                 )),
@@ -58,34 +56,11 @@ impl Export {
             eprintln!("{}", quoting::terminal::line(&format!("{error:#}; retrying")));
             attempt += 1;
         };
-        let contents = contents_in(&tail);
-        if !accepts(contents.as_ref()) {
-            file.abort().await?;
-            return contents.with_context(|| format!("a node of version 0.2 cannot update {path}"));
+        match accepts(&contents) {
+            true => file.shutdown().await?,
+            false => file.abort().await?,
         }
-        file.shutdown().await?;
-        match contents {
-            Some(contents) => Ok(contents),
-            None => {
-                let rows = self
-                    .count_rows(path, bytes, &tail)
-                    .await
-                    .with_context(|| format!("cannot read {path} back"))?;
-                Ok(Contents {
-                    rows,
-                    spans: rows,
-                    ..Contents::default()
-                })
-            }
-        }
-    }
-
-    /// The rows of a file from version 0.2, which describes no contents.
-    async fn count_rows(&self, path: &Path, bytes: u64, tail: &[u8]) -> Result<usize> {
-        let [length @ .., _, _, _, _] = *tail.last_chunk::<8>().context("it has no footer")?;
-        let metadata = (bytes - 8).saturating_sub(u32::from_le_bytes(length).into())..bytes - 8;
-        let metadata = ParquetMetaDataReader::decode_metadata(&self.store.get_range(path, metadata).await?)?;
-        Ok(metadata.file_metadata().num_rows().try_into()?)
+        Ok(contents)
     }
 }
 
@@ -99,15 +74,13 @@ fn contents_in(tail: &[u8]) -> Option<Contents> {
         .ok()
 }
 
-/// Returns the file's size and its last bytes.
-async fn copy(mut response: Response, file: &mut BufWriter) -> Result<(u64, Vec<u8>)> {
-    let (mut bytes, mut tail) = (0, Vec::new());
+async fn copy(mut response: Response, file: &mut BufWriter) -> Result<Contents> {
+    let mut tail = Vec::new();
     while let Some(piece) = response.chunk().await.map_err(reqwest::Error::without_url)? {
-        bytes += piece.len() as u64;
         tail.extend_from_slice(&piece[piece.len().saturating_sub(TAIL_BYTES)..]);
         tail.drain(..tail.len().saturating_sub(TAIL_BYTES));
         file.put(piece).await?;
     }
     ensure!(tail.ends_with(b"PAR1"), "the response is no whole Parquet file");
-    Ok((bytes, tail))
+    contents_in(&tail).context("the footer does not describe the file's contents")
 }

@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 
 use super::download::Contents;
 use super::{Counts, Export, Progress};
-use crate::endpoint::is_bad_request;
 use crate::window::Window;
 
 /// An exported window. One without spans has no file.
@@ -42,16 +41,7 @@ impl Export {
     /// Returns the spans that the files have gained, and a line for each file that lacks some.
     pub(super) async fn refresh(&self, progress: &mut Progress, out: &mut (dyn Write + Send)) -> Result<Counts> {
         let mut counts = Counts::default();
-        let arrivals = match self.arrivals(progress).await {
-            Err(error) if is_bad_request(&error) => {
-                writeln!(
-                    out,
-                    "the node does not report late spans; the first run after its upgrade adds them"
-                )?;
-                return Ok(counts);
-            }
-            arrivals => arrivals?,
-        };
+        let arrivals = self.arrivals(progress).await?;
         let has_query = !["", "{}"].contains(&self.query.replace(' ', "").as_str());
         for file in &mut progress.exported {
             if file.may_be_stale(&arrivals, has_query) {
@@ -72,9 +62,7 @@ impl Export {
 
     async fn arrivals(&self, progress: &Progress) -> Result<Arrivals> {
         let ask = |since: u64| async move {
-            // Version 0.2 ignores the first parameter, and refuses the empty range.
-            let query =
-                [("arrived_since", since), ("start", 1), ("end", 1)].map(|(name, value)| (name, value.to_string()));
+            let query = [("arrived_since", since.to_string())];
             self.api.json::<Arrivals>("/api/export", &query).await
         };
         let arrivals = ask(if progress.exported.is_empty() {
@@ -108,7 +96,7 @@ impl Export {
         let has_aged = old.rows > 0 && start < arrivals.retained_from.max(arrivals.thinned_until);
         let replaces =
             |new: &Contents| new.digest != old.digest && !has_aged && (new.spans >= old.spans || arrivals.is_erasing);
-        let new = self.download(window, &path, |new| new.is_some_and(replaces)).await?;
+        let new = self.download(window, &path, replaces).await?;
         if replaces(&new) {
             if new.rows == 0 {
                 match self.store.delete(&path).await {

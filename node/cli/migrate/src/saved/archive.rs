@@ -11,7 +11,7 @@ use super::{Inflating, Reader, array, is_auxiliary, message};
 const ZIP_MEMBER: [u8; 4] = *b"PK\x03\x04";
 const ZIP_DESCRIPTOR: [u8; 4] = *b"PK\x07\x08";
 const ZIP_DIRECTORY: [u8; 4] = *b"PK\x01\x02";
-const TAR_BLOCK_BYTES: u64 = 512;
+const TAR_BLOCK_BYTES: usize = 512;
 
 impl Reader<'_> {
     /// Follows the local headers (APPNOTE 4.3.7).
@@ -57,27 +57,20 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Follows ustar headers. Extended headers are skipped: they only lengthen names.
+    /// Extended headers are skipped: they only lengthen names, and the library would hold one of any size in memory.
     pub(super) fn tar(&mut self, input: &mut dyn BufRead, depth: u32) -> Result<()> {
-        loop {
-            let header: [u8; TAR_BLOCK_BYTES as usize] = array(input)?;
-            if header.iter().all(|byte| *byte == 0) {
-                // A decompressor verifies its checksum at the end.
-                io::copy(input, &mut io::sink())?;
-                return Ok(());
+        for entry in tar::Archive::new(&mut *input).entries()?.raw(true) {
+            let mut entry = entry.context("cannot read the tar archive")?;
+            if entry.header().entry_type().is_file() {
+                let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
+                self.member(&name, &mut entry, depth)?;
             }
-            let text = |field: &[u8]| String::from_utf8_lossy(field).trim_matches(['\0', ' ']).to_owned();
-            let size = u64::from_str_radix(&text(&header[124..136]), 8);
-            let size = size
-                .ok()
-                .context("the tar archive is damaged, or has a file of 8 GiB: unpack it first")?;
-            let mut member = (&mut *input).take(size);
-            if matches!(header[156], 0 | b'0') {
-                self.member(&text(&header[..100]), &mut member, depth)?;
-            }
-            io::copy(&mut member, &mut io::sink())?;
-            message(input, size.next_multiple_of(TAR_BLOCK_BYTES) - size)?;
         }
+        // Two empty blocks end an archive. The library stops at the first, and also where the input ends between members.
+        array::<TAR_BLOCK_BYTES>(input)?;
+        // A decompressor verifies its checksum at the end.
+        io::copy(input, &mut io::sink())?;
+        Ok(())
     }
 
     /// Reads a member to its end. A problem in its contents costs that member alone.

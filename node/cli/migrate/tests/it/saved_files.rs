@@ -172,35 +172,25 @@ fn zip(members: &[(&str, &[u8])]) -> Vec<u8> {
 }
 
 fn tar(members: &[(&str, &[u8])]) -> Vec<u8> {
-    let mut archive = Vec::new();
+    let mut archive = tar::Builder::new(Vec::new());
     for (name, contents) in members {
-        archive.extend(
-            format!(
-                "{name:\0<124}{:011o}{:\0<21}0{:\0<100}{:\0<255}",
-                contents.len(),
-                "",
-                "",
-                "ustar"
-            )
-            .bytes(),
-        );
-        archive.extend(*contents);
-        archive.resize(archive.len().next_multiple_of(512), 0);
+        let mut header = tar::Header::new_gnu();
+        header.set_size(contents.len() as u64);
+        archive.append_data(&mut header, name, *contents).unwrap();
     }
-    [archive, vec![0; 1024]].concat()
+    archive.into_inner().unwrap()
 }
 
 /// Ways to save the same text.
 fn encodings(text: &str) -> Vec<Vec<u8>> {
-    let utf16 = |bom: &str, unit: fn(u16) -> [u8; 2]| format!("{bom}{text}").encode_utf16().flat_map(unit).collect();
+    let utf16 = |unit: fn(u16) -> [u8; 2]| format!("\u{feff}{text}").encode_utf16().flat_map(unit).collect();
     let members = [("__MACOSX/._t.json", &b"\0\x05"[..]), ("t.json", text.as_bytes())];
     vec![
         text.into(),
         format!("\u{feff}{}\r\n", text.replace('\n', "\r\n")).into(),
         format!("\n\n{text}").into(),
-        utf16("\u{feff}", u16::to_le_bytes),
-        utf16("\u{feff}", u16::to_be_bytes),
-        utf16("", u16::to_le_bytes),
+        utf16(u16::to_le_bytes),
+        utf16(u16::to_be_bytes),
         gzip(text.as_bytes()),
         zstd::encode_all(text.as_bytes(), 1).unwrap(),
         framed(&zstd::encode_all(text.as_bytes(), 1).unwrap()),
@@ -270,7 +260,7 @@ fn what_is_left_out_is_reported_and_costs_nothing_else() {
     let mut damaged = zip(&[("t.json", line.as_bytes())]);
     let at = damaged.len() - 16;
     damaged[at] ^= 1;
-    let cases: [(Vec<u8>, usize, &str); 14] = [
+    let cases: [(Vec<u8>, usize, &str); 15] = [
         (
             format!("{line}\n{}\n{line}", &line[..40]).into(),
             2,
@@ -320,6 +310,11 @@ fn what_is_left_out_is_reported_and_costs_nothing_else() {
             1,
             "README: line 1",
         ),
+        (
+            line.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            0,
+            "UTF-16 without a byte order mark",
+        ),
         (b"BZh91AY".into(), 0, "bzip2 is not supported"),
     ];
     for (file, spans, problem) in cases {
@@ -328,6 +323,30 @@ fn what_is_left_out_is_reported_and_costs_nothing_else() {
             lines.len() == spans + 1 && lines[..spans] == vec![SPAN; spans] && lines[spans].contains(problem),
             "{problem}: {lines:?}"
         );
+    }
+}
+
+#[test]
+fn a_tar_archive_that_is_cut_or_damaged_is_reported() {
+    let archive = tar(&[(&"long/".repeat(30)[..149], &protobuf()), ("second", &protobuf())]);
+    assert_eq!(lines(&archive), [SPAN; 2]);
+    // The long name and the first member take two blocks each.
+    let second = 4 * 512;
+    let cut = lines(&archive[..second]);
+    assert!(
+        cut.len() == 2 && cut[0] == SPAN && cut[1].contains("cut short"),
+        "{cut:?}"
+    );
+    // In the name, and in the checksum, which the error quotes.
+    for at in [second, second + 148] {
+        let mut damaged = archive.clone();
+        damaged[at] = 0x1b;
+        let lines = lines(&damaged);
+        assert!(
+            lines.len() == 2 && lines[1].contains("cannot read the tar archive"),
+            "{lines:?}"
+        );
+        assert!(!lines[1].contains('\x1b'), "{lines:?}");
     }
 }
 
@@ -435,7 +454,7 @@ fn spans_are_passed_on_before_their_document_ends() {
 
 proptest! {
     #[test]
-    fn a_file_that_is_cut_anywhere_gives_its_span_or_a_problem(sample in 0..11_usize, encoding in 0..11_usize, share in 0.0..1.0) {
+    fn a_file_that_is_cut_anywhere_gives_its_span_or_a_problem(sample in 0..11_usize, encoding in 0..10_usize, share in 0.0..1.0) {
         let file = encodings(&format!("{:#}", samples()[sample])).swap_remove(encoding);
         let (message, problems) = items(&file[..(file.len() as f64 * share) as usize]);
         let names: Vec<_> = otlp::spans(&message).map(|span| otlp::read_span(span?, |_| Ok::<_, Malformed>(())).map(|span| span.name)).collect();

@@ -80,6 +80,7 @@ pub fn from_json_v1(body: &[u8], bytes_max: usize) -> Result<Converted> {
 type Push = fn(JsonSpan<'_>, &mut RequestBuilder) -> Result<()>;
 
 fn convert(body: &[u8], bytes_max: usize, push: Push) -> Result<Converted> {
+    wire::json::check_encoding(body).map_err(|reason| Error::malformed(reason.to_string()))?;
     let body = wire::json::as_utf8(body);
     let text = String::from_utf8_lossy(&body);
     let new_builder = || {

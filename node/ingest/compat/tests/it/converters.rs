@@ -439,7 +439,9 @@ proptest! {
 #[test]
 fn an_invalid_zipkin_span_costs_only_itself_in_any_encoding() {
     let text = r#"[{"timestamp":"soon"},{"traceId":"1","id":"2","name":"ä"},{"tags":[1]},7]"#;
-    let utf16 = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+    let utf16 = Vec::from_iter(format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes));
+    let unmarked = zipkin::from_json(&utf16[2..], 1 << 20).unwrap_err().to_string();
+    assert!(unmarked.contains("UTF-16 without a byte order mark"), "{unmarked}");
     for body in [text.into(), format!("\u{feff}{text}").into_bytes(), utf16] {
         let converted = zipkin::from_json(&body, 1 << 20).unwrap();
         assert_eq!(lines(&converted.request), ["{} 1/2<0 'ä' Unspecified 0-0 {}"]);

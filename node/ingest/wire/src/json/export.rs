@@ -1,7 +1,7 @@
 //! Tolerant parsing of export requests: OTLP/JSON and its common deviations.
 //!
 //! A sender may not retry a refused request, so the parser accepts as much as it can and warns the sender of
-//! deviations ([`ExportRequest::note`], returned as OTLP's partial success warning): a byte order mark, UTF-16, several
+//! deviations ([`ExportRequest::note`], returned as OTLP's partial success warning): a byte order mark, also of UTF-16, several
 //! documents in one body, misspelt fields, the JSON of another product. A body that is not JSON at all is refused.
 //!
 //! A value that does not fit its field costs no span. An attribute's scalar is kept with its JSON type, so `2**64` as a double,
@@ -13,7 +13,7 @@ use model::proto::Fields;
 
 use super::Dialect;
 use super::read::Reader;
-use super::text::as_utf8;
+use super::text::{as_utf8, check_encoding};
 use crate::error::{Error, JsonReason};
 use crate::schema::Message;
 use crate::tempopb::table;
@@ -55,6 +55,7 @@ const NAME_BYTES_MAX: usize = 64;
 
 /// Reads an export request.
 pub fn export(text: &[u8]) -> Result<ExportRequest, Error> {
+    check_encoding(text).map_err(|reason| Error::Json { position: 0, reason })?;
     let text = as_utf8(text);
     let mut reader = Reader::new(&text, Dialect::Otlp, Some(Tolerated::default()));
     let documents = documents(&mut reader).map_err(|reason| reader.error(reason))?;

@@ -3,7 +3,7 @@
 use super::Dialect;
 use super::export::Tolerated;
 use super::read::Reader;
-use super::text::as_utf8;
+use super::text::{as_utf8, check_encoding};
 use crate::error::Error;
 use crate::schema::Shape::{Repeated, Singular};
 use crate::schema::{Field, Kind, Message, Shape};
@@ -56,6 +56,7 @@ static LOG_RECORD: Message = Message {
 
 /// Turns an OTLP/JSON log request into the protobuf bytes of `ExportLogsServiceRequest`.
 pub fn logs_request(text: &[u8]) -> Result<Vec<u8>, Error> {
+    check_encoding(text).map_err(|reason| Error::Json { position: 0, reason })?;
     let text = as_utf8(text);
     let mut reader = Reader::new(&text, Dialect::Otlp, Some(Tolerated::default()));
     reader.document(&REQUEST).map_err(|reason| reader.error(reason))?;

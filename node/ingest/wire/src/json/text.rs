@@ -2,30 +2,26 @@
 
 use std::borrow::Cow;
 
-/// Strips a byte order mark and converts from UTF-16, which Windows PowerShell writes. Invalid UTF-8 stays.
+use encoding_rs::{Encoding, UTF_8};
+
+use crate::error::JsonReason;
+
+/// Strips a byte order mark, and converts from UTF-16 if the mark says so: Windows PowerShell writes that. Invalid UTF-8
+/// stays, so that the caller can count it.
 pub fn as_utf8(text: &[u8]) -> Cow<'_, [u8]> {
-    match text {
-        [0xef, 0xbb, 0xbf, text @ ..] => Cow::Borrowed(text),
-        [0xff, 0xfe, text @ ..] => from_utf16(text, u16::from_le_bytes).into(),
-        [0xfe, 0xff, text @ ..] => from_utf16(text, u16::from_be_bytes).into(),
-        [b'{' | b'[' | b' ' | b'\t' | b'\r' | b'\n', 0, ..] => from_utf16(text, u16::from_le_bytes).into(),
-        [0, b'{' | b'[' | b' ' | b'\t' | b'\r' | b'\n', ..] => from_utf16(text, u16::from_be_bytes).into(),
-        _ => Cow::Borrowed(text),
+    match Encoding::for_bom(text) {
+        None => text.into(),
+        Some((encoding, mark)) if encoding == UTF_8 => text[mark..].into(),
+        Some(_) => UTF_8.decode(text).0.into_owned().into_bytes().into(),
     }
 }
 
-fn from_utf16(text: &[u8], unit: fn([u8; 2]) -> u16) -> Vec<u8> {
-    let (pairs, rest) = text.as_chunks::<2>();
-    let mut out = Vec::with_capacity(text.len() / 2 + 16);
-    for character in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
-        match character {
-            Ok(character) => out.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes()),
-            // Written as invalid UTF-8, so that the reader repairs and counts it.
-            Err(_) => out.push(0xff),
-        }
+/// Names the cause for a text that no parser would accept: JSON has no zero bytes, but ASCII in UTF-16 alternates with them.
+pub fn check_encoding(text: &[u8]) -> Result<(), JsonReason> {
+    match text {
+        [1..=255, 0, 1..=255, 0, ..] | [0, 1..=255, 0, 1..=255, ..] => Err(JsonReason::Utf16),
+        _ => Ok(()),
     }
-    out.extend_from_slice(rest);
-    out
 }
 
 /// The numbers that Python writes although JSON has none for them.
@@ -39,7 +35,7 @@ pub fn repaired(body: &[u8]) -> String {
 
 /// [`repaired`] with `NaN` and `Infinity` between these two texts, for a reader that tells them from strings.
 pub fn repaired_with(body: &[u8], [before, after]: [&str; 2]) -> String {
-    let text = String::from_utf8_lossy(&as_utf8(body)).into_owned();
+    let text = UTF_8.decode(body).0.into_owned();
     if !["\\ud", "\\uD", "NaN", "Infinity"]
         .iter()
         .any(|flaw| text.contains(flaw))
@@ -104,10 +100,12 @@ mod tests {
         fn valid_json_keeps_its_value_in_every_encoding(text in r#"(\\ud83d|NaN|["\\ä😀a]){0,8}"#) {
             let json = serde_json::json!([text]).to_string();
             prop_assert_eq!(&repaired(json.as_bytes()), &json);
-            for marked in [json.clone(), format!("\u{feff}{json}")] {
-                for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
-                    prop_assert_eq!(&repaired(&Vec::from_iter(marked.encode_utf16().flat_map(bytes))), &json);
-                }
+            for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+                let marked = Vec::from_iter(format!("\u{feff}{json}").encode_utf16().flat_map(bytes));
+                prop_assert_eq!(&repaired(&marked), &json);
+                prop_assert_eq!(&*as_utf8(&marked), json.as_bytes());
+                prop_assert_eq!(check_encoding(&marked), Ok(()));
+                prop_assert_eq!(check_encoding(&marked[2..]), Err(JsonReason::Utf16));
             }
             prop_assert!(repaired(text.as_bytes()).len() <= 2 * text.len());
         }

@@ -1,12 +1,16 @@
-//! The encoding of lease messages: a format byte, then protobuf fields without a schema file.
+//! The encoding of lease messages: a format byte, then prost messages ([`schema`]).
 //!
-//! Field 1 is the kind of message, and the meaning of the others depends on it. An unknown kind is an error; unknown
-//! fields are skipped.
+//! An unknown kind or a missing field is an error; unknown fields are skipped. The results of a probe and of a repair are
+//! walked field by field: field 2 is an item and field 3 an item's error, and prost would lose their order.
+
+#[rustfmt::skip]
+mod schema;
 
 use catalog::{Catalog, Command, ObjectId};
-use model::proto::{write_bytes, write_fixed64, write_varint_field};
-use model::versioned::{DecodeError, each_field, fields_of, find_field, get_u128};
+use model::proto::{write_bytes, write_varint_field};
+use model::versioned::{DecodeError, each_field, fields_of, get_text};
 use model::{BlockId, TenantId, TraceId};
+use prost::Message;
 
 use super::{JobFailure, JobOutput, JobSpec, LeaseRequest, LeaseResponse};
 use crate::error::Kind;
@@ -27,233 +31,259 @@ type Result<T> = std::result::Result<T, DecodeError>;
 
 impl LeaseRequest {
     pub fn encode(&self) -> Vec<u8> {
-        let (Self::Grant { lease, .. } | Self::Renew { lease }) = self;
-        let mut out = vec![FORMAT];
-        write_bytes(&mut out, 2, &lease.to_be_bytes());
-        let kind = match self {
-            Self::Renew { .. } => 1,
-            Self::Grant { revision, job, .. } => {
-                write_varint_field(&mut out, 3, *revision);
-                put_job(&mut out, job)
-            }
+        let (lease, revision, (kind, job)) = match self {
+            Self::Renew { lease } => (lease, None, (1, Vec::new())),
+            Self::Grant { lease, revision, job } => (lease, Some(*revision), encode_job(job)),
         };
-        write_varint_field(&mut out, 1, kind);
-        out
+        let id = Some(lease.to_be_bytes().into());
+        message(kind, &schema::Lease { id, revision }.encode_to_vec(), &job)
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self> {
-        let message = Message(fields_of(FORMAT, bytes)?);
-        let lease = message.id(2)?.0;
-        let job = match message.varint(1)? {
-            1 => return Ok(Self::Renew { lease }),
-            2 => JobSpec::Merge {
-                inputs: message.ids(4)?,
+        let fields = fields_of(FORMAT, bytes)?;
+        let schema::Lease { id, revision } = part(fields)?;
+        let lease = get_id(id)?.0;
+        Ok(match kind_of(fields)? {
+            1 => Self::Renew { lease },
+            kind => Self::Grant {
+                lease,
+                revision: required(revision)?,
+                job: decode_job(kind, fields)?,
             },
-            3 => JobSpec::Index {
-                tenant: TenantId::new(&text(message.bytes(4)?)?)?,
-                old: message.ids(5)?.into_iter().map(ObjectId).collect(),
-                blocks: message.ids(6)?,
-            },
-            4 => JobSpec::Thin {
-                block: message.id(4)?,
-                keep: message.texts(5)?,
-                keep_percent: Some(f64::from_bits(message.field(6)?.fixed64()?))
-                    .filter(|percent| (0.0..=100.0).contains(percent))
-                    .ok_or(DecodeError::OutOfRange("percentage"))?,
-            },
-            5 => JobSpec::Erase {
-                block: message.id(4)?,
-                traces: traces(message.bytes(5)?)?.into(),
-                erase: message.texts(6)?,
-            },
-            6 => JobSpec::Probe {
-                blocks: Catalog::decode(message.bytes(4)?)?,
-                traces: traces(message.bytes(5)?)?.into(),
-            },
-            7 => JobSpec::Delete {
-                objects: message.ids(4)?.into_iter().map(ObjectId).collect(),
-            },
-            8 => JobSpec::Settle {
-                inputs: message.ids(4)?,
-            },
-            9 => JobSpec::IndexWords {
-                tenant: TenantId::new(&text(message.bytes(4)?)?)?,
-                old: message.ids(5)?.into_iter().map(ObjectId).collect(),
-                blocks: message.ids(6)?,
-            },
-            10 => JobSpec::RollUp {
-                tenant: TenantId::new(&text(message.bytes(4)?)?)?,
-                old: message.ids(5)?.into_iter().map(ObjectId).collect(),
-                blocks: message.ids(6)?,
-                hours: u32::try_from(message.varint(7)?).map_err(|_| DecodeError::OutOfRange("hours"))?,
-            },
-            11 => JobSpec::Repair {
-                objects: message.ids(4)?.into_iter().map(ObjectId).collect(),
-            },
-            _ => return Err(DecodeError::OutOfRange("kind")),
-        };
-        let revision = message.varint(3)?;
-        Ok(Self::Grant { lease, revision, job })
+        })
     }
 }
 
-/// Writes a job's fields and returns its kind.
-fn put_job(out: &mut Vec<u8>, job: &JobSpec) -> u64 {
-    match job {
-        JobSpec::Merge { inputs } => {
-            put_ids(out, 4, inputs);
-            2
-        }
-        JobSpec::Index { tenant, old, blocks } | JobSpec::IndexWords { tenant, old, blocks } => {
-            write_bytes(out, 4, tenant.as_str().as_bytes());
-            put_ids(out, 5, old.iter().map(|object| &object.0));
-            put_ids(out, 6, blocks);
-            if matches!(job, JobSpec::Index { .. }) { 3 } else { 9 }
-        }
-        JobSpec::RollUp {
+/// A job's kind and fields.
+fn encode_job(job: &JobSpec) -> (u64, Vec<u8>) {
+    let inputs = |ids| schema::Inputs { ids }.encode_to_vec();
+    let index = |tenant: &TenantId, old, blocks, hours| {
+        let (tenant, old, blocks) = (Some(tenant.as_str().to_owned()), put_objects(old), put_ids(blocks));
+        schema::Index {
             tenant,
             old,
             blocks,
             hours,
-        } => {
-            write_bytes(out, 4, tenant.as_str().as_bytes());
-            put_ids(out, 5, old.iter().map(|object| &object.0));
-            put_ids(out, 6, blocks);
-            write_varint_field(out, 7, u64::from(*hours));
-            10
         }
+        .encode_to_vec()
+    };
+    match job {
+        JobSpec::Merge { inputs: blocks } => (2, inputs(put_ids(blocks))),
+        JobSpec::Index { tenant, old, blocks } => (3, index(tenant, old, blocks, None)),
         JobSpec::Thin {
             block,
             keep,
             keep_percent,
         } => {
-            put_ids(out, 4, [block]);
-            keep.iter().for_each(|query| write_bytes(out, 5, query.as_bytes()));
-            write_fixed64(out, 6, keep_percent.to_bits());
-            4
+            let thin = schema::Thin {
+                block: put_ids(&[*block]),
+                keep: keep.clone(),
+                keep_percent: Some(*keep_percent),
+            };
+            (4, thin.encode_to_vec())
         }
         JobSpec::Erase { block, traces, erase } => {
-            put_ids(out, 4, [block]);
-            put_traces(out, 5, traces);
-            erase.iter().for_each(|query| write_bytes(out, 6, query.as_bytes()));
-            5
+            let (block, traces, erase) = (put_ids(&[*block]), Some(put_traces(traces)), erase.clone());
+            (5, schema::Erase { block, traces, erase }.encode_to_vec())
         }
         JobSpec::Probe { blocks, traces } => {
-            write_bytes(out, 4, &blocks.encode());
-            put_traces(out, 5, traces);
-            6
+            let (catalog, traces) = (Some(blocks.encode()), Some(put_traces(traces)));
+            (6, schema::Probe { catalog, traces }.encode_to_vec())
         }
-        JobSpec::Delete { objects } => {
-            put_ids(out, 4, objects.iter().map(|object| &object.0));
-            7
-        }
-        JobSpec::Settle { inputs } => {
-            put_ids(out, 4, inputs);
-            8
-        }
-        JobSpec::Repair { objects } => {
-            put_ids(out, 4, objects.iter().map(|object| &object.0));
-            11
-        }
+        JobSpec::Delete { objects } => (7, inputs(put_objects(objects))),
+        JobSpec::Settle { inputs: blocks } => (8, inputs(put_ids(blocks))),
+        JobSpec::IndexWords { tenant, old, blocks } => (9, index(tenant, old, blocks, None)),
+        JobSpec::RollUp {
+            tenant,
+            old,
+            blocks,
+            hours,
+        } => (10, index(tenant, old, blocks, Some(u64::from(*hours)))),
+        JobSpec::Repair { objects } => (11, inputs(put_objects(objects))),
     }
+}
+
+fn decode_job(kind: u64, fields: &[u8]) -> Result<JobSpec> {
+    let ids = || part(fields).map(|schema::Inputs { ids }| ids);
+    Ok(match kind {
+        2 => JobSpec::Merge {
+            inputs: get_ids(ids()?)?,
+        },
+        3 | 9 | 10 => {
+            let index: schema::Index = part(fields)?;
+            let tenant = TenantId::new(&required(index.tenant)?)?;
+            let (old, blocks) = (get_objects(index.old)?, get_ids(index.blocks)?);
+            match kind {
+                3 => JobSpec::Index { tenant, old, blocks },
+                9 => JobSpec::IndexWords { tenant, old, blocks },
+                _ => JobSpec::RollUp {
+                    tenant,
+                    old,
+                    blocks,
+                    hours: u32::try_from(required(index.hours)?).map_err(|_| DecodeError::OutOfRange("hours"))?,
+                },
+            }
+        }
+        4 => {
+            let thin: schema::Thin = part(fields)?;
+            JobSpec::Thin {
+                block: get_id(thin.block)?,
+                keep: thin.keep,
+                keep_percent: Some(required(thin.keep_percent)?)
+                    .filter(|percent| (0.0..=100.0).contains(percent))
+                    .ok_or(DecodeError::OutOfRange("percentage"))?,
+            }
+        }
+        5 => {
+            let schema::Erase { block, traces, erase } = part(fields)?;
+            let (block, traces) = (get_id(block)?, get_traces(&required(traces)?)?.into());
+            JobSpec::Erase { block, traces, erase }
+        }
+        6 => {
+            let schema::Probe { catalog, traces } = part(fields)?;
+            JobSpec::Probe {
+                blocks: Catalog::decode(&required(catalog)?)?,
+                traces: get_traces(&required(traces)?)?.into(),
+            }
+        }
+        7 => JobSpec::Delete {
+            objects: get_objects(ids()?)?,
+        },
+        8 => JobSpec::Settle {
+            inputs: get_ids(ids()?)?,
+        },
+        11 => JobSpec::Repair {
+            objects: get_objects(ids()?)?,
+        },
+        _ => return Err(DecodeError::OutOfRange("kind")),
+    })
 }
 
 impl LeaseResponse {
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = vec![FORMAT];
-        let kind = match self {
-            Self::Running => 1,
-            Self::Refused => 2,
-            Self::Failed(failure) => {
-                write_bytes(&mut out, 2, failure.message.as_bytes());
-                let kind = KINDS.iter().position(|kind| *kind == failure.kind);
-                write_varint_field(&mut out, 3, kind.expect("every kind is listed") as u64);
-                if let Some(path) = &failure.damaged_object {
-                    write_bytes(&mut out, 4, path.as_bytes());
-                }
-                3
-            }
-            Self::Done(JobOutput::Obsolete) => 4,
-            Self::Done(JobOutput::Change { command, damaged }) => {
-                write_bytes(&mut out, 2, &command.encode());
-                put_ids(&mut out, 3, damaged);
-                5
-            }
-            Self::Done(JobOutput::Thinned { command, split }) => {
-                write_bytes(&mut out, 2, &command.encode());
-                put_traces(&mut out, 3, split);
-                7
-            }
-            Self::Done(JobOutput::Held(blocks)) => {
-                for held in blocks {
-                    match held {
-                        Ok(traces) => put_traces(&mut out, 2, traces),
-                        Err(reason) => write_bytes(&mut out, 3, reason.as_bytes()),
-                    }
-                }
-                6
-            }
-            Self::Done(JobOutput::Repaired(objects)) => {
-                objects.iter().for_each(|mended| put_mended(&mut out, mended));
-                8
-            }
+        let change = |command: &Command, ids| {
+            let command = Some(command.encode());
+            schema::Change { command, ids }.encode_to_vec()
         };
-        write_varint_field(&mut out, 1, kind);
-        out
+        let (kind, fields) = match self {
+            Self::Running => (1, Vec::new()),
+            Self::Refused => (2, Vec::new()),
+            Self::Failed(failure) => {
+                let kind = KINDS.iter().position(|kind| *kind == failure.kind);
+                let failure = schema::Failure {
+                    message: Some(failure.message.clone()),
+                    kind: Some(kind.expect("every kind is listed") as u64),
+                    damaged_object: failure.damaged_object.clone(),
+                };
+                (3, failure.encode_to_vec())
+            }
+            Self::Done(JobOutput::Obsolete) => (4, Vec::new()),
+            Self::Done(JobOutput::Change { command, damaged }) => (5, change(command, put_ids(damaged))),
+            Self::Done(JobOutput::Held(blocks)) => (6, put_held(blocks)),
+            Self::Done(JobOutput::Thinned { command, split }) => (7, change(command, Some(put_traces(split)))),
+            Self::Done(JobOutput::Repaired(objects)) => (8, put_mended(objects)),
+        };
+        message(kind, &[], &fields)
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self> {
-        let message = Message(fields_of(FORMAT, bytes)?);
-        Ok(match message.varint(1)? {
+        let fields = fields_of(FORMAT, bytes)?;
+        Ok(match kind_of(fields)? {
             1 => Self::Running,
             2 => Self::Refused,
             3 => {
-                let kind = usize::try_from(message.varint(3)?).ok().and_then(|at| KINDS.get(at));
+                let failure: schema::Failure = part(fields)?;
+                let kind = usize::try_from(required(failure.kind)?)
+                    .ok()
+                    .and_then(|at| KINDS.get(at));
                 Self::Failed(JobFailure {
-                    message: text(message.bytes(2)?)?,
+                    message: required(failure.message)?,
                     kind: *kind.ok_or(DecodeError::OutOfRange("kind of failure"))?,
-                    damaged_object: message.texts(4)?.pop(),
+                    damaged_object: failure.damaged_object,
                 })
             }
             4 => Self::Done(JobOutput::Obsolete),
-            5 => Self::Done(JobOutput::Change {
-                command: Box::new(Command::decode(message.bytes(2)?)?),
-                damaged: message.ids(3)?,
-            }),
-            6 => {
-                let mut blocks = Vec::new();
-                each_field(message.0, |entry| {
-                    match entry.number {
-                        2 => blocks.push(Ok(traces(entry.bytes()?)?)),
-                        3 => blocks.push(Err(text(entry.bytes()?)?)),
-                        _ => {}
-                    }
-                    Ok(())
-                })?;
-                Self::Done(JobOutput::Held(blocks))
+            kind @ (5 | 7) => {
+                let schema::Change { command, ids } = part(fields)?;
+                let command = Box::new(Command::decode(&required(command)?)?);
+                Self::Done(match kind {
+                    5 => JobOutput::Change {
+                        command,
+                        damaged: get_ids(ids)?,
+                    },
+                    _ => JobOutput::Thinned {
+                        command,
+                        split: get_traces(&required(ids)?)?,
+                    },
+                })
             }
-            7 => Self::Done(JobOutput::Thinned {
-                command: Box::new(Command::decode(message.bytes(2)?)?),
-                split: traces(message.bytes(3)?)?,
-            }),
-            8 => Self::Done(JobOutput::Repaired(get_mended(&message)?)),
+            6 => Self::Done(JobOutput::Held(get_held(fields)?)),
+            8 => Self::Done(JobOutput::Repaired(get_mended(fields)?)),
             _ => return Err(DecodeError::OutOfRange("kind")),
         })
     }
 }
 
-/// Field 2 is a position in [`MENDED`], and field 3 the error of an object that cannot be read.
-fn put_mended(out: &mut Vec<u8>, mended: &Mended) {
-    if let Mended::Failed(Fault::Unreadable(error)) = mended {
-        return write_bytes(out, 3, error.as_bytes());
-    }
-    let position = MENDED.iter().position(|listed| listed == mended);
-    write_varint_field(out, 2, position.expect("every other state is listed") as u64);
+fn message(kind: u64, lease: &[u8], fields: &[u8]) -> Vec<u8> {
+    let variant = schema::Variant { kind: Some(kind) }.encode_to_vec();
+    [&[FORMAT], lease, fields, &variant].concat()
 }
 
-fn get_mended(message: &Message<'_>) -> Result<Vec<Mended>> {
+fn kind_of(fields: &[u8]) -> Result<u64> {
+    required(part::<schema::Variant>(fields)?.kind)
+}
+
+fn part<M: Message + Default>(fields: &[u8]) -> Result<M> {
+    M::decode(fields).map_err(|_| DecodeError::Inconsistent("a lease message does not match its schema"))
+}
+
+fn required<T>(field: Option<T>) -> Result<T> {
+    field.ok_or(DecodeError::Missing("a field of a job"))
+}
+
+type Held = std::result::Result<Vec<TraceId>, String>;
+
+fn put_held(blocks: &[Held]) -> Vec<u8> {
+    let mut out = Vec::new();
+    for held in blocks {
+        match held {
+            Ok(traces) => write_bytes(&mut out, 2, &put_traces(traces)),
+            Err(reason) => write_bytes(&mut out, 3, reason.as_bytes()),
+        }
+    }
+    out
+}
+
+fn get_held(fields: &[u8]) -> Result<Vec<Held>> {
+    let mut blocks = Vec::new();
+    each_field(fields, |entry| {
+        match entry.number {
+            2 => blocks.push(Ok(get_traces(entry.bytes()?)?)),
+            3 => blocks.push(Err(get_text(entry)?.to_string())),
+            _ => {}
+        }
+        Ok(())
+    })?;
+    Ok(blocks)
+}
+
+/// An item is a position in [`MENDED`].
+fn put_mended(objects: &[Mended]) -> Vec<u8> {
+    let mut out = Vec::new();
+    for mended in objects {
+        if let Mended::Failed(Fault::Unreadable(error)) = mended {
+            write_bytes(&mut out, 3, error.as_bytes());
+        } else {
+            let position = MENDED.iter().position(|listed| listed == mended);
+            write_varint_field(&mut out, 2, position.expect("every other state is listed") as u64);
+        }
+    }
+    out
+}
+
+fn get_mended(fields: &[u8]) -> Result<Vec<Mended>> {
     let mut objects = Vec::new();
-    each_field(message.0, |entry| {
+    each_field(fields, |entry| {
         match entry.number {
             2 => {
                 let listed = usize::try_from(entry.varint()?)
@@ -261,7 +291,7 @@ fn get_mended(message: &Message<'_>) -> Result<Vec<Mended>> {
                     .and_then(|at| MENDED.into_iter().nth(at));
                 objects.push(listed.ok_or(DecodeError::OutOfRange("state of an object"))?);
             }
-            3 => objects.push(Mended::Failed(Fault::Unreadable(text(entry.bytes()?)?))),
+            3 => objects.push(Mended::Failed(Fault::Unreadable(get_text(entry)?.to_string()))),
             _ => {}
         }
         Ok(())
@@ -269,59 +299,37 @@ fn get_mended(message: &Message<'_>) -> Result<Vec<Mended>> {
     Ok(objects)
 }
 
-fn put_ids<'a>(out: &mut Vec<u8>, number: u32, ids: impl IntoIterator<Item = &'a BlockId>) {
-    let bytes: Vec<u8> = ids.into_iter().flat_map(|id| id.0.to_be_bytes()).collect();
-    write_bytes(out, number, &bytes);
+fn put_ids(ids: &[BlockId]) -> Option<Vec<u8>> {
+    Some(ids.iter().flat_map(|id| id.0.to_be_bytes()).collect())
 }
 
-fn put_traces(out: &mut Vec<u8>, number: u32, traces: &[TraceId]) {
-    let bytes: Vec<u8> = traces.iter().flat_map(|trace| trace.0).collect();
-    write_bytes(out, number, &bytes);
+fn put_objects(objects: &[ObjectId]) -> Option<Vec<u8>> {
+    Some(objects.iter().flat_map(|ObjectId(id)| id.0.to_be_bytes()).collect())
 }
 
-/// The fields of a message.
-struct Message<'a>(&'a [u8]);
+fn put_traces(traces: &[TraceId]) -> Vec<u8> {
+    traces.iter().flat_map(|trace| trace.0).collect()
+}
 
-impl<'a> Message<'a> {
-    fn field(&self, number: u32) -> Result<model::proto::Entry<'a>> {
-        find_field(self.0, number)?.ok_or(DecodeError::Missing("a field of a job"))
-    }
-
-    fn varint(&self, number: u32) -> Result<u64> {
-        Ok(self.field(number)?.varint()?)
-    }
-
-    fn bytes(&self, number: u32) -> Result<&'a [u8]> {
-        Ok(self.field(number)?.bytes()?)
-    }
-
-    fn id(&self, number: u32) -> Result<BlockId> {
-        get_u128(&self.field(number)?, "id").map(BlockId)
-    }
-
-    fn ids(&self, number: u32) -> Result<Vec<BlockId>> {
-        let ids = packed(self.bytes(number)?)?.iter();
-        Ok(ids.map(|id| BlockId(u128::from_be_bytes(*id))).collect())
-    }
-
-    fn texts(&self, number: u32) -> Result<Vec<String>> {
-        let mut texts = Vec::new();
-        each_field(self.0, |entry| {
-            if entry.number == number {
-                texts.push(text(entry.bytes()?)?);
-            }
-            Ok(())
-        })?;
-        Ok(texts)
+fn get_id(field: Option<Vec<u8>>) -> Result<BlockId> {
+    match get_ids(field)?[..] {
+        [id] => Ok(id),
+        _ => Err(DecodeError::OutOfRange("id")),
     }
 }
 
-fn text(bytes: &[u8]) -> Result<String> {
-    String::from_utf8(bytes.to_vec()).map_err(|_| DecodeError::OutOfRange("text"))
+fn get_ids(field: Option<Vec<u8>>) -> Result<Vec<BlockId>> {
+    let bytes = required(field)?;
+    let ids = packed(&bytes)?.iter();
+    Ok(ids.map(|id| BlockId(u128::from_be_bytes(*id))).collect())
+}
+
+fn get_objects(field: Option<Vec<u8>>) -> Result<Vec<ObjectId>> {
+    Ok(get_ids(field)?.into_iter().map(ObjectId).collect())
 }
 
 /// Trace ids must ascend, because they are searched by bisection: a missed one would not be erased.
-fn traces(bytes: &[u8]) -> Result<Vec<TraceId>> {
+fn get_traces(bytes: &[u8]) -> Result<Vec<TraceId>> {
     let traces: Vec<_> = packed(bytes)?.iter().copied().map(TraceId).collect();
     let is_sorted = traces.is_sorted();
     is_sorted
@@ -335,3 +343,6 @@ fn packed(bytes: &[u8]) -> Result<&[[u8; 16]]> {
         _ => Err(DecodeError::OutOfRange("ids")),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -33,7 +33,7 @@ fn a_valid_request_has_no_warning() {
 }
 
 #[test]
-fn utf16_and_byte_order_marks_are_accepted() {
+fn a_byte_order_mark_names_the_encoding() {
     let text = request_with(&SPAN.replace("\"x\"", "\"grüße 😀\""));
     let utf16 = |order: fn(u16) -> [u8; 2], mark: &[u8]| {
         let units = text.encode_utf16().flat_map(order);
@@ -43,11 +43,13 @@ fn utf16_and_byte_order_marks_are_accepted() {
         [b"\xef\xbb\xbf", text.as_bytes(), b"\r\n"].concat(),
         utf16(u16::to_le_bytes, b"\xff\xfe"),
         utf16(u16::to_be_bytes, b"\xfe\xff"),
-        utf16(u16::to_le_bytes, b""),
-        utf16(u16::to_be_bytes, b""),
     ];
     for file in files {
         assert_eq!(export(&file).unwrap(), export(text.as_bytes()).unwrap(), "{file:02x?}");
+    }
+    for order in [u16::to_le_bytes, u16::to_be_bytes] {
+        let error = export(&utf16(order, b"")).unwrap_err().to_string();
+        assert!(error.contains("UTF-16 without a byte order mark"), "{error}");
     }
     for bad in [
         &b"\xef\xbb\xbf"[..],
