@@ -35,10 +35,6 @@ pub struct Admission {
     rules: CompiledSchema,
 }
 
-/// The former name of [`Admission`].
-#[deprecated(note = "use `Admission`")]
-pub type Door = Admission;
-
 impl Admission {
     /// Validates against the first version of `definition`.
     pub fn of(definition: &CustomResourceDefinition) -> Self {

@@ -298,9 +298,6 @@ pub struct TenantEffective {
     pub query_concurrency: i64,
 }
 
-/// The former name of [`Usage`].
-pub type TenantUsage = Usage;
-
 fn tenant_rules() -> Vec<Rule> {
     let same = "is fixed at creation: create a new TracingTenant";
     vec![

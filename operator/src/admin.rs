@@ -5,7 +5,6 @@
 
 pub mod http;
 pub mod standalone;
-mod status_pages;
 pub mod tls_identity;
 
 use std::time::Duration;
@@ -14,8 +13,7 @@ pub use admin_protocol::*;
 
 use crate::names;
 
-/// Classifies the last words of a node that could not start, or the status page of one of version 0.1. Every other
-/// node names its problem itself.
+/// Classifies the last words of a node that could not start. A running node names its problem itself.
 pub(crate) fn storage_problem_in(message: &str) -> Option<StorageProblem> {
     let has = |needles: &[&str]| needles.iter().any(|needle| message.contains(needle));
     if names_prefix_owner(message) {

@@ -91,8 +91,6 @@ pub struct Lookups {
     pub conflicting_cluster: Option<String>,
     /// Capacity of the smallest volume in use; `None` if there is none yet.
     pub smallest_volume: Option<u64>,
-    /// Whether a clustered node is too old to choose the number of shards itself.
-    pub needs_shard_count: bool,
     /// The location of the blocks according to volumes that a new resource would adopt.
     pub retained_location: Option<String>,
     /// Tenants that have spans.
@@ -107,6 +105,8 @@ pub struct Lookups {
     pub has_synced_limits: bool,
     /// The oldest version that a node runs, or ran when one last answered.
     pub oldest_version: Option<String>,
+    /// The version of nodes that are too old to be managed ([`crate::observe::old_nodes`]).
+    pub old_nodes: Option<String>,
     /// Whether the Secret with the key of redaction is named and has no key.
     pub is_redact_key_missing: bool,
     /// Whether a pod does not mount the key of redaction, or the key has yet to arrive.
@@ -142,6 +142,7 @@ impl Problem {
         match self.field.as_str() {
             PREFIX => "PrefixOwnedByOther",
             NAME => "NameTaken",
+            VERSION => "UpgradeBlocked",
             _ => "ConfigInvalid",
         }
     }
@@ -152,6 +153,9 @@ pub(crate) const PREFIX: &str = "spec.storage.prefix";
 
 /// The field of a name conflict.
 pub(crate) const NAME: &str = "metadata.name";
+
+/// The field of a version that is too old.
+pub(crate) const VERSION: &str = "spec.version";
 
 /// The pods of one StatefulSet: one zone of the spec, or the *pool*, whose pods may run in any zone.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -186,7 +190,7 @@ pub struct Cluster {
     pub replicas: u32,
     pub replication_factor: u32,
     pub voters: u32,
-    /// `shards.count` of a cluster that has had nodes below feature level 2; other clusters choose the count themselves.
+    /// `shards.count` of a cluster that began at feature level 1; other clusters choose the count themselves.
     pub shards: Option<u32>,
     /// Whether the ingest Service keeps senders in their zone.
     pub prefers_same_zone: bool,
@@ -223,9 +227,7 @@ pub struct Cluster {
     pub missing_authorities: Vec<ConfigMapKey>,
     /// A standalone node, without peers or an admin port.
     pub is_single: bool,
-    /// Whether [`crate::version::has_safeguards`] holds for the running nodes and for the desired ones.
-    pub has_safeguards: bool,
-    /// Likewise [`crate::version::has_safe_defaults`].
+    /// Whether [`crate::version::has_safe_defaults`] holds for the running nodes and for the desired ones.
     pub has_safe_defaults: bool,
     /// Whether raw node settings were merged in.
     pub is_overridden: bool,

@@ -13,7 +13,8 @@
 //!
 //! Last comes the planned action, if any ([`action`]). **Always holds:** a decision is saved, conditional on the version that
 //! was read, before its action runs; non-disruptive objects are applied before that; a paused cluster gets no writes but
-//! its status and the renewal of expiring certificates. While the spec is invalid or waits for a Job, the steps run under the
+//! its status and the renewal of expiring certificates, and one with [old nodes](observe::old_nodes) only hibernation besides.
+//! While the spec is invalid or waits for a Job, the steps run under the
 //! last valid one ([`last_valid`]), so that revocation and repair go on.
 
 use std::sync::Arc;
@@ -191,7 +192,7 @@ async fn reconcile_cluster(
             return Err(name_conflict(&taken));
         }
     }
-    if awaits_copy(resource) {
+    if awaits_copy(resource) && observed.lookups.old_nodes.is_none() {
         let (hold, is_copied) = Box::pin(storage_move::step(&context.client, &cluster, &observed)).await?;
         if is_copied {
             let mut status = held_status(resource, &hold, observed.now);

@@ -37,7 +37,7 @@ use crate::ownership::{self, NameConflict, Owner};
 use crate::refusal::{self, tolerate};
 use crate::status::Conditions;
 use crate::validate::validate;
-use crate::version::has_safeguards;
+use crate::version::is_supported;
 
 /// Poll interval while pods or the purge Job are ending.
 const REQUEUE_BUSY: Duration = Duration::from_secs(2);
@@ -340,14 +340,14 @@ fn left_behind(resource: &TracingCluster, cause: &str) -> Blocker {
     ))
 }
 
-/// The resource from which the Job is built. Nodes whose `purge` checks no owner are replaced by the operator's version.
+/// The resource from which the Job is built. In place of a version that is too old, the Job runs the operator's.
 fn for_purge(resource: &TracingCluster) -> TracingCluster {
     let mut resource = resource.clone();
     let (spec, running) = (
         &mut resource.spec,
         resource.status.iter().flat_map(|status| &status.version),
     );
-    if !running.chain(&spec.version).all(|version| has_safeguards(version)) {
+    if !running.chain(&spec.version).all(|version| is_supported(version)) {
         (spec.version, spec.image.tag, spec.image.digest) = (None, None, None);
     }
     resource
@@ -475,10 +475,5 @@ async fn purge_bucket(
     if !ended("Complete") {
         return Ok(running);
     }
-    // The map that an earlier operator created for the Job is not marked as such.
-    tolerate(
-        &[404],
-        maps.delete(&settings.name_any(), &DeleteParams::default()).await,
-    )?;
     Ok(Blocker::Nothing)
 }

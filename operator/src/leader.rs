@@ -11,6 +11,7 @@ use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use kube::api::{Api, ObjectMeta, PostParams};
 use kube::{Client, Error};
+use tokio::time::Instant;
 
 const LEASE: SignedDuration = SignedDuration::from_secs(15);
 const RENEW_WITHIN: Duration = Duration::from_secs(10);
@@ -56,16 +57,17 @@ impl Leader {
 
     /// Keeps renewing the lease; returns when it is lost.
     pub async fn hold(&self) {
-        let mut last = tokio::time::Instant::now();
+        let mut renewed = Instant::now();
         loop {
             tokio::time::sleep(RETRY).await;
-            match tokio::time::timeout(RENEW_WITHIN, self.try_once(Timestamp::now())).await {
-                Ok(Ok(true)) => last = tokio::time::Instant::now(),
-                Ok(Ok(false)) => return,
+            // The lease counts from the time that is written into it, not from the answer.
+            let sent = Instant::now();
+            match tokio::time::timeout_at(renewed + RENEW_WITHIN, self.try_once(Timestamp::now())).await {
+                Ok(Ok(true)) => renewed = sent,
+                Ok(Ok(false)) | Err(_) => return,
                 Ok(Err(error)) => tracing::warn!(%error, "the lease cannot be renewed"),
-                Err(_) => {}
             }
-            if last.elapsed() > RENEW_WITHIN {
+            if renewed.elapsed() > RENEW_WITHIN {
                 return;
             }
         }
@@ -150,9 +152,23 @@ fn accepted(result: Result<Lease, Error>) -> Result<bool, Error> {
 
 #[cfg(test)]
 mod tests {
-    //! Tests when a lease may be acquired.
+    //! Tests when a lease may be acquired, and when it is given up.
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_stops_before_its_lease_expires_if_requests_fail_and_then_hang() {
+        let start = Instant::now();
+        let server = tower::service_fn(move |_| async move {
+            if start.elapsed() + RETRY >= RENEW_WITHIN {
+                std::future::pending::<()>().await;
+            }
+            Err::<axum::http::Response<kube::client::Body>, _>(std::io::Error::other("refused"))
+        });
+        let leader = Leader::new(Client::new(server, "a"), "a", "lease", "me".to_owned());
+        leader.hold().await;
+        assert!(start.elapsed() < LEASE.unsigned_abs(), "{:?}", start.elapsed());
+    }
 
     #[test]
     fn another_holders_lease_is_acquired_only_after_it_expires() {

@@ -60,7 +60,7 @@ const SCRAPED_TENANTS_MAX: usize = 50;
 /// Whether one scrape reads the incidents of all tenants.
 pub(crate) fn shares_incident_scrape(cluster: &Cluster) -> bool {
     let has_many = cluster.spec.auth.mode == AuthMode::Header && cluster.tenants.active().count() > SCRAPED_TENANTS_MAX;
-    has_many && cluster.settings.incidents.enabled && crate::version::records_incidents(&cluster.version)
+    has_many && cluster.settings.incidents.enabled
 }
 
 /// The intended holder of a token, with its rights.

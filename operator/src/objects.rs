@@ -121,8 +121,6 @@ pub struct ObjectInputs {
     pub claim_templates: BTreeMap<String, ClaimTemplate>,
     /// Some machine has the label of `spec.topology.zoneKey`.
     pub has_zones: bool,
-    /// Hash of the pod template of each StatefulSet that exists.
-    pub pod_hashes: BTreeMap<String, String>,
     pub served: DiscoveredKinds,
     pub sidecars: Sidecars,
     pub grafanas: Grafanas,

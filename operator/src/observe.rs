@@ -15,6 +15,7 @@ pub(crate) mod grafana;
 pub mod lookup;
 pub(crate) mod monitoring;
 pub mod nodes;
+pub mod old_nodes;
 pub mod placement;
 pub mod prefix_conflict;
 pub mod rollouts;
@@ -93,12 +94,14 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
     let has_ring = !cluster.is_single && observed.saved.bootstrapped;
     (observed.nodes, observed.is_distrusted) = nodes::poll(cluster, &nodes, &observed.pods, has_ring).await;
     observed.lookups.smallest_volume = observed.smallest_volume();
-    observed.lookups.needs_shard_count = observed.needs_shard_count();
     observed.lookups.stored_tenants = observed.stored_tenants();
     let former = Some(limits_hash(&observed.lookups.former_limits));
     let synced = observed.nodes.values().filter(|node| node.limits == former).count();
     observed.lookups.has_synced_limits = synced >= observed.pods.len().max(1);
+    observed.lookups.old_nodes = old_nodes::find(resource, &observed, &context.environment.version);
     let saved = resource.status.as_ref().and_then(|status| status.version.as_deref());
+    // Old nodes that have been stopped for good are forgotten, or their successors would count as old until they answer.
+    let saved = saved.filter(|text| version::is_supported(text) || observed.lookups.old_nodes.is_some());
     let oldest = observed.versions().min_by_key(|text| version::order(text));
     observed.lookups.oldest_version = oldest.or(saved).map(str::to_owned);
     let is_key_awaited =
@@ -149,7 +152,6 @@ pub async fn complete(
     observed.external_state.missing_secrets = Box::pin(secrets::missing(client, cluster)).await?;
     observed.external_state.placement = Box::pin(placement::read(client, cluster, observed)).await?;
     observed.external_state.room = Box::pin(room::find(client, cluster, observed)).await?;
-    nodes::check_standalone_limits(cluster, context.nodes.clone(), observed).await;
     observed.rollouts = rollouts::read(context, resource, cluster, observed).await;
     Ok(())
 }

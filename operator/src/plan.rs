@@ -82,8 +82,8 @@ pub use rebuild::approved as approved_rebuild;
 pub struct Plan<'a> {
     pub cluster: &'a Cluster,
     pub observed: &'a Observed,
-    /// The cluster is paused, or its groups are not saved in the status yet. Only the status and missing or expiring
-    /// certificates are written.
+    /// The cluster is paused, its nodes are too old, or its groups are not saved in the status yet. Only the status and
+    /// missing or expiring certificates are written.
     pub is_idle: bool,
     pub certificates: CertificateRenewal,
     pub client_certificates: Option<ClientCertificateStep>,
@@ -112,7 +112,7 @@ pub fn plan<'a>(
     Ok(Plan {
         cluster,
         observed,
-        is_idle: cluster.is_paused() || observed.saved.groups.is_empty(),
+        is_idle: cluster.is_paused() || observed.lookups.old_nodes.is_some() || observed.saved.groups.is_empty(),
         certificates: certificates::renewal(cluster, &observed.certificate_secrets, observed.now),
         client_certificates: client_certificates::renewal(cluster, observed),
         access,
@@ -307,6 +307,12 @@ fn next_decision(view: &ClusterView<'_>) -> Decision {
     if cluster.spec.hibernated {
         return hibernate::step(view, saved);
     }
+    if let Some(stall) = upgrade::old_nodes(view) {
+        return Decision {
+            stalled: Some(stall.clone()),
+            ..Decision::new(saved, stall.message, REQUEUE_IDLE)
+        };
+    }
     // Zones that were added start empty, except before the bootstrap, for which one of them may have the founder.
     for group in &cluster.groups {
         saved
@@ -434,7 +440,7 @@ fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
     }
     if let Some((pod, format)) = upgrade::finalize_due(view) {
         let command = Command::Finalize { format };
-        saved.finalized_version = Some(view.cluster.version.clone());
+        saved.finalized_version = Some(upgrade::oldest_version_at(view, format));
         let action = PlannedAction::SendCommand { pod, command };
         return with_action(saved, "Finalize", action, view.observed);
     }

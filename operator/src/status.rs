@@ -117,8 +117,7 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
         ..TracingClusterStatus::default()
     };
     decision.saved.write(&mut status);
-    let oldest = observed.versions().min_by_key(|text| version::order(text));
-    status.version = oldest.map(str::to_owned).or(before.version.clone());
+    status.version.clone_from(&observed.lookups.oldest_version);
     let is_behind = observed
         .versions()
         .any(|text| !version::is_same(text, &cluster.version));
@@ -148,13 +147,7 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
 
 /// The id under which the leader's cluster owns its prefix.
 fn owner_id(view: &ClusterView<'_>) -> Option<String> {
-    let leader = view.node(view.leader()?)?;
-    // Since version 0.3, a rebuilt cluster shares `cluster_id` with its predecessor.
-    let former = leader
-        .cluster_id
-        .clone()
-        .filter(|_| !version::has_safeguards(&leader.version));
-    leader.owner_id.clone().or(former)
+    view.node(view.leader()?)?.owner_id.clone()
 }
 
 /// Whether a status differs from the stored one when serialized, which drops fractions of a second.

@@ -12,9 +12,6 @@ mod settings_of;
 
 use std::path::Path;
 
-use admin_protocol::feature_level;
-use crds::cluster::access::AccessMode;
-use crds::cluster::client_tls::ClientTlsMode;
 use crds::cluster::exposure::ZonePreference;
 use crds::cluster::security::AuthMode;
 use crds::cluster::storage::StorageType;
@@ -29,15 +26,12 @@ use crate::cluster::secrets::StoreKeys;
 use crate::cluster::sizes::{self, NodeCounts};
 use crate::cluster::tenants::resolve;
 use crate::cluster::{
-    Cluster, DATA, Environment, Group, Lookups, PREFIX, Problem, checked, last_valid, location, pod_template, privacy,
-    ratchet, span_metrics, tenant_policy, views,
+    Cluster, DATA, Environment, Group, Lookups, PREFIX, Problem, VERSION, checked, last_valid, location, pod_template,
+    privacy, ratchet, span_metrics, tenant_policy, views,
 };
 use crate::names;
 use crate::quantity::{millis, units, written};
-use crate::version::{
-    has_links, has_safe_defaults, has_safeguards, records_incidents, repairs_from_backups, routes_notifications,
-    supports_access_control, supports_backups,
-};
+use crate::version::{OLDEST, has_safe_defaults, is_supported};
 
 const MEMORY_BYTES_MIN: u64 = 256 << 20;
 /// The only label by which Kubernetes keeps the traffic of a Service in a zone.
@@ -59,7 +53,7 @@ pub fn validate(
     let compute = compute(spec, &mut problems);
     let volume = sizes::volume(spec);
     let volume_bytes = checked("spec.persistence.size", volume.bytes(), &mut problems);
-    let version = version(spec, environment, &mut problems);
+    let version = version(spec, lookups, environment, &mut problems);
     let prefix = prefix(&name, &namespace, spec, &mut problems);
     let candidates = &lookups.candidates;
     let running = last_valid::recorded(resource);
@@ -67,8 +61,7 @@ pub fn validate(
     problems.extend(faults.refused);
     access::check(spec, running.as_ref(), lookups, &mut problems);
     let mut tenants = resolve(&name, &namespace, spec, lookups, &mut problems);
-    let has_safeguards = has_safeguards(&version) && lookups.oldest_version.as_deref().is_none_or(has_safeguards);
-    tenant_policy::carry_over(&mut tenants, spec, lookups, has_safeguards);
+    tenant_policy::carry_over(&mut tenants, spec, lookups);
     let span_metrics = span_metrics::plan(spec, &tenants, candidates, &mut problems);
     check_common_metadata(spec, &mut problems);
     let pod_template = pod_template::choose(resource).map_err(|problem| problems.push(problem));
@@ -77,7 +70,6 @@ pub fn validate(
     };
 
     let credential_keys = lookups.credential_keys.as_ref();
-    let shards = shards(resource, lookups);
     let mut cluster = Cluster {
         uid: resource.uid().unwrap_or_default(),
         generation: resource.metadata.generation.unwrap_or_default(),
@@ -96,8 +88,8 @@ pub fn validate(
         replication_factor: counts.replication_factor,
         voters: counts.voters,
         is_single: counts.is_single,
-        shards,
-        prefers_same_zone: prefers_same_zone(resource, shards),
+        shards: shards(resource),
+        prefers_same_zone: prefers_same_zone(spec),
         image: image(spec, &version, environment),
         architecture: environment
             .architecture
@@ -130,7 +122,6 @@ pub fn validate(
         span_metrics_files: lookups.span_metrics_files.clone(),
         span_metrics_missing: lookups.span_metrics_missing.clone(),
         missing_authorities: lookups.missing_authorities.clone(),
-        has_safeguards,
         is_overridden: !spec.config.is_empty(),
         credentials_hash: lookups.credentials_hash.clone(),
         has_session_token: credential_keys.is_some_and(|keys| keys.contains(StoreKeys::of_storage(spec).session_token)),
@@ -157,25 +148,7 @@ pub fn validate(
     if !cluster.has_safe_defaults {
         privacy::without_disabled_rules(&mut cluster.settings.limits);
     }
-    if !lookups.oldest_version.as_deref().is_none_or(supports_backups) {
-        cluster.settings.backup = None;
-    }
-    if let Some(backup) = &mut cluster.settings.backup
-        && !lookups.oldest_version.as_deref().is_none_or(repairs_from_backups)
-    {
-        **backup = buckets::for_version_0_4(backup);
-    }
-    if !lookups.oldest_version.as_deref().is_none_or(records_incidents) {
-        cluster.settings.incidents = Default::default();
-    }
-    if !lookups.oldest_version.as_deref().is_none_or(routes_notifications) {
-        let receivers = &mut cluster.settings.incidents.receivers;
-        receivers.retain(incidents::is_known_to_version_0_4);
-    }
     cluster.settings.incidents.tenants = incidents::choices(&cluster, candidates);
-    if !has_links(&cluster.version) || !lookups.oldest_version.as_deref().is_none_or(has_links) {
-        cluster.settings.links = Default::default();
-    }
     Ok(cluster)
 }
 
@@ -315,16 +288,20 @@ fn compute(spec: &TracingClusterSpec, problems: &mut Vec<Problem>) -> Compute {
     }
 }
 
-/// Defaults and checks `spec.version`. A downgrade must not silently disable access control.
-fn version(spec: &TracingClusterSpec, environment: &Environment, problems: &mut Vec<Problem>) -> String {
+/// Defaults and checks `spec.version`. Old nodes may have their version there, because their spec must be able to stop them.
+fn version(
+    spec: &TracingClusterSpec,
+    lookups: &Lookups,
+    environment: &Environment,
+    problems: &mut Vec<Problem>,
+) -> String {
     let version = spec.version.clone().unwrap_or_else(|| environment.version.clone());
-    let is_protected = spec.auth.access_mode() != AccessMode::Open || spec.client_tls.mode != ClientTlsMode::Disabled;
-    if is_protected && !supports_access_control(&version) {
+    if !is_supported(&version) && lookups.old_nodes.is_none() {
         let message = format!(
-            "nodes of version {version} know neither tokens nor TLS for clients, and would admit every client: write a later one, or \
-             auth.access.mode: Open and clientTls.mode: Disabled"
+            "this operator runs no nodes of version {version}: write at least {OLDEST}, or remove the field to get {}",
+            environment.version
         );
-        problems.push(Problem::new("spec.version", message));
+        problems.push(Problem::new(VERSION, message));
     }
     version
 }
@@ -346,24 +323,18 @@ fn prefix(name: &str, namespace: &str, spec: &TracingClusterSpec, problems: &mut
     prefix
 }
 
-/// `shards.count`, if the cluster has had nodes that need it. Those never merge shards, so the count never falls. It
-/// stays in the settings after an upgrade, because removing it would restart every node.
-fn shards(resource: &TracingCluster, lookups: &Lookups) -> Option<u32> {
-    let status = resource.status.as_ref();
-    let saved = status.and_then(|status| u32::try_from(status.shards?).ok());
-    let saved = saved.filter(|shards| shards.is_power_of_two());
+/// `shards.count`, if the status has one. It grows with the size, and stays because removing it would restart every node.
+fn shards(resource: &TracingCluster) -> Option<u32> {
+    let saved = u32::try_from(resource.status.as_ref()?.shards?).ok()?;
     let by_size = sizes::fixed_shards(resource.spec.size);
-    (saved.is_some() || lookups.needs_shard_count).then(|| saved.unwrap_or(0).max(by_size))
+    saved.is_power_of_two().then(|| saved.max(by_size))
 }
 
-/// Resolves `spec.exposure.preferSameZone`. `Auto` needs an equal share of the nodes in each zone that kube-proxy
-/// knows, and changes nothing for an upgraded cluster until it is finalized.
-fn prefers_same_zone(resource: &TracingCluster, shards: Option<u32>) -> bool {
-    let topology = &resource.spec.topology;
-    let level = resource.status.as_ref().and_then(|status| status.format_version);
-    let scales_out = shards.is_none() || level.is_some_and(|level| i64::from(level) >= feature_level::SCALE_OUT.into());
-    match resource.spec.exposure.prefer_same_zone {
-        ZonePreference::Auto => scales_out && topology.zones.len() > 1 && topology.zone_key == ZONE_LABEL,
+/// Resolves `spec.exposure.preferSameZone`. `Auto` needs an equal share of the nodes in each zone that kube-proxy knows.
+fn prefers_same_zone(spec: &TracingClusterSpec) -> bool {
+    let topology = &spec.topology;
+    match spec.exposure.prefer_same_zone {
+        ZonePreference::Auto => topology.zones.len() > 1 && topology.zone_key == ZONE_LABEL,
         ZonePreference::Always => true,
         ZonePreference::Never => false,
     }

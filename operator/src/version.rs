@@ -1,5 +1,8 @@
 //! Version skew policy: the permitted upgrades and downgrades.
 
+/// The oldest version that the operator manages. It changes nothing of older nodes ([`crate::observe::old_nodes`]).
+pub const OLDEST: &str = "0.5.0";
+
 /// The sort key of a version: major, minor, patch. A pre-release counts as its release. Unparsable text sorts first.
 pub fn order(text: &str) -> (u64, u64, u64) {
     parse(text).unwrap_or_default()
@@ -17,50 +20,9 @@ pub fn is_same(a: &str, b: &str) -> bool {
     a.trim_start_matches('v') == b.trim_start_matches('v')
 }
 
-/// The first version whose nodes support access control and client TLS.
-const PROTECTED_SINCE: (u64, u64, u64) = (0, 1, 0);
-
-/// Whether nodes of this version support access control and client TLS. True for text that does not parse as a version.
-pub fn supports_access_control(text: &str) -> bool {
-    parse(text).is_none_or(|version| version >= PROTECTED_SINCE)
-}
-
-/// Whether nodes of this version store tenants' policies, suspend tenants, and check the prefix's owner before a purge or a
-/// rebuild. True for text that does not parse as a version.
-pub fn has_safeguards(text: &str) -> bool {
-    parse(text).is_none_or(|version| version >= (0, 3, 0))
-}
-
-/// Whether nodes of this version know the settings section `backup`. True for text that does not parse as a version.
-pub fn supports_backups(text: &str) -> bool {
-    parse(text).is_none_or(|version| version >= (0, 4, 0))
-}
-
-/// Whether nodes of this version repair and restore in the background, and know the settings that came with that. True for text
-/// that does not parse as a version.
-pub fn repairs_from_backups(text: &str) -> bool {
-    parse(text).is_none_or(|version| version >= (0, 5, 0))
-}
-
-/// Whether nodes of this version know the settings section `incidents`. True for text that does not parse as a version.
-pub fn records_incidents(text: &str) -> bool {
-    parse(text).is_none_or(|version| version >= (0, 4, 0))
-}
-
-/// Whether nodes of this version know a receiver's services, labels, headers, client certificate and opt-in. True for text that
-/// does not parse as a version.
-pub fn routes_notifications(text: &str) -> bool {
-    parse(text).is_none_or(|version| version >= (0, 5, 0))
-}
-
-/// Whether nodes of this version know the settings section `links`. True for text that does not parse as a version.
-pub fn has_links(text: &str) -> bool {
-    parse(text).is_none_or(|version| version >= (0, 5, 0))
-}
-
-/// Whether nodes of this version know the admin command `setZones`. True for text that does not parse as a version.
-pub fn sets_zones(text: &str) -> bool {
-    parse(text).is_none_or(|version| version >= (0, 5, 0))
+/// Whether a version is [`OLDEST`] or later. True for text that does not parse as a version.
+pub fn is_supported(text: &str) -> bool {
+    parse(text).is_none_or(|version| version >= order(OLDEST))
 }
 
 /// Whether nodes of this version know the access mode `protect_reads`, and redact and check rules by default. True for text that
@@ -117,10 +79,18 @@ mod tests {
             assert_eq!(refused.is_none(), is_allowed, "{running} to {wanted}: {refused:?}");
         }
         assert!(order("0.10.0") > order("0.9.9"));
-        assert!(
-            supports_access_control("0.1.0-rc.1")
-                && supports_access_control("dev")
-                && !supports_access_control("0.0.9")
-        );
+    }
+
+    #[test]
+    fn only_a_version_that_parses_can_be_too_old() {
+        for (text, wanted) in [
+            ("0.4.9", false),
+            ("v0.1.0", false),
+            ("0.5.0-rc.1", true),
+            ("0.10.0", true),
+            ("dev", true),
+        ] {
+            assert_eq!(is_supported(text), wanted, "{text}");
+        }
     }
 }

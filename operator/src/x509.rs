@@ -8,6 +8,8 @@ use jiff::Timestamp;
 use rcgen::{Issuer, KeyPair};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::parse_x509_certificate;
 
 /// Certificates are backdated by this much to tolerate clock skew.
 pub(crate) const BACKDATE: Duration = Duration::from_secs(300);
@@ -45,7 +47,13 @@ pub fn is_leaf_due(not_after: Timestamp, renew_before: Duration, now: Timestamp)
 
 /// When the first certificate of a PEM chain expires (RFC 5280, 4.1.2.5); `None` if there is no valid certificate.
 pub fn not_after(pem: &str) -> Option<Timestamp> {
-    Some(validity::read(&CertificateDer::from_pem_slice(pem.as_bytes()).ok()?)?.end)
+    let der = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
+    Some(expiry(&parse_x509_certificate(&der).ok()?.1))
+}
+
+/// Certificates without an expiry end in the year 9999, after the last timestamp.
+fn expiry(certificate: &X509Certificate<'_>) -> Timestamp {
+    Timestamp::from_second(certificate.validity().not_after.timestamp()).unwrap_or(Timestamp::MAX)
 }
 
 #[cfg(test)]

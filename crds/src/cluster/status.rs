@@ -93,7 +93,7 @@ part! {
         /// Desired pod count of each zone; changes only under an operation.
         #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
         groups: Vec<GroupStatus>,
-        /// Fixed shard count of a cluster that has had nodes below feature level 2; ring.shards is the current count.
+        /// Fixed shard count of a cluster that began at feature level 1; ring.shards is the current count.
         shards: Option<i32>,
         /// The Raft group for cluster membership.
         raft: Option<RaftStatus>,

@@ -19,7 +19,6 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("vivace-settings", &["conventions"]),
     ("vivace-boxed", &[]),
     ("vivace-quoting", &[]),
-    ("vivace-validity", &[]),
     ("vivace-self-tracing", &[]),
     ("vivace-admin-protocol", &["settings", "usage"]),
     // The usage report, which the operator reads too.
@@ -167,7 +166,6 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "process",
             "settings",
             "telemetry",
-            "validity",
             "wire",
         ],
     ),
@@ -395,7 +393,6 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "self-tracing",
             "settings",
             "usage",
-            "validity",
         ],
     ),
     ("vivace-image", &[]),

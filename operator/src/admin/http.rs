@@ -31,7 +31,6 @@ impl HttpAdmin {
         Self { port, ..self }
     }
 
-    /// Older nodes ignore `brief`.
     pub async fn status(&self, node: &NodeAddress) -> Result<NodeStatus, AdminError> {
         let (http, url) = self.endpoint(node, &format!("{STATUS_PATH}?brief"))?;
         let response = http.get(url).send().await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use reqwest::{Method, RequestBuilder, StatusCode};
 
 use super::http::{body, send_command, unreachable};
-use super::{AdminError, COMMAND_PATH, Command, NodeAddress, NodeStatus, STATUS_PATH, TIMEOUT};
+use super::{AdminError, COMMAND_PATH, Command, NodeAddress, NodeStatus, STATUS_PATH, StorageView, TIMEOUT};
 use crate::names;
 use crate::objects::client_tls::ClientCa;
 use crate::token::Token;
@@ -19,7 +19,7 @@ pub struct StandaloneAdmin {
     token: Option<Token>,
     /// The CA to trust if the node serves clients over TLS.
     ca: ClientCa,
-    pub(super) port: i32,
+    port: i32,
 }
 
 impl StandaloneAdmin {
@@ -34,9 +34,8 @@ impl StandaloneAdmin {
 
     pub async fn status(&self, node: &NodeAddress) -> Result<NodeStatus, AdminError> {
         let (code, text) = self.fetch(node, STATUS_PATH).await?;
-        if code.is_client_error() {
-            // The node is of version 0.1, or does not know the operator's token yet.
-            return self.status_from_pages(node).await;
+        if [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&code) {
+            return self.status_without_token(node).await;
         }
         let mut status: NodeStatus = serde_json::from_str(&text).map_err(|error| unreachable(node, error))?;
         // A standalone node is not told its pod's name.
@@ -45,6 +44,20 @@ impl StandaloneAdmin {
             member.pod.clone_from(&node.pod);
         }
         Ok(status)
+    }
+
+    /// A node that has not loaded the operator's token yet shows only whether it is ready.
+    async fn status_without_token(&self, node: &NodeAddress) -> Result<NodeStatus, AdminError> {
+        let ready = self.fetch(node, "/ready").await?.0.is_success();
+        Ok(NodeStatus {
+            ready,
+            // A node checks its store before it becomes ready.
+            storage: match ready {
+                true => StorageView::Usable { used_bytes: None },
+                false => StorageView::Unknown,
+            },
+            ..NodeStatus::default()
+        })
     }
 
     pub async fn send_command(&self, node: &NodeAddress, command: &Command) -> Result<(), AdminError> {
@@ -60,7 +73,7 @@ impl StandaloneAdmin {
         })
     }
 
-    pub(super) async fn fetch(&self, node: &NodeAddress, path: &str) -> Result<(StatusCode, String), AdminError> {
+    async fn fetch(&self, node: &NodeAddress, path: &str) -> Result<(StatusCode, String), AdminError> {
         let response = self.request(node, Method::GET, path)?.send().await;
         let response = response.map_err(|error| unreachable(node, error))?;
         let status = response.status();
@@ -107,4 +120,43 @@ fn bracketed(ip: &str) -> String {
 /// The HTTP client for nodes. It ignores the proxy variables of the environment.
 pub fn client(timeout: Duration) -> Result<reqwest::Client, reqwest::Error> {
     reqwest::Client::builder().timeout(timeout).no_proxy().build()
+}
+
+#[cfg(test)]
+mod tests {
+    //! Tests the status of a node that refuses the operator's token.
+
+    use axum::Router;
+    use axum::routing::get;
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::admin::AccessView;
+
+    #[tokio::test]
+    async fn a_node_that_refuses_the_token_is_seen_without_settings_or_tenants() {
+        for (refusal, readiness) in [
+            (StatusCode::UNAUTHORIZED, StatusCode::OK),
+            (StatusCode::FORBIDDEN, StatusCode::SERVICE_UNAVAILABLE),
+        ] {
+            let app = Router::new()
+                .route(STATUS_PATH, get(async move || refusal))
+                .route("/ready", get(async move || readiness));
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let mut admin = StandaloneAdmin::new(client(TIMEOUT).unwrap(), None, ClientCa(None));
+            admin.port = listener.local_addr().unwrap().port().into();
+            tokio::spawn(axum::serve(listener, app).into_future());
+            let node = NodeAddress {
+                pod: "main-node-0".to_owned(),
+                host: String::new(),
+                ip: "127.0.0.1".to_owned(),
+                client_host: None,
+            };
+            let status = admin.status(&node).await.unwrap();
+            assert_eq!(status.ready, readiness.is_success());
+            assert_eq!(status.storage != StorageView::Unknown, status.ready);
+            assert_eq!(status.stored_tenants(), None);
+            assert_eq!((status.limits, status.access), (None, AccessView::Unknown));
+        }
+    }
 }

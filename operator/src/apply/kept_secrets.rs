@@ -33,8 +33,8 @@ fn selector(cluster: &str) -> String {
     )
 }
 
-/// Removes the owner reference that an earlier release put on the Secrets read in this run, and gives them
-/// `spec.commonMetadata`. Token Secrets are reconciled anyway.
+/// Removes any owner reference to the cluster from the Secrets read in this run, and gives them `spec.commonMetadata`.
+/// Token Secrets are reconciled anyway.
 pub(super) async fn keep(client: &Client, cluster: &Cluster, observed: &Observed) -> Result<(), Error> {
     let owner = Owner::from(cluster.locator());
     let (between_nodes, for_clients) = (&observed.certificate_secrets, &observed.client_tls_secrets);

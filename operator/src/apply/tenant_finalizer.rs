@@ -58,9 +58,8 @@ pub fn decide(
     let waited = Duration::try_from(now.duration_since(deleted.0)).unwrap_or_default();
     let is_stored = match observed.stored_tenants() {
         StoredTenants::Known(tenants) => tenants.contains_key(&verdict.tenant_id),
-        // Older nodes never report their tenants, so only the time counts. Newer nodes will report them once they
-        // answer.
-        _ => observed.saved.bootstrapped && observed.nodes.values().all(|node| node.stored_tenants().is_some()),
+        // The nodes will report their tenants once they answer.
+        _ => observed.saved.bootstrapped,
     };
     if waited >= SHORTEST.0 + RETENTION_MARGIN && !is_stored {
         FinalizerStep::Remove
@@ -163,12 +162,12 @@ mod tests {
             ..standalone_like(Signals::default())
         };
         seen.nodes.insert("main-node-0".to_owned(), node);
-        let mut of_older_version = seen.clone();
-        of_older_version.nodes.values_mut().for_each(|node| node.tenants = None);
+        let mut refusing = seen.clone();
+        refusing.nodes.values_mut().for_each(|node| node.tenants = None);
         for (observed, wanted) in [
             (&unseen, FinalizerStep::Keep),
             (&seen, FinalizerStep::Keep),
-            (&of_older_version, FinalizerStep::Remove),
+            (&refusing, FinalizerStep::Keep),
         ] {
             let step = decide(&held, Some(&verdict(true)), Some(observed), at("2026-11-23T00:00:00Z"));
             assert_eq!(step, wanted);

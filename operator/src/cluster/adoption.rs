@@ -13,7 +13,6 @@ use crds::cluster::access::AccessMode;
 use crds::cluster::storage::Recovery;
 use crds::tenant::TracingTenantStatus;
 use crds::{TracingClusterSpec, TracingTenant};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 
 use crate::cluster::tenants::Rejection;
@@ -28,15 +27,6 @@ pub enum StoredTenants {
     Unknown,
     /// Exactly these tenants have spans; each is listed with its stored holder.
     Known(BTreeMap<String, Option<String>>),
-}
-
-/// When a tenant was first accepted. Its namespace may have lost the required label since.
-pub fn accepted_at(status: &TracingTenantStatus) -> Option<Time> {
-    let mut conditions = status.conditions.iter();
-    // Earlier operators did not record `acceptedAt`.
-    let accepted = conditions.find(|condition| condition.type_ == "Accepted" && condition.status == "True");
-    let since = accepted.map(|condition| condition.last_transition_time.clone());
-    status.accepted_at.clone().or(since)
 }
 
 /// Whether the condition `Accepted` is true.
@@ -72,7 +62,7 @@ pub(super) fn check(
     let status = tenant.status.as_ref();
     if may_adopt((&own, &tenant.name_any()), namespace, spec)
         || is_accepted(tenant)
-        || (!is_passed_on && status.is_some_and(|status| accepted_at(status).is_some()))
+        || (!is_passed_on && status.is_some_and(|status| status.accepted_at.is_some()))
     {
         return Ok(());
     }

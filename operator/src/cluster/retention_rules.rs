@@ -5,8 +5,7 @@
 
 use crds::tenant::TenantRetention;
 use query::TraceSelector;
-use settings::limits::RULES_MAX;
-use settings::{Limits, LimitsPatch, Period};
+use settings::{LimitsPatch, Period};
 
 /// The first rule that does not parse, with its field and the reason.
 pub fn problem(rules: &TenantRetention) -> Option<String> {
@@ -40,15 +39,4 @@ pub(super) fn apply(rules: &TenantRetention, retention: Period, patch: &mut Limi
     patch.thin_after = after.map(|after| Some(Period(after)));
     patch.keep.clone_from(&rules.keep);
     patch.keep_percent = rules.keep_percent;
-}
-
-/// Writes the rules that a tenant inherits into its own lists, which replace the cluster's on nodes of earlier releases.
-/// A list that would become too long for any node stays as it is.
-pub(super) fn inherit(defaults: &Limits, patch: &mut LimitsPatch) {
-    let effective = defaults.of_tenant(patch);
-    for (own, effective) in [(&mut patch.keep, effective.keep), (&mut patch.erase, effective.erase)] {
-        if own.is_some() && effective.len() <= RULES_MAX {
-            *own = Some(effective);
-        }
-    }
 }

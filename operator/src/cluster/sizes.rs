@@ -36,7 +36,7 @@ pub(crate) fn of(size: ClusterSize) -> Sizes {
     }
 }
 
-/// The shard count for nodes that do not choose it themselves: about two per CPU of the preset's replicas.
+/// The shard count of a cluster that has a fixed one: about two per CPU of the preset's replicas.
 pub(crate) fn fixed_shards(size: ClusterSize) -> u32 {
     match size {
         ClusterSize::Demo => 2,

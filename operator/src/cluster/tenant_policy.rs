@@ -1,17 +1,16 @@
 //! A tenant's entry in the nodes' limits while its TracingTenant is invalid, refused or gone. Pure.
 //!
 //! Nodes store each entry in the bucket, and any entry replaces the stored one. **Always holds:** such a tenant has its last
-//! valid entry or none, so it loses neither retention nor redaction. Nodes before version 0.3 store nothing and suspend no
-//! tenant, so they get an entry that has the same effect.
+//! valid entry or none, so it loses neither retention nor redaction.
 
 use crds::cluster::security::TenancyMode;
 use crds::cluster::storage::Recovery;
 use crds::{TracingClusterSpec, TracingTenant};
 use settings::redaction::inherit;
-use settings::{ByteSize, Limits, LimitsPatch, NodeSettings};
+use settings::{Limits, LimitsPatch, NodeSettings};
 
-use super::adoption::{StoredTenants, accepted_at};
-use super::tenants::{Rejection, Tenants, clamp, longest_retention, namespaced_name, read, wanted};
+use super::adoption::StoredTenants;
+use super::tenants::{Tenants, clamp, longest_retention, namespaced_name, wanted};
 use super::{Lookups, privacy, retention_rules};
 
 /// The limits of an accepted TracingTenant.
@@ -98,8 +97,9 @@ pub(super) fn problem(patch: &LimitsPatch) -> Option<String> {
 }
 
 /// Adds the entries of tenants without a valid, accepted TracingTenant, and the holders that a recovery needs.
-pub(crate) fn carry_over(tenants: &mut Tenants, spec: &TracingClusterSpec, lookups: &Lookups, has_safeguards: bool) {
-    let is_stored = has_safeguards && lookups.has_synced_limits;
+pub(crate) fn carry_over(tenants: &mut Tenants, spec: &TracingClusterSpec, lookups: &Lookups) {
+    // Only a leader with a quorum stores entries, and the ConfigMap may have the only copy until then.
+    let is_stored = lookups.has_synced_limits && matches!(lookups.stored_tenants, StoredTenants::Known(_));
     for (id, former) in &lookups.former_limits.tenants {
         let is_empty = matches!(&lookups.stored_tenants, StoredTenants::Known(stored) if !stored.contains_key(id));
         // The bucket lacks `erase` and the rate limits, but an entry also admits its tenant where only named ones are.
@@ -108,9 +108,7 @@ pub(crate) fn carry_over(tenants: &mut Tenants, spec: &TracingClusterSpec, looku
             tenants.patches.insert(id.clone(), former.clone());
         }
     }
-    if !has_safeguards {
-        emulate_safeguards(tenants, lookups);
-    } else if spec.storage.recovery == Recovery::Automatic {
+    if spec.storage.recovery == Recovery::Automatic {
         let holders = tenants
             .active()
             .map(|verdict| (verdict.tenant_id.clone(), namespaced_name(verdict)));
@@ -122,42 +120,5 @@ pub(crate) fn carry_over(tenants: &mut Tenants, spec: &TracingClusterSpec, looku
         if let Some(longest) = longest_retention(spec) {
             patch.retention = patch.retention.map(|retention| retention.min(longest));
         }
-    }
-}
-
-/// Gives nodes before version 0.3 entries in place of stored policies and suspension.
-fn emulate_safeguards(tenants: &mut Tenants, lookups: &Lookups) {
-    for verdict in &tenants.verdicts {
-        if tenants.patches.contains_key(&verdict.tenant_id) {
-            continue;
-        }
-        let mut candidates = lookups.candidates.iter().map(|candidate| &candidate.tenant);
-        let Some(tenant) = candidates.find(|tenant| verdict.is_about(tenant)) else {
-            continue;
-        };
-        let was_accepted = tenant.status.as_ref().and_then(accepted_at).is_some();
-        if was_accepted
-            || matches!(
-                verdict.outcome,
-                Ok(_) | Err((Rejection::Claimed | Rejection::NodesUnseen, _))
-            )
-        {
-            // The resource may be a stranger's, so it can only make spans stay longer.
-            let own = tenant.spec.retention.default.as_ref().and_then(|own| read(own).ok());
-            let retention = own.max(Some(tenants.defaults.retention));
-            let rules = privacy::in_settings(&privacy::valid_rules(tenant));
-            let patch = LimitsPatch {
-                retention,
-                thin_after: tenants.defaults.thin_after.map(|_| retention),
-                redact: (was_accepted && !rules.is_empty()).then_some(rules),
-                ..LimitsPatch::default()
-            };
-            tenants.patches.insert(verdict.tenant_id.clone(), patch);
-        }
-    }
-    for id in std::mem::take(&mut tenants.suspended) {
-        // Every request exceeds this burst.
-        let patch = tenants.patches.entry(id).or_default();
-        (patch.ingest_rate, patch.ingest_burst) = (Some(Some(ByteSize::kib(1))), Some(ByteSize(1)));
     }
 }

@@ -336,7 +336,6 @@ pub(super) fn wanted(
         ));
     }
     retention_rules::apply(&tenant.spec.retention, in_effect, &mut patch);
-    retention_rules::inherit(defaults, &mut patch);
     Ok((patch, (!notes.is_empty()).then(|| notes.join("; "))))
 }
 

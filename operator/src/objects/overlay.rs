@@ -29,7 +29,7 @@ pub(super) fn apply(ours: PodTemplateSpec, overlay: &PodTemplate) -> (PodTemplat
         );
         match serde_json::from_value(spec) {
             Ok(spec) => merged.spec = Some(spec),
-            // Only a template that an earlier operator has applied, and dropped in the same way, is unreadable here.
+            // Only an unreadable template from `status.appliedSpec` gets here, and it was dropped when it was applied too.
             Err(_) => ignored.push("spec".to_owned()),
         }
         restore_owned_fields(&ours, &mut merged, &mut ignored);

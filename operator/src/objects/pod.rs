@@ -43,12 +43,14 @@ const PRE_STOP_SECONDS: i64 = 5;
 /// Failure threshold of the startup probe, two seconds apart: the time for replaying the log.
 const STARTUP_FAILURES_MAX: i32 = 900;
 
+/// Stands for the node's command in the template's hash. Running pods carry that hash, so another word would restart them.
+const HASHED_COMMAND: &str = "standalone";
+
 /// The volume with the certificate between nodes.
 pub(super) const PEER_TLS: &str = "tls";
 
 const CONFIG: &str = "/etc/vivace/config";
 const STORAGE_CA: &str = "/etc/vivace/storage-ca";
-const CA_FILE_VARIABLE: &str = "SSL_CERT_FILE";
 /// The folder of the public CAs in the image.
 const SYSTEM_CAS: &str = "/etc/ssl/certs";
 /// Volume with the CAs and client secrets of token issuers, one file for each.
@@ -64,25 +66,10 @@ const TOKEN: &str = "/var/run/secrets/tracing.vivace.dev/token";
 
 /// The pod template of a group, its hash, and the ignored parts of the overlay.
 pub(super) fn template(cluster: &Cluster, group: &Group, given: &ObjectInputs) -> (PodTemplateSpec, String, Ignored) {
-    let overlaid = |ours| {
-        let (mut template, ignored) = overlay::apply(ours, &cluster.spec.pod_template);
-        add_common_metadata(template.metadata.get_or_insert_default(), cluster);
-        let hash = hash(&template);
-        (template, hash, ignored)
-    };
-    let released = ours(cluster, group, given);
-    let ours = with_system_cas(placement::place(released.clone(), cluster));
-    // Pods of an earlier operator are not restarted for optional additions; the next template change brings them.
-    let existing = given.pod_hashes.get(&names::set(&cluster.name, &group.name));
-    let mut earlier = Vec::new();
-    if !cluster.span_metrics.has_secrets {
-        earlier.push(without_receivers(released.clone()));
-        earlier.push(with_ids(without_receivers(released.clone())));
-    }
-    earlier.push(released);
-    let mut earlier = earlier.into_iter().map(overlaid);
-    let former = earlier.find(|(_, hash, _)| existing == Some(hash));
-    let (mut template, hash, ignored) = former.unwrap_or_else(|| overlaid(ours));
+    let ours = placement::place(ours(cluster, group, given), cluster);
+    let (mut template, ignored) = overlay::apply(ours, &cluster.spec.pod_template);
+    add_common_metadata(template.metadata.get_or_insert_default(), cluster);
+    let hash = hash(template.clone());
     annotate(&mut template, names::POD_HASH, hash.clone());
     // Identifies a pod that crashed with credentials that have since changed.
     if let Some(credentials) = &cluster.credentials_hash {
@@ -132,48 +119,13 @@ pub(super) fn config_argument() -> String {
     format!("--config={CONFIG}/{}", config_map::FILE)
 }
 
-/// `SSL_CERT_FILE` alone replaces all trusted CAs by the store's; with `SSL_CERT_DIR` the image's are trusted too, for token
-/// issuers and remote write.
-fn with_system_cas(mut template: PodTemplateSpec) -> PodTemplateSpec {
+fn hash(mut template: PodTemplateSpec) -> String {
     let containers = template.spec.iter_mut().flat_map(|spec| &mut spec.containers);
-    for variables in containers.flat_map(|container| &mut container.env) {
-        if variables.iter().any(|variable| variable.name == CA_FILE_VARIABLE) {
-            variables.push(EnvVar {
-                name: "SSL_CERT_DIR".to_owned(),
-                value: Some(SYSTEM_CAS.to_owned()),
-                value_from: None,
-            });
-        }
+    let node = containers.filter(|container| container.name == names::CONTAINER);
+    for command in node.filter_map(|node| node.args.as_mut()?.first_mut()) {
+        HASHED_COMMAND.clone_into(command);
     }
-    template
-}
-
-/// The template of earlier operators, which mounted the remote-write Secret only if it was needed.
-fn without_receivers(mut template: PodTemplateSpec) -> PodTemplateSpec {
-    if let Some(spec) = &mut template.spec {
-        if let Some(volumes) = &mut spec.volumes {
-            volumes.retain(|volume| volume.name != RECEIVERS);
-        }
-        let containers = spec.containers.iter_mut();
-        for mounts in containers.flat_map(|container| &mut container.volume_mounts) {
-            mounts.retain(|mount| mount.name != RECEIVERS);
-        }
-    }
-    template
-}
-
-/// The template of earlier operators, which set `runAsUser` and `runAsGroup`.
-fn with_ids(mut template: PodTemplateSpec) -> PodTemplateSpec {
-    let context = template.spec.as_mut().and_then(|spec| spec.security_context.as_mut());
-    if let Some(context) = context {
-        (context.run_as_user, context.run_as_group) = (Some(GROUP), Some(GROUP));
-    }
-    template
-}
-
-fn hash(template: &PodTemplateSpec) -> String {
-    let text = serde_json::to_string(template).expect("a pod template is plain data");
-    names::hash(text)
+    names::hash(serde_json::to_string(&template).expect("a pod template is plain data"))
 }
 
 fn annotate(template: &mut PodTemplateSpec, key: &str, value: String) {
@@ -277,7 +229,7 @@ fn container(cluster: &Cluster, group: &Group) -> Container {
             }
             .to_owned(),
         ),
-        args: Some(vec!["standalone".to_owned(), config_argument()]),
+        args: Some(vec!["serve".to_owned(), config_argument()]),
         env: Some(environment(cluster, group)),
         ports: Some(ports),
         resources: Some(cluster.resources.clone()),
@@ -377,7 +329,9 @@ fn environment(cluster: &Cluster, group: &Group) -> Vec<EnvVar> {
         variables.extend(region.map(|region| plain("AWS_REGION", region)));
     }
     if cluster.spec.storage.tls.ca_config_map_ref.is_some() {
-        variables.push(plain(CA_FILE_VARIABLE, format!("{STORAGE_CA}/ca.crt")));
+        variables.push(plain("SSL_CERT_FILE", format!("{STORAGE_CA}/ca.crt")));
+        // The file alone would replace the image's CAs, which token issuers and remote write need.
+        variables.push(plain("SSL_CERT_DIR", SYSTEM_CAS.to_owned()));
     }
     variables
 }

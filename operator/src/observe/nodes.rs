@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use crate::admin::http::HttpAdmin;
 use crate::admin::standalone::StandaloneAdmin;
-use crate::admin::{AdminError, Command, Member, NodeAddress, NodeStatus, RaftId};
-use crate::cluster::Cluster;
+use crate::admin::{AdminError, Command, NodeAddress, NodeStatus};
 use crate::cluster::locator::Locator;
 use crate::names;
 use crate::objects::client_tls::{ClientCa, Hosts};
@@ -103,22 +102,7 @@ pub(super) async fn poll(
             }
         }
     }
-    share_own_figures(&mut responses);
     (responses, is_distrusted)
-}
-
-/// Replaces the disk usage of the members in a leader's view with the figures that they report of themselves: below
-/// feature level 2 a leader does not ask them, and one of version 0.1 reports zeros.
-fn share_own_figures(responses: &mut BTreeMap<String, NodeStatus>) {
-    let own = responses.values().filter_map(NodeStatus::own_member);
-    let own: BTreeMap<RaftId, Member> = own.map(|member| (member.raft_id, member.clone())).collect();
-    let views = responses.values_mut().filter_map(|node| node.view.as_mut());
-    for member in views.filter(|view| view.has_quorum).flat_map(|view| &mut view.members) {
-        let own = own.get(&member.raft_id);
-        member.wal_bytes = own.and_then(|own| own.wal_bytes);
-        member.uploads = own.and_then(|own| own.uploads);
-        member.volume = own.and_then(|own| own.volume);
-    }
 }
 
 /// The pods to poll again: ready ones that did not answer, or all of them if there is a ring and no node reported being
@@ -133,32 +117,6 @@ fn pods_to_retry<'a>(
     let is_leaderless = has_ring && !responses.values().any(leads);
     let pods_to_retry = ready().filter(|(name, _)| is_leaderless || !responses.contains_key(*name));
     pods_to_retry.map(|(name, _)| name).collect()
-}
-
-/// Adds the limits and the erasure report to the status of a standalone node of version 0.1. It reports no hash of its
-/// limits, so the operator compares them with the validated ones. As in [`poll`], a node that does not answer is removed.
-pub(super) async fn check_standalone_limits(cluster: &Cluster, http: reqwest::Client, observed: &mut Observed) {
-    let Nodes::Standalone(admin) = Nodes::of(cluster.locator(), http, observed) else {
-        return;
-    };
-    let old: Vec<_> = observed.nodes.extract_if(.., |_, node| node.view.is_none()).collect();
-    for (name, mut status) in old {
-        let Some(address) = client_address(cluster.locator(), &name, &observed.pods[&name]) else {
-            continue;
-        };
-        for attempt in 0..ATTEMPTS {
-            if attempt > 0 {
-                tokio::time::sleep(RETRY_PAUSE).await;
-            }
-            match admin.add_limits(&address, &cluster.settings.limits, &mut status).await {
-                Ok(()) => {
-                    observed.nodes.insert(name, status);
-                    break;
-                }
-                Err(error) => tracing::debug!(%error, pod = name, "a node did not answer"),
-            }
-        }
-    }
 }
 
 #[cfg(test)]
@@ -193,26 +151,6 @@ mod tests {
             view: Some(view),
             ..standalone_like(Signals::default())
         }
-    }
-
-    #[test]
-    fn the_leaders_view_gets_each_members_own_figures() {
-        let status = |me: u64| {
-            let member = |id: u64| Member {
-                raft_id: RaftId(id),
-                wal_bytes: Some(if id == me { 100 * id } else { 0 }),
-                ..Member::default()
-            };
-            let mut status = node(me == 1);
-            status.raft_id = Some(RaftId(me));
-            status.view.as_mut().unwrap().members = [1, 2, 3].map(member).into();
-            (me.to_string(), status)
-        };
-        let mut responses = [1, 2].map(status).into();
-        share_own_figures(&mut responses);
-        let members = responses["1"].view.iter().flat_map(|view| &view.members);
-        let bytes: Vec<_> = members.map(|member| member.wal_bytes).collect();
-        assert_eq!(bytes, [Some(100), Some(200), None]);
     }
 
     #[test]

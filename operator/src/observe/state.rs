@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use admin_protocol::feature_level;
 use crds::TracingClusterStatus;
 use crds::cluster::status::{AccessStatus, AutoscalingStatus, GroupStatus, MoveStatus, Operation, OperationKind};
 use jiff::Timestamp;
@@ -38,7 +37,7 @@ pub struct SavedState {
     /// The ring has been formed and its id observed. Only this distinguishes nodes that never existed from nodes that
     /// are unreachable.
     pub bootstrapped: bool,
-    /// Set for good once the cluster has had nodes that need `shards.count`.
+    /// The fixed shard count of a cluster that began at feature level 1.
     pub shards: Option<u32>,
     /// Desired pod count of each group. Changes only under an operation.
     pub groups: BTreeMap<String, u32>,
@@ -222,8 +221,10 @@ pub struct ObservedSet {
     /// Storage request of the claim template.
     pub template_bytes: Option<u64>,
     pub claim_template: Option<ClaimTemplate>,
-    /// Hash of the pod template.
-    pub pod_hash: Option<String>,
+    /// The version in the labels of the pod template.
+    pub version: Option<String>,
+    /// The node's image in the pod template.
+    pub image: Option<String>,
     pub is_terminating: bool,
     /// The latest `FailedCreate` event, if a pod is missing.
     pub refusal: Option<String>,
@@ -234,6 +235,8 @@ pub struct ObservedPod {
     pub uid: String,
     /// Hash of the template from which the pod was created.
     pub hash: Option<String>,
+    /// The version in the pod's labels.
+    pub version: Option<String>,
     /// Hash of the object store's credentials when the pod was created.
     pub credentials: Option<String>,
     /// Value of the pod's restart annotation.
@@ -327,10 +330,9 @@ impl Observed {
         used.filter_map(ObservedClaim::usable_bytes).min()
     }
 
-    /// Whether a clustered node is too old to choose the number of shards itself.
-    pub fn needs_shard_count(&self) -> bool {
-        let mut nodes = self.nodes.values();
-        nodes.any(|node| node.view.is_some() && node.formats < feature_level::SCALE_OUT)
+    /// Whether no pod exists, and no StatefulSet will create one.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.pods.is_empty() && self.sets.values().all(|set| set.replicas == 0)
     }
 
     /// The first machine that may hold most copies of a shard, with its pods. Nodes place copies by zone, and know no machines.
@@ -390,7 +392,7 @@ impl Observed {
                 let all = named.into_iter().flatten();
                 StoredTenants::Known(all.map(|(id, tenant)| (id.clone(), tenant.holder.clone())).collect())
             }
-            // No leader has answered, or a node of an older version may hold spans of any tenant.
+            // No leader has answered, or a node refuses the operator's token.
             _ => StoredTenants::Unknown,
         }
     }

@@ -159,9 +159,18 @@ fn observed_set(set: &StatefulSet) -> ObservedSet {
             labels: template.labels().clone(),
             annotations: template.annotations().clone(),
         }),
-        pod_hash: spec.and_then(|spec| {
-            let annotations = spec.template.metadata.as_ref()?.annotations.as_ref()?;
-            annotations.get(names::POD_HASH).cloned()
+        version: spec.and_then(|spec| {
+            spec.template
+                .metadata
+                .as_ref()?
+                .labels
+                .as_ref()?
+                .get(names::VERSION)
+                .cloned()
+        }),
+        image: spec.and_then(|spec| {
+            let mut containers = spec.template.spec.as_ref()?.containers.iter();
+            containers.find(|one| one.name == names::CONTAINER)?.image.clone()
         }),
         is_terminating: set.metadata.deletion_timestamp.is_some(),
         refusal: None,
@@ -280,6 +289,7 @@ pub(crate) fn observed_pod(pod: &Pod) -> ObservedPod {
             .flatten()
             .any(|volume| volume.name == names::REDACT_KEY_VOLUME),
         hash: annotation(names::POD_HASH),
+        version: pod.labels().get(names::VERSION).cloned(),
         credentials: annotation(names::CREDENTIALS),
         restarted_at: annotation(names::RESTARTED_AT),
         is_ready: ready.is_some(),

@@ -13,7 +13,6 @@
 mod history;
 mod load;
 
-use admin_protocol::feature_level;
 use crds::Period;
 use crds::cluster::autoscaling::AutoscalingMode;
 use crds::cluster::status::{AutoscalingStatus, OperationKind};
@@ -268,19 +267,13 @@ impl<'a> Autoscaler<'a> {
                 ),
             });
         }
-        let remedy = match (
-            ring.format >= feature_level::SCALE_OUT,
-            cluster.settings.shards.follow_nodes,
-        ) {
-            (true, true) => return None,
-            (true, false) => "remove shards.follow_nodes from spec.config",
-            (false, _) => "upgrade and finalize the cluster",
-        };
         let (shards, nodes) = (u64::from(ring.shards.total), self.serving);
-        (shards < nodes).then(|| {
+        (!cluster.settings.shards.follow_nodes && shards < nodes).then(|| {
             (
                 "TooFewShards",
-                format!("{shards} shards leave some of {nodes} nodes idle: {remedy}"),
+                format!(
+                    "{shards} shards leave some of {nodes} nodes idle: remove shards.follow_nodes from spec.config"
+                ),
             )
         })
     }

@@ -306,8 +306,8 @@ impl<'a> ClusterView<'a> {
         has_room && is_replicated && self.pod(pod).is_some_and(|pod| pod.machine.is_none())
     }
 
-    /// The saved state, updated with the times at which volumes were lost, the autoscaling recommendation, and the shard
-    /// count and finalized version if it has none yet.
+    /// The saved state, updated with the times at which volumes were lost, the autoscaling recommendation, and the
+    /// finalized version if it has none yet.
     pub(super) fn updated_state(&self) -> SavedState {
         let mut saved = self.observed.saved.clone();
         let now = self.observed.now;
@@ -323,7 +323,6 @@ impl<'a> ClusterView<'a> {
         saved.lost_since = lost;
         saved.last_move = super::moves::last_move(self);
         saved.owner_seen_at = super::rebuild::owner_seen_at(self);
-        saved.shards = saved.shards.or(self.cluster.shards);
         saved.finalized_version = saved.finalized_version.or_else(|| self.version_at_enabled_level());
         saved.autoscaling = self.scaling.as_ref().map(|scaling| scaling.status.clone());
         saved

@@ -6,7 +6,6 @@
 
 use super::{ClusterView, PlannedAction};
 use crate::admin::{Command, Drain, MemberState, MemberZone};
-use crate::version;
 
 /// Cancels a drain that no operation needs, left by a restart, a late command or a cancelled operation.
 pub(super) fn stray_drain(view: &ClusterView<'_>) -> Option<PlannedAction> {
@@ -29,7 +28,7 @@ pub(super) fn missing_zones(view: &ClusterView<'_>) -> Option<PlannedAction> {
     let placement = &view.observed.external_state.placement;
     let leader = view.leader()?;
     // Within one zone, a node that has just joined without any would draw a copy of every shard.
-    if placement.machine_zones < 2 || !version::sets_zones(&view.node(leader)?.version) {
+    if placement.machine_zones < 2 {
         return None;
     }
     let zones = placement.zones.iter().filter_map(|(pod, zone)| {

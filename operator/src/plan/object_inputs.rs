@@ -16,16 +16,13 @@ use crate::quantity::written;
 pub(super) fn object_inputs(cluster: &Cluster, observed: &Observed, access: &AccessPlan) -> ObjectInputs {
     let saved = &observed.saved;
     let mut pods = Vec::new();
-    let (mut templates, mut pod_hashes) = (BTreeMap::new(), BTreeMap::new());
+    let mut templates = BTreeMap::new();
     let mut claim_templates = BTreeMap::new();
     for group in &cluster.groups {
         let set = names::set(&cluster.name, &group.name);
         let seen = observed.sets.get(&set);
         let wanted = saved.groups.get(&group.name).copied().unwrap_or_default();
         pods.push(applied_pods(cluster, wanted, seen.map(|set| set.replicas)));
-        if let Some(hash) = seen.and_then(|set| set.pod_hash.clone()) {
-            pod_hashes.insert(set.clone(), hash);
-        }
         if let Some(template) = seen.and_then(|set| set.claim_template.clone()) {
             claim_templates.insert(set.clone(), template);
         }
@@ -44,7 +41,6 @@ pub(super) fn object_inputs(cluster: &Cluster, observed: &Observed, access: &Acc
         templates,
         claim_templates,
         has_zones: external_state.placement.machine_zones > 0,
-        pod_hashes,
         served: external_state.served,
         sidecars: external_state.sidecars,
         grafanas: external_state.grafanas,

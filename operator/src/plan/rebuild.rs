@@ -21,7 +21,6 @@ use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::Rebuild;
 use crate::observe::state::{Observed, ObservedClaim};
-use crate::version::has_safeguards;
 
 /// The advice in a node's error when the bucket belongs to a cluster that it cannot find
 /// (`datastore::membership::bootstrap_mode`).
@@ -59,9 +58,7 @@ fn automatic_blocker(cluster: &Cluster, observed: &Observed) -> Option<String> {
         .duration()
         .unwrap_or_default();
     let is_recent = |seen| wait.is_zero() || observed.since(seen) < wait + OWNER_SEEN_INTERVAL;
-    if !has_safeguards(&cluster.version) {
-        Some("nodes before version 0.3 cannot fence their predecessors".to_owned())
-    } else if let Some((name, _)) = used {
+    if let Some((name, _)) = used {
         Some(format!("claim {name} may hold spans that the bucket lacks"))
     } else {
         let message = "that cluster was seen running, and has not been silent for spec.persistence.autoReplaceAfter";
@@ -103,7 +100,7 @@ fn by_annotation(cluster: &Cluster, observed: &Observed) -> Option<Rebuild> {
     let claim = observed.claims.get(&names::claim(&founder(cluster)))?;
     let written = super::annotation(cluster, names::REBUILD)?;
     let (written, force) = match written.strip_suffix(names::REBUILD_FORCE) {
-        Some(rest) => (rest, has_safeguards(&cluster.version)),
+        Some(rest) => (rest, true),
         None => (written, false),
     };
     let (uid, without_root) = match written.strip_suffix(names::REBUILD_WITHOUT_ROOT) {

@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use admin_protocol::feature_level::OLDEST_PEER;
 use crds::cluster::status::OperationKind;
 use crds::cluster::storage::CredentialsMode;
 use crds::cluster::upgrade::{Finalize, UpgradeStrategy};
@@ -220,6 +221,26 @@ pub(super) fn blocked(view: &ClusterView<'_>) -> Option<Stall> {
     })
 }
 
+/// The stall for nodes from which no rolling upgrade leads, with the steps that remain of the way out.
+pub(super) fn old_nodes(view: &ClusterView<'_>) -> Option<Stall> {
+    let old = view.observed.lookups.old_nodes.as_ref()?;
+    let change = format!(
+        "write {} in spec.version or remove it, and change any tag or digest in spec.image",
+        view.cluster.operator_version
+    );
+    let message = match view.observed.is_stopped() {
+        true => format!("the nodes of version {old} are stopped, and are too old to be started again: {change}"),
+        false => format!(
+            "nodes of version {old} are too old for a rolling upgrade, so their settings and pods are not changed. Write \
+             spec.hibernated: true and wait for the condition Hibernated; {change}; then write spec.hibernated: false"
+        ),
+    };
+    Some(Stall {
+        reason: "NodesTooOld",
+        message,
+    })
+}
+
 pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     let Some(slot) = saved.operation.target.as_deref().and_then(|pod| view.slot(pod)) else {
         return Next::done(saved);
@@ -340,4 +361,12 @@ pub(super) fn finalize_due(view: &ClusterView<'_>) -> Option<(String, u32)> {
     (is_wanted && least > ring.format && least != u32::MAX && view.is_settled())
         .then(|| Some((view.leader()?.to_owned(), least)))
         .flatten()
+}
+
+/// The oldest version to which the cluster can roll back once this feature level is enabled.
+pub(super) fn oldest_version_at(view: &ClusterView<'_>, level: u32) -> String {
+    match level > OLDEST_PEER {
+        true => view.cluster.version.clone(),
+        false => version::OLDEST.to_owned(),
+    }
 }

@@ -24,7 +24,7 @@ pub(super) fn update(
         Some(restore) => set_restored(conditions, cluster, restore),
         None => conditions.keep(RESTORED),
     }
-    let wanted = cluster.spec.backup.as_ref()?;
+    cluster.spec.backup.as_ref()?;
     let report = observed.nodes.values().find_map(|node| node.backup.as_ref());
     let time = |unix_seconds: Option<u64>| Timestamp::from_second(unix_seconds?.try_into().ok()?).ok().map(Time);
     let mut status = before.cloned().unwrap_or_default();
@@ -41,11 +41,10 @@ pub(super) fn update(
     let problem = report.and_then(|report| report.problem.as_deref());
     let age = status.last_success.as_ref().map(|at| observed.since(at.0));
     let (reason, message) = match (cluster.backup_age_max(), problem, age) {
-        (None, ..) if wanted.suspended => (
+        (None, ..) => (
             "Suspended",
             "no snapshots are made until spec.backup.suspended is false",
         ),
-        (None, ..) => ("NodesTooOld", "snapshots begin once every node runs version 0.4"),
         (_, Some(problem), _) => match &refusal {
             Some(refusal) => ("OtherCluster", refusal.as_str()),
             None => ("BackupFailed", problem),

@@ -10,7 +10,6 @@ use kube::ResourceExt as _;
 
 use crate::admin::limits_hash;
 use crate::apply::{Applied, datasources};
-use crate::cluster::adoption::accepted_at;
 use crate::cluster::tenants::{self, Rejection, Verdict};
 use crate::cluster::{Cluster, privacy, retention_rules};
 use crate::ledger::{READ, WRITE};
@@ -85,8 +84,6 @@ fn report_receivers(conditions: &mut Conditions<'_>, cluster: &Cluster, tenant_i
             .filter(|one| one.tenants.is_empty() || one.tenants.iter().any(|id| id == tenant_id))
             .map(|one| one.name.as_str()),
     );
-    let settings = &cluster.settings.incidents;
-    let is_held_back = |name: &String| settings.receivers_of(tenant_id).all(|one| one.name != *name);
     if let Some(refused) = chosen.iter().find(|name| !allowed.contains(&name.as_str())) {
         let alternatives = if allowed.is_empty() {
             "none".to_owned()
@@ -95,13 +92,6 @@ fn report_receivers(conditions: &mut Conditions<'_>, cluster: &Cluster, tenant_i
         };
         let message = format!("the TracingCluster has no receiver {refused} for this tenant; it allows {alternatives}");
         conditions.set(CONDITION, false, "ReceiverNotAllowed", message);
-    } else if chosen.iter().any(is_held_back) {
-        conditions.set(
-            CONDITION,
-            false,
-            "NodesTooOld",
-            "its choice applies once all nodes run version 0.5",
-        );
     } else {
         conditions.set(
             CONDITION,
@@ -135,7 +125,7 @@ pub fn without_cluster(tenant: &TracingTenant, absence: ClusterAbsence, now: Tim
     conditions.set("Ready", false, "ClusterNotFound", message);
     TracingTenantStatus {
         observed_generation: generation,
-        accepted_at: accepted_at(&before),
+        accepted_at: before.accepted_at.clone(),
         redact: before.redact.clone(),
         conditions: conditions.finish(),
         ..TracingTenantStatus::default()
@@ -190,7 +180,7 @@ pub fn of_tenant(
     let generation = tenant.metadata.generation;
     let mut conditions = Conditions::new(&before.conditions, generation, observed.now);
     let of = observed.saved.pods() as usize;
-    // The limits of all tenants are pushed together, but a node with an older version has this tenant's too, if they are the same.
+    // The limits of all tenants are pushed together, but a node with older limits has this tenant's too, if they are the same.
     let was_synced = before
         .conditions
         .iter()
@@ -305,7 +295,10 @@ pub fn of_tenant(
     TracingTenantStatus {
         observed_generation: generation,
         tenant_id: Some(verdict.tenant_id.clone()),
-        accepted_at: accepted_at(&before).or_else(|| verdict.outcome.is_ok().then_some(Time(observed.now))),
+        accepted_at: before
+            .accepted_at
+            .clone()
+            .or_else(|| verdict.outcome.is_ok().then_some(Time(observed.now))),
         conditions: conditions.finish(),
         redact: Some(privacy::valid_rules(tenant)).filter(|rules| !rules.is_empty()),
         effective: verdict.outcome.clone().ok(),

@@ -9,7 +9,6 @@ use settings::storage::{AzureSettings, FilesystemSettings, GcsSettings, S3Settin
 
 use crate::cluster::secrets::StoreKeys;
 use crate::cluster::{BACKUP_CREDENTIALS, CREDENTIALS, Cluster, Problem, period};
-use crate::version::{repairs_from_backups, supports_backups};
 
 /// The mounted Secret of static credentials.
 struct KeyFiles<'a> {
@@ -34,9 +33,6 @@ pub(super) fn storage(cluster: &Cluster) -> StorageSettings {
 
 pub(super) fn backup(cluster: &Cluster, problems: &mut Vec<Problem>) -> Option<BackupSettings> {
     let wanted = cluster.spec.backup.as_ref()?;
-    if !supports_backups(&cluster.version) {
-        problems.push(Problem::new("spec.backup", "needs nodes of version 0.4 or later"));
-    }
     let target = wanted.storage.clone();
     let mut storage = Storage {
         r#type: target.r#type,
@@ -77,30 +73,13 @@ pub(super) fn backup(cluster: &Cluster, problems: &mut Vec<Problem>) -> Option<B
         role.external_id = wanted.external_id;
         role
     });
-    let is_repaired = repairs_from_backups(&cluster.version);
     let own = &cluster.spec.storage;
-    let is_automatic = own.recovery == Recovery::Automatic && own.restore_from.is_none() && is_repaired;
+    let is_automatic = own.recovery == Recovery::Automatic && own.restore_from.is_none();
     backup.restore = wanted.restore.clone().or(is_automatic.then(|| AUTOMATIC.to_owned()));
     if parsed("spec.backup.maxAge", &wanted.max_age).is_some_and(|age| age <= backup.interval) {
         problems.push(Problem::new("spec.backup.maxAge", "must be longer than the interval"));
     }
-    if !is_repaired && backup != for_version_0_4(&backup) {
-        problems.push(Problem::new(
-            "spec.backup",
-            "verifyPeriod, takeOver and storage.role need nodes of version 0.5 or later",
-        ));
-    }
     Some(backup)
-}
-
-/// The settings without those that nodes of version 0.4 would refuse.
-pub(super) fn for_version_0_4(backup: &BackupSettings) -> BackupSettings {
-    let mut known = backup.clone();
-    known.verify_period = None;
-    known.take_over = None;
-    known.role = None;
-    known.restore.take_if(|snapshot| snapshot == AUTOMATIC);
-    known
 }
 
 fn bucket(wanted: &Storage, prefix: String, keys: &KeyFiles<'_>) -> StorageSettings {

@@ -1,7 +1,6 @@
 //! The nodes' settings for `spec.incidents`, of the cluster and of its tenants. Pure.
 //!
-//! **Always holds:** a TracingTenant adds only names of receivers that allow it. Nodes of version 0.4 get a receiver whole or not
-//! at all, because without its newer filters or headers it would tell the wrong people.
+//! **Always holds:** a TracingTenant adds only names of receivers that allow it.
 
 use std::collections::BTreeMap;
 
@@ -9,46 +8,24 @@ use crds::cluster::client_tls::ClientTlsMode;
 use crds::cluster::incidents as spec;
 use settings::incidents::{IncidentSettings, NotificationReceiver, ReceiverType, TenantIncidentSettings};
 
+use crate::cluster::Cluster;
 use crate::cluster::notifications::{File, Files};
 use crate::cluster::tenants::{Candidate, oldest_first};
-use crate::cluster::{Cluster, Problem};
 use crate::names;
 use crate::objects::client_tls::Hosts;
-use crate::version::{records_incidents, routes_notifications};
 
-pub(super) fn settings(cluster: &Cluster, problems: &mut Vec<Problem>) -> IncidentSettings {
+pub(super) fn settings(cluster: &Cluster) -> IncidentSettings {
     let mut settings = IncidentSettings::default();
     let Some(wanted) = &cluster.spec.incidents else {
         return settings;
     };
-    if !records_incidents(&cluster.version) {
-        problems.push(Problem::new("spec.incidents", "needs nodes of version 0.4 or later"));
-    }
     settings.enabled = wanted.enabled.unwrap_or(true);
     settings.receivers = wanted.receivers.iter().map(receiver).collect();
-    if !routes_notifications(&cluster.version)
-        && let Some(newer) = settings.receivers.iter().find(|one| !is_known_to_version_0_4(one))
-    {
-        let message = format!(
-            "{} needs nodes of version 0.5 or later for services, labels, optIn, headers or a client certificate",
-            newer.name
-        );
-        problems.push(Problem::new("spec.incidents.receivers", message));
-    }
     if !settings.receivers.is_empty() {
         let url = wanted.external_url.clone().or_else(|| cluster.exposed_url());
         settings.external_url = Some(url.unwrap_or_else(|| service_url(cluster)));
     }
     settings
-}
-
-pub(super) fn is_known_to_version_0_4(receiver: &NotificationReceiver) -> bool {
-    receiver.services.is_empty()
-        && receiver.labels.is_empty()
-        && receiver.headers.is_empty()
-        && receiver.header_files.is_empty()
-        && receiver.certificate_file.is_none()
-        && !receiver.opt_in
 }
 
 /// The accepted tenants' choices among the receivers of the cluster's settings.

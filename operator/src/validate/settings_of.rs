@@ -12,14 +12,12 @@ use crds::cluster::storage::StorageType;
 use serde_json::Value;
 use settings::cluster::PeerTlsSettings;
 use settings::links::LinkSettings;
-use settings::memory::Budgets;
 use settings::{ByteSize, NodeSettings};
 
 use super::{buckets, protocols};
 use crate::cluster::{Cluster, DATA, Problem, REDACT_KEY, TLS, period, privacy};
 use crate::names;
 use crate::objects::client_tls;
-use crate::version;
 
 /// Dual-stack wildcard; a node without IPv6 falls back to IPv4.
 pub(super) const EVERY_ADDRESS: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
@@ -96,7 +94,7 @@ pub(super) fn settings_of(cluster: &Cluster, redact_key_waits: bool) -> Result<N
     settings.tenancy.tenants_auto_max = u32::try_from(spec.auth.tenancy.max_tenants).unwrap_or_default();
     settings.storage = buckets::storage(cluster);
     settings.backup = buckets::backup(cluster, &mut problems).map(Box::new);
-    settings.incidents = super::incidents::settings(cluster, &mut problems);
+    settings.incidents = super::incidents::settings(cluster);
     settings.cluster.restore_from.clone_from(&spec.storage.restore_from);
     settings.limits.defaults = cluster.tenants.defaults.clone();
     settings.limits.tenants = cluster.tenants.patches.clone();
@@ -108,15 +106,8 @@ pub(super) fn settings_of(cluster: &Cluster, redact_key_waits: bool) -> Result<N
     if !has_key {
         privacy::without_hashes(&mut settings.limits);
     }
-    // Nodes of earlier releases may reject this key, so they get it only while a rule needs it. Later ones also need it
-    // for the policies in the bucket.
-    let hashes = settings
-        .limits
-        .redact_lists()
-        .flat_map(|(_, rules)| rules)
-        .any(|rule| rule.hashes());
-    settings.limits.redact_key_file =
-        (hashes || (has_key && cluster.has_safeguards)).then(|| PathBuf::from(format!("{REDACT_KEY}/key")));
+    // Even without a rule that hashes, nodes need the key for the policies in the bucket.
+    settings.limits.redact_key_file = has_key.then(|| PathBuf::from(format!("{REDACT_KEY}/key")));
     settings.span_metrics = cluster.span_metrics.settings.clone();
     settings.links = links(cluster);
     settings.shards.count = cluster.shards.unwrap_or(settings.shards.count);
@@ -141,7 +132,6 @@ pub(super) fn settings_of(cluster: &Cluster, redact_key_waits: bool) -> Result<N
 
     let settings = overlaid(settings, &spec.config, &mut problems);
     protocols::check(&settings, cluster, &mut problems);
-    let settings = with_memory_budgets(settings, cluster);
     let rules = settings.limits.query_problems(query::TraceSelector::parse);
     problems.extend(rules.into_iter().map(|problem| Problem {
         field: match problem.field.strip_prefix("limits.defaults.") {
@@ -169,18 +159,6 @@ fn links(cluster: &Cluster) -> LinkSettings {
     let public_url = cluster.spec.grafana.public_url.as_deref().unwrap_or_default();
     let links = serde_json::json!({"grafana_url": public_url.trim_end_matches('/'), "custom": cluster.spec.links});
     serde_json::from_value(links).expect("a link has the same fields in the spec and in the settings")
-}
-
-/// Current nodes divide the memory limit that their pod really has, which a vertical autoscaler may have changed. Older
-/// versions keep their written budgets, because a change would restart them.
-fn with_memory_budgets(settings: NodeSettings, cluster: &Cluster) -> NodeSettings {
-    if version::order(&cluster.version) >= (0, 4, 0) {
-        return settings;
-    }
-    let mut written = Budgets::of(&settings, ByteSize(cluster.memory_bytes)).written_into(&settings);
-    // Older nodes reject this key.
-    written.memory.summaries = settings.memory.summaries;
-    written
 }
 
 /// The clustering settings. A node's own name, address and zone come from its pod's environment.

@@ -7,8 +7,8 @@ use super::*;
 
 fn environment() -> Environment {
     Environment {
-        version: "0.4.1".to_owned(),
-        node_image: "registry:5000/vivace/vivace:0.4.1@sha256:0".to_owned(),
+        version: "0.5.1".to_owned(),
+        node_image: "registry:5000/vivace/vivace:0.5.1@sha256:0".to_owned(),
         namespace: "vivace-system".to_owned(),
         assigns_ids: false,
         architecture: None,
@@ -36,29 +36,6 @@ fn problems(spec: &str) -> Vec<String> {
             .iter()
             .map(|problem| format!("{}: {}", problem.field, problem.message))
             .collect(),
-    }
-}
-
-/// A downgrade must not disable access control or client TLS.
-#[test]
-fn versions_without_access_control_are_refused_for_protected_clusters() {
-    for (spec, is_refused) in [
-        ("auth: {access: {mode: Required}}", true),
-        ("auth: {access: {mode: Observe}}", true),
-        ("clientTls: {mode: SelfSigned}", true),
-        ("auth: {access: {mode: Open}}", true),
-        ("auth: {access: {mode: Open}}, clientTls: {mode: Disabled}", false),
-    ] {
-        let found = problems(&format!("version: 0.0.9, {spec}"));
-        let is_reported = found
-            .iter()
-            .any(|problem| problem.starts_with("spec.version: nodes of version 0.0.9 know neither tokens nor TLS"));
-        assert_eq!(
-            (found.len(), is_reported),
-            (usize::from(is_refused), is_refused),
-            "{spec}: {found:?}"
-        );
-        assert_eq!(problems(&format!("version: 0.1.0, {spec}")), [""; 0], "{spec}");
     }
 }
 
@@ -137,9 +114,9 @@ fn the_autoscaling_mode_selects_the_source_of_replicas() {
 
 #[test]
 fn the_image_is_composed_from_spec_and_defaults() {
-    assert_eq!(valid("size: demo").image, "registry:5000/vivace/vivace:0.4.1@sha256:0");
+    assert_eq!(valid("size: demo").image, "registry:5000/vivace/vivace:0.5.1@sha256:0");
     assert_eq!(valid("version: 0.5.0").image, "registry:5000/vivace/vivace:0.5.0");
-    assert_eq!(valid("image: {repository: 'mine:5000/v'}").image, "mine:5000/v:0.4.1");
+    assert_eq!(valid("image: {repository: 'mine:5000/v'}").image, "mine:5000/v:0.5.1");
     assert_eq!(valid("image: {tag: debug}").image, "registry:5000/vivace/vivace:debug");
     assert_eq!(
         valid("image: {tag: debug, digest: 'sha256:1'}").image,
@@ -148,46 +125,32 @@ fn the_image_is_composed_from_spec_and_defaults() {
 }
 
 #[test]
-fn only_clusters_with_older_nodes_get_a_shard_count() {
-    for (spec, status, needs_shard_count, count) in [
-        ("size: small", "{}", false, 2),
-        ("size: large", "{}", false, 2),
-        ("size: large, config: {shards: {count: 32}}", "{}", false, 32),
-        ("size: medium", "{}", true, 32),
-        // A saved count grows with the size, never shrinks, and survives the upgrade.
-        ("size: large", "{shards: 8}", false, 128),
-        ("size: small", "{shards: 128}", false, 128),
-        ("size: small", "{shards: 8, formatVersion: 2}", false, 8),
-        ("size: small, config: {shards: {count: 32}}", "{shards: 8}", true, 32),
+fn only_a_cluster_with_a_saved_shard_count_gets_one() {
+    for (spec, status, count) in [
+        ("size: small", "{}", 2),
+        ("size: large", "{}", 2),
+        ("size: large, config: {shards: {count: 32}}", "{}", 32),
+        // A saved count grows with the size, and never shrinks.
+        ("size: large", "{shards: 8}", 128),
+        ("size: small", "{shards: 128}", 128),
+        ("size: small, config: {shards: {count: 32}}", "{shards: 8}", 32),
     ] {
-        let lookups = Lookups {
-            needs_shard_count,
-            ..Lookups::default()
-        };
-        let cluster = validate(&cluster(spec, status), &lookups, &environment()).unwrap();
+        let cluster = validate(&cluster(spec, status), &Lookups::default(), &environment()).unwrap();
         assert_eq!(cluster.settings.shards.count, count, "{spec} {status}");
     }
 }
 
 #[test]
 fn senders_stay_in_their_zone_where_nodes_are_spread_evenly() {
-    const ZONES: &str = "topology: {zones: [a, b, c]}";
-    for (spec, status, prefers) in [
-        (ZONES, "{}", true),
-        ("size: large", "{}", false),
-        ("topology: {zones: [a]}", "{}", false),
-        ("topology: {zones: [a, b, c], zoneKey: rack}", "{}", false),
-        (ZONES, "{shards: 8, formatVersion: 1}", false),
-        (ZONES, "{shards: 8, formatVersion: 2}", true),
-        ("exposure: {preferSameZone: Always}", "{shards: 8}", true),
-        (
-            "exposure: {preferSameZone: Never}, topology: {zones: [a, b, c]}",
-            "{}",
-            false,
-        ),
+    for (spec, prefers) in [
+        ("topology: {zones: [a, b, c]}", true),
+        ("size: large", false),
+        ("topology: {zones: [a]}", false),
+        ("topology: {zones: [a, b, c], zoneKey: rack}", false),
+        ("exposure: {preferSameZone: Always}", true),
+        ("exposure: {preferSameZone: Never}, topology: {zones: [a, b, c]}", false),
     ] {
-        let cluster = validate(&cluster(spec, status), &Lookups::default(), &environment()).unwrap();
-        assert_eq!(cluster.prefers_same_zone, prefers, "{spec} {status}");
+        assert_eq!(valid(spec).prefers_same_zone, prefers, "{spec}");
     }
 }
 

@@ -1,96 +1,72 @@
 //! Turns a user's CA certificate and key into an issuer (RFC 5280, 4.1). Pure.
 //!
 //! Clients compare a certificate's issuer with the CA's subject byte for byte, so a subject that cannot be reproduced is refused.
+//! rcgen's `Issuer::from_ca_cert_pem` would shorten such a subject, or panic.
 
 use jiff::Timestamp;
 use rcgen::{CertificateParams, DistinguishedName, DnType, DnValue, Issuer, KeyIdMethod, KeyPair};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use yasna::tags::{TAG_IA5STRING, TAG_PRINTABLESTRING, TAG_UTF8STRING};
-use yasna::{PCBit, Tag, parse_der};
+use x509_parser::asn1_rs::Tag;
+use x509_parser::extensions::ParsedExtension;
+use x509_parser::parse_x509_certificate;
+use x509_parser::x509::X509Name;
 
-/// The encoded object identifiers of two extensions, and the encoded value true.
-const KEY_IDENTIFIER: [u8; 5] = [6, 3, 0x55, 0x1d, 14];
-const BASIC_CONSTRAINTS: [u8; 5] = [6, 3, 0x55, 0x1d, 19];
-const TRUE: [u8; 3] = [1, 1, 0xff];
+const NO_CERTIFICATE: &str = "has no certificate in tls.crt";
 
 /// The issuer and its expiry. Errors: the fault, as the end of a sentence about the Secret.
 pub fn parse(certificate: &str, key: &str) -> Result<(Issuer<'static, KeyPair>, Timestamp), &'static str> {
     let key = KeyPair::from_pem(key).map_err(|_| "has no unencrypted private key in tls.key")?;
-    let der = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(|_| "has no certificate in tls.crt")?;
+    let der = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(|_| NO_CERTIFICATE)?;
     let (params, end) = params(&der, key.public_key_raw())?;
     Ok((Issuer::new(params, key), end))
 }
 
 fn params(der: &[u8], public_key: &[u8]) -> Result<(CertificateParams, Timestamp), &'static str> {
-    const NO_CA: &str = "has no CA in tls.crt: it needs the basic constraint CA:TRUE";
-    let body = items(der).first().map(|body| items(body)).unwrap_or_default();
-    let [_, _, _, _, _, subject, key_info, .., extensions] = &body[..] else {
-        return Err(NO_CA);
-    };
-    let extensions = parse_der(extensions, |reader| {
-        reader.read_tagged(Tag::context(3), |reader| reader.read_der())
-    });
-    let extensions = items(&extensions.unwrap_or_default());
-    let extension = |id: &[u8]| {
-        let mut all = extensions.iter().map(|extension| items(extension));
-        octets(
-            all.find(|parts| parts.first().is_some_and(|first| first == id))?
-                .last()?,
-        )
-    };
-    if !extension(&BASIC_CONSTRAINTS).is_some_and(|value| items(&value).contains(&TRUE.to_vec())) {
-        return Err(NO_CA);
+    let (_, ca) = parse_x509_certificate(der).map_err(|_| NO_CERTIFICATE)?;
+    if !ca.is_ca() {
+        return Err("has no CA in tls.crt: it needs the basic constraint CA:TRUE");
     }
-    if !key_info.ends_with(public_key) {
+    if ca.public_key().subject_public_key.data != public_key {
         return Err("has a tls.key that is not the key of tls.crt");
     }
     let mut params = CertificateParams::default();
-    params.distinguished_name = name(subject)
+    params.distinguished_name = name(ca.subject())
         .ok_or("has a CA whose subject repeats an attribute, or has an unusual encoding or a question mark")?;
-    if let Some(id) = extension(&KEY_IDENTIFIER).and_then(|value| octets(&value)) {
-        params.key_identifier_method = KeyIdMethod::PreSpecified(id);
+    for extension in ca.extensions() {
+        if let ParsedExtension::SubjectKeyIdentifier(id) = extension.parsed_extension() {
+            params.key_identifier_method = KeyIdMethod::PreSpecified(id.0.to_vec());
+        }
     }
-    Ok((params, validity::read(der).ok_or(NO_CA)?.end))
+    Ok((params, super::expiry(&ca)))
 }
 
-/// The encoded items of a sequence; none if it is malformed.
-fn items(der: &[u8]) -> Vec<Vec<u8>> {
-    parse_der(der, |reader| reader.collect_sequence_of(|item| item.read_der())).unwrap_or_default()
-}
-
-fn octets(der: &[u8]) -> Option<Vec<u8>> {
-    parse_der(der, |reader| reader.read_bytes()).ok()
-}
-
-fn name(der: &[u8]) -> Option<DistinguishedName> {
+/// `None` if rcgen would write the subject with other bytes.
+fn name(subject: &X509Name<'_>) -> Option<DistinguishedName> {
     let mut name = DistinguishedName::new();
-    for set in items(der) {
-        let pairs = parse_der(&set, |reader| {
-            reader.collect_set_of(|pair| {
-                pair.read_sequence(|pair| Ok((pair.next().read_oid()?, pair.next().read_tagged_der()?)))
-            })
-        });
-        let [(id, value)] = <[_; 1]>::try_from(pairs.ok()?).ok()?;
-        let (attribute, text) = (
-            DnType::from_oid(id.components()),
-            std::str::from_utf8(value.value()).ok()?,
-        );
-        let value = match value.tag() {
-            _ if name.get(&attribute).is_some() || value.pcbit() != PCBit::Primitive => return None,
-            // The DER writer panics on a huge second arc, and on a question mark in a PrintableString.
-            _ if id.components().get(1).is_none_or(|arc| u32::try_from(*arc).is_err()) => return None,
-            TAG_PRINTABLESTRING if text.contains('?') => return None,
-            TAG_UTF8STRING => DnValue::Utf8String(text.to_owned()),
-            TAG_PRINTABLESTRING => DnValue::PrintableString(text.try_into().ok()?),
-            TAG_IA5STRING => DnValue::Ia5String(text.try_into().ok()?),
+    for attribute in subject.iter_attributes() {
+        let arcs: Vec<u64> = attribute.attr_type().iter()?.collect();
+        let text = attribute.as_str().ok()?;
+        let value = match attribute.attr_value().tag() {
+            // The DER writer panics on these first arcs, and on a question mark in a PrintableString.
+            _ if !matches!(arcs[..], [0..=2, 0..40, ..]) => return None,
+            Tag::PrintableString if text.contains('?') => return None,
+            Tag::Utf8String => DnValue::Utf8String(text.to_owned()),
+            Tag::PrintableString => DnValue::PrintableString(text.try_into().ok()?),
+            Tag::Ia5String => DnValue::Ia5String(text.try_into().ok()?),
             _ => return None,
         };
-        name.push(attribute, value);
+        name.push(DnType::from_oid(&arcs), value);
     }
-    // A malformed subject has no items either.
-    let is_empty = name.iter().next().is_none();
-    (!is_empty).then_some(name)
+    is_written_as(&name, subject.as_raw()).then_some(name)
+}
+
+/// rcgen encodes a name only as part of a certificate.
+fn is_written_as(name: &DistinguishedName, der: &[u8]) -> bool {
+    let mut probe = CertificateParams::default();
+    probe.distinguished_name = name.clone();
+    let probe = KeyPair::generate().and_then(|key| probe.self_signed(&key));
+    probe.is_ok_and(|probe| parse_x509_certificate(probe.der()).is_ok_and(|(_, probe)| probe.subject().as_raw() == der))
 }
 
 #[cfg(test)]
@@ -120,6 +96,31 @@ mod tests {
         assert!(parse(&ca.self_signed(&key).unwrap().pem(), &key.serialize_pem()).is_err());
     }
 
+    fn subject(der: &[u8]) -> Vec<u8> {
+        parse_x509_certificate(der).unwrap().1.subject().as_raw().to_vec()
+    }
+
+    #[test]
+    fn a_subject_that_repeats_an_attribute_is_refused() {
+        let (mut ca, key) = ca();
+        ca.distinguished_name.push(DnType::OrganizationName, "a");
+        ca.distinguished_name.push(DnType::OrganizationalUnitName, "b");
+        let mut der = ca.self_signed(&key).unwrap().der().to_vec();
+        assert!(signs(&der, &key));
+        // The identifier of the unit, 2.5.4.11, becomes that of the organization.
+        let unit = der.windows(5).rposition(|part| part == [6, 3, 0x55, 4, 11]).unwrap();
+        der[unit + 4] = 10;
+        assert!(params(&der, key.public_key_raw()).unwrap_err().contains("repeats"));
+    }
+
+    #[test]
+    fn a_ca_may_have_no_expiry() {
+        let (mut ca, key) = ca();
+        ca.not_after = rcgen::date_time_ymd(9999, 12, 31);
+        let (_, end) = parse(&ca.self_signed(&key).unwrap().pem(), &key.serialize_pem()).unwrap();
+        assert_eq!(end, Timestamp::MAX);
+    }
+
     /// Whether a certificate is accepted. It must then sign, with its subject as the issuer.
     fn signs(der: &[u8], key: &KeyPair) -> bool {
         let Ok((found, _)) = params(der, key.public_key_raw()) else {
@@ -128,8 +129,8 @@ mod tests {
         let leaf = CertificateParams::default()
             .signed_by(key, &Issuer::new(found, key))
             .unwrap();
-        let field = |der: &[u8], index: usize| items(&items(der)[0]).remove(index);
-        assert_eq!(field(leaf.der(), 3), field(der, 5));
+        let (_, leaf) = parse_x509_certificate(leaf.der()).unwrap();
+        assert_eq!(leaf.issuer().as_raw(), subject(der));
         true
     }
 
@@ -138,7 +139,7 @@ mod tests {
         let (mut ca, key) = ca();
         ca.distinguished_name.remove(DnType::CommonName);
         let der = ca.self_signed(&key).unwrap().der().to_vec();
-        let subject = items(&items(&der)[0]).remove(5);
+        let subject = subject(&der);
         let start = der.windows(subject.len()).rposition(|part| part == subject).unwrap();
         for at in start..start + subject.len() {
             for byte in 0..=u8::MAX {

@@ -482,7 +482,7 @@ spec:
         app.kubernetes.io/managed-by: tracing-operator
         app.kubernetes.io/name: tracing
         app.kubernetes.io/part-of: tracing
-        app.kubernetes.io/version: "0.4.1"
+        app.kubernetes.io/version: "0.5.1"
         tracing.vivace.dev/cluster: main
         tracing.vivace.dev/zone: node
     spec:
@@ -500,7 +500,7 @@ spec:
       automountServiceAccountToken: false
       containers:
       - args:
-        - standalone
+        - serve
         - --config=/etc/vivace/config/node.yaml
         env:
         - name: VIVACE_NODE_NAME
@@ -510,7 +510,7 @@ spec:
               fieldPath: metadata.name
         - name: VIVACE_ADVERTISE
           value: $(VIVACE_NODE_NAME).main-peers.tracing.svc:7946
-        image: registry.example.com/vivace/vivace:0.4.1
+        image: registry.example.com/vivace/vivace:0.5.1
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:

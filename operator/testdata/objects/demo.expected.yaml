@@ -414,17 +414,17 @@ spec:
         app.kubernetes.io/managed-by: tracing-operator
         app.kubernetes.io/name: tracing
         app.kubernetes.io/part-of: tracing
-        app.kubernetes.io/version: "0.4.1"
+        app.kubernetes.io/version: "0.5.1"
         tracing.vivace.dev/cluster: demo
         tracing.vivace.dev/zone: node
     spec:
       automountServiceAccountToken: false
       containers:
       - args:
-        - standalone
+        - serve
         - --config=/etc/vivace/config/node.yaml
         env: []
-        image: registry.example.com/vivace/vivace:0.4.1
+        image: registry.example.com/vivace/vivace:0.5.1
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:

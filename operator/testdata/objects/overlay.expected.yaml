@@ -461,7 +461,7 @@ spec:
         app.kubernetes.io/managed-by: tracing-operator
         app.kubernetes.io/name: tracing
         app.kubernetes.io/part-of: tracing
-        app.kubernetes.io/version: "0.4.1"
+        app.kubernetes.io/version: "0.5.1"
         team: observability
         tracing.vivace.dev/cluster: main
         tracing.vivace.dev/zone: node
@@ -480,7 +480,7 @@ spec:
       automountServiceAccountToken: false
       containers:
       - args:
-        - standalone
+        - serve
         - --config=/etc/vivace/config/node.yaml
         env:
         - name: VIVACE_NODE_NAME
@@ -496,7 +496,7 @@ spec:
           value: /etc/ssl/certs
         - name: RUST_LOG
           value: debug
-        image: registry.example.com/vivace/vivace:0.4.1
+        image: registry.example.com/vivace/vivace:0.5.1
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:

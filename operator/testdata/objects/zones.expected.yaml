@@ -532,7 +532,7 @@ spec:
       automountServiceAccountToken: false
       containers:
       - args:
-        - standalone
+        - serve
         - --config=/etc/vivace/config/node.yaml
         env:
         - name: VIVACE_NODE_NAME
@@ -758,7 +758,7 @@ spec:
       automountServiceAccountToken: false
       containers:
       - args:
-        - standalone
+        - serve
         - --config=/etc/vivace/config/node.yaml
         env:
         - name: VIVACE_NODE_NAME
@@ -984,7 +984,7 @@ spec:
       automountServiceAccountToken: false
       containers:
       - args:
-        - standalone
+        - serve
         - --config=/etc/vivace/config/node.yaml
         env:
         - name: VIVACE_NODE_NAME

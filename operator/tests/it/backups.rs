@@ -9,7 +9,7 @@ use crate::fixture::Operator;
 
 const SAME_PROVIDER: &str = "type: S3, s3: {bucket: safe}";
 
-fn validated(storage: &str, oldest_version: &str) -> Result<Cluster, Vec<Problem>> {
+fn validated(storage: &str) -> Result<Cluster, Vec<Problem>> {
     let text = format!(
         "{{apiVersion: x, kind: y, metadata: {{name: main, namespace: ops}}, spec: {{backup: {{storage: {{{storage}}}}}, \
          storage: {{type: S3, recovery: Automatic, s3: {{bucket: traces}}, credentials: {{secretRef: {{name: own}}}}}}}}}}"
@@ -20,15 +20,11 @@ fn validated(storage: &str, oldest_version: &str) -> Result<Cluster, Vec<Problem
         namespace: "ops".to_owned(),
         ..Environment::default()
     };
-    let lookups = Lookups {
-        oldest_version: Some(oldest_version.to_owned()),
-        ..Lookups::default()
-    };
-    validate(&crate::test_yaml::parse(&text), &lookups, &environment)
+    validate(&crate::test_yaml::parse(&text), &Lookups::default(), &environment)
 }
 
 #[test]
-fn a_backup_has_the_clusters_keys_or_its_own_and_waits_for_older_nodes() {
+fn a_backup_has_the_clusters_keys_or_its_own() {
     for (storage, key_file) in [
         (SAME_PROVIDER, "/etc/vivace/credentials/access_key_id"),
         (
@@ -36,19 +32,18 @@ fn a_backup_has_the_clusters_keys_or_its_own_and_waits_for_older_nodes() {
             "/etc/vivace/backup-credentials/key.json",
         ),
     ] {
-        let storage = validated(storage, "0.4.0").unwrap().settings.backup.unwrap().storage;
+        let storage = validated(storage).unwrap().settings.backup.unwrap().storage;
         assert_eq!(storage.prefix, "ops/main");
         assert_eq!(storage.secret_files()[0].1.to_str(), Some(key_file));
     }
-    let problems = validated("type: GCS, gcs: {bucket: safe}", "0.4.0").unwrap_err();
+    let problems = validated("type: GCS, gcs: {bucket: safe}").unwrap_err();
     assert_eq!(problems[0].field, "spec.backup.storage.credentials");
-    assert_eq!(validated(SAME_PROVIDER, "0.3.0").unwrap().settings.backup, None);
 }
 
 #[tokio::test]
 async fn the_last_success_is_kept_and_ages_while_no_leader_reports() {
     let mut operator = Operator::new().await;
-    let with_backup = validated(SAME_PROVIDER, "0.4.0").unwrap();
+    let with_backup = validated(SAME_PROVIDER).unwrap();
     operator.cluster.spec.backup = with_backup.spec.backup;
     operator.cluster.settings.backup = with_backup.settings.backup;
     let success = BackupView {
@@ -79,12 +74,10 @@ async fn the_last_success_is_kept_and_ages_while_no_leader_reports() {
 }
 
 #[test]
-fn automatic_recovery_and_a_role_reach_only_nodes_that_know_them() {
+fn automatic_recovery_and_a_role_reach_the_nodes() {
     let with_role = format!("{SAME_PROVIDER}, role: {{arn: 'arn:aws:iam::1:role/backup'}}");
-    for (oldest_version, is_known) in [("0.5.0", true), ("0.4.0", false)] {
-        let backup = validated(&with_role, oldest_version).unwrap().settings.backup.unwrap();
-        assert_eq!([backup.restores_automatically(), backup.role.is_some()], [is_known; 2]);
-    }
+    let backup = validated(&with_role).unwrap().settings.backup.unwrap();
+    assert!(backup.restores_automatically() && backup.role.is_some());
 }
 
 #[tokio::test]
@@ -122,7 +115,7 @@ async fn an_unreadable_backup_is_not_blamed_on_the_clusters_own_bucket() {
 #[tokio::test]
 async fn the_status_has_the_last_repair_and_rounds_a_restore_down() {
     let mut operator = Operator::new().await;
-    operator.cluster.spec.backup = validated(SAME_PROVIDER, "0.5.0").unwrap().spec.backup;
+    operator.cluster.spec.backup = validated(SAME_PROVIDER).unwrap().spec.backup;
     let leader = operator.observed.nodes.values_mut().next().unwrap();
     leader.backup = Some(BackupView {
         last_repair_unix: Some(60),

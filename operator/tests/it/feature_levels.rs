@@ -1,16 +1,19 @@
-//! Feature levels: when the operator enables one, which rollbacks it refuses afterwards, and which clusters it gives a
-//! fixed shard count.
+//! Feature levels: when the operator enables one, which rollbacks it refuses afterwards, and a fixed shard count.
 
 use crds::cluster::status::OperationKind;
 use crds::cluster::upgrade::Finalize;
 use serde_json::json;
 use vivace_operator::admin::Command;
+use vivace_operator::admin::feature_level::{NEWEST, OLDEST_PEER};
 use vivace_operator::names;
 use vivace_operator::observe::state::Observed;
 use vivace_operator::plan::{Decision, PlannedAction, decide};
 
 use crate::kubernetes::Kubernetes;
 use crate::sim::converged;
+
+/// The level of a future version.
+const NEXT: u32 = NEWEST + 1;
 
 /// Makes every node support `supported`, with `enabled` switched on in the ring.
 fn set_levels(observed: &mut Observed, supported: u32, enabled: u32) {
@@ -31,20 +34,20 @@ fn finalized_level(decision: &Decision) -> Option<u32> {
 }
 
 #[test]
-fn level_two_is_enabled_once_every_node_supports_it() {
+fn a_level_is_enabled_once_every_node_supports_it() {
     let (mut cluster, hashes, mut observed) = converged();
-    observed.saved.finalized_version = Some("0.3.0".to_owned());
-    set_levels(&mut observed, 2, 1);
+    observed.saved.finalized_version = Some("0.5.0".to_owned());
+    set_levels(&mut observed, NEXT, NEWEST);
     let decision = decide(&cluster, &observed, &hashes);
-    assert_eq!(finalized_level(&decision), Some(2));
-    assert_eq!(decision.saved.finalized_version.as_deref(), Some("0.4.1"));
+    assert_eq!(finalized_level(&decision), Some(NEXT));
+    assert_eq!(decision.saved.finalized_version.as_deref(), Some("0.5.1"));
 
     let mut mixed = observed.clone();
-    mixed.nodes.values_mut().next().unwrap().formats = 1;
+    mixed.nodes.values_mut().next().unwrap().formats = NEWEST;
     assert_eq!(finalized_level(&decide(&cluster, &mixed, &hashes)), None);
 
     cluster.spec.upgrade.finalize = Finalize::Manual;
-    for (approved, level) in [("0.3.0", None), ("0.4.1", Some(2))] {
+    for (approved, level) in [("0.5.0", None), ("0.5.1", Some(NEXT))] {
         let annotation = (names::FINALIZE.to_owned(), approved.to_owned());
         cluster.annotations.extend([annotation]);
         assert_eq!(finalized_level(&decide(&cluster, &observed, &hashes)), level);
@@ -54,7 +57,7 @@ fn level_two_is_enabled_once_every_node_supports_it() {
 #[test]
 fn a_single_node_is_finalized_too() {
     let (mut cluster, hashes, mut observed) = converged();
-    set_levels(&mut observed, 2, 1);
+    set_levels(&mut observed, NEXT, NEWEST);
     let (pod, mut node) = observed.nodes.pop_first().unwrap();
     let view = node.view.as_mut().unwrap();
     view.members.retain(|member| member.pod == pod);
@@ -65,18 +68,21 @@ fn a_single_node_is_finalized_too() {
     observed.saved.groups.values_mut().for_each(|pods| *pods = 1);
     observed.nodes = [(pod, node)].into();
     (cluster.is_single, cluster.replicas) = (true, 1);
-    assert_eq!(finalized_level(&decide(&cluster, &observed, &hashes)), Some(2));
+    assert_eq!(finalized_level(&decide(&cluster, &observed, &hashes)), Some(NEXT));
 }
 
 #[test]
-fn a_cluster_that_began_at_level_two_is_not_rolled_back() {
-    for (enabled, is_refused) in [(2, true), (1, false)] {
+fn a_cluster_that_began_at_a_level_is_not_rolled_back() {
+    for (enabled, is_refused) in [(NEXT, true), (NEWEST, false)] {
         let (mut cluster, mut hashes, mut observed) = converged();
+        for node in observed.nodes.values_mut() {
+            node.version = "0.6.0".to_owned();
+        }
         cluster.spec.upgrade.finalize = Finalize::Manual;
         observed.saved.finalized_version = None;
-        set_levels(&mut observed, 2, enabled);
+        set_levels(&mut observed, NEXT, enabled);
         observed.saved = decide(&cluster, &observed, &hashes).saved;
-        cluster.version = "0.3.0".to_owned();
+        cluster.version = "0.5.0".to_owned();
         hashes.values_mut().for_each(|hash| hash.push('x'));
         let decision = decide(&cluster, &observed, &hashes);
         let reason = decision.stalled.map(|stall| stall.reason);
@@ -85,21 +91,22 @@ fn a_cluster_that_began_at_level_two_is_not_rolled_back() {
     }
 }
 
-/// Older nodes may be down at the next reconciliation, and the count must not vanish from the settings then.
+/// The leader enables that level by itself, and the operator may only be faster.
 #[test]
-fn a_shard_count_is_saved_once_nodes_need_it() {
+fn enabling_the_level_of_the_oldest_version_leaves_the_rollback_open() {
     let (mut cluster, hashes, mut observed) = converged();
-    set_levels(&mut observed, 2, 2);
-    assert!(!observed.needs_shard_count());
-    assert_eq!(decide(&cluster, &observed, &hashes).saved.shards, None);
-    set_levels(&mut observed, 1, 1);
-    assert!(observed.needs_shard_count());
-    cluster.shards = Some(8);
-    assert_eq!(decide(&cluster, &observed, &hashes).saved.shards, Some(8));
+    cluster.version = "0.6.0".to_owned();
+    for node in observed.nodes.values_mut() {
+        node.version.clone_from(&cluster.version);
+    }
+    set_levels(&mut observed, OLDEST_PEER, 1);
+    let decision = decide(&cluster, &observed, &hashes);
+    assert_eq!(finalized_level(&decision), Some(OLDEST_PEER));
+    assert_eq!(decision.saved.finalized_version.as_deref(), Some("0.5.0"));
 }
 
 #[tokio::test]
-async fn finalizing_keeps_senders_in_their_zone_and_restarts_no_node() {
+async fn a_fixed_shard_count_outlasts_the_finalization_which_restarts_no_node() {
     const CLUSTER: &str = "tracing.vivace.dev/v1alpha1/a/tracingclusters/shop";
     let kubernetes = Kubernetes::new().await;
     let spec = json!({
@@ -117,9 +124,8 @@ async fn finalizing_keeps_senders_in_their_zone_and_restarts_no_node() {
     let of_nodes = || [get("apps/v1/a/statefulsets/shop-a"), get("v1/a/configmaps/shop-config")];
     let before = of_nodes();
     assert!(before[1].to_string().contains("count: 128"), "{}", before[1]);
-    assert_eq!(distribution("shop-ingest"), json!(null));
 
-    kubernetes.put(CLUSTER, json!({"status": {"formatVersion": 2}}));
+    kubernetes.put(CLUSTER, json!({"status": {"formatVersion": NEWEST}}));
     kubernetes.runs("a", "shop", 3).await;
     assert_eq!(of_nodes(), before);
     assert_eq!(distribution("shop-ingest"), "PreferClose");

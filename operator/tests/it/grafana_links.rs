@@ -284,14 +284,10 @@ async fn tenants_get_a_warning_until_their_series_name_them() {
 }
 
 #[tokio::test]
-async fn the_web_ui_gets_the_uids_without_a_restart_unless_its_nodes_are_too_old() {
+async fn the_web_ui_gets_the_uids_without_a_restart() {
     let runbook = json!({"name": "Runbook", "url": "https://wiki.example/{service}", "pages": ["incident"]});
     let spec =
         json!({"auth": {"mode": "Header"}, "links": [runbook], "grafana": {"publicUrl": "https://grafana.example/"}});
-    let old = with_loki_and_prometheus(spec.clone()).await;
-    let text = old.get("v1/a/configmaps/main-config").unwrap()["data"]["node.yaml"].take();
-    assert!(!text.as_str().unwrap().contains("links"), "{text}");
-
     let kubernetes = beside_the_stack(spec).await;
     add_tenant(&kubernetes, "shop", json!({}));
     add_tenant(
@@ -299,11 +295,7 @@ async fn the_web_ui_gets_the_uids_without_a_restart_unless_its_nodes_are_too_old
         "bank",
         json!({"grafana": {"correlations": {"logsDatasourceUid": "bank"}}}),
     );
-    edit(
-        &kubernetes,
-        json!({"version": "0.5.0", "spanMetrics": {"enabled": "Always"}}),
-    )
-    .await;
+    edit(&kubernetes, json!({"spanMetrics": {"enabled": "Always"}})).await;
     kubernetes.runs("a", "main", 2).await;
     let template = || kubernetes.get("apps/v1/a/statefulsets/main-node").unwrap()["spec"]["template"].take();
     let before = template();

@@ -29,6 +29,7 @@ mod misconfiguration;
 mod monitoring;
 mod notifications;
 mod objects;
+mod old_nodes;
 mod orders;
 mod ownership;
 mod placement;

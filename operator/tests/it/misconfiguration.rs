@@ -170,7 +170,7 @@ async fn a_prefix_is_purged_only_for_its_owner() {
         (json!({"ownerID": "0f"}), true),
     ] {
         let kubernetes = Kubernetes::new().await;
-        let spec = json!({"deletionPolicy": "DeleteAll", "storage": bucket(), "version": "0.2.0"});
+        let spec = json!({"deletionPolicy": "DeleteAll", "storage": bucket()});
         kubernetes.put(CLUSTER, demo(spec));
         kubernetes.runs("a", "main", 4).await;
         kubernetes.put(CLUSTER, json!({"status": status}));

@@ -1,18 +1,16 @@
 //! Tests of the receivers of notifications, from the resources to the nodes' settings and pods.
 
 use serde_json::{Value, json};
-use vivace_operator::cluster::{Cluster, Environment, Lookups, Problem};
-use vivace_operator::validate::validate;
 
 use crate::kubernetes::Kubernetes;
-use crate::objects::{ADMISSIONS, environment};
+use crate::objects::ADMISSIONS;
 
 const CLUSTER: &str = "tracing.vivace.dev/v1alpha1/a/tracingclusters/main";
 const TENANT: &str = "tracing.vivace.dev/v1alpha1/a/tracingtenants/shop";
 
-fn resource(version: &str, receivers: &Value) -> Value {
+fn resource(receivers: &Value) -> Value {
     let storage = json!({"type": "S3", "s3": {"bucket": "traces"}, "credentials": {"mode": "NodeIdentity"}});
-    let spec = json!({"version": version, "storage": storage, "auth": {"mode": "Header", "access": {"mode": "Open"}}, "incidents": {"receivers": receivers}});
+    let spec = json!({"storage": storage, "auth": {"mode": "Header", "access": {"mode": "Open"}}, "incidents": {"receivers": receivers}});
     let metadata = json!({"name": "main", "namespace": "a"});
     let resource = json!({"apiVersion": "tracing.vivace.dev/v1alpha1", "kind": "TracingCluster", "metadata": metadata, "spec": spec});
     ADMISSIONS[0].admit(resource, None).unwrap()
@@ -20,7 +18,7 @@ fn resource(version: &str, receivers: &Value) -> Value {
 
 async fn created(receivers: Value) -> Kubernetes {
     let kubernetes = Kubernetes::new().await;
-    kubernetes.put(CLUSTER, resource("0.5.0", &receivers));
+    kubernetes.put(CLUSTER, resource(&receivers));
     kubernetes.runs("a", "main", 4).await;
     kubernetes
 }
@@ -106,53 +104,5 @@ async fn a_tenant_chooses_among_its_allowed_receivers_without_a_restart() {
         let condition = found.cloned().unwrap_or_default();
         assert_eq!(condition["reason"], reason, "{chosen}");
         assert!(!condition.to_string().contains("secret"), "{condition}");
-    }
-}
-
-fn validated(version: &str, oldest_version: &str, receivers: &Value) -> Result<Cluster, Vec<Problem>> {
-    let lookups = Lookups {
-        oldest_version: Some(oldest_version.to_owned()),
-        ..Lookups::default()
-    };
-    let operator = Environment {
-        version: "0.5.0".to_owned(),
-        ..environment()
-    };
-    validate(
-        &serde_json::from_value(resource(version, receivers)).unwrap(),
-        &lookups,
-        &operator,
-    )
-}
-
-#[test]
-fn nodes_of_version_0_4_get_no_receiver_without_its_newer_fields() {
-    let former = json!({"name": "former", "type": "Slack", "secretName": "a", "bearerTokenSecretRef": {"name": "a"}});
-    for (field, value) in [
-        ("services", json!(["pay"])),
-        ("optIn", json!(true)),
-        ("labels", json!({"a": "b"})),
-        ("headers", json!({"a": "b"})),
-        ("headerSecretRefs", json!({"a": {"name": "a"}})),
-        ("tls", json!({"secretRef": {"name": "a"}})),
-    ] {
-        let receivers = json!([former, {"name": "newer", "type": "Slack", "secretName": "a", field: value}]);
-        let settings = |oldest| {
-            json!(
-                validated("0.5.0", oldest, &receivers)
-                    .unwrap()
-                    .settings
-                    .incidents
-                    .receivers
-            )
-        };
-        assert_eq!(settings("0.5.0").as_array().unwrap().len(), 2);
-        let of_version_0_4 = json!([{
-            "name": "former", "type": "slack", "tenants": [], "environments": [], "namespaces": [],
-            "url_file": "/etc/vivace/notifications/former", "bearer_file": "/etc/vivace/notifications/former.token",
-        }]);
-        assert_eq!(settings("0.4.0"), of_version_0_4, "{field}");
-        let problems = validated("0.4.0", "0.4.0", &receivers).unwrap_err();
-        assert_eq!(problems[0].field, "spec.incidents.receivers", "{field}");
     }
 }

@@ -29,8 +29,8 @@ pub(crate) static ADMISSIONS: LazyLock<[Admission; 2]> =
 
 pub(crate) fn environment() -> Environment {
     Environment {
-        version: "0.4.1".to_owned(),
-        node_image: "registry.example.com/vivace/vivace:0.4.1".to_owned(),
+        version: "0.5.1".to_owned(),
+        node_image: "registry.example.com/vivace/vivace:0.5.1".to_owned(),
         namespace: "vivace-system".to_owned(),
         assigns_ids: false,
         architecture: Some("amd64".to_owned()),
@@ -302,59 +302,23 @@ const BASE: &str = "# pods=3\napiVersion: tracing.vivace.dev/v1alpha1\nkind: Tra
 const WITH_SECRET: &str =
     "  spanMetrics: {remoteWrite: [{name: main, url: 'http://a/w', bearerTokenSecretRef: {name: a, key: b}}]}\n";
 
-/// Pods from earlier operators (without the remote-write Secret's mount, or with user and group ids) are not restarted
-/// until there is another reason.
+/// Nodes that keep their version are not restarted by an upgrade of the operator.
 #[test]
-fn optional_template_additions_restart_no_pod() {
-    check_earlier_template(false);
-    check_earlier_template(true);
-}
-
-fn check_earlier_template(has_ids: bool) {
-    let build_with = |more: &str, existing: Option<&str>| {
-        let mut input = input(&format!("{BASE}{more}"));
-        let existing = existing.map(|hash| ("main-node".to_owned(), hash.to_owned()));
-        input.given.pod_hashes = existing.into_iter().collect();
-        build(&validated(&input), &input.given).stateful_sets.remove(0)
-    };
-    let is_span_metrics = |name: &str| name == "span-metrics";
-    // The template as an earlier operator wrote it.
-    let mut template = build_with("", None).spec.unwrap().template;
+fn serve_restarts_no_pod_that_was_started_with_standalone() {
+    let input = input(&format!("{BASE}  version: 0.5.0\n"));
+    let set = build(&validated(&input), &input.given).stateful_sets.remove(0);
+    let hash = hash_of(&set);
+    // The template as an operator of version 0.5 hashes it.
+    let mut template = set.spec.unwrap().template;
     let annotations = template.metadata.as_mut().unwrap().annotations.as_mut().unwrap();
     annotations.retain(|name, _| name.ends_with("/settings"));
-    let pod = template.spec.as_mut().unwrap();
-    pod.node_selector = None;
-    pod.volumes
-        .as_mut()
-        .unwrap()
-        .retain(|volume| !is_span_metrics(&volume.name));
-    let mounts = pod.containers[0].volume_mounts.as_mut().unwrap();
-    mounts.retain(|mount| !is_span_metrics(&mount.name));
-    if has_ids {
-        let context = pod.security_context.as_mut().unwrap();
-        (context.run_as_user, context.run_as_group) = (Some(10_001), Some(10_001));
-    }
+    let command = &mut template.spec.as_mut().unwrap().containers[0].args.as_mut().unwrap()[0];
+    assert_eq!(std::mem::replace(command, "standalone".to_owned()), "serve");
     let text = serde_json::to_string(&template).unwrap();
-    let former = format!("{:016x}", twox_hash::XxHash3_64::oneshot(text.as_bytes()));
-
-    for (more, existing, is_mounted) in [
-        ("", None, true),
-        ("", Some(&*former), false),
-        ("  retention: {default: 3d}\n", Some(&*former), false),
-        ("  observability: {logLevel: debug}\n", Some(&*former), true),
-        (WITH_SECRET, Some(&*former), true),
-    ] {
-        let set = build_with(more, existing);
-        assert_eq!(hash_of(&set) != former, is_mounted, "{more}");
-        let pod = set.spec.unwrap().template.spec.unwrap();
-        let user = pod.security_context.unwrap().run_as_user;
-        assert_eq!(user.is_some(), has_ids && !is_mounted, "{more}");
-        assert_eq!(
-            pod.volumes.unwrap().iter().any(|volume| is_span_metrics(&volume.name)),
-            is_mounted,
-            "{more}"
-        );
-    }
+    assert_eq!(
+        hash,
+        format!("{:016x}", twox_hash::XxHash3_64::oneshot(text.as_bytes()))
+    );
 }
 
 /// The pod template's hash changes with the settings that need a restart, and with no others.

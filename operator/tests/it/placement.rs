@@ -151,7 +151,6 @@ async fn a_node_of_a_drained_machine_has_room_only_where_the_spread_stays() {
 async fn the_ring_is_told_the_zones_of_nodes_that_keep_them() {
     let mut site = Site::new(4, "abca").await;
     for node in site.0.observed.nodes.values_mut() {
-        node.version = "0.5.0".to_owned();
         node.accepts_zone = false;
     }
     assert_eq!(site.zone_reason().await, "ZonesNotRecorded");

@@ -55,8 +55,7 @@ async fn secrets_are_retained_with_the_volumes() {
     kubernetes.runs("a", "shop", 8).await;
     let before = KEPT.map(|name| secret(&kubernetes, name).unwrap_or_else(|| panic!("{name}"))["data"].take());
     let token = ledger_token(&kubernetes, "a/trc-shop-read");
-    // Add the owner references that an earlier release wrote, with which the garbage collector would delete the
-    // Secrets.
+    // With these owner references the garbage collector would delete the Secrets.
     let uid = kubernetes.get(CLUSTER).unwrap()["metadata"]["uid"].take();
     let owner = json!([{"apiVersion": "tracing.vivace.dev/v1alpha1", "kind": "TracingCluster", "name": "shop", "uid": uid, "controller": true}]);
     for name in KEPT {

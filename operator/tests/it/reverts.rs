@@ -29,7 +29,7 @@ const TEXTS: &[&str] = &[
     "777d",
     "claim.wrong",
     "77Gi",
-    "0.4.0",
+    "0.5.2",
     "https://wrong.example",
     "wrong.example",
     "/wrong",

@@ -3,6 +3,7 @@
 use crds::cluster::redaction::RedactRule;
 use crds::tenant::TracingTenantStatus;
 use serde_json::json;
+use vivace_operator::cluster::adoption::StoredTenants;
 use vivace_operator::objects::build;
 use vivace_operator::validate::validate;
 
@@ -112,18 +113,11 @@ fn a_hash_without_a_key_is_replaced_for_a_tenant_and_refused_for_a_cluster() {
 #[test]
 fn a_new_tenant_with_a_bad_pattern_or_limit_takes_no_span() {
     for limits in ["redact: [{attribute: a}, {pattern: '('}]", "maxSearchRange: 0s"] {
-        let mut input = tenant_input(&format!("retention: {{default: 90d}}, limits: {{{limits}}}"));
+        let input = tenant_input(&format!("retention: {{default: 90d}}, limits: {{{limits}}}"));
         let current = validated(&input).settings.limits;
         assert_eq!(
             json!([current.suspended_tenants, current.tenants]),
             json!([["shop"], {}])
-        );
-        input.lookups.oldest_version = Some("0.2.0".to_owned());
-        let old = validated(&input).settings.limits;
-        let shop = old.of("shop");
-        assert_eq!(
-            json!([old.suspended_tenants, shop.ingest_burst.0, shop.retention]),
-            json!([[], 1, "90d"])
         );
     }
 }
@@ -132,8 +126,14 @@ fn a_new_tenant_with_a_bad_pattern_or_limit_takes_no_span() {
 fn a_lost_tenant_leaves_the_named_ones_once_nodes_have_stored_its_policy() {
     let mut input = input(&format!("{CLUSTER}{AUTH}    tenancy: {{mode: Strict}}\n"));
     input.lookups.former_limits = crate::test_yaml::parse("tenants: {shop: {retention: 90d}}");
-    for (version, is_synced, entries) in [("0.3.0", false, 1), ("0.3.0", true, 0), ("0.2.0", true, 1)] {
-        (input.lookups.oldest_version, input.lookups.has_synced_limits) = (Some(version.to_owned()), is_synced);
+    let with_leader = StoredTenants::Known([("shop".to_owned(), None)].into());
+    for (stored, is_synced, entries) in [
+        (&with_leader, false, 1),
+        (&StoredTenants::Unknown, true, 1),
+        (&with_leader, true, 0),
+    ] {
+        input.lookups.stored_tenants = stored.clone();
+        input.lookups.has_synced_limits = is_synced;
         assert_eq!(validated(&input).settings.limits.tenants.len(), entries);
     }
 }

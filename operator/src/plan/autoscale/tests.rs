@@ -24,8 +24,8 @@ fn cluster() -> Cluster {
                 credentials: {mode: NodeIdentity}}}}";
     let resource: TracingCluster = crate::test_yaml::parse(text);
     let environment = Environment {
-        version: "0.1.0".to_owned(),
-        node_image: "vivace:0.1.0".to_owned(),
+        version: "0.5.0".to_owned(),
+        node_image: "vivace:0.5.0".to_owned(),
         namespace: "operators".to_owned(),
         assigns_ids: false,
         architecture: None,
@@ -108,7 +108,8 @@ impl Scenario {
             replicas: self.pods,
             template_bytes: None,
             claim_template: None,
-            pod_hash: None,
+            version: None,
+            image: None,
             is_terminating: false,
             refusal: Some("no room".to_owned()),
         };
@@ -126,7 +127,7 @@ impl Scenario {
         observed.nodes.get_mut("main-node-0").unwrap().view = Some(RingView {
             leader: Some(RaftId(0)),
             has_quorum: true,
-            format: feature_level::SCALE_OUT,
+            format: admin_protocol::feature_level::NEWEST,
             members: (0..nodes).map(member).collect(),
             shards: Shards {
                 total: 2,
@@ -179,7 +180,6 @@ fn only_the_cpu_of_small_batches_is_expected_to_shrink_with_the_cluster() {
         ("batches of 4 MB", 540, 1, 4),
         ("queries", 20, 1_000, 4),
         ("queries without spans", 540, 0, 4),
-        ("nodes of version 0.4", 0, 0, 4),
     ] {
         let signals = Signals {
             cpu_millis: 540,

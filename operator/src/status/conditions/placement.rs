@@ -77,9 +77,8 @@ fn zone_condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>) {
         );
         conditions.set(ZONE_REDUNDANT, false, "MajorityInOneZone", message);
     } else if let Some(pod) = without_zone(view) {
-        let message = format!(
-            "the ring does not know the zone of {pod}, so copies may share one. The operator tells nodes of version 0.5 or later"
-        );
+        let message =
+            format!("the ring does not know the zone of {pod}, so copies may share one until the operator has told it");
         conditions.set_unknown(ZONE_REDUNDANT, "ZonesNotRecorded", message);
     } else {
         let zones = Vec::from_iter(layout.zones()).join(", ");

@@ -9,7 +9,6 @@ use super::Conditions;
 use crate::cluster::Cluster;
 use crate::names;
 use crate::plan::access::AccessState;
-use crate::version::has_safeguards;
 
 /// A list of this length fits into a message.
 const LIST_BYTES_MAX: usize = 280;
@@ -22,8 +21,6 @@ pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, acce
     let mut gaps = Vec::new();
     if spec.storage.recovery == Recovery::Manual {
         gaps.push("traces and tenants need a command: write spec.storage.recovery: Automatic".to_owned());
-    } else if !has_safeguards(&cluster.version) {
-        gaps.push("traces and tenants need a command: upgrade the nodes to 0.3".to_owned());
     }
     let ca = match spec.client_tls.mode {
         ClientTlsMode::SelfSigned if spec.client_tls.ca_secret_ref.is_some() => None,

@@ -34,7 +34,7 @@ pub(super) fn condition(
     let size = written(claim.requested_bytes);
     let (can_grow, reason, message) = match growth {
         Growth::Unknown => {
-            let message = format!("the node on {name} does not report its usage: it is down, or older than 0.2.0");
+            let message = format!("the node on {name} does not report its usage");
             return conditions.set_unknown(KIND, UNSEEN, message);
         }
         Growth::HasRoom => (true, "RoomLeft", format!("all volumes have room; the largest has {size} of at most {max_size}")),

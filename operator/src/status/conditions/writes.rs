@@ -1,6 +1,6 @@
 //! The condition `WritesAccepted` of a cluster and of a tenant, from the lasting refusals that nodes report. Pure.
 //!
-//! The condition is present only while it is false: nodes of version 0.1 report no refusals, so silence proves nothing.
+//! The condition is present only while it is false: a node that does not answer reports no refusal, so silence proves nothing.
 
 use super::Conditions;
 use crate::admin::{Refusal, RefusalReason};

@@ -39,6 +39,7 @@ impl FakeCluster {
             let observed = ObservedPod {
                 uid: pod.uid.to_string(),
                 hash: Some(pod.hash.clone()),
+                version: None,
                 credentials: None,
                 restarted_at: None,
                 is_ready: self.is_ready(name),
@@ -92,7 +93,8 @@ impl FakeCluster {
                 claim_template: Some(set.claim_template.clone()),
                 replicas: set.replicas,
                 template_bytes: Some(set.template_bytes),
-                pod_hash: Some(set.template.clone()),
+                version: None,
+                image: None,
                 is_terminating: false,
                 refusal: None,
             };
@@ -141,7 +143,7 @@ impl FakeCluster {
         let id = self.disk_of(pod).unwrap();
         let disk = &self.disks[&id];
         NodeStatus {
-            version: "0.4.1".to_owned(),
+            version: "0.5.1".to_owned(),
             incarnation: incarnation(id),
             cluster_id: disk.cluster.clone(),
             raft_id: disk.raft_id.filter(|id| self.member(*id).is_some()),

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use jiff::{SignedDuration, Timestamp};
 use model::Clock;
 use tokio_util::sync::CancellationToken;
-use validity::Validity;
+use x509_parser::parse_x509_certificate;
 
 use super::{POLL_INTERVAL, certificates};
 use process::{blocking, sleep_unless_stopped};
@@ -33,6 +33,29 @@ pub enum Usage {
     Authorities,
 }
 
+/// The period in which a certificate is valid, and whose it is.
+#[derive(Debug)]
+struct Validity {
+    begin: Timestamp,
+    end: Timestamp,
+    /// The subject's name, as DER.
+    subject: Vec<u8>,
+}
+
+impl Validity {
+    /// `None` if the bytes are no certificate. Nothing is verified.
+    fn of(der: &[u8]) -> Option<Self> {
+        let (_, certificate) = parse_x509_certificate(der).ok()?;
+        let period = certificate.validity();
+        Some(Self {
+            begin: Timestamp::from_second(period.not_before.timestamp()).ok()?,
+            // Certificates without an expiry end in the year 9999, after the last timestamp.
+            end: Timestamp::from_second(period.not_after.timestamp()).unwrap_or(Timestamp::MAX),
+            subject: certificate.subject().as_raw().to_vec(),
+        })
+    }
+}
+
 /// The certificates of one file that a setting names.
 #[derive(Debug)]
 pub struct CertificateFile {
@@ -50,7 +73,7 @@ impl CertificateFile {
             setting,
             usage,
             path: path.to_owned(),
-            periods: certificates.iter().filter_map(|der| validity::read(der)).collect(),
+            periods: certificates.iter().filter_map(|der| Validity::of(der)).collect(),
         }
     }
 
