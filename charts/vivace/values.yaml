@@ -59,8 +59,6 @@ rbac:
 
 # Refuses `kubectl scale statefulset` for a cluster's StatefulSets: scale the TracingCluster instead.
 scalePolicy: true
-# Refuses a rollback to a chart before 0.3, which may drop views, redaction and retention.
-rollbackPolicy: true
 
 serviceAccount:
   create: true

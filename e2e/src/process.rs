@@ -274,7 +274,7 @@ impl NodeOptions {
     /// Writes the settings file, and returns the command that starts the node on free ports.
     pub async fn command(&self) -> anyhow::Result<std::process::Command> {
         let mut command = std::process::Command::new(&self.bin);
-        command.arg("standalone").arg("--data-dir").arg(&self.data_dir);
+        command.arg("serve").arg("--data-dir").arg(&self.data_dir);
         for flag in ["--otlp-grpc-listen", "--otlp-http-listen", "--http-listen"] {
             command.arg(flag).arg("127.0.0.1:0");
         }
@@ -363,7 +363,10 @@ impl Node {
 
 /// Lets the variables of Debian's libfaketime move the program's wall clock, and nothing else.
 pub fn preload_faketime(command: &mut std::process::Command) -> anyhow::Result<()> {
-    let library = format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH);
+    let library = format!(
+        "/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1",
+        std::env::consts::ARCH
+    );
     anyhow::ensure!(Path::new(&library).is_file(), "install Debian's libfaketime");
     command.env("LD_PRELOAD", library);
     command.envs([("FAKETIME_DONT_FAKE_MONOTONIC", "1"), ("NO_FAKE_STAT", "1")]);
@@ -404,13 +407,6 @@ pub fn vivace_bin() -> anyhow::Result<PathBuf> {
 /// The released `vivace` binary from which the upgrade tests start.
 pub fn former_bin() -> anyhow::Result<PathBuf> {
     named_binary(FORMER_BIN)?.with_context(|| format!("set {FORMER_BIN} to a `vivace` binary of the last release"))
-}
-
-/// The `vivace` binaries of the releases before the last, which `VIVACE_EARLIER_BINS` lists as `PATH` does.
-pub fn earlier_bins() -> anyhow::Result<Vec<PathBuf>> {
-    let listed = std::env::var_os("VIVACE_EARLIER_BINS")
-        .context("set VIVACE_EARLIER_BINS to the binaries of earlier releases")?;
-    Ok(std::env::split_paths(&listed).collect())
 }
 
 /// The file that `variable` names, else the workspace's newest build of the program.

@@ -137,11 +137,11 @@ impl Release {
         Ok(TracesData::decode(&bytes[..])?.resource_spans)
     }
 
-    /// The settings of a node on the bucket in the folder `bucket`, without the tenants' limits.
-    pub fn settings(&self, bucket: &str) -> Value {
+    /// The settings of a node, without the tenants' limits.
+    pub fn settings(&self) -> Value {
         let mut settings = json!({
             "tenancy": {"multitenancy_enabled": true},
-            "storage": {"filesystem": {"path": bucket}},
+            "storage": {"filesystem": {"path": BUCKET}},
             "wal": {"segment_bytes": "8MiB", "quota_bytes": "256MiB"},
         });
         if self.has(Feature::Redaction) {
@@ -167,7 +167,13 @@ impl Release {
     }
 
     /// Starts a node on the data directory `name`, with a wall clock that is `behind`.
-    pub async fn start(&self, program: &Path, name: &str, mut settings: Value, behind: Duration) -> anyhow::Result<Member> {
+    pub async fn start(
+        &self,
+        program: &Path,
+        name: &str,
+        mut settings: Value,
+        behind: Duration,
+    ) -> anyhow::Result<Member> {
         let admin = free_addr()?;
         settings["node"]["data_dir"] = name.into();
         settings["listen"]["admin"] = json!(admin);

@@ -79,8 +79,6 @@ pub enum Tool {
     Prometheus,
     /// Checks the dependencies against `deny.toml`.
     CargoDeny,
-    /// Lists the public items of a crate. Its version must read the rustdoc JSON of our toolchain.
-    CargoPublicApi,
 }
 
 /// A unit of installation, which several tools may share.
@@ -102,8 +100,6 @@ enum Source {
     Python(&'static [&'static str]),
     /// The npm package of the same name.
     Npm,
-    /// The crate of the same name, compiled without optimisation into `bin`.
-    Cargo,
     /// This Go module's main package, compiled into `bin`.
     Go { module: &'static str, folder: &'static str },
     /// Compiled by the Collector's own builder.
@@ -132,8 +128,8 @@ impl Tool {
         Self::OidcProvider,
     ];
 
-    /// The tools that few suites need. The last five are compiled, for minutes each.
-    pub const FULL: [Self; 9] = [
+    /// The tools that few suites need. The last four are compiled, for minutes each.
+    pub const FULL: [Self; 8] = [
         Self::PythonSdk,
         Self::CargoDeny,
         Self::Moto,
@@ -142,7 +138,6 @@ impl Tool {
         Self::Telemetrygen,
         Self::Collector,
         Self::Prometheus,
-        Self::CargoPublicApi,
     ];
 
     /// The display name.
@@ -173,7 +168,6 @@ impl Tool {
             Self::PackagedPrometheus => "packaged-prometheus",
             Self::Prometheus => "prometheus",
             Self::CargoDeny => "cargo-deny",
-            Self::CargoPublicApi => "cargo-public-api",
         }
     }
 
@@ -203,7 +197,6 @@ impl Tool {
             Self::CoreDns => ("1.8.4", Source::Conda("coredns")),
             Self::Minio => ("2025.01.20.14.49.07", Source::Conda("minio-server")),
             Self::CargoDeny => ("0.19.0", Source::Conda("cargo-deny")),
-            Self::CargoPublicApi => ("0.52.0", Source::Cargo),
             Self::Azurite => ("3.37.0", Source::Npm),
             Self::OidcProvider => ("9.16.1", Source::Npm),
             Self::Moto => ("5.2.5", Source::Python(&["moto[s3,server]==5.2.5"])),
@@ -274,7 +267,7 @@ impl Tool {
             (_, Source::Conda(_)) => Path::new("env/bin").join(name),
             (_, Source::Python(_)) => "venv/bin/python".into(),
             (_, Source::Npm) => "node_modules/azurite/dist/src/blob/main.js".into(),
-            (_, Source::Cargo | Source::Go { .. }) => Path::new("bin").join(name),
+            (_, Source::Go { .. }) => Path::new("bin").join(name),
             (_, Source::CollectorBuilder) => Path::new("build").join(name),
         }
     }
@@ -303,14 +296,6 @@ impl Package {
                 ];
                 let package = format!("{}@{}", self.name, self.version);
                 run(dir, "npm", &[&options[..], &[package.as_str()]].concat())
-            }
-            Source::Cargo => {
-                let package = format!("{}@{}", self.name, self.version);
-                run(
-                    dir,
-                    "cargo",
-                    &["install", "--locked", "--debug", "--root", ".", &package],
-                )
             }
             Source::Go { module, folder } => go::install(dir, module, self.version, folder),
             Source::CollectorBuilder => go::install_collector(dir),

@@ -24,7 +24,6 @@ sections:
 values:
   replicas: 2
   scalePolicy: true
-  rollbackPolicy: true
   leaderElection: true
   logLevel: info,kube_runtime=warn,kube_client=warn
   logFormat: json

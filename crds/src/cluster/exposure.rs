@@ -101,7 +101,7 @@ section! {
 /// Whether senders stay in their zone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum ZonePreference {
-    /// With several topology.zones under the default zoneKey, from feature level 2 on.
+    /// With several topology.zones under the default zoneKey.
     #[default]
     Auto,
     /// Regardless of topology.

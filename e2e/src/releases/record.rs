@@ -54,7 +54,9 @@ pub async fn record(program: &Path, name: &str, features: Vec<Feature>) -> anyho
     recording.fill_past().await?;
     recording.fill_present().await?;
     if recording.release.has(Feature::Backup) {
-        let mut backup = recording.release.command(&recording.program, &["backup"], &member_name(0));
+        let mut backup = recording
+            .release
+            .command(&recording.program, &["backup"], &member_name(0));
         ensure!(backup.status()?.success(), "the backup has failed");
     }
     let logged = recording.workload().request(2, 0, MERGED_BATCH_SPANS);
@@ -101,7 +103,7 @@ fn prepare(folder: PathBuf, name: &str, features: Vec<Feature>) -> anyhow::Resul
 
 /// Settings under which the background work of days takes seconds.
 fn settings(release: &Release, merges: bool) -> Value {
-    let mut settings = release.settings(BUCKET);
+    let mut settings = release.settings();
     settings["limits"]["tenants"] = release.manifest.tenants.clone();
     settings["flush"] = json!({"tail_age": "3s"});
     settings["compaction"] = json!({"enabled": merges, "interval": "1s"});
@@ -128,7 +130,9 @@ impl Recording {
         let (release, program) = (&self.release, &self.program);
         let starting = (0..3).map(async |number| {
             let settings = release.as_member(number, settings(release, steps > 0));
-            release.start(program, &member_name(number), settings, CLOCK_STEP * steps).await
+            release
+                .start(program, &member_name(number), settings, CLOCK_STEP * steps)
+                .await
         });
         self.members = futures::future::try_join_all(starting).await?;
         wait_for("a settled cluster", async || Ok(settled_status(&self.members).await)).await?;
@@ -189,7 +193,10 @@ impl Recording {
     }
 
     fn workload(&self) -> Workload {
-        Workload::new(1, (self.release.manifest.recorded_unix_seconds - 2 * 86_400) * SECOND_NANOS)
+        Workload::new(
+            1,
+            (self.release.manifest.recorded_unix_seconds - 2 * 86_400) * SECOND_NANOS,
+        )
     }
 
     fn reader(&self, tenant: &str) -> anyhow::Result<Tempo> {

@@ -442,7 +442,7 @@ async fn settings_errors_name_the_field() {
     ] {
         std::fs::write(&file, text).unwrap();
         let output = std::process::Command::new(&fixture.options.bin)
-            .args(["standalone", "--check-config", "--config"])
+            .args(["serve", "--check-config", "--config"])
             .arg(&file)
             .current_dir(fixture.scratch.path())
             .output()

@@ -217,7 +217,7 @@ async fn a_node_waiting_to_join_stops_on_shutdown() {
     let mut command = std::process::Command::new(&fixture.options.bin);
     let config = fixture.scratch.path().join("waits.yaml");
     std::fs::write(&config, fixture.options.settings.to_string()).unwrap();
-    command.arg("standalone").arg("--config").arg(&config);
+    command.arg("serve").arg("--config").arg(&config);
     command.arg("--data-dir").arg(&fixture.options.data_dir);
     for flag in ["--otlp-grpc-listen", "--otlp-http-listen", "--http-listen"] {
         command.arg(flag).arg("127.0.0.1:0");

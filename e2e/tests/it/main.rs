@@ -11,6 +11,7 @@
 //! | `cluster` | several nodes, with faults of every kind; the rolling upgrade | the binary; root and strace for some |
 //! | `crash` | a node killed repeatedly under load | the binary |
 //! | `rebuild` | recovery from the bucket after disk loss, and `vivace fsck` | the binary |
+//! | `releases` | the data directories, bucket and backup that each release has stored | the binary |
 //! | `full_disk` | a node on a full disk | the binary, root |
 //! | `memory_limit` | a node in a cgroup of 512 MiB | the binary, root |
 //! | `mid_query` | spans that arrive between the steps of a query | the binary |
@@ -63,6 +64,7 @@ mod query_command;
 mod query_log;
 mod real_node;
 mod rebuild;
+mod releases;
 mod s3;
 mod scenarios;
 mod self_tracing;

@@ -20,7 +20,7 @@ async fn start_under(ulimit: &str, fixture: &Fixture) -> Node {
     std::fs::write(&config, fixture.options.settings.to_string()).unwrap();
     let mut command = Command::new("sh");
     command.arg("-c").arg(format!("ulimit {ulimit} && exec \"$0\" \"$@\""));
-    command.arg(&fixture.options.bin).arg("standalone");
+    command.arg(&fixture.options.bin).arg("serve");
     command.arg("--config").arg(config);
     command.arg("--data-dir").arg(&fixture.options.data_dir);
     for flag in ["--otlp-grpc-listen", "--otlp-http-listen", "--http-listen"] {

@@ -47,7 +47,7 @@ async fn flushed_spans_are_recovered_from_the_bucket_alone() {
     assert!(checked["spans"].as_u64().unwrap() > 0, "{checked}");
 
     std::fs::remove_dir_all(&fixture.options.data_dir).unwrap();
-    let refused = vivace(&fixture, &["standalone"]);
+    let refused = vivace(&fixture, &["serve"]);
     let text = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(
         !refused.status.success() && text.contains("vivace catalog rebuild"),
@@ -181,7 +181,7 @@ async fn a_founder_rebuilds_a_lost_cluster_only_when_configured_to() {
     node.stop().await.unwrap();
     std::fs::remove_dir_all(&fixture.options.data_dir).unwrap();
 
-    let refused = vivace(&fixture, &["standalone"]);
+    let refused = vivace(&fixture, &["serve"]);
     let text = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(
         !refused.status.success()

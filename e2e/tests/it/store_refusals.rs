@@ -42,7 +42,7 @@ async fn refused(fixture: &Fixture, storage: Value) -> String {
     let config = fixture.scratch.path().join("refused.yaml");
     std::fs::write(&config, settings.to_string()).unwrap();
     let mut command = tokio::process::Command::new(&fixture.options.bin);
-    command.args(["standalone", "--http-listen", "127.0.0.1:0"]);
+    command.args(["serve", "--http-listen", "127.0.0.1:0"]);
     command.args(["--otlp-grpc-listen", "127.0.0.1:0", "--otlp-http-listen", "127.0.0.1:0"]);
     command
         .arg("--data-dir")

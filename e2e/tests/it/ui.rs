@@ -391,10 +391,7 @@ async fn the_page_reconnects_to_a_restarted_node() {
         node.stop().await.unwrap();
         browser.text("The node does not answer.").await.unwrap();
         let mut command = Command::new(&fixture.options.bin);
-        command
-            .arg("standalone")
-            .arg("--data-dir")
-            .arg(&fixture.options.data_dir);
+        command.arg("serve").arg("--data-dir").arg(&fixture.options.data_dir);
         command.args(["--otlp-grpc-listen", "127.0.0.1:0", "--otlp-http-listen", "127.0.0.1:0"]);
         command.arg("--http-listen").arg(address.to_string());
         let name = format!("again-{}", page.len());

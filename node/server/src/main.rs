@@ -11,7 +11,7 @@ use std::sync::Arc;
 use access::exposure::Exposure;
 use anyhow::Context as _;
 use clap::Parser as _;
-use commands::cli::{Cli, Command, StandaloneArgs};
+use commands::cli::{Cli, Command, ServeArgs};
 use commands::output::{Escaped, Output, eprint_line};
 use context::NodeContext;
 use datastore::Node;
@@ -69,7 +69,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Usage(args) => runtime()?.block_on(commands::usage::command(args, out)),
         Command::Purge(args) => std::process::exit(runtime()?.block_on(commands::purge::command(args, out))?),
         Command::Load(args) => runtime()?.block_on(commands::load::command(args, out)),
-        Command::Standalone(args) => {
+        Command::Serve(args) => {
             let settings = match args.settings() {
                 Ok(settings) => settings,
                 Err(error) => {
@@ -111,7 +111,7 @@ fn run(command: Command) -> anyhow::Result<()> {
 
 async fn standalone(
     settings: settings::NodeSettings,
-    args: &StandaloneArgs,
+    args: &ServeArgs,
     background_runtime: tokio::runtime::Handle,
 ) -> anyhow::Result<()> {
     let out = &mut &*STDOUT;

@@ -89,7 +89,7 @@ mod tests {
     //! Tests the finalizer step for a given tenant and time.
 
     use super::*;
-    use crate::admin::{NodeStatus, Signals, TenantUse, standalone_like};
+    use crate::admin::{NodeStatus, RingView, Signals, TenantUse, standalone_like};
     use crate::cluster::tenants::Rejection;
 
     fn tenant(policy: &str, finalizers: &str, deleted: Option<&str>) -> TracingTenant {
@@ -157,13 +157,18 @@ mod tests {
         let mut unseen = observed.clone();
         unseen.saved.bootstrapped = true;
         let mut seen = unseen.clone();
-        let node = NodeStatus {
+        let view = RingView {
+            has_quorum: true,
             tenants: Some([("t".to_owned(), TenantUse::default())].into()),
+            ..RingView::default()
+        };
+        let node = NodeStatus {
+            view: Some(view),
             ..standalone_like(Signals::default())
         };
         seen.nodes.insert("main-node-0".to_owned(), node);
         let mut refusing = seen.clone();
-        refusing.nodes.values_mut().for_each(|node| node.tenants = None);
+        refusing.nodes.values_mut().for_each(|node| node.view = None);
         for (observed, wanted) in [
             (&unseen, FinalizerStep::Keep),
             (&seen, FinalizerStep::Keep),

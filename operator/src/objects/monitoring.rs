@@ -149,10 +149,6 @@ fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
         format!("vivace_catalog_copied_timestamp_seconds{{{of}}}"),
         format!("vivace_compaction_merges_failed_total{{{of}}}"),
     );
-    // Released nodes lack `vivace_wal_full`. They refuse spans just below 85 % of the quota.
-    let of_released = format!(
-        "vivace_wal_disk_full{{{of}}} > 0 or vivace_wal_used_bytes{{{of}}} / vivace_wal_quota_bytes{{{of}}} > 0.84"
-    );
     let mut alerts = vec![
         Alert {
             name: "VivaceNodeDown",
@@ -167,7 +163,7 @@ fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
             name: "VivaceLogFull",
             severity: "critical",
             held: "1m",
-            expression: format!("vivace_wal_full{{{of}}} > 0 or (({of_released}) unless vivace_wal_full{{{of}}})"),
+            expression: format!("vivace_wal_full{{{of}}} > 0"),
             summary: "A node's log is full: spans are refused.",
             action: "Usually the bucket cannot be written: see condition StorageReady of the TracingCluster.",
         },

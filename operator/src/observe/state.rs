@@ -384,8 +384,8 @@ impl Observed {
 
     /// The tenants that have spans, according to the nodes.
     pub fn stored_tenants(&self) -> StoredTenants {
-        // In a ring only the leader names the tenants of all blocks; a single node has no ring.
-        let knows_blocks = |node: &NodeStatus| node.view.as_ref().is_none_or(|view| view.has_quorum);
+        // Only the leader names the tenants of all blocks.
+        let knows_blocks = |node: &NodeStatus| node.view.as_ref().is_some_and(|view| view.has_quorum);
         let named: Option<Vec<_>> = self.nodes.values().map(NodeStatus::stored_tenants).collect();
         match named {
             Some(named) if self.nodes.values().any(knows_blocks) => {

@@ -277,8 +277,7 @@ impl Cluster {
             let shards = view["shards"]["total"].as_u64().unwrap();
             // A shard with fewer replicas than configured is never healthy, even if all of them are caught up.
             let is_healthy = copies < self.copies || view["shards"]["healthy"] == view["shards"]["total"];
-            let is_fixed =
-                view["format"].as_u64() < Some(2) || self.members[0].settings["shards"]["follow_nodes"] == false;
+            let is_fixed = self.members[0].settings["shards"]["follow_nodes"] == false;
             let has_all_shards = if is_fixed {
                 shards >= SHARDS
             } else {
@@ -382,7 +381,7 @@ async fn launch(bin: &Path, member: &Member) -> Node {
     member.write_settings();
     let data = member.folder.join("data");
     command
-        .arg("standalone")
+        .arg("serve")
         .arg("--data-dir")
         .arg(data)
         .arg("--config")

@@ -3,15 +3,12 @@
 //!
 //! A reader looks up traces throughout. After each step, every node counts all spans with a metrics query, which reads
 //! the other nodes' live spans too. A response that is not marked partial must hold all that was acknowledged before it.
-//!
-//! The cluster of any release can also be stopped, and started on this version.
 
-use std::path::PathBuf;
 use std::time::SystemTime;
 
 use serde_json::{Value, json};
 use vivace_e2e::client::Tempo;
-use vivace_e2e::process::{earlier_bins, former_bin};
+use vivace_e2e::process::former_bin;
 
 use super::load::Load;
 use super::members::Cluster;
@@ -73,67 +70,6 @@ async fn the_last_release_is_upgraded_rolled_back_and_finalized_under_load() {
     load.end().await;
     assert_eq!(reader.end().await, Vec::<String>::new());
     cluster.assert_everything(&load, "after the upgrade").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the last release's binary"]
-async fn the_stopped_cluster_of_the_last_release_starts() {
-    upgrade_stopped("cluster::stopped", former_bin().unwrap()).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the binaries of earlier releases"]
-async fn the_stopped_cluster_of_each_earlier_release_starts() {
-    for (number, release) in earlier_bins().unwrap().into_iter().enumerate() {
-        upgrade_stopped(&format!("cluster::stopped{number}"), release).await;
-    }
-}
-
-/// The nodes are killed, so that spans are in the logs as well as in blocks. One node returns on its release first.
-async fn upgrade_stopped(test: &str, release: PathBuf) {
-    let mut cluster = Cluster::new(test);
-    cluster.second = Some(release.clone());
-    let mut load = cluster.three_under_load().await;
-    load.slow_down();
-    let is_supported = cluster.status(0).await.unwrap()["formats"].as_u64().unwrap() >= 2;
-    let bucket = cluster.scratch.path().join("bucket");
-    eventually("a block", SETTLE_SECONDS, async || has_block(&bucket)).await;
-    load.wait_for_acks(10).await;
-    for number in 0..3 {
-        cluster.kill(number).await;
-    }
-    for (number, program) in [None, None, Some(release)].into_iter().enumerate() {
-        cluster.second = program;
-        cluster.start(number).await;
-    }
-    if is_supported {
-        cluster.settled(3, 3).await;
-    } else {
-        eventually("the refusal of the old peer", SETTLE_SECONDS, async || {
-            let mut lines = cluster.running().flat_map(|(_, node)| node.process.lines());
-            lines.any(|line| line.contains("upgrade all nodes to 0.2 first"))
-        })
-        .await;
-    }
-    cluster.kill(2).await;
-    cluster.second = None;
-    cluster.start(2).await;
-    load.update_endpoints(&cluster);
-    cluster.settled(3, 3).await;
-    load.wait_for_acks(10).await;
-    eventually("the cluster is finalized", SETTLE_SECONDS, async || {
-        let finalize = json!({"command": "finalize", "format": LEVEL});
-        cluster.admin_command(0, finalize).await.0 == 200
-    })
-    .await;
-    cluster.settled(3, 3).await;
-    load.end().await;
-    cluster.assert_everything(&load, test).await;
-}
-
-fn has_block(path: &std::path::Path) -> bool {
-    let mut entries = std::fs::read_dir(path).into_iter().flatten().flatten();
-    path.extension().is_some_and(|extension| extension == "parquet") || entries.any(|entry| has_block(&entry.path()))
 }
 
 /// Waits until the cluster has settled and every node has counted the spans completely.

@@ -184,28 +184,6 @@ async fn the_api_server_refuses_slips_that_would_lift_a_protection() {
         assert!(format!("{refusal:#}").contains("has no value"), "{refusal:#}");
     }
     harness.kube.create(TENANTS, tenant).await.unwrap();
-
-    // A rollback gives each object the version of the earlier chart.
-    for path in [
-        "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/tracingtenants.tracing.vivace.dev",
-        "/apis/apps/v1/namespaces/tracing-system/deployments/vivace-operator",
-    ] {
-        let label = async |version: &str| {
-            let labels = json!({"metadata": {"labels": {"app.kubernetes.io/version": version}}});
-            harness.kube.merge(path, labels).await
-        };
-        let is_refused = async || {
-            label("0.10.0").await?;
-            Ok(label("0.2.0")
-                .await
-                .is_err_and(|refusal| format!("{refusal:#}").contains("before 0.3")))
-        };
-        harness
-            .kube
-            .until(super::LONG_TIMEOUT, "a refused rollback", is_refused)
-            .await
-            .unwrap();
-    }
     harness.close().await;
 }
 

@@ -43,7 +43,7 @@ pub enum Command {
     /// Record in the bucket that the nodes are about to stop on purpose, so that no rebuild takes them for lost. Nodes
     /// that go on running, or start again, remove the record.
     Hibernate,
-    /// Record the zones of members that have no `cluster.zone`; copies and votes then spread over them. Since version 0.5.
+    /// Record the zones of members that have no `cluster.zone`; copies and votes then spread over them.
     SetZones { zones: Vec<MemberZone> },
 }
 

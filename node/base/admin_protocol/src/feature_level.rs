@@ -18,6 +18,9 @@ mod tests {
         if env!("CARGO_PKG_VERSION").starts_with(version) {
             assert_eq!(super::NEWEST, level, "raise the minor version in Cargo.toml");
         }
-        assert!((super::OLDEST_PEER..=super::NEWEST).contains(&level), "nodes roll from the last release");
+        assert!(
+            (super::OLDEST_PEER..=super::NEWEST).contains(&level),
+            "nodes roll from the last release"
+        );
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The node, the operator and `vivace admin` all use these types, for a single node as for a cluster.
 //!
-//! Invariants: the documents of every released node parse, so a new field has a default; unknown fields are ignored, so
+//! Invariants: the documents of the last release parse, so a new field has a default; unknown fields are ignored, so
 //! an older operator reads a newer node; a command names its node by ring id, so a late command is harmless.
 
 pub mod arrivals;

@@ -45,7 +45,7 @@ pub struct RingView {
     #[serde(default)]
     pub shards: Shards,
     /// Tenants that have spans. The leader lists the tenants of all blocks, and every node lists those that have only
-    /// live spans on it. Older versions omit the field.
+    /// live spans on it.
     #[serde(default)]
     pub tenants: Option<BTreeMap<String, TenantUse>>,
 }
@@ -82,7 +82,7 @@ pub struct Member {
     #[serde(default)]
     pub shards_behind: u32,
     /// Bytes of log that are not in the bucket yet. This and the next two fields are measured by the member itself, and
-    /// absent if it was not asked or did not answer. Nodes of version 0.1 write 0 for all members but themselves.
+    /// absent if it was not asked or did not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wal_bytes: Option<u64>,
     /// Blocks that are not uploaded yet.

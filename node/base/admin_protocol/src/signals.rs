@@ -9,19 +9,18 @@ pub struct Signals {
     /// Age of these measurements.
     pub age_seconds: u64,
     pub ingest_bytes_per_second: u64,
-    /// 0 from version 0.4.
     pub ingest_requests_per_second: u64,
     /// Spans per second that were refused because the node is full, not because a tenant is over its limit.
     pub rejected_spans_per_second: u64,
     /// Thousandths of a CPU.
     pub cpu_millis: u64,
-    /// The part of `cpu_millis` that receives, forwards and replicates, without queries and jobs. 0 from version 0.4.
+    /// The part of `cpu_millis` that receives, forwards and replicates, without queries and jobs.
     pub foreground_cpu_millis: u64,
     pub memory_bytes: u64,
-    /// The part of `memory_bytes` in caches, which fill up on any number of nodes. 0 from version 0.4.
+    /// The part of `memory_bytes` in caches, which fill up on any number of nodes.
     pub cache_bytes: u64,
     /// Usage of the log's disk quota, in percent.
     pub wal_percent: u64,
-    /// Queries that wait behind the node's limit, not behind their tenant's. Version 0.4 counts both.
+    /// Queries that wait behind the node's limit, not behind their tenant's.
     pub query_queue: u64,
 }

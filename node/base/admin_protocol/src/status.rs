@@ -18,8 +18,7 @@ pub struct NodeStatus {
     /// The cluster this disk belongs to; absent on an empty disk.
     #[serde(default)]
     pub cluster_id: Option<String>,
-    /// The id under which the cluster owns its prefix, for `vivace purge --owner`. A rebuild changes it. Absent before
-    /// version 0.3, where it equals `cluster_id`.
+    /// The id under which the cluster owns its prefix, for `vivace purge --owner`. A rebuild changes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner_id: Option<String>,
     /// The node's id in the ring; absent on an empty disk.
@@ -30,8 +29,7 @@ pub struct NodeStatus {
     pub ready: bool,
     #[serde(default)]
     pub drain: Drain,
-    /// Whether the node keeps a zone from [`crate::Command::SetZones`]. One with `cluster.zone` restores that, and one
-    /// before version 0.5 clears it.
+    /// Whether the node keeps a zone from [`crate::Command::SetZones`]. One with `cluster.zone` restores that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accepts_zone: bool,
     /// Highest format level that the node supports.
@@ -81,9 +79,6 @@ pub struct NodeStatus {
     /// Hash of the certificate that the node presents, likewise.
     #[serde(default)]
     pub certificate: Option<String>,
-    /// Tenants that have spans, on a standalone node of version 0.1, which has no view.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub tenants: Option<BTreeMap<String, TenantUse>>,
 }
 
 /// The state of the cluster's backup.
@@ -145,7 +140,7 @@ pub struct ErasureView {
 impl NodeStatus {
     /// Tenants that have spans; `None` if the node does not report them.
     pub fn stored_tenants(&self) -> Option<&BTreeMap<String, TenantUse>> {
-        self.view.as_ref().map_or(&self.tenants, |view| &view.tenants).as_ref()
+        self.view.as_ref()?.tenants.as_ref()
     }
 
     /// Whether this node is, or was, the given member: a disk's incarnation is its node id in hexadecimal.

@@ -21,7 +21,7 @@ static BUILT_IN: LazyLock<Rules> = LazyLock::new(|| Rules::new(&Overrides::defau
 pub struct RulesId(pub u64);
 
 impl RulesId {
-    /// The rules of version 0.3, or a mixture of several.
+    /// The rules of counts in format 1, or a mixture of several.
     pub const OTHER: Self = Self(1);
 }
 

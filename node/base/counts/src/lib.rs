@@ -97,7 +97,7 @@ impl Breakdown {
         Self::Statements,
         Self::Slowest,
     ];
-    /// The tables without [`Details`], which are those of version 0.4.
+    /// The tables without [`Details`].
     pub const BASIC: [Self; 4] = [Self::Services, Self::Operations, Self::Pods, Self::Calls];
     pub const DETAILED: [Self; 3] = [Self::Errors, Self::Statements, Self::Slowest];
 
@@ -133,7 +133,7 @@ pub struct Counts {
     pub is_lossy: bool,
     /// The rules that classified the spans. `None` in an answer, and before anything was added.
     pub rules: Option<RulesId>,
-    /// Version 0.4 has counted or added up some of the spans, so the [`Breakdown::DETAILED`] tables are incomplete.
+    /// Some of the spans are in counts without the [`Breakdown::DETAILED`] tables, so those are incomplete.
     pub lacks_details: bool,
     /// In an answer: earlier spans may have been left out, or counted by other rules. 0 if none were.
     pub complete_from_unix_nanos: u64,

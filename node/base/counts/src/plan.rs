@@ -317,7 +317,7 @@ fn seen_request(request: Key, breakdown: Breakdown, visibility: Visibility<'_>) 
     let is_by_service = breakdown == Breakdown::Services;
     let is_orphan = !request.is_root && request.other.is_none();
     let is_request = match request.kind {
-        // Version 0.3 stored the calls that begin a trace here too.
+        // Counts of format 1 have the calls that begin a trace here too.
         CLIENT | PRODUCER => false,
         _ => request.is_incoming() || !is_orphan || visibility.lacks_spans,
     };

@@ -63,7 +63,7 @@ pub struct Tally {
     pub failed_weight: u64,
     /// Ascending buckets ([`bucket_nanos`]), whose weights add up to `weight`.
     pub histogram: Vec<(u16, u64)>,
-    /// The part of `histogram` that has failed after [`LONG_NANOS`] or more. Version 0.4 has not stored it.
+    /// The part of `histogram` that has failed after [`LONG_NANOS`] or more. Empty in cells without this extension.
     pub long_failures: Vec<(u16, u64)>,
     /// Only in the [`crate::Breakdown::DETAILED`] tables.
     pub details: Option<Box<Details>>,

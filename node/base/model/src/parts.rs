@@ -61,7 +61,7 @@ impl Completion {
         match (lacks_end, is_nameless()) {
             (true, false) => Self::Running,
             (true, true) => Self::Addition,
-            // Version 0.1 stored Zipkin's late tags with their start as their end.
+            // In a block that does not mark its parts, Zipkin's late tags have their start as their end.
             (false, true) if duration_nanos == 0 && kind == 0 => Self::Addition,
             (false, _) => Self::Finished,
         }

@@ -19,7 +19,7 @@ use crate::section::{limits, named, section};
 /// The minimum retention. A wrong unit ("14s" for "14d") would delete everything, and compaction cannot honour less than an
 /// hour.
 pub const RETENTION_MIN: Period = Period::hours(1);
-/// The default `search_range_max` of version 0.1. A longer search stops at its budget instead of failing there.
+/// A longer search stops at its budget instead of failing there.
 pub const WEEK: Period = Period::days(7);
 /// Longer than the time that timestamps cover.
 const ANY_RANGE: Period = Period::days(365_000);
@@ -135,7 +135,7 @@ limits! {
     }
 }
 
-/// Unset fields are not serialized, because nodes of earlier releases refuse keys that they do not know.
+/// Unset fields are not serialized, because the limits' hash must equal that of the last release.
 fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -257,7 +257,7 @@ impl LimitSettings {
 const INGEST_RATE_SHARED: ByteSize = ByteSize::mb(30);
 
 impl Limits {
-    /// These limits as a node of version 0.1 has them after reading the same file, for comparisons with any node's.
+    /// These limits with the defaults that their hash assumes, which must not differ between the nodes of an upgrade.
     #[must_use]
     pub fn with_former_defaults(mut self) -> Self {
         if is_any_range(&self.search_range_max) {

@@ -1,7 +1,7 @@
 //! Links from the web UI to logs, metrics and other pages.
 //!
 //! **Always holds:** an address begins with `http://` or `https://`, so no link runs a script; the default section is not
-//! serialized, because released nodes refuse it. Not here: the queries of the links, which the page builds.
+//! serialized. Not here: the queries of the links, which the page builds.
 
 use std::collections::BTreeMap;
 

@@ -60,8 +60,7 @@ section! {
         /// Number of shards at bootstrap, a power of two. Two suit one node of two to four cores. While shards do not
         /// follow the nodes, a cluster with `listen.peer` splits them until it has this many.
         count: u32 = 2,
-        /// Whether a cluster with `listen.peer` keeps one shard for each active node, and at least two, from feature
-        /// level 2 on.
+        /// Whether a cluster with `listen.peer` keeps one shard for each active node, and at least two.
         #[serde(skip_serializing_if = "Clone::clone")]
         follow_nodes: bool = true,
     }

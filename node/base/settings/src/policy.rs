@@ -18,6 +18,9 @@ use crate::{ByteSize, LimitSettings, Limits, LimitsPatch, Period, RedactRule};
 pub type Scope = Option<String>;
 pub type Policies = BTreeMap<Scope, Policy>;
 
+/// The retention of a scope whose stored policy cannot be read.
+pub const FOREVER: Period = Period::days(36_500);
+
 /// The fields that a scope sets itself. Queries are left out, because they may spell a secret.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -93,6 +96,26 @@ impl Policy {
     }
 }
 
+impl LimitSettings {
+    /// Ends all deletion by age, size and thinning in a scope. The defaults' scope has every tenant.
+    pub fn keep_everything(&mut self, scope: &Scope) {
+        let keep = |own: &mut LimitsPatch| {
+            (own.retention, own.retention_bytes_max, own.thin_after) = (Some(FOREVER), Some(None), Some(None));
+        };
+        // The cluster's budget would take any tenant's blocks.
+        self.retention_bytes_max = None;
+        match scope {
+            Some(tenant) => keep(self.tenants.entry(tenant.clone()).or_default()),
+            None => {
+                let mut patch = LimitsPatch::default();
+                keep(&mut patch);
+                self.defaults = self.defaults.patched(&patch);
+                self.tenants.values_mut().for_each(keep);
+            }
+        }
+    }
+}
+
 /// The names below `limits` that a settings file has without a value, which [`LimitSettings`] cannot tell from absent ones.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Emptied(BTreeMap<Scope, Option<BTreeSet<String>>>);
@@ -152,6 +175,14 @@ impl Written {
             .as_ref()
             .is_some_and(|tenant| !self.limits.tenants.contains_key(tenant))
             || emptied.is_some_and(|fields| fields.as_ref().is_none_or(|fields| fields.contains(field)))
+    }
+
+    /// Whether no field of the scope is unstated, so that the settings replace all of a stored policy.
+    pub fn states(&self, scope: &Scope) -> bool {
+        let has_entry = scope
+            .as_ref()
+            .is_none_or(|tenant| self.limits.tenants.contains_key(tenant));
+        has_entry && !self.emptied.0.contains_key(scope)
     }
 
     /// The policies that succeed `stored`, without empty ones.

@@ -112,7 +112,6 @@ impl QuerySettings {
     }
 }
 
-/// Released nodes refuse keys that they do not know.
 fn is_default_compare_requests_max(value: &u32) -> bool {
     *value == QuerySettings::default().compare_requests_max
 }

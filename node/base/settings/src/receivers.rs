@@ -288,7 +288,7 @@ fn addresses<'a>(
 }
 
 impl ReceiverSettings {
-    /// Whether every receiver is off. The section is then not serialized, because older nodes refuse it.
+    /// Whether every receiver is off. The section is then not serialized.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }

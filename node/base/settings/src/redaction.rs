@@ -102,7 +102,7 @@ pub(crate) fn check(rules: &[RedactRule], has_key: bool, problems: &mut Problems
                 refuse(field, "must be 1 to 1024 bytes");
             }
         }
-        // Earlier releases took other spellings without a key, so those only get a warning.
+        // Other spellings without a key only get a warning.
         if rule.with == HASH && !has_key {
             refuse(".with", "hash needs a key: set limits.redact_key_file");
         }

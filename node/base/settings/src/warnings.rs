@@ -1,4 +1,4 @@
-//! Finds valid settings that do nothing, or not what they seem to do. Released versions accepted them, so they are not refused.
+//! Finds valid settings that do nothing, or not what they seem to do. They are not refused.
 //!
 //! Invariant: a warning names the field and never quotes its value, which may hold a password.
 

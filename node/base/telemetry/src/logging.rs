@@ -60,8 +60,26 @@ fn directives(level: &str) -> String {
 
 /// The targets to which a bare level applies.
 const OWN_TARGETS: [&str; 20] = [
-    "access", "backend", "block", "commands", "consensus", "context", "datastore", "lifecycle", "net", "object_store_client",
-    "peer", "ports", "process", "query", "remote_write", "shard", "telemetry", "vivace", "wal", "wire",
+    "access",
+    "backend",
+    "block",
+    "commands",
+    "consensus",
+    "context",
+    "datastore",
+    "lifecycle",
+    "net",
+    "object_store_client",
+    "peer",
+    "ports",
+    "process",
+    "query",
+    "remote_write",
+    "shard",
+    "telemetry",
+    "vivace",
+    "wal",
+    "wire",
 ];
 
 /// The directive, and its equivalent for a crate that logs under the name of its package.

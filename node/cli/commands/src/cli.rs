@@ -1,4 +1,4 @@
-//! The command line. Parsing only; flags are combined with the settings file in [`StandaloneArgs::settings`].
+//! The command line. Parsing only; flags are combined with the settings file in [`ServeArgs::settings`].
 //!
 //! Environment variables exist for the few flags that differ per machine. Precedence: flag, environment, file, default.
 
@@ -32,8 +32,7 @@ impl Cli {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run a node, as a single-node cluster or as a member of a larger one.
-    #[command(name = "serve")]
-    Standalone(StandaloneArgs),
+    Serve(ServeArgs),
     /// Send generated traces to an OTLP receiver and measure it.
     Load(super::load::LoadArgs),
     /// Query a node for traces, spans or metrics, and print the answer.
@@ -94,7 +93,7 @@ pub enum Command {
 }
 
 #[derive(Debug, Clone, Default, Args)]
-pub struct StandaloneArgs {
+pub struct ServeArgs {
     /// Folder of everything the node keeps on disk [default: ./data]
     #[arg(long, env = "VIVACE_DATA_DIR", value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
@@ -154,7 +153,7 @@ pub enum LogForm {
     Json,
 }
 
-impl StandaloneArgs {
+impl ServeArgs {
     /// The settings file, or the defaults, with the command line's overrides applied; the result is validated.
     pub fn settings(&self) -> Result<NodeSettings, SettingsError> {
         let mut settings = match &self.config {
@@ -267,7 +266,7 @@ mod tests {
     fn settings_of(words: &str) -> NodeSettings {
         let words = std::iter::once("vivace").chain(words.split_whitespace());
         match Cli::try_parse_from(words).unwrap().command {
-            Command::Standalone(args) => args.settings().unwrap(),
+            Command::Serve(args) => args.settings().unwrap(),
             other => panic!("{other:?}"),
         }
     }
@@ -280,7 +279,7 @@ mod tests {
 
     #[test]
     fn without_flags_the_settings_are_the_defaults() {
-        assert_eq!(settings_of("standalone"), NodeSettings::default());
+        assert_eq!(settings_of("serve"), NodeSettings::default());
     }
 
     #[test]
@@ -291,7 +290,7 @@ mod tests {
             ("limits:", None),
         ] {
             std::fs::write(&file, text).unwrap();
-            let access = settings_of(&format!("standalone --config {}", file.path().display())).access;
+            let access = settings_of(&format!("serve --config {}", file.path().display())).access;
             assert_eq!(access.map(|access| (access.mode, access.grants.len())), expected);
         }
     }
@@ -312,7 +311,7 @@ mod tests {
         std::fs::write(&file, "cluster: {plaintext: true, zone: a}").unwrap();
         let config = file.display();
         let settings = settings_of(&format!(
-            "standalone --config {config} --peer-listen 127.0.0.1:7946 --join n-0:1,n-1:2 --zone b --node-name n-2 --advertise n-2:3"
+            "serve --config {config} --peer-listen 127.0.0.1:7946 --join n-0:1,n-1:2 --zone b --node-name n-2 --advertise n-2:3"
         ));
         assert_eq!(settings.cluster.join, ["n-0:1", "n-1:2"]);
         assert_eq!(settings.cluster.zone, "b");
@@ -331,7 +330,7 @@ mod tests {
         .unwrap();
         let config = file.display();
         let settings = settings_of(&format!(
-            "standalone --config {config} --open --listen 0.0.0.0 --http-listen 127.0.0.3:0 --data-dir /d --log-format json"
+            "serve --config {config} --open --listen 0.0.0.0 --http-listen 127.0.0.3:0 --data-dir /d --log-format json"
         ));
         assert_eq!(settings.listen.http.to_string(), "127.0.0.3:0");
         assert_eq!(settings.listen.otlp_grpc.to_string(), "0.0.0.0:2");
@@ -348,19 +347,9 @@ mod tests {
     }
 
     #[test]
-    fn admin_takes_the_ca_under_both_names() {
-        for flag in ["--ca-file", "--ca"] {
-            let Command::Admin(args) = Cli::parse_from(["vivace", "admin", flag, "ca.crt", "members"]).command else {
-                panic!()
-            };
-            assert_eq!(args.ca, Some(PathBuf::from("ca.crt")));
-        }
-    }
-
-    #[test]
     fn settings_from_flags_are_validated() {
         let words = "vivace serve --http-listen 127.0.0.1:4317".split_whitespace();
-        let Command::Standalone(args) = Cli::try_parse_from(words).unwrap().command else {
+        let Command::Serve(args) = Cli::try_parse_from(words).unwrap().command else {
             panic!()
         };
         let error = args.settings().unwrap_err().to_string();
@@ -381,8 +370,8 @@ mod tests {
                 "log.level: \"shard=foo\" is neither a level nor directives: ",
             ),
         ] {
-            let words = ["vivace", "standalone", "--log-level", level];
-            let Command::Standalone(args) = Cli::try_parse_from(words).unwrap().command else {
+            let words = ["vivace", "serve", "--log-level", level];
+            let Command::Serve(args) = Cli::try_parse_from(words).unwrap().command else {
                 panic!()
             };
             let message = args

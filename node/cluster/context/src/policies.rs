@@ -3,6 +3,7 @@
 //! The only writer of [`NodeContext::limits`], and of the redactors and tenants that follow them. Every change reads the
 //! key's file, so it may block.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -14,12 +15,41 @@ use crate::NodeContext;
 use crate::redactors::Hashing;
 
 const NOTICE: &str = "policy";
+const HELD_NOTICE: &str = "unreadable policy";
 
 /// The cluster's records about its stored spans.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Stored {
     pub policies: Policies,
     pub hashing: Vec<Hashing>,
+    /// The scopes of which a policy or a retention cannot be read.
+    pub unreadable: BTreeSet<Scope>,
+}
+
+/// What follows from the written limits and the stored records together.
+#[derive(Debug)]
+pub struct InEffect {
+    pub limits: LimitSettings,
+    /// The scopes in which a stored policy overrides the settings.
+    pub overridden: Vec<Scope>,
+    /// The unreadable scopes that the settings do not replace. Their spans are neither deleted nor accepted.
+    pub held: Vec<Scope>,
+}
+
+impl Stored {
+    pub fn in_effect(&self, written: &Written) -> InEffect {
+        let (mut limits, overridden) = written.in_effect(&self.policies);
+        let held = Vec::from_iter(self.unreadable.iter().filter(|scope| !written.states(scope)).cloned());
+        for scope in &held {
+            limits.keep_everything(scope);
+            limits.suspended_tenants.extend(scope.clone());
+        }
+        InEffect {
+            limits,
+            overridden,
+            held,
+        }
+    }
 }
 
 /// The inputs of the limits in effect.
@@ -90,31 +120,53 @@ impl NodeContext {
     }
 
     fn apply(&self, written: &Written, others: &OtherSources) {
-        let (limits, overridden) = written.in_effect(&others.stored.policies);
+        let InEffect {
+            limits,
+            overridden,
+            held,
+        } = others.stored.in_effect(written);
         self.redaction
-            .configure(&limits, &others.stored.hashing, others.is_file_unreadable);
+            .configure(&limits, &others.stored.hashing, &held, others.is_file_unreadable);
         if limits != **self.limits.load() {
             self.limits.store(Arc::new(limits));
         }
-        let notice = notice(&overridden);
-        if notice != self.notices.of(NOTICE, 0) {
-            notice.iter().for_each(|notice| tracing::warn!("{notice}"));
-            self.notices.set(NOTICE, notice);
+        for (subject, notice) in [
+            (NOTICE, overridden_notice(&overridden)),
+            (HELD_NOTICE, held_notice(&held)),
+        ] {
+            if notice != self.notices.of(subject, 0) {
+                notice.iter().for_each(|notice| tracing::warn!("{notice}"));
+                self.notices.set(subject, notice);
+            }
         }
     }
 }
 
-fn notice(overridden: &[Scope]) -> Option<String> {
-    let place = match overridden.first()? {
+/// The setting of the first scope, and a sentence about the others.
+fn first_of(scopes: &[Scope]) -> Option<(String, String)> {
+    let place = match scopes.first()? {
         Some(tenant) => format!("limits.tenants.{tenant}"),
         None => "limits.defaults".to_owned(),
     };
-    let others = match overridden.len() - 1 {
+    let others = match scopes.len() - 1 {
         0 => String::new(),
         others => format!(" The same holds for {others} more tenants."),
     };
+    Some((place, others))
+}
+
+fn overridden_notice(overridden: &[Scope]) -> Option<String> {
+    let (place, others) = first_of(overridden)?;
     Some(format!(
         "{place} is missing or has a name without a value, so its last retention and redaction stay in effect.{others} \
          Write the values, or {{}} for the defaults"
+    ))
+}
+
+fn held_notice(held: &[Scope]) -> Option<String> {
+    let (place, others) = first_of(held)?;
+    Some(format!(
+        "the stored policy of {place} cannot be read, so its spans are not deleted and its senders get 503.{others} \
+         Write its retention and redaction there or in its TracingTenant, or {{}} for the defaults"
     ))
 }

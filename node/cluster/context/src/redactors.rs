@@ -30,6 +30,8 @@ const NO_RULES: &str = "the rules of redaction cannot be read: see the node's lo
 const NOT_STORED: &str = "the tenant's rules of redaction have left the settings: write its redact again";
 const SUSPENDED: &str =
     "the tenant is suspended until its rules are valid: see its TracingTenant, or limits.suspended_tenants";
+const HELD: &str =
+    "the tenant's stored policy cannot be read: write its retention and redaction into the settings again";
 
 /// Rules that hash, with the key that they use.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -38,6 +40,17 @@ pub struct Hashing {
     pub rules: Vec<RedactRule>,
     /// See [`Keys::fingerprints`].
     pub key: String,
+}
+
+impl Hashing {
+    /// Stands for rules that cannot be read, like a rule that was stored without its pattern.
+    pub fn of_unknown_rules(tenant: Scope, key: &str) -> Self {
+        Self {
+            tenant,
+            rules: vec![hashing_rule("")],
+            key: key.to_owned(),
+        }
+    }
 }
 
 /// The rules of the defaults or of a tenant.
@@ -54,6 +67,8 @@ struct State {
     /// The tenants with a `redact` or a `redact_disabled` of their own.
     tenants: HashMap<String, Compiled>,
     suspended: HashSet<String>,
+    /// See [`crate::policies::InEffect::held`].
+    held: HashSet<Scope>,
     /// The hashing that these redactors do.
     hashing: Vec<Hashing>,
     /// For the hashes of other rules and keys.
@@ -70,6 +85,7 @@ struct Inputs {
     /// Each `redact_disabled` that is written.
     disabled: Vec<(Scope, Vec<NamedRule>)>,
     suspended: Vec<String>,
+    held: Vec<Scope>,
     stored: Vec<Hashing>,
     /// The key file's last readable content, with which searches go on while spans are refused.
     key: Option<String>,
@@ -96,12 +112,18 @@ impl Redactors {
             inputs: Mutex::default(),
             notices,
         };
-        redactors.configure(limits, &[], false);
+        redactors.configure(limits, &[], &[], false);
         redactors
     }
 
     /// Reads the key's file, and applies the limits in effect. `stored` is the hashing of the stored spans.
-    pub(crate) fn configure(&self, limits: &LimitSettings, stored: &[Hashing], is_file_unreadable: bool) {
+    pub(crate) fn configure(
+        &self,
+        limits: &LimitSettings,
+        stored: &[Hashing],
+        held: &[Scope],
+        is_file_unreadable: bool,
+    ) {
         let key = limits.redact_key_file.as_ref().map(|path| {
             let text = settings::read_text(path).map_err(|error| error.to_string())?;
             Keys::parse(&text)
@@ -120,6 +142,7 @@ impl Redactors {
                 .map(|(section, rules)| (section, rules.to_vec()))
                 .collect(),
             suspended: limits.suspended_tenants.clone(),
+            held: held.to_vec(),
             stored: stored.to_vec(),
             key_problem: key.clone().and_then(Result::err),
             key: key.and_then(Result::ok).or_else(|| known.key.clone()),
@@ -156,6 +179,13 @@ impl Redactors {
     /// Errors: the rules or their key cannot be read, or the tenant is suspended.
     pub fn for_spans(&self, tenant: &TenantId) -> Result<Option<Arc<Redactor>>, ApiError> {
         let state = self.state.load();
+        if !state.held.is_empty()
+            && [None, Some(tenant.to_string())]
+                .iter()
+                .any(|scope| state.held.contains(scope))
+        {
+            return Err(unavailable(HELD));
+        }
         if state.suspended.contains(tenant.as_str()) {
             return Err(unavailable(SUSPENDED));
         }
@@ -272,6 +302,7 @@ fn compile(inputs: &Inputs, limits: &LimitSettings) -> State {
         default,
         tenants,
         suspended: inputs.suspended.iter().cloned().collect(),
+        held: inputs.held.iter().cloned().collect(),
         hashing,
         former,
         lost_key,
@@ -282,12 +313,15 @@ fn compile(inputs: &Inputs, limits: &LimitSettings) -> State {
 
 /// Stands for a pattern that was not stored: any text may be hashed, and no hash can be computed.
 fn of_unknown_pattern() -> Redactor {
-    let rule = RedactRule {
-        pattern: Some(".+".to_owned()),
+    Redactor::new(&[hashing_rule(".+")], Keys::lost()).expect("the pattern is valid")
+}
+
+fn hashing_rule(pattern: &str) -> RedactRule {
+    RedactRule {
+        pattern: Some(pattern.to_owned()),
         with: settings::redaction::HASH.to_owned(),
         ..RedactRule::default()
-    };
-    Redactor::new(&[rule], Keys::lost()).expect("the pattern is valid")
+    }
 }
 
 fn unavailable(message: &'static str) -> ApiError {
@@ -324,11 +358,11 @@ mod tests {
             assert_eq!(labels(&redactors, tenant).as_deref(), Ok(expected), "{tenant}");
         }
         limits.defaults.redact_disabled.push(NamedRule::HeaderCredentials);
-        redactors.configure(&limits, &[], false);
+        redactors.configure(&limits, &[], &[], false);
         assert_eq!(labels(&redactors, "other").as_deref(), Ok("url-credentials"));
 
         // The settings file cannot be read.
-        redactors.configure(&limits, &[], true);
+        redactors.configure(&limits, &[], &[], true);
         assert_eq!(labels(&redactors, "other").as_deref(), Ok("url-credentials"));
         assert_eq!(labels(&redactors, "own"), Err(Kind::Unavailable));
     }

@@ -20,7 +20,7 @@ const PROBLEM_KEPT: u64 = 600;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Coverage {
-    /// The time in which version 0.4 has run detection, for whichever tenants had traffic.
+    /// The time in which detection has run without a file of coverage, for whichever tenants had traffic.
     pub(crate) of_all_tenants: Range<u64>,
     tenants: BTreeMap<String, Runs>,
 }
@@ -77,8 +77,8 @@ impl Detection {
 }
 
 impl Coverage {
-    /// For a bucket that only version 0.4 has written to.
-    pub(crate) fn of_version_0_4(recorded_since: Option<u64>, now: u64) -> Self {
+    /// For a bucket that has no file of coverage.
+    pub(crate) fn without_file(recorded_since: Option<u64>, now: u64) -> Self {
         Self {
             of_all_tenants: recorded_since.map_or(0..0, |since| since..now),
             ..Self::default()

@@ -114,7 +114,7 @@ impl Files {
         let archive = self.read(&key(tenant, ARCHIVE)).await?;
         let mut detection = match coverage {
             Content::Intact(coverage) => coverage,
-            Content::Absent => Coverage::of_version_0_4(recorded_since, now),
+            Content::Absent => Coverage::without_file(recorded_since, now),
             Content::Damaged(_) => Coverage::default(),
         }
         .of(tenant, now);

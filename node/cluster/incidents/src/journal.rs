@@ -22,11 +22,11 @@ const FORMER_IDS_MAX: usize = 10;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Journal {
-    /// Flattened, because version 0.3 reads the file as a `Watch`.
+    /// Flattened: a file without records is a bare `Watch`.
     #[serde(flatten)]
     pub(crate) watch: Watch,
     pub(crate) entries: Vec<Entry>,
-    /// Apart from `entries`, because version 0.4 would notify of them.
+    /// Apart from `entries`, of which receivers are notified.
     #[serde(rename = "pendingRecords")]
     pub(crate) pending: Vec<Record>,
     erase_hashes: Applied,

@@ -216,7 +216,7 @@ impl Monitor {
                 number,
                 tenants: Mutex::default(),
                 recorded_since: Mutex::new(recorded_since),
-                coverage: Mutex::new(coverage.unwrap_or_else(|| Coverage::of_version_0_4(recorded_since, self.now()))),
+                coverage: Mutex::new(coverage.unwrap_or_else(|| Coverage::without_file(recorded_since, self.now()))),
                 stored_coverage: Mutex::new(stored.unwrap_or_default()),
             };
             for some in ids.chunks(RUNS_MAX) {

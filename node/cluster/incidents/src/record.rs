@@ -142,7 +142,7 @@ impl Record {
                 false => Chart::default(),
             };
         }
-        // Version 0.4 has counted the incidents that it closed.
+        // A closed record without `services` has its impact stored.
         if !self.services.is_empty() || self.impact.until == 0 {
             self.impact = Impact::of(&self.services, time.end);
         }
@@ -172,7 +172,7 @@ impl Record {
         self.cause.until = self.end;
     }
 
-    /// Derives the fields that version 0.4 has not stored.
+    /// Derives the fields that a record may be stored without.
     pub(crate) fn complete(&mut self) {
         let cause = &mut self.cause;
         if cause.summary.is_empty() {

@@ -39,7 +39,7 @@ pub(crate) struct Entry {
     pub(crate) record: Record,
     /// Of the receivers that match the root cause.
     delivered: Deliveries,
-    /// Of those that match only affected services. Apart from `delivered`, because version 0.4 would send them the root cause.
+    /// Of those that match only affected services. They are not sent the root cause.
     delivered_to_affected: Deliveries,
     /// Only grows, whereas the record reorders its services.
     affected: Vec<Affected>,

@@ -38,8 +38,8 @@ use super::hello::{self, ConnectionKind, Hello, HelloError};
 use super::multiplex::{self, Mode};
 use super::stream_network::StreamListener;
 use super::{
-    APPEND_BYTES_MAX, ASK, ASK_BYTES_MAX, CALL, CALLEE_PING_AFTER, CONNECTION_WINDOW,
-    Duplex, FRAME_BYTES_MAX, PING_TIMEOUT, PeerTransport, SNAPSHOT_BYTES_MAX, STREAM_WINDOW, Security,
+    APPEND_BYTES_MAX, ASK, ASK_BYTES_MAX, CALL, CALLEE_PING_AFTER, CONNECTION_WINDOW, Duplex, FRAME_BYTES_MAX,
+    PING_TIMEOUT, PeerTransport, SNAPSHOT_BYTES_MAX, STREAM_WINDOW, Security,
 };
 use net::certificates::TlsError;
 

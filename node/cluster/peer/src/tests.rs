@@ -187,7 +187,7 @@ impl TestNode {
         let identity = PeerIdentity {
             node: NodeId(id),
             address: listener.local_addr().unwrap().to_string().into(),
-            feature_level: feature_level::SCALE_OUT,
+            feature_level: feature_level::OLDEST_PEER,
         };
         let sent = Arc::new(Sent::default());
         let network = Arc::new(Arc::clone(&sent));

@@ -28,7 +28,7 @@ pub(crate) struct Rule {
     /// The pattern as it is written, and as it was before YAML changed it.
     pub(crate) patterns: Vec<Pattern>,
     pub(crate) action: Action,
-    /// Whether spans are refused without the key. Earlier releases took `with: Hash` without one.
+    /// Whether spans are refused without the key. Not so for the spelling `with: Hash`.
     pub(crate) needs_key: bool,
 }
 

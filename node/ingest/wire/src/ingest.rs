@@ -42,13 +42,11 @@ pub use traces::{Limited, TraceExcess, TraceLimits};
 #[derive(Debug)]
 pub struct Scan<'a> {
     outcome: Outcome,
-    limits: IngestLimits,
     resources: SharedTable<'a>,
     scopes: SharedTable<'a>,
     rows: Vec<Row<'a>>,
     /// Sorted by shard, part and trace id; the runs of one trace stay in request order.
     runs: Vec<Run>,
-    body_bytes: usize,
 }
 
 /// One accepted span.
@@ -124,12 +122,10 @@ pub fn scan<'a>(
         has_untimed: false,
         scan: Scan {
             outcome: Outcome::default(),
-            limits: limits.clone(),
             resources: SharedTable::default(),
             scopes: SharedTable::default(),
             rows: Vec::with_capacity(body.len() / ROW_BODY_BYTES_GUESS),
             runs: Vec::new(),
-            body_bytes: body.len(),
         },
     };
     otlp::walk(body, &mut scanner).map_err(|(location, source)| Error::Otlp {

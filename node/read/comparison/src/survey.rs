@@ -19,7 +19,6 @@ use classifier::{Overrides, Rules};
 use model::{SpanId, TraceId};
 use parking_lot::Mutex;
 use query::budget::Budget;
-use query::codec::{Codec, Malformed};
 use query::source::{Chunk, ColumnRef, TimeRange};
 use query::trace_reader::TraceReader;
 use query::{SearchPlan, impl_codec, impl_enum_codec};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use classifier::{CLIENT, Classifier, SERVER};
 use counts::definitions::resource_keys;
 use counts::{
-    Breakdown, Counter, Counts, ExactSteps, Observation, Plan, Rules, RulesId, Scanning, Table, TextPass, TextSource,
+    Breakdown, Counter, Counts, ExactSteps, Observation, Plan, RulesId, Scanning, Table, TextPass, TextSource,
 };
 use model::weight::{ONE, of_trace_state};
 use model::{ByteReader, Scope, SpanId, TraceId};

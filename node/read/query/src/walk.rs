@@ -3,7 +3,7 @@
 use crate::ast::{
     Body, Expr, FirstStage, Function, LogicOp, MetricsExpr, Pipeline, Query, ScalarExpr, SpansetExpr, Stage,
 };
-use crate::field::{Field, FieldSet, Intrinsic, Name};
+use crate::field::{Field, FieldSet};
 use crate::plan::mentioned;
 use crate::predicate::expr_fields;
 use crate::value::{CompareOp, Static};

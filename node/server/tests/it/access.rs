@@ -297,7 +297,7 @@ fn check_config_refuses_ports_beyond_loopback_unless_they_are_opened() {
         (&["--listen", "0.0.0.0", "--open"], true, "without authentication"),
     ] {
         let output = Command::new(env!("CARGO_BIN_EXE_vivace"))
-            .args(["standalone", "--check-config"])
+            .args(["serve", "--check-config"])
             .args(args)
             .output()
             .unwrap();

@@ -481,10 +481,7 @@ async fn jaeger_and_zipkin_are_imported_beyond_their_search_limit() {
     );
     assert_eq!(node.json("/api/traces/1").await, source.json("/api/traces/1").await);
     assert_contains(&vivace(&resumable).await.unwrap(), "read 0 traces");
-    assert_contains(
-        &vivace(&line("zipkin")).await.unwrap(),
-        "stored 0, already there 24",
-    );
+    assert_contains(&vivace(&line("zipkin")).await.unwrap(), "stored 0, already there 24");
 
     post(
         &source,

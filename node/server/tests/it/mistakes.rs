@@ -64,6 +64,59 @@ async fn a_forced_rebuild_fences_the_first_site_and_keeps_a_lost_tenants_policy(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unreadable_policy_stops_deletions_and_senders_until_the_settings_replace_it() {
+    const HOUR_NANOS: u64 = 3_600_000_000_000;
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("store/catalog/policies.json");
+    let policies = || std::fs::read_to_string(&file).unwrap_or_default();
+    let limits = "limits: {tenants: {single-tenant: {retention: 90d, redact: [{attribute: user.email}]}}}";
+    let node = start(folder.path(), "east", limits).await;
+    let old = root(1, 2, now_unix_nanos() - 5 * HOUR_NANOS / 2);
+    send(post(node.otlp_http, "/v1/traces", &traces("shop", &[old]))).await;
+    node.wait_until_flushed().await;
+    until("the policies are stored", async || policies().contains("user.email")).await;
+    node.stop().await;
+    let (unreadable, unknown) = (r#""ninety days""#, r#"{"later":{"tenant":"single-tenant"}}"#);
+    let changed = policies().replace(r#""90d""#, unreadable);
+    std::fs::write(
+        &file,
+        changed.replace(r#""records":["#, &format!(r#""records":[{unknown},"#)),
+    )
+    .unwrap();
+
+    let start = async |tenants: &str| {
+        let limits = format!("limits: {{defaults: {{retention: 2h}}, tenants: {{{tenants}}}}}");
+        let others = "cluster: {rebuild: true, rebuild_force: true}\nretention: {interval: 1s, large_drop_wait: 0s}";
+        start(folder.path(), "west", &format!("{limits}\n{others}")).await
+    };
+    let node = start("").await;
+    let refusal = export(&node, 2).send().await.unwrap();
+    assert_eq!(refusal.status(), 503);
+    assert_contains(&refusal.text().await.unwrap(), "stored policy cannot be read");
+    assert_contains(
+        &node.page("/status").await,
+        "limits.tenants.single-tenant cannot be read",
+    );
+    until("the leader has stored its records", async || {
+        policies().contains(r#""2h""#)
+    })
+    .await;
+    // Long enough for two runs of retention.
+    tokio::time::sleep(std::time::Duration::from_millis(2_500)).await;
+    assert_contains(&node.page("/api/traces/1").await, "shop");
+    assert_eq!(policies().matches(unreadable).count(), 2, "{}", policies());
+    node.stop().await;
+
+    let node = start("single-tenant: {}").await;
+    node.wait_for_text("/metrics", "\nvivace_blocks 0").await;
+    send(export(&node, 2)).await;
+    until("the records are replaced", async || !policies().contains(unreadable)).await;
+    assert_contains(&policies(), unknown);
+    assert!(!node.page("/status").await.contains("cannot be read"));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_grace_period_of_a_shortened_retention_outlives_a_restart() {
     const MINUTE_NANOS: u64 = 60_000_000_000;
     let folder = tempfile::tempdir().unwrap();

@@ -10,7 +10,7 @@ fn a_failing_command_prints_only_its_error() {
     let file = file.to_str().unwrap();
     for (args, expected) in [
         (
-            &["standalone", "--listen", "127.0.0.1", "--data-dir", file][..],
+            &["serve", "--listen", "127.0.0.1", "--data-dir", file][..],
             "cannot make the folder",
         ),
         (&["query", "--url", "http://127.0.0.1:1", "tags"][..], "127.0.0.1:1"),

@@ -1,4 +1,4 @@
-//! Bloom filters for trace ids and, in blocks up to version 0.2, for id-like attributes.
+//! Bloom filters for trace ids. A stored block may also have some for id-like attributes.
 //!
 //! A split-block filter as Parquet specifies it (eight odd multipliers, 256-bit blocks, the block picked by
 //! multiply-shift), but with any number of blocks: Parquet's own writer rounds up to a power of two, which takes up to

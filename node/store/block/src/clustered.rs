@@ -5,7 +5,7 @@
 //!                  └ skippable frame    for each frame: entries, stored and plain bytes, 16-bit hashes of its keys; length:u32
 //! data pages      ── the dictionary id of each row
 //! ```
-//! Concatenated frames are one zstd stream, so earlier versions and other Parquet readers see an ordinary dictionary. Neighbours
+//! Concatenated frames are one zstd stream, so other Parquet readers see an ordinary dictionary. Neighbours
 //! that share their keys also compress to about half.
 //!
 //! A *stripe* is a run of data pages with frames of its own. A merge reads a few rows of many inputs at a time, and holds the
@@ -25,7 +25,7 @@ use crate::format::PAGE_ROWS;
 use crate::rle;
 use crate::rows::{Sparse, Text};
 
-/// A larger tail stays PLAIN, because version 0.2 decompresses a dictionary whole.
+/// A larger tail stays PLAIN, because other readers decompress a dictionary whole.
 const TAIL_BYTES_MAX: usize = 32 << 20;
 /// The length before each PLAIN value.
 pub(crate) const PREFIX_BYTES: usize = 4;

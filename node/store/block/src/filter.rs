@@ -1,5 +1,5 @@
-//! Reads and probes a section's Bloom filters, which rule out trace ids. Blocks up to version 0.2 also have filters of
-//! attribute values, which queries no longer read.
+//! Reads and probes a section's Bloom filters, which rule out trace ids. A stored block may also have filters of
+//! attribute values, which queries do not read.
 
 pub(crate) mod paged;
 
@@ -239,7 +239,7 @@ mod tests {
         assert!((0..20_000).all(|n| filter.may_contain((&id(n)).into())));
         let absent_traces = || (1_000_000..1_500_000).map(|n| TraceHash::from(&id(n)));
         assert_eq!(absent_traces().filter(|hash| filter.may_contain(*hash)).count(), 0);
-        // Simulates a block of an earlier release, which has only the first filter.
+        // Simulates a block that has only the first filter.
         let single_filter = TraceFilter {
             checks: Bytes::new(),
             ..filter.clone()

@@ -101,7 +101,7 @@ pub struct BlockIndex {
     schema: Schema,
     columns: HashMap<AttributeKey, usize>,
     fences: Vec<Fence>,
-    /// Empty for blocks of earlier releases.
+    /// Empty in an index that ends before this field.
     longest_traces: Vec<u64>,
     contents: Contents,
     /// See [`sorted_runs`].
@@ -437,23 +437,23 @@ impl BlockIndex {
         self.flags & SERVERS_STAND_BELOW_CLIENTS != 0
     }
 
-    /// Whether a row is a part of a span ([`model::parts`]). `None` for a block of version 0.1, in which several rows may also be
+    /// Whether a row is a part of a span ([`model::parts`]). `None` for a block that does not mark them, in which several rows may also be
     /// parts of one span.
     pub fn has_parts(&self) -> Option<bool> {
         (self.flags & PARTS_ARE_FOLDED != 0).then_some(self.flags & HAS_PARTS != 0)
     }
 
-    /// Whether each span has one row. If not, the block is of an earlier release, and may hold copies of a resent span.
+    /// Whether each span has one row. If not, the block may hold copies of a resent span.
     pub fn copies_are_folded(&self) -> bool {
         self.flags & COPIES_ARE_FOLDED != 0
     }
 
-    /// Whether a span may have values from parts, which its copy in another block lacks. Earlier releases did not record that.
+    /// Whether a span may have values from parts, which its copy in another block lacks. A stored block may lack this flag.
     pub fn has_folded_parts(&self) -> bool {
         self.flags & HAS_FOLDED_PARTS != 0
     }
 
-    /// Whether a row may add to a span in another block. Of a block of version 0.1, only nameless rows are known to.
+    /// Whether a row may add to a span in another block. Of a block that does not mark its parts, only nameless rows are known to.
     pub fn may_add_to_spans(&self) -> bool {
         let has_nameless = || {
             self.names()

@@ -117,7 +117,7 @@ impl<'a> Merge<'a> {
         }
     }
 
-    /// Writes the newest format, which version 0.3 cannot read, and clusters the result if it is large enough.
+    /// Writes the newest format, and clusters the result if it is large enough.
     #[must_use]
     pub fn with_clustering(mut self, clustering: Clustering) -> Self {
         self.column_order = ColumnOrder::ByAccess;

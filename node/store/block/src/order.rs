@@ -516,7 +516,7 @@ fn text_weights(sources: &[RowsView<'_>], layout: &Layout, group_rows: u32) -> O
     Some(sums)
 }
 
-/// Rows with LLM messages, and their bytes; a row may repeat. Blocks of earlier releases have them in attribute columns.
+/// Rows with LLM messages, and their bytes; a row may repeat. A stored block may have them in attribute columns.
 fn message_lengths<'v>(source: &'v RowsView<'_>) -> impl Iterator<Item = (u32, usize)> + 'v {
     let deduplicated = source
         .llm_messages

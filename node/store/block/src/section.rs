@@ -26,13 +26,13 @@ use crate::summary::{RowCounter, Summaries};
 /// The seed of the trace-id filter. Attribute seeds are hashes of their keys, and never 0.
 pub(crate) const TRACE_SEED: u64 = 0;
 /// The seed of a second trace-id filter, over the first one's hashes. Together they give one false positive in a
-/// million. Blocks of earlier releases have only the first.
+/// million. A stored block may have only the first.
 pub(crate) const TRACE_CHECK_SEED: u64 = 2;
 /// Names the [`locator`], which a clustered section has in place of the second filter.
 pub(crate) const LOCATOR_SEED: u64 = 3;
 /// Names the checksums of the [pages](crate::filter::paged) of a clustered section's filters.
 pub(crate) const PAGE_CHECKSUMS_SEED: u64 = 4;
-/// The seed of the filter of all strings in the tail, in blocks up to version 0.2.
+/// The seed of the filter of all strings in the tail, which a stored block may have.
 pub(crate) const TAIL_SEED: u64 = 1;
 
 #[derive(Debug)]

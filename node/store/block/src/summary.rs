@@ -92,16 +92,16 @@ pub struct Group {
     pub kind: u8,
     /// The OTLP `StatusCode`.
     pub status: u8,
-    /// `None` for spans that version 0.1 counted or merged. They have no [`Summary::totals`] either.
+    /// `None` for spans from a summary without extension 1. They have no [`Summary::totals`] either.
     pub details: Option<Details>,
     /// The span name. `None` in five-minute cells, and for the spans whose names are not listed.
     pub name: Option<Arc<[u8]>>,
-    /// An OTLP `Resource` with the namespace, environment and cluster ([`counts::definitions::DEPLOYMENT_KEYS`]). `None` if version 0.2
-    /// counted the spans, if a value is no short text, or if there are too many.
+    /// An OTLP `Resource` with the namespace, environment and cluster ([`counts::definitions::DEPLOYMENT_KEYS`]). `None` without
+    /// extension 4, if a value is no short text, or if there are too many.
     pub deployment: Option<Arc<[u8]>>,
 }
 
-/// The properties of a [`Group`] that version 0.1 does not record.
+/// The properties of a [`Group`] that extension 1 adds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Details {
     /// The spans have no parent id, and share no id with a client span of their block.
@@ -163,7 +163,7 @@ pub(crate) struct SpanSummaries {
     /// Without names.
     fine: Summary,
     hours: Summary,
-    /// `None` if they are inherited from a block of an earlier release.
+    /// `None` if they are inherited from a summary without counts.
     counts: Option<Counts>,
 }
 
@@ -226,7 +226,7 @@ pub(crate) enum Counting {
 #[derive(Debug, Clone)]
 pub(crate) struct Summaries {
     inherited: Option<SpanSummaries>,
-    /// `None` if there are too many cells, or if an earlier release counted or merged some of the spans.
+    /// `None` if there are too many cells, or if some spans are from a summary without extension 2.
     usage: Option<ModelUsage>,
     caveats: Caveats,
 }

@@ -40,7 +40,7 @@ pub const BLOCKS_MAX: usize = 4_096;
 
 /// Approximate bytes of a page: one cheap request, far smaller than a row group.
 const PAGE_BYTES: usize = 16 << 10;
-/// Maximum pages of one index; the readers of earlier releases accept the same number.
+/// Maximum pages of one index.
 const PAGES_MAX: usize = 8 << 20;
 const VERSION: u16 = 1;
 const MAGIC: [u8; 4] = *b"VTIX";

@@ -7,9 +7,6 @@
 //! ```
 //! A posting names a *slot*. A block has one slot for the words of its resources and scopes, and then one for each row group.
 //!
-//! Version 0.2 sees a trace-id index that covers no block, and its leader deletes those. So a node that cannot remove erased
-//! words from this index does not keep it.
-//!
 //! Invariant: no false negatives. Among ten billion spans, one absent word in fifteen costs a row group's read.
 
 mod collect;
@@ -123,7 +120,7 @@ impl WordIndex {
         &self.directory.blocks
     }
 
-    /// The blocks of which the index has every word that a query may seek: none in an earlier version.
+    /// The blocks of which the index has every word that a query may seek: none in format 1.
     pub fn complete_blocks(&self) -> Arc<[CoveredBlock]> {
         match self.directory.version {
             VERSION => Arc::clone(self.blocks()),

@@ -26,7 +26,6 @@ use std::io::Write;
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use counts::TenantRules;
 use model::llm::recent::RecentCalls;
 use model::{SpanTable, TenantId, TraceId};

@@ -85,8 +85,7 @@ impl Default for SplitTraces {
     }
 }
 
-/// How far merges have separated a block's split traces from its whole ones. Only the planning of merges reads it, so a node of an
-/// earlier release may drop it.
+/// How far merges have separated a block's split traces from its whole ones. Only the planning of merges reads it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Settlement {
     #[default]
@@ -190,7 +189,7 @@ pub struct TraceIndexRecord {
     pub hashes: Option<(u64, u64)>,
 }
 
-/// The start of a word index's key. Nodes of version 0.2 keep a key, but drop a field that they do not know.
+/// The start of a word index's key. Only its key tells it from a trace-id index.
 pub const WORD_INDEX_PREFIX: &str = "traces/words=";
 /// The start of a rollup's key.
 pub const ROLLUP_PREFIX: &str = "traces/rollups=";

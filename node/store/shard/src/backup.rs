@@ -167,7 +167,8 @@ impl Backup {
         let snapshot = contents.snapshot;
         let policies = match contents.policies {
             Ok(policies) => policies,
-            Err(_) if restore.accepts_lost_policies => None,
+            // An empty file is a damaged one, whereas a missing one would say that there were no policies.
+            Err(_) if restore.accepts_lost_policies => Some(bytes::Bytes::new()),
             Err(defect) => {
                 let number = snapshot.number;
                 return Err(BackupError::UnusableSnapshot { number, defect });

@@ -49,7 +49,7 @@ pub const TRACES_MAX: usize = 1 << 20;
 pub enum JobSpec {
     /// Merge these blocks into one.
     Merge { inputs: Vec<BlockId> },
-    /// Merge these blocks into one of whole traces and a seam. Nodes of version 0.2 refuse it, and another node gets it.
+    /// Merge these blocks into one of whole traces and a seam.
     Settle { inputs: Vec<BlockId> },
     /// Build a trace-id index of `blocks` that replaces the indexes `old`.
     Index {
@@ -57,13 +57,13 @@ pub enum JobSpec {
         old: Vec<ObjectId>,
         blocks: Vec<BlockId>,
     },
-    /// Build a word index of `blocks` and of the indexes `old`, which it replaces. Nodes of version 0.2 refuse it.
+    /// Build a word index of `blocks` and of the indexes `old`, which it replaces.
     IndexWords {
         tenant: TenantId,
         old: Vec<ObjectId>,
         blocks: Vec<BlockId>,
     },
-    /// Add up the summaries of `blocks`, of one period of `hours`, in place of the rollups `old`. Nodes of version 0.2 refuse it.
+    /// Add up the summaries of `blocks`, of one period of `hours`, in place of the rollups `old`.
     RollUp {
         tenant: TenantId,
         old: Vec<ObjectId>,
@@ -87,7 +87,7 @@ pub enum JobSpec {
     Probe { blocks: Catalog, traces: Arc<[TraceId]> },
     /// Delete those of these objects from the store that the catalog lists for deletion.
     Delete { objects: Vec<ObjectId> },
-    /// Verify these objects, and copy them from the backup unless they are intact. Nodes of version 0.4 refuse it.
+    /// Verify these objects, and copy them from the backup unless they are intact.
     Repair { objects: Vec<ObjectId> },
 }
 

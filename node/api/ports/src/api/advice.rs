@@ -1,7 +1,7 @@
 //! Adds [`query::advice`] to responses.
 //!
 //! The header always has it. A body has it only where no client takes it for a fault: Go clients refuse an unknown field of a
-//! search, and `vivace query` of earlier releases takes the `message` of a range for a partial answer.
+//! search, and the `message` of a range stands for a partial answer.
 
 use http::{HeaderName, HeaderValue};
 use query::SearchPlan;

@@ -81,7 +81,7 @@ pub fn only_rows(columns: &[Column], rows: &[u32], row_count: usize) -> Arc<[Arc
     gather.finish(row_count).map(Arc::new).collect()
 }
 
-/// Keeps of each row only the value in the last column that has one. Blocks of version 0.2 have the first value of a key that
+/// Keeps of each row only the value in the last column that has one. A block may have the first value of a key that
 /// was sent twice in its own column, and the later ones in the tail.
 pub fn last_values(columns: Vec<Column>, row_count: usize) -> Vec<Column> {
     if columns.len() < 2 {

@@ -208,7 +208,7 @@ fn nested_attribute(raw: RawRows<'_>, nested: Nested, key: &[u8]) -> Result<Vec<
     let mut typed = Typed::default();
     for message in messages(raw) {
         let (row, message) = message?;
-        // Blocks of version 0.2 may have a key twice.
+        // A stored message may have a key twice.
         let mut last = None;
         for pair in otlp::attributes(message, number) {
             let (name, value) = pair?;

@@ -1,6 +1,6 @@
 //! Slips in a grant that would widen it: a limiting field without a value, and a misspelt `{claim.NAME}`.
 //!
-//! Elsewhere a key without a value means its default, which here is "no limit". Earlier releases took such files, so they are not
+//! Elsewhere a key without a value means its default, which here is "no limit". Such a file is not
 //! refused: the grant loses the roles that the field was to limit. The field holds [`NO_VALUE`], which survives printing.
 
 use jiff::Timestamp;

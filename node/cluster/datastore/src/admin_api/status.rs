@@ -82,7 +82,6 @@ impl Admin {
             access: context.access.hash().into(),
             trust: hashes.as_ref().map(|hashes| hashes.authorities.clone()),
             certificate: hashes.as_ref().map(|hashes| hashes.certificate.clone()),
-            tenants: None,
         }
     }
 

@@ -204,7 +204,8 @@ pub(crate) async fn rebuild_cluster(
 async fn read_cluster(context: &NodeContext, store: &Store, cluster: u128) -> shard::Result<(Rebuilt, Backup)> {
     let (options, new_block_id) = (options(context), Node::block_ids(Arc::clone(&context.clock)));
     let rebuilt = rebuild(store, cluster, options, &*new_block_id).await?;
-    Ok((rebuilt, Backup::read(store, options.without_root).await?))
+    let records = Backup::read(store, rebuilt.catalog.view(), options.without_root).await?;
+    Ok((rebuilt, records))
 }
 
 fn options(context: &NodeContext) -> RebuildOptions {
@@ -296,8 +297,8 @@ async fn restore_backup(
     tracing::info!(report = ?rebuilt.report, "the catalog was read from the backup");
     Ok(NewCluster {
         cluster,
+        records: Backup::read(target, rebuilt.catalog.view(), accepts_lost_policies).await?,
         rebuilt: Some(rebuilt),
-        records: Backup::read(target, accepts_lost_policies).await?,
     })
 }
 
@@ -350,7 +351,7 @@ async fn restore_prefix(
     let rebuilt = restore(&from, &to, owner, options(context), &*new_block_id).await;
     let rebuilt = rebuilt.with_context(failure)?;
     tracing::info!(report = ?rebuilt.report, "the blocks were copied");
-    let records = Backup::read(&from, options(context).without_root).await;
+    let records = Backup::read(&from, rebuilt.catalog.view(), options(context).without_root).await;
     Ok(NewCluster {
         cluster,
         rebuilt: Some(rebuilt),

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use admin_protocol::feature_level::{NEWEST, OLDEST_PEER};
 use consensus::ring::{Body, NodeRecord, RingState};
-use itertools::Itertools as _;
 use telemetry::notice::Notices;
 
 use super::ring::RingClient;
@@ -70,6 +69,6 @@ fn blocked_notice(ring: &RingClient) -> Option<String> {
     Some(format!(
         "nothing is merged or deleted until these members have run this version: {}. Start them on it, or remove one that is \
          gone with `vivace admin remove NODE --lost`",
-        blocking.map(|node| &node.pod).join(", ")
+        Vec::from_iter(blocking.map(|node| &*node.pod)).join(", ")
     ))
 }

@@ -10,7 +10,6 @@ use consensus::ring::NodeState;
 use futures::future::BoxFuture;
 use model::NodeId;
 use self_tracing::Span;
-use shard::catalog_client::CatalogClient as _;
 use shard::compaction::{Compactor, Merger, Outcome};
 use shard::jobs::{
     JobFailure, JobOutput, JobRunner, JobSpec, LEASE, LeaseRequest, LeaseResponse, LeasedRunner, Scheduler, Slot,

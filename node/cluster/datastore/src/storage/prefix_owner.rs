@@ -11,7 +11,7 @@
 //! - A hibernated owner says so in the file, and counts as alive.
 //! - An owner shows that it is alive by deleting `<prefix>/ping` ([`is_alive`]). That needs no common clock and no
 //!   regular write, of which a bucket with versioning would keep every one.
-//! - Nodes before version 0.3 know neither pings nor epochs, so an unattended rebuild needs a file of a later one ([`ensure_fenceable`]).
+//! - An owner whose file lacks `fenceable` knows neither pings nor epochs, so an unattended rebuild refuses it ([`ensure_fenceable`]).
 //! - Without the file, the catalog's newest root names the owner.
 //! - The owner's name (`node.cluster`) is fixed: a node configured with another name neither joins nor starts.
 //! - An unreachable store does not prevent startup: acknowledged spans wait in the log.
@@ -70,7 +70,7 @@ pub(crate) struct Owner {
     /// The writer of the file answers pings and obeys epochs. An upgraded cluster sets this with its first renewal.
     #[serde(default)]
     fenceable: bool,
-    /// When the owner announced that its nodes stop on purpose. `fenceable` is then false, for readers of version 0.3.
+    /// When the owner announced that its nodes stop on purpose. `fenceable` is then false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     hibernated_unix_nanos: Option<u64>,
     /// The version of the object that this was read from.
@@ -243,7 +243,7 @@ fn ensure_not_hibernated(owner: Option<&Owner>, prefix: &Path) -> anyhow::Result
     Ok(())
 }
 
-/// Whether a node of the prefix's owner answers a ping within `wait`. Nodes before version 0.3 never do.
+/// Whether a node of the prefix's owner answers a ping within `wait`. Only a `fenceable` owner does.
 async fn is_alive(objects: &dyn ObjectStore, prefix: &Path, wait: Duration) -> Result<bool> {
     let key = prefix.clone().join(PING);
     objects.put(&key, PING.into()).await?;

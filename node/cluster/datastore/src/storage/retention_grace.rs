@@ -31,7 +31,7 @@ pub(super) struct RecordedRetention {
 pub(super) struct Grace {
     pub(super) former: Period,
     pub(super) since_unix_nanos: u64,
-    /// A recent time at which the cluster ran. Version 0.4 has not recorded it.
+    /// A recent time at which the cluster ran. 0 in a record without this field.
     #[serde(default)]
     running_unix_nanos: u64,
 }

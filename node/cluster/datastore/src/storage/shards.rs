@@ -276,7 +276,6 @@ impl Shards {
             Arc::clone(&shared.ring),
             stop.clone(),
         ));
-        let ring = Arc::clone(&shared.ring);
         let batcher = ProposalBatcher::open(group.clone(), members.len(), &shared.context, &tasks);
         let replica = Replica {
             key,

@@ -1,8 +1,7 @@
 //! Keeps the waits before large deletions ([`shard::retention::waits`]) in the ring, so that they outlive a restart and a leader.
 //!
-//! The records are JSON in the ring's map of tenants, beside those of [`super::policies`], so earlier releases replicate and
-//! ignore them. One record has the running time, and pages have the starts. So progress costs one small command, however many
-//! tenants wait.
+//! The records are JSON in the ring's map of tenants, beside those of [`super::policies`]. One record has the running
+//! time, and pages have the starts. So progress costs one small command, however many tenants wait.
 //!
 //! Invariant: a record that is missing, stale or unreadable lengthens a wait. So does a rebuild, which starts without any.
 
@@ -22,7 +21,7 @@ use shard::retention::waits::{Cause, WaitKey, WaitLog, WaitStart};
 use crate::membership::ring::RingClient;
 
 /// The start of the records' names.
-const PREFIX: &str = "(waits)";
+pub(super) const PREFIX: &str = "(waits)";
 /// A page holds about 600 waits.
 const PAGES: u64 = 64;
 const POLL: Duration = Duration::from_secs(1);

@@ -105,12 +105,7 @@ struct OpenStream {
 }
 
 impl ProposalBatcher {
-    pub(crate) fn open(
-        group: Group<ShardMachine>,
-        members: usize,
-        context: &NodeContext,
-        tasks: &TaskTracker,
-    ) -> Self {
+    pub(crate) fn open(group: Group<ShardMachine>, members: usize, context: &NodeContext, tasks: &TaskTracker) -> Self {
         let settings = &context.settings.replication;
         let queue = Arc::new(Queue::new(settings.batch_bytes.as_usize()));
         let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));

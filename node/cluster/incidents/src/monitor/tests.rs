@@ -400,7 +400,7 @@ async fn many_incidents_neither_add_runs_nor_starve_other_tenants() {
 }
 
 #[tokio::test]
-async fn without_the_timer_only_a_scrape_detects_and_version_0_3_reads_its_file() {
+async fn without_the_timer_only_a_scrape_detects_and_stores_the_incident() {
     let mut cluster = Cluster::new(Some(true));
     cluster.settings.incidents.enabled = false;
     let monitor = cluster.monitor();

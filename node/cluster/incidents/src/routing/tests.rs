@@ -8,7 +8,7 @@ fn affected(namespace: &str, service: &str) -> Value {
     json!({"namespace": namespace, "service": service, "harm": "failure", "isCounted": true, "requests": 10, "affected": 5})
 }
 
-/// As version 0.4 or this one has stored it.
+/// A stored entry.
 fn entry(services: &[Value]) -> Entry {
     let cause = json!({
         "service": "db", "namespace": "billing", "environment": "prod", "kind": "errors",
@@ -108,14 +108,6 @@ fn an_alert_keeps_its_service_and_kind_when_the_record_changes() {
         (subject.service.as_str(), subject.kind),
         ("orders-worker", Kind::Errors)
     );
-}
-
-#[test]
-fn version_0_4_finds_no_receiver_that_must_not_get_the_root_cause() {
-    let mut stored = outage();
-    stored.route(&[&receiver(json!({"namespaces": ["orders"]}))], 0);
-    assert_eq!(stored.due("one"), Some(Status::Firing));
-    assert_eq!(json!(stored)["delivered"], json!({}));
 }
 
 #[test]

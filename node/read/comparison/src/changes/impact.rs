@@ -190,7 +190,7 @@ impl Impact {
         self.services.iter().filter(|service| service.is_counted)
     }
 
-    /// Brings it up to the end of the history. `former` is the chart of an incident that version 0.4 has opened.
+    /// Brings it up to the end of the history. `former` is the chart of an incident that was stored without an impact.
     pub(super) async fn measure<S: Store>(&mut self, measurement: &Measurement<'_, S>, former: &Chart) {
         let Measurement { history, time, .. } = measurement;
         let mut known = std::mem::take(&mut self.services);

@@ -259,7 +259,7 @@ impl Incident {
                 nearest.iter().any(|one| !one.is_over),
                 nearest.iter().map(|one| one.seen).max(),
             );
-            // An incident of version 0.2 has no anomalies and no time. It is held until its cause is found again.
+            // A stored incident may have no anomalies and no time. It is held until its cause is found again.
             self.seen = seen.unwrap_or(if self.seen == 0 { now } else { self.seen });
             self.is_open = lasts || now < self.seen + HELD[usize::from(self.has_relapsed)];
         }

@@ -59,7 +59,7 @@ pub struct Watch {
     silences: Vec<Anomaly>,
     /// On the dismissed anomalies.
     notes: Vec<Note>,
-    /// The changes that may open an incident. They are found anew in each run, and version 0.4 ignores them.
+    /// The changes that may open an incident. They are found anew in each run.
     pending: Vec<Incident>,
     disturbances: Vec<Disturbance>,
 }

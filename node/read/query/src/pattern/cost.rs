@@ -3,7 +3,7 @@
 //! The library bounds only the compiled program. Before that it expands every class, and without regard to case it visits each
 //! character of each class: `(?i)\p{Any}` takes as long as a million letters.
 //!
-//! Out of scope: the queries in settings and stored policies, which the administrator has written and earlier releases accepted.
+//! Out of scope: the queries in settings and stored policies, which the administrator has written.
 
 use model::limit::Grouped;
 use regex_syntax::ast::{self, Ast, ClassSetBinaryOp, ClassSetItem, ClassUnicode, Flag, Flags, GroupKind};

@@ -9,7 +9,7 @@ use model::column::ColumnCow;
 use proptest::prelude::*;
 use query::budget::Budget;
 use query::field::{Name, PRECEDENCE, scope_word};
-use query::source::{Chunk, ColumnRead, ColumnRef, Note, TimeRange, TraceRows};
+use query::source::{Chunk, ColumnRead, Note, TimeRange, TraceRows};
 use query::tags::{TagFilter, TagNames, TagValue, TagValues, collect_tag_names, collect_tag_values};
 
 use crate::chunk::MemoryChunk;

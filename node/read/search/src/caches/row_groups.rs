@@ -189,7 +189,7 @@ impl Part for DictionaryPart {
     }
 }
 
-/// The traces with copies of a span, in a block of an earlier release.
+/// The traces with copies of a span, in a block without the flag `COPIES_ARE_FOLDED`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct CopiesPart;
 

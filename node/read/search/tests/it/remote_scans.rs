@@ -274,7 +274,9 @@ pub(crate) fn of_each_kind(fixture: &Fixture) -> [(ScanQuery, RowGroups); 2] {
 fn a_request_of_another_minor_version_is_refused() {
     let request = ScanRequest::Release(7).encode();
     let (own, _) = env!("CARGO_PKG_VERSION").rsplit_once('.').unwrap();
-    let rest = request.strip_prefix(own.as_bytes()).expect("a request names its version");
+    let rest = request
+        .strip_prefix(own.as_bytes())
+        .expect("a request names its version");
     assert!(ScanRequest::decode(&request).is_ok());
     assert!(ScanRequest::decode(&[b"0.5", rest].concat()).is_err());
     // Version 0.5 begins its requests with the byte 7, and refuses any other.

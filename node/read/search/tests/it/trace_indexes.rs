@@ -54,7 +54,7 @@ fn choose(blocks: &[Arc<BlockRecord>], indexes: &[ExistingIndex], new_entries_ma
         .map(|record| record.id)
         .collect();
     let uncovered = blocks.iter().filter(|record| !covered.contains(&record.id));
-    let mut planned = plan(uncovered.cloned().collect(), indexes.to_vec(), None, new_entries_max);
+    let mut planned = plan(uncovered.cloned().collect(), indexes.to_vec(), 0, new_entries_max);
     planned.pop().map(|(_, index)| index)
 }
 
@@ -132,7 +132,7 @@ fn an_index_is_bounded_and_drops_removed_blocks() {
         None,
         "the catalog would reject another index"
     );
-    let ranged = plan(blocks.clone(), full.clone(), Some(0), ENTRIES_MAX as u64);
+    let ranged = plan(blocks.clone(), full.clone(), 0, ENTRIES_MAX as u64);
     assert_eq!(ranged.len(), 1, "indexes with a hash range have no such limit");
     assert_eq!(choose(&blocks, &full[1..], ENTRIES_MAX as u64).unwrap().old, []);
     let many: Vec<_> = (0..BLOCKS_MAX as u64 + 1).map(|n| record(n, 1)).collect();

@@ -3,9 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use block::trace_index::TraceIndex;
 use block::word_index::CoveredBlock;
-use block::{RangeReader, StoreReader};
 use catalog::{BlockRecord, Command, DeleteReason, ObjectId};
 use model::{BlockId, Value};
 use object_store::ObjectStoreExt as _;
@@ -294,22 +292,6 @@ async fn the_words_of_a_deleted_block_leave_the_index() {
             assert_eq!(holds.unwrap(), Some(is_there));
         }
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn version_0_2_sees_an_index_without_blocks() {
-    let fixture = many_ids().await;
-    let (view, store) = (fixture.catalog.view(), &fixture.flusher.store);
-    let object = &view.word_indexes_of(&fixture.tenant).next().unwrap().object;
-    let reader: Arc<dyn RangeReader> = Arc::new(StoreReader::new(Arc::clone(store.inner())));
-    let opened = TraceIndex::open(
-        reader,
-        store.path(&object.path).as_ref(),
-        object.footer.range(),
-        &fixture.tenant,
-    )
-    .await;
-    assert_eq!(opened.unwrap().blocks(), []);
 }
 
 /// The blocks of each index that the picker leaves when `records` arrive one by one, at two bytes of index for a span.

@@ -17,7 +17,7 @@ struct TailColumn<'a> {
     base: u32,
     view: AttributeView<'a>,
     number: Option<u32>,
-    /// Blocks of earlier releases have columns of LLM messages.
+    /// Whether it holds LLM messages, which a stored block may have in a column.
     has_messages: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Tests of the clustered tail against its input, and against the decoder of ordinary dictionaries that version 0.2 uses.
+//! Tests of the clustered tail against its input, and against the decoder of ordinary dictionaries.
 
 use model::ValueRef;
 use proptest::prelude::*;

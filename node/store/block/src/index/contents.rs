@@ -158,7 +158,7 @@ impl BlockIndex {
         0..self.contents.sample_groups
     }
 
-    /// `None` for the only row group of a small section, and in blocks up to version 0.3.
+    /// `None` for the only row group of a small section, and in blocks of format 1.
     pub fn contents(&self, group: usize) -> Option<&GroupContents> {
         self.contents.groups.get(group)
     }

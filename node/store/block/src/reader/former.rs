@@ -1,4 +1,4 @@
-//! Builds trees for blocks without the flag `SERVERS_STAND_BELOW_CLIENTS`, which released versions wrote.
+//! Builds trees for blocks without the flag `SERVERS_STAND_BELOW_CLIENTS`.
 //!
 //! In such a block a server span is a sibling of the client span whose id it shares, and its children are below the
 //! earlier of the two. Affected row groups are found in two steps. The shape of the trees, which is read anyway,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::TraceId;
 use model::column::OwnedValues;
 
-use super::{Block, Columns, RowGroup};
+use super::{Block, RowGroup};
 use crate::error::{Error, Result};
 use crate::format::PAGE_ROWS;
 use crate::range::ReadAttempt;

@@ -25,7 +25,7 @@ use crate::section::service_name;
 const CELLS_MAX: usize = 100_000;
 /// Maximum calls that a reader accepts in one cell, so that sums of many summaries cannot overflow.
 const CALLS_MAX: u64 = 1 << 32;
-/// The counts of a cell that version 0.2 knows.
+/// The counts of a cell in extension 2.
 const FORMER_COUNTS: usize = 9;
 
 /// A service, a model and an OTLP `StatusCode`.
@@ -61,7 +61,7 @@ pub struct ModelUsage(pub BTreeMap<ModelGroup, BTreeMap<u32, Usage>>);
 /// The reasons for which a scan may count a block's model calls otherwise than its summary.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Caveats {
-    /// Version 0.2 counted some calls: once for each of their spans, and without cache writes.
+    /// Some calls are from a summary without extension 3: they count once for each span, and without cache writes.
     pub has_former_counts: bool,
     /// A request may have spans in two services. Under a view of one of them it counts for that one.
     pub crosses_services: bool,

@@ -5,7 +5,6 @@
 //!       │ directory   a skippable zstd frame: version:u16, has spans:u8, is lossy:u8; per block: id:u128, created:u64, has parts:u8
 //!       └ the directory and tail of a trace-id index without blocks
 //! ```
-//! Version 0.2 takes the file for a trace-id index that covers no block, and deletes it, as it does a word index.
 //!
 //! Out of scope: which blocks get one, and when it is valid (`shard::rollups`).
 

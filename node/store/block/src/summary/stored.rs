@@ -15,9 +15,8 @@
 //! Parts are compressed with zstd; an omitted grain has no stored bytes. Counts usually take one read, and durations a
 //! second one.
 //!
-//! The fields after `+` are extensions, and a reader stops before the first that it does not know. Version 0.1 knows none, and adds
-//! up the groups that look equal without them.
-//! In its own summaries both grains share the groups, and hours may be omitted.
+//! The fields after `+` are extensions, and a reader stops before the first that it does not know. In a summary without
+//! any, both grains share the groups, and hours may be omitted.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -6,14 +6,10 @@
 //!             of the basic tables: rules:u64, tenant, is lossy:u8, their entries, length:u32 inverted crc:u32 "VCN2"
 //! entry       of a part: breakdown:u8, minutes, partitions:u8, stored, plain, crc:u32
 //! ```
-//! The directories are a skippable zstd frame that ends the summary's last part. Earlier versions pass over it, and one read of the
+//! The directories are a skippable zstd frame that ends the summary's last part. One read of the
 //! summary's end finds it. A large table is also stored at coarser grains, and in partitions by service.
 //!
-//! Version 0.4 reads only the last directory, which has to fit into its first read. So the counts that it has written or added up
-//! lack the other one.
-//!
-//! Format 1 has no rules, a plain CRC and "VCN1". Version 0.3 recognises neither mark of format 2, so it counts such a block by
-//! its own rules and never mixes the two.
+//! The directory of the detailed tables may be absent. Format 1 has no rules, a plain CRC and "VCN1".
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! JSON objects whose last member is a checksum of the bytes before it. Version 0.4 neither writes nor checks that member.
+//! JSON objects whose last member is a checksum of the bytes before it. An object without that member is read unchecked.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -21,7 +21,7 @@ pub fn encode(value: &impl Serialize) -> Bytes {
 
 /// `None` if the bytes are damaged.
 pub fn decode<T: DeserializeOwned>(json: &[u8]) -> Option<T> {
-    // An object of version 0.4 may have a member of that name in another place.
+    // An unsealed object may have a member of that name in another place.
     let seal_at = json.len().checked_sub(seal_of(b"").len());
     let seal_at = seal_at.filter(|at| json[*at..].starts_with(MEMBER.as_bytes()));
     let is_intact = seal_at.is_none_or(|at| json[at..] == *seal_of(&json[..at]).as_bytes());

@@ -36,14 +36,14 @@ pub struct Snapshot {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unlisted_losses: Vec<String>,
     pub(super) cluster: String,
-    /// The bucket and prefix of that cluster; unknown in a snapshot of version 0.4.
+    /// The bucket and prefix of that cluster; unknown in an unsealed snapshot.
     #[serde(default)]
     pub(super) source: Option<String>,
     /// The revision of the source's root; 0 without one.
     pub(super) revision: u64,
     pub(super) next_generation: u64,
     pub(super) folder: String,
-    /// Unknown in a snapshot of version 0.4, and absent without policies.
+    /// Unknown in an unsealed snapshot, and absent without policies.
     #[serde(default)]
     pub(super) policies_checksum: Option<u64>,
     #[serde(default)]

@@ -5,8 +5,8 @@
 //! ```
 //! Invariants:
 //! - Of two blocks that share a trace within an hour, the newer block lists the trace.
-//! - A list may have false positives, which cost a query a check of trace ids. Lists written by earlier releases, which
-//!   compared with every block and had one filter, have many.
+//! - A list may have false positives, which cost a query a check of trace ids. Those of blocks with one trace-id filter
+//!   have many.
 //! - The number of compared blocks is bounded by the one-hour window and by [`COMPARED_MAX`].
 
 use std::sync::Arc;

@@ -163,16 +163,16 @@ impl Compactor {
             jobs.extend(due.jobs.into_iter().enumerate());
             postponed += due.postponed;
         }
-            let small = jobs.extract_if(.., |(_, job)| {
-                job.may_join_batch() && !job.inputs.iter().any(|input| unbatched.contains(&input.id))
-            });
-            let small = Vec::from_iter(small);
-            let (batches, single): (Vec<_>, Vec<_>) = batches(small.iter().map(|(_, job)| job.clone()).collect())
-                .into_iter()
-                .partition(Job::is_batch);
-            let single: HashSet<BlockId> = single.iter().map(|job| job.inputs[0].id).collect();
-            jobs.extend(small.into_iter().filter(|(_, job)| single.contains(&job.inputs[0].id)));
-            jobs.extend(batches.into_iter().map(|batch| (0, batch)));
+        let small = jobs.extract_if(.., |(_, job)| {
+            job.may_join_batch() && !job.inputs.iter().any(|input| unbatched.contains(&input.id))
+        });
+        let small = Vec::from_iter(small);
+        let (batches, single): (Vec<_>, Vec<_>) = batches(small.iter().map(|(_, job)| job.clone()).collect())
+            .into_iter()
+            .partition(Job::is_batch);
+        let single: HashSet<BlockId> = single.iter().map(|job| job.inputs[0].id).collect();
+        jobs.extend(small.into_iter().filter(|(_, job)| single.contains(&job.inputs[0].id)));
+        jobs.extend(batches.into_iter().map(|batch| (0, batch)));
         jobs.sort_by_key(|(turn, _)| *turn);
         let backlog = jobs.iter().map(|(_, job)| job.inputs.len()).sum::<usize>() + taken.len() + postponed;
         set_gauge(&self.options.metrics.outstanding_blocks, backlog as u64);

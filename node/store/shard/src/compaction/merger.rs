@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use block::{Block, BlockSummary, Clustering, MERGE_READS_IN_FLIGHT, Merge, MergeOptions, Separated, Separation};
-use catalog::{BlockExtent, BlockRecord, CatalogView, Command, DeleteReason, ObjectId, ObjectRecord, Settlement};
+use catalog::{BlockExtent, BlockRecord, CatalogView, Command, ObjectId, ObjectRecord, Settlement};
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use model::{BlockId, TimeCoverage, TraceId};

@@ -131,7 +131,7 @@ impl Indexer {
             tenant: tenant.clone(),
             blocks,
             entries: period.packed(),
-            // Keeps the lookups of version 0.2 away.
+            // An empty range, so that no lookup of a trace id reads it.
             hashes: Some((0, 0)),
         })
     }

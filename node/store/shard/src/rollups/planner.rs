@@ -29,7 +29,7 @@ pub struct RollupPlanner {
 struct State {
     /// Of all rollups, so that each is read once.
     directories: HashMap<ObjectId, Arc<Directory>>,
-    /// Blocks without readable counts, such as those of version 0.2.
+    /// Blocks without readable counts.
     unfit: HashSet<BlockId>,
     planned: VecDeque<(Target, JobSpec)>,
     busy: HashSet<Target>,

@@ -55,7 +55,9 @@ pub fn plan(
         let cell = HashCell::of(hashes_of(&index.blocks), depth);
         cells.entry(cell).or_default().1.push(index);
     }
-    let planned = cells.into_iter().filter_map(|(cell, (blocks, indexes))| Some((cell, choose(&blocks, &indexes, new_entries_max)?)));
+    let planned = cells
+        .into_iter()
+        .filter_map(|(cell, (blocks, indexes))| Some((cell, choose(&blocks, &indexes, new_entries_max)?)));
     planned.collect()
 }
 

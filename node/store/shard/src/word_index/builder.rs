@@ -117,7 +117,7 @@ impl Indexer {
                 .await?,
             blocks: listed.len() as u32,
             entries,
-            // Keeps the lookups of version 0.2 away.
+            // An empty range, so that no lookup of a trace id reads it.
             hashes: Some((0, 0)),
         }))
     }

@@ -54,8 +54,8 @@ impl RowGroupChunk {
         self.block.index().has_parts().is_some()
     }
 
-    /// The traces that may have copies of a span, which earlier releases could leave in one block. The ids of such a row
-    /// group are read once, and are not charged: a query that fitted its limits before an upgrade still does.
+    /// The traces that may have copies of a span, in a block without the flag `COPIES_ARE_FOLDED`. The ids of such a row
+    /// group are read once, and are not charged.
     pub(crate) fn traces_with_copies(&self) -> query::Result<HashSet<TraceId>> {
         if self.is_folded() {
             return Ok(HashSet::new());

@@ -1,0 +1,178 @@
+//! What each release has stored opens whole: its data directories, its bucket alone, and its backup
+//! ([`vivace_e2e::releases`]). A cluster below the oldest feature level raises it by itself.
+
+mod contents;
+
+use std::fs::File;
+use std::path::Path;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::join_all;
+use serde_json::{Value, json};
+use vivace_e2e::client::Tempo;
+use vivace_e2e::process::{Scratch, former_bin};
+use vivace_e2e::releases::{BACKUP, BUCKET, Feature, Member, Place, Release, archives, member_name, settled_status};
+
+use self::contents::{assert_contents, assert_policies};
+use crate::cluster::upgrade::FORMER_LEVEL;
+use crate::fixture::{binary, eventually};
+
+/// The first fixture, of a cluster without a feature level.
+const OLDEST: &str = "0.1.0-0aad430.tar.zst";
+/// Most of a fixture's time is spent waiting for elections and for a former owner.
+const AT_ONCE: usize = 4;
+const ALL_PLACES: &[Place] = &[Place::Blocks, Place::Logs];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_release_opens_from_its_data_directories_its_bucket_and_its_backup() {
+    let listed = std::fs::read_dir(archives()).unwrap();
+    let all = Vec::from_iter(listed.map(|entry| entry.unwrap().path()));
+    assert!(all.len() >= 8, "fixtures are missing: {all:?}");
+    let opening = futures::stream::iter(&all).map(async |archive| {
+        tokio::join!(open_data_directories(archive), async {
+            open_bucket(archive).await;
+            open_backup(archive).await;
+        });
+    });
+    opening.buffer_unordered(AT_ONCE).count().await;
+}
+
+async fn open_data_directories(archive: &Path) {
+    let _addresses = lock(archive).await;
+    let (_scratch, release) = unpack(archive, "data");
+    let members = start_members(&release, &binary(), 3).await;
+    wait_for_upgrade(&release, &members).await;
+    assert_contents(&release, &members[0], ALL_PLACES).await;
+    assert_policies(&release, &members[1]).await;
+}
+
+async fn open_bucket(archive: &Path) {
+    let (_scratch, release) = unpack(archive, "bucket");
+    let mut settings = settings(&release);
+    settings["cluster"] = json!({"rebuild": true});
+    let member = start(&release, &binary(), "rebuilt", settings).await;
+    assert_contents(&release, &member, &[Place::Blocks]).await;
+    assert_policies(&release, &member).await;
+}
+
+async fn open_backup(archive: &Path) {
+    let (_scratch, release) = unpack(archive, "backup");
+    if !release.has(Feature::Backup) {
+        return;
+    }
+    let bucket = release.folder.join(BUCKET);
+    std::fs::remove_dir_all(&bucket).unwrap();
+    std::fs::create_dir(&bucket).unwrap();
+    let mut settings = settings(&release);
+    settings["backup"] = json!({"storage": {"filesystem": {"path": BACKUP}}, "restore": "latest"});
+    let member = start(&release, &binary(), "restored", settings).await;
+    eventually("the end of the restore", 30, async || {
+        let status = member.status().await.unwrap();
+        status.to_string().contains(r#""state":"Restored""#)
+    })
+    .await;
+    assert_contents(&release, &member, &[Place::Blocks]).await;
+    assert_policies(&release, &member).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_member_holds_the_feature_level_back_until_it_is_removed() {
+    let archive = archives().join(OLDEST);
+    let _addresses = lock(&archive).await;
+    let (_scratch, release) = unpack(&archive, "dead");
+    let members = start_members(&release, &binary(), 2).await;
+    let (dead, node) = (member_name(2), Tempo::new(&members[0].node.http_url(), None).unwrap());
+    eventually("a notice that names the member", 30, async || {
+        let page = node.get("/status", "text/plain").await.unwrap().text().await.unwrap();
+        page.contains(&format!("have run this version: {dead}."))
+    })
+    .await;
+    assert_contents(&release, &members[0], ALL_PLACES).await;
+    let view = members[0].status().await.unwrap()["view"].take();
+    assert!(view["format"].as_u64().unwrap() < FORMER_LEVEL, "{view}");
+
+    let listed = view["members"].as_array().unwrap();
+    let dead = listed.iter().find(|member| member["pod"] == dead).unwrap();
+    let remove = json!({"command": "remove", "member": dead["raftId"], "lost": true});
+    eventually("the removal", 30, async || members[0].run(remove.clone()).await.is_ok()).await;
+    eventually("the feature level", 30, async || {
+        members[0].status().await.unwrap()["view"]["format"] == FORMER_LEVEL
+    })
+    .await;
+    assert_contents(&release, &members[1], ALL_PLACES).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the last release's binary"]
+async fn a_cluster_of_the_last_release_that_was_never_finalized_is_rolled() {
+    let archive = archives().join(OLDEST);
+    let _addresses = lock(&archive).await;
+    let (_scratch, release) = unpack(&archive, "rolled");
+    let mut members = start_members(&release, &former_bin().unwrap(), 3).await;
+    for number in 0..3 {
+        eventually("a settled cluster", 60, async || {
+            settled_status(&members).await.is_some()
+        })
+        .await;
+        let level = members[0].status().await.unwrap()["view"]["format"].take();
+        assert!(
+            number > 0 || level != FORMER_LEVEL,
+            "the last release has finalized by itself"
+        );
+        members.remove(number).node.stop().await.unwrap();
+        members.insert(number, start_member(&release, &binary(), number).await);
+        assert_contents(&release, &members[number], ALL_PLACES).await;
+    }
+    wait_for_upgrade(&release, &members).await;
+    assert_contents(&release, &members[0], ALL_PLACES).await;
+}
+
+/// Reserves the addresses on which a fixture's members listen, also against other processes.
+async fn lock(archive: &Path) -> File {
+    let file = File::open(archive).unwrap();
+    eventually("the fixture's addresses", 120, async || file.try_lock().is_ok()).await;
+    file
+}
+
+fn unpack(archive: &Path, purpose: &str) -> (Scratch, Release) {
+    let name = archive.file_name().unwrap().to_string_lossy();
+    let scratch = Scratch::new(&format!("releases-{}-{purpose}", name.trim_end_matches(".tar.zst"))).unwrap();
+    let release = Release::unpack(archive, scratch.path().to_owned()).unwrap();
+    (scratch, release)
+}
+
+/// A release that stores policies gets no limits, so that only the stored ones protect its spans.
+fn settings(release: &Release) -> Value {
+    let mut settings = release.settings();
+    if !release.has(Feature::Policies) {
+        settings["limits"]["tenants"] = release.manifest.tenants.clone();
+    }
+    settings
+}
+
+async fn start(release: &Release, program: &Path, name: &str, settings: Value) -> Member {
+    release.start(program, name, settings, Duration::ZERO).await.unwrap()
+}
+
+async fn start_member(release: &Release, program: &Path, number: usize) -> Member {
+    let settings = release.as_member(number, settings(release));
+    start(release, program, &member_name(number), settings).await
+}
+
+async fn start_members(release: &Release, program: &Path, count: usize) -> Vec<Member> {
+    join_all((0..count).map(|number| start_member(release, program, number))).await
+}
+
+/// Waits for the last release's feature level, which gives each node a shard.
+async fn wait_for_upgrade(release: &Release, members: &[Member]) {
+    eventually(
+        &format!("the upgrade in {}", release.folder.display()),
+        60,
+        async || {
+            let view = settled_status(members).await.unwrap_or_default()["view"].take();
+            view["format"] == FORMER_LEVEL && view["shards"]["total"] == members.len()
+        },
+    )
+    .await;
+}
