@@ -4461,11 +4461,10 @@ spec:
                     type: string
                   tenantLabel:
                     description: 'Label that names the tenant in the series of remoteWrite.
-                      Without it tenants overwrite each other in a receiver that ignores
-                      X-Scope-OrgID, as Prometheus does. Default: none. Change: live.'
+                      Empty: there is none, and only X-Scope-OrgID tells tenants apart.
+                      Default: tenant with auth.mode Header. Change: live.'
                     maxLength: 63
-                    minLength: 1
-                    pattern: ^[a-zA-Z][a-zA-Z0-9_]*$
+                    pattern: ^([a-zA-Z][a-zA-Z0-9_]*)?$
                     type: string
                   tenantTargets:
                     description: 'Hosts that a TracingTenant may name in its own remoteWrite,
@@ -5063,9 +5062,10 @@ spec:
                     type: string
                 type: object
               version:
-                description: 'Version of the nodes. Default: the operator''s own version.
-                  Change: rolling restart, one node at a time; at most one minor version
-                  up, and down only until the new version''s formats are finalised.'
+                description: 'Version of the nodes. At least 0.5.0. Default: the operator''s
+                  own version. Change: rolling restart, one node at a time; at most
+                  one minor version up, and down only until the new version''s formats
+                  are finalised.'
                 maxLength: 64
                 pattern: ^[0-9]+[.][0-9]+[.][0-9]+(-[0-9A-Za-z.-]+)?$
                 type: string
@@ -6087,8 +6087,8 @@ spec:
                 maxLength: 1024
                 type: string
               shards:
-                description: Fixed shard count of a cluster that has had nodes below
-                  feature level 2; ring.shards is the current count.
+                description: Fixed shard count of a cluster that began at feature
+                  level 1; ring.shards is the current count.
                 format: int32
                 maximum: 2147483647
                 minimum: -2147483648
@@ -7977,39 +7977,6 @@ spec:
               preference:
                 matchExpressions: [{key: kubernetes.io/arch, operator: In, values: [amd64]}]
 ---
-# Source: vivace/templates/rollback.yaml
-# An earlier chart may drop views, redaction and the retention of refused tenants. Helm goes on after a refused object, so
-# this policy refuses every object of the release, and a rollback changes nothing.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: tracing-system-vivace-operator-rollback
-  labels:
-    app.kubernetes.io/name: vivace-operator
-    app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.6.0"
-    app.kubernetes.io/part-of: tracing
-    app.kubernetes.io/managed-by: Helm
-  annotations: {argocd.argoproj.io/sync-options: PruneLast=true}
-spec:
-  failurePolicy: Fail
-  matchConstraints:
-    objectSelector:
-      matchLabels:
-        app.kubernetes.io/name: vivace-operator
-        app.kubernetes.io/instance: vivace-operator
-    resourceRules:
-      - apiGroups: ["*"]
-        apiVersions: ["*"]
-        operations: [UPDATE]
-        resources: ["*"]
-  variables:
-    - name: isEarlier
-      expression: "[oldObject, object].map(one, one.metadata.?labels[?'app.kubernetes.io/version'].orValue('').matches('^0[.][012][.]'))"
-  validations:
-    - expression: "variables.isEarlier[0] || !variables.isEarlier[1]"
-      message: "a version before 0.3 may drop views, redaction and retention: read Upgrades in the manual, then kubectl delete validatingadmissionpolicybinding tracing-system-vivace-operator-rollback"
----
 # Source: vivace/templates/scale.yaml
 # The operator reverts manual scaling of a cluster's StatefulSet, so pods would be created or deleted needlessly. This policy
 # refuses the request and names the resource to scale instead.
@@ -8036,23 +8003,6 @@ spec:
     # A Scale has no labels of its own, but its status has the pod selector.
     - expression: "!has(oldObject.status.selector) || !oldObject.status.selector.contains('tracing.vivace.dev/zone=')"
       message: "it belongs to a TracingCluster, whose nodes are drained before they are removed: kubectl scale trc NAME --replicas=N"
----
-# Source: vivace/templates/rollback.yaml
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: tracing-system-vivace-operator-rollback
-  labels:
-    app.kubernetes.io/name: vivace-operator
-    app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.6.0"
-    app.kubernetes.io/part-of: tracing
-    app.kubernetes.io/managed-by: Helm
-  annotations: {argocd.argoproj.io/sync-options: PruneLast=true}
-spec:
-  policyName: tracing-system-vivace-operator-rollback
-  validationActions: [Deny]
-
 ---
 # Source: vivace/templates/scale.yaml
 apiVersion: admissionregistration.k8s.io/v1

@@ -237,7 +237,11 @@ impl Recording {
         let reader = self.reader(FAILING)?;
         let file = self.release.folder.join(format!("{BUCKET}/incidents/{FAILING}.json"));
         wait_for("an incident", async || {
-            reader.get("/metrics/changes", "text/plain").await?;
+            // In some releases the ring's leader detects incidents only when it is scraped.
+            for member in &self.members {
+                let node = Tempo::new(&member.node.http_url(), Some(FAILING))?;
+                node.get("/metrics/changes", "text/plain").await?;
+            }
             let stored = std::fs::read_to_string(&file).unwrap_or_default();
             Ok(stored.contains("checkout").then_some(()))
         })

@@ -124,7 +124,7 @@ fn otlp_posts() -> Vec<Post> {
         post("zstd bomb", &[PROTOBUF, ("content-encoding", "zstd")], zstd_bomb(), 413),
         post("larger than the wire limit", &[PROTOBUF], vec![0; 65 << 20], 413),
         post("not JSON", &[JSON], "{\"resourceSpans\": [", 400),
-        post("JSON of another shape, which gets a warning", &[JSON], "[1, 2]", 200),
+        post("JSON of another shape", &[JSON], "[1, 2]", 400),
         post("JSON without any id in hex", &[JSON], json_span("zz", "zz"), 400),
         post(
             "a JSON id that is not hex, which costs only its span",

@@ -392,7 +392,6 @@ SearchResponse:
   properties:
     traces: {type: array, items: {$ref: "#/components/schemas/TraceMatch"}}
     metrics: {$ref: "#/components/schemas/QueryCost"}
-    message: {type: string, description: A hint about the query.}
 TraceMatch:
   type: object
   required: [traceID]
@@ -1415,12 +1414,13 @@ ModelPrice:
 PageLinks:
   type: object
   description: An empty string means that there is none.
-  required: [grafana_url, logs_datasource, metrics_datasource, tenant_label, tenants, has_span_names, has_native_histograms, custom]
+  required: [grafana_url, logs_datasource, metrics_datasource, tenant_label, cluster, tenants, has_span_names, has_native_histograms, custom]
   properties:
     grafana_url: {type: string}
     logs_datasource: {type: string}
     metrics_datasource: {type: string}
     tenant_label: {type: string, description: The label of span metrics that names the tenant.}
+    cluster: {type: string, description: The value of the label tracing_cluster in written span metrics; empty if they lack it.}
     tenants: {type: array, items: {type: string}}
     has_span_names: {type: boolean, description: Whether span metrics have the names as they were sent.}
     has_native_histograms: {type: boolean}

@@ -165,7 +165,6 @@ paths:
         "200":
           description: The traces.
           headers:
-            X-Vivace-Advice: {description: Present if the query may not mean what was intended., schema: *text}
             X-Vivace-Cursor: {description: Present if there may be a next page., schema: *text}
             X-Vivace-Partial: {description: Present if data could not be read; the reason., schema: *text}
             X-Vivace-Partial-Code: {description: The kinds of the reasons; for programs., schema: *text}
@@ -458,7 +457,7 @@ paths:
         - {name: namespace, in: query, description: Only pods of this namespace., schema: *text}
         - {name: env, in: query, description: Only pods of this environment., schema: *text}
         - {name: ignore, in: query, description: "Findings that contain one of these texts, with commas, do not fail.", schema: *text}
-        - {name: ok, in: query, description: "Verdicts other than these, such as `pass,inconclusive`, are 409.", schema: *text}
+        - {name: ok, in: query, description: "Verdicts other than these are 409. Default: all, and `pass,inconclusive` for the payload of Flagger.", schema: *text}
         - {name: q, in: query, description: Compares the requests that this TraceQL search finds in place of versions., schema: *text}
         - {name: selection, in: query, description: "With `q`: how the two sides are chosen.", schema: {type: string, enum: [window, widened, slowest]}}
         - *start

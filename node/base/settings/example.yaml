@@ -215,7 +215,7 @@ limits:
 span_metrics:
   interval: 15s # between two samples of a series
   external_labels: {}
-  tenant_label: "" # label that names the tenant, which a plain Prometheus needs; "": none
+  # tenant_label: team # label that names the tenant; absent: tenant with multitenancy; "": none
   remote_write: [] # receivers of all tenants; none: nothing is sent
   # remote_write:
   #   - name: main # absent: host and port of the URL

@@ -96,15 +96,11 @@ pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, obse
         return conditions.set(CONDITION, true, "ForScraping", message);
     }
     let names: Vec<_> = settings.remote_write.iter().map(|receiver| receiver.label()).collect();
-    let hint = match cluster.spec.auth.mode == AuthMode::Header && settings.lacks_tenant_label() {
-        true => format!("; {TENANT_LABEL_REMEDY}"),
-        false => String::new(),
-    };
     conditions.set(
         CONDITION,
         true,
         "Written",
-        format!("metrics are sent to {}{hint}", names.join(", ")),
+        format!("metrics are sent to {}", names.join(", ")),
     );
 }
 

@@ -12,6 +12,7 @@ use crds::cluster::storage::StorageType;
 use serde_json::Value;
 use settings::cluster::PeerTlsSettings;
 use settings::links::LinkSettings;
+use settings::span_metrics::{CLUSTER_LABEL, SpanMetricsSettings};
 use settings::{ByteSize, NodeSettings};
 
 use super::{buckets, protocols};
@@ -109,6 +110,14 @@ pub(super) fn settings_of(cluster: &Cluster, redact_key_waits: bool) -> Result<N
     // Even without a rule that hashes, nodes need the key for the policies in the bucket.
     settings.limits.redact_key_file = has_key.then(|| PathBuf::from(format!("{REDACT_KEY}/key")));
     settings.span_metrics = cluster.span_metrics.settings.clone();
+    if settings.span_metrics != SpanMetricsSettings::default() {
+        // The pods of two clusters may have the same names, and so their series the same instance.
+        let name = format!("{}/{}", cluster.namespace, cluster.name);
+        settings
+            .span_metrics
+            .external_labels
+            .insert(CLUSTER_LABEL.to_owned(), name);
+    }
     settings.links = links(cluster);
     settings.shards.count = cluster.shards.unwrap_or(settings.shards.count);
     settings.retention.delete_grace = settings::Period(period(

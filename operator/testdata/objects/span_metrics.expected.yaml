@@ -65,6 +65,8 @@ data:
         span_metrics:
           dimensions:
           - http.route
+      external_labels:
+        tracing_cluster: tracing/main
       interval: 30s
       remote_write:
       - basic:
@@ -80,6 +82,7 @@ data:
         sigv4:
           region: eu-west-1
         url: https://aps.eu-west-1.amazonaws.com/workspaces/ws-1/api/v1/remote_write
+      tenant_label: tenant
       tenants:
         acme:
           processors:
@@ -781,12 +784,7 @@ spec:
         runbook_url: >-
           https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacelogfull
         summary: "A node's log is full: spans are refused."
-      expr: >-
-        vivace_wal_full{namespace="tracing",pod=~"(main-node)-[0-9]+"} > 0 or
-        ((vivace_wal_disk_full{namespace="tracing",pod=~"(main-node)-[0-9]+"} > 0 or
-        vivace_wal_used_bytes{namespace="tracing",pod=~"(main-node)-[0-9]+"} /
-        vivace_wal_quota_bytes{namespace="tracing",pod=~"(main-node)-[0-9]+"} > 0.84) unless
-        vivace_wal_full{namespace="tracing",pod=~"(main-node)-[0-9]+"})
+      expr: vivace_wal_full{namespace="tracing",pod=~"(main-node)-[0-9]+"} > 0
       for: 1m
       labels:
         cluster_name: main

@@ -1325,7 +1325,7 @@ spec:
           https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacelogfull
         summary: "A node's log is full: spans are refused."
       expr: >-
-        vivace_wal_full{namespace="tracing",pod=~"(main-eu-west-1a|main-eu-west-1b|main-eu-west-1c)-[0-9]+"} > 0 or ((vivace_wal_disk_full{namespace="tracing",pod=~"(main-eu-west-1a|main-eu-west-1b|main-eu-west-1c)-[0-9]+"} > 0 or vivace_wal_used_bytes{namespace="tracing",pod=~"(main-eu-west-1a|main-eu-west-1b|main-eu-west-1c)-[0-9]+"} / vivace_wal_quota_bytes{namespace="tracing",pod=~"(main-eu-west-1a|main-eu-west-1b|main-eu-west-1c)-[0-9]+"} > 0.84) unless vivace_wal_full{namespace="tracing",pod=~"(main-eu-west-1a|main-eu-west-1b|main-eu-west-1c)-[0-9]+"})
+        vivace_wal_full{namespace="tracing",pod=~"(main-eu-west-1a|main-eu-west-1b|main-eu-west-1c)-[0-9]+"} > 0
       for: 1m
       labels:
         cluster_name: main
@@ -1634,7 +1634,7 @@ spec:
         filterByTraceID: true
         query: |-
           # trace ${__span.traceId}
-          {service_name=~`.+`, namespace=~`(${__span.tags["k8s.namespace.name"]:regex:|.*|})?`, k8s_namespace_name=~`(${__span.tags["k8s.namespace.name"]:regex:|.*|})?`, pod=~`(${__span.tags["k8s.pod.name"]:regex:|.*|})?`, k8s_pod_name=~`(${__span.tags["k8s.pod.name"]:regex:|.*|})?`}
+          {service_name=~`.+`, namespace=~`(${__span.tags["k8s.namespace.name"]:regex:|.*|})?|.${__span.tags["k8s.namespace.name"]:regex:|.*|}*`, k8s_namespace_name=~`(${__span.tags["k8s.namespace.name"]:regex:|.*|})?|.${__span.tags["k8s.namespace.name"]:regex:|.*|}*`, pod=~`(${__span.tags["k8s.pod.name"]:regex:|.*|})?|.${__span.tags["k8s.pod.name"]:regex:|.*|}*`, k8s_pod_name=~`(${__span.tags["k8s.pod.name"]:regex:|.*|})?|.${__span.tags["k8s.pod.name"]:regex:|.*|}*`}
           | label_format has_trace_id=`{{ contains "${__span.traceId}" __line__ }}` | has_trace_id="true" or trace_id="${__span.traceId}"
         spanEndTimeShift: 5m
         spanStartTimeShift: -5m

@@ -238,18 +238,24 @@ async fn json_data_is_merged_at_every_depth_with_two_exceptions() {
 }
 
 #[tokio::test]
-async fn tenants_get_a_warning_until_their_series_name_them() {
+async fn series_and_links_name_the_tenant_and_the_cluster_unless_that_is_turned_off() {
     let receiver = json!({"name": "stack", "url": "http://stack.monitoring.svc:9090/api/v1/write"});
     let kubernetes =
         with_loki_and_prometheus(json!({"auth": {"mode": "Header"}, "spanMetrics": {"remoteWrite": [receiver]}})).await;
     add_tenant(&kubernetes, "shop", json!({}));
-    expect(
-        &kubernetes,
-        "SpanMetricsWritten",
-        "True",
-        "spec.spanMetrics.tenantLabel: tenant",
-    )
-    .await;
+    kubernetes.runs("a", "main", 3).await;
+    let settings = kubernetes.settings("a", "main").span_metrics;
+    assert_eq!(settings.tenant_label.as_deref(), Some("tenant"));
+    assert_eq!(settings.external_labels["tracing_cluster"], "a/main");
+    let link = json_data(&kubernetes)["tracesToMetrics"]["queries"][0]["query"].take();
+    assert!(
+        link.as_str()
+            .unwrap()
+            .contains(r#"tenant="shop",tracing_cluster="a/main""#),
+        "{link}"
+    );
+
+    edit(&kubernetes, json!({"spanMetrics": {"tenantLabel": ""}})).await;
     assert_link(
         &kubernetes,
         "metrics",
@@ -259,13 +265,7 @@ async fn tenants_get_a_warning_until_their_series_name_them() {
     assert!(!json_data(&kubernetes)["tracesToMetrics"].to_string().contains("shop"));
 
     edit(&kubernetes, json!({"spanMetrics": {"tenantLabel": "team"}})).await;
-    assert_eq!(kubernetes.settings("a", "main").span_metrics.tenant_label, "team");
-    assert!(
-        !kubernetes
-            .condition("a", "main", "SpanMetricsWritten")
-            .2
-            .contains("tenantLabel")
-    );
+    assert_eq!(kubernetes.settings("a", "main").span_metrics.tenant_label(true), "team");
     assert_link(&kubernetes, "metrics", "Unknown", "no node has written");
     let queries = json_data(&kubernetes)["tracesToMetrics"]["queries"].take();
     let is_filtered = |query: &Value| query["query"].as_str().unwrap().contains(r#"{$$__tags,team="shop""#);

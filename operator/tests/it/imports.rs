@@ -21,7 +21,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("x509", ""),
     ("cluster", "names quantity"),
     ("ownership", "cluster names"),
-    ("ledger", "cluster names token version"),
+    ("ledger", "cluster names token"),
     ("objects", "cluster ledger names token version"),
     ("admin", "names objects token"),
     ("grafana_client", "api cluster objects"),

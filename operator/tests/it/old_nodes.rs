@@ -7,7 +7,7 @@ use vivace_operator::observe::old_nodes;
 
 use crate::kubernetes::Kubernetes;
 use crate::objects::current_environment;
-use crate::sim::converged;
+use crate::sim::converged_pool;
 use crate::stack::{CLUSTER, add_tenant, edit};
 
 const SET: &str = "apps/v1/a/statefulsets/main-node";
@@ -160,7 +160,7 @@ fn a_nodes_report_counts_before_its_label_and_before_the_status() {
         (["", "", ""], "0.5.0", "0.3.0", Some("0.3.0")),
         (["dev", "dev", "dev"], "0.6.0", "dev", None),
     ] {
-        let (_, _, mut observed) = converged();
+        let (_, _, mut observed) = converged_pool(3);
         assert_eq!(observed.nodes.len(), reports.len());
         for (node, report) in observed.nodes.values_mut().zip(reports) {
             report.clone_into(&mut node.version);

@@ -3439,10 +3439,9 @@ spec:
                     - Never
                     type: string
                   tenantLabel:
-                    description: "Label that names the tenant in the series of remoteWrite. Without it tenants overwrite each other in a receiver that ignores X-Scope-OrgID, as Prometheus does. Default: none. Change: live."
+                    description: "Label that names the tenant in the series of remoteWrite. Empty: there is none, and only X-Scope-OrgID tells tenants apart. Default: tenant with auth.mode Header. Change: live."
                     maxLength: 63
-                    minLength: 1
-                    pattern: ^[a-zA-Z][a-zA-Z0-9_]*$
+                    pattern: ^([a-zA-Z][a-zA-Z0-9_]*)?$
                     type: string
                   tenantTargets:
                     description: "Hosts that a TracingTenant may name in its own remoteWrite, with * for any characters: *.metrics.example. The DNS records of these hosts decide which addresses the nodes call. Default: none. Change: live."
@@ -3928,7 +3927,7 @@ spec:
                     type: string
                 type: object
               version:
-                description: "Version of the nodes. Default: the operator's own version. Change: rolling restart, one node at a time; at most one minor version up, and down only until the new version's formats are finalised."
+                description: "Version of the nodes. At least 0.5.0. Default: the operator's own version. Change: rolling restart, one node at a time; at most one minor version up, and down only until the new version's formats are finalised."
                 maxLength: 64
                 pattern: ^[0-9]+[.][0-9]+[.][0-9]+(-[0-9A-Za-z.-]+)?$
                 type: string
@@ -4838,8 +4837,8 @@ spec:
                 type: string
               shards:
                 description: >-
-                  Fixed shard count of a cluster that has had nodes below feature level 2;
-                  ring.shards is the current count.
+                  Fixed shard count of a cluster that began at feature level 1; ring.shards is
+                  the current count.
                 format: int32
                 maximum: 2147483647.0
                 minimum: -2147483648.0

@@ -26,6 +26,7 @@ struct Tenant<'a> {
     name: &'a str,
     reader: Tempo,
     recorded_unix_seconds: u64,
+    has_summaries: bool,
     sent: Vec<FullSpan>,
 }
 
@@ -65,6 +66,8 @@ async fn check_contents(release: &Release, member: &Member, places: &[Place]) ->
             name,
             reader: Tempo::new(&member.node.http_url(), Some(name))?,
             recorded_unix_seconds: release.manifest.recorded_unix_seconds,
+            // The releases without thinning have no summaries either.
+            has_summaries: release.has(Feature::Thinning),
             sent: flatten(sent.collect()),
         };
         tenant.check().await.context(name.to_owned())?;
@@ -105,9 +108,11 @@ impl Tenant<'_> {
             let dropped = format!("{{ span.{DROPPED_KEY} != nil }}");
             self.check_search(&dropped, |_| false).await?;
         }
-        // Summaries answer the first two, also for spans that thinning has removed. The attribute makes the last a scan.
-        self.check_count("{ }", |_| true).await?;
-        self.check_count("{ status = error }", has_failed).await?;
+        // Summaries also count the spans that thinning has removed. The attribute makes the last query a scan.
+        if self.has_summaries {
+            self.check_count("{ }", |_| true).await?;
+            self.check_count("{ status = error }", has_failed).await?;
+        }
         if self.name != THINNED {
             self.check_count("{ span.absent = nil }", |_| true).await?;
         }
@@ -165,7 +170,10 @@ impl Tenant<'_> {
     }
 
     async fn check_count(&self, filter: &str, matches: impl Fn(&Span) -> bool) -> Result<()> {
-        let ([start, end], query) = (self.range(), format!("{filter} | count_over_time()"));
+        let ([start, end], query) = (
+            self.range(),
+            format!("{filter} | count_over_time() with(extrapolate=false)"),
+        );
         let parameters = [("q", &*query), ("start", &*start), ("end", &*end)];
         let answer: Value = self.reader.json("/api/metrics/query", &parameters).await?;
         ensure!(

@@ -218,8 +218,6 @@ pub struct MetricsAnswer {
     pub series: Vec<Series>,
     /// The time that one sample covers, which may be longer than requested.
     pub step_nanos: u64,
-    /// The range that an instant query has covered, if summaries have made it wider than requested.
-    pub widened_to: Option<TimeRange>,
     /// Whether series were dropped because of `series_max`.
     pub is_cut: bool,
     /// See [`query::advice`].

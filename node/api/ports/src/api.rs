@@ -4,8 +4,8 @@
 //! behind a permit of the [`query_queue`] and a deadline → [`answer`] → bytes. gRPC requests on the same port go to
 //! [`streaming`].
 //!
-//! Invariants: errors are plain text that Grafana shows to its user; closing a connection cancels its query; an
-//! incomplete result is marked as partial.
+//! Invariants: errors are plain text that Grafana shows to its user; closing a connection cancels its query; the
+//! reader of an incomplete result sees that ([`partial`]).
 
 mod admin;
 mod advice;
@@ -472,13 +472,8 @@ impl Api {
         }
         let held_bytes = answer.traces.iter().map(TraceMatch::held_bytes).sum();
         let (ids, bytes_max) = (ids(&caller.limits), self.settings.query.response_bytes_max);
-        let advice = advice::for_search(&plan, &answer);
         let encode = move || answer::search(&answer, ids, format, bytes_max);
-        let mut encoded = self.run_encoder(held_bytes, encode).await?;
-        if let Some(advice) = advice {
-            advice::add_to_search(&mut encoded, advice, caller.audience);
-        }
-        Ok(encoded)
+        self.run_encoder(held_bytes, encode).await
     }
 
     async fn metrics(

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { linksOf } from '../page/core/links.js';
+import { linksOf, metricQueries } from '../page/core/links.js';
 
 const TRACE = '5b8efff798038103d269b633813fc60c';
 
@@ -13,6 +13,7 @@ const LINKS = {
   logs_datasource: 'loki',
   metrics_datasource: 'prometheus',
   tenant_label: 'tenant',
+  cluster: '',
   tenants: ['a.b'],
   has_span_names: true,
   has_native_histograms: false,
@@ -84,4 +85,9 @@ test('the template of ui_logs_url replaces the link of a span to Loki, also with
   const settings = { logs_url: 'https://logs.example/{trace_id}?tenant={tenant}' };
   assert.equal(byName(SPAN, settings).Logs, `https://logs.example/${TRACE}?tenant=`);
   assert.match(byName(SERVICE, settings).Logs, /^https:\/\/grafana/);
+});
+
+test('the queries of a cluster select its own series', () => {
+  const queries = metricQueries(SERVICE, { ...LINKS, cluster: 'ops/main' });
+  assert.ok(queries.length > 0 && queries.every(({ expr }) => expr.includes('tracing_cluster="ops/main"')));
 });

@@ -163,8 +163,14 @@ impl Histogram {
     /// Counts one span. A negative duration counts as zero, as it does in queries.
     #[inline]
     pub fn add(&mut self, nanos: i64) {
+        self.add_times(nanos, 1);
+    }
+
+    /// Counts one span this many times.
+    #[inline]
+    pub fn add_times(&mut self, nanos: i64, times: u64) {
         let bucket = (self.codes.of(nanos) - CODE_BASE).max(0) as usize;
-        self.counts[bucket] += 1;
+        self.counts[bucket] += times;
         let nanos = nanos.max(0).cast_unsigned();
         self.widen((bucket, bucket), (nanos, nanos));
     }
@@ -189,6 +195,17 @@ impl Histogram {
             counts[bucket] = counts[bucket].wrapping_add(spans);
         }
         self.widen((durations.above, highest), (durations.min_nanos, durations.max_nanos));
+    }
+
+    /// Counts each span of a packed histogram this many times.
+    pub fn merge_times(&mut self, packed: &[u8], times: u64) {
+        let Some(mut durations) = Durations::new(packed) else {
+            return;
+        };
+        while let Some((bucket, spans)) = durations.next_bucket() {
+            self.counts[bucket] = self.counts[bucket].saturating_add(spans.saturating_mul(times));
+            self.widen((bucket, bucket), (durations.min_nanos, durations.max_nanos));
+        }
     }
 
     fn drain_into(&mut self, out: &mut Vec<u8>) {

@@ -54,6 +54,11 @@ pub enum SpanNames {
 
 named! { SpanNames { AsSent = "as_sent", Patterns = "patterns", } }
 
+/// The default label for the tenant in written series.
+pub const TENANT_LABEL: &str = "tenant";
+/// The external label in which the operator names a cluster. Links select by it.
+pub const CLUSTER_LABEL: &str = "tracing_cluster";
+
 section! {
     /// Metrics from spans. This section is reloaded while the node runs.
     pub struct SpanMetricsSettings {
@@ -61,8 +66,10 @@ section! {
         interval: Period = Period::secs(15),
         /// Labels that every series gets; a series' own label of the same name takes precedence.
         external_labels: BTreeMap<String, String> = BTreeMap::new(),
-        /// Label that names the tenant in written series, for receivers that ignore `X-Scope-OrgID`. Empty: there is none.
-        tenant_label: String = String::new(),
+        /// Label that names the tenant in written series, for receivers that ignore `X-Scope-OrgID`. Absent: `tenant` with
+        /// multitenancy. Empty: there is none.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        tenant_label: Option<String> = None,
         /// Receivers of the metrics of all tenants. Empty: nothing is sent.
         remote_write: Vec<RemoteWriteSettings> = Vec::new(),
         /// The settings of tenants without overrides.
@@ -147,9 +154,10 @@ impl SpanMetricsSettings {
         !self.remote_write_of(tenant).is_empty() && self.of(tenant).histograms == HistogramKind::Native
     }
 
-    /// Whether the series of several tenants would reach a receiver with nothing but a header to tell them apart.
-    pub fn lacks_tenant_label(&self) -> bool {
-        !self.remote_write.is_empty() && self.tenant_label.is_empty()
+    /// The label that names the tenant in written series; empty if there is none.
+    pub fn tenant_label(&self, is_multitenant: bool) -> &str {
+        let default = if is_multitenant { TENANT_LABEL } else { "" };
+        self.tenant_label.as_deref().unwrap_or(default)
     }
 
     /// Whether any tenant's metrics are sent anywhere.
@@ -201,8 +209,8 @@ impl SpanMetricsSettings {
                     problems.add(&field, format!("must have at most {LABEL_VALUE_BYTES_MAX} bytes"));
                 }
             }
-            if !self.tenant_label.is_empty() {
-                check_label(problems, "tenant_label", &self.tenant_label);
+            if let Some(label) = self.tenant_label.as_ref().filter(|label| !label.is_empty()) {
+                check_label(problems, "tenant_label", label);
             }
         });
         remote_write::check(&self.remote_write, "span_metrics.remote_write", problems);

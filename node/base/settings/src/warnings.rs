@@ -45,14 +45,6 @@ impl NodeSettings {
                 }
             }
         }
-        // A node cannot tell whether its receiver separates the tenants.
-        if self.tenancy.multitenancy_enabled && self.span_metrics.lacks_tenant_label() {
-            warn(
-                "span_metrics.tenant_label".to_owned(),
-                "is empty, so tenants overwrite each other's series in a receiver that ignores X-Scope-OrgID, as Prometheus \
-                 does: write tenant_label: tenant",
-            );
-        }
         for field in self.span_metrics.without_effect() {
             warn(
                 field,
@@ -156,10 +148,6 @@ mod tests {
             (
                 "span_metrics: {external_labels: {zone: '${ZONE:-a}'}}",
                 "span_metrics.external_labels.zone: environment",
-            ),
-            (
-                &format!("{MULTI}\nspan_metrics: {{{RECEIVER}}}"),
-                "span_metrics.tenant_label: is empty",
             ),
         ] {
             let found = warnings(text);

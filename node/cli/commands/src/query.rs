@@ -288,10 +288,7 @@ fn print(operation: &Operation, response: Fetched, screen: Screen) -> anyhow::Re
         Operation::Trace(id) => {
             let found = tempopb::TraceByIdResponse::decode(body)?;
             let trace = found.trace.filter(|trace| !trace.resource_spans.is_empty());
-            let trace = trace.ok_or_else(|| match found.message.as_str() {
-                "" => anyhow::anyhow!("there is no trace {id}"),
-                missing => anyhow::anyhow!("there is no trace {id} in what could be read; incomplete: {missing}"),
-            })?;
+            let trace = trace.ok_or_else(|| anyhow::anyhow!("there is no trace {id}"))?;
             with_notes(tree::print(&trace, screen), unless_empty(found.message))
         }
         Operation::Search(_) => with_notes(table::print_search(&Message::decode(body)?), missing),

@@ -421,9 +421,9 @@ async fn a_message_for_a_former_node_does_not_reach_its_successor_at_the_address
 #[tokio::test]
 async fn a_program_below_the_clusters_feature_level_is_refused() {
     let nodes = three_nodes(|_| Security::Plaintext).await;
-    nodes[1].transport.set_feature_level(3);
+    nodes[1].transport.set_feature_level(5);
     let error = ask(&nodes[0], &nodes[1], "hello").await.unwrap_err();
-    let refusal = HelloRefusal::TooOld { level: 3 };
+    let refusal = HelloRefusal::TooOld { level: 5 };
     assert!(error.contains(&refusal.to_string()), "{error}");
 }
 

@@ -305,12 +305,13 @@ impl Labelling {
             };
             let mut names = receiver.headers.keys().chain(receiver.header_files.keys());
             let names_tenant = names.any(|name| name.eq_ignore_ascii_case(TENANT_HEADER));
+            let label = settings.tenant_label(self.is_multitenant);
             found.push(TenantSeries {
                 tenant,
                 labels: TenantLabels {
                     by_header: self.is_multitenant && !names_tenant,
                     labels: self.labels(tenant, settings),
-                    tenant_label: (!settings.tenant_label.is_empty()).then(|| TenantLabel::new(&settings.tenant_label)),
+                    tenant_label: (!label.is_empty()).then(|| TenantLabel::new(label)),
                     exemplar_label: generator.exemplar_label.as_str().into(),
                 },
                 series,
@@ -325,8 +326,9 @@ impl Labelling {
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()))
             .collect();
-        if !settings.tenant_label.is_empty() {
-            labels.insert(&settings.tenant_label, tenant.as_str());
+        let tenant_label = settings.tenant_label(self.is_multitenant);
+        if !tenant_label.is_empty() {
+            labels.insert(tenant_label, tenant.as_str());
         }
         labels.insert(INSTANCE_LABEL, &self.instance);
         labels.retain(|_, value| !value.is_empty());

@@ -99,6 +99,9 @@ pub enum JsonReason {
     /// Not UTF-8.
     #[error("invalid UTF-8")]
     Utf8,
+    /// JSON that is not OTLP's, with a sentence on what it is.
+    #[error(r#"no span was found: {0}; expected OTLP/JSON: {{"resourceSpans":[{{"scopeSpans":[{{"spans":[…]}}]}}]}}"#)]
+    Foreign(&'static str),
     /// Zero bytes alternate with others.
     #[error("the text is UTF-16 without a byte order mark: encode it as UTF-8")]
     Utf16,

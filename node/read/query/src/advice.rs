@@ -1,4 +1,4 @@
-//! Advice for valid queries whose meaning in TraceQL is rarely the one that their author has in mind. It changes no answer.
+//! Advice for valid queries whose meaning in TraceQL is rarely the one that their author has in mind.
 
 use std::cmp::Ordering;
 
@@ -8,8 +8,8 @@ use crate::value::{CompareOp, Static};
 const COUNT_IS_NEVER_ZERO: &str = "count() is never 0, because a trace without matching spans does not reach it. The spans \
     that lack a descendant are found by { descendant } !<< { span }";
 
-/// Advice for a search that has found nothing.
-pub fn for_empty_search(query: &Query) -> Option<&'static str> {
+/// The refusal of a query with a filter on `count()` that no trace can pass. Its empty result would be taken for an answer.
+pub fn for_impossible_count(query: &Query) -> Option<&'static str> {
     let pipelines = query.pipelines();
     let mut stages = pipelines.iter().flat_map(|pipeline| &pipeline.stages);
     let seeks_absence = stages.any(|stage| matches!(stage, Stage::Scalar(filter) if passes_only_zero(filter)));
@@ -20,8 +20,8 @@ pub fn for_empty_search(query: &Query) -> Option<&'static str> {
 pub(crate) fn for_unmatched_series(count: usize) -> Option<String> {
     (count > 0).then(|| {
         format!(
-            "series that only one side of the arithmetic has were left out ({count}): a group without matching spans has no \
-             series, and does not count as 0"
+            "series that only one side of the arithmetic has were left out ({count}): a missing series counts as 0 only \
+             for a count or a rate, and if both sides have the same by()"
         )
     })
 }
@@ -66,7 +66,7 @@ mod tests {
             ("sum(.a) = 0", false),
         ] {
             let query = crate::parse(&format!("{{ .a }} && ({{ .b }} | {condition})")).unwrap();
-            assert_eq!(super::for_empty_search(&query).is_some(), is_advised, "{condition}");
+            assert_eq!(super::for_impossible_count(&query).is_some(), is_advised, "{condition}");
         }
     }
 }

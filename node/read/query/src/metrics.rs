@@ -302,7 +302,10 @@ impl MetricsPlan {
         let needs_whole_trace = legs.iter().any(Leg::needs_whole_trace);
         Ok(MetricsPlan {
             sampling: Sampling::of(&query.hints, needs_whole_trace),
-            extrapolates: query.is_hinted("extrapolate"),
+            extrapolates: !query
+                .hints
+                .iter()
+                .any(|hint| hint.key == "extrapolate" && hint.value == Static::Bool(false)),
             intervals: request.intervals,
             exemplars: exemplars.min(limits::EXEMPLARS_MAX),
             legs,

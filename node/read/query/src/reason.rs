@@ -69,6 +69,11 @@ impl Reason {
         Code::Limit.because(text)
     }
 
+    /// Whether data that should have been read was not. An estimate, a cut answer and deleted data are no gaps.
+    pub fn is_gap(&self) -> bool {
+        matches!(self.code, Code::Unavailable | Code::Limit)
+    }
+
     /// The sentences of `reasons`.
     pub fn texts(reasons: &[Self]) -> Vec<String> {
         reasons.iter().map(|reason| reason.text.clone()).collect()

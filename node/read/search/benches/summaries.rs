@@ -104,7 +104,7 @@ async fn fill(fixture: &mut Fixture, thinned_days: u32) -> u64 {
                 details: Some(Details {
                     is_root: group % 3 == 1,
                     has_own_service: false,
-                    weight: Some(model::weight::ONE),
+                    weight: block::summary::Weight::Each(model::weight::ONE),
                 }),
                 name: Some(format!("operation-{group}").as_bytes().into()),
                 ..Group::new(service, 1 + (group % 3) as u8, 0)

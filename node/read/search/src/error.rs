@@ -68,7 +68,7 @@ impl From<Error> for api_error::ApiError {
                     shard::Kind::Unavailable | shard::Kind::Fenced => api_error::Kind::Unavailable,
                     shard::Kind::Corrupt | shard::Kind::Internal => api_error::Kind::Internal,
                 };
-                Self::new(kind, error.to_string())
+                Self::new(kind, chain(&error))
             }
         }
     }

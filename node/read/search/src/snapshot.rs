@@ -116,6 +116,23 @@ impl Snapshot {
         }
     }
 
+    /// The same live spans, and only these blocks.
+    pub(crate) fn with_blocks<'a>(&self, records: impl IntoIterator<Item = &'a Arc<BlockRecord>>) -> Self {
+        Self {
+            view: Arc::new(self.view.only(records)),
+            ..self.clone()
+        }
+    }
+
+    /// The same blocks, and no live spans.
+    pub(crate) fn without_tails(self) -> Self {
+        Self {
+            hidden: self.hidden,
+            hidden_by: self.hidden_by,
+            ..Self::of_blocks(self.view, &self.tenant)
+        }
+    }
+
     /// Whether the tenant has no spans at all.
     pub fn is_empty(&self) -> bool {
         self.blocks().next().is_none()

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use block::summary::totals::{self, Totals};
-use block::summary::{Details, Grain, Group, Service, Summary};
+use block::summary::{Details, Grain, Group, Service, Summary, Weight};
 use bytes::Bytes;
 use catalog::BlockRecord;
 use hashbrown::HashMap;
@@ -80,6 +80,8 @@ pub struct Flaws {
     pub lacks_names: bool,
     /// Some spans are not counted, because they lack a property that the pipeline needs.
     pub lacks_details: bool,
+    /// Some spans count once, because their sampling weight is unknown.
+    pub lacks_weights: bool,
 }
 
 /// [`SummaryPipeline::series_of`] for the rows of a table.
@@ -97,6 +99,7 @@ impl Flaws {
             lacks_services: pipeline.needs_services && groups().any(|group| group.service == Service::Overflow),
             lacks_names: pipeline.needs_names && may_count_unnamed(groups(), pipeline, series_of_rows)?,
             lacks_details: !groups().all(|group| suffices(group, pipeline)),
+            lacks_weights: pipeline.needs_weights && groups().any(|group| weight_of(group) == Weight::Unknown),
         })
     }
 }
@@ -153,14 +156,14 @@ impl DaySum {
             let Some(summary) = summary else { continue };
             if *sum.groups != *summary.groups {
                 let groups = summary.groups.iter();
-                let groups = groups.map(|group| suffices(group, pipeline).then(|| projected(group, pipeline)));
+                let groups = groups.map(|group| projected(group, pipeline).filter(|_| suffices(group, pipeline)));
                 let groups: Vec<Option<Group>> = groups.collect();
                 let new = groups.iter().flatten().filter(|group| !series_of.contains_key(*group));
                 let new = Vec::from_iter(BTreeSet::from_iter(new));
                 if !new.is_empty() {
                     let keys = series_of_rows(pipeline, &table_of(&new, pipeline.usage.as_ref())?)?;
                     for (group, key) in new.into_iter().zip(keys) {
-                        let weight = group.details.and_then(|details| details.weight).unwrap_or(ONE);
+                        let weight = weight_of(group).of_counts().unwrap_or(ONE);
                         series_of.insert(group.clone(), key.map(|key| number(&mut sum.series, (weight, key))));
                     }
                 }
@@ -213,31 +216,36 @@ impl DaySum {
 fn suffices(group: &Group, pipeline: &SummaryPipeline) -> bool {
     match group.details {
         _ if pipeline.needs_deployments && group.deployment.is_none() => false,
-        Some(details) => {
-            !(pipeline.needs_unscoped_services && details.has_own_service)
-                && (!pipeline.needs_weights || details.weight.is_some())
-        }
+        Some(details) => !(pipeline.needs_unscoped_services && details.has_own_service),
         None => {
             let SummaryPipeline {
                 needs_unscoped_services,
                 needs_names,
                 needs_roots,
                 needs_totals,
-                needs_weights,
                 ..
             } = *pipeline;
-            !(needs_unscoped_services || needs_names || needs_roots || needs_totals || needs_weights)
+            !(needs_unscoped_services || needs_names || needs_roots || needs_totals)
         }
     }
 }
 
-/// The group without the properties that the pipeline ignores, so that few groups have to be evaluated.
-fn projected(group: &Group, pipeline: &SummaryPipeline) -> Group {
-    Group {
+fn weight_of(group: &Group) -> Weight {
+    group.details.map_or(Weight::Unknown, |details| details.weight)
+}
+
+/// The group without the properties that the pipeline ignores, so that few groups have to be evaluated. `None` if another group
+/// has its spans for this pipeline.
+fn projected(group: &Group, pipeline: &SummaryPipeline) -> Option<Group> {
+    let weight = match pipeline.needs_weights {
+        true => weight_of(group).of_counts()?,
+        false => (!group.has_sums()).then_some(ONE)?,
+    };
+    Some(Group {
         details: group.details.map(|details| Details {
             is_root: details.is_root && pipeline.needs_roots,
             has_own_service: false,
-            weight: details.weight.filter(|_| pipeline.needs_weights),
+            weight: Weight::Each(weight),
         }),
         name: group
             .name
@@ -246,7 +254,7 @@ fn projected(group: &Group, pipeline: &SummaryPipeline) -> Group {
             .cloned(),
         deployment: group.deployment.clone().filter(|_| pipeline.needs_deployments),
         ..Group::new(group.service.clone(), group.kind, group.status)
-    }
+    })
 }
 
 fn number(series: &mut BTreeMap<(u64, GroupKey), u32>, key: (u64, GroupKey)) -> u32 {
@@ -360,7 +368,9 @@ pub fn series(
         .iter()
         .map(|cell| u128::from(cell.0.spans) * u128::from(weight(cell)))
         .sum();
-    if weighted > WEIGHTED_MAX {
+    // Sums of weights pass through a bucket as if they were spans, before they are scaled.
+    let unscaled: u128 = cells.iter().map(|(cell, _)| u128::from(cell.spans)).sum();
+    if weighted > WEIGHTED_MAX || unscaled * u128::from(ONE) > u64::MAX.into() {
         return Err(query::Error::Exhausted {
             what: "spans, counted with their weights",
             limit: (WEIGHTED_MAX / u128::from(ONE)) as u64,

@@ -2,7 +2,7 @@
 
 use block::summary::model_usage::ModelUsage;
 use block::summary::totals::Totals;
-use block::summary::{Details, Group, Summary};
+use block::summary::{Details, Group, Summary, Weight};
 use bytes::Bytes;
 use model::TenantId;
 use model::cells::Cell;
@@ -14,14 +14,14 @@ use query::metrics::summary::UsageMeasure;
 const COST_SCALE: f64 = 1e18;
 
 /// Groups are named by their model. `totals` has the sums; `cells` has the calls that are counted, or that lack a price.
-pub(crate) fn as_summary(usage: ModelUsage, measure: &UsageMeasure, tenant: &TenantId) -> Summary {
+pub(crate) fn as_summary(usage: ModelUsage, measure: &UsageMeasure, tenant: &TenantId, weight: Weight) -> Summary {
     let mut summary = Summary::default();
     for (group, ((service, model, status), cells)) in (0..).zip(usage.0) {
         summary.groups.push(Group {
             details: Some(Details {
                 is_root: false,
                 has_own_service: false,
-                weight: None,
+                weight,
             }),
             name: Some(model.as_bytes().into()),
             ..Group::new(service, 0, status)

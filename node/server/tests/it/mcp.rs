@@ -340,7 +340,7 @@ async fn get_trace_returns_the_compact_format() {
     *server.script.trace.lock() = unread();
     let (why, failed) = tool(&server, "get-trace", json!({"trace_id": "abc"})).await;
     assert!(
-        failed && why.contains("in what could be read; incomplete: shard 1: away"),
+        failed && why.contains("may be in data that cannot be read: shard 1: away"),
         "{why}"
     );
     *server.script.trace.lock() = TraceAnswer {

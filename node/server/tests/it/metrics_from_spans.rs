@@ -39,7 +39,7 @@ async fn calls(http: SocketAddr) -> BTreeMap<String, f64> {
 /// Span counts by service from a TraceQL query. Rates would not add up to them, because that of the step under way is an estimate.
 /// With `extrapolated`, spans are weighted to compensate for sampling.
 async fn queried_counts(http: SocketAddr, extrapolated: bool) -> BTreeMap<String, f64> {
-    let hint = if extrapolated { "with(extrapolate=true)" } else { "" };
+    let hint = if extrapolated { "" } else { "with(extrapolate=false)" };
     let query = format!("%7B%7D%7Ccount_over_time()by(resource.service.name){hint}");
     let url = format!("http://{http}/api/metrics/query_range?q={query}&since=2h&step=60s");
     let response = strict::get(url).await.unwrap();

@@ -98,13 +98,9 @@ async fn partial_success_is_reported_in_the_encoding_of_the_request() {
 
 /// Success with a warning, because OTLP forbids retrying a refused request.
 #[tokio::test]
-async fn json_of_another_schema_gets_a_warning() {
+async fn json_of_another_system_is_refused() {
     let server = open("").await;
     for (body, hint) in [
-        (
-            r#"{"resource_spans":[{"scope_spans":[{"spans":[{}]}]}]}"#,
-            "resource_spans",
-        ),
         (r#"{"data":[{"traceID":"1","spans":[{}]}]}"#, "Jaeger"),
         (r#"[{"traceId":"1","id":"2"}]"#, "Zipkin"),
         (
@@ -113,10 +109,8 @@ async fn json_of_another_schema_gets_a_warning() {
         ),
     ] {
         let response = server.post(&[JSON], body).await;
-        assert_eq!(response.status(), 200, "{body}");
-        let response = response.json::<Value>().await.unwrap();
-        assert_eq!(response["partialSuccess"]["rejectedSpans"], "0", "{response}");
-        let message = response["partialSuccess"]["errorMessage"].as_str().unwrap();
+        assert_eq!(response.status(), 400, "{body}");
+        let message = response.text().await.unwrap();
         assert!(message.contains(hint) && message.contains("resourceSpans"), "{message}");
     }
 }

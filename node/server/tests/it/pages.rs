@@ -114,6 +114,7 @@ async fn the_ui_gets_its_settings() {
     let expected = json!({
         "logs_url": "https://logs.example/{trace_id}",
         "links": {
+            "cluster": "",
             "grafana_url": "",
             "logs_datasource": "Loki",
             "metrics_datasource": "",

@@ -238,45 +238,37 @@ async fn a_running_job_is_exported_once_although_every_hour_finds_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_total_from_summaries_names_its_wider_range() {
-    let folder = tempfile::tempdir().unwrap();
-    let node = start_with(folder.path(), "").await;
-    let total = async |range| {
-        node.json(&format!("/api/metrics/query?q={{}}|count_over_time()&{range}"))
-            .await
-    };
-    let widened = total("start=1767225660&end=1767830460").await;
-    assert!(
-        widened["message"]
-            .as_str()
-            .unwrap()
-            .ends_with("2026-01-01T00:00:00Z to 2026-01-08T00:05:00Z"),
-        "{widened}"
-    );
-    assert_eq!(widened.get("status"), None);
-    assert_eq!(total("start=1767225600&end=1767830400").await.get("message"), None);
+async fn a_total_of_several_days_counts_exactly_its_range() {
+    let (folder, now) = (tempfile::tempdir().unwrap(), now_unix_nanos());
+    let node = start_with(folder.path(), "flush: {tail_age: 1s}").await;
+    let cell = (now / (5 * MINUTE) - 1_000) * 5 * MINUTE;
+    store(&node, &[root(1, 4, cell + MINUTE), root(2, 4, cell + 3 * MINUTE)]).await;
+    node.wait_until_flushed().await;
+    let range = format!("start={}&end={}", (cell + 2 * MINUTE) / SECOND, now / SECOND);
+    let total = complete(ask(&node, &format!("metrics/query?{range}"), "{} | count_over_time()")).await;
+    assert_eq!(total["series"][0]["value"].as_f64(), Some(1.0), "{total}");
     node.stop().await;
 }
 
 #[tokio::test]
-async fn a_count_of_zero_and_a_series_without_a_partner_get_advice() {
+async fn a_count_of_zero_is_refused_and_a_duration_without_a_partner_gets_advice() {
     let (folder, now) = (tempfile::tempdir().unwrap(), now_unix_nanos());
     let node = start_with(folder.path(), "").await;
     store(&node, &[root(1, 4, now - MINUTE), root(2, 5, now - MINUTE)]).await;
-    let absence = || ask(&node, "search?since=1h", "{ kind = server } | count() = 0");
-    assert!(complete(absence()).await["message"].as_str().unwrap().contains("!<<"));
-    let of_grafana = as_grafana(absence()).send().await.unwrap();
-    assert!(of_grafana.headers().contains_key("x-vivace-advice"));
-    assert!(!of_grafana.text().await.unwrap().contains("message"));
+    let absence = ask(&node, "search?since=1h", "{ kind = server } | count() = 0");
+    let refusal = as_grafana(absence).send().await.unwrap();
+    assert_eq!(refusal.status(), 400);
+    assert!(refusal.text().await.unwrap().contains("!<<"));
 
-    let by_kind = |spans: &str| format!("({spans} | count_over_time() by (kind))");
-    let share = async |spans| {
-        let query = format!("{} / {}", by_kind(spans), by_kind("{ }"));
-        complete(ask(&node, "metrics/query?since=1h", &query)).await
+    let share = async |function| {
+        let [part, all] = ["{ kind = consumer }", "{ }"].map(|spans| format!("({spans} | {function} by (kind))"));
+        complete(ask(&node, "metrics/query?since=1h", &format!("{part} / {all}"))).await
     };
-    let of_one_kind = share("{ kind = consumer }").await;
-    assert!(of_one_kind["message"].as_str().unwrap().contains("left out (1)"));
-    assert_ne!(of_one_kind["status"], "PARTIAL");
-    assert_eq!(share("{ kind != server }").await.get("message"), None);
+    let of_durations = share("max_over_time(duration)").await;
+    assert!(of_durations["message"].as_str().unwrap().contains("left out (1)"));
+    assert_ne!(of_durations["status"], "PARTIAL");
+    let of_counts = share("count_over_time()").await;
+    assert_eq!(of_counts.get("message"), None);
+    assert_eq!(of_counts["series"].as_array().unwrap().len(), 2);
     node.stop().await;
 }

@@ -121,7 +121,8 @@ impl Running {
     /// The number of spans of the last two hours, according to a metrics query.
     pub(crate) async fn span_count(&self) -> f64 {
         // The step is the warm-up's, which reads no start times of a block that lies within one of its steps.
-        let path = "/api/metrics/query_range?q=%7B%7D%7Ccount_over_time()by(resource.service.name)&since=2h&step=1m";
+        let path = "/api/metrics/query_range?q=%7B%7D%7Ccount_over_time()by(resource.service.name)\
+                    with(extrapolate=false)&since=2h&step=1m";
         let found = self.json(path).await;
         assert_eq!(found.get("status"), None, "{found}");
         let series = found["series"].as_array().cloned().unwrap_or_default();

@@ -18,6 +18,7 @@ pub mod rollup;
 mod stored;
 mod stored_counts;
 pub mod totals;
+mod weighted;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,6 +34,7 @@ pub(crate) use self::stored::fuzz;
 pub use self::stored::{Detail, StoredSummary};
 pub use self::stored_counts::StoredCounts;
 pub(crate) use self::stored_counts::fuzz as fuzz_counts;
+pub use self::weighted::Weight;
 use crate::error::{Error, Result};
 use crate::owner_ids::{owner_ids, resources};
 use crate::reader::{Block, Columns, RowGroup};
@@ -47,7 +49,7 @@ pub const OPERATIONS_MAX: usize = 50_000;
 const DEPLOYMENTS_MAX: usize = 25_000;
 /// Longer span names are not listed.
 const NAME_BYTES_MAX: usize = 256;
-/// Maximum sampling weights that one summary tells apart, chosen like services.
+/// Maximum sampling weights that one summary tells apart, chosen like services. The others are added up ([`weighted`]).
 const WEIGHTS_MAX: usize = 16;
 /// Maximum cells of one grain. A larger summary keeps only the next coarser grain.
 const CELLS_MAX: usize = 1_000_000;
@@ -108,8 +110,7 @@ pub struct Details {
     pub is_root: bool,
     /// The spans may have an attribute `service.name` that differs from their resource's.
     pub has_own_service: bool,
-    /// The sampling weight in fixed point ([`model::weight`]); `None` if there were too many different ones.
-    pub weight: Option<u64>,
+    pub weight: Weight,
 }
 
 /// A service and a span name.
@@ -380,7 +381,7 @@ impl Summary {
             let is_root = details.is_some_and(|details| details.is_root);
             let durations =
                 Durations::new(cell.durations).filter(|_| is_root || counts::definitions::is_incoming(*kind))?;
-            let weight = details.and_then(|details| details.weight).unwrap_or(model::weight::ONE);
+            let weight = details.map_or(Some(model::weight::ONE), |details| details.weight.of_counts())?;
             let spans = durations.map(|(code, spans)| ((model::log_buckets::representative(code) * 1e9) as i64, spans));
             let tally = Tally::of_durations(spans, *status == STATUS_ERROR, weight);
             let name = if let Service::Named(name) = service {
@@ -493,7 +494,7 @@ impl Summary {
         let operations = self.rarest(OPERATIONS_MAX, Group::operation);
         let deployed = |group: &Group| Some((group.service.clone(), group.deployment.clone()?));
         let deployments = self.rarest(DEPLOYMENTS_MAX, deployed);
-        let weights = self.rarest(WEIGHTS_MAX, |group| group.details?.weight);
+        self.mix_weights(&self.rarest(WEIGHTS_MAX, |group| group.details?.weight.each()));
         self.regroup(|group| {
             if services.contains(&group.service) {
                 (group.service, group.name, group.deployment) = (Service::Overflow, None, None);
@@ -506,9 +507,6 @@ impl Summary {
                 .is_some_and(|operation| operations.contains(&operation))
             {
                 group.name = None;
-            }
-            if let Some(details) = &mut group.details {
-                details.weight.take_if(|weight| weights.contains(&*weight));
             }
         });
         if self.is_too_large(cells_max) {

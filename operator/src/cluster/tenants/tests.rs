@@ -207,7 +207,7 @@ fn an_invalid_rule_deletes_nothing_and_keeps_the_tenants_other_settings() {
         (wrong.thins_after(), wrong.retention),
         (None, settings::Period::days(400))
     );
-    assert_eq!(wrong.erase, ["{ .b = 1 }", "{ .a = 1 }"]);
+    assert_eq!(wrong.erase, ["{ .a = 1 }"]);
     assert_eq!(
         (own.thins_after(), own.keep.len(), own.keep_percent),
         (Some(settings::Period::days(2)), 0, 1.0)

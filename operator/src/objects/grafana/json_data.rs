@@ -9,7 +9,7 @@ use crds::cluster::observability::When;
 use crds::cluster::security::AuthMode;
 use serde_json::{Map, Value, json};
 use settings::span_metrics::processors::Processor;
-use settings::span_metrics::{GeneratorSettings, SpanNames};
+use settings::span_metrics::{CLUSTER_LABEL, GeneratorSettings, SpanNames};
 
 use super::inventory::{Inventory, LOKI, PROMETHEUS};
 use crate::cluster::Cluster;
@@ -68,6 +68,8 @@ pub(crate) struct Series {
     is_native: bool,
     /// The PromQL matcher for the tenant, if its series name it.
     pub(crate) tenant_matcher: Option<String>,
+    /// Likewise for the cluster.
+    cluster_matcher: Option<String>,
 }
 
 impl Series {
@@ -75,21 +77,25 @@ impl Series {
         let settings = &cluster.settings.span_metrics;
         let id = tenant.unwrap_or(settings::listen::SINGLE_TENANT);
         let generator = settings.of(id);
-        let label = match settings.remote_write_of(id) {
-            [] => scraped_tenant_label(cluster),
-            _ => &settings.tenant_label,
+        let (label, cluster_name) = match settings.remote_write_of(id) {
+            [] => (scraped_tenant_label(cluster), None),
+            _ => (
+                settings.tenant_label(tenant.is_some()),
+                settings.external_labels.get(CLUSTER_LABEL),
+            ),
         };
         let labelled = tenant.filter(|_| !label.is_empty() && generator.makes_any());
         Self {
             is_native: settings.has_only_native_histograms(id),
             tenant_matcher: labelled.map(|tenant| format!("{label}={}", json!(tenant))),
+            cluster_matcher: cluster_name.map(|name| format!("{CLUSTER_LABEL}={}", json!(name))),
             generator,
         }
     }
 
     fn link(&self, uid: &str) -> Value {
-        let tenant = self.tenant_matcher.as_ref().map(|matcher| format!(",{matcher}"));
-        let series = format!("$__tags{}", tenant.unwrap_or_default());
+        let matchers = self.tenant_matcher.iter().chain(&self.cluster_matcher);
+        let series = Vec::from_iter(["$__tags"].into_iter().chain(matchers.map(String::as_str))).join(",");
         let calls = |more: &str| format!("sum(rate(traces_spanmetrics_calls_total{{{series}{more}}}[5m]))");
         let durations = match self.is_native {
             true => format!("sum(rate(traces_spanmetrics_latency{{{series}}}[5m]))"),
@@ -206,13 +212,18 @@ fn service_tags() -> Value {
     json!([{"key": "service.name", "value": "service_name"}])
 }
 
+/// A pattern for a label that has the variable's value or is absent, and for any label if the variable is empty.
+fn equal_or_any(variable: &str) -> String {
+    format!("({variable})?|.{variable}*")
+}
+
 /// The LogQL for the logs of a span's pod. `options` are the overlay's fields of the link.
 ///
 /// Logs that arrive by OTLP have the labels `k8s_namespace_name` and `k8s_pod_name`. Alloy's have `namespace` and `pod`, and often
 /// another `service_name` than the spans. A selector has no "or" between labels, so each label has to be equal or absent.
 ///
-/// A span may lack these attributes. Grafana then leaves the variable as it is, so that the unused argument of its format makes the
-/// pattern match everything. It shows the link if the first use of `__span` has a value, which the comment provides.
+/// A span may lack these attributes, and the pattern must then match everything. Explore leaves the variable as it is, with the
+/// unused argument of its format. A dashboard writes nothing, which completes `.*`. Grafana shows the link if the first use of `__span` has a value, which the comment provides.
 fn pod_logs(options: &Value) -> String {
     let attribute = |key: &str, arguments: &str| format!("${{__span.tags[\"{key}\"]:regex{arguments}}}");
     let mut query = "# trace ${__span.traceId}\n{service_name=~`.+`".to_owned();
@@ -222,7 +233,7 @@ fn pod_logs(options: &Value) -> String {
         ("pod", "k8s.pod.name"),
         ("k8s_pod_name", "k8s.pod.name"),
     ] {
-        query += &format!(", {label}=~`({})?`", attribute(key, ":|.*|"));
+        query += &format!(", {label}=~`{}`", equal_or_any(&attribute(key, ":|.*|")));
     }
     query.push('}');
     // An id is in the line, or in the structured metadata of OTLP.
@@ -235,7 +246,8 @@ fn pod_logs(options: &Value) -> String {
     if options["filterByTraceID"] == false {
         let pod = attribute("k8s.pod.name", "");
         let service = attribute("service.name", "");
-        query += &format!("\n| pod=~`{pod}` or k8s_pod_name=~`{pod}` or service_name=~`{service}`");
+        let [by_alloy, by_otlp] = ["pod", "k8s_pod_name"].map(|label| format!("({label}=~`{pod}` and {label}!=``)"));
+        query += &format!("\n| {by_alloy} or {by_otlp} or service_name=~`{service}`");
     } else {
         query += &has_id("trace_id", "traceId");
     }
@@ -290,6 +302,17 @@ pub(super) fn with_variables(text: &str, dollar: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_span_without_a_pod_selects_every_stream_in_explore_and_in_a_dashboard() {
+        let in_explore = r#"${__span.tags["k8s.pod.name"]:regex:|.*|}"#.replace('{', r"\{").replace('}', r"\}");
+        let selected = |variable: &str| {
+            let pattern = regex::Regex::new(&format!("^(?:{})$", equal_or_any(variable))).unwrap();
+            ["", "cart-1", "cart-2"].map(|label| pattern.is_match(label))
+        };
+        assert_eq!([selected(&in_explore), selected("")], [[true; 3]; 2]);
+        assert_eq!(selected(r"cart\-1"), [true, true, false]);
+    }
 
     #[test]
     fn grafana_variables_are_escaped_only_for_provisioning_files() {

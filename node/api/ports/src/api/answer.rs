@@ -2,7 +2,7 @@
 //!
 //! Invariant: a JSON body has only the fields that Tempo's had in 2025, because Grafana's data source and tempo-cli
 //! reject a response with an unknown field. A client gets all fields with [`FIELDS_HEADER`], and protobuf always has
-//! them. Other information is sent in headers; [`super::advice`] has the one exception.
+//! them. Other information is sent in headers.
 //!
 //! Invariant: each form of an answer that may be large is charged to its query before or while it is built ([`buffer`]).
 
@@ -240,7 +240,7 @@ pub(super) fn trace_v1(found: FoundTrace, format: ResponseFormat) -> Result<Enco
         ));
     }
     if answer.trace.is_empty() {
-        // Tempo's 404 has no body; the header still names the data that could not be read.
+        // Tempo's 404 has no body.
         return Ok(EncodedAnswer {
             status: StatusCode::NOT_FOUND,
             headers: partial(&answer.stats.missing),

@@ -1,7 +1,7 @@
 //! Zipkin's and Jaeger's query APIs, on their own ports and on the query port below `/zipkin` and `/jaeger`.
 //!
 //! A request is authorized like a request to Tempo's API, turned into a plan by the `compat` crate, and run by
-//! [`executor`]. A partial response has the header `X-Vivace-Partial`.
+//! [`executor`]. A partial response has the header `X-Vivace-Partial`; the systems' UIs get what [`super::partial`] decides.
 
 mod executor;
 
@@ -87,7 +87,7 @@ pub(crate) fn serve<'a>(
             false => plan_request(api, system, port, &mut head, body).await,
         };
         let result = match planned {
-            Ok(plan) => executor::run(api, &head.headers, plan, &mut missing).await,
+            Ok(plan) => executor::run(api, &head, plan, &mut missing).await,
             Err(refusal) => Err(refusal),
         };
         let mut response = match result {

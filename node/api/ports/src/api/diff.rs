@@ -10,6 +10,7 @@ use wire::tempopb::Trace;
 use super::Api;
 use super::answer::{EncodedAnswer, reserve_decoded};
 use super::params::{TraceParams, refuse, unix_nanos};
+use super::partial::Mark;
 use super::queries::Caller;
 use crate::api::tracediff::{Format, document};
 use backend::api_error::{ApiError, Kind};
@@ -99,7 +100,7 @@ impl Api {
 
     /// Fetches a trace, and fails unless it is complete.
     async fn complete_trace(&self, caller: &Caller, id: TraceId, params: TraceParams) -> Result<TraceAnswer, ApiError> {
-        let found = self.run_trace(caller, id, params).await?;
+        let found = self.run_trace(caller, id, params, Mark::Status).await?;
         // Checked before reporting the trace as absent: it may be in the unread data.
         if !found.stats.missing.is_empty() {
             let missing = found.stats.missing.join("; ");

@@ -14,6 +14,7 @@ use super::answer::{EncodedAnswer, reserve_decoded};
 use super::counts::services::{Chosen, Namespaces};
 use super::counts::{elapsed_steps, encoded, head, off_runtime, step_count};
 use super::params::{Counted, ErrorsParams, Params, TraceParams, parse_errors, refuse};
+use super::partial::Mark;
 use super::queries::{Caller, Timeout};
 use super::query_log::Asked;
 use backend::api_error::{ApiError, Kind};
@@ -98,7 +99,10 @@ impl Api {
         for example in group.examples.iter().take(LOOKUPS_MAX) {
             let trace_id = TraceId::parse_hex(&example.trace_id)?;
             let span_id = SpanId(u64::from_str_radix(&example.span_id, 16).ok()?.to_be_bytes());
-            let Ok(answer) = self.run_trace(caller, trace_id, TraceParams::anywhere()).await else {
+            let Ok(answer) = self
+                .run_trace(caller, trace_id, TraceParams::anywhere(), Mark::Needless)
+                .await
+            else {
                 continue;
             };
             let error = group.error.clone();

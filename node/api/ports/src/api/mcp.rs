@@ -154,7 +154,10 @@ impl Api {
         let name = params["name"].as_str().unwrap_or_default();
         let arguments = tools::Arguments::of(name, &params["arguments"])
             .ok_or_else(|| Failure(INVALID_PARAMS, format!("no tool {}", excerpt(name))))?;
-        let (text, is_error) = match self.run_tool(headers, arguments).await {
+        // A tool's text has the mark, whatever language its client is written in.
+        let mut headers = headers.clone();
+        super::partial::Audience::accept_partial(&mut headers);
+        let (text, is_error) = match self.run_tool(&headers, arguments).await {
             Ok(text) => (size::fit_text(text), false),
             Err(refusal) => (refusal.message.into_owned(), true),
         };

@@ -79,9 +79,15 @@ impl SearchParams {
             spans_per_spanset: self.spans_per_spanset as usize,
             after: self.after,
         };
-        let plan = query::parse(&self.query).and_then(|query| SearchPlan::new(&query, request));
+        let plan = SearchPlan::new(&parse_query(&self.query)?, request);
         plan.map(Arc::new).map_err(invalid_query)
     }
+}
+
+/// Errors: the query is invalid, or asks for what no trace can have.
+fn parse_query(text: &str) -> Result<query::ast::Query, ApiError> {
+    let query = query::parse(text).map_err(invalid_query)?;
+    query::advice::for_impossible_count(&query).map_or(Ok(query), |why| Err(refuse(why)))
 }
 
 /// A validated trace lookup.

@@ -16,7 +16,7 @@ use wire::tempopb::Trace;
 use super::Api;
 use super::answer::{fixed_values, reserve_decoded, service};
 use super::params::{self, Params, Rules, TagScope, TagsParams, TraceParams, ValuesParams, refuse};
-use super::partial::Audience;
+use super::partial::{Audience, Mark, admit_lookup};
 use super::query_log::{Asked, Requester};
 use super::{consistency, running, trace_size};
 use crate::api::pruning::{Pruned, Pruning};
@@ -165,7 +165,12 @@ impl Api {
             pruning = params::parse_pruning(&pairs)?;
         }
         let bytes_max = caller.limits.trace_bytes_max.bytes();
-        let mut answer = self.run_trace(&caller, trace_id, params).await?;
+        let mark = match api {
+            TraceApi::V1 => Mark::Status,
+            TraceApi::V2 => Mark::Grafana,
+        };
+        let mut answer = self.run_trace(&caller, trace_id, params, mark).await?;
+        admit_lookup(&answer)?;
         if !answer.is_cut && !answer.is_picked {
             answer.stats.missing.extend(
                 trace_size::limit_warning(trace_id, &answer.trace, &caller.limits)
@@ -214,9 +219,12 @@ impl Api {
         caller: &Caller,
         trace_id: TraceId,
         params: TraceParams,
+        mark: Mark,
     ) -> Result<TraceAnswer, ApiError> {
         let asked = Asked::new("trace", Some(trace_id.to_string()), params.window);
-        let asked = asked.with_stats(|answer: &mut TraceAnswer| &mut answer.stats);
+        let asked = asked
+            .with_stats(|answer: &mut TraceAnswer| &mut answer.stats)
+            .with_mark(move |_| mark);
         let query = TraceQuery {
             view: caller.view.clone(),
             tenants: caller.tenants.clone(),
@@ -248,33 +256,14 @@ impl Api {
             .min(self.clock.unix_nanos())
             .saturating_sub(window.start_unix_nanos);
         let time_max = self.settings.query.search_timeout.min(caller.limits.query_time_max);
-        let stopping = || Arc::new((*plan).clone().stopping_within(time_max.duration()));
-        if range_nanos >= LONG_SEARCH_NANOS || caller.audience == Audience::Page {
-            return self.search_once(caller, stopping(), on_progress).await;
-        }
-        // Grafana does not show that a search has stopped early, so it gets the whole budget first.
-        match self.search_once(caller, Arc::clone(&plan), on_progress).await {
-            Err(refusal) if refusal.kind == Kind::AnswerTooLarge && caller.audience == Audience::Dashboard => {
-                let found = self.search_once(caller, stopping(), None).await?;
-                // An empty list would say that there is no such trace.
-                if found.traces.is_empty() {
-                    Err(refusal)
-                } else {
-                    Ok(found)
-                }
-            }
-            outcome => outcome,
-        }
-    }
-
-    async fn search_once(
-        &self,
-        caller: &Caller,
-        plan: Arc<SearchPlan>,
-        on_progress: OnProgress<SearchAnswer>,
-    ) -> Result<SearchAnswer, ApiError> {
+        let plan = match range_nanos >= LONG_SEARCH_NANOS || caller.audience == Audience::Page {
+            true => Arc::new(Arc::unwrap_or_clone(plan).stopping_within(time_max.duration())),
+            false => plan,
+        };
         let asked = Asked::new("search", Some(plan.text().to_owned()), Some(plan.request().window));
         let asked = asked.with_stats(|answer: &mut SearchAnswer| &mut answer.stats);
+        let searched = Arc::clone(&plan);
+        let asked = asked.with_mark(move |answer| Mark::of_search(&searched, answer));
         caller.edit_previews(&on_progress, |preview| preview.stats.hide_cost());
         let query = SearchQuery {
             view: caller.view.clone(),
@@ -324,6 +313,8 @@ impl Api {
         limits.series_max = series_max as usize;
         let asked = Asked::new("metrics", Some(plan.text().to_owned()), Some(plan.intervals().window()));
         let asked = asked.with_stats(|answer: &mut MetricsAnswer| &mut answer.stats);
+        let mark = Mark::of_metrics(&plan);
+        let asked = asked.with_mark(move |_| mark);
         caller.edit_previews(&on_progress, |preview| preview.stats.hide_cost());
         let advice = params::long_scan_advice(&plan);
         let plan = Arc::new(audience.prepare(Arc::unwrap_or_clone(plan)));
@@ -386,7 +377,9 @@ impl Api {
             TagScope::Only(scope) => Some(scope),
         };
         let asked = Asked::new("tags", Some(params.query.clone()), params.window);
-        let asked = asked.with_stats(|answer: &mut TagsAnswer| &mut answer.stats);
+        let asked = asked
+            .with_stats(|answer: &mut TagsAnswer| &mut answer.stats)
+            .with_mark(|_| Mark::Entry);
         caller.edit_previews(&on_progress, |preview| preview.stats.hide_cost());
         let query = TagsQuery {
             view: caller.view.clone(),
@@ -399,8 +392,10 @@ impl Api {
             names_max: params.names_max,
             time_max: self.settings.query.tag_timeout.duration(),
         };
-        self.run_queued(caller, Timeout::Search, asked, self.querier.tags(query, on_progress))
-            .await
+        let running = self.querier.tags(query, on_progress);
+        let mut answer = self.run_queued(caller, Timeout::Search, asked, running).await?;
+        caller.audience.mark_names(&mut answer);
+        Ok(answer)
     }
 
     pub(super) async fn run_values(
@@ -421,7 +416,9 @@ impl Api {
         }
         let text = format!("{field} {}", params.query).trim_end().to_owned();
         let asked = Asked::new("tag-values", Some(text), params.window);
-        let asked = asked.with_stats(|answer: &mut ValuesAnswer| &mut answer.stats);
+        let asked = asked
+            .with_stats(|answer: &mut ValuesAnswer| &mut answer.stats)
+            .with_mark(|_| Mark::Entry);
         caller.edit_previews(&on_progress, |preview| preview.stats.hide_cost());
         let query = ValuesQuery {
             view: caller.view.clone(),
@@ -435,13 +432,10 @@ impl Api {
             bytes_max: caller.limits.tag_values_bytes_max.as_usize(),
             time_max: self.settings.query.tag_timeout.duration(),
         };
-        self.run_queued(
-            caller,
-            Timeout::Search,
-            asked,
-            self.querier.tag_values(query, on_progress),
-        )
-        .await
+        let running = self.querier.tag_values(query, on_progress);
+        let mut answer = self.run_queued(caller, Timeout::Search, asked, running).await?;
+        caller.audience.mark_values(&mut answer);
+        Ok(answer)
     }
 
     /// Waits for a permit and then for the result. `timeout`, or the tenant's `query_time_max` if shorter, covers both.
@@ -489,10 +483,17 @@ impl Api {
             (name, time) = ("query_time_max", caller.limits.query_time_max.duration());
         }
         let span = caller.span(asked.kind);
-        let (stats, entry) = (asked.stats, self.begin_entry(caller, asked, &span));
+        let (stats, mark) = (asked.stats, Arc::clone(&asked.mark));
+        let entry = self.begin_entry(caller, asked, &span);
         let mut result = tokio::time::timeout(time, span.run(served))
             .await
             .unwrap_or_else(|_| Err(ApiError::new(Kind::TimedOut, format!("query exceeds {name}: {time:?}"))));
+        if let (Ok(answer), Some(stats)) = (&mut result, stats) {
+            let mark = mark(answer);
+            if let Err(refusal) = caller.audience.admit(mark, &stats(answer).missing) {
+                result = Err(refusal);
+            }
+        }
         entry.finish(&mut result);
         if let (Ok(answer), Some(stats), Some(_)) = (&mut result, stats, &caller.view) {
             stats(answer).hide_cost();

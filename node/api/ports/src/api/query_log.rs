@@ -8,6 +8,7 @@
 //! only if stdout is not read ([`telemetry::output`]).
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::{HeaderMap, HeaderValue};
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use settings::Role;
 
 use super::Api;
+use super::partial::Mark;
 use super::queries::Caller;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::ScanStats;
@@ -43,13 +45,15 @@ impl Requester {
 }
 
 /// The description of a query whose answer is a `T`.
-#[derive(Debug)]
 pub(super) struct Asked<T> {
     pub(super) kind: &'static str,
     text: Option<String>,
     window: Option<TimeRange>,
     pub(super) stats: Option<fn(&mut T) -> &mut ScanStats>,
+    pub(super) mark: MarkOf<T>,
 }
+
+pub(super) type MarkOf<T> = Arc<dyn Fn(&T) -> Mark + Send + Sync>;
 
 impl<T> Asked<T> {
     pub(super) fn new(kind: &'static str, text: Option<String>, window: Option<TimeRange>) -> Self {
@@ -59,7 +63,13 @@ impl<T> Asked<T> {
             text,
             window,
             stats,
+            mark: Arc::new(|_| Mark::Status),
         }
+    }
+
+    pub(super) fn with_mark(self, mark: impl Fn(&T) -> Mark + Send + Sync + 'static) -> Self {
+        let mark = Arc::new(mark);
+        Self { mark, ..self }
     }
 
     pub(super) fn with_stats(self, stats: fn(&mut T) -> &mut ScanStats) -> Self {

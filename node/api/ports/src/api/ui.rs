@@ -43,7 +43,7 @@ impl Api {
             "thin_after": limits.thins_after().map(|after| after.to_string()),
             "prices": super::price_list::for_page(&caller.prices),
             "logs_url": self.settings.query.ui_logs_url,
-            "links": super::ui_links::for_page(&self.context.links.load(), &self.context.span_metrics.load(), &tenants),
+            "links": super::ui_links::for_page(&self.context.links.load(), &self.context.span_metrics.load(), &tenants, self.tenancy.is_multitenant()),
             "search_range_max_seconds": limits.searched_range().duration().as_secs(),
             "metrics_range_max_seconds": limits.metrics_range_max.duration().as_secs(),
         })))

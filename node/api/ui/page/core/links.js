@@ -12,6 +12,7 @@ import { escapeRegex, literal } from './traceql.js';
  * @property {string} logs_datasource
  * @property {string} metrics_datasource
  * @property {string} tenant_label
+ * @property {string} cluster
  * @property {string[]} tenants
  * @property {boolean} has_span_names Whether the label `span_name` has the names as they were sent
  * @property {boolean} has_native_histograms
@@ -113,6 +114,7 @@ export function metricQueries({ service, spanName }, links) {
     `service=${literal(service)}`,
     spanName === undefined ? 'span_kind=~"SPAN_KIND_SERVER|SPAN_KIND_CONSUMER"' : links.has_span_names && `span_name=${literal(spanName)}`,
     links.tenant_label && `${links.tenant_label}=~${literal(links.tenants.map(escapeRegex).join('|'))}`,
+    links.cluster && `tracing_cluster=${literal(links.cluster)}`,
   ];
   const series = matchers.filter(Boolean).join(', ');
   const durations = links.has_native_histograms

@@ -13,6 +13,7 @@ export const settings = {
     logs_datasource: '',
     metrics_datasource: '',
     tenant_label: '',
+    cluster: '',
     tenants: [],
     has_span_names: true,
     has_native_histograms: false,

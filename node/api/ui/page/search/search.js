@@ -30,7 +30,7 @@ import { count, counted, inSeconds, moment } from '../core/format.js';
 import { queryMetrics, stepOf } from '../core/metrics.js';
 import { nearest, nothingIn } from '../components/empty_state.js';
 import { changesLine, loadFindings } from '../components/changes.js';
-import { adviceNote, attempt, partialNotice, errorView } from '../components/error_view.js';
+import { attempt, partialNotice, errorView } from '../components/error_view.js';
 import { virtualList } from '../components/virtual_list.js';
 import { maxOf, minOf } from '../core/lists.js';
 import { isMetrics, showSeries } from './series.js';
@@ -518,7 +518,7 @@ export function open(root, state, context) {
     [range, lacks] = [fit ?? range, []];
     const { length } = answer.traces ?? [];
     context.announce(`${counted(length, 'trace')} found`);
-    replace(problems, partialNotice(answer.lack), adviceNote(answer.advice));
+    replace(problems, partialNotice(answer.lack));
     if (length === 0) {
       replace(root, note, chosenFilters, tools, problems, await nothing());
       return;

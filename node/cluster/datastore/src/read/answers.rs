@@ -23,7 +23,6 @@ pub(super) fn finish(
     let query::metrics::AdvisedSeries { mut set, advice, .. } = sums.finish_with_advice(plan, budget)?;
     set.keep_first(series_max);
     Ok(MetricsAnswer {
-        widened_to: None,
         series: set.series,
         step_nanos: plan.intervals().step_nanos(),
         is_cut: is_cut || set.is_cut,

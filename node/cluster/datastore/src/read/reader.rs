@@ -311,20 +311,16 @@ impl Reader {
                 series_max,
             });
         let observer = watcher.map(|watcher| Arc::new(watcher) as _);
-        let requested = query.plan.intervals();
         let stored = self.stored_blocks(&query.tenants);
         let snapshots = |plan| snapshot.steps(&query.tenants, plan, &context);
         let answering = search::queries::metrics_source::answer(query.plan, &stored, snapshots, &context, observer);
         let (plan, found) = Box::pin(answering).await?;
         stats.add(found.stats);
-        let covered = plan.intervals().window();
-        let is_widened = requested.is_instant() && !requested.window().covers(&covered);
         // With thousands of series this takes seconds, so it runs under the fair scheduler like the scan.
         let tenant = query.tenants.first().cloned().unwrap_or_else(TenantId::single);
         let finishing = move |budget: &Budget| finish(found.partial, &plan, series_max, stats, budget);
         let mut answer = context.compute(&tenant, finishing).await?;
         answer.stats.memory_bytes = context.budget.held_most();
-        answer.widened_to = is_widened.then_some(covered);
         answer.held = context.budget.into();
         Ok(answer)
     }

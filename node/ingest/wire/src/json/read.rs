@@ -80,9 +80,12 @@ impl<'t> Reader<'t> {
         while self.lexer.next_member(b'}', is_first)? {
             is_first = false;
             let key = self.lexer.key()?;
-            let Some(index) = message.fields.iter().position(|f| f.json.as_bytes() == &*key) else {
-                if let Some(tolerated) = &mut self.tolerated {
-                    tolerated.unknown(message, &key);
+            let exact = message.fields.iter().position(|f| f.json.as_bytes() == &*key);
+            let Some(index) = exact.or_else(|| message.fields.iter().position(|f| is_spelling_of(f.json, &key))) else {
+                if let Some(tolerated) = &mut self.tolerated
+                    && matches!(self.lexer.peek(), Ok(b'[' | b'{'))
+                {
+                    tolerated.skipped(self.lexer.at, &key);
                 }
                 self.recovering(None, |reader| reader.lexer.skip())?;
                 continue;
@@ -402,4 +405,10 @@ fn unhex(text: &[u8]) -> Option<Vec<u8>> {
     text.chunks(2)
         .map(|pair| Some((digit(pair[0])? << 4 | digit(pair[1])?) as u8))
         .collect()
+}
+
+/// Whether `key` is `name` but for case and underscores, as protobuf's own name of a field is.
+fn is_spelling_of(name: &str, key: &[u8]) -> bool {
+    let letters = key.iter().filter(|byte| **byte != b'_').map(u8::to_ascii_lowercase);
+    letters.eq(name.bytes().map(|byte| byte.to_ascii_lowercase()))
 }

@@ -251,7 +251,7 @@ fn absent_null_and_unknown_fields() {
     );
     assert_eq!(span(r#""status":{}"#).status, Some(Default::default()));
     let unknown =
-        r#""new":{"a":[1,-2.5e3,"\u00e9",true,false,null,{"b":{}},[]]},"trace_id":"ff","name":"n","kindly":{}"#;
+        r#""new":{"a":[1,-2.5e3,"\u00e9",true,false,null,{"b":{}},[]]},"trace":"ff","name":"n","kindly":{}"#;
     assert_eq!(
         span(unknown),
         Span {
@@ -351,7 +351,8 @@ fn texts_that_are_not_json_are_refused() {
 
 #[test]
 fn nesting_is_limited() {
-    let nested = |levels: usize| format!(r#"{{"x":{}{}}}"#, "[".repeat(levels), "]".repeat(levels));
+    let spans = r#""resourceSpans":[{"scopeSpans":[{"spans":[{}]}]}]"#;
+    let nested = |levels: usize| format!(r#"{{{spans},"x":{}{}}}"#, "[".repeat(levels), "]".repeat(levels));
     for (levels, fits) in [
         (DEPTH_MAX - 2, true),
         (DEPTH_MAX - 1, true),

@@ -192,8 +192,3 @@ fn a_trial_adds_up_the_counts_of_all_nodes() {
     ];
     assert_eq!(report.lines(), expected);
 }
-
-#[test]
-fn observations_without_a_trial_have_the_encoding_of_the_last_release() {
-    assert_eq!(encode(&comparison::survey::Observations::default()), [0, 0, 0]);
-}

@@ -200,7 +200,7 @@ pub(crate) fn compare_rows(
     rows: &RowSet,
     selected: &RowSet,
     intervals: &Intervals,
-    weights: &Weights<'_>,
+    weights: &Weights,
 ) -> Result<Comparison> {
     let mut expected = Expected {
         traces: true,

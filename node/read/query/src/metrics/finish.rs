@@ -70,6 +70,8 @@ struct DenseSeries {
 }
 
 const NAME: &str = "__name__";
+const QUANTILE: &str = "p";
+const BUCKET: &str = "__bucket";
 const META_TYPE: &str = "__meta_type";
 const META_ERROR: &str = "__meta_error";
 const TOO_MANY: &str = "__too_many_values__";
@@ -197,16 +199,53 @@ fn evaluate<'a>(
                 (MetricsExpr::Scalar(a), _) => map_values(right, |v| apply(*op, *a, v)),
                 (_, MetricsExpr::Scalar(b)) => map_values(left, |v| apply(*op, v, *b)),
                 _ => {
-                    let joined = join(*op, &left, &right);
-                    let is_by_labels = !is_bare(&left) && !is_bare(&right);
-                    if is_by_labels && !selects_series(lhs) && !selects_series(rhs) {
-                        *unmatched += (left.len() + right.len()).saturating_sub(2 * joined.len());
+                    let absent = match label_names(lhs) == label_names(rhs) {
+                        true => [absent_value(lhs), absent_value(rhs)],
+                        false => [None; 2],
+                    };
+                    let (joined, dropped) = join(*op, &left, &right, absent);
+                    if !selects_series(lhs) && !selects_series(rhs) {
+                        *unmatched += dropped;
                     }
                     joined
                 }
             };
             Ok(named(lines, &math_name(expr)))
         }
+    }
+}
+
+/// The value of a series that an expression lacks: no spans have a count and a rate, but no duration.
+fn absent_value(expr: &MetricsExpr) -> Option<f64> {
+    match expr {
+        MetricsExpr::Scalar(value) => Some(*value),
+        MetricsExpr::Pipeline { first, second, .. } => {
+            let counts = matches!(
+                first.function,
+                Function::Rate | Function::CountOverTime | Function::HistogramOverTime(_)
+            );
+            (counts && second.is_empty()).then_some(0.0)
+        }
+        MetricsExpr::Staged(..) => None,
+        MetricsExpr::Math { op, lhs, rhs } => Some(apply(*op, absent_value(lhs)?, absent_value(rhs)?)),
+    }
+}
+
+/// The labels by which an expression's series differ.
+fn label_names(expr: &MetricsExpr) -> BTreeSet<String> {
+    match expr {
+        MetricsExpr::Scalar(_) => BTreeSet::new(),
+        MetricsExpr::Pipeline { first, .. } => {
+            let own = match first.function {
+                Function::QuantileOverTime(..) => Some(QUANTILE),
+                Function::HistogramOverTime(_) => Some(BUCKET),
+                _ => None,
+            };
+            let by = first.by.iter().map(ToString::to_string);
+            by.chain(own.map(str::to_owned)).collect()
+        }
+        MetricsExpr::Staged(inner, _) => label_names(inner),
+        MetricsExpr::Math { lhs, rhs, .. } => &label_names(lhs) | &label_names(rhs),
     }
 }
 
@@ -265,18 +304,23 @@ fn is_bare(lines: &[DenseSeries]) -> bool {
 }
 
 /// Joins on the exact set of labels. A side that is a single series without labels is matched with every series of the
-/// other.
-fn join(op: ArithOp, left: &[DenseSeries], right: &[DenseSeries]) -> Vec<DenseSeries> {
+/// other. A series without a partner gets that side's `absent` value, or else is dropped; their number is returned too.
+fn join(
+    op: ArithOp,
+    left: &[DenseSeries],
+    right: &[DenseSeries],
+    [absent_left, absent_right]: [Option<f64>; 2],
+) -> (Vec<DenseSeries>, usize) {
     let zip = |labels: &DenseSeries, a: &DenseSeries, b: &DenseSeries| DenseSeries {
         labels: labels.labels.clone(),
         values: a.values.iter().zip(&b.values).map(|(a, b)| apply(op, *a, *b)).collect(),
         exemplars: labels.exemplars.clone(),
     };
     if is_bare(right) {
-        return left.iter().map(|line| zip(line, line, &right[0])).collect();
+        return (left.iter().map(|line| zip(line, line, &right[0])).collect(), 0);
     }
     if is_bare(left) {
-        return right.iter().map(|line| zip(line, &left[0], line)).collect();
+        return (right.iter().map(|line| zip(line, &left[0], line)).collect(), 0);
     }
     let key = |line: &DenseSeries| -> BTreeMap<String, String> {
         let labels = line.labels.iter().filter(|(label, _)| label != NAME);
@@ -284,10 +328,26 @@ fn join(op: ArithOp, left: &[DenseSeries], right: &[DenseSeries]) -> Vec<DenseSe
             .map(|(label, value)| (label.clone(), value.canonical().to_string()))
             .collect()
     };
-    let by_labels: BTreeMap<_, &DenseSeries> = right.iter().map(|line| (key(line), line)).collect();
-    left.iter()
-        .filter_map(|line| Some(zip(line, line, by_labels.get(&key(line))?)))
-        .collect()
+    let mut only_right: BTreeMap<_, &DenseSeries> = right.iter().map(|line| (key(line), line)).collect();
+    let (mut joined, mut only_left) = (Vec::new(), Vec::new());
+    for line in left {
+        match only_right.remove(&key(line)) {
+            Some(partner) => joined.push(zip(line, line, partner)),
+            None => only_left.push(line.clone()),
+        }
+    }
+    let mut dropped = 0;
+    match absent_right {
+        Some(b) => joined.extend(map_values(only_left, |a| apply(op, a, b))),
+        None => dropped += only_left.len(),
+    }
+    match absent_left {
+        Some(a) => joined.extend(map_values(only_right.into_values().cloned().collect(), |b| {
+            apply(op, a, b)
+        })),
+        None => dropped += only_right.len(),
+    }
+    (joined, dropped)
 }
 
 fn second_stages(mut lines: Vec<DenseSeries>, stages: &[SecondStage], budget: &Budget) -> Result<Vec<DenseSeries>> {
@@ -373,13 +433,9 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
         match &leg.first.function {
             Function::QuantileOverTime(_, quantiles) => {
                 for (i, q) in quantiles.iter().enumerate() {
-                    let value = |bucket: &Bucket| quantile(bucket, *q).unwrap_or(0.0);
-                    let mut values = line(&value, 0.0);
-                    if let Some(step) = unfinished.filter(|step| buckets.get(step.index).is_none()) {
-                        values[step.index as usize] = f64::NAN;
-                    }
+                    let values = line(&|bucket| quantile(bucket, *q).unwrap_or(f64::NAN), f64::NAN);
                     let mut labels = labels.clone();
-                    labels.push(("p".to_owned(), Static::Float(*q)));
+                    labels.push((QUANTILE.to_owned(), Static::Float(*q)));
                     // An exemplar is shown once, with the quantile it comes closest to.
                     let mine = |e: &&Exemplar| nearest_quantile(e, buckets, quantiles, &plan.intervals) == Some(i);
                     let exemplars = exemplars.iter().filter(mine).copied().collect();
@@ -399,7 +455,7 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
                     };
                     let values = line(&value, 0.0);
                     let mut labels = labels.clone();
-                    labels.push(("__bucket".to_owned(), Static::Float(power.edge())));
+                    labels.push((BUCKET.to_owned(), Static::Float(power.edge())));
                     let inside = |e: &&Exemplar| e.value.is_some_and(|v| v <= power.edge() && v > power.edge() / 2.0);
                     let exemplars = exemplars.iter().filter(inside).copied().collect();
                     lines.push(labels, values, exemplars)?;

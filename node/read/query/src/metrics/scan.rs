@@ -492,7 +492,7 @@ fn tally_spans(
     series_cells: &SeriesCells<'_, '_>,
     (tally, groups): (&mut Tally, &[u32]),
     durations: Option<&Ints<'_>>,
-    weights: &Weights<'_>,
+    weights: &Weights,
 ) {
     let (first_slots, mut batch) = (series_cells.first_slots(tally), Batch::default());
     let mut nanos = Vec::new();

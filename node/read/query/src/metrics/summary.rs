@@ -29,7 +29,7 @@ use crate::field::{Field, Intrinsic, Name};
 use crate::predicate::{Predicate, and};
 use crate::prices::Prices;
 use crate::rowset::RowSet;
-use crate::source::Chunk;
+use crate::source::{Chunk, TimeRange};
 use crate::view::View;
 
 impl Intervals {
@@ -49,22 +49,25 @@ impl Intervals {
         interval_of(window.start_unix_nanos)..=interval_of(window.end_unix_nanos)
     }
 
-    /// A range with its step rounded up to whole cells; an instant with its start rounded down and its end up.
+    /// A range with its step rounded up to whole cells. An instant query stays as it is.
     fn of_whole_cells(&self, cell_nanos: u64) -> Result<Intervals> {
-        let up = |nanos: u64| {
-            nanos
-                .checked_next_multiple_of(cell_nanos)
-                .unwrap_or(nanos - nanos % cell_nanos)
-        };
-        let window = self.window();
-        if !self.instant {
-            return Intervals::range(self.first_unix_nanos, window.end_unix_nanos, up(self.step_nanos));
+        if self.instant {
+            return Ok(*self);
         }
-        let start = window.start_unix_nanos - window.start_unix_nanos % cell_nanos;
-        let mut widened = Intervals::instant(start, up(window.end_unix_nanos))?;
-        // Cells are right-closed, so the first nanosecond belongs to the previous cell.
-        widened.bounds.start_unix_nanos += 1;
-        Ok(widened)
+        let step_nanos = self.step_nanos.checked_next_multiple_of(cell_nanos);
+        let step_nanos = step_nanos.unwrap_or(self.step_nanos - self.step_nanos % cell_nanos);
+        Intervals::range(self.first_unix_nanos, self.window().end_unix_nanos, step_nanos)
+    }
+
+    /// An instant query over a range of any length.
+    pub fn over(range: TimeRange) -> Intervals {
+        Intervals {
+            first_unix_nanos: range.end_unix_nanos,
+            step_nanos: (range.end_unix_nanos - range.start_unix_nanos).max(1),
+            count: 1,
+            bounds: range,
+            instant: true,
+        }
     }
 }
 
@@ -75,9 +78,8 @@ impl MetricsPlan {
             return None;
         }
         let of = |leg| {
-            let pipeline = SummaryPipeline::of(leg, self.extrapolates).or_else(|| {
-                SummaryPipeline::for_model_calls(leg, &self.bindings.prices).filter(|_| !self.extrapolates)
-            })?;
+            let pipeline = SummaryPipeline::of(leg, self.extrapolates)
+                .or_else(|| SummaryPipeline::for_model_calls(leg, &self.bindings.prices, self.extrapolates))?;
             match &self.view {
                 Some(view) => pipeline.within(view),
                 None => Some(pipeline),
@@ -128,7 +130,16 @@ impl MetricsPlan {
         step_nanos.is_multiple_of(cell_nanos) && first_unix_nanos.is_multiple_of(cell_nanos)
     }
 
-    /// The same query at intervals that consist of whole cells.
+    /// The same instant query over a part of its range.
+    #[must_use]
+    pub fn over(&self, range: TimeRange) -> MetricsPlan {
+        MetricsPlan {
+            intervals: Intervals::over(range),
+            ..self.clone()
+        }
+    }
+
+    /// The same range query at intervals that consist of whole cells.
     ///
     /// Errors: [`crate::Error::Parameter`] at the very end of representable time.
     pub fn at_whole_cells(&self) -> Result<MetricsPlan> {
@@ -233,7 +244,7 @@ impl SummaryPipeline {
             })
     }
 
-    fn for_model_calls(leg: &Leg, prices: &Prices) -> Option<Self> {
+    fn for_model_calls(leg: &Leg, prices: &Prices, needs_weights: bool) -> Option<Self> {
         let filter = leg.spans.only_filter().filter(|filter| !filter.needs_roots())?;
         let usage = match &leg.first.function {
             Function::Rate | Function::CountOverTime if needs_model(filter) => UsageMeasure::Calls,
@@ -255,7 +266,7 @@ impl SummaryPipeline {
             .iter()
             .all(|field| *field == service || others.contains(field))
             .then(|| Self {
-                cache_key: format!("{usage:?} {by:?} {}", leg.spans_text),
+                cache_key: format!("{usage:?} {needs_weights} {by:?} {}", leg.spans_text),
                 filter: filter.clone(),
                 by,
                 needs_durations: false,
@@ -265,7 +276,7 @@ impl SummaryPipeline {
                 needs_names: false,
                 needs_roots: false,
                 needs_totals: !matches!(usage, UsageMeasure::Calls),
-                needs_weights: false,
+                needs_weights,
                 usage: Some(usage),
             })
     }

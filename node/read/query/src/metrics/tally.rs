@@ -283,7 +283,7 @@ impl Tally {
         }
     }
 
-    pub(super) fn count(&mut self, batch: &Batch, weights: &Weights<'_>) {
+    pub(super) fn count(&mut self, batch: &Batch, weights: &Weights) {
         match weights {
             Weights::Unweighted => {
                 let spans = self.spans.as_mut_slice();
@@ -314,7 +314,7 @@ impl Tally {
     }
 
     /// Adds a span duration for each row of the batch; negative ones count as zero.
-    pub(super) fn measure(&mut self, batch: &Batch, durations: &[i64], weights: &Weights<'_>) {
+    pub(super) fn measure(&mut self, batch: &Batch, durations: &[i64], weights: &Weights) {
         let slots = || batch.slots.iter().zip(durations.iter().map(|nanos| (*nanos).max(0)));
         let weighted = || slots().zip(batch.rows.iter().map(|row| weights.of(*row)));
         let known = self.nanos.as_mut_slice();

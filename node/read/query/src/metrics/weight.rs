@@ -1,15 +1,14 @@
 //! Sampling weights: how many spans a span stands for, after sampling by the query or by the sender.
 //!
-//! The sender's sampling rate is in `tracestate` ([`model::weight`]); the hint `extrapolate` applies it. Sampling that
+//! The sender's sampling rate is in `tracestate` ([`model::weight`]), and applies unless `extrapolate=false`. Sampling that
 //! the query requests selects spans by hash, so every node selects the same ones, and scales the counts.
 
 use model::TraceId;
-use model::column::{Rows, Values, slice_at};
-use model::weight::of_trace_state;
+use model::column::{DictView, Rows, Values, slice_at};
+use model::weight::{ONE, of_trace_state};
 
 use crate::ast::Hint;
 use crate::engine::context::Context;
-use crate::engine::physical::Physical;
 use crate::error::Result;
 use crate::rowset::RowSet;
 use crate::source::ColumnRef;
@@ -81,51 +80,62 @@ pub(crate) fn mix(mut x: u64) -> u64 {
 }
 
 /// Weights of the rows of a chunk.
-pub(crate) enum Weights<'c> {
+pub(crate) enum Weights {
     /// Every span has weight one.
     Unweighted,
-    /// Weights come from `tracestate`.
-    FromTraceState(Physical<'c>),
+    /// By row, from `tracestate`.
+    FromTraceState(Vec<u64>),
 }
 
-impl<'c> Weights<'c> {
-    pub(crate) fn new(ctx: &Context<'c>, extrapolates: bool) -> Result<Weights<'c>> {
-        Ok(match extrapolates {
-            true => Weights::FromTraceState(ctx.columns(&ColumnRef::TraceState)?),
-            false => Weights::Unweighted,
+impl Weights {
+    pub(crate) fn new(ctx: &Context<'_>, extrapolates: bool) -> Result<Weights> {
+        if !extrapolates {
+            return Ok(Weights::Unweighted);
+        }
+        let mut by_row = Vec::new();
+        for column in ctx.columns(&ColumnRef::TraceState)?.iter() {
+            let view = column.view();
+            // Neighbours mostly have the same text, which is parsed once.
+            let mut last = (&[][..], ONE);
+            let sparse = match view.rows {
+                Rows::All => None,
+                Rows::Sparse(rows) => Some(rows),
+            };
+            for at in 0..sparse.map_or(ctx.rows, <[u32]>::len) {
+                let text = text_at(&view.values, at);
+                if text != last.0 {
+                    last = (text, of_trace_state(text).unwrap_or(ONE));
+                }
+                if last.1 != ONE {
+                    by_row.resize(ctx.rows, ONE);
+                    by_row[sparse.map_or(at, |rows| rows[at] as usize)] = last.1;
+                }
+            }
+        }
+        Ok(match by_row.is_empty() {
+            true => Weights::Unweighted,
+            false => Weights::FromTraceState(by_row),
         })
     }
 
     #[inline]
     pub(crate) fn of(&self, row: u32) -> u64 {
         match self {
-            Weights::Unweighted => model::weight::ONE,
-            Weights::FromTraceState(columns) => weight_at(columns, row),
+            Weights::Unweighted => ONE,
+            Weights::FromTraceState(by_row) => by_row[row as usize],
         }
     }
 }
 
-fn weight_at(columns: &Physical<'_>, row: u32) -> u64 {
-    for column in columns.iter() {
-        let view = column.view();
-        let at = match view.rows {
-            Rows::All => Some(row as usize),
-            Rows::Sparse(rows) => rows.binary_search(&row).ok(),
-        };
-        let Some(at) = at else { continue };
-        let text = match view.values {
-            Values::Bytes { offsets, bytes } => slice_at(offsets, bytes, at),
-            Values::Dict { ids, dict } => match (ids.get(at), dict) {
-                (Some(id), model::column::DictView::Bytes { offsets, bytes }) => slice_at(offsets, bytes, *id as usize),
-                _ => &[],
-            },
-            _ => &[],
-        };
-        if let Some(weight) = of_trace_state(text) {
-            return weight;
-        }
+fn text_at<'v>(values: &Values<'v>, at: usize) -> &'v [u8] {
+    match *values {
+        Values::Bytes { offsets, bytes } => slice_at(offsets, bytes, at),
+        Values::Dict {
+            ids,
+            dict: DictView::Bytes { offsets, bytes },
+        } => ids.get(at).map_or(&[], |id| slice_at(offsets, bytes, *id as usize)),
+        _ => &[],
     }
-    model::weight::ONE
 }
 
 #[cfg(test)]

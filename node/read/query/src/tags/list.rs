@@ -35,6 +35,22 @@ impl ValueList {
         self.entries.iter().map(pair)
     }
 
+    /// Puts a scalar before the others.
+    pub fn prepend(&mut self, value: &Static) {
+        if self.push(value).is_some() {
+            self.entries.rotate_right(1);
+        }
+    }
+
+    /// `None` for nil, a list, and a text that does not fit.
+    fn push(&mut self, value: &Static) -> Option<()> {
+        let (kind, text) = (kind_of(value)?, value.display());
+        let at = u32::try_from(self.texts.len()).ok()?;
+        self.entries.push(Entry::new(kind_number(kind), at, text.len())?);
+        self.texts.extend_from_slice(text.as_bytes());
+        Some(())
+    }
+
     /// Keeps the first `count`.
     pub fn truncate(&mut self, count: usize) {
         self.entries.truncate(count);
@@ -71,14 +87,7 @@ impl FromIterator<Static> for ValueList {
     fn from_iter<I: IntoIterator<Item = Static>>(values: I) -> ValueList {
         let mut list = ValueList::default();
         for value in values {
-            let Some(kind) = kind_of(&value) else { continue };
-            let text = value.display();
-            let at = u32::try_from(list.texts.len()).ok();
-            let Some(entry) = at.and_then(|at| Entry::new(kind_number(kind), at, text.len())) else {
-                break;
-            };
-            list.texts.extend_from_slice(text.as_bytes());
-            list.entries.push(entry);
+            list.push(&value);
         }
         list
     }

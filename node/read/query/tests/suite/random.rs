@@ -34,7 +34,7 @@ fn any_attributes() -> impl Strategy<Value = Vec<(String, Value)>> {
     proptest::collection::vec((key.prop_map(str::to_owned), any_value()), 0..4)
 }
 
-/// A third of the spans are steps of agents, or nearly.
+/// A third of the spans are steps of agents, or nearly. Some are sampled.
 fn any_span_attributes() -> impl Strategy<Value = Vec<(String, Value)>> {
     let keys = "gen_ai.request.model llm.model_name gen_ai.system gen_ai.usage.input_tokens llm.token_count.prompt \
         ai.usage.outputTokens ai.usage.cachedInputTokens tool.name gen_ai.conversation.id session.id user.id \
@@ -42,7 +42,9 @@ fn any_span_attributes() -> impl Strategy<Value = Vec<(String, Value)>> {
     let key = proptest::sample::select(Vec::from_iter(keys.split_whitespace()));
     let kind = proptest::sample::select(vec![None, Some("chat"), Some("chat"), Some("invoke_agent")]);
     let step = proptest::option::weighted(0.33, (kind, proptest::collection::btree_map(key, any_value(), 2..7)));
-    let all = (any_attributes(), step).prop_map(|(mut all, step)| {
+    let state = proptest::option::weighted(0.2, proptest::sample::select(vec!["ot=th:8", "ot=th:c", "vendor=1"]));
+    let all = (any_attributes(), step, state).prop_map(|(mut all, step, state)| {
+        all.extend(state.map(|state| ("tracestate".to_owned(), Value::String(state.to_owned()))));
         let (kind, mut values) = step.unwrap_or_default();
         // A list is no name or count. Storage keeps lists whole, but the chunks of these tests may spread them over rows.
         values.retain(|_, value| !matches!(value, Value::Array(_)));

@@ -61,7 +61,8 @@ pub(crate) fn series(query: &Query, intervals: &Intervals, spans: &[Span]) -> BT
                 .filter(|v| v.as_f64().is_some())
                 .collect();
             if !values.is_empty() {
-                groups.entry(labels.join(" ")).or_insert_with(|| vec![vec![]; points])[index].extend(values);
+                let counted = std::iter::repeat_n(values, weight(&trace.spans[at])).flatten();
+                groups.entry(labels.join(" ")).or_insert_with(|| vec![vec![]; points])[index].extend(counted);
             }
         }
     }
@@ -94,11 +95,7 @@ pub(crate) fn series(query: &Query, intervals: &Intervals, spans: &[Span]) -> BT
                     add(format!("{labels} p={q:?}"), &|v| {
                         let mut n = numbers(v);
                         n.sort_by(f64::total_cmp);
-                        Some(if n.is_empty() {
-                            0.0
-                        } else {
-                            n[((q * n.len() as f64 - 1e-9).ceil() as usize).max(1) - 1]
-                        })
+                        n.get(((q * n.len() as f64 - 1e-9).ceil() as usize).max(1) - 1).copied()
                     });
                 }
             }
@@ -106,6 +103,15 @@ pub(crate) fn series(query: &Query, intervals: &Intervals, spans: &[Span]) -> BT
         }
     }
     series
+}
+
+/// The spans that one span stands for.
+fn weight(span: &Span) -> usize {
+    match span.trace_state() {
+        "ot=th:8" => 2,
+        "ot=th:c" => 4,
+        _ => 1,
+    }
 }
 
 /// Compares the engine's series with those of [`series`]; the error describes the first difference.

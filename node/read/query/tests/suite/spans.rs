@@ -76,6 +76,14 @@ pub(crate) fn span_id(n: u8) -> SpanId {
 }
 
 impl Span {
+    /// Test spans give it as an attribute.
+    pub(crate) fn trace_state(&self) -> &str {
+        match self.attributes.iter().find(|(key, _)| key == "tracestate") {
+            Some((_, Value::String(state))) => state,
+            _ => "",
+        }
+    }
+
     /// Whether the span was sent without its end.
     pub(crate) fn is_running(&self) -> bool {
         self.start > 0 && self.start.checked_add_signed(self.duration) == Some(0)

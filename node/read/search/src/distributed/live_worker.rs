@@ -43,6 +43,8 @@ pub async fn run(mut snapshot: Snapshot, plan: &RemotePlan, context: &QueryConte
         has_spans: snapshot.has_live_spans(),
         ..LiveResult::default()
     };
+    let joined = joining_copies(&snapshot, plan, context, &mut result.stats).await?;
+    let plan = joined.as_ref().unwrap_or(plan);
     let split_handling = split_handling(&snapshot, plan, context, &mut result.stats).await?;
     if let Some(mut traces) = plan.only_traces() {
         traces.retain(|trace| snapshot.is_in_ranges(trace));
@@ -78,6 +80,21 @@ pub async fn run(mut snapshot: Snapshot, plan: &RemotePlan, context: &QueryConte
         ..stats
     });
     Ok(result)
+}
+
+/// The plan that replaces one for live spans alone, if one of them was sent again after its flush.
+async fn joining_copies(
+    snapshot: &Snapshot,
+    plan: &RemotePlan,
+    context: &QueryContext,
+    stats: &mut ScanStats,
+) -> Result<Option<RemotePlan>> {
+    let RemotePlan::LiveMetrics(metrics) = plan else {
+        return Ok(None);
+    };
+    let copies = CopyFinder::new(snapshot, plan.window(), context);
+    let holders = Box::pin(copies.holders_of_live(stats)).await?;
+    Ok((!holders.is_empty()).then(|| RemotePlan::Metrics(Arc::clone(metrics))))
 }
 
 /// The split traces that a metrics plan joins. Other plans choose for themselves.

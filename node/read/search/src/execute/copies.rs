@@ -8,10 +8,10 @@
 //! Invariant: the comparison depends on no query. It reads every row of the shared traces, hidden or not, so its result for
 //! two blocks holds for ever and is cached. Only the first query would pay for it, so none is charged its bytes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use catalog::BlockRecord;
+use catalog::{BlockRecord, Settlement};
 use hashbrown::{HashMap, HashSet};
 use model::column::Cell;
 use model::parts::kinds_agree;
@@ -89,11 +89,58 @@ impl<'a> CopyFinder<'a> {
     ///
     /// Errors: budget errors. Unreadable data is reported in `stats`.
     pub(crate) async fn of_tails(&self, stats: &mut ScanStats) -> Result<HashSet<TraceId>> {
+        let by_block = self.of_tails_by_block(stats).await?;
+        Ok(by_block.into_iter().flat_map(|(_, traces)| traces).collect())
+    }
+
+    /// The traces of which a span may have copies in two blocks. `is_narrow` matters only to a seeded bug.
+    ///
+    /// Errors: budget errors. Unreadable data is reported in `stats`.
+    pub(crate) async fn of_blocks(&self, is_narrow: bool, stats: &mut ScanStats) -> Result<HashSet<TraceId>> {
+        let by_pair = self.of_pairs(|_, _| true, is_narrow, stats).await?;
+        Ok(by_pair.iter().flat_map(|(_, traces)| traces.iter().copied()).collect())
+    }
+
+    /// The blocks that have a copy of a live span, or of a span in another block while a merge of either is still to come.
+    ///
+    /// Errors: budget errors. Unreadable data is reported in `stats`.
+    pub(crate) async fn unsettled_holders(&self, stats: &mut ScanStats) -> Result<BTreeSet<BlockId>> {
+        let is_compared = |one: &BlockRecord, other: &BlockRecord| {
+            let both = [&one.extent, &other.extent];
+            both.iter().any(|extent| extent.settlement != Settlement::Settled)
+                && !both.iter().any(|extent| extent.is_thinned)
+        };
+        let pairs = self.of_pairs(is_compared, false, stats).await?.into_iter();
+        let mut holders = self.holders_of_live(stats).await?;
+        holders.extend(pairs.flat_map(|((one, other), _)| [one, other]));
+        Ok(holders)
+    }
+
+    /// The blocks that have a copy of a live span, here or at a leader that has claimed its trace.
+    ///
+    /// Errors: budget errors. Unreadable data is reported in `stats`.
+    pub(crate) async fn holders_of_live(&self, stats: &mut ScanStats) -> Result<BTreeSet<BlockId>> {
+        let of_tails = self.of_tails_by_block(stats).await?.into_iter();
+        let mut holders = BTreeSet::from_iter(of_tails.filter_map(|(block, _)| block));
+        let (leaders, mut missing) = (&self.snapshot.scanned, Vec::new());
+        let is_examined = |record: &&Arc<BlockRecord>| {
+            !leaders.claimed.is_empty() && record.max_unix_nanos >= leaders.claimed_from_unix_nanos
+        };
+        let examined = self.snapshot.blocks_in(self.window).filter(is_examined).cloned().collect();
+        for block in read_filters(&self.snapshot, &self.context.blocks, examined, Probes::Any, &mut missing).await {
+            holders.extend(leaders.claimed.iter().any(|trace| block.may_hold(trace)).then_some(block.record.id));
+        }
+        report(missing, stats);
+        Ok(holders)
+    }
+
+    /// `None` stands for another part of the tails.
+    async fn of_tails_by_block(&self, stats: &mut ScanStats) -> Result<Vec<(Option<BlockId>, Vec<TraceId>)>> {
         let snapshot = &*self.snapshot;
         let live = live_times(snapshot);
         let mut missing = Vec::new();
         if !live.overlaps(self.window.start_unix_nanos, self.window.end_unix_nanos) {
-            return Ok(HashSet::new());
+            return Ok(Vec::new());
         }
         let may_have_copies = |record: &&Arc<BlockRecord>| snapshot.overlaps_ranges(record) && overlaps(record, &live);
         let near = snapshot
@@ -116,25 +163,30 @@ impl<'a> CopyFinder<'a> {
         report(missing, stats);
         let repeated = self.compare(shared, &near, Probes::Any, jobs, stats).await?.into_iter();
         let of_tails = repeated.filter(|([one, _], _)| one.is_none());
-        Ok(of_tails.flat_map(|(_, traces)| traces).collect())
+        Ok(of_tails.map(|([_, other], traces)| (other, traces)).collect())
     }
 
-    /// The traces of which a span may have copies in two blocks. `is_narrow` matters only to a seeded bug.
-    ///
-    /// Errors: budget errors. Unreadable data is reported in `stats`.
-    pub(crate) async fn of_blocks(&self, is_narrow: bool, stats: &mut ScanStats) -> Result<HashSet<TraceId>> {
+    /// The pairs of blocks that have copies, with the traces of these.
+    async fn of_pairs(
+        &self,
+        is_compared: fn(&BlockRecord, &BlockRecord) -> bool,
+        is_narrow: bool,
+        stats: &mut ScanStats,
+    ) -> Result<Vec<(Pair, Arc<[TraceId]>)>> {
         let caches = &self.context.caches;
         let mut inside: Vec<_> = self.snapshot.blocks_in(self.window).collect();
         inside.sort_by_key(|record| record.min_unix_nanos);
-        let (mut found, mut unknown) = (HashSet::new(), Vec::new());
+        let (mut found, mut unknown) = (Vec::new(), Vec::new());
         for (at, one) in inside.iter().enumerate() {
             let times = one.times();
             let later = inside[at + 1..]
                 .iter()
                 .take_while(|other| other.min_unix_nanos <= one.max_unix_nanos);
-            for other in later.filter(|other| one.may_share_traces(other) && overlaps(other, &times)) {
+            for other in
+                later.filter(|other| is_compared(one, other) && one.may_share_traces(other) && overlaps(other, &times))
+            {
                 match caches.get(&CopiesKey(pair(one, other))) {
-                    Some(traces) => found.extend(traces.iter()),
+                    Some(traces) => found.push((pair(one, other), traces)),
                     None => unknown.push([*one, *other]),
                 }
             }
@@ -144,7 +196,7 @@ impl<'a> CopyFinder<'a> {
             let mut repeated = self.compare_pairs(pairs, &mut cost).await?;
             for key in pairs.iter().map(|[one, other]| pair(one, other)) {
                 let mut traces = repeated.remove(&key).unwrap_or_default();
-                found.extend(&traces);
+                found.push((key, traces.as_slice().into()));
                 if is_narrow && seeded_bugs::is(SeededBug::CachesNarrowedScan) {
                     traces.clear();
                 }
@@ -154,6 +206,7 @@ impl<'a> CopyFinder<'a> {
             }
             stats.add(cost);
         }
+        found.retain(|(_, traces)| !traces.is_empty());
         Ok(found)
     }
 

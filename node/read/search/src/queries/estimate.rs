@@ -147,7 +147,7 @@ pub async fn answer(
     context: &QueryContext,
 ) -> Result<MetricsAnswer> {
     let (intervals, budget) = (plan.intervals(), &context.budget);
-    let mut answer = measure_live(snapshot, plan, context).await?;
+    let mut answer = measure_live(snapshot.without_blocks(), plan, context).await?;
     let mut spans = 0;
     for record in snapshot.blocks_in(intervals.window()) {
         answer.stats.blocks += 1;

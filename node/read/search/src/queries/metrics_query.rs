@@ -140,18 +140,17 @@ pub(crate) async fn scan_window(
     answer(driver, snapshot, context).await
 }
 
-/// [`measure`] without the blocks. Leaders must have scanned for [`RemotePlan::LiveMetrics`].
+/// [`measure`] on this node, for a snapshot with few blocks or none. Leaders must have scanned for [`RemotePlan::LiveMetrics`].
 pub(crate) async fn measure_live(
-    snapshot: &Snapshot,
+    live: Snapshot,
     plan: &Arc<MetricsPlan>,
     context: &QueryContext,
 ) -> Result<MetricsAnswer> {
-    let live = Arc::new(snapshot.without_blocks());
     let local_context = QueryContext {
         scanners: None,
         ..context.clone()
     };
-    measure(&live, plan, &local_context, None).await
+    measure(&Arc::new(live), plan, &local_context, None).await
 }
 
 /// Aggregates some row groups of each block, and counts their spans with the block's fixed-point weight. Each row group

@@ -2,19 +2,20 @@
 //!
 //! ```text
 //! blocks in the window ─► by day, from rollups and blocks ─► sum of the day, cached ─┬► MetricsPartial
-//! live and spooled spans ─► scan ────────────────────────────────────────────────────┘
+//! live and spooled spans, blocks with copies of resent spans ─► scan ────────────────┤
+//! the edges of an instant query, which are no whole cells ─► scan ───────────────────┘
 //! ```
 //! A cached sum lists its blocks. Newer blocks are added to it, and it is recomputed if one of its blocks was removed,
 //! so merges and deletions need not invalidate anything.
 //!
-//! Invariants: the series equal those of a scan unless a span is in two blocks, or a model call has spans that no flush saw
-//! together ([`scans_model_calls`]); every block that is not counted is
-//! reported.
+//! Invariants: the series equal those of a scan unless a model call has spans that no flush saw together
+//! ([`scans_model_calls`]); every block that is not counted is reported.
 
+mod edges;
 mod erased_services;
 mod hidden_traces;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use block::summary::model_usage::Caveats;
@@ -30,12 +31,14 @@ use shard::cache::{Key, Kind, Stored};
 use shard::rollups::{Need, Source};
 use summaries::{Binning, DayKey, DaySum, Decoder, Flaws};
 
+use self::edges::Division;
 pub use self::erased_services::ErasedServices;
 pub(crate) use self::hidden_traces::may_hold_hidden;
 use crate::chunk::TableChunk;
 use crate::context::QueryContext;
 use crate::error::{Result, unreadable};
-use crate::queries::metrics_query::{MetricsAnswer, measure_live};
+use crate::execute::copies::CopyFinder;
+use crate::queries::metrics_query::{MetricsAnswer, measure, measure_live};
 use crate::snapshot::{Snapshot, rfc3339};
 use crate::stats::ScanStats;
 
@@ -45,8 +48,8 @@ const SCANNED_SPANS_MAX: u64 = 10_000_000;
 /// The blocks and spans up to which [`scans_model_calls`] holds: one round of opening blocks, and a few row groups.
 const FEW_BLOCKS: usize = 32;
 const FEW_SPANS: u64 = 1_000_000;
-/// From this many cells on, widening an instant query to whole cells changes it by less than one per cent.
-const WIDENED_CELLS_MIN: u64 = 240;
+/// From this many cells on, the edges of an instant query are a small part of it.
+const INSTANT_CELLS_MIN: u64 = 240;
 /// Days summed concurrently, and summaries fetched concurrently per day: 64 reads in flight.
 const CONCURRENT_DAYS: usize = 4;
 const CONCURRENT_SUMMARIES: usize = 16;
@@ -96,7 +99,7 @@ fn thinned_until(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> Option<u64>
 
 /// The reason that marks an answer as partial if thinning forces longer intervals than the query has.
 fn widening_note(snapshots: &[Arc<Snapshot>], requested: &MetricsPlan, used: &Intervals) -> Option<String> {
-    let until = thinned_until(snapshots, requested).filter(|_| !requested.is_at_whole_cells())?;
+    let until = thinned_until(snapshots, requested).filter(|_| !requested.is_at_whole_cells() && !used.is_instant())?;
     let (until, minutes) = (rfc3339(until), used.step_nanos().div_ceil(60 * 1_000_000_000));
     let cells = if requested.cell_nanos() == HOUR_NANOS {
         "hours"
@@ -127,6 +130,13 @@ pub async fn answer(
     let mut answer = MetricsAnswer::default();
     for snapshot in snapshots {
         let (mut legs, mut stats) = (Vec::new(), ScanStats::default());
+        let division = Division::of(snapshot, &plan, context.budget.limits());
+        stats.missing.extend(division.note());
+        let counts_spans = pipelines.iter().all(|pipeline| pipeline.usage.is_none());
+        let scanned = match counts_spans || !snapshot.scanned.claimed.is_empty() {
+            true => with_copies(snapshot, &plan, context, &mut stats).await?,
+            false => BTreeSet::new(),
+        };
         let (mut uncounted, erased) = (0, ErasedServices::new(&snapshot.hidden_by));
         let needs_names = pipelines.iter().any(|pipeline| pipeline.needs_names);
         let named = Vec::from_iter(
@@ -136,21 +146,28 @@ pub async fn answer(
                 .cloned(),
         );
         let has_hidden = may_hold_hidden(snapshot, context, &named).await.contains(&true);
+        let is_thinned = thinned_until(snapshots, &plan).is_some();
         for pipeline in &pipelines {
+            let Some(intervals) = division.summed else {
+                legs.push(LegPartial::default());
+                continue;
+            };
             let summing = Summing {
                 snapshot,
+                scanned: &scanned,
                 erased: &erased,
                 pipeline,
-                intervals: plan.intervals(),
+                intervals,
                 decoder: Decoder {
                     tenant: snapshot.tenant.clone(),
                     usage: pipeline.usage.clone(),
                     hides_names: pipeline.needs_names && has_hidden,
                     refused: Caveats {
                         // Of thinned blocks, the former counts are the best that is left.
-                        has_former_counts: pipeline.usage.is_some() && thinned_until(snapshots, &plan).is_none(),
+                        has_former_counts: pipeline.usage.is_some() && !is_thinned,
                         crosses_services: context.view.as_ref().is_some_and(|view| !view.has_all_spans()),
                     },
+                    refuses_sampled_calls: pipeline.needs_weights && !is_thinned,
                 },
                 context,
             };
@@ -159,8 +176,7 @@ pub async fn answer(
                 || (sum.flaws.lacks_details
                     && (!plan.is_long_range() || plan.may_estimate() || pipeline.needs_deployments));
             // A scan for model calls skips the blocks without any, so it is affordable over long ranges too.
-            let lacks_usage =
-                pipeline.usage.is_some() && sum.scan_is_better && thinned_until(snapshots, &plan).is_none();
+            let lacks_usage = pipeline.usage.is_some() && sum.scan_is_better && !is_thinned;
             if (may_scan && sum.scan_is_better) || is_incomplete || lacks_usage {
                 context
                     .budget
@@ -181,9 +197,19 @@ pub async fn answer(
         answer.partial.merge(MetricsPartial { legs }, series_max);
         answer.stats.add(stats);
 
-        let live = measure_live(snapshot, &plan, context).await?;
-        answer.partial.merge(live.partial, series_max);
-        answer.stats.add(live.stats);
+        let in_window = || snapshot.blocks_in(plan.intervals().window());
+        let with_copies = in_window().filter(|record| scanned.contains(&record.id));
+        let mut parts = vec![measure_live(snapshot.with_blocks(with_copies), &plan, context).await?];
+        for edge in division.edges {
+            let blocks = snapshot.blocks_in(edge).filter(|record| !scanned.contains(&record.id));
+            let blocks = Arc::new(snapshot.with_blocks(blocks).without_tails());
+            parts.push(measure(&blocks, &Arc::new(plan.over(edge)), context, None).await?);
+        }
+        for mut part in parts {
+            (part.stats.blocks, part.stats.block_bytes, part.stats.blocks_outside) = (0, 0, 0);
+            answer.partial.merge(part.partial, series_max);
+            answer.stats.add(part.stats);
+        }
     }
     let note = widening_note(snapshots, requested, &plan.intervals());
     answer
@@ -193,11 +219,32 @@ pub async fn answer(
     Ok(Some((plan, answer)))
 }
 
+/// The blocks to scan, because their summaries would count a resent span twice. If they are too large, `stats` says so instead.
+async fn with_copies(
+    snapshot: &Snapshot,
+    plan: &MetricsPlan,
+    context: &QueryContext,
+    stats: &mut ScanStats,
+) -> Result<BTreeSet<BlockId>> {
+    let finder = CopyFinder::new(snapshot, plan.intervals().window(), context);
+    let blocks = Box::pin(finder.unsettled_holders(stats)).await?;
+    let records = blocks.iter().filter_map(|id| snapshot.view.block(*id));
+    if records.map(|record| record.spans).sum::<u64>() <= SCANNED_SPANS_MAX {
+        return Ok(blocks);
+    }
+    let note = format!(
+        "spans that were sent twice count twice until {} blocks are merged",
+        blocks.len()
+    );
+    stats.missing.push(Code::Summarised.because(note));
+    Ok(BTreeSet::new())
+}
+
 /// Whether a query that could be scanned is large enough to use summaries, and its intervals align with their cells.
 fn prefers_summaries(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> bool {
     let requested = plan.intervals();
     let fits = plan.is_at_whole_cells()
-        || (requested.is_instant() && requested.step_nanos() >= WIDENED_CELLS_MIN * plan.cell_nanos());
+        || (requested.is_instant() && requested.step_nanos() >= INSTANT_CELLS_MIN * plan.cell_nanos());
     let blocks = snapshots
         .iter()
         .flat_map(|snapshot| snapshot.blocks_in(requested.window()));
@@ -223,6 +270,8 @@ impl Key for DaySumKey {
 /// Evaluates one pipeline over the summaries of one tenant's blocks.
 struct Summing<'a> {
     snapshot: &'a Snapshot,
+    /// The blocks that are left out.
+    scanned: &'a BTreeSet<BlockId>,
     erased: &'a ErasedServices,
     pipeline: &'a Arc<SummaryPipeline>,
     intervals: Intervals,
@@ -260,7 +309,8 @@ impl Day {
 impl Summing<'_> {
     async fn run(&self) -> Result<PipelineSum> {
         let mut by_day: BTreeMap<(u64, Binning), Vec<Arc<BlockRecord>>> = BTreeMap::new();
-        for record in self.snapshot.blocks_in(self.intervals.window()) {
+        let in_window = self.snapshot.blocks_in(self.intervals.window());
+        for record in in_window.filter(|record| !self.scanned.contains(&record.id)) {
             let key = (
                 record.ages_from_unix_nanos() / (24 * HOUR_NANOS),
                 Binning::of(&self.intervals, record),
@@ -334,9 +384,14 @@ impl Summing<'_> {
                  whose spans were all removed"
             ),
         });
+        let unweighted = note(|flaws| flaws.lacks_weights, &|some, latest| {
+            format!(
+                "{some} have spans that count once, because their summary lacks their sampling weight, the latest ends at {latest}"
+            )
+        });
         (total.flaws.lacks_details, total.flaws.lacks_names) = (lacking > 0, unnamed > 0);
         total.uncounted += absent;
-        total.scan_is_better |= absent + overflowing > 0;
+        total.scan_is_better |= absent + overflowing + unweighted > 0;
         total
     }
 
@@ -355,7 +410,7 @@ impl Summing<'_> {
         let is_still_valid = |id: &BlockId| match binning {
             // Steps outside the window are skipped later, so a sliding window can reuse the cached sum of its first
             // day.
-            Binning::Steps(_) => self.snapshot.view.block(*id).is_some(),
+            Binning::Steps(_) => self.snapshot.view.block(*id).is_some() && !self.scanned.contains(id),
             Binning::All | Binning::Within(..) => records.binary_search_by_key(id, |record| record.id).is_ok(),
         };
         let cached = self

@@ -138,6 +138,7 @@ fn otlp(span: &Span) -> OtlpSpan {
         ..Default::default()
     };
     OtlpSpan {
+        trace_state: span.trace_state().to_owned(),
         trace_id: trace_id(span.trace).0.to_vec(),
         span_id: id_bytes(span.id),
         parent_span_id: id_bytes(span.parent),

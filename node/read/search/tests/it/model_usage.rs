@@ -91,7 +91,8 @@ proptest! {
                         let [summed, scanned] = [summed, scanned].map(|set| format!("{set:.9?}"));
                         assert_eq!(summed, scanned, "{query}");
                         assert!(query == QUERIES[4] || stats.missing.is_empty(), "{query}");
-                        assert_eq!((stats.row_groups, stats.missing), (0, answer.stats.missing), "{query}");
+                        assert_eq!(stats.missing, answer.stats.missing, "{query}");
+                        assert!(stats.row_groups == 0 || intervals.is_instant(), "{query}");
                     }
                 }
             }

@@ -130,6 +130,8 @@ fn any_case_in_parts() -> impl Strategy<Value = (Case, Vec<Span>)> {
         let mut seen = std::collections::BTreeSet::new();
         whole.retain(|span| seen.insert((span.trace, span.id)));
         for (span, form) in whole.iter_mut().zip(forms) {
+            // The attribute stands for the trace state, which is the same in all parts of a span.
+            span.attributes.retain(|(key, _)| form & 3 == 0 || key != "tracestate");
             span.duration = if form >= 224 {
                 -(span.start as i64)
             } else {

@@ -30,9 +30,18 @@ fn at(number: usize, start: u64, nanos: u64, flavour: u8) -> Span {
         start_time_unix_nano: start,
         end_time_unix_nano: start + nanos,
         parent_span_id: if number % 4 == 1 { vec![9; 8] } else { Vec::new() },
-        trace_state: ["", "ot=th:8", "ot=th:aaa"][number % 3].to_owned(),
         ..span(0, 0, 0, 0, flavour)
     }
+}
+
+/// Gives the spans more weights than a summary has groups for.
+fn sampled(number: usize, span: Span) -> Span {
+    let trace_state = match number % 3 {
+        0 => String::new(),
+        1 => "ot=th:8".to_owned(),
+        _ => format!("ot=th:a{:02x}", number % 251),
+    };
+    Span { trace_state, ..span }
 }
 
 fn month(step: u64) -> Intervals {
@@ -112,7 +121,7 @@ proptest! {
             1..6,
         ),
         query in any_query(),
-        hint in prop::sample::select(vec!["sample=true", "extrapolate=true"]),
+        hint in prop::sample::select(vec!["sample=true", "extrapolate=false"]),
         starts in [any_time(), any_time()],
         minutes in prop::sample::select(vec![5, 35, 60, 180]),
     ) {
@@ -120,7 +129,7 @@ proptest! {
             let (mut fixture, mut sent) = (Fixture::new(), 0);
             let query = format!("{query} with (exemplars=false, {hint})");
             for (spans, then) in batches {
-                let spans = (sent..).zip(spans).map(|(number, (start, nanos, flavour))| at(number, start, nanos, flavour));
+                let spans = (sent..).zip(spans).map(|(number, (start, nanos, flavour))| sampled(number, at(number, start, nanos, flavour)));
                 let spans: Vec<_> = spans.collect();
                 sent += spans.len();
                 fixture.send(&spans);
@@ -131,7 +140,7 @@ proptest! {
                 if then > 1 {
                     fixture.merge().await;
                 }
-                let (counts, _) = long_range_query(&fixture, COUNT, month(DAY)).await;
+                let (counts, _) = long_range_query(&fixture, &format!("{COUNT} with(extrapolate=false)"), month(DAY)).await;
                 let counted: f64 = samples(&counts).iter().map(|(_, count)| count).sum();
                 assert_eq!(counted, sent as f64);
                 let end = TEN + MINUTE;
@@ -141,7 +150,8 @@ proptest! {
                     let widened = metrics_plan(&query, intervals).at_whole_cells().unwrap().intervals();
                     let (scanned, _) = fixture.measure(&query, widened).await;
                     assert_eq!(summed, scanned, "{intervals:?}");
-                    assert_eq!((stats.row_groups, stats.missing), (0, Vec::new()));
+                    assert_eq!(stats.missing, [""; 0]);
+                    assert!(stats.row_groups == 0 || intervals.is_instant());
                 }
             }
         });
@@ -163,13 +173,13 @@ async fn a_span_counts_in_the_step_that_ends_at_or_after_its_start() {
     let (set, _) = long_range_query(
         &fixture,
         COUNT,
-        Intervals::instant(TEN + MINUTE, TEN + 2 * MINUTE).unwrap(),
+        Intervals::instant(TEN - DAY, TEN + 2 * MINUTE).unwrap(),
     )
     .await;
     assert_eq!(
         samples(&set),
-        [(TEN + 5 * MINUTE, 2.0)],
-        "an instant covers whole five minutes"
+        [(TEN + 2 * MINUTE, 2.0)],
+        "an instant ends inside five minutes"
     );
     let (set, stats) = long_range_query(&fixture, COUNT, Intervals::range(DAY, 9 * DAY, HOUR).unwrap()).await;
     assert_eq!(
@@ -240,14 +250,14 @@ fn other_fields_functions_and_hints_are_left_to_a_scan() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_stored_twice_counts_twice_in_summaries_until_its_merge() {
+async fn a_batch_stored_twice_counts_once_before_and_after_its_merge() {
     let spans: Vec<_> = (0..10).map(|number| at(number, TEN, 1, 1)).collect();
     let again: Vec<_> = spans.iter().rev().cloned().collect();
     let fixture = flushed(&[&spans, &again]).await;
-    for (merges, spans) in [(true, 20.0), (false, 10.0)] {
+    for merges in [true, false] {
         assert_eq!(
             samples(&long_range_query(&fixture, COUNT, month(HOUR)).await.0),
-            [(TEN, spans)]
+            [(TEN, 10.0)]
         );
         assert_eq!(samples(&fixture.measure(COUNT, month(HOUR)).await.0), [(TEN, 10.0)]);
         assert_eq!(fixture.merge().await, merges);

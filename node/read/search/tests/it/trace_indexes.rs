@@ -127,13 +127,8 @@ fn an_index_is_bounded_and_drops_removed_blocks() {
         blocks: vec![record(1_000 + n, INDEX_ENTRIES_MAX - 1)],
     };
     let full: Vec<_> = (0..TRACE_INDEXES_MAX as u64).map(full).collect();
-    assert_eq!(
-        choose(&blocks, &full, ENTRIES_MAX as u64),
-        None,
-        "the catalog would reject another index"
-    );
     let ranged = plan(blocks.clone(), full.clone(), 0, ENTRIES_MAX as u64);
-    assert_eq!(ranged.len(), 1, "indexes with a hash range have no such limit");
+    assert_eq!(ranged.len(), 1, "indexes with a hash range are not limited in number");
     assert_eq!(choose(&blocks, &full[1..], ENTRIES_MAX as u64).unwrap().old, []);
     let many: Vec<_> = (0..BLOCKS_MAX as u64 + 1).map(|n| record(n, 1)).collect();
     assert_eq!(choose(&many, &[], ENTRIES_MAX as u64).unwrap().blocks.len(), BLOCKS_MAX);

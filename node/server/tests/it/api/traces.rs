@@ -172,8 +172,8 @@ async fn missing_oversized_and_partial_traces_are_reported() {
         ..TraceAnswer::default()
     };
     let unread = server.get("/api/traces/abc", &[]).await;
-    let partial = unread.headers().get("x-vivace-partial").map(|text| text.as_bytes());
-    assert_eq!((unread.status().as_u16(), partial), (404, Some(&b"shard 1"[..])));
+    assert_eq!(unread.status(), 503);
+    assert!(unread.text().await.unwrap().contains("shard 1"));
 }
 
 /// Grafana shows no span of a resource without attributes.

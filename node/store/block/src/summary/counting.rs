@@ -18,7 +18,8 @@ use model::weight::ONE;
 use super::request_counting::{RequestCounter, weights};
 use super::totals::Totals;
 use super::{
-    Details, Grain, Group, NAME_BYTES_MAX, OPERATIONS_MAX, Service, SpanSummaries, Summary, WEIGHTS_MAX, service_of,
+    Details, Grain, Group, NAME_BYTES_MAX, OPERATIONS_MAX, Service, SpanSummaries, Summary, WEIGHTS_MAX, Weight,
+    service_of,
 };
 use crate::error::Result;
 use crate::index::Failing;
@@ -95,9 +96,11 @@ struct SpanCounter {
     service_of_resource: HashMap<u32, u32>,
     names: Interner,
     weights: Vec<u64>,
-    /// The interval and the duration of each span.
-    spans: Grouping<Key, (u32, i64)>,
+    spans: Grouping<Key, Counted>,
 }
+
+/// A span's interval, its weight less one, and its duration.
+type Counted = (u32, u32, i64);
 
 impl SpanCounter {
     fn add(&mut self, sources: &[RowsView<'_>], ids: &[Vec<u32>], layout: &Layout) -> Result<()> {
@@ -132,9 +135,11 @@ impl SpanCounter {
                     rows.status[row].saturating_sub(1),
                     flags[row] | if is_root { IS_ROOT } else { 0 },
                 );
-                let rest = u32::from_le_bytes([weights[row], rows.kind[row], status, flags]);
+                let (number, weight) = weights[row];
+                let rest = u32::from_le_bytes([number, rows.kind[row], status, flags]);
                 let key = (u64::from(service(row)) << 32 | u64::from(rest), name);
-                self.spans.push(key, (interval_of(rows.start[row]), rows.duration[row]));
+                self.spans
+                    .push(key, (interval_of(rows.start[row]), weight, rows.duration[row]));
             }
         }
         Ok(())
@@ -163,7 +168,7 @@ impl SpanCounter {
     }
 
     /// Only hours have names. The groups are in no order.
-    fn summary(&self, groups: &[(Key, Range<usize>)], all: &[(u32, i64)], grain: Grain) -> Summary {
+    fn summary(&self, groups: &[(Key, Range<usize>)], all: &[Counted], grain: Grain) -> Summary {
         let named = |name: u32| if grain == Grain::Hour { name } else { NONE };
         let keyed = groups
             .iter()
@@ -177,43 +182,56 @@ impl SpanCounter {
             },
             Histogram::default(),
         );
-        for (group, run) in (0..).zip(keyed.chunk_by(|a, b| a.0 == b.0)) {
+        for run in keyed.chunk_by(|a, b| a.0 == b.0) {
             spans.clear();
             spans.extend(
                 run.iter()
                     .flat_map(|(_, spans)| *spans)
-                    .map(|(interval, nanos)| (interval.div_ceil(grain.intervals()), *nanos)),
+                    .map(|(interval, weight, nanos)| (interval.div_ceil(grain.intervals()), *weight, *nanos)),
             );
-            spans.sort_unstable_by_key(|(interval, _)| *interval);
-            for cell in spans.chunk_by(|a, b| a.0 == b.0) {
-                let (interval, spans, mut totals) = (cell[0].0, cell.len() as u64, Totals::default());
-                for (_, nanos) in cell {
-                    histogram.add(*nanos);
-                    totals.add(*nanos);
-                }
-                summary.cells.push_histogram(group, interval, spans, &mut histogram);
-                summary.totals.push(Cell {
-                    group,
-                    interval,
-                    spans,
-                    durations: &totals.packed(),
-                });
-            }
+            spans.sort_unstable_by_key(|(interval, ..)| *interval);
             let (rest, name) = run[0].0;
-            let [weight, kind, status, flags, ..] = rest.to_le_bytes();
-            summary.groups.push(Group {
+            let [number, kind, status, flags, ..] = rest.to_le_bytes();
+            let listed = self.weights.get(usize::from(number));
+            let group = Group {
                 details: Some(Details {
                     is_root: flags & IS_ROOT != 0,
                     has_own_service: flags & HAS_OWN_SERVICE != 0,
-                    weight: self.weights.get(usize::from(weight)).copied(),
+                    weight: listed.map_or(Weight::Mixed, |weight| Weight::Each(*weight)),
                 }),
                 name: (name != NONE).then(|| Arc::from(self.names.get(name))),
                 kind,
                 status,
                 ..self.services[(rest >> 32) as usize].clone()
-            });
+            };
+            if listed.is_none() {
+                push_group(&mut summary, group.with_weight(Weight::Sums), &spans, &mut histogram);
+            }
+            push_group(&mut summary, group, &spans, &mut histogram);
         }
         summary
+    }
+}
+
+/// Appends a group with its spans, which ascend by interval.
+fn push_group(summary: &mut Summary, new: Group, spans: &[Counted], histogram: &mut Histogram) {
+    let (group, has_sums) = (summary.groups.len() as u32, new.has_sums());
+    summary.groups.push(new);
+    for cell in spans.chunk_by(|a, b| a.0 == b.0) {
+        let (interval, mut spans, mut totals) = (cell[0].0, 0, Totals::default());
+        for (_, weight, nanos) in cell {
+            let times = if has_sums { u64::from(*weight) + 1 } else { 1 };
+            spans += times;
+            histogram.add_times(*nanos, times);
+            totals.add_times(*nanos, times);
+        }
+        summary.cells.push_histogram(group, interval, spans, histogram);
+        summary.totals.push(Cell {
+            group,
+            interval,
+            spans,
+            durations: &totals.packed(),
+        });
     }
 }
 
@@ -257,16 +275,14 @@ fn listed_names<'a>(sources: &[RowsView<'a>]) -> HashSet<&'a [u8]> {
     ranked.into_iter().take(OPERATIONS_MAX).map(|(name, _)| name).collect()
 }
 
-/// For each row, the index of its sampling weight in `known`, which grows up to its limit.
-fn weight_numbers(rows: &RowsView<'_>, known: &mut Vec<u64>) -> Vec<u8> {
+/// For each row, the index of its sampling weight in `known`, which grows up to its limit, and the weight less one.
+fn weight_numbers(rows: &RowsView<'_>, known: &mut Vec<u64>) -> Vec<(u8, u32)> {
     let mut number = |weight| {
         if !known.contains(&weight) && known.len() < WEIGHTS_MAX {
             known.push(weight);
         }
-        known
-            .iter()
-            .position(|known| *known == weight)
-            .map_or(UNLISTED, |number| number as u8)
+        let number = known.iter().position(|known| *known == weight);
+        (number.map_or(UNLISTED, |number| number as u8), (weight - 1) as u32)
     };
     let mut numbers = vec![number(ONE); rows.len()];
     weights(rows).for_each(|(row, weight)| numbers[row as usize] = number(weight));

@@ -10,7 +10,11 @@ use super::{Group, Summary};
 impl Summary {
     pub(super) fn spans_by_group(&self) -> Vec<u64> {
         let mut spans = vec![0_u64; self.groups.len()];
-        for cell in self.cells.iter() {
+        for cell in self
+            .cells
+            .iter()
+            .filter(|cell| !self.groups[cell.group as usize].has_sums())
+        {
             spans[cell.group as usize] = spans[cell.group as usize].saturating_add(cell.spans);
         }
         spans

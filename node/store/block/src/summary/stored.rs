@@ -10,6 +10,7 @@
 //!          + extension:u8 = 2, the model calls (`model_usage`); absent if they are unknown
 //!          + extension:u8 = 3, their cache writes and caveats; absent if there are no calls
 //!          + extension:u8 = 4, the distinct deployments; per group: the number of its own + 1, or 0
+//!          + extension:u8 = 5, if there are weighted sums: per grain their groups, extensions 1 and 4, cells and durations
 //! tail     3 x { stored:u32 plain:u32 crc:u32 } version:u16 reserved:u16 crc:u32 "VSUM"
 //! ```
 //! Parts are compressed with zstd; an omitted grain has no stored bytes. Counts usually take one read, and durations a
@@ -29,7 +30,7 @@ use model::weight::HEAVIEST;
 use model::{ByteReader, TenantId};
 
 use super::model_usage::{Caveats, ModelUsage};
-use super::{CELLS_MAX, Details, Grain, Group, Service, SpanSummaries, Summaries, Summary, stored_counts};
+use super::{CELLS_MAX, Details, Grain, Group, Service, SpanSummaries, Summaries, Summary, Weight, stored_counts};
 use crate::decode::decompress_into;
 use crate::error::{Error, Result};
 use crate::format::{PART_BYTES_MAX, ZSTD_LEVEL};
@@ -47,13 +48,18 @@ const EXTENSION: u8 = 1;
 const USAGE_EXTENSION: u8 = 2;
 const CACHE_WRITES_EXTENSION: u8 = 3;
 const DEPLOYMENTS_EXTENSION: u8 = 4;
+const SUMS_EXTENSION: u8 = 5;
 /// The flags of a group in the extension.
 const HAS_DETAILS: u8 = 1;
 const IS_ROOT: u8 = 2;
 const HAS_OWN_SERVICE: u8 = 4;
 const HAS_NAME: u8 = 8;
+/// Without a weight: the group has weighted sums in extension 5.
+const IS_MIXED: u8 = 16;
 /// Maximum spans that a reader accepts in one summary, so that sums of many summaries cannot overflow.
 const SPANS_MAX: u64 = 1 << 40;
+/// Likewise for its weighted sums.
+const SUMS_MAX: u64 = 1 << 54;
 
 /// How much of a summary is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -106,6 +112,7 @@ impl Summaries {
         };
         fine.shrink(CELLS_MAX);
         hours.shrink(CELLS_MAX);
+        let [fine_sums, hour_sums] = [&mut fine, &mut hours].map(take_sums);
         let fine = Some(&fine).filter(|fine| fine.grain == Some(Grain::FiveMinutes));
         let hours = Some(&hours).filter(|hours| hours.grain.is_some());
         let groups: Vec<Group> = fine
@@ -132,6 +139,11 @@ impl Summaries {
             }
         }
         write_deployments(&mut counts, &groups);
+        if fine_sums.is_some() || hour_sums.is_some() {
+            counts.push(SUMS_EXTENSION);
+            write_sums(&mut counts, fine_sums.filter(|_| fine.is_some()));
+            write_sums(&mut counts, hour_sums);
+        }
         let tables = tables.map(|tables| stored_counts::encode(tables, tenant)).transpose()?;
         let ((mut out, directory), mut tail) = (tables.unwrap_or_default(), Vec::new());
         for (plain, skipped) in [(fine, Vec::new()), (coarse, Vec::new()), (Some(counts), directory)] {
@@ -153,16 +165,64 @@ impl Summaries {
     }
 }
 
+fn take_sums(summary: &mut Summary) -> Option<Summary> {
+    if !summary.groups.iter().any(Group::has_sums) {
+        return None;
+    }
+    let sums = summary.of_groups(Group::has_sums);
+    *summary = summary.of_groups(|group| !group.has_sums());
+    Some(sums)
+}
+
+fn write_sums(out: &mut Vec<u8>, sums: Option<Summary>) {
+    let mut all = Vec::new();
+    if let Some(sums) = sums {
+        write_groups(&mut all, &sums.groups);
+        write_extension(&mut all, 0, &sums.groups);
+        write_deployments(&mut all, &sums.groups);
+        let (cells, durations) = encode_cells(&sums, 0);
+        write_sized(&mut all, &cells);
+        all.extend(durations);
+    }
+    write_sized(out, &all);
+}
+
+fn read_sums(bytes: &[u8], grain: Option<Grain>, has_durations: bool) -> Option<Summary> {
+    let from = &mut ByteReader::new(bytes);
+    let mut groups = read_groups(from)?;
+    from.u8().filter(|extension| *extension == EXTENSION)?;
+    read_extension(from, &mut groups)?;
+    from.u8().filter(|extension| *extension == DEPLOYMENTS_EXTENSION)?;
+    read_deployments(from, &mut groups)?;
+    let groups = groups
+        .iter()
+        .map(|group| Some(group.with_weight(Weight::Sums)).filter(Group::has_sums));
+    let stored = StoredCells {
+        counts: from.bytes()?,
+        durations: has_durations.then(|| from.rest()),
+        has_totals: true,
+        first_group: 0,
+        spans_max: SUMS_MAX,
+    };
+    stored.decode(groups.collect::<Option<_>>()?, grain)
+}
+
 fn write_extension(out: &mut Vec<u8>, fine_groups: u32, groups: &[Group]) {
     out.push(EXTENSION);
     write_varint(out, fine_groups.into());
     for group in groups {
         let flag = |is_set: bool, flag: u8| u8::from(is_set) * flag;
         let of_details = |details: Details| {
-            HAS_DETAILS | flag(details.is_root, IS_ROOT) | flag(details.has_own_service, HAS_OWN_SERVICE)
+            HAS_DETAILS
+                | flag(details.is_root, IS_ROOT)
+                | flag(details.has_own_service, HAS_OWN_SERVICE)
+                | flag(details.weight == Weight::Mixed, IS_MIXED)
         };
         out.push(group.details.map_or(0, of_details) | flag(group.name.is_some(), HAS_NAME));
-        write_varint(out, group.details.and_then(|details| details.weight).unwrap_or(0));
+        write_varint(
+            out,
+            group.details.and_then(|details| details.weight.each()).unwrap_or(0),
+        );
         if let Some(name) = &group.name {
             write_sized(out, name);
         }
@@ -177,7 +237,11 @@ fn read_extension(from: &mut ByteReader<'_>, groups: &mut [Group]) -> Option<u32
         group.details = (flags & HAS_DETAILS != 0).then_some(Details {
             is_root: flags & IS_ROOT != 0,
             has_own_service: flags & HAS_OWN_SERVICE != 0,
-            weight: (weight > 0).then_some(weight),
+            weight: match weight {
+                0 if flags & IS_MIXED != 0 => Weight::Mixed,
+                0 => Weight::Unknown,
+                weight => Weight::Each(weight),
+            },
         });
         if flags & HAS_NAME != 0 {
             group.name = Some(from.bytes()?.into());
@@ -303,46 +367,82 @@ fn decode<'a>(counts: &'a [u8], durations: Option<&[u8]>, grain: Option<Grain>) 
             (groups, first_group) = (of_hours, fine_groups);
         }
     }
-    let from = &mut ByteReader::new(grain.map_or(&[], |grain| grains[grain as usize]));
-    let mut cells = CellTable::with_capacity(CELLS_MAX.min(from.len() / 3), durations.map_or(0, <[u8]>::len));
-    let mut durations = durations.map(ByteReader::new);
-    let (mut stored_group, mut interval, mut spans_left) = (0_u32, 0_u32, SPANS_MAX);
-    while !from.is_empty() {
-        let step = from.varint32()?;
-        stored_group = stored_group.checked_add(step)?;
-        let group = stored_group
-            .checked_sub(first_group)
-            .filter(|group| (*group as usize) < groups.len())?;
-        let base = if step == 0 { interval } else { 0 };
-        interval = base
-            .checked_add(from.varint32()?)
-            .filter(|interval| *interval <= interval_of(u64::MAX))?;
-        let spans = from.varint().filter(|_| cells.iter().len() < CELLS_MAX)?;
-        spans_left = spans_left.checked_sub(spans)?;
-        let durations = durations.as_mut().map_or(Some(&[][..]), ByteReader::bytes)?;
-        cells.push(Cell {
-            group,
-            interval,
-            spans,
-            durations,
-        });
+    let sums = match is_next(from, SUMS_EXTENSION) {
+        true => [from.bytes()?, from.bytes()?],
+        false => [&[][..]; 2],
+    };
+    let stored = StoredCells {
+        counts: grain.map_or(&[], |grain| grains[grain as usize]),
+        durations,
+        has_totals: is_extended,
+        first_group,
+        spans_max: SPANS_MAX,
+    };
+    let mut summary = stored.decode(groups, grain)?;
+    if let Some(sums) = grain.map(|grain| sums[grain as usize]).filter(|sums| !sums.is_empty()) {
+        summary = Summary::sum(&[&summary, &read_sums(sums, grain, durations.is_some())?], grain);
     }
-    let mut totals = CellTable::default();
-    if let Some(from) = durations.as_mut().filter(|_| is_extended) {
-        for cell in cells.iter() {
-            let durations = from.bytes()?;
-            if !durations.is_empty() {
-                totals.push(Cell { durations, ..cell });
+    Some((tenant, (summary, usage, caveats)))
+}
+
+/// The result of [`encode_cells`].
+struct StoredCells<'a> {
+    counts: &'a [u8],
+    durations: Option<&'a [u8]>,
+    has_totals: bool,
+    first_group: u32,
+    spans_max: u64,
+}
+
+impl StoredCells<'_> {
+    fn decode(self, groups: Vec<Group>, grain: Option<Grain>) -> Option<Summary> {
+        let Self {
+            counts,
+            durations,
+            has_totals,
+            first_group,
+            spans_max,
+        } = self;
+        let from = &mut ByteReader::new(counts);
+        let mut cells = CellTable::with_capacity(CELLS_MAX.min(from.len() / 3), durations.map_or(0, <[u8]>::len));
+        let mut durations = durations.map(ByteReader::new);
+        let (mut stored_group, mut interval, mut spans_left) = (0_u32, 0_u32, spans_max);
+        while !from.is_empty() {
+            let step = from.varint32()?;
+            stored_group = stored_group.checked_add(step)?;
+            let group = stored_group
+                .checked_sub(first_group)
+                .filter(|group| (*group as usize) < groups.len())?;
+            let base = if step == 0 { interval } else { 0 };
+            interval = base
+                .checked_add(from.varint32()?)
+                .filter(|interval| *interval <= interval_of(u64::MAX))?;
+            let spans = from.varint().filter(|_| cells.iter().len() < CELLS_MAX)?;
+            spans_left = spans_left.checked_sub(spans)?;
+            let durations = durations.as_mut().map_or(Some(&[][..]), ByteReader::bytes)?;
+            cells.push(Cell {
+                group,
+                interval,
+                spans,
+                durations,
+            });
+        }
+        let mut totals = CellTable::default();
+        if let Some(from) = durations.as_mut().filter(|_| has_totals) {
+            for cell in cells.iter() {
+                let durations = from.bytes()?;
+                if !durations.is_empty() {
+                    totals.push(Cell { durations, ..cell });
+                }
             }
         }
+        Some(Summary {
+            groups,
+            grain,
+            cells,
+            totals,
+        })
     }
-    let summary = Summary {
-        groups,
-        grain,
-        cells,
-        totals,
-    };
-    Some((tenant, (summary, usage, caveats)))
 }
 
 pub(super) fn corrupt(object: &Arc<str>, offset: u64) -> Error {

@@ -33,11 +33,25 @@ impl Totals {
     /// Counts one span. A negative duration counts as zero, as it does in queries.
     #[inline]
     pub fn add(&mut self, nanos: i64) {
+        self.add_times(nanos, 1);
+    }
+
+    /// Counts one span this many times.
+    #[inline]
+    pub(super) fn add_times(&mut self, nanos: i64, times: u64) {
         let nanos = nanos.max(0).cast_unsigned();
-        self.sum_nanos += u128::from(nanos);
+        self.sum_nanos += u128::from(nanos) * u128::from(times);
         self.spans[nanos
             .checked_sub(1)
-            .map_or(0, |below| 65 - below.leading_zeros() as usize)] += 1;
+            .map_or(0, |below| 65 - below.leading_zeros() as usize)] += times;
+    }
+
+    /// With each span counted this many times.
+    pub(super) fn times(self, times: u64) -> Self {
+        Self {
+            sum_nanos: self.sum_nanos.saturating_mul(times.into()),
+            spans: self.spans.map(|spans| spans.saturating_mul(times)),
+        }
     }
 
     /// Adds packed totals, as far as they are valid.

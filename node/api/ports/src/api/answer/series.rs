@@ -101,20 +101,10 @@ pub(crate) fn range_message(answer: &MetricsAnswer, series_max: u32) -> QueryRan
 
 pub(crate) fn instant_message(answer: &MetricsAnswer, series_max: u32) -> QueryInstantResponse {
     let (status, reasons) = completeness(answer, series_max);
-    // Nothing is missing, so alert rules and scripts go on taking the answer.
-    let widened = answer.widened_to.map(|range| {
-        let time = |nanos: u64| jiff::Timestamp::from_second((nanos / 1_000_000_000).cast_signed()).unwrap_or_default();
-        format!(
-            "the range was widened to whole intervals of the summaries: {} to {}",
-            time(range.start_unix_nanos),
-            time(range.end_unix_nanos)
-        )
-    });
     let message = Vec::from_iter(
         Some(reasons)
             .filter(|reasons| !reasons.is_empty())
             .into_iter()
-            .chain(widened)
             .chain(answer.advice.clone()),
     )
     .join("; ");
@@ -126,7 +116,7 @@ pub(crate) fn instant_message(answer: &MetricsAnswer, series_max: u32) -> QueryI
     }
 }
 
-fn reasons(answer: &MetricsAnswer, series_max: u32) -> Vec<Reason> {
+pub(crate) fn reasons(answer: &MetricsAnswer, series_max: u32) -> Vec<Reason> {
     let ranked = series_max.max(query::limits::RANKED_GROUPS_MAX as u32);
     let cut = answer.is_cut.then(|| {
         Code::Series.because(format!(

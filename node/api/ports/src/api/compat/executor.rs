@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use compat::plan::{Counts, Found, Plan, Search, Selection, TraceEncoder};
 use futures::StreamExt as _;
-use http::HeaderMap;
+use http::request;
 use model::TraceId;
 use query::field::Field;
 use query::metrics::Series;
@@ -20,6 +20,7 @@ use crate::api::answer::{self, EncodedAnswer};
 use crate::api::params::{
     self, NAMES_UNLIMITED, Params, Shape, TraceParams, ValuesParams, nanos, refuse, text_of_nanos,
 };
+use crate::api::partial::{Audience, Mark, admit_lookup};
 use crate::api::queries::Caller;
 use crate::api::{Api, trace_size};
 use backend::api_error::{ApiError, Kind};
@@ -47,14 +48,15 @@ struct Executor<'a> {
 /// Runs `plan`, and adds to `missing` the reasons why its result may be incomplete, even if the result is an error.
 pub(super) async fn run(
     api: &Api,
-    headers: &HeaderMap,
+    head: &request::Parts,
     plan: Plan,
     missing: &mut Vec<Reason>,
 ) -> Result<EncodedAnswer, ApiError> {
     if let Plan::Ready(body) = plan {
         return Ok(EncodedAnswer::json(body));
     }
-    let caller = api.caller(headers)?;
+    let mut caller = api.caller(&head.headers)?;
+    caller.audience = Audience::of_other_api(&head.headers, head.uri.path());
     let time_max = caller.limits.query_time_max.duration();
     let mut executor = Executor {
         api,
@@ -137,11 +139,12 @@ impl Executor<'_> {
                 Box::new(|| encode(found))
             }
             Plan::Traces { selection, each, join } => {
+                let is_lookup = matches!(selection, Selection::Ids(_));
                 let ids = match selection {
                     Selection::Ids(ids) => ids,
                     Selection::Search(search) => self.search(search).await?.into_iter().map(|(id, _)| id).collect(),
                 };
-                let found = self.traces(ids, each).await?;
+                let found = self.traces(ids, each, is_lookup).await?;
                 Box::new(move || join(found))
             }
         };
@@ -281,10 +284,15 @@ impl Executor<'_> {
     }
 
     /// Reads and encodes traces in order, until the response reaches its size limit.
-    async fn traces(&mut self, ids: Vec<TraceId>, each: TraceEncoder) -> Result<Found, ApiError> {
+    async fn traces(&mut self, ids: Vec<TraceId>, each: TraceEncoder, is_lookup: bool) -> Result<Found, ApiError> {
         let (api, caller, wanted) = (self.api, self.caller, ids.len());
         let bytes_max = api.settings.query.response_bytes_max;
-        let lookup = |id| async move { (id, api.run_trace(caller, id, TraceParams::anywhere()).await) };
+        let lookup = |id| async move {
+            (
+                id,
+                api.run_trace(caller, id, TraceParams::anywhere(), Mark::Status).await,
+            )
+        };
         let mut lookups = futures::stream::iter(ids)
             .map(lookup)
             .buffered(CONCURRENT_LOOKUPS)
@@ -292,6 +300,9 @@ impl Executor<'_> {
         let (mut found, mut bytes_left) = (Found::default(), bytes_max.as_usize().saturating_sub(ENVELOPE_BYTES));
         while let Some((id, answer)) = lookups.next().await {
             let mut answer = answer?;
+            if is_lookup {
+                admit_lookup(&answer)?;
+            }
             let too_large = || trace_size::too_large(caller.limits.trace_bytes_max.bytes());
             self.record_missing(
                 std::mem::take(&mut answer.stats.missing),

@@ -1,7 +1,5 @@
 //! The MCP tools. Names and arguments match Tempo's MCP server, so that its clients work unchanged.
 
-use std::sync::Arc;
-
 use ::http::HeaderMap;
 use comparison::survey::{Answer, Subject};
 use query::ast::Body;
@@ -10,9 +8,9 @@ use serde_json::{Map, Value, json};
 use wire::tempopb::to_json;
 
 use super::{page, size};
-use crate::api::advice;
 use crate::api::answer::{self, ResponseFormat, llm, series};
 use crate::api::params::{self, Params, Shape, refuse};
+use crate::api::partial::{Mark, admit_lookup};
 use crate::api::{Api, field_v2, ids};
 use backend::api_error::ApiError;
 
@@ -357,11 +355,10 @@ impl Api {
         let (start, end) = params::window_of(start.as_deref(), end.as_deref(), &rules)?;
         let pairs = Params::from_pairs(vec![("q", query), ("start", start), ("end", end)]);
         let plan = params::parse_search(&pairs, &rules)?.plan()?;
-        let found = self.run_search(&caller, Arc::clone(&plan), None).await?;
+        let found = self.run_search(&caller, plan, None).await?;
         let bytes_max = self.settings.query.response_bytes_max;
         let encoded = answer::search(&found, ids(&caller.limits), ResponseFormat::JsonAllFields, bytes_max)?;
-        let advice = advice::for_search(&plan, &found);
-        text(encoded.body, &found.stats.missing).map(|text| with_advice(text, advice))
+        text(encoded.body, &found.stats.missing)
     }
 
     async fn tool_metrics(
@@ -426,17 +423,11 @@ impl Api {
             query::shorthand::trace_id_in(&id).ok_or_else(|| refuse("trace_id: up to 32 hexadecimal digits"))?;
         let caller = self.caller(headers)?;
         let found = self
-            .run_trace(&caller, trace_id, params::TraceParams::anywhere())
+            .run_trace(&caller, trace_id, params::TraceParams::anywhere(), Mark::Status)
             .await?;
+        admit_lookup(&found)?;
         if found.trace.is_empty() {
-            let mut message = format!("there is no trace {trace_id}");
-            if !found.stats.missing.is_empty() {
-                message.push_str(&format!(
-                    " in what could be read; incomplete: {}",
-                    found.stats.missing.join("; ")
-                ));
-            }
-            return Err(refuse(message));
+            return Err(refuse(format!("there is no trace {trace_id}")));
         }
         let found = self.classified(&caller, found).await?;
         let bytes_max = self.settings.query.response_bytes_max;

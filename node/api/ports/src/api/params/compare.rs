@@ -43,6 +43,7 @@ pub(crate) fn parse_compare(
     canary: Option<Canary>,
     rules: &Rules<'_>,
 ) -> Result<CompareParams, ApiError> {
+    let is_webhook = canary.is_some();
     let mut known = COMMON_PARAMS.to_vec();
     match params.get("q") {
         None => known.extend(ROLLOUT_PARAMS),
@@ -71,6 +72,8 @@ pub(crate) fn parse_compare(
     };
     let ok = match params.get("ok") {
         Some(words) => words.split(',').map(verdict).collect::<Result<_, _>>()?,
+        // Flagger reads only the status.
+        None if is_webhook => vec![Verdict::Pass, Verdict::Inconclusive],
         None => Verdict::ALL.into(),
     };
     Ok(CompareParams {

@@ -106,7 +106,7 @@ fn is_comparison(text: &str) -> bool {
 
 impl MetricsParams {
     pub(crate) fn plan(&self) -> Result<Arc<MetricsPlan>, ApiError> {
-        let plan = query::parse(&self.query).and_then(|query| MetricsPlan::new(&query, self.request));
+        let plan = MetricsPlan::new(&super::parse_query(&self.query)?, self.request);
         let plan = plan.map_err(invalid_query)?.at(self.now_unix_nanos);
         let plan = if self.is_long_range {
             plan.into_long_range()

@@ -63,48 +63,22 @@ fn a_byte_order_mark_names_the_encoding() {
 }
 
 #[test]
-fn the_warning_names_a_foreign_json_format() {
-    let expected = r#"expected OTLP/JSON: {"resourceSpans":[{"scopeSpans":[{"spans":[…]}]}]}"#;
-    let cases = [
-        (
-            r#"{"resource_spans":[{"scope_spans":[{"spans":[{"name":"x"}]}]}]}"#,
-            r#"field "resource_spans" is not understood, it is spelt "resourceSpans"; no span was found; "#,
-        ),
-        (
-            r#"{"data":[{"traceID":"1","spans":[{"operationName":"x"}]}]}"#,
-            r#"field "data" is not understood, it is from Jaeger's JSON; no span was found; "#,
-        ),
+fn snake_case_is_read_and_a_foreign_format_is_refused_by_its_name() {
+    let snake_case = request_with(SPAN).replace("Spans", "_spans").replace("Id", "_id");
+    assert_eq!(export(snake_case.as_bytes()).unwrap(), export(request_with(SPAN).as_bytes()).unwrap());
+    for (text, name) in [
+        (r#"{"data":[{"traceID":"1","spans":[{"operationName":"x"}]}]}"#, "Jaeger"),
         (
             r#"{"resourceSpans":[{"instrumentationLibrarySpans":[{"spans":[{"name":"x"}]}]}]}"#,
-            "field \"instrumentationLibrarySpans\" is not understood, it is from OTLP before 0.16 and called \
-             scopeSpans now; no span was found; ",
+            "before 0.16",
         ),
-        (
-            r#"{"resourceMetrics":[]}"#,
-            r#"field "resourceMetrics" is not understood, it is from a request with metrics, and only traces are accepted here; no span was found; "#,
-        ),
-        (
-            r#"{"a\"b\u0000é":1}"#,
-            r#"field "a?b???" is not understood; no span was found; "#,
-        ),
-        (
-            r#" [{"traceId":"5af7183fb1d4cf5f","id":"352bff9a74ca9ad2","name":"x"}] "#,
-            "nothing was stored: a list is not understood, as Zipkin's JSON is one; ",
-        ),
-    ];
-    for (text, warning) in cases {
-        assert_eq!(
-            spans_and_warning(text.as_bytes()),
-            (0, format!("{warning}{expected}")),
-            "{text}"
-        );
+        (r#"{"resourceMetrics":[]}"#, "these are metrics"),
+        (r#"{"traces":[1]}"#, "unknown"),
+        (r#" [{"traceId":"5af7183fb1d4cf5f","id":"352bff9a74ca9ad2"}] "#, "Zipkin"),
+    ] {
+        let error = export(text.as_bytes()).unwrap_err().to_string();
+        assert!(error.contains(name), "{error}");
     }
-    // A span with a misspelt field is still read.
-    let (spans, warning) = spans_and_warning(request_with(&SPAN.replace("spanId", "span_id")).as_bytes());
-    assert_eq!(
-        (spans, warning.as_str()),
-        (1, r#"field "span_id" is not understood, it is spelt "spanId""#)
-    );
     // Invalid JSON is refused, regardless of how it begins.
     for text in ["[", "[1", "[1,]", "[]x", "[] []", "[]\n{}", r#"{"resource_spans":[}"#] {
         assert!(export(text.as_bytes()).is_err(), "{text}");

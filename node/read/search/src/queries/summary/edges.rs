@@ -1,0 +1,107 @@
+//! Divides the range of an instant query into whole cells, which summaries count, and its edges, which are scanned. Pure.
+
+use query::budget::Limits;
+use query::metrics::{Intervals, MetricsPlan};
+use query::reason::{Code, Reason};
+use query::source::TimeRange;
+
+use crate::snapshot::{Snapshot, rfc3339};
+
+/// An edge whose blocks have more spans is not scanned, because that would take seconds.
+const EDGE_SPANS_MAX: u64 = 50_000_000;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Division {
+    /// `None` if no cell is left for summaries.
+    pub(super) summed: Option<Intervals>,
+    pub(super) edges: Vec<TimeRange>,
+    /// The range that is counted, if an edge cannot be scanned and its cell counts whole.
+    widened: Option<TimeRange>,
+}
+
+impl Division {
+    /// The intervals of a range query must be whole cells.
+    pub(super) fn of(snapshot: &Snapshot, plan: &MetricsPlan, limits: &Limits) -> Self {
+        let intervals = plan.intervals();
+        if !intervals.is_instant() {
+            return Self {
+                summed: Some(intervals),
+                edges: Vec::new(),
+                widened: None,
+            };
+        }
+        let can_scan = |edge| {
+            let spans: u64 = snapshot.blocks_in(edge).map(|record| record.spans).sum();
+            snapshot.thinned_until(edge).is_none() && spans <= EDGE_SPANS_MAX.min(limits.spans_max / 4)
+        };
+        Self::of_range(intervals.window(), plan.cell_nanos(), can_scan)
+    }
+
+    /// Cells are right-closed, so a range that begins with a cell lacks its first nanosecond.
+    fn of_range(asked: TimeRange, cell_nanos: u64, can_scan: impl Fn(TimeRange) -> bool) -> Self {
+        let range = |start_unix_nanos, end_unix_nanos| TimeRange {
+            start_unix_nanos,
+            end_unix_nanos,
+        };
+        let (start, end) = (asked.start_unix_nanos, asked.end_unix_nanos);
+        let down = |nanos: u64| nanos - nanos % cell_nanos;
+        let up = |nanos: u64| nanos.checked_next_multiple_of(cell_nanos).unwrap_or(down(nanos));
+        let (mut first, mut last, mut edges, mut counted) = (up(start), down(end), Vec::new(), asked);
+        if first > last {
+            match can_scan(asked) {
+                true => edges.push(asked),
+                false => (first, last, counted) = (last, first, range(last, first)),
+            }
+        } else {
+            if start < first {
+                match can_scan(range(start, first)) {
+                    true => edges.push(range(start, first)),
+                    false => (first, counted.start_unix_nanos) = (down(start), down(start)),
+                }
+            }
+            if last < end {
+                match can_scan(range(last + 1, end)) {
+                    true => edges.push(range(last + 1, end)),
+                    false => (last, counted.end_unix_nanos) = (up(end), up(end)),
+                }
+            }
+        }
+        Self {
+            summed: (first < last).then(|| Intervals::over(range(first + 1, last))),
+            edges,
+            widened: (counted != asked).then_some(counted),
+        }
+    }
+
+    pub(super) fn note(&self) -> Option<Reason> {
+        let [start, end] = [self.widened?.start_unix_nanos, self.widened?.end_unix_nanos].map(rfc3339);
+        Some(Code::Summarised.because(format!(
+            "an end of the range is thinned or too large to scan, so spans are counted from {start} to {end}"
+        )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_nanosecond_is_counted_once_and_a_wider_range_is_reported() {
+        let ranges = (1..30).flat_map(|start| (start + 1..40).map(move |end| (start, end)));
+        for ((start, end), scanned_from) in ranges.flat_map(|range| [0, 15, 99].map(|from| (range, from))) {
+            let asked = TimeRange {
+                start_unix_nanos: start,
+                end_unix_nanos: end,
+            };
+            let division = Division::of_range(asked, 10, |edge| edge.start_unix_nanos >= scanned_from);
+            assert!(scanned_from > 0 || division.widened.is_none());
+            let counted = division.widened.unwrap_or(asked);
+            let summed = division.summed.map(|intervals| intervals.window());
+            for at in (0..50).filter(|at| *at != counted.start_unix_nanos || at % 10 != 0) {
+                let has = |range: &TimeRange| (range.start_unix_nanos..=range.end_unix_nanos).contains(&at);
+                let times = division.edges.iter().chain(&summed).filter(|range| has(range)).count();
+                assert_eq!(times, usize::from(has(&counted)), "{at} in {asked:?}: {division:?}");
+            }
+        }
+    }
+}
