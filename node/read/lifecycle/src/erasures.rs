@@ -43,6 +43,8 @@ pub(crate) struct Findings {
     pub(crate) problem: Option<String>,
     /// Why matches may be missing among hashed values. The others are erased, but the erasure is never done.
     pub(crate) undecided: Option<String>,
+    /// Whether a query judges whole traces, and parts that were stored before it are still to be joined.
+    pub(crate) awaits_joins: bool,
     /// Changes with the queries and with every match, also of a known trace.
     pub(crate) epoch: u64,
     /// When `epoch` last changed, by the monotonic clock.
@@ -252,8 +254,10 @@ impl Erasures {
                     .unwrap_or("this node's log is not wiped yet")
             });
             let undecided = findings.and_then(|findings| findings.undecided.as_deref());
+            let awaits_joins = findings.is_some_and(|findings| findings.awaits_joins);
             let reasons = [
                 undecided,
+                awaits_joins.then_some("parts of traces that lie over an hour apart are being joined"),
                 incomplete(findings, &limits.erase_rules(tenant.as_str())),
                 bucket,
                 log,

@@ -45,6 +45,7 @@ impl JobRunner for RuleJobs<'_> {
             | JobSpec::Index { .. }
             | JobSpec::IndexWords { .. }
             | JobSpec::RollUp { .. }
+            | JobSpec::FindLongTraces { .. }
             | JobSpec::Delete { .. }
             | JobSpec::Repair { .. } => Box::pin(async { Err(JobFailure::unexpected()) }),
         }

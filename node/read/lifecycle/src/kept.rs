@@ -15,7 +15,7 @@ use settings::retention_rules::is_pin;
 use shard::blocks::shared_traces::neighbours;
 
 use crate::jobs::{Precision, held_traces};
-use crate::{Host, linked, select, sorted, tenant_rules, tombstones};
+use crate::{Host, linked, long_traces_among, select, sorted, tenant_rules, tombstones};
 
 /// A trace that is under way has no verdict yet, and stays. After a day it is given up.
 const RUNNING: &str = "{ span:running = true }";
@@ -80,7 +80,7 @@ pub(crate) async fn judge(
     })
 }
 
-/// The `traces` that a thinned block within an hour of `record` holds.
+/// The `traces` of `record` that a thinned block holds.
 async fn held_by_thinned(
     host: &dyn Host,
     snapshot: &Snapshot,
@@ -91,7 +91,13 @@ async fn held_by_thinned(
     if traces.is_empty() {
         return Ok(held);
     }
-    for other in neighbours(&snapshot.view, &record.tenant, &record.times(), record.extent.hashes) {
+    let long = long_traces_among(host, &snapshot.view, record, &traces).await?;
+    let mut others = neighbours(&snapshot.view, &record.tenant, &record.times(), record.extent.hashes);
+    let is_distant_holder = |other: &&Arc<BlockRecord>| {
+        long.may_be_in(other) && other.may_hold_hashes(record.extent.hashes) && !other.is_joined_with(&record.times())
+    };
+    others.extend(snapshot.blocks().filter(is_distant_holder).cloned());
+    for other in others {
         if other.extent.is_thinned {
             held.extend(held_traces(host, &snapshot.view, &other, &traces, Precision::Exact).await?);
         }

@@ -11,7 +11,7 @@
 //!
 //! Invariants:
 //! - Thinning drops nothing before `thin_after` has passed, or while a safeguard is on.
-//! - A trace whose spans lie within an hour, and arrived before its first block was due, is kept or dropped entirely.
+//! - A trace whose spans arrived before its first block was due is kept or dropped entirely.
 //! - A trace is erased if one span matches, or if the whole trace matches an hour after its last span arrived.
 //! - No block is thinned by a selection that could not read everything.
 //! - Only the leader commits a rewrite, by its own rules and safeguards, whichever node wrote the block.
@@ -40,14 +40,16 @@ mod verdicts;
 use std::sync::Arc;
 use std::time::Duration;
 
+use catalog::{BlockRecord, CatalogView};
 use futures::future::BoxFuture;
-use model::{Clock, TenantId};
+use model::{Clock, TenantId, TraceId};
 use query::TraceSelector;
 use search::context::QueryContext;
 use search::queries::select::{Rules, Selection, Target};
 use search::snapshot::Snapshot;
 use settings::{LimitSettings, RetentionSettings};
 use shard::catalog_client::CatalogClient;
+use shard::long_traces::LongTraces;
 
 pub use self::eraser::{Eraser, Erasure};
 pub use self::erasures::{ErasureStatus, Erasures, Hiding, MatchedTimes};
@@ -117,6 +119,18 @@ async fn select(host: &dyn Host, snapshot: &Arc<Snapshot>, target: Target<'_>, r
         failed.missing.push(error.to_string());
         failed
     })
+}
+
+/// The long traces among `traces`, which ascend and have a part in `record`.
+async fn long_traces_among(
+    host: &dyn Host,
+    view: &CatalogView,
+    record: &BlockRecord,
+    traces: &[TraceId],
+) -> shard::Result<LongTraces> {
+    let blocks = host.background_context().blocks;
+    let lists = blocks.long_traces(view, &record.tenant, record.min_unix_nanos).await?;
+    Ok(LongTraces::of(&lists, |trace| sorted::contains(traces, &trace.id)))
 }
 
 /// Whether a deletion is so large that it waits ([`shard::retention::waits`]).

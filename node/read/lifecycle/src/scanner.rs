@@ -7,10 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::{BlockRecord, CatalogView, Tombstones};
-use model::{BlockId, TenantId, TraceId};
+use block::long_traces::LongTrace;
+use catalog::{BlockRecord, CatalogView, ObjectId, Tombstones};
+use model::{BlockId, TenantId, TimeCoverage, TraceId};
 use search::queries::select::{Rules, Selection, Target};
 use search::snapshot::Snapshot;
+use shard::long_traces::{LongTraces, oldest_unjoined};
 
 use crate::erasures::{Erasures, Findings};
 use crate::suspects::{SETTLE_NANOS, Suspects};
@@ -49,6 +51,11 @@ struct Progress {
     seen: BTreeSet<BlockId>,
     /// The time and error of each block's last failed read. These blocks are retried one at a time.
     unreadable: BTreeMap<BlockId, (Duration, String)>,
+    /// The ring time at which the search for the queries began.
+    began_unix_nanos: Option<u64>,
+    /// The lists of long traces that were last read, and their traces with the time at which a part was last found.
+    lists: Vec<ObjectId>,
+    long: BTreeSet<(TraceId, u64)>,
     started: Option<Duration>,
     /// Whether the queries have changed or spans have matched in this pass.
     has_changed: bool,
@@ -135,6 +142,12 @@ impl Progress {
         self.seen.retain(|block| snapshot.view.block(*block).is_some());
         self.unreadable.retain(|block, _| snapshot.view.block(*block).is_some());
         self.suspects.begin_pass(&snapshot.view, &mut self.seen, ring_now);
+        let mut awaits_joins = false;
+        if rules.selectors.iter().any(query::TraceSelector::needs_whole_trace) {
+            self.unsee_long_traces(host, &snapshot).await?;
+            let began = *self.began_unix_nanos.get_or_insert(ring_now);
+            awaits_joins = oldest_unjoined(&snapshot.view, tenant, ring_now).is_some_and(|arrived| arrived <= began);
+        }
 
         let mut live = select(host, &snapshot, Target::Live, &rules).await;
         let suspects = self.add(&live, &rules, true);
@@ -167,6 +180,7 @@ impl Progress {
         let seen = snapshot.blocks().filter(|record| self.seen.contains(&record.id));
         self.findings.searched = seen.map(|record| record.traces).sum();
         self.findings.is_searched |= !has_more;
+        self.findings.awaits_joins = awaits_joins || (self.findings.awaits_joins && has_more);
         let is_starting = unavailable.is_some() && now < *self.started.get_or_insert(now) + START_TIME;
         if !is_starting && !has_merged {
             self.note_coverage(&snapshot);
@@ -178,6 +192,37 @@ impl Progress {
             self.suspects.release();
         }
         Ok(has_more)
+    }
+
+    /// Has the latest part of each long trace that is new, or has a new part, searched again.
+    async fn unsee_long_traces(&mut self, host: &dyn Host, snapshot: &Snapshot) -> shard::Result<()> {
+        let listed = Vec::from_iter(
+            snapshot
+                .view
+                .long_traces_of(&snapshot.tenant)
+                .map(|list| list.object.id),
+        );
+        if listed == self.lists {
+            return Ok(());
+        }
+        let blocks = host.background_context().blocks;
+        let lists = blocks.long_traces(&snapshot.view, &snapshot.tenant, 0).await?;
+        let key_of = |trace: &LongTrace| (trace.id, trace.found_unix_nanos);
+        let traces = || lists.iter().flat_map(|list| &list.traces);
+        let new = traces().filter(|trace| !self.long.contains(&key_of(trace)));
+        let latest_parts = Vec::from_iter(new.map(|trace| {
+            (
+                trace.id,
+                TimeCoverage::from_iter(trace.times.intervals().last().copied()),
+            )
+        }));
+        let new = LongTraces::from_iter(latest_parts.iter().map(|(trace, times)| (*trace, times)));
+        for record in snapshot.blocks().filter(|record| new.may_be_in(record)) {
+            self.seen.remove(&record.id);
+        }
+        self.lists = listed;
+        self.long = traces().map(key_of).collect();
+        Ok(())
     }
 
     /// Extends [`Findings::searched_from`].

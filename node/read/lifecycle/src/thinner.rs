@@ -17,10 +17,11 @@ use seeded_bugs::SeededBug;
 use settings::{LimitSettings, Limits};
 use shard::compaction::{Claim, Compactor};
 use shard::jobs::{JobOutput, JobRunner, JobSpec};
+use shard::long_traces::oldest_unjoined;
 use shard::retention::Safeguards;
 use shard::retention::waits::{self, WaitKey};
 
-use crate::{HOUR_NANOS, Host, is_large, kept, nanos, percent, tombstones};
+use crate::{HOUR_NANOS, Host, is_large, kept, long_traces_among, nanos, percent, tombstones};
 
 /// Finds blocks that are due, and thins them. Used on the ring's leader.
 #[derive(Debug)]
@@ -115,6 +116,11 @@ impl Schedule {
         }
     }
 
+    /// The parts of the block's traces that have arrived by this time must be joined before its verdict.
+    fn judges_from(&self, record: &BlockRecord) -> u64 {
+        self.due_at(record).max(self.rules_since)
+    }
+
     /// Whether history may go before its wait is over, provided that every query matches in it.
     fn may_go_early(&self, record: &BlockRecord, now: u64) -> bool {
         seeded_bugs::is(SeededBug::ThinSkipsWait)
@@ -204,7 +210,11 @@ impl Thinner {
                 }
             }
             match cleared {
-                Some(_) => state.due.extend(due.into_iter().cloned()),
+                Some(_) => {
+                    let unjoined = oldest_unjoined(&view, tenant, now).unwrap_or(u64::MAX);
+                    due.retain(|record| schedule.judges_from(record) < unjoined);
+                    state.due.extend(due.into_iter().cloned());
+                }
                 None => delays.extend(Delay::new(&due, false)),
             }
             delays.extend(Delay::new(&waiting, true));
@@ -296,13 +306,16 @@ impl Thinner {
         };
         let output = runner.run(job).await?;
         if let JobOutput::Thinned { split, .. } = &output {
+            let long = long_traces_among(host, &catalog.view(), &record, split).await?;
+            let (start, end) = long.extent().unwrap_or((u64::MAX, 0));
             let cause = Cause::Thinned {
                 block: record.id,
-                min_unix_nanos: record.min_unix_nanos,
-                max_unix_nanos: record.max_unix_nanos,
+                min_unix_nanos: record.min_unix_nanos.min(start),
+                max_unix_nanos: record.max_unix_nanos.max(end),
             };
             // An earlier attempt may have had other rules.
-            tombstones::remove(catalog, |_, known| known == cause).await?;
+            let is_of_block = |known| matches!(known, Cause::Thinned { block, .. } if block == record.id);
+            tombstones::remove(catalog, |_, known| is_of_block(known)).await?;
             tombstones::add(catalog, &record.tenant, cause, split).await?;
         }
         // Rules and safeguards may have changed while the job ran.

@@ -4,6 +4,7 @@
 //! that lie in several chunks (`split_set`, `tail_parts`, `parts`). `sampling` chooses the row groups of an estimate.
 
 pub(crate) mod job;
+pub(crate) mod long_traces;
 pub(crate) mod opening;
 pub(crate) mod parts;
 pub(crate) mod sampling;

@@ -47,6 +47,8 @@ pub struct Snapshot {
     pub hidden: Arc<[TraceId]>,
     /// The `erase` rules that found the hidden traces.
     pub hidden_by: Vec<String>,
+    /// The ring time by which the search for long traces counts as overdue; `None`: it does not.
+    pub judged_at: Option<u64>,
 }
 
 impl Snapshot {
@@ -105,6 +107,7 @@ impl Snapshot {
             missing: Vec::new(),
             hidden: Arc::default(),
             hidden_by: Vec::new(),
+            judged_at: None,
         }
     }
 

@@ -127,7 +127,11 @@ fn questions() -> Vec<Question> {
         ask("/api/metrics/query_range", count, list("/series")),
         ask("/api/metrics/query_range", histogram, plain),
         ask("/api/metrics/query", count, plain),
-        ask("/metrics/query", "?q={}|count_over_time()&window=1h&name=spans", Form::Error),
+        ask(
+            "/metrics/query",
+            "?q={}|count_over_time()&window=1h&name=spans",
+            Form::Error,
+        ),
         ask("/metrics/requests", "", Form::Error),
         ask("/api/counts", "?since=1h", plain),
         ask("/api/errors", "?since=1h", plain),
@@ -143,14 +147,13 @@ fn questions() -> Vec<Question> {
             json!({"base": {"traceId": SPLIT}, "compare": {"traceId": STORED}}),
             Form::Error,
         ),
-        posted(
-            "/api/retention/try",
-            "",
-            json!({"erase": ["{ true }"]}),
-            Form::Error,
-        ),
+        posted("/api/retention/try", "", json!({"erase": ["{ true }"]}), Form::Error),
         posted("/api/classification/try", "?since=1h", json!({"rules": []}), plain),
-        tool("traceql-search", json!({"query": "{}"}), Form::Says("incomplete: block")),
+        tool(
+            "traceql-search",
+            json!({"query": "{}"}),
+            Form::Says("incomplete: block"),
+        ),
         tool(
             "traceql-metrics-instant",
             json!({"query": "{} | rate()"}),

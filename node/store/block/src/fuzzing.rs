@@ -73,8 +73,9 @@ pub fn block_filters(data: &[u8]) {
         .now_or_never();
 }
 
-/// Opens a trace-id index of tenant `acme` and looks up two traces.
+/// Opens a trace-id index of tenant `acme` and looks up two traces. Also reads it as a list of long traces, bypassing the checksum.
 pub fn trace_index(data: &[u8]) {
+    let _ = crate::long_traces::LongTraceList::decode(data);
     let reader: Arc<dyn RangeReader> = Arc::new(MemoryReader::new(Bytes::copy_from_slice(data)));
     let tenant = TenantId::new("acme").expect("the tenant name is valid");
     // The directory's offset, normally from the catalog: the first field of the last 28 bytes.

@@ -32,6 +32,7 @@ pub mod fuzzing;
 mod gather;
 mod index;
 mod locator;
+pub mod long_traces;
 mod merge;
 mod nested;
 mod order;

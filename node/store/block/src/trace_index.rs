@@ -13,6 +13,8 @@
 //! million indexed traces, forty bits give a false positive for one absent trace in fifteen thousand, which costs one
 //! unnecessary row group read.
 
+mod repeats;
+mod sources;
 mod writer;
 
 use std::ops::Range;
@@ -22,8 +24,9 @@ use bytes::Bytes;
 use model::{ByteReader, TenantId, TraceId};
 use twox_hash::XxHash3_64;
 
+pub use self::repeats::Repeats;
 pub use self::writer::TraceIndexWriter;
-pub(crate) use self::writer::ending;
+pub(crate) use self::writer::{ending, ending_without_blocks};
 use crate::error::{Error, Result};
 use crate::format::{ROW_GROUPS_MAX, part_is_sane};
 use crate::page::crc32;
@@ -47,7 +50,8 @@ const MAGIC: [u8; 4] = *b"VTIX";
 pub(crate) const TAIL_BYTES: u64 = 28;
 const HASH_BITS: u32 = 40;
 
-fn hash_of(trace: &TraceId) -> u64 {
+/// The key of a trace in an index.
+pub fn hash_of(trace: &TraceId) -> u64 {
     XxHash3_64::oneshot(&trace.0) >> (64 - HASH_BITS)
 }
 

@@ -13,7 +13,7 @@
 //! - **Nothing is deleted while it may be read.** An object leaves the catalog when its last block is removed. It is
 //!   then a pending deletion, whose record is kept for at least [`DELETE_GRACE_NANOS`].
 //! - **A change costs its own size**, times the logarithm of the catalog's, however many views readers hold.
-//! - **Indexes do not affect visibility.** Trace-id indexes, word indexes and rollups are objects of a tenant beside its blocks. Adding,
+//! - **Indexes do not affect visibility.** Trace-id indexes, word indexes, rollups and lists of long traces are objects of a tenant beside its blocks. Adding,
 //!   replacing or removing one changes no block. They are removed with the tenant's last block.
 //! - **Object names expire.** A flush whose object id was generated more than [`NAME_AGE_MAX_NANOS`] ago is refused.
 //!   The garbage collector deletes only orphans of twice that age, so it never races a slow upload.
@@ -35,8 +35,8 @@ mod view;
 
 pub use self::command::{CatalogError, Change, Command, DeleteReason};
 pub use self::record::{
-    AHEAD_NANOS, BlockExtent, BlockRecord, ByteRange, LogRange, ObjectId, ObjectRecord, ROLLUP_PREFIX, Settlement,
-    SplitTraces, TraceIndexRecord, WORD_INDEX_PREFIX,
+    AHEAD_NANOS, BlockExtent, BlockRecord, ByteRange, LONG_TRACES_PREFIX, LogRange, ObjectId, ObjectRecord,
+    ROLLUP_PREFIX, Settlement, SplitTraces, TraceIndexRecord, WORD_INDEX_PREFIX,
 };
 pub use self::tombstones::{Cause, TOMBSTONES_MAX, TOMBSTONES_PER_COMMAND, Tombstones};
 pub use self::view::{CatalogView, PendingObject, TenantBlocks};

@@ -181,9 +181,9 @@ pub struct TraceIndexRecord {
     pub tenant: TenantId,
     /// The index object. Its `footer` extends from the start of the index's directory to the end of the object.
     pub object: ObjectRecord,
-    /// The number of blocks that the index was built from.
+    /// The number of blocks that the index was built from. A list of long traces has 1 here if it is empty.
     pub blocks: u32,
-    /// The number of (trace, row group) pairs in the index. A rollup has its period here.
+    /// The number of (trace, row group) pairs in the index. A rollup has its period here, and a list of long traces its watermark.
     pub entries: u64,
     /// A range that includes the [`TenantId::placement_hash`] of all its traces. Needs feature level 2.
     pub hashes: Option<(u64, u64)>,
@@ -193,6 +193,8 @@ pub struct TraceIndexRecord {
 pub const WORD_INDEX_PREFIX: &str = "traces/words=";
 /// The start of a rollup's key.
 pub const ROLLUP_PREFIX: &str = "traces/rollups=";
+/// The start of the key of a list of long traces.
+pub const LONG_TRACES_PREFIX: &str = "traces/long=";
 
 impl TraceIndexRecord {
     /// Whether the object is a word index, which has no trace ids.
@@ -203,6 +205,11 @@ impl TraceIndexRecord {
     /// Whether the object is a rollup of summaries, which has no trace ids either.
     pub fn is_rollup(&self) -> bool {
         self.object.path.starts_with(ROLLUP_PREFIX)
+    }
+
+    /// Whether the object is a list of long traces (`shard::long_traces`).
+    pub fn lists_long_traces(&self) -> bool {
+        self.object.path.starts_with(LONG_TRACES_PREFIX)
     }
 
     /// Whether the index may list a trace with this placement hash.

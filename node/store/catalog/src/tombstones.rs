@@ -24,7 +24,7 @@ const LIST_OVERHEAD: usize = 16;
 pub enum Cause {
     /// The query of `erase` with this hash matched them.
     Erased { rule: u64 },
-    /// Thinning dropped them from a block of these times, and other blocks hold further parts of them.
+    /// Thinning dropped them from a block, and other blocks within an hour of these times hold further parts of them.
     Thinned {
         block: BlockId,
         min_unix_nanos: u64,

@@ -141,7 +141,7 @@ impl CatalogView {
         tenant: &TenantId,
     ) -> impl Iterator<Item = &'a Arc<TraceIndexRecord>> + use<'a> {
         self.indexes_of(tenant)
-            .filter(|index| !index.has_words() && !index.is_rollup())
+            .filter(|index| !index.has_words() && !index.is_rollup() && !index.lists_long_traces())
     }
 
     /// The word indexes of a tenant, oldest id first.
@@ -155,6 +155,14 @@ impl CatalogView {
     /// The rollups of a tenant, oldest id first.
     pub fn rollups_of<'a>(&'a self, tenant: &TenantId) -> impl Iterator<Item = &'a Arc<TraceIndexRecord>> + use<'a> {
         self.indexes_of(tenant).filter(|index| index.is_rollup())
+    }
+
+    /// A tenant's lists of long traces, oldest id first.
+    pub fn long_traces_of<'a>(
+        &'a self,
+        tenant: &TenantId,
+    ) -> impl Iterator<Item = &'a Arc<TraceIndexRecord>> + use<'a> {
+        self.indexes_of(tenant).filter(|index| index.lists_long_traces())
     }
 
     /// The indexes of all kinds.
@@ -236,14 +244,13 @@ impl CatalogView {
         }
     }
 
-    /// [`CatalogView::only`] for blocks of one tenant, with its word indexes.
-    pub fn only_with_words(&self, records: &[Arc<BlockRecord>]) -> Self {
+    /// [`CatalogView::only`] for blocks of one tenant, with its word indexes and lists of long traces.
+    pub fn only_with_indexes(&self, records: &[Arc<BlockRecord>]) -> Self {
         let mut part = self.only(records);
-        for index in records
-            .iter()
-            .take(1)
-            .flat_map(|record| self.word_indexes_of(&record.tenant))
-        {
+        for index in records.iter().take(1).flat_map(|record| {
+            self.word_indexes_of(&record.tenant)
+                .chain(self.long_traces_of(&record.tenant))
+        }) {
             part.add_index((**index).clone());
         }
         part

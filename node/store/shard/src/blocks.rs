@@ -194,6 +194,8 @@ pub struct Blocks {
     /// If this node leads the ring, it replaces these indexes.
     pub(crate) damaged_word_indexes: Mutex<HashSet<ObjectId>>,
     pub(crate) damaged_rollups: DamagedRollups,
+    /// Any node takes these out of the catalog.
+    pub(crate) damaged_long_traces: Mutex<HashSet<ObjectId>>,
     damaged_filters: AtomicU64,
     pub(crate) rules: TenantRules,
 }
@@ -209,6 +211,7 @@ impl Blocks {
             in_use: Mutex::default(),
             damaged_word_indexes: Mutex::default(),
             damaged_rollups: DamagedRollups::default(),
+            damaged_long_traces: Mutex::default(),
             damaged_filters: AtomicU64::new(0),
             rules: TenantRules::default(),
         }

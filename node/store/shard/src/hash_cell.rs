@@ -32,6 +32,12 @@ impl HashCell {
         let number = point.checked_shr(u64::BITS - depth).unwrap_or(0);
         Self { depth, number }
     }
+
+    /// The first and last hash of each cell of this depth.
+    pub(crate) fn ranges(depth: u32) -> impl Iterator<Item = (u64, u64)> {
+        let last = u64::MAX >> depth;
+        (0..1_u64 << depth).map(move |number| (number * last + number, number * last + number + last))
+    }
 }
 
 /// The greatest depth at which each cell gets `per_cell` of `amount`.

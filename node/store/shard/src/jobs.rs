@@ -70,6 +70,12 @@ pub enum JobSpec {
         blocks: Vec<BlockId>,
         hours: u32,
     },
+    /// Find the long traces among these placement hashes, of which `oldest` is the first block that was not searched.
+    FindLongTraces {
+        tenant: TenantId,
+        hashes: (u64, u64),
+        oldest: BlockId,
+    },
     /// Rewrite a block with the traces that a query of `keep` matches, and a sample of the others.
     Thin {
         block: BlockId,

@@ -29,6 +29,7 @@ pub mod hedged_reads;
 pub mod housekeeping;
 pub mod incomplete_uploads;
 pub mod jobs;
+pub mod long_traces;
 pub mod page_cache;
 pub mod permissions;
 pub mod range_cache;

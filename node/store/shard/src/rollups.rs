@@ -27,6 +27,7 @@ use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TenantId};
 use parking_lot::Mutex;
 
+pub(crate) use self::planner::commit;
 pub use self::planner::{RollupClaim, RollupPlanner, discard};
 use crate::blocks::Blocks;
 use crate::cache::{Key, Kind, Stored};

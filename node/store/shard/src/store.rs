@@ -158,6 +158,10 @@ impl Store {
         format!("{}{}/{id}.index", catalog::ROLLUP_PREFIX, tenant.path_segment())
     }
 
+    pub fn long_traces_key(tenant: &TenantId, id: BlockId) -> String {
+        format!("{}{}/{id}.index", catalog::LONG_TRACES_PREFIX, tenant.path_segment())
+    }
+
     /// The object id in a key of ours; `None` for foreign objects.
     pub fn object_of_key(key: &str) -> Option<ObjectId> {
         let name = key.rsplit('/').next()?;

@@ -193,6 +193,8 @@ pub(super) fn start(
     background.spawn(|stop| indexing.clone().run(words, stop));
     let rollups = shard::rollups::RollupPlanner::new(jobs.indexer.clone());
     background.spawn(|stop| indexing.clone().run(rollups, stop));
+    let long_traces = shard::long_traces::LongTracePlanner::new(jobs.indexer.clone());
+    background.spawn(|stop| indexing.clone().run(long_traces, stop));
     background.spawn(|stop| indexing.run(jobs.indexer.clone(), stop));
     background.spawn(|stop| replacing.run(RewritePlanner(jobs), stop));
     let evict_every = settings.retention.interval.duration();

@@ -15,6 +15,7 @@ use shard::jobs::{
     JobFailure, JobOutput, JobRunner, JobSpec, LEASE, LeaseRequest, LeaseResponse, LeasedRunner, Scheduler, Slot,
     Worker, Workers,
 };
+use shard::long_traces::LongTracePlanner;
 use shard::repair::{self, Fallback};
 use shard::retention::deletion;
 use shard::rollups::RollupPlanner;
@@ -80,6 +81,7 @@ impl LocalJobs {
             JobSpec::Thin { block, .. } => ("thin", std::slice::from_ref(block)),
             JobSpec::Erase { block, .. } => ("erase", std::slice::from_ref(block)),
             JobSpec::RollUp { blocks, .. } => ("roll up", &blocks[..]),
+            JobSpec::FindLongTraces { oldest, .. } => ("find long traces", std::slice::from_ref(oldest)),
             JobSpec::Probe { .. } | JobSpec::Delete { .. } | JobSpec::Repair { .. } => return Span::default(),
         };
         let catalog = self.indexer.catalog.view();
@@ -109,6 +111,7 @@ impl LocalJobs {
                 blocks,
                 hours,
             } => Box::pin(async move { self.indexer.build_rollup(tenant, old, &blocks, hours).await }),
+            JobSpec::FindLongTraces { tenant, hashes, .. } => Box::pin(self.indexer.find_long_traces(tenant, hashes)),
             JobSpec::Delete { objects } => {
                 let Indexer { store, catalog, .. } = &self.indexer;
                 Box::pin(async move { deletion::work(store, &catalog.view(), &objects).await })
@@ -359,6 +362,35 @@ impl Planner for RollupPlanner {
         Some(Box::pin(async move {
             if let Err(error) = claim.run(&runner).await {
                 tracing::warn_span!("rollup", tenant = %claim.tenant()).in_scope(|| indexing_failed(&indexer, &error));
+            }
+            false
+        }))
+    }
+}
+
+impl Planner for LongTracePlanner {
+    async fn plan(&self, is_leader: bool) {
+        if let Err(error) = self.discard_damaged().await {
+            indexing_failed(&self.indexer, &error);
+        }
+        if !is_leader {
+            return self.on_leadership_lost();
+        }
+        let planner = self.clone();
+        let planning = tokio::task::spawn_blocking(move || LongTracePlanner::plan(&planner));
+        planning.await.expect("planning does not panic");
+    }
+
+    fn has_planned(&self) -> bool {
+        LongTracePlanner::has_planned(self)
+    }
+
+    fn start_next(&self, runner: LeasedRunner) -> Option<Running> {
+        let (indexer, claim) = (self.indexer.clone(), self.next_planned()?);
+        Some(Box::pin(async move {
+            if let Err(error) = claim.run(&runner).await {
+                let span = tracing::warn_span!("long traces", tenant = %claim.tenant());
+                span.in_scope(|| indexing_failed(&indexer, &error));
             }
             false
         }))

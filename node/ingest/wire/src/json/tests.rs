@@ -250,8 +250,7 @@ fn absent_null_and_unknown_fields() {
         Span::default()
     );
     assert_eq!(span(r#""status":{}"#).status, Some(Default::default()));
-    let unknown =
-        r#""new":{"a":[1,-2.5e3,"\u00e9",true,false,null,{"b":{}},[]]},"trace":"ff","name":"n","kindly":{}"#;
+    let unknown = r#""new":{"a":[1,-2.5e3,"\u00e9",true,false,null,{"b":{}},[]]},"trace":"ff","name":"n","kindly":{}"#;
     assert_eq!(
         span(unknown),
         Span {

@@ -236,6 +236,7 @@ impl Node {
 
     /// Everything that a node does in one `retention.interval`, except merges. Returns the notice about thinning.
     pub(crate) async fn round(&mut self) -> Option<String> {
+        self.host.fixture.find_long_traces().await;
         self.scan().await;
         let host = &self.host;
         self.plan_erasure().await;

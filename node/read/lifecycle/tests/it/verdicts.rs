@@ -191,3 +191,34 @@ async fn a_stop_does_not_end_the_wait_of_history() {
     node.run_until(24 * DAY + HOUR).await;
     assert_eq!(node.stored().await.len(), 10);
 }
+
+/// Traces 0 and 1 have a root, and a child four hours later. Only the root of trace 0 is named `op-1`, and only its child fails.
+async fn with_long_traces(limits: &str) -> Node {
+    let mut node = node_with(limits).await;
+    node.flush(&[span_of(0, 0, 0, 1), span_of(1, 0, 0, 2)]).await;
+    node.jump_to(4 * HOUR);
+    let late = 4 * HOUR / SECOND;
+    node.flush(&[span_of(0, 1, late, 8), span_of(1, 1, late, 2)]).await;
+    node
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_trace_is_erased_by_its_structure() {
+    let mut node = with_long_traces(r#"erase: ['{ name = "op-1" } >> { }']"#).await;
+    node.scan().await;
+    assert!(node.pending().unwrap().contains("being joined"));
+    node.run_until(12 * HOUR).await;
+    let stored = node.stored().await;
+    assert_eq!(
+        (stored.get(&id(0)), stored.get(&id(1)), node.pending()),
+        (None, Some(&2), None)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_trace_is_kept_or_thinned_whole() {
+    let mut node = with_long_traces("thin_after: 6h, keep: ['{ status = error }', '{ } | count() = 1']").await;
+    node.run_until(DAY).await;
+    let stored = node.stored().await;
+    assert_eq!((stored.get(&id(0)), stored.get(&id(1))), (Some(&2), None));
+}

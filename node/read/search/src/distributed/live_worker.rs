@@ -14,6 +14,7 @@ use query::codec::{WithComparisons, encode};
 use query::source::TimeRange;
 use query::tags::{TagNames, TagValues};
 use seeded_bugs::SeededBug;
+use shard::long_traces::LongTraces;
 
 use self::shared_traces::shared_with_blocks;
 use crate::context::QueryContext;
@@ -21,6 +22,7 @@ use crate::distributed::live_scan::LiveResult;
 use crate::distributed::remote_plan::RemotePlan;
 use crate::error::Result;
 use crate::execute::copies::CopyFinder;
+use crate::plan::long_traces::{self, Reach};
 use crate::plan::scan_plan::{SplitTraceHandling, report};
 use crate::queries::compare;
 use crate::queries::metrics_query;
@@ -55,12 +57,24 @@ pub async fn run(mut snapshot: Snapshot, plan: &RemotePlan, context: &QueryConte
             SplitTraceHandling::Join | SplitTraceHandling::Ignore => None,
         };
         let mut missing = Vec::new();
-        let shared = shared_with_blocks(&snapshot, window, only, context, &mut missing).await;
+        // From here on the snapshot is a leader's.
+        snapshot.only_in_blocks = Some(Arc::default());
+        let long = match judges_whole_traces(plan).filter(|_| only.is_none()) {
+            Some(judges_whole_traces) => {
+                let reach = Reach {
+                    window,
+                    judges_whole_traces,
+                };
+                long_traces::select(&snapshot, reach, context, &mut missing).await
+            }
+            None => LongTraces::default(),
+        };
+        let shared = shared_with_blocks(&snapshot, window, (only, &long), context, &mut missing).await;
         report(missing, &mut result.stats);
         result.claimed.clone_from(&shared.traces);
         let starts = shared.blocks.iter().map(|record| record.min_unix_nanos);
         result.claimed_from_unix_nanos = starts.min().unwrap_or(u64::MAX);
-        snapshot.view = Arc::new(snapshot.view.only_with_words(&shared.blocks));
+        snapshot.view = Arc::new(snapshot.view.only_with_indexes(&shared.blocks));
         snapshot.only_in_blocks = Some(shared.traces.into());
     } else {
         snapshot.view = Arc::default();
@@ -114,6 +128,16 @@ async fn split_handling(
     }
     let copies = CopyFinder::new(snapshot, plan.window(), context);
     Ok(SplitTraceHandling::JoinOnly(Arc::new(copies.of_tails(stats).await?)))
+}
+
+/// [`Reach::judges_whole_traces`]; `None` for a plan that does not join long traces.
+fn judges_whole_traces(plan: &RemotePlan) -> Option<bool> {
+    match plan {
+        RemotePlan::Search(plan) => Some(plan.needs_whole_trace()),
+        RemotePlan::Metrics(plan) => Some(plan.needs_whole_trace()),
+        RemotePlan::Select(..) => Some(true),
+        _ => None,
+    }
 }
 
 /// The window of a plan that joins live traces with their spans in blocks.

@@ -126,9 +126,28 @@ impl<'a> CopyFinder<'a> {
         let is_examined = |record: &&Arc<BlockRecord>| {
             !leaders.claimed.is_empty() && record.max_unix_nanos >= leaders.claimed_from_unix_nanos
         };
-        let examined = self.snapshot.blocks_in(self.window).filter(is_examined).cloned().collect();
-        for block in read_filters(&self.snapshot, &self.context.blocks, examined, Probes::Any, &mut missing).await {
-            holders.extend(leaders.claimed.iter().any(|trace| block.may_hold(trace)).then_some(block.record.id));
+        let examined = self
+            .snapshot
+            .blocks_in(self.window)
+            .filter(is_examined)
+            .cloned()
+            .collect();
+        for block in read_filters(
+            &self.snapshot,
+            &self.context.blocks,
+            examined,
+            Probes::Any,
+            &mut missing,
+        )
+        .await
+        {
+            holders.extend(
+                leaders
+                    .claimed
+                    .iter()
+                    .any(|trace| block.may_hold(trace))
+                    .then_some(block.record.id),
+            );
         }
         report(missing, stats);
         Ok(holders)

@@ -13,13 +13,15 @@ use std::sync::Arc;
 use model::TraceId;
 use query::source::TimeRange;
 use self_tracing::Span;
+use shard::long_traces::LongTraces;
 
 use crate::context::QueryContext;
 use crate::distributed::live_scan::MALFORMED;
 use crate::error::Result;
 use crate::execute::executor;
 use crate::execute::operator::{JoinOrder, ScanOperator};
-use crate::plan::job::Job;
+use crate::plan::job::{Job, JoinedPlaces};
+use crate::plan::long_traces::{self, Reach};
 use crate::plan::scan_plan::{ScanPlanner, SplitTraceHandling, report};
 use crate::plan::split_set::SplitSet;
 use crate::plan::stage::{Piece, Stage, Stages, Waiting};
@@ -42,6 +44,7 @@ pub(crate) struct Driver<'a, W> {
     context: &'a QueryContext,
     /// `None` before [`Driver::plan`] and after the last stage.
     planner: Option<ScanPlanner<'a>>,
+    long: Arc<LongTraces>,
     has_begun: bool,
     pub(crate) operator: Arc<W>,
     pub(crate) stages: Arc<Stages>,
@@ -54,6 +57,7 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
             snapshot,
             context,
             planner: None,
+            long: Arc::default(),
             has_begun: false,
             operator: Arc::new(operator),
             stages: Arc::default(),
@@ -85,9 +89,17 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
         Ok(())
     }
 
+    /// Has a scan with [`SplitTraceHandling::Join`] join long traces too; call it before [`Driver::plan`].
+    pub(crate) async fn join_long_traces(&mut self, reach: Reach) {
+        let mut missing = Vec::new();
+        self.long = Arc::new(long_traces::select(self.snapshot, reach, self.context, &mut missing).await);
+        report(missing, &mut self.stats);
+    }
+
     /// Selects the chunks that [`Driver::next`] lists.
     pub(crate) fn plan(&mut self, window: TimeRange, split_handling: SplitTraceHandling) -> &mut ScanPlanner<'a> {
-        let planner = ScanPlanner::new(self.snapshot, self.context, window, split_handling, &mut self.stats);
+        let mut planner = ScanPlanner::new(self.snapshot, self.context, window, split_handling, &mut self.stats);
+        planner.long = Arc::clone(&self.long);
         self.planner.insert(planner)
     }
 
@@ -119,8 +131,33 @@ impl<'a, W: ScanOperator> Driver<'a, W> {
                 .map(|trace| (*trace, (Piece::UNKNOWN, 0..=usize::MAX)))
                 .collect();
         }
-        let jobs = join_jobs(&*self.operator, &self.stages, self.context.scheduler.at_once(), waiting);
+        let long = waiting.extract_if(.., |(trace, _)| self.long.contains(trace)).collect();
+        let mut jobs = join_jobs(&*self.operator, &self.stages, self.context.scheduler.at_once(), waiting);
+        jobs.extend(self.long_join_jobs(long));
+        if self.operator.join_order() == JoinOrder::Newest && !self.long.is_empty() {
+            jobs.sort_by_key(|job| Reverse(job.latest_start()));
+        }
         Ok(Some(jobs).filter(|jobs| !jobs.is_empty()))
+    }
+
+    /// The scan has not seen all pieces of these traces, so it bounds only their starts, and does not know all their blocks.
+    fn long_join_jobs(&self, mut waiting: Vec<Waiting>) -> Vec<Job> {
+        for (_, (piece, _)) in &mut waiting {
+            *piece = Piece::starting(piece.start_unix_nanos);
+        }
+        let mut jobs = join_jobs(&*self.operator, &self.stages, self.context.scheduler.at_once(), waiting);
+        for job in &mut jobs {
+            let Job::Join { traces, places, .. } = job else {
+                continue;
+            };
+            let (long, mut records) = (self.long.among(traces), places.records.clone());
+            records.extend(self.snapshot.blocks().filter(|record| long.may_be_in(record)).cloned());
+            records.sort_by_key(|record| record.id);
+            records.dedup_by_key(|record| record.id);
+            let spooled = places.spooled.clone();
+            *places = Arc::new(JoinedPlaces { records, spooled });
+        }
+        jobs
     }
 
     pub(crate) async fn run(&mut self, jobs: Vec<Job>) -> Result<()> {

@@ -6,7 +6,8 @@
 //! ```
 //! Invariants:
 //! - The time window determines the reads. A block outside it matters only if it holds part of a trace that also has
-//!   spans inside. Only the row groups with that part are scanned, after their trace ids have confirmed it.
+//!   spans inside. Only the row groups with that part are scanned, after their trace ids have confirmed it. Parts that are over an hour
+//!   away are read only by joins ([`crate::plan::long_traces`]).
 //! - A query holds the indexes of one stage, however many blocks its window has, and they are charged ([`crate::plan::opening`]). A search
 //!   that has enough newer matches never opens the other blocks.
 //! - Batches follow from the catalog alone, so a leader knows in which blocks its claims will hold. Stages depend on the free memory.
@@ -23,6 +24,7 @@ use model::{BlockId, TimeCoverage, TraceId};
 use query::budget::Budget;
 use query::source::TimeRange;
 use shard::blocks::{Blocks, OpenBlock, Probes};
+use shard::long_traces::LongTraces;
 use shard::word_index::Pruning;
 
 use crate::caches::shared_traces::{self, FilteredBlock};
@@ -58,6 +60,8 @@ pub(crate) struct ScanPlanner<'a> {
     context: &'a QueryContext,
     window: TimeRange,
     pub(crate) split_handling: SplitTraceHandling,
+    /// They count as split in every block that may hold a part.
+    pub(crate) long: Arc<LongTraces>,
     /// Blocks in the window, newest first.
     inside: Vec<Arc<BlockRecord>>,
     taken: usize,
@@ -104,6 +108,7 @@ impl<'a> ScanPlanner<'a> {
             context,
             window,
             split_handling,
+            long: Arc::default(),
             inside,
             taken: 0,
             batch_end: 0,
@@ -223,7 +228,8 @@ impl<'a> ScanPlanner<'a> {
                 if_few(
                     few_listed(records.iter().chain(near().filter(shares)))?
                         .iter()
-                        .chain(&self.split_tails),
+                        .chain(&self.split_tails)
+                        .chain(self.long.ids()),
                 )
             }
         }
@@ -246,12 +252,13 @@ impl<'a> ScanPlanner<'a> {
                 .blocks_in(self.window.widened(JOINED_WITHIN_NANOS))
                 .filter(|record| record.lists_traces()),
         );
-        // A trace that is split anyway is also joined with its distant parts, of which no record tells.
+        // A trace that is split anyway is also joined with distant parts that no list has yet.
         let is_long = self.window.end_unix_nanos.saturating_sub(self.window.start_unix_nanos) > 2 * JOINED_WITHIN_NANOS;
         let may_have_distant_parts = is_long && !(listing.is_empty() && live.is_empty());
         let may_share = |record: &BlockRecord| {
             may_have_distant_parts
                 || record.lists_traces()
+                || self.long.may_be_in(record)
                 || record.is_joined_with(&live)
                 || listing.iter().any(|other| other.may_share_traces(record))
         };
@@ -332,7 +339,10 @@ impl<'a> ScanPlanner<'a> {
                 .map(|record| record.id)
                 .collect();
         }
-        let pruned = self.inside.extract_if(.., |record| !opened.contains(&record.id));
+        let has_long_piece = |record: &BlockRecord| self.long.may_be_in(record) && pruning.may_have_piece(record);
+        let pruned = self
+            .inside
+            .extract_if(.., |record| !opened.contains(&record.id) && !has_long_piece(record));
         self.pruned = pruned.map(|record| record.row_groups.len()).sum();
     }
 
@@ -484,8 +494,12 @@ impl<'a> ScanPlanner<'a> {
                 }
             }
         }
+        let mut listed = shared_traces::listed(caches, &records);
+        if !self.long.is_empty() {
+            Arc::make_mut(&mut listed).extend(self.long.ids());
+        }
         let split = SplitSet {
-            listed: shared_traces::listed(caches, &records),
+            listed,
             claimed: self.claimed(),
             tail,
             tail_by_block,

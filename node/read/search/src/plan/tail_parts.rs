@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hashbrown::{HashMap, HashSet};
-use model::{BlockId, TimeCoverage, TraceId};
+use model::{BlockId, TenantId, TimeCoverage, TraceId};
 use shard::head::LiveTable;
 use shard::spool::SpooledBlock;
 
@@ -26,6 +26,14 @@ impl TailPart<'_> {
                 let traces = block.section_traces(*section);
                 traces.map_or_else(TimeCoverage::default, |traces| traces.times.clone())
             }
+        }
+    }
+
+    /// Those of `traces` that the part holds.
+    pub(crate) fn held_of(&self, tenant: &TenantId, traces: impl Iterator<Item = TraceId>) -> Vec<TraceId> {
+        match self {
+            Self::Live(live) => live.read(|table| traces.filter(|id| table.find_trace(id).is_some()).collect()),
+            Self::Spooled(block, _) => traces.filter(|id| block.holds_trace(tenant, id)).collect(),
         }
     }
 
@@ -104,13 +112,7 @@ pub(crate) fn shared_by_parts(snapshot: &Snapshot) -> HashSet<TraceId> {
                 // Borrow one table at a time, because a borrow defers appends.
                 part.with_traces(|ids| traces.extend_from_slice(ids));
             }
-            let ids = traces.iter().copied();
-            match other {
-                TailPart::Live(live) => {
-                    live.read(|table| split.extend(ids.filter(|id| table.find_trace(id).is_some())))
-                }
-                TailPart::Spooled(block, _) => split.extend(ids.filter(|id| block.holds_trace(&snapshot.tenant, id))),
-            }
+            split.extend(other.held_of(&snapshot.tenant, traces.iter().copied()));
         }
     }
     split

@@ -24,6 +24,7 @@ use crate::execute::driver::{Assignment, Driver, Served};
 use crate::execute::exemplars;
 use crate::execute::operator::{ChunkOutcome, ProgressObserver, ScanOperator, ScanProgress, Site};
 use crate::plan::job::Job;
+use crate::plan::long_traces::Reach;
 use crate::plan::parts;
 use crate::plan::scan_plan::SplitTraceHandling;
 use crate::plan::stage::Piece;
@@ -128,6 +129,15 @@ pub(crate) async fn scan_window(
     };
     let mut driver = Driver::new(snapshot, context, scan);
     driver.stats = stats;
+    if split_handling == SplitTraceHandling::Join {
+        let judges_whole_traces = plan.needs_whole_trace();
+        driver
+            .join_long_traces(Reach {
+                window,
+                judges_whole_traces,
+            })
+            .await;
+    }
     driver.plan(window, split_handling).prune(plan.sought()).await;
     driver.merge_live().await?;
     while let Some(jobs) = driver.next().await? {

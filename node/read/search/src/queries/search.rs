@@ -42,6 +42,7 @@ use crate::error::{Result, is_unreadable};
 use crate::execute::driver::{Assignment, Driver, Served};
 use crate::execute::operator::{ChunkOutcome, JoinOrder, ProgressObserver, ScanOperator, ScanProgress, Site};
 use crate::plan::job::Job;
+use crate::plan::long_traces::Reach;
 use crate::plan::parts::{HasPartsKey, with_parts};
 use crate::plan::scan_plan::SplitTraceHandling;
 use crate::plan::stage::Piece;
@@ -123,7 +124,13 @@ async fn search_once(
     } else {
         // The floor of the leaders' matches spares most blocks.
         driver.merge_live().await?;
-        let window = plan.window();
+        let (window, judges_whole_traces) = (plan.window(), plan.needs_whole_trace());
+        driver
+            .join_long_traces(Reach {
+                window,
+                judges_whole_traces,
+            })
+            .await;
         let planner = driver.plan(window, SplitTraceHandling::Join);
         planner.prune(sought).await;
         if plan.needs_running() && snapshot.only_in_blocks.is_none() {

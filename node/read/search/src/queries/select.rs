@@ -2,7 +2,7 @@
 //! spans. It is a search without a limit.
 //!
 //! A split trace is evaluated as a whole, even if its part in these blocks matches nothing. All blocks that hold parts
-//! of it within an hour of each other therefore get the same verdict.
+//! of it therefore get the same verdict, the distant ones once it is listed as long ([`shard::long_traces`]).
 
 use std::sync::Arc;
 
@@ -22,6 +22,7 @@ use crate::error::Result;
 use crate::execute::driver::Driver;
 use crate::execute::operator::{ChunkOutcome, ScanOperator, Site};
 use crate::plan::job::{Job, JoinedPlaces};
+use crate::plan::long_traces::Reach;
 use crate::plan::scan_plan::{SplitTraceHandling, tail_jobs};
 use crate::plan::stage::Piece;
 use crate::snapshot::Snapshot;
@@ -159,6 +160,19 @@ pub async fn select<'a>(
             &[]
         }
     };
+    if rules.joins() {
+        let records = || blocks.iter().filter_map(|block| snapshot.view.block(*block));
+        let window = TimeRange {
+            start_unix_nanos: records().map(|record| record.min_unix_nanos).min().unwrap_or(0),
+            end_unix_nanos: records().map(|record| record.max_unix_nanos).max().unwrap_or(0),
+        };
+        driver
+            .join_long_traces(Reach {
+                window,
+                judges_whole_traces: true,
+            })
+            .await;
+    }
     let planner = driver.plan(TimeRange::ALWAYS, split_handling);
     planner.only(blocks);
     planner

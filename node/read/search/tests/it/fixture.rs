@@ -323,7 +323,7 @@ impl Fixture {
     }
 
     /// With so little memory that it spills.
-    fn indexer(&self) -> Indexer {
+    pub(crate) fn indexer(&self) -> Indexer {
         Indexer {
             store: self.flusher.store.clone(),
             catalog: Arc::clone(&self.catalog) as _,
@@ -459,6 +459,21 @@ impl Fixture {
         self.catalog.edit(|catalog| catalog.apply(replace, now)).unwrap();
     }
 
+    /// Runs the searches for long traces that are due a second later.
+    pub(crate) async fn find_long_traces(&self) {
+        let now = self.catalog.now();
+        self.catalog.set_now(RingTime {
+            unix_nanos: now.unix_nanos + SECOND,
+            ..now
+        });
+        let planner = shard::long_traces::LongTracePlanner::new(self.indexer());
+        planner.discard_damaged().await.unwrap();
+        planner.plan();
+        while let Some(claim) = planner.next_planned() {
+            claim.run(self).await.unwrap();
+        }
+    }
+
     /// Cuts a block and uploads all spooled blocks.
     pub(crate) async fn flush(&self) {
         self.flusher.cut().await.unwrap();
@@ -476,6 +491,9 @@ impl JobRunner for Fixture {
         } = job
         {
             return Box::pin(async move { self.indexer().build_rollup(tenant, old, &blocks, hours).await });
+        }
+        if let JobSpec::FindLongTraces { tenant, hashes, .. } = job {
+            return Box::pin(async move { self.indexer().find_long_traces(tenant, hashes).await });
         }
         let JobSpec::IndexWords { tenant, old, blocks } = job else {
             panic!("{job:?}")

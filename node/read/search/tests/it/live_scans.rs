@@ -41,7 +41,7 @@ struct Leader {
 
 /// Leaders that share the fixture's catalog and bucket.
 pub(crate) struct Cluster {
-    fixture: Fixture,
+    pub(crate) fixture: Fixture,
     leaders: Vec<Leader>,
     generation: u64,
     /// The encoded requests and responses so far.
@@ -188,7 +188,7 @@ impl Cluster {
         assert_eq!(query(&coordinator, &self.context()).await, expected, "{name}");
     }
 
-    async fn check_searches(&mut self, window: TimeRange, limit: usize) {
+    pub(crate) async fn check_searches(&mut self, window: TimeRange, limit: usize) {
         let by_id = format!("{{ trace:id = \"{}\" }} | count() > 1", trace_id(1));
         for text in QUERIES
             .into_iter()

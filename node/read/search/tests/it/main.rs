@@ -28,6 +28,7 @@ mod late_spans;
 mod leadership;
 mod live_scans;
 mod long_searches;
+mod long_traces;
 mod model_usage;
 mod module_graph;
 #[path = "../../../query/tests/suite/naive.rs"]

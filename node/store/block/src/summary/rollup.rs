@@ -13,14 +13,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use counts::{Breakdown, Counts, Plan, Rolled};
-use model::proto::write_sized;
 use model::{BlockId, ByteReader, TenantId};
 
 use super::stored_counts::SKIPPABLE_FRAME;
 use super::{CELLS_MAX, Detail, Grain, SpanSummaries, StoredCounts, StoredSummary, Summaries, Summary};
 use crate::error::{Error, Result};
 use crate::range::{RangeReader, read_checked};
-use crate::trace_index::{ending, open_directory};
+use crate::trace_index::{ending_without_blocks, open_directory};
 
 const VERSION: u16 = 1;
 /// A larger summary of spans is left out, because a query decodes it whole.
@@ -193,10 +192,8 @@ impl RollupWriter {
             ..Summaries::default()
         }
         .encode(summaries, &self.tenant)?;
-        let (offset, mut without_blocks) = (file.len() as u64, Vec::new());
-        write_sized(&mut without_blocks, self.tenant.as_str().as_bytes());
-        without_blocks.extend([0, 0]);
-        file.extend(ending(directory.encode(), &without_blocks, offset)?);
+        let offset = file.len() as u64;
+        file.extend(ending_without_blocks(directory.encode(), &self.tenant, offset)?);
         Ok((file, offset))
     }
 }

@@ -7,34 +7,20 @@
 //! Regardless of the index's size, memory holds only the sorted runs of new blocks, a few pages of each existing index,
 //! and 13 bytes per written page.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 use std::io::Write;
 
 use futures::FutureExt as _;
-use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use model::ByteReader;
+use model::TenantId;
 use model::proto::{write_sized, write_varint};
 
+use super::sources::{ALL_HASHES, Merged, Source, run_of};
 use super::{
-    BLOCKS_MAX, ENTRIES_MAX, HASH_BITS, INDEX_ENTRIES_MAX, IndexedBlock, MAGIC, PAGE_BYTES, TAIL_BYTES, TraceIndex,
-    VERSION, hash_of, read_entry,
+    BLOCKS_MAX, ENTRIES_MAX, INDEX_ENTRIES_MAX, IndexedBlock, MAGIC, PAGE_BYTES, TAIL_BYTES, TraceIndex, VERSION,
 };
 use crate::error::{Error, Result, check_limit};
-use crate::format::{ROW_GROUPS_MAX, ZSTD_LEVEL};
+use crate::format::ZSTD_LEVEL;
 use crate::page::crc32;
-use crate::range::read_checked;
 use crate::reader::{Block, SectionLocation};
-use model::TenantId;
-
-/// Pages of an existing index that are read per request: one megabyte.
-const PAGES_READ: usize = 64;
-
-/// Row groups of a block whose trace ids are read at once.
-const READS_IN_FLIGHT: usize = 16;
-
-const GROUP_BITS: u32 = 16;
-const _: () = assert!(ROW_GROUPS_MAX <= 1 << GROUP_BITS && HASH_BITS + GROUP_BITS <= 64);
 
 #[derive(Debug)]
 pub struct TraceIndexWriter {
@@ -44,84 +30,6 @@ pub struct TraceIndexWriter {
     /// Entries of new blocks.
     new_entries: usize,
     sources: Vec<Source>,
-}
-
-/// A sorted input of the k-way merge.
-#[derive(Debug)]
-enum Source {
-    /// A new block's entries, each a hash followed by a row group, in reverse order.
-    Run { block: u32, entries: Vec<u64> },
-    /// An existing index's entries.
-    Existing {
-        index: TraceIndex,
-        /// The new number of each of the index's blocks; `None` for a dropped block.
-        numbers: Vec<Option<u32>>,
-        next_page: usize,
-        /// Entries that were read but not yet consumed, in reverse order.
-        read: Vec<Entry>,
-    },
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Entry {
-    hash: u64,
-    block: u32,
-    group: u32,
-}
-
-impl Source {
-    async fn next(&mut self) -> Result<Option<Entry>> {
-        match self {
-            Self::Run { block, entries } => Ok(entries.pop().map(|entry| Entry {
-                hash: entry >> GROUP_BITS,
-                block: *block,
-                group: (entry & ((1 << GROUP_BITS) - 1)) as u32,
-            })),
-            Self::Existing {
-                index,
-                numbers,
-                next_page,
-                read,
-            } => {
-                while read.is_empty() && *next_page < index.pages.len() {
-                    let pages = *next_page..index.pages.len().min(*next_page + PAGES_READ);
-                    *next_page = pages.end;
-                    *read = index.entries(pages, numbers).await?;
-                    read.reverse();
-                }
-                Ok(read.pop())
-            }
-        }
-    }
-}
-
-impl TraceIndex {
-    /// The entries of some pages, with their blocks renumbered by `numbers`.
-    async fn entries(&self, pages: std::ops::Range<usize>, numbers: &[Option<u32>]) -> Result<Vec<Entry>> {
-        let pages = &self.pages[pages];
-        let (Some((_, first, _)), Some((_, last, _))) = (pages.first(), pages.last()) else {
-            return Ok(Vec::new());
-        };
-        let start = first.start;
-        let corrupt = || Error::corrupt(&self.object, start, "trace index page");
-        read_checked(&self.reader, &self.object, start..last.end, |bytes| {
-            let mut entries = Vec::new();
-            for (first, range, crc) in pages {
-                let page = bytes.get((range.start - start) as usize..(range.end - start) as usize);
-                let page = page.filter(|page| crc32(page) == *crc).ok_or_else(corrupt)?;
-                let (mut c, mut hash) = (ByteReader::new(page), *first);
-                while !c.is_empty() {
-                    let (delta, place) = read_entry(&mut c).ok_or_else(corrupt)?;
-                    hash = hash.checked_add(delta).ok_or_else(corrupt)?;
-                    let number = numbers.get(place.block as usize).ok_or_else(corrupt)?;
-                    let group = place.row_group;
-                    entries.extend(number.map(|block| Entry { hash, block, group }));
-                }
-            }
-            Ok(entries)
-        })
-        .await
-    }
 }
 
 impl TraceIndexWriter {
@@ -152,16 +60,7 @@ impl TraceIndexWriter {
             let found = (self.new_entries + traces) as u64;
             check_limit("traces of new blocks in a trace index", found, ENTRIES_MAX as u64)?;
         }
-        let mut entries = Vec::with_capacity(traces);
-        let groups = 0..block.index().fences().len();
-        let mut read = stream::iter(groups)
-            .map(|group| async move { block.trace_ids(group).await.map(|traces| (group, traces)) })
-            .buffer_unordered(READS_IN_FLIGHT);
-        while let Some((group, traces)) = read.try_next().await? {
-            entries.extend(traces.iter().map(|trace| hash_of(trace) << GROUP_BITS | group as u64));
-        }
-        entries.sort_unstable_by_key(|entry| Reverse(*entry));
-        entries.dedup();
+        let entries = run_of(block, &ALL_HASHES).await?;
         self.new_entries += entries.len();
         let fences = block.index().fences().iter();
         let block = self.list(&IndexedBlock {
@@ -182,12 +81,7 @@ impl TraceIndexWriter {
         let numbers = (0..).zip(&index.blocks);
         let numbers = numbers.map(|(number, block)| kept(&number).then(|| self.list(block)));
         let numbers = numbers.collect();
-        self.sources.push(Source::Existing {
-            index: index.clone(),
-            numbers,
-            next_page: 0,
-            read: Vec::new(),
-        });
+        self.sources.push(Source::existing(index, numbers, &ALL_HASHES));
         Ok(())
     }
 
@@ -223,13 +117,10 @@ impl TraceIndexWriter {
             tenant,
             blocks,
             block_count,
-            mut sources,
+            sources,
             ..
         } = self;
-        let mut next = BinaryHeap::with_capacity(sources.len());
-        for (at, source) in sources.iter_mut().enumerate() {
-            next.extend(source.next().await?.map(|entry| Reverse((entry, at))));
-        }
+        let mut merged = Merged::new(sources).await?;
         let (mut pages, mut page_count, mut length) = (Vec::new(), 0u64, 0u64);
         let mut page = Vec::with_capacity(PAGE_BYTES + 64);
         let (mut first, mut last, mut entries) = (0, 0, 0u64);
@@ -242,8 +133,7 @@ impl TraceIndexWriter {
             page.clear();
             Ok(())
         };
-        while let Some(Reverse((entry, at))) = next.pop() {
-            next.extend(sources[at].next().await?.map(|entry| Reverse((entry, at))));
+        while let Some(entry) = merged.next().await? {
             // Equal hashes stay in one page, so that a lookup never needs a second page.
             if page.len() >= PAGE_BYTES && entry.hash != last {
                 end_page(&mut page, first)?;
@@ -290,4 +180,12 @@ pub(crate) fn ending(mut end: Vec<u8>, directory: &[u8], offset: u64) -> Result<
     end.extend_from_slice(&MAGIC);
     debug_assert!(end.len() as u64 > TAIL_BYTES);
     Ok(end)
+}
+
+/// The [`ending`] of an object that has no trace ids.
+pub(crate) fn ending_without_blocks(end: Vec<u8>, tenant: &TenantId, offset: u64) -> Result<Vec<u8>> {
+    let mut directory = Vec::new();
+    write_sized(&mut directory, tenant.as_str().as_bytes());
+    directory.extend([0, 0]);
+    ending(end, &directory, offset)
 }

@@ -63,6 +63,7 @@ kinds! {
     TraceIndex "trace_index", Metadata;
     WordIndex "word_index", Metadata;
     RollupDirectory "rollup_directory", Metadata;
+    LongTraces "long_traces", Metadata;
     AttributeNames "attribute_names", Metadata;
     /// An attribute of a block's resources or scopes.
     OwnerValues "owner_values", Metadata;

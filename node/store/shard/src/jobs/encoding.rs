@@ -100,6 +100,15 @@ fn encode_job(job: &JobSpec) -> (u64, Vec<u8>) {
             hours,
         } => (10, index(tenant, old, blocks, Some(u64::from(*hours)))),
         JobSpec::Repair { objects } => (11, inputs(put_objects(objects))),
+        JobSpec::FindLongTraces { tenant, hashes, oldest } => {
+            let job = schema::LongTraces {
+                tenant: Some(tenant.as_str().to_owned()),
+                first_hash: Some(hashes.0),
+                last_hash: Some(hashes.1),
+                oldest: put_ids(&[*oldest]),
+            };
+            (12, job.encode_to_vec())
+        }
     }
 }
 
@@ -155,6 +164,14 @@ fn decode_job(kind: u64, fields: &[u8]) -> Result<JobSpec> {
         11 => JobSpec::Repair {
             objects: get_objects(ids()?)?,
         },
+        12 => {
+            let job: schema::LongTraces = part(fields)?;
+            JobSpec::FindLongTraces {
+                tenant: TenantId::new(&required(job.tenant)?)?,
+                hashes: (required(job.first_hash)?, required(job.last_hash)?),
+                oldest: get_id(job.oldest)?,
+            }
+        }
         _ => return Err(DecodeError::OutOfRange("kind")),
     })
 }

@@ -38,6 +38,7 @@ impl JobKey {
             JobSpec::Index { blocks, old, .. } => ("trace-id index", &blocks[..], &old[..]),
             JobSpec::IndexWords { blocks, old, .. } => ("word index", &blocks[..], &old[..]),
             JobSpec::RollUp { blocks, old, .. } => ("rollup", &blocks[..], &old[..]),
+            JobSpec::FindLongTraces { oldest, .. } => ("search for long traces", std::slice::from_ref(oldest), &[][..]),
             JobSpec::Thin { block, .. } | JobSpec::Erase { block, .. } => {
                 ("rewrite", std::slice::from_ref(block), &[][..])
             }

@@ -138,6 +138,7 @@ impl Scheduler {
             JobSpec::Index { .. }
             | JobSpec::IndexWords { .. }
             | JobSpec::RollUp { .. }
+            | JobSpec::FindLongTraces { .. }
             | JobSpec::Probe { .. }
             | JobSpec::Delete { .. }
             | JobSpec::Repair { .. } => &[],

@@ -185,13 +185,14 @@ impl RollupPlanner {
     }
 }
 
-/// Takes rollups out of the catalog. Does nothing if one of them has gone already.
+/// Takes indexes of any kind out of the catalog. Does nothing if one of them has gone already.
 pub async fn discard(catalog: &dyn CatalogClient, tenant: &TenantId, old: Vec<ObjectId>) -> Result<()> {
     let tenant = tenant.clone();
     commit(catalog, Command::PutTraceIndex { tenant, old, new: None }).await
 }
 
-async fn commit(catalog: &dyn CatalogClient, command: Command) -> Result<()> {
+/// Commits a change of indexes, unless another one has won.
+pub(crate) async fn commit(catalog: &dyn CatalogClient, command: Command) -> Result<()> {
     match &command {
         Command::PutTraceIndex { old, new: None, .. } if old.is_empty() => return Ok(()),
         Command::PutTraceIndex { .. } => {}

@@ -143,6 +143,12 @@ impl Pruning {
         Some(self.masks.get(&block)?.get(group).copied().unwrap_or(0))
     }
 
+    /// Whether the block may have the matching piece of a trace whose other words are elsewhere.
+    pub fn may_have_piece(&self, record: &BlockRecord) -> bool {
+        let mut masks = (0..record.row_groups.len()).map(|group| self.mask(record.id, group));
+        masks.any(|mask| mask.is_none_or(|mask| self.holds(&self.sought.piece, mask)))
+    }
+
     /// About how many spans of a block lie in row groups that may have the words.
     pub fn spans_left(&self, record: &BlockRecord) -> u64 {
         self.masks.get(&record.id).map_or(record.spans, |masks| {

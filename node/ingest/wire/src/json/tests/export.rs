@@ -65,16 +65,25 @@ fn a_byte_order_mark_names_the_encoding() {
 #[test]
 fn snake_case_is_read_and_a_foreign_format_is_refused_by_its_name() {
     let snake_case = request_with(SPAN).replace("Spans", "_spans").replace("Id", "_id");
-    assert_eq!(export(snake_case.as_bytes()).unwrap(), export(request_with(SPAN).as_bytes()).unwrap());
+    assert_eq!(
+        export(snake_case.as_bytes()).unwrap(),
+        export(request_with(SPAN).as_bytes()).unwrap()
+    );
     for (text, name) in [
-        (r#"{"data":[{"traceID":"1","spans":[{"operationName":"x"}]}]}"#, "Jaeger"),
+        (
+            r#"{"data":[{"traceID":"1","spans":[{"operationName":"x"}]}]}"#,
+            "Jaeger",
+        ),
         (
             r#"{"resourceSpans":[{"instrumentationLibrarySpans":[{"spans":[{"name":"x"}]}]}]}"#,
             "before 0.16",
         ),
         (r#"{"resourceMetrics":[]}"#, "these are metrics"),
         (r#"{"traces":[1]}"#, "unknown"),
-        (r#" [{"traceId":"5af7183fb1d4cf5f","id":"352bff9a74ca9ad2"}] "#, "Zipkin"),
+        (
+            r#" [{"traceId":"5af7183fb1d4cf5f","id":"352bff9a74ca9ad2"}] "#,
+            "Zipkin",
+        ),
     ] {
         let error = export(text.as_bytes()).unwrap_err().to_string();
         assert!(error.contains(name), "{error}");

@@ -10,6 +10,7 @@ use model::times::JOINED_WITHIN_NANOS;
 use model::{BlockId, TimeCoverage, TraceId};
 use query::source::TimeRange;
 use shard::blocks::Probes;
+use shard::long_traces::LongTraces;
 
 use crate::context::QueryContext;
 use crate::plan::opening::read_filters;
@@ -26,11 +27,11 @@ pub(super) struct Shared {
 }
 
 /// The traces of the snapshot's tails that matter for `window` and may have parts in blocks, among `only` if
-/// that is given. Blocks whose filter is unreadable are added to `missing`.
+/// that is given, and the `long` ones, which are live. Blocks whose filter is unreadable are added to `missing`.
 pub(super) async fn shared_with_blocks(
     snapshot: &Snapshot,
     window: TimeRange,
-    only: Option<&HashSet<TraceId>>,
+    (only, long): (Option<&HashSet<TraceId>>, &LongTraces),
     context: &QueryContext,
     missing: &mut Vec<String>,
 ) -> Shared {
@@ -44,7 +45,7 @@ pub(super) async fn shared_with_blocks(
     let near = snapshot.blocks().filter(is_in_ranges);
     let near: Vec<_> = near.filter(|record| record.is_joined_with(&live)).cloned().collect();
     let is_live_near = live.is_near(&TimeCoverage::of(start, end), JOINED_WITHIN_NANOS);
-    if !is_live_near && !near.iter().any(|record| record.overlaps(start, end)) {
+    if long.is_empty() && !is_live_near && !near.iter().any(|record| record.overlaps(start, end)) {
         return Shared::default();
     }
     let mut examined: HashSet<BlockId> = near.iter().map(|record| record.id).collect();
@@ -55,7 +56,7 @@ pub(super) async fn shared_with_blocks(
         !traces.is_empty()
     });
     let mut shared = Shared {
-        traces: by_block.values().flatten().copied().collect(),
+        traces: by_block.values().flatten().chain(long.ids()).copied().collect(),
         blocks: Vec::new(),
     };
     shared.traces.sort_unstable();
@@ -67,6 +68,7 @@ pub(super) async fn shared_with_blocks(
     // One node joins a live trace with all its parts in the first batch, and follows a long trace from block to block.
     let mut candidates = near;
     let mut next = first_batch(snapshot, window);
+    next.extend(snapshot.blocks().filter(|record| long.may_be_in(record)).cloned());
     next.retain(|record| is_in_ranges(&record) && examined.insert(record.id));
     loop {
         candidates.extend(read_filters(snapshot, &context.blocks, next, Probes::Any, missing).await);

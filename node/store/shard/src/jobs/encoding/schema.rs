@@ -34,6 +34,14 @@ pub(super) struct Index {
 }
 
 #[derive(Message)]
+pub(super) struct LongTraces {
+    #[prost(string, optional, tag = "4")] pub(super) tenant: Option<String>,
+    #[prost(fixed64, optional, tag = "5")] pub(super) first_hash: Option<u64>,
+    #[prost(fixed64, optional, tag = "6")] pub(super) last_hash: Option<u64>,
+    #[prost(bytes, optional, tag = "7")] pub(super) oldest: Option<Vec<u8>>,
+}
+
+#[derive(Message)]
 pub(super) struct Thin {
     #[prost(bytes, optional, tag = "4")] pub(super) block: Option<Vec<u8>>,
     #[prost(string, repeated, tag = "5")] pub(super) keep: Vec<String>,

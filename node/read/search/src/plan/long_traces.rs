@@ -1,0 +1,60 @@
+//! Selects the long traces of a query ([`shard::long_traces`]): those with a stored part in its window, or with live spans.
+//!
+//! They count as split wherever they may lie. One that has a piece which may match is joined with all its parts.
+
+use std::time::Duration;
+
+use hashbrown::HashSet;
+use query::source::TimeRange;
+use shard::long_traces::{LongTraces, OVERDUE, oldest_unjoined};
+
+use crate::context::QueryContext;
+use crate::error::chain;
+use crate::plan::tail_parts::tail_parts;
+use crate::snapshot::{Snapshot, rfc3339};
+
+/// The spans through which a query may meet a long trace.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Reach {
+    pub(crate) window: TimeRange,
+    /// Whether a part that is left out can change if a trace matches. Only then is the answer marked for it.
+    pub(crate) judges_whole_traces: bool,
+}
+
+/// Adds to `missing` why other traces may be long too.
+pub(crate) async fn select(
+    snapshot: &Snapshot,
+    reach: Reach,
+    context: &QueryContext,
+    missing: &mut Vec<String>,
+) -> LongTraces {
+    let (start, end) = (reach.window.start_unix_nanos, reach.window.end_unix_nanos);
+    missing.extend(reach.judges_whole_traces.then(|| overdue_note(snapshot)).flatten());
+    let reading = context.blocks.long_traces(&snapshot.view, &snapshot.tenant, start);
+    let lists = Box::pin(reading).await.unwrap_or_else(|error| {
+        let note = format!("the list of long traces: {}", chain(&error));
+        missing.extend(reach.judges_whole_traces.then_some(note));
+        Vec::new()
+    });
+    let mut live = HashSet::new();
+    for (_, part) in tail_parts(snapshot).take_while(|_| !lists.is_empty()) {
+        let listed = lists.iter().flat_map(|list| &list.traces).map(|trace| trace.id);
+        live.extend(part.held_of(&snapshot.tenant, listed));
+    }
+    // A leader evaluates only the traces that have live spans.
+    let is_leader = snapshot.only_in_blocks.is_some();
+    LongTraces::of(&lists, |trace| {
+        live.contains(&trace.id) || (!is_leader && trace.times.overlaps(start, end))
+    })
+}
+
+fn overdue_note(snapshot: &Snapshot) -> Option<String> {
+    let now = snapshot.judged_at?;
+    let since = oldest_unjoined(&snapshot.view, &snapshot.tenant, now)?;
+    (Duration::from_nanos(now - since) >= OVERDUE).then(|| {
+        format!(
+            "spans that arrived since {} are not joined with parts of their traces that lie over an hour away; see /status",
+            rfc3339(since)
+        )
+    })
+}
