@@ -4052,9 +4052,9 @@ spec:
                     pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   deleteGrace:
-                    default: 6h
+                    default: 1h
                     description: 'Time between leaving the catalog and being deleted
-                      from the bucket; longer than the longest query. Default: 6h.
+                      from the bucket; longer than the longest query. Default: 1h.
                       Change: rolling restart.'
                     maxLength: 35
                     minLength: 2
@@ -4085,8 +4085,9 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   keepPercent:
-                    description: 'Percent of all other traces that stay after thinAfter.
-                      Default: 0. Change: live.'
+                    description: 'Percent of all other traces that stay after thinAfter;
+                      with 0 and no keep, only summaries stay. Default: none, so that
+                      thinAfter needs keep. Change: live.'
                     format: double
                     maximum: 100
                     minimum: 0

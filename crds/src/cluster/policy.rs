@@ -50,7 +50,7 @@ section! {
         max_bytes_per_tenant: Option<Size> = None,
         /// Time between leaving the catalog and being deleted from the bucket; longer than the longest query. Change: rolling
         /// restart.
-        delete_grace: Period = Period::new("6h"),
+        delete_grace: Period = Period::new("1h"),
         /// Age after which only the traces of keep and keepPercent remain; rates and percentiles still count all spans. A value that is
         /// not below the retention switches it off. Default: all traces stay. Change: live.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -59,7 +59,8 @@ section! {
         #[schemars(length(max = 32), inner(length(min = 1, max = 4096)), extend("x-kubernetes-list-type" = "atomic"))]
         #[serde(skip_serializing_if = "Option::is_none")]
         keep: Option<Vec<String>> = None,
-        /// Percent of all other traces that stay after thinAfter. Default: 0. Change: live.
+        /// Percent of all other traces that stay after thinAfter; with 0 and no keep, only summaries stay. Default: none, so
+        /// that thinAfter needs keep. Change: live.
         #[schemars(range(min = 0, max = 100))]
         #[serde(skip_serializing_if = "Option::is_none")]
         keep_percent: Option<f64> = None,

@@ -10,7 +10,7 @@ use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::ResourceSpans;
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 
-use crate::workload::{Piece, SPANS_MAX, SpanRef, TRACES_PER_SECOND, Version, kind_of, number, order_of};
+use crate::workload::{Piece, SPANS_MAX, SpanRef, TRACES_PER_SECOND, Version, kind_of, number, order_of, sampling_of};
 use crate::{Oracle, TENANTS};
 
 /// The spansets that questions ask for. `W` stands for a filter on the traces' numbers.
@@ -265,7 +265,7 @@ impl Oracle {
         let mut by_name: BTreeMap<String, [u64; 3]> = BTreeMap::new();
         for (spans, at) in self.bounds(question, &BTreeSet::new()).iter().zip([0, 2]) {
             for (trace, _) in spans {
-                by_name.entry(format!("trace {trace}")).or_default()[at] += 1;
+                by_name.entry(format!("trace {trace}")).or_default()[at] += sampling_of(*trace).0;
             }
         }
         for (name, count) in counts {

@@ -1,7 +1,7 @@
 //! An oracle for queries that run while spans arrive: a workload, and a naive evaluator that judges answers to it.
 //!
-//! Traces have late spans, spans in parts, spans that are sent twice, and links. The simulation and the end-to-end tests each
-//! drive it with their own transport. It shares no code with the product.
+//! Traces have late spans, spans in parts, spans that are sent twice, links, and sampling weights. The simulation and the end-to-end
+//! tests each drive it with their own transport. It shares no code with the product.
 //!
 //! ```text
 //! Oracle::due ─► Batch ─► a node ─► Oracle::acknowledge

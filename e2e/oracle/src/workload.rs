@@ -77,6 +77,14 @@ pub(crate) fn order_of(trace: usize) -> u64 {
     (4_711_000_000 + trace / TRACES_PER_SECOND) as u64
 }
 
+/// The spans that each span of a trace stands for, and the `tracestate` that says so.
+pub(crate) fn sampling_of(trace: usize) -> (u64, &'static str) {
+    [(2, "ot=th:8"), (4, "ot=th:c")]
+        .get(trace % 7)
+        .copied()
+        .unwrap_or((1, ""))
+}
+
 /// All spans of a trace have one kind, so they are layers of each other: RPC inside HTTP, messages in a batch, a driver in an ORM.
 pub(crate) fn kind_of(trace: usize) -> SpanKind {
     [
@@ -220,6 +228,7 @@ impl Oracle {
         OtlpSpan {
             trace_id: self.traces[trace].id.to_vec(),
             span_id: id(at),
+            trace_state: sampling_of(trace).1.to_owned(),
             parent_span_id: span.parent.map(|parent| id((trace, parent))).unwrap_or_default(),
             name: if version == Version::Addition {
                 String::new()

@@ -116,7 +116,7 @@ async fn four_commands_lead_to_a_trace_and_on_to_production() {
             .await
             .unwrap()
             .unwrap();
-        let query = "q=%7B%7D%7Ccount_over_time()&since=2h";
+        let query = "q=%7B%7D%7Ccount_over_time()with(extrapolate=false)&since=2h";
         let url = format!(
             "http://{}:3200/api/metrics/query?{query}",
             service["spec"]["clusterIP"].as_str().unwrap()

@@ -57,10 +57,13 @@ async fn open_bucket(archive: &Path) {
 }
 
 async fn open_backup(archive: &Path) {
-    let (_scratch, release) = unpack(archive, "backup");
+    let (_scratch, mut release) = unpack(archive, "backup");
     if !release.has(Feature::Backup) {
         return;
     }
+    // The snapshots of 0.4 have no incidents.
+    let name = archive.file_name().unwrap().to_string_lossy();
+    release.manifest.incident.take_if(|_| name.starts_with("0.4."));
     let bucket = release.folder.join(BUCKET);
     std::fs::remove_dir_all(&bucket).unwrap();
     std::fs::create_dir(&bucket).unwrap();

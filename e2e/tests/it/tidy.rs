@@ -367,6 +367,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "counts",
             "datastore",
             "model",
+            "object-store-client",
             "oracle",
             "peer",
             "process",

@@ -181,7 +181,7 @@ limits:
     # retention_bytes_max: 100GiB # of each tenant; beyond it its oldest blocks are deleted
     # thin_after: 48h # from then on only these traces stay:
     # keep: ['{ status = error }', '{ traceDuration > 2s }']
-    # keep_percent: 1 # and this percentage of all others; absent: 0
+    # keep_percent: 1 # and this percentage of all others; without either, nothing is thinned
     # erase: ['{ span.db.password != nil }'] # traces that are deleted at once, regardless of age
     # redact: [{named: card-numbers}, {attribute: user.email, with: drop}] # applied before a span is stored
     # redact_disabled: [url-credentials] # default rules that are switched off; the other is header-credentials

@@ -38,5 +38,5 @@ pub(super) fn apply(rules: &TenantRetention, retention: Period, patch: &mut Limi
     let after = rules.thin_after.as_ref().and_then(|after| after.duration().ok());
     patch.thin_after = after.map(|after| Some(Period(after)));
     patch.keep.clone_from(&rules.keep);
-    patch.keep_percent = rules.keep_percent;
+    patch.keep_percent = rules.keep_percent.map(Some);
 }

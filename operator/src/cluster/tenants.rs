@@ -157,7 +157,7 @@ pub(crate) fn resolve(
         of_ceilings.map(|problem| Problem::new("spec.limits.maximum", problem.trim_start_matches("spec.limits."))),
     );
     defaults.keep = spec.retention.keep.clone().unwrap_or_default();
-    defaults.keep_percent = spec.retention.keep_percent.unwrap_or_default();
+    defaults.keep_percent = spec.retention.keep_percent;
     defaults.redact = privacy::in_settings(&spec.limits.redact);
     problems.extend(privacy::cluster_problems(spec));
     defaults.prices = Vec::from_iter(spec.limits.prices.iter().map(|price| settings::prices::ModelPrice {

@@ -190,6 +190,7 @@ pub(super) fn conditions_of(
     secrets_condition(conditions, observed);
     redaction_key_condition(conditions, cluster, observed);
     retention::condition(conditions, observed, None);
+    retention::ineffective_condition(conditions, &cluster.tenants, None);
     erasure::condition(conditions, cluster, observed, None);
     access_condition(conditions, cluster, applied.access());
     client_tls_condition(conditions, cluster, observed);

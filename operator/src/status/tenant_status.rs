@@ -245,6 +245,7 @@ pub fn of_tenant(
             access::outdated_condition(&mut conditions, &verdict.tolerated);
             writes::condition(&mut conditions, observed, Some(&verdict.tenant_id));
             retention::condition(&mut conditions, observed, Some(&verdict.tenant_id));
+            retention::ineffective_condition(&mut conditions, &cluster.tenants, Some(&verdict.tenant_id));
             span_metrics::tenant_condition(&mut conditions, cluster, observed, &verdict.tenant_id);
             metrics = span_metrics::tenant_status(observed, &verdict.tenant_id, before.span_metrics.as_ref());
             let chosen = &tenant.spec.incidents.receivers;

@@ -56,8 +56,6 @@ data:
     node:
       cluster: main
       data_dir: /var/lib/vivace
-    retention:
-      delete_grace: 6h
     storage:
       azure:
         account: traces

@@ -55,8 +55,6 @@ data:
     node:
       cluster: main
       data_dir: /var/lib/vivace
-    retention:
-      delete_grace: 6h
     storage:
       prefix: tracing/main
       s3:

@@ -38,8 +38,6 @@ data:
     node:
       cluster: demo
       data_dir: /var/lib/vivace
-    retention:
-      delete_grace: 6h
     storage:
       filesystem: {}
     wal:

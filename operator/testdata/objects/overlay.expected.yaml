@@ -35,8 +35,6 @@ data:
     node:
       cluster: main
       data_dir: /var/lib/vivace
-    retention:
-      delete_grace: 6h
     storage:
       gcs:
         bucket: traces

@@ -57,8 +57,6 @@ data:
     node:
       cluster: main
       data_dir: /var/lib/vivace
-    retention:
-      delete_grace: 6h
     span_metrics:
       defaults:
         histograms: both

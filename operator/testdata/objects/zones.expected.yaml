@@ -64,8 +64,6 @@ data:
     node:
       cluster: main
       data_dir: /var/lib/vivace
-    retention:
-      delete_grace: 6h
     storage:
       prefix: traces/main
       s3:

@@ -3104,8 +3104,8 @@ spec:
                       ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   deleteGrace:
-                    default: 6h
-                    description: "Time between leaving the catalog and being deleted from the bucket; longer than the longest query. Default: 6h. Change: rolling restart."
+                    default: 1h
+                    description: "Time between leaving the catalog and being deleted from the bucket; longer than the longest query. Default: 1h. Change: rolling restart."
                     maxLength: 35
                     minLength: 2
                     pattern: >-
@@ -3132,7 +3132,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   keepPercent:
-                    description: "Percent of all other traces that stay after thinAfter. Default: 0. Change: live."
+                    description: "Percent of all other traces that stay after thinAfter; with 0 and no keep, only summaries stay. Default: none, so that thinAfter needs keep. Change: live."
                     format: double
                     maximum: 100.0
                     minimum: 0.0

@@ -74,7 +74,7 @@ async fn check_contents(release: &Release, member: &Member, places: &[Place]) ->
     }
     if let Some(id) = &release.manifest.incident {
         let reader = Tempo::new(&member.node.http_url(), Some(FAILING))?;
-        let record: Value = reader.json(&format!("/api/incidents/{id}"), &[]).await?;
+        let record: Value = reader.json("/api/incidents", &[("id", id)]).await?;
         let has_cause = record.to_string().contains("checkout");
         expect("the incident names its service", &has_cause, &true)?;
     }

@@ -126,6 +126,31 @@ impl Plan {
         })
     }
 
+    /// A plan of one step that begins at or soon after `unix_nanos` instead, with a whole cell. `None` for any other plan, and if
+    /// nothing would be left.
+    pub fn shortened_to(&self, unix_nanos: u64) -> Option<Self> {
+        let (used, end) = (self.used_steps(), self.start_minute.saturating_add(self.step_minutes));
+        let minute = u32::try_from(unix_nanos.div_ceil(MINUTE_NANOS))
+            .ok()?
+            .max(self.start_minute);
+        let cell = [6 * HOUR_MINUTES, 3 * HOUR_MINUTES, HOUR_MINUTES, 10]
+            .into_iter()
+            .find(|cell| self.is_at_whole(*cell) && end.saturating_sub(minute) >= 24 * cell);
+        let start_minute = minute.next_multiple_of(cell.unwrap_or(1));
+        let start_unix_nanos = unix_nanos.max(used.start_unix_nanos);
+        let is_one_step = self.steps == 1 && used.step_nanos >= used.end_unix_nanos - used.start_unix_nanos;
+        (is_one_step && start_minute < end && start_unix_nanos < used.end_unix_nanos).then(|| Self {
+            start_minute,
+            step_minutes: end - start_minute,
+            exact: self.exact.map(|exact| ExactSteps {
+                start_unix_nanos,
+                step_nanos: exact.end_unix_nanos - start_unix_nanos,
+                ..exact
+            }),
+            ..self.clone()
+        })
+    }
+
     /// The starts of its spans.
     pub fn unix_nanos(&self) -> RangeInclusive<u64> {
         self.used_steps().start_unix_nanos..=self.used_steps().end_unix_nanos.saturating_sub(1)

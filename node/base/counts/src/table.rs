@@ -227,6 +227,14 @@ impl Table {
         sum.finish()
     }
 
+    /// The table without the cells before `first`.
+    #[must_use]
+    pub fn since(&self, first: u32) -> Table {
+        let mut sum = Sum::default();
+        sum.add_mapped(self, |key| Some(key.clone()), |time| (time >= first).then_some(time));
+        sum.finish()
+    }
+
     /// A table by minute with cells of at least this length.
     #[must_use]
     pub fn coarsened(&self, minutes: u32) -> Table {

@@ -53,8 +53,9 @@ section! {
         delete_grace: Period = Period::hours(1),
         /// How often the node checks for expired blocks.
         interval: Period = Period::minutes(10),
-        /// Largest tolerated clock error. A larger jump of the wall clock against the monotonic clock stops deletion until
-        /// the node restarts; a larger offset from the cluster's time stops it until the offset is gone.
+        /// Largest tolerated clock error. A larger jump of the wall clock against the monotonic clock stops deletion for
+        /// `large_drop_wait`, and one of over four days until it is corrected or the node restarts. A larger offset from the
+        /// cluster's time stops it until the offset is gone.
         clock_jump_max: Period = Period::minutes(10),
         /// Blocks that one run may drop, or a fifth of all if that is more; the rest waits for the next run.
         drops_per_run_max: u32 = 1_000,

@@ -79,13 +79,14 @@ limits! {
         retention: Period = Period::days(14),
         /// Size budget: bytes of blocks and indexes beyond which the tenant's oldest blocks are deleted. Absent: none.
         retention_bytes_max: Option<ByteSize> = None => #[serde(skip_serializing_if = "is_unset")],
-        /// Age after which only the traces of `keep` and `keep_percent` stay. Absent, or not below `retention`: all stay.
+        /// Age after which only the traces of `keep` and `keep_percent` stay. Absent, not below `retention`, or without
+        /// either of the two: all stay.
         thin_after: Option<Period> = None => #[serde(skip_serializing_if = "is_unset")],
         /// TraceQL searches; a trace that one of them finds stays whole after `thin_after`. A tenant's list replaces the
         /// default one, but lines that name one trace always add to the other list.
         keep: Vec<String> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
-        /// Share of all other traces that stays after `thin_after`, from 0 to 100.
-        keep_percent: f64 = 0.0 => #[serde(skip_serializing_if = "is_unset")],
+        /// Share of all other traces that stays after `thin_after`, from 0 to 100. With 0 and no `keep`, only summaries stay.
+        keep_percent: Option<f64> = None => #[serde(skip_serializing_if = "is_unset")],
         /// TraceQL searches; a trace that one of them finds is hidden at once and then removed from the bucket and the logs.
         /// A tenant's list applies together with the default one.
         erase: Vec<String> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
@@ -315,6 +316,7 @@ impl Limits {
                     metrics_range_max: changed.min().unwrap_or(self.metrics_range_max),
                     retention: self.retention.max(other.retention),
                     thin_after: self.thins_after().into_iter().chain(other.thins_after()).min(),
+                    keep_percent: Some(0.0),
                     ..Self::default()
                 }
             };
@@ -332,9 +334,25 @@ impl Limits {
         self.ingest_rate.or(multitenancy.then_some(INGEST_RATE_SHARED))
     }
 
-    /// `thin_after`, if it is below the retention.
+    /// `thin_after`, if it is below the retention and the limits say what stays.
     pub fn thins_after(&self) -> Option<Period> {
-        self.thin_after.filter(|after| *after < self.retention)
+        self.thin_after
+            .filter(|after| *after < self.retention && self.says_what_stays())
+    }
+
+    /// Whether `thin_after` is below the retention, and does nothing for lack of `keep` and `keep_percent`.
+    pub fn has_lone_thin_after(&self) -> bool {
+        self.thin_after.is_some_and(|after| after < self.retention) && !self.says_what_stays()
+    }
+
+    /// A line that names one trace is no choice of what stays: adding it must not delete the others.
+    pub(crate) fn says_what_stays(&self) -> bool {
+        self.keep_percent.is_some() || !self.keep.iter().all(|query| crate::retention_rules::is_pin(query))
+    }
+
+    /// The percentage of the other traces that stays after `thin_after`.
+    pub fn sample_percent(&self) -> f64 {
+        self.keep_percent.unwrap_or(0.0)
     }
 
     fn check(&self, problems: &mut Problems) {
@@ -368,7 +386,7 @@ impl Limits {
         if let Some(after) = self.thin_after {
             problems.at_least("thin_after", after, RETENTION_MIN);
         }
-        if !(0.0..=100.0).contains(&self.keep_percent) {
+        if !(0.0..=100.0).contains(&self.sample_percent()) {
             problems.add("keep_percent", "must be between 0 and 100");
         }
         for (field, queries) in [("keep", &self.keep), ("erase", &self.erase)] {

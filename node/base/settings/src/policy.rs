@@ -44,7 +44,7 @@ impl Policy {
             return Self {
                 retention: Some(own.retention).filter(|kept| *kept > Limits::default().retention),
                 has_keep: !own.keep.is_empty(),
-                keep_percent: Some(own.keep_percent).filter(|percent| *percent > 0.0),
+                keep_percent: own.keep_percent.filter(|percent| *percent > 0.0),
                 redact: own.redact.clone(),
                 ..Self::default()
             };
@@ -54,7 +54,7 @@ impl Policy {
             retention_bytes_max: own.retention_bytes_max.flatten(),
             thin_after: own.thin_after.flatten(),
             has_keep: own.keep.as_ref().is_some_and(|keep| !keep.is_empty()),
-            keep_percent: own.keep_percent,
+            keep_percent: own.keep_percent.flatten(),
             redact: own.redact.clone().unwrap_or_default(),
             holder: None,
         })
@@ -87,8 +87,8 @@ impl Policy {
         if base.thin_after.is_some() && (self.has_keep || self.thin_after > base.thin_after) {
             patch.thin_after = Some(self.thin_after.filter(|_| !self.has_keep));
         }
-        if self.keep_percent > Some(base.keep_percent) {
-            patch.keep_percent = self.keep_percent;
+        if base.says_what_stays() && self.keep_percent > Some(base.sample_percent()) {
+            patch.keep_percent = Some(self.keep_percent);
         }
         if self.redact.iter().any(|rule| !base.redact.contains(rule)) {
             patch.redact = Some(inherit(&base.redact, &self.redact));
@@ -97,6 +97,18 @@ impl Policy {
 }
 
 impl LimitSettings {
+    /// The tenants, and `None` for the defaults, whose own `thin_after` is [lone](Limits::has_lone_thin_after).
+    pub fn lone_thin_afters(&self) -> impl Iterator<Item = Option<&str>> {
+        let of_tenants = self
+            .tenants
+            .iter()
+            .filter(|(tenant, own)| own.thin_after.is_some() && self.of(tenant).has_lone_thin_after());
+        let of_defaults = self.defaults.has_lone_thin_after().then_some(None);
+        of_defaults
+            .into_iter()
+            .chain(of_tenants.map(|(tenant, _)| Some(tenant.as_str())))
+    }
+
     /// Ends all deletion by age, size and thinning in a scope. The defaults' scope has every tenant.
     pub fn keep_everything(&mut self, scope: &Scope) {
         let keep = |own: &mut LimitsPatch| {

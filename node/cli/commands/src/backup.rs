@@ -86,6 +86,7 @@ pub async fn command(args: BackupArgs, out: &mut dyn Write) -> anyhow::Result<()
         },
         now_unix_nanos: clock.unix_nanos(),
         retention: wanted.retention.duration(),
+        expiry_unix_nanos: Some(clock.unix_nanos()),
         verification: if args.repair {
             Verification::All
         } else {

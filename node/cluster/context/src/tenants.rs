@@ -14,8 +14,16 @@ const NAMED_MAX: usize = 20;
 const IDLE_MIN: Duration = Duration::from_secs(60);
 
 impl NodeContext {
-    /// Follows the tenants that have blocks, or live spans on this node. Only for a node with multitenancy.
+    /// Follows the tenants that have blocks, or live spans on this node.
     pub fn reconcile_tenants(&self, stored: &BTreeSet<TenantId>) {
+        if !self.tenancy.is_multitenant() {
+            let hidden = stored
+                .iter()
+                .map(TenantId::as_str)
+                .filter(|tenant| *tenant != TenantId::SINGLE);
+            let why = "no query shows them, because tenancy.multitenancy_enabled is false";
+            return self.notices.warn(NOTICE, notice(&Vec::from_iter(hidden), why));
+        }
         // A new tenant's spans may be live on other nodes only, until their flush.
         let idle_max = IDLE_MIN.max(self.settings.flush.tail_age.duration().saturating_mul(2));
         self.tenancy.reconcile(stored, self.clock.monotonic(), idle_max);
@@ -29,7 +37,9 @@ impl NodeContext {
 
         let is_refused = |tenant: &&TenantId| !self.tenancy.creates_tenants() && !may_write(tenant);
         let refused = Vec::from_iter(stored.iter().filter(is_refused).map(TenantId::as_str));
-        self.notices.warn(NOTICE, notice(&refused));
+        let why =
+            "their writes are refused, because limits.tenants does not name them and tenancy.tenants_auto is false";
+        self.notices.warn(NOTICE, notice(&refused, why));
     }
 
     /// The tenants that write without [`access::tenant::Tenancy::admit`]: those of grants, and of the UDP ports.
@@ -42,15 +52,14 @@ impl NodeContext {
     }
 }
 
-fn notice(refused: &[&str]) -> Option<String> {
-    let named = refused.chunks(NAMED_MAX).next()?;
-    let others = match refused.len() - named.len() {
+fn notice(tenants: &[&str], why: &str) -> Option<String> {
+    let named = tenants.chunks(NAMED_MAX).next()?;
+    let others = match tenants.len() - named.len() {
         0 => String::new(),
         others => format!(" and {others} more"),
     };
     Some(format!(
-        "these tenants have stored spans, but their writes are refused, because limits.tenants does not name them and \
-         tenancy.tenants_auto is false: {}{others}",
+        "these tenants have stored spans, but {why}: {}{others}",
         named.join(", ")
     ))
 }
@@ -92,6 +101,14 @@ mod tests {
             assert_eq!(page.matches("tenant=").count(), 5, "{page}");
             assert_eq!(page.matches(&format!("tenant=\"{name}\"")).count(), 5, "{page}");
         }
+    }
+
+    #[test]
+    fn stored_tenants_that_only_multitenancy_shows_are_named() {
+        let context = NodeContext::new(settings::NodeSettings::default(), Arc::new(ManualClock::at(0)));
+        context.reconcile_tenants(&ids([TenantId::SINGLE, "shop"]));
+        let notice = context.notices.of(NOTICE, 0).unwrap();
+        assert!(notice.ends_with("multitenancy_enabled is false: shop"), "{notice}");
     }
 
     #[test]

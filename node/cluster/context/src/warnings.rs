@@ -25,6 +25,12 @@ fn of_protection(settings: &NodeSettings) -> Vec<Problem> {
                     .to_owned(),
         }
     }));
+    all.extend(settings.limits.lone_thin_afters().map(|scope| Problem {
+        field: scope.map_or("limits.defaults.thin_after".to_owned(), |tenant| {
+            format!("limits.tenants.{tenant}.thin_after")
+        }),
+        message: "thins nothing without keep or keep_percent; keep_percent: 0 leaves only summaries".to_owned(),
+    }));
     all
 }
 
@@ -74,5 +80,28 @@ mod tests {
         assert_eq!(ineffective_keeps(&limits), ["limits.defaults"]);
         limits.defaults.thin_after = Some(settings::Period::days(1));
         assert!(ineffective_keeps(&limits).is_empty());
+    }
+
+    #[test]
+    fn a_lone_thin_after_thins_nothing_and_says_so() {
+        for (rules, thins) in [
+            ("", false),
+            ("keep: []", false),
+            (r#"keep: ['{ trace:id = "4bf9" }']"#, false),
+            ("keep: ['{ true }']", true),
+            ("keep_percent: 0", true),
+        ] {
+            let settings = settings::parse(&format!("limits: {{defaults: {{thin_after: 2d, {rules}}}}}")).unwrap();
+            // Through the form in which the operator passes it on.
+            let settings = settings::parse(&settings.to_yaml()).unwrap();
+            let is_warned = warnings(&settings)
+                .iter()
+                .any(|warning| warning.field == "limits.defaults.thin_after");
+            assert_eq!(
+                (settings.limits.of("a").thins_after().is_some(), is_warned),
+                (thins, !thins),
+                "{rules}"
+            );
+        }
     }
 }

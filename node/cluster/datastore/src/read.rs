@@ -4,6 +4,7 @@
 mod answers;
 mod compare;
 mod counts;
+mod cut;
 mod erasure_status;
 mod export;
 mod incident_views;
@@ -77,7 +78,7 @@ impl ReadPath {
             background.spawn(|stop| Arc::clone(&tails).evict_idle(stop));
             background.spawn(|stop| Arc::clone(&tails).probe_lost_quorums(stop));
         }
-        let reader = Reader::new(context.clone(), Arc::clone(&tails), Arc::clone(router), &storage.stored);
+        let reader = Reader::new(context.clone(), Arc::clone(&tails), Arc::clone(router), storage);
         Self {
             tails,
             reader: Arc::new(reader),

@@ -56,6 +56,7 @@ pub(crate) struct Storage {
     pub(crate) heads_max: usize,
     pub(crate) spool_dir: PathBuf,
     pub(crate) safeguards: Arc<Safeguards>,
+    pub(crate) retentions: Arc<policies::EnforcedRetentions>,
     pub(crate) new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
 }
 
@@ -74,7 +75,10 @@ impl Storage {
         stored_access::keep(context, ring, background);
         let stored = StoredBlocks::open(context, ring, objects, &spool_dir).await?;
         let owning = stored.clone().keep_owning(context.clone(), Arc::clone(ring));
-        let recording = policies::record(context.clone(), Arc::clone(ring));
+        let safeguards = Arc::new(Safeguards::new(Arc::clone(&context.clock), &settings.retention));
+        safeguards.waits.load(None);
+        let retentions = Arc::new(policies::EnforcedRetentions::new(context, ring, &safeguards));
+        let recording = policies::record(context.clone(), Arc::clone(ring), Arc::clone(&retentions));
         let backing_up = policies::back_up(Arc::clone(ring), stored.store.clone());
         background.spawn(|stop| stop.run_until_cancelled_owned(owning));
         background.spawn(|stop| stop.run_until_cancelled_owned(recording));
@@ -100,9 +104,6 @@ impl Storage {
         shards.wait_for_single_member_shards(RECOVERY_TIMEOUT).await?;
         background.spawn(|stop| Arc::clone(&shards).run(stop));
         background.spawn(|stop| Arc::clone(&shards).run_repair(stop));
-        let jump_max = settings.retention.clock_jump_max.duration();
-        let safeguards = Arc::new(Safeguards::new(Arc::clone(&context.clock), jump_max));
-        safeguards.waits.load(None);
         let wait = settings.retention.large_drop_wait.duration();
         let keeping = stored_waits::keep(Arc::clone(ring), Arc::clone(&safeguards), wait);
         background.spawn(|stop| stop.run_until_cancelled_owned(keeping));
@@ -116,6 +117,7 @@ impl Storage {
             heads_max,
             spool_dir,
             safeguards,
+            retentions,
             new_block_id,
         })
     }

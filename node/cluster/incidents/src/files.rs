@@ -105,6 +105,12 @@ impl Files {
         Ok(journal.watch)
     }
 
+    /// Whether the stored journal may quote erased spans. Its incidents lose that text when they end.
+    pub async fn may_quote_erased_spans(&self, tenant: &TenantId) -> anyhow::Result<bool> {
+        let journal = self.read::<Journal>(&key(tenant, JOURNAL)).await?.intact();
+        Ok(journal.is_some_and(|journal| journal.may_quote_erased_spans()))
+    }
+
     /// All records, pending ones too.
     #[boxed::future]
     pub async fn listing(&self, tenant: &TenantId, policy: &Policy, now: u64) -> anyhow::Result<Listing> {

@@ -7,7 +7,7 @@ use comparison::changes::{Incident, Removal, Watch};
 use model::TenantId;
 use serde::{Deserialize, Serialize};
 
-use crate::policy::{Applied, Policy};
+use crate::policy::{Applied, Policy, may_quote};
 use crate::record::{Record, State};
 use crate::routing::Entry;
 use crate::timeline::{Event, EventKind};
@@ -30,9 +30,16 @@ pub(crate) struct Journal {
     #[serde(rename = "pendingRecords")]
     pub(crate) pending: Vec<Record>,
     erase_hashes: Applied,
+    /// The times of erased spans that an open incident's message may quote. A restarted node finds no match in rewritten blocks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    erased_times: Vec<Range<u64>>,
 }
 
 impl Journal {
+    pub(crate) fn may_quote_erased_spans(&self) -> bool {
+        !self.erased_times.is_empty()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty() && self.watch == Watch::default()
     }
@@ -94,6 +101,15 @@ impl Journal {
 
     /// Removes the text that the policy forbids.
     pub(crate) fn enforce(&mut self, policy: &Policy, now: u64) {
+        let mut policy = policy.clone();
+        let is_covered = |time: &Range<u64>| {
+            policy
+                .matched
+                .iter()
+                .any(|new| new.start <= time.start && time.end <= new.end)
+        };
+        self.erased_times.retain(|time| !is_covered(time));
+        policy.matched.append(&mut self.erased_times);
         let is_expired = |incident: &Incident| incident.cause.since < policy.expired_before;
         let is_tenant_gone = !policy.has_blocks && self.watch.incidents().iter().any(is_expired);
         let has_ended = is_tenant_gone || self.watch.is_older_than(policy.expired_before);
@@ -115,6 +131,16 @@ impl Journal {
             }
         }
         self.erase_hashes = policy.applied_after(&self.erase_hashes);
+        let quoting = || {
+            self.entries
+                .iter()
+                .map(|entry| &entry.record)
+                .filter(|record| !record.is_scrubbed)
+        };
+        policy
+            .matched
+            .retain(|time| quoting().any(|record| may_quote(&record.quoted_time(), time)));
+        self.erased_times = policy.matched;
     }
 
     /// Removes the records of the incidents that have ended, and that nobody has to be told of any more.

@@ -31,6 +31,16 @@ pub struct Policy {
 /// The hashes of the rules of `erase` that have been applied to all records of a file.
 pub(crate) type Applied = BTreeSet<u64>;
 
+fn quoted(time: &Range<u64>) -> Range<u64> {
+    time.start.saturating_sub(QUOTED_BEFORE)..time.end.saturating_add(QUOTED_AFTER)
+}
+
+/// Whether an incident of this time may quote spans of another.
+pub(crate) fn may_quote(time: &Range<u64>, spans: &Range<u64>) -> bool {
+    let quoted = quoted(time);
+    spans.start < quoted.end && quoted.start < spans.end
+}
+
 impl Policy {
     /// A reader hides every text until a new rule has found all its matches.
     pub(crate) fn for_reader(&self) -> Self {
@@ -66,11 +76,8 @@ impl Policy {
     /// The text that an incident of this time loses. Traces that a known rule matches were hidden from detection, except for the
     /// newest ones.
     pub(crate) fn removal(&self, time: &Range<u64>, applied: &Applied) -> Option<Removal> {
-        let quoted = time.start.saturating_sub(QUOTED_BEFORE)..time.end.saturating_add(QUOTED_AFTER);
-        let has_match = self
-            .matched
-            .iter()
-            .any(|matched| matched.start < quoted.end && quoted.start < matched.end);
+        let quoted = quoted(time);
+        let has_match = self.matched.iter().any(|matched| may_quote(time, matched));
         let may_have_match = has_match || quoted.start < self.thinned_before;
         if time.start < self.expired_before || (self.has_new_rule(applied) && may_have_match) {
             return Some(Removal::All);

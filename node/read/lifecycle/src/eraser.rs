@@ -21,6 +21,7 @@ use search::error::chain;
 use seeded_bugs::SeededBug;
 use shard::backup::Registration;
 use shard::compaction::{Claim, Compactor};
+use shard::former_versions;
 use shard::jobs::{JobRunner, JobSpec, TRACES_MAX};
 use shard::retention::Safeguards;
 use shard::retention::waits::{self, WaitKey, Waits};
@@ -92,6 +93,8 @@ struct Clean {
     were_deleted: bool,
     /// A revision of the catalog in which those objects hold no block.
     vacated_at: Option<u64>,
+    /// Whether an incident or a former version of an object may still have a copy of an erased trace.
+    may_have_copies: bool,
 }
 
 /// The state of one call of [`Eraser::plan`].
@@ -154,11 +157,7 @@ impl Eraser {
             let progress = progress_by_tenant.entry(tenant.clone()).or_default();
             let reason = match round.list_holders(&tenant, &findings, progress).await {
                 Some(reason) => Some(reason),
-                None => {
-                    round
-                        .wait_for_objects(&tenant, findings.epoch, &mut progress.clean)
-                        .await
-                }
+                None => round.wait_for_objects(&tenant, findings.epoch, progress).await,
             };
             let reason = reason.map(|reason| failures.remove(&tenant).unwrap_or(reason));
             bucket.insert(tenant, (findings.epoch, reason));
@@ -450,7 +449,8 @@ impl Round<'_> {
     }
 
     /// Returns why the bucket may still have bytes that no block holds.
-    async fn wait_for_objects(&mut self, tenant: &TenantId, epoch: u64, clean: &mut Option<Clean>) -> Option<String> {
+    async fn wait_for_objects(&mut self, tenant: &TenantId, epoch: u64, progress: &mut Progress) -> Option<String> {
+        let clean = &mut progress.clean;
         let (view, now) = (&self.view, self.host.catalog().now());
         let Some(clean) = clean.as_mut().filter(|clean| clean.epoch == epoch && now.is_trusted) else {
             let tainted = Arc::clone(self.tainted.get_or_insert_with(|| {
@@ -464,6 +464,7 @@ impl Round<'_> {
                 words: StaleWords::new(Arc::clone(view), now.unix_nanos),
                 were_deleted: false,
                 vacated_at: None,
+                may_have_copies: !progress.wanted.is_empty(),
             });
             return Some("no block holds a match; waiting for live spans and replaced objects".to_owned());
         };
@@ -496,9 +497,38 @@ impl Round<'_> {
                 "{orphans} failed uploads are deleted after retention.orphan_age"
             ))
         } else {
+            if clean.may_have_copies {
+                if let Err(reason) = remove_copies(self.host, view, tenant, announced_id_millis_max).await {
+                    return Some(reason);
+                }
+                clean.may_have_copies = false;
+            }
             wait_for_backups(self.host, clean.vacated_at.unwrap_or(u64::MAX)).await
         }
     }
+}
+
+/// Waits for the incidents that quote erased spans, and then deletes former versions.
+async fn remove_copies(
+    host: &dyn Host,
+    view: &CatalogView,
+    tenant: &TenantId,
+    id_millis_max: u64,
+) -> Result<(), String> {
+    match host.has_quoting_incident(tenant).await {
+        Ok(false) => {}
+        Ok(true) => return Err("the message of an open incident may quote an erased span until it ends".to_owned()),
+        Err(error) => return Err(format!("the incidents cannot be checked: {error:#}")),
+    }
+    let blocks = host.background_context().blocks;
+    former_versions::delete(blocks.store(), view, tenant, id_millis_max).await.map_err(|error| {
+        // The reason reaches tenants, so the keys are only in the log.
+        tracing::warn!(%tenant, "erasure: former versions stay: {}", chain(&error));
+        "former versions of replaced objects cannot be deleted from the bucket: allow s3:ListBucketVersions, \
+         s3:GetObjectVersion and s3:DeleteObjectVersion, or let a lifecycle rule expire noncurrent versions. Object Lock \
+         keeps them until it ends"
+            .to_owned()
+    })
 }
 
 /// Returns why a backup may still have objects that had left the catalog by `revision`.

@@ -87,6 +87,10 @@ pub trait Host: Send + Sync {
         target: Target<'_>,
         rules: &Rules,
     ) -> BoxFuture<'a, anyhow::Result<Snapshot>>;
+    /// Whether a stored incident of the tenant may quote erased spans.
+    fn has_quoting_incident<'a>(&'a self, _: &'a TenantId) -> BoxFuture<'a, anyhow::Result<bool>> {
+        Box::pin(async { Ok(false) })
+    }
     /// A query context with a fresh budget that limits only memory.
     fn background_context(&self) -> QueryContext;
 }

@@ -293,7 +293,7 @@ impl Thinner {
             return Ok(None);
         }
         if catalog.now().unix_nanos < schedule.waits_until(&record) && !limits.keep.is_empty() {
-            let kept = kept::judge(host, &record, &limits.keep, limits.keep_percent).await?;
+            let kept = kept::judge(host, &record, &limits.keep, limits.sample_percent()).await?;
             if kept.unmatched_query.is_some() && !seeded_bugs::is(SeededBug::ThinSkipsWait) {
                 self.state.lock().doubted.insert(record.id);
                 return Ok(None);
@@ -302,7 +302,7 @@ impl Thinner {
         let job = JobSpec::Thin {
             block: record.id,
             keep: limits.keep.clone(),
-            keep_percent: limits.keep_percent,
+            keep_percent: limits.sample_percent(),
         };
         let output = runner.run(job).await?;
         if let JobOutput::Thinned { split, .. } = &output {
@@ -358,7 +358,7 @@ impl Delay {
         let Self { blocks, newest, .. } = self;
         let (tenant, wait) = (&newest.tenant, host.settings().large_drop_wait);
         let limits = host.limits().of(tenant.as_str());
-        let outlook = match kept::judge(host, newest, &limits.keep, limits.keep_percent).await {
+        let outlook = match kept::judge(host, newest, &limits.keep, limits.sample_percent()).await {
             Ok(kept) => {
                 let share = percent(kept.traces.len() as u64, newest.traces);
                 let unmatched = kept.unmatched_query.map(|at| format!(", and keep[{at}] matches none"));

@@ -118,6 +118,20 @@ impl Intervals {
         })
     }
 
+    /// Without the intervals that begin before `unix_nanos`; that of an instant query is shortened. `None` if none is left.
+    fn since(self, unix_nanos: u64) -> Option<Intervals> {
+        if self.instant {
+            let start_unix_nanos = self.bounds.start_unix_nanos.max(unix_nanos);
+            return Self::instant(start_unix_nanos, self.bounds.end_unix_nanos).ok();
+        }
+        let first = (0..self.count).find(|index| self.covered(*index).start_unix_nanos >= unix_nanos)?;
+        Some(Intervals {
+            first_unix_nanos: self.timestamp_unix_nanos(first),
+            count: self.count - first,
+            ..self
+        })
+    }
+
     /// The step that Tempo picks when none is given: a 240th of the range, rounded down to a multiple of a round unit.
     pub fn auto_step_nanos(start_unix_nanos: u64, end_unix_nanos: u64) -> u64 {
         const SECOND: u64 = 1_000_000_000;
@@ -380,6 +394,14 @@ impl MetricsPlan {
 
     pub fn intervals(&self) -> Intervals {
         self.intervals
+    }
+
+    /// The plan that counts no span before `unix_nanos`, by whole steps. `None` if no step is left.
+    pub fn since(&self, unix_nanos: u64) -> Option<MetricsPlan> {
+        Some(MetricsPlan {
+            intervals: self.intervals.since(unix_nanos)?,
+            ..self.clone()
+        })
     }
 
     /// Makes each sample cover the `nanos` up to it, rounded up to whole steps, as a range vector of PromQL does. The first

@@ -520,6 +520,13 @@ impl SearchPlan {
         plan
     }
 
+    /// The same search in another window.
+    #[must_use]
+    pub fn in_window(mut self, window: TimeRange) -> SearchPlan {
+        self.request.window = window;
+        self
+    }
+
     /// The same search without its pagination cursor.
     pub fn without_cursor(&self) -> SearchPlan {
         let mut plan = self.clone();

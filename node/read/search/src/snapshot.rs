@@ -183,6 +183,22 @@ impl Snapshot {
             .filter(move |record| record.overlaps(window.start_unix_nanos, window.end_unix_nanos))
     }
 
+    /// The latest time up to `unix_nanos` that spans may cover, in blocks or in the tails.
+    pub fn latest_until(&self, unix_nanos: u64) -> Option<u64> {
+        let of_blocks = self.blocks().filter(|record| record.min_unix_nanos <= unix_nanos);
+        let of_blocks = of_blocks.filter_map(|record| record.times().latest_until(unix_nanos));
+        let spooled = self
+            .spooled()
+            .filter_map(|block| block.section_traces(block.section_of(&self.tenant)?));
+        let live = self
+            .chunks()
+            .map(LiveTable::times)
+            .chain(spooled.map(|traces| &traces.times));
+        of_blocks
+            .chain(live.filter_map(|times| times.latest_until(unix_nanos)))
+            .max()
+    }
+
     /// The end of the latest thinned block in `window`.
     pub fn thinned_until(&self, window: TimeRange) -> Option<u64> {
         let thinned = self.blocks_in(window).filter(|record| record.extent.is_thinned);

@@ -11,7 +11,7 @@ use crate::single_node::{Running, start_with};
 
 const SECOND: u64 = 1_000_000_000;
 const SETTINGS: &str = "storage: {read_cache: 0B}\ncompaction: {enabled: false}\nincidents: {enabled: false}\n\
-                        query: {mcp_enabled: true, jaeger: {}, zipkin: {}}\n";
+                        query: {threads: 1, mcp_enabled: true, jaeger: {address: 0}, zipkin: {}}\n";
 /// Trace 1 is in a block and live, and trace 2 only in a block.
 const SPLIT: &str = "00000000000000000000000000000001";
 const STORED: &str = "00000000000000000000000000000002";
@@ -284,7 +284,7 @@ async fn every_client_sees_every_gap_on_every_route() {
         ..Default::default()
     };
 
-    // A budget that ends a long search early.
+    // A budget that ends a long search early. A second thread would begin a block that exceeds it.
     let node = start_with(
         folder.path(),
         &format!("{SETTINGS}limits: {{defaults: {{query_spans_max: 30}}}}"),

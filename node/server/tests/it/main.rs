@@ -27,6 +27,7 @@ mod distributed_queries;
 mod drilldown;
 mod erasure;
 mod errors_api;
+mod expiry;
 mod gaps;
 mod health_checks;
 mod incident_views;

@@ -65,6 +65,9 @@ pub const MERGED_ROW_GROUP_ROWS: u32 = 2 * ROW_GROUP_ROWS;
 /// 64k ordinary spans, so only huge values lead to smaller row groups.
 pub const ROW_GROUP_TEXT_BYTES: u64 = 64 << 20;
 
+/// Jobs plan their memory by rows of at most this many decoded bytes. An ordinary span has 170.
+pub(crate) const ROW_BYTES_MAX: u64 = 512;
+
 /// A byte of LLM messages counts as this many of [`ROW_GROUP_TEXT_BYTES`], because a few megabytes in memory expand to
 /// them. A row group has 32 MiB of them, or 128 MiB of one trace. Each further row group of a run stores its history again.
 pub(crate) const LLM_MESSAGES_WEIGHT: u64 = 2;

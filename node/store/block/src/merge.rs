@@ -5,11 +5,11 @@
 //! different inputs are joined, so subtrees and parent distances are recomputed. The copies and parts of a span are
 //! folded into one row.
 //!
-//! A large merge instead [clusters](clustering) its traces.
+//! A large merge instead [clusters](clustering) its traces. So does one of long values, whose pages no batch could hold.
 //!
 //! Memory: the compressed bytes of one row group per input (3 to 6 MB each), and for each row of a batch
 //! ([`MergeOptions::batch_rows`]) about 350 bytes decoded and 100 read ahead, regardless of the size of the inputs.
-//! LLM messages are deduplicated as they are decoded, and a batch in which they take as much again gets fewer rows.
+//! LLM messages are deduplicated as they are decoded. A batch in which they, the tail and the events take as much again gets fewer rows.
 //! A merge is CPU-bound and may run for seconds without yielding, so run it on a blocking thread.
 
 pub(crate) mod clustering;
@@ -29,10 +29,11 @@ use self::clustering::Clustering;
 use self::seam::Seam;
 use crate::column_order::ColumnOrder;
 use crate::error::{Error, Result, check_limit};
-use crate::format::MERGED_ROW_GROUP_ROWS;
+use crate::format::{MERGED_ROW_GROUP_ROWS, ROW_BYTES_MAX};
 use crate::order;
 use crate::owner_ids::OwnerIds;
 use crate::parts::Folded;
+use crate::reader::slices::SLICE_EXCESS_BYTES;
 use crate::reader::{Block, Columns, RowGroup};
 use crate::rows::{RowsView, SpanRows};
 use crate::schema::{AttributeDef, BlockStats, Schema};
@@ -104,10 +105,14 @@ pub struct Merge<'a> {
 }
 
 impl<'a> Merge<'a> {
-    /// The result is sorted by trace id, unless an input is clustered. Such a merge needs [`Merge::with_clustering`] to bound its memory.
+    /// The result is sorted by trace id, unless an input is clustered or the values are long. Such a merge needs
+    /// [`Merge::with_clustering`] to bound its memory.
     pub fn new(inputs: &'a [Block], options: MergeOptions) -> Self {
-        let has_clustered = inputs.iter().any(|input| input.index().is_clustered());
-        let clustering = has_clustered.then(|| Clustering::new(options.batch_rows, std::io::Cursor::new(Vec::new())));
+        let indexes = || inputs.iter().map(Block::index);
+        let groups = indexes().flat_map(|index| (0..index.fences().len()).map(move |group| index.excess_bytes(group)));
+        let has_long_values = groups.sum::<u64>() > SLICE_EXCESS_BYTES;
+        let clustering = (has_long_values || indexes().any(|index| index.is_clustered()))
+            .then(|| Clustering::new(options.batch_rows, std::io::Cursor::new(Vec::new())));
         let column_orders = inputs.iter().map(|input| input.index().schema().order);
         Self {
             inputs,
@@ -364,12 +369,14 @@ fn decode_for(schema: &Schema, group: &RowGroup, rows: Range<u32>) -> Result<Spa
     Ok(spans)
 }
 
-/// Decodes the rows below `bound`, and returns the memory of their LLM messages. Stops once that is over `bytes_max`.
+/// Decodes the rows below `bound`, and returns the memory of their LLM messages and of long values beside those. Stops once that is over `bytes_max`.
 fn decode_batch(schema: &Schema, inputs: &[Input<'_>], bound: Bound, bytes_max: u64) -> Result<(Vec<SpanRows>, u64)> {
     let (mut decoded, mut message_bytes) = (Vec::new(), 0);
     for (_, group, rows) in pieces(inputs, bound) {
         let spans = decode_for(schema, group, rows)?;
-        message_bytes += spans.llm_messages.heap_bytes() as u64;
+        let beside = (spans.tail.text.bytes.len() + spans.events.text.bytes.len()) as u64;
+        message_bytes +=
+            spans.llm_messages.heap_bytes() as u64 + beside.saturating_sub(spans.len() as u64 * ROW_BYTES_MAX);
         decoded.push(spans);
         if message_bytes > bytes_max {
             break;

@@ -13,7 +13,7 @@ mod tests;
 use model::tree::{Linker, Node};
 use model::{TraceId, llm_messages};
 
-use crate::format::{LLM_MESSAGES_WEIGHT, ROW_GROUP_TEXT_BYTES, TRACE_ROWS_MAX};
+use crate::format::{LLM_MESSAGES_WEIGHT, ROW_BYTES_MAX, ROW_GROUP_TEXT_BYTES, TRACE_ROWS_MAX};
 use crate::parts::text_at;
 use crate::rows::RowsView;
 
@@ -483,14 +483,30 @@ fn cut(layout: &mut Layout, from: u32, to: u32) {
     }
 }
 
+fn text_bytes(sources: &[RowsView<'_>]) -> u64 {
+    let of_source = |s| {
+        texts(s)
+            .map(|(_, text)| text)
+            .chain(interned_texts(s).map(|(.., text)| text))
+    };
+    sources
+        .iter()
+        .flat_map(of_source)
+        .map(|text| text.bytes.len() as u64)
+        .sum()
+}
+
+/// The bytes of strings beyond [`ROW_BYTES_MAX`] for each row, without LLM messages.
+pub(crate) fn excess_bytes(sources: &[RowsView<'_>]) -> u64 {
+    let rows: u64 = sources.iter().map(|source| source.len() as u64).sum();
+    text_bytes(sources).saturating_sub(rows * ROW_BYTES_MAX)
+}
+
 /// Prefix sums of string bytes by position; `None` if the strings are small enough that row counts alone decide.
 fn text_weights(sources: &[RowsView<'_>], layout: &Layout, group_rows: u32) -> Option<Vec<u64>> {
-    let total: usize = sources
-        .iter()
-        .map(|s| texts(s).map(|(_, text)| text.bytes.len()).sum::<usize>())
-        .sum();
+    let total = text_bytes(sources);
     let has_messages = sources.iter().any(|source| message_lengths(source).next().is_some());
-    if !has_messages && (total as u64) * u64::from(group_rows) <= ROW_GROUP_TEXT_BYTES * layout.rows() as u64 {
+    if !has_messages && total * u64::from(group_rows) <= ROW_GROUP_TEXT_BYTES * layout.rows() as u64 {
         return None;
     }
     let mut sums = vec![0u64; layout.rows() + 1];
@@ -506,6 +522,19 @@ fn text_weights(sources: &[RowsView<'_>], layout: &Layout, group_rows: u32) -> O
                 let position = layout.position[(base + row) as usize];
                 if position != NONE {
                     sums[position as usize + 1] += text.get(at).len() as u64;
+                }
+            }
+        }
+        for (rows, ids, text) in interned_texts(source) {
+            let mut is_counted = vec![false; text.len()];
+            for (row, id) in rows.iter().zip(ids) {
+                let position = layout.position[(base + row) as usize];
+                if position != NONE
+                    && is_counted
+                        .get_mut(*id as usize)
+                        .is_some_and(|is| !std::mem::replace(is, true))
+                {
+                    sums[position as usize + 1] += text.get(*id as usize).len() as u64;
                 }
             }
         }
@@ -549,4 +578,18 @@ fn texts<'v>(source: &'v RowsView<'_>) -> impl Iterator<Item = (&'v [u32], crate
         _ => None,
     });
     fixed.chain(plain)
+}
+
+/// The attributes that store each distinct text once, with their rows and ids. LLM messages have a weight of their own.
+fn interned_texts<'v>(
+    source: &'v RowsView<'_>,
+) -> impl Iterator<Item = (&'v [u32], &'v [u32], crate::rows::TextView<'v>)> {
+    use model::column::{DictView, Values};
+    source.attributes.iter().filter_map(|a| match a.column.values {
+        Values::Dict {
+            ids,
+            dict: DictView::Bytes { offsets, bytes },
+        } if !llm_messages::is_key(a.key) => Some((a.rows(), ids, crate::rows::TextView { offsets, bytes })),
+        _ => None,
+    })
 }

@@ -12,6 +12,7 @@ mod former;
 mod identity;
 mod pages;
 pub(crate) mod sizes;
+pub(crate) mod slices;
 mod streamed;
 mod tail;
 
@@ -386,6 +387,9 @@ impl RowGroup {
     fn decode_rows(&self, column: usize, rows: &Range<u32>) -> Result<Decoded> {
         if rows.start == 0 && rows.end as usize == self.len() {
             return self.decode(column);
+        }
+        if let Some(decoded) = self.chunk(column, |chunk| streamed::long_texts(chunk, rows))? {
+            return Ok(decoded);
         }
         let (from, to) = (rows.start / PAGE_ROWS, rows.end.div_ceil(PAGE_ROWS));
         let first = from * PAGE_ROWS;

@@ -4,7 +4,7 @@
 //! dictionary, resource, filter or statistic therefore retains data of a removed span. Only thinning copies the summary,
 //! without the span names that no kept span has: a later erasure finds blocks by their spans, and would miss such a name.
 //!
-//! Memory: one decoded row group of the input, and one of the result.
+//! Memory: one decoded [slice](crate::reader::slices) of the input, and one row group of the result.
 
 use std::io::Write;
 use std::ops::Range;
@@ -15,7 +15,8 @@ use seeded_bugs::SeededBug;
 
 use crate::column_order::ColumnOrder;
 use crate::error::Result;
-use crate::format::{ROW_GROUP_ROWS, ROW_GROUP_TEXT_BYTES};
+use crate::format::{ROW_BYTES_MAX, ROW_GROUP_ROWS, ROW_GROUP_TEXT_BYTES};
+use crate::reader::slices::SLICE_EXCESS_BYTES;
 use crate::reader::{Block, Columns, RowGroup};
 use crate::rows::{RowsView, SpanRows};
 use crate::schema::{BlockStats, Schema};
@@ -70,12 +71,16 @@ async fn rewrite_counting<W: Write + Send>(
         if !input.trace_ids(group).await?.iter().any(keeps) {
             continue;
         }
-        let spans = input.read_row_group(group, Columns::All, RowGroup::all_spans).await?;
-        let runs: Vec<_> = spans.runs().filter(|(trace, _)| keeps(trace)).collect();
-        output.append(
-            std::slice::from_ref(&spans),
-            runs.into_iter().map(|(trace, rows)| (trace, 0, rows)),
-        )?;
+        let whole = |rows: &RowGroup| rows.verify().map(|()| rows.clone());
+        let group = input.read_row_group(group, Columns::All, whole).await?;
+        for rows in group.slices()? {
+            let spans = group.spans(rows)?;
+            let runs: Vec<_> = spans.runs().filter(|(trace, _)| keeps(trace)).collect();
+            output.append(
+                std::slice::from_ref(&spans),
+                runs.into_iter().map(|(trace, rows)| (trace, 0, rows)),
+            )?;
+        }
     }
     let mut writer = output.into_writer()?;
     summaries.forget_services(forgets);
@@ -119,7 +124,8 @@ impl<W: Write + Send> CopyingWriter<W> {
         runs: impl Iterator<Item = (TraceId, usize, Range<u32>)>,
     ) -> Result<()> {
         let (mut waiting, mut count) = (vec![Vec::new(); sources.len()], self.table.len());
-        let mut is_over_byte_limit = self.table.heap_bytes() as u64 > ROW_GROUP_TEXT_BYTES / 2;
+        let bytes_max = (count as u64 * ROW_BYTES_MAX + SLICE_EXCESS_BYTES / 2).min(ROW_GROUP_TEXT_BYTES / 2);
+        let mut is_over_byte_limit = self.table.heap_bytes() as u64 > bytes_max;
         for (trace, source, rows) in runs {
             // The pieces of a trace have to be written together.
             let is_next_trace = self.last.replace(trace).is_some_and(|last| last != trace);

@@ -48,6 +48,7 @@ use crate::order::{self, Group, Layout};
 use crate::owner_ids::{OwnerIds, owner_ids, resources};
 use crate::page::{Compress, Encoding};
 use crate::parts::Folded;
+use crate::reader::slices::SLICE_EXCESS_BYTES;
 use crate::rows::RowsView;
 use crate::schema::Schema;
 use crate::section::{Section, TRACE_SEED};
@@ -187,7 +188,21 @@ impl<W: Write + Send> BlockWriter<W> {
             });
         }
         let layout = order::lay_out(sources, left_out, ROW_GROUP_ROWS);
-        self.append_laid_out(sources, &layout, OwnerIds::new()).map(drop)
+        let count = order::excess_bytes(sources).div_ceil(SLICE_EXCESS_BYTES) as usize;
+        if count <= 1 || layout.traces.is_empty() {
+            return self.append_laid_out(sources, &layout, OwnerIds::new()).map(drop);
+        }
+        // Encoding copies the texts of a batch several times.
+        let (rows, mut known) = (layout.rows().div_ceil(count) as u32, OwnerIds::new());
+        for traces in layout
+            .traces
+            .chunk_by(|one, next| one.start / rows == next.start / rows)
+        {
+            let ids = traces[0].id..=traces[traces.len() - 1].id;
+            let slice = order::lay_out_only(sources, left_out, ROW_GROUP_ROWS, &|trace| ids.contains(trace));
+            known = self.append_laid_out(sources, &slice, known)?;
+        }
+        Ok(())
     }
 
     /// Appends the rows in `layout`, and returns the ids of their resources. `known` has those of an earlier batch of the section.

@@ -151,7 +151,8 @@ pub fn read_secret(path: &Path) -> anyhow::Result<String> {
 /// only one may become its owner. It then lists the prefix and requests the deleted object, as a node does when it
 /// looks for an owner; S3 refuses both without the list permission.
 ///
-/// A full store is only logged: it can be read, and the node resumes flushing when there is space.
+/// A full store is only logged, as is any refused write below an owned prefix: it can be read, and the node resumes flushing
+/// when there is space.
 ///
 /// Errors: a step failed; the message names it and the remedy.
 pub async fn probe(store: &dyn ObjectStore, prefix: &ObjectPath, name: &str) -> anyhow::Result<()> {
@@ -165,7 +166,17 @@ pub async fn probe(store: &dyn ObjectStore, prefix: &ObjectPath, name: &str) -> 
                 tracing::error!(%key, "the object store is full; blocks wait until it has free space");
                 return Ok(());
             }
-            Err(error) => return Err(advice::explain(Step::Write, &key, &error)),
+            Err(error) => {
+                let refusal = advice::explain(Step::Write, &key, &error);
+                // The cause may be a quota, which only the running node's retention frees.
+                let may_be_full = shard::store::refusals::is_lasting(&error)
+                    && store.head(&prefix.clone().join("owner.json")).await.is_ok();
+                if !may_be_full {
+                    return Err(refusal);
+                }
+                tracing::error!("{refusal:#}");
+                return Ok(());
+            }
         }
         let read = async { store.get(&key).await?.bytes().await };
         let read = read

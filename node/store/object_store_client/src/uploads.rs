@@ -28,6 +28,7 @@ use super::{clouds, folder, missing, role};
 
 /// Validity of the signed URL for one page of a listing.
 const SIGNED_URL_VALIDITY: Duration = Duration::from_secs(300);
+const ERROR_BYTES_MAX: usize = 2_000;
 
 /// The lister of unfinished uploads; `None` for stores that have none.
 ///
@@ -50,7 +51,7 @@ pub(super) fn unfinished_as(
 }
 
 /// An S3 bucket. [`object_store`] can sign the listing request and abort uploads, but cannot list them.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Bucket {
     bucket: AmazonS3,
     client: HttpClient,
@@ -105,19 +106,38 @@ impl Bucket {
         if let Some((key, id)) = after {
             query.extend([("key-marker", key), (marker, id)]);
         }
+        let body = self.send(http::Method::GET, &ObjectPath::default(), query).await?;
+        quick_xml::de::from_reader(&body[..]).map_err(failed)
+    }
+
+    /// Sends a request without a body, and returns that of the response.
+    pub(super) async fn send(
+        &self,
+        method: http::Method,
+        path: &ObjectPath,
+        query: Vec<(&str, String)>,
+    ) -> Result<Vec<u8>> {
         let options = SignedUrlOptions::new().with_query(query);
-        let bucket = ObjectPath::default();
         let url = self
             .bucket
-            .signed_url_opts(http::Method::GET, &bucket, SIGNED_URL_VALIDITY, &options);
-        let request = http::Request::get(url.await?.as_str()).body(HttpRequestBody::empty());
+            .signed_url_opts(method.clone(), path, SIGNED_URL_VALIDITY, &options)
+            .await?;
+        let request = http::Request::builder()
+            .method(method)
+            .uri(url.as_str())
+            .body(HttpRequestBody::empty());
         let response = self.client.execute(request.map_err(failed)?).await.map_err(failed)?;
         let status = response.status();
         let body = response.into_body().bytes().await.map_err(failed)?;
-        if !status.is_success() {
-            return Err(failed(format!("{status}: {}", String::from_utf8_lossy(&body))));
+        let source = format!(
+            "{status}: {}",
+            String::from_utf8_lossy(&body[..body.len().min(ERROR_BYTES_MAX)])
+        );
+        match status {
+            http::StatusCode::NOT_IMPLEMENTED => Err(Error::NotSupported { source: source.into() }),
+            _ if status.is_success() => Ok(body.into()),
+            _ => Err(failed(source)),
         }
-        quick_xml::de::from_reader(&body[..]).map_err(failed)
     }
 }
 

@@ -1,10 +1,14 @@
-//! Lists the former versions of objects in an S3 bucket with versioning, where a deleted object stays readable.
+//! Lists and deletes the former versions of objects in an S3 bucket with versioning, where a deleted object stays readable.
 
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use object_store::path::Path;
 use serde::Deserialize;
-use settings::storage::StorageSettings;
+use settings::storage::{StorageSettings, StorageType};
+use shard::former_versions::Versions;
 
 use super::uploads::Bucket;
 
@@ -31,31 +35,41 @@ enum Entry {
     Other,
 }
 
-/// Each version below `prefix` that is not its object's current one, as path and version id.
+/// `None` for a store other than S3.
 ///
 /// Errors: as for [`super::open`].
-pub fn former(
-    storage: &StorageSettings,
-    prefix: Path,
-) -> anyhow::Result<BoxStream<'static, object_store::Result<(Path, String)>>> {
-    let first = Some((Bucket::open(storage, None)?, prefix, None));
-    let pages = stream::try_unfold(first, |next| async move {
-        let Some((bucket, prefix, after)) = next else {
-            return Ok::<_, object_store::Error>(None);
-        };
-        let page: Page = bucket.page(("versions", "version-id-marker"), &prefix, after).await?;
-        let key = page.next_key_marker.filter(|_| page.is_truncated);
-        let next = key.map(|key| {
-            (
-                bucket,
-                prefix,
-                Some((key, page.next_version_id_marker.unwrap_or_default())),
-            )
+pub fn open(storage: &StorageSettings) -> anyhow::Result<Option<Arc<dyn Versions>>> {
+    Ok(match storage.r#type {
+        StorageType::S3 => Some(Arc::new(Bucket::open(storage, None)?)),
+        StorageType::Filesystem | StorageType::GCS | StorageType::Azure => None,
+    })
+}
+
+impl Versions for Bucket {
+    fn former(&self, below: Path) -> BoxStream<'static, object_store::Result<(Path, String)>> {
+        let pages = stream::try_unfold(Some((self.clone(), below, None)), |next| async move {
+            let Some((bucket, below, after)) = next else {
+                return Ok::<_, object_store::Error>(None);
+            };
+            let page: Page = bucket.page(("versions", "version-id-marker"), &below, after).await?;
+            let key = page.next_key_marker.filter(|_| page.is_truncated);
+            let next = key.map(|key| {
+                (
+                    bucket,
+                    below,
+                    Some((key, page.next_version_id_marker.unwrap_or_default())),
+                )
+            });
+            let former: Vec<object_store::Result<_>> = page.entries.into_iter().filter_map(Entry::former).collect();
+            Ok(Some((stream::iter(former), next)))
         });
-        let former: Vec<object_store::Result<_>> = page.entries.into_iter().filter_map(Entry::former).collect();
-        Ok(Some((stream::iter(former), next)))
-    });
-    Ok(pages.try_flatten().boxed())
+        pages.try_flatten().boxed()
+    }
+
+    fn delete<'a>(&'a self, path: &'a Path, version: &'a str) -> BoxFuture<'a, object_store::Result<()>> {
+        let query = vec![("versionId", version.to_owned())];
+        Box::pin(async move { self.send(http::Method::DELETE, path, query).await.map(drop) })
+    }
 }
 
 impl Entry {

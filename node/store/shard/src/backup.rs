@@ -38,6 +38,7 @@ use catalog::{Catalog, CatalogView};
 use futures::StreamExt as _;
 use model::Generation;
 
+pub use self::expiry::trusted_expiry_time;
 pub use self::holds::Hold;
 use self::index::Index;
 pub use self::registration::Registration;
@@ -72,6 +73,11 @@ pub enum BackupError {
         "the bucket has an older catalog than snapshot {0}, so it has lost data: restore from the backup, or accept the loss with `vivace backup --force`"
     )]
     SourceIsOlder(u64),
+    #[error(
+        "the bucket has blocks that the snapshot lacks, such as {0}, and a restore would delete them: rebuild the cluster from \
+         them, or restore into an empty prefix"
+    )]
+    TargetHasBlocks(String),
     #[error("many objects cannot be copied: {0}")]
     Unreadable(Defect),
     #[error("the bucket has changed during each attempt")]
@@ -161,6 +167,7 @@ impl Backup {
     pub async fn restore(&self, restore: Restore<'_>) -> Result<Rebuilt> {
         let target = restore.target;
         let begun = RestoreRecord::read(target).await?;
+        let is_resumed = begun.as_ref().is_some_and(RestoreRecord::is_under_way);
         let begun = begun.filter(|begun| begun.source == self.location);
         let number = restore.number.or(begun.as_ref().and_then(|begun| begun.snapshot));
         let contents = self.open_held(number, restore.cluster, restore.now_unix_nanos).await?;
@@ -178,6 +185,13 @@ impl Backup {
         // An interrupted restore may have copied objects of another snapshot. Announced, they are collected as orphans.
         let present = transfer::sizes(target).await?;
         let leftovers = present.keys().filter_map(|key| crate::store::object_of(key));
+        let is_unknown = |key: &&String| {
+            let is_block = key.ends_with(".parquet");
+            is_block && crate::store::object_of(key).is_some_and(|object| catalog.view().object(object).is_none())
+        };
+        if let Some(key) = present.keys().find(is_unknown).filter(|_| !is_resumed) {
+            return Err(BackupError::TargetHasBlocks(key.clone()));
+        }
         catalog
             .absorb(&CatalogView::of_announced(leftovers))
             .map_err(crate::Error::from)?;

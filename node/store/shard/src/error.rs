@@ -9,7 +9,7 @@ use model::proto::Malformed;
 use crate::command::CommandError;
 use crate::head::StaleCatalog;
 use crate::jobs::JobFailure;
-use crate::store::{UPLOAD, refusals};
+use crate::store::{CREATE, UPLOAD, refusals};
 
 /// How the caller should handle the error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -115,16 +115,15 @@ impl Error {
     pub(crate) fn is_refusal(&self) -> bool {
         use object_store::Error::{AlreadyExists, PermissionDenied};
         // Azure refuses to change an immutable blob with 409, which the client takes for an object that exists.
-        matches!(
-            self,
-            Self::Store {
-                source: PermissionDenied { .. } | AlreadyExists { .. },
-                ..
-            }
-        )
+        matches!(self, Self::Store { source, .. } if matches!(source, PermissionDenied { .. } | AlreadyExists { .. }) || refusals::is_in_batch(source))
     }
 
-    /// Whether the store has refused a write for lack of space.
+    /// Whether the store has refused a write in a way that a lack of space would explain.
+    pub(crate) fn may_lack_space(&self) -> bool {
+        matches!(self, Self::Store { operation: UPLOAD | CREATE, source, .. } if refusals::is_lasting(source))
+    }
+
+    /// Whether the store says that it has refused a write for lack of space.
     pub fn is_store_full(&self) -> bool {
         matches!(self, Self::Store { source, .. } if refusals::is_full(source))
     }

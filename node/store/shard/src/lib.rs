@@ -21,6 +21,7 @@ pub mod disk_cache;
 mod entry_streams;
 pub mod error;
 pub mod flush;
+pub mod former_versions;
 pub mod fsck;
 pub mod garbage_collector;
 pub mod hash_cell;

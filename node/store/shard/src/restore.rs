@@ -72,6 +72,13 @@ async fn restore_once(
     let present = transfer::sizes(target).await?;
     let is_absent = |object: &&Arc<ObjectRecord>| present.get(&*object.path) != Some(&object.bytes);
     let absent = Vec::from_iter(catalog.view().objects().filter(is_absent).cloned());
+    let mut record = RestoreRecord {
+        source: source.path("").to_string(),
+        missing: RestoreRecord::losses_of(&rebuilt.report),
+        bytes: catalog.view().objects().map(|object| object.bytes).sum(),
+        ..RestoreRecord::default()
+    };
+    record.write(target).await?;
     tracing::info!(objects = absent.len(), there = present.len(), "copying blocks");
     let copies = stream::iter(absent).map(|object| async move {
         let from = source.path(&object.path);
@@ -81,13 +88,7 @@ async fn restore_once(
     copies.buffer_unordered(COPIES_IN_FLIGHT).try_collect::<()>().await?;
     crate::backup::incident_files::copy(source, target).await?;
 
-    let record = RestoreRecord {
-        source: source.path("").to_string(),
-        missing: RestoreRecord::losses_of(&rebuilt.report),
-        bytes: catalog.view().objects().map(|object| object.bytes).sum(),
-        is_finished: true,
-        ..RestoreRecord::default()
-    };
+    record.is_finished = true;
     record.write(target).await?;
     Ok(Rebuilt { catalog, ..rebuilt })
 }

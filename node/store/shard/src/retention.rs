@@ -167,9 +167,9 @@ impl Retention {
     ) -> BTreeMap<&'a TenantId, Duration> {
         let waits = &self.safeguards.waits;
         let length = self.settings.large_drop_wait.duration();
-        let are_ages_trusted = self.safeguards.check(now).is_ok();
+        let are_ages_trusted = now.is_trusted && self.safeguards.counts_running_time(now);
         let mut postponements = BTreeMap::new();
-        let mut keys = Vec::new();
+        let mut keys = vec![WaitKey::of_snapshots()];
         for (tenant, blocks) in view.tenants() {
             let kept = retention_of(tenant);
             let key = WaitKey::new(Cause::Age, Some(tenant), &kept.as_secs().to_string());

@@ -34,6 +34,7 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions,
 use tokio::io::AsyncReadExt as _;
 
 use crate::error::{Error, Result};
+use crate::former_versions::Versions;
 use crate::incomplete_uploads::{IncompleteUpload, Uploads};
 use crate::repair::Fallback;
 
@@ -45,6 +46,8 @@ const PARTS_IN_FLIGHT: usize = 2;
 
 /// The operation in the error of a request that sends an object or a part of it.
 pub(crate) const UPLOAD: &str = "upload";
+/// That of a conditional write.
+pub(crate) const CREATE: &str = "write";
 
 /// The start of the keys of imported blocks. No tenant's name has a `=`, and every release takes such a key for a block's.
 pub(crate) const IMPORTED_PREFIX: &str = "blocks/imported=";
@@ -64,6 +67,8 @@ pub struct Store {
     prefix: Path,
     /// `None` if the store cannot list incomplete uploads.
     uploads: Option<Arc<dyn Uploads>>,
+    /// `None` if the store cannot list former versions.
+    versions: Option<Arc<dyn Versions>>,
     /// `None` without a backup.
     fallback: Option<Arc<Fallback>>,
 }
@@ -75,6 +80,7 @@ impl Store {
             inner,
             prefix,
             uploads: None,
+            versions: None,
             fallback: None,
         }
     }
@@ -83,6 +89,15 @@ impl Store {
     pub fn with_uploads(mut self, uploads: Option<Arc<dyn Uploads>>) -> Self {
         self.uploads = uploads;
         self
+    }
+
+    /// Enables [`crate::former_versions`].
+    pub fn with_versions(self, versions: Option<Arc<dyn Versions>>) -> Self {
+        Self { versions, ..self }
+    }
+
+    pub(crate) fn versions(&self) -> Option<&dyn Versions> {
+        self.versions.as_deref()
     }
 
     /// Lets [`Store::reader`] read from a backup.
@@ -276,8 +291,13 @@ impl Store {
         let options = PutOptions::from(PutMode::Create);
         match self.inner.put_opts(&path, PutPayload::from(body), options).await {
             Ok(_) => Ok(true),
-            Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => Ok(false),
-            Err(source) => Err(Error::store("write", &path)(source)),
+            // A store may answer a used-up quota with the status of a conflict.
+            Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. })
+                if self.inner.head(&path).await.is_ok() =>
+            {
+                Ok(false)
+            }
+            Err(source) => Err(Error::store(CREATE, &path)(source)),
         }
     }
 

@@ -111,7 +111,16 @@ pub(crate) async fn mend(source: &Store, target: &Store, object: &ObjectRecord, 
     if of_target == Fault::Archived && archived == Archived::Keep {
         return Ok(Mended::Failed(of_target));
     }
-    let of_source = match copy(source, target, object, Accept::Intact).await {
+    let mut copied = copy(source, target, object, Accept::Intact).await;
+    let is_refused = matches!(&copied, Err(CopyError::Target(error)) if error.is_refusal());
+    // Azure takes no part for an archived blob. That copy may go once the source's has proved intact.
+    if is_refused && of_target == Fault::Archived && verify(source, object).await.is_ok() {
+        copied = match target.delete(&object.path).await {
+            Ok(()) => copy(source, target, object, Accept::Intact).await,
+            Err(error) => Err(CopyError::Target(error)),
+        };
+    }
+    let of_source = match copied {
         Ok(()) => return Ok(Mended::Copied),
         Err(CopyError::Source(fault)) => fault,
         Err(CopyError::Target(error)) if error.is_refusal() && !is_missing => return Ok(Mended::Failed(of_target)),

@@ -110,6 +110,12 @@ seeded_bugs! {
     KeepsReserve = "keeps-reserve",
     /// An object is deleted although the newest checkpoint still needs it.
     DeletesWithoutCheckpoint = "deletes-without-checkpoint",
+    /// A clock that has jumped by a year is trusted after the wait for a sleep.
+    TrustsAnyStep = "trusts-any-step",
+    /// A sleep ends deletion until the node restarts.
+    StepNeverSettles = "step-never-settles",
+    /// Snapshots of a backup expire by the wall clock, whether or not it is trusted.
+    SnapshotsExpireByWallClock = "snapshots-expire-by-wall-clock",
 }
 
 #[cfg(feature = "on")]

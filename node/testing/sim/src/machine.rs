@@ -66,6 +66,8 @@ pub(crate) enum Request {
     },
     /// An operator declares this node permanently lost.
     DeclareLost(NodeId),
+    /// An operator sets the ring's time.
+    ResetClock(u64),
     /// Shuts the node down gracefully.
     Stop,
 }
@@ -492,6 +494,10 @@ async fn run_node(
                     // The caller retries until it takes effect.
                     let _ = observer.declare_lost(node).await;
                 });
+            }
+            Request::ResetClock(unix_nanos) => {
+                let observer = observer.clone();
+                tokio::spawn(async move { observer.reset_clock(unix_nanos).await });
             }
             Request::Stop => break,
         }

@@ -25,7 +25,7 @@
 //! - I11 members that applied the same entry of the ring have the same state, and members of a shard the same entries;
 //! - I14 metrics from spans count a committed span at one node only, and every one while no node is killed or cut off;
 //! - I13 and I16 retention deletes nothing early, and resumes by itself under a quota, refusals and nightly stops
-//!   (`run::liveness`);
+//!   (`run::liveness`), and with wrong clocks and backups (`run::clock_faults`);
 //! - searches, metrics, tag values and traces agree with a naive evaluator, while late spans, parts, copies and links
 //!   arrive, flush and merge between the scans of each query (`run::oracle`), with and without word indexes;
 //! - counts of requests equal the spans (`run::request_counts`);

@@ -2,6 +2,7 @@
 //! acknowledged span must be found.
 
 mod catalog_growth;
+mod clock_faults;
 mod deposed_leader;
 mod detailed_counts;
 mod liveness;
@@ -424,6 +425,9 @@ impl Run {
         }
         if self.scenario.runs_unattended && !self.is_over() {
             self.run_unattended()?;
+        }
+        if self.scenario.has_clock_faults && !self.is_over() {
+            self.run_with_clock_faults()?;
         }
         Ok(())
     }

@@ -94,6 +94,8 @@ pub(crate) struct Scenario {
     pub(crate) settles: bool,
     /// Whether the cluster then runs for two weeks without an administrator.
     pub(crate) runs_unattended: bool,
+    /// Whether all clocks then jump, while backups run.
+    pub(crate) has_clock_faults: bool,
     /// Whether nodes are only shut down gracefully or slowed, never killed or partitioned.
     pub(crate) is_graceful: bool,
     /// Sorted by time.
@@ -130,6 +132,7 @@ impl Scenario {
             indexes_words: matches!(seed % 40, 20 | 28 | 36),
             settles: seed % 20 == 6,
             runs_unattended: seed % 20 == 5,
+            has_clock_faults: seed % 20 == 15,
             loses_a_lease: machines >= 3 && seed % 10 == 1,
             deposes_a_leader: machines >= 3 && seed % 2 == 1,
             is_graceful: Rng::of(seed, "orderly").per_mille(100),

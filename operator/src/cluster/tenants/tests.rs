@@ -209,7 +209,7 @@ fn an_invalid_rule_deletes_nothing_and_keeps_the_tenants_other_settings() {
     );
     assert_eq!(wrong.erase, ["{ .a = 1 }"]);
     assert_eq!(
-        (own.thins_after(), own.keep.len(), own.keep_percent),
+        (own.thins_after(), own.keep.len(), own.sample_percent()),
         (Some(settings::Period::days(2)), 0, 1.0)
     );
 }

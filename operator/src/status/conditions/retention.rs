@@ -1,13 +1,32 @@
-//! The condition `RetentionMet` of a cluster and of a tenant; present only while spans outlive their retention. Pure.
+//! Conditions on the retention of a cluster and of a tenant. `RetentionMet` is present only while spans outlive their retention,
+//! `SpecIneffective` only while a field does nothing. Pure.
 
 use admin_protocol::RetentionView;
 
 use super::Conditions;
+use crate::cluster::tenants::Tenants;
 use crate::observe::state::Observed;
 
 const RETENTION_MET: &str = "RetentionMet";
 
-/// Sets the condition for one tenant or, with `None`, for the whole cluster.
+/// Names a `thinAfter` that thins nothing, of one tenant or, with `None`, of the cluster.
+pub(in crate::status) fn ineffective_condition(
+    conditions: &mut Conditions<'_>,
+    tenants: &Tenants,
+    tenant: Option<&str>,
+) {
+    let patch = tenant
+        .and_then(|tenant| tenants.patches.get(tenant))
+        .cloned()
+        .unwrap_or_default();
+    if tenants.defaults.patched(&patch).has_lone_thin_after() {
+        let message =
+            "spec.retention.thinAfter thins nothing without keep or keepPercent; keepPercent: 0 leaves only summaries";
+        conditions.set("SpecIneffective", true, "LoneThinAfter", message);
+    }
+}
+
+/// Sets `RetentionMet` for one tenant or, with `None`, for the whole cluster.
 pub(in crate::status) fn condition(conditions: &mut Conditions<'_>, observed: &Observed, tenant: Option<&str>) {
     let Some(report) = observed.nodes.values().find_map(|node| node.retention.as_ref()) else {
         // Only the ring's leader reports.
@@ -32,8 +51,7 @@ pub(in crate::status) fn condition(conditions: &mut Conditions<'_>, observed: &O
             "a safeguard delays their deletion, by default for a day; the cluster's condition has the cause",
         ),
     };
-    let message =
-        format!("spans of tenant {id} from {end} are past their retention, and still stored and served: {why}");
+    let message = format!("spans of tenant {id} from {end} are past their retention, and still stored: {why}");
     conditions.set(RETENTION_MET, false, reason, message);
 }
 

@@ -26,7 +26,7 @@ impl Api {
         let mut settings = NodeSettings::default();
         let limits = &mut settings.limits.defaults;
         (limits.keep, limits.keep_percent, limits.erase) =
-            (rules.keep.clone(), rules.keep_percent, rules.erase.clone());
+            (rules.keep.clone(), Some(rules.keep_percent), rules.erase.clone());
         let checked = settings.validate().and_then(|()| check_rules(&settings, false));
         checked.map_err(|problems| refuse(problems.to_string().replace("limits.defaults.", "")))?;
         // The rules are left out: one for `erase` may quote a secret.

@@ -57,7 +57,8 @@ fn slips(file: &str) -> Vec<String> {
 
 fn protects_as_much(new: &Limits, old: &Limits) -> bool {
     let thins_no_more = new.thins_after().is_none_or(|after| {
-        let keeps_as_much = new.keep_percent >= old.keep_percent && old.keep.iter().all(|rule| new.keep.contains(rule));
+        let keeps_as_much =
+            new.sample_percent() >= old.sample_percent() && old.keep.iter().all(|rule| new.keep.contains(rule));
         after >= old.retention || (old.thins_after().is_some_and(|old| after >= old) && keeps_as_much)
     });
     let budget = |limits: &Limits| limits.retention_bytes_max.map_or(u64::MAX, |max| max.0);

@@ -149,7 +149,10 @@ impl Findings {
     }
 
     async fn read_versions(&mut self, settings: &NodeSettings, store: &Store, secrets: &[&[u8]]) -> Result<()> {
-        let mut versions = versions::former(&settings.storage, prefix(settings))?;
+        let Some(versions) = versions::open(&settings.storage)? else {
+            return Ok(());
+        };
+        let mut versions = versions.former(prefix(settings));
         loop {
             let (path, version) = match versions.try_next().await {
                 Ok(Some(version)) => version,

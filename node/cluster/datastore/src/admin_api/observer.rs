@@ -106,6 +106,11 @@ impl Observer {
         }
     }
 
+    /// Sets the ring's time, as `vivace admin reset-clock` does.
+    pub async fn reset_clock(&self, unix_nanos: u64) -> anyhow::Result<()> {
+        self.ring.propose(Body::ResetClock { unix_nanos }).await.map(drop)
+    }
+
     /// Members of all current generations.
     pub fn members(&self) -> BTreeSet<NodeId> {
         let view = self.ring();

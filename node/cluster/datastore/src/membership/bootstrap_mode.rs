@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use admin_protocol::RESTORE_FAILED;
 use anyhow::{Context as _, bail, ensure};
-use futures::TryStreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _};
 use object_store::ObjectStore;
 use object_store::path::Path;
 use settings::NodeSettings;
@@ -131,7 +131,7 @@ pub(crate) async fn for_empty_disk(
     // The cluster lost its disks while it was still restoring.
     if let Some(source) = RestoreSource::of(settings)
         && !has_root(&store).await?
-        && source.may_replace(&store).await?
+        && may_replace(&store).await?
     {
         let mut restored = restore_cluster(context, objects, prefix, source, lost).await?;
         restored.records.set_epoch(fence(context, objects).await?);
@@ -231,14 +231,15 @@ impl<'a> RestoreSource<'a> {
             .map(Self::Prefix)
             .or(backup.map(Self::Backup))
     }
+}
 
-    /// Whether it applies to a prefix that has an owner but no root. A standing order must not drop that owner's flushes.
-    async fn may_replace(&self, store: &Store) -> shard::Result<bool> {
-        match self {
-            Self::Backup(backup) if backup.restores_automatically() => Ok(store.list("l0").try_next().await?.is_none()),
-            _ => Ok(true),
-        }
-    }
+/// Whether a restore may take a prefix that has an owner but no root. Any blocks but its own copies would become orphans.
+async fn may_replace(store: &Store) -> shard::Result<bool> {
+    let has_blocks = store.list("l0").chain(store.list("blocks")).try_next().await?.is_some();
+    Ok(!has_blocks
+        || RestoreRecord::read(store)
+            .await?
+            .is_some_and(|record| record.is_under_way()))
 }
 
 /// Copies the blocks of `source` for a new cluster, or for one whose bootstrapping was interrupted.

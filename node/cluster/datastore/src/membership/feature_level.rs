@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin_protocol::feature_level::{NEWEST, OLDEST_PEER};
-use consensus::ring::{Body, NodeRecord, RingState};
+use consensus::ring::{Body, NodeRecord, NodeState, RingState};
 use telemetry::notice::Notices;
 
 use super::ring::RingClient;
@@ -46,7 +46,16 @@ pub(super) async fn raise_to_oldest(ring: Arc<RingClient>, notices: Arc<Notices>
     while !has_oldest_level(&ring.ring_view().state) {
         let notice = blocked_notice(&ring);
         if notice.is_none() && ring.group().is_leader() {
-            for command in ring.commands_to_raise_level(OLDEST_PEER) {
+            // A lost member keeps its record until it is replaced, and never runs again.
+            let view = ring.ring_view();
+            let lost = view.state.nodes.values().filter(|node| node.state == NodeState::Lost);
+            let raised = lost.map(|node| {
+                Body::PutNode(NodeRecord {
+                    feature_level: node.feature_level.max(OLDEST_PEER),
+                    ..node.clone()
+                })
+            });
+            for command in Vec::from_iter(raised.chain(ring.commands_to_raise_level(OLDEST_PEER))) {
                 if let Err(error) = ring.propose(command).await {
                     tracing::warn!(%error, "cannot raise the feature level; retrying");
                 }
@@ -63,7 +72,11 @@ pub(super) async fn raise_to_oldest(ring: Arc<RingClient>, notices: Arc<Notices>
 
 fn blocked_notice(ring: &RingClient) -> Option<String> {
     let view = ring.ring_view();
-    let others = view.state.nodes.values().filter(|node| node.id != ring.node());
+    let others = view
+        .state
+        .nodes
+        .values()
+        .filter(|node| node.id != ring.node() && node.state != NodeState::Lost);
     let mut blocking = others.filter(|node| node.feature_level < OLDEST_PEER).peekable();
     blocking.peek()?;
     Some(format!(

@@ -18,6 +18,7 @@ use comparison::store::Store;
 use incidents::Detected;
 use model::TenantId;
 use parking_lot::Mutex;
+use query::counting::CountsPlan;
 use query::metrics::{MetricsPartial, MetricsPlan};
 use query::reason::{Code, Reason};
 use query::source::TimeRange;
@@ -26,6 +27,7 @@ use search::distributed::remote_plan::RemotePlan;
 use search::snapshot::Snapshot;
 use tokio::time::{Instant, timeout_at};
 
+use super::cut::Cut;
 use super::query_snapshot::QuerySnapshot;
 use super::reader::{CancelOnDrop, Reader};
 
@@ -58,11 +60,22 @@ fn require_complete(stats: ScanStats) -> Result<(), Stop> {
     stats.missing.is_empty().then_some(()).ok_or_else(incomplete)
 }
 
+/// The part of `window` that has not expired. No verdict rests on a cut by a clock that is not trusted.
+fn retained(cut: &Cut, window: TimeRange) -> Result<Option<TimeRange>, Stop> {
+    require_complete(ScanStats {
+        missing: Vec::from_iter(cut.mark.clone().filter(|_| window.start_unix_nanos < cut.expired_until)),
+        ..ScanStats::default()
+    })?;
+    Ok(cut.clamp(window))
+}
+
 #[derive(Clone)]
 struct Comparison<'a> {
     snapshot: &'a QuerySnapshot<'a>,
     tenants: &'a [TenantId],
     stored: Vec<Arc<Snapshot>>,
+    /// Of each tenant.
+    cuts: Vec<Cut>,
     context: QueryContext,
     /// Whether samples have the outlines of spans outside the view: a cause may lie in another team's service.
     has_outlines: bool,
@@ -89,6 +102,7 @@ impl Reader {
             snapshot,
             tenants: &query.tenants,
             stored: self.stored_blocks(&query.tenants),
+            cuts: Vec::from_iter(query.tenants.iter().map(|tenant| self.cut(tenant, TimeRange::ALWAYS))),
             context,
             has_outlines: false,
             requests_max: query.requests_max,
@@ -112,7 +126,14 @@ impl Reader {
             Compared::Selection(selection) => {
                 let (mut store, _cancel) = self.comparison(&snapshot, query, query.limits.bytes_max);
                 store.requests_max = TRACES_MAX;
-                Box::pin(selection.clone().answer(&store, query.thresholds.clone())).await
+                let mut selection = selection.clone();
+                let cut = self.shared_cut(&query.tenants, selection.window);
+                match retained(&cut, selection.window) {
+                    Ok(Some(window)) => selection.window = window,
+                    Ok(None) => return Ok(Answer::inconclusive("the spans of this time have expired")),
+                    Err(stop) => return stop.into_answer(),
+                }
+                Box::pin(selection.answer(&store, query.thresholds.clone())).await
             }
         };
         outcome.or_else(Stop::into_answer)
@@ -142,6 +163,7 @@ impl Reader {
         deadline: Instant,
     ) -> Result<Detected, ApiError> {
         let (mut store, _cancel) = self.comparison(&snapshot, query, u64::MAX);
+        store.cuts.fill(Cut::default());
         store.context.cpu_account = TenantId::new(DETECTION_ACCOUNT).ok();
         let partial_reads = Arc::clone(store.partial_reads.insert(Arc::default()));
         let mut traces = store.clone();
@@ -169,12 +191,17 @@ impl Store for Comparison<'_> {
         if self.has_outlines {
             context.view = context.view.map(|view| Arc::new(view.with_outlines()));
         }
-        for tenant in self.tenants {
+        for (tenant, cut) in self.tenants.iter().zip(&self.cuts) {
             for scan in scans {
+                let mut scan = scan.clone();
+                let Some(window) = retained(cut, scan.window)? else {
+                    continue;
+                };
+                scan.window = window;
                 let plan = RemotePlan::Requests(scan.clone(), collector.sampling());
                 let snapshot = self.in_time(self.snapshot.step(tenant, &plan, &context)).await??;
                 let scanning = Box::pin(search::queries::compare::requests(
-                    &snapshot, scan, &collector, &context,
+                    &snapshot, &scan, &collector, &context,
                 ));
                 self.accept(self.in_time(scanning).await??)?;
             }
@@ -201,12 +228,13 @@ impl Store for Comparison<'_> {
     }
 
     async fn counts(&self, plan: counts::Plan) -> Result<counts::Table, Stop> {
-        let counting = Box::pin(self.snapshot.counts(self.tenants, &plan, &self.context));
+        let plan = CountsPlan { plan, filter: None };
+        let counting = Box::pin(self.snapshot.counts(self.tenants, &self.cuts, &plan, &self.context));
         let (mut counts, mut stats) = self.in_time(counting).await??;
         // Older blocks without names only shorten the baseline. An erasure or an upgrade must not stop the alert.
         stats.missing.retain(|reason| reason.code != Code::Summarised);
         self.accept(stats)?;
-        Ok(std::mem::take(&mut counts[plan.breakdowns[0]]))
+        Ok(std::mem::take(&mut counts[plan.plan.breakdowns[0]]))
     }
 
     fn partial_reads(&self) -> usize {
@@ -244,9 +272,13 @@ impl Comparison<'_> {
     }
 
     async fn rollout(&self, question: &Question, thresholds: &Thresholds) -> Result<Answer, Stop> {
-        let (window, filter) = (question.window, question.new.filter());
-        let (mut inventory, step) = (Inventory::default(), RemotePlan::Pods(window, filter.cloned()));
-        for snapshot in self.snapshot.steps(self.tenants, step, &self.context).await? {
+        let (mut inventory, filter) = (Inventory::default(), question.new.filter());
+        for (tenant, cut) in self.tenants.iter().zip(&self.cuts) {
+            let Some(window) = retained(cut, question.window)? else {
+                continue;
+            };
+            let step = RemotePlan::Pods(window, filter.cloned());
+            let snapshot = self.snapshot.step(tenant, &step, &self.context).await?;
             let (pods, stats) = search::queries::compare::pods(&snapshot, window, filter, &self.context).await?;
             require_complete(stats)?;
             inventory.merge(&pods);

@@ -4,48 +4,43 @@ use std::sync::Arc;
 
 use backend::api_error::ApiError;
 use backend::querier::{CountsAnswer, CountsQuery, ScanStats};
-use counts::{Counts, Plan};
+use counts::Counts;
 use model::TenantId;
 use query::counting::CountsPlan;
+use query::source::TimeRange;
 use search::context::QueryContext;
 use search::distributed::remote_plan::RemotePlan;
 use search::queries::request_counts;
 
+use super::cut::Cut;
 use super::query_snapshot::QuerySnapshot;
 use super::reader::Reader;
 
 impl QuerySnapshot<'_> {
-    /// The counts of the tenants together, stored and live, under the context's view. They stay charged to its budget.
+    /// The counts of the tenants together, stored and live, under the context's view. They stay charged to its budget. Each tenant's
+    /// are without the steps that its cut takes.
     pub(super) async fn counts(
         &self,
         tenants: &[TenantId],
-        plan: &Plan,
-        context: &QueryContext,
-    ) -> Result<(Counts, ScanStats), ApiError> {
-        self.filtered_counts(
-            tenants,
-            &CountsPlan {
-                plan: plan.clone(),
-                filter: None,
-            },
-            context,
-        )
-        .await
-    }
-
-    async fn filtered_counts(
-        &self,
-        tenants: &[TenantId],
+        cuts: &[Cut],
         plan: &CountsPlan,
         context: &QueryContext,
     ) -> Result<(Counts, ScanStats), ApiError> {
         let (mut sum, mut stats) = (Counts::default(), ScanStats::default());
-        for snapshot in self.steps(tenants, RemotePlan::Counts(plan.clone()), context).await? {
-            let (counts, cost) = Box::pin(request_counts::answer(&snapshot, plan, context)).await?;
-            sum.tables
-                .iter_mut()
-                .zip(counts.tables)
-                .for_each(|(sum, table)| sum.add(table));
+        for (tenant, cut) in tenants.iter().zip(cuts) {
+            let (mut plan, mut first_step) = (plan.clone(), 0);
+            if cut.expired_until > *plan.plan.unix_nanos().start() {
+                stats.missing.extend(cut.mark.clone());
+                match plan.plan.shortened_to(cut.expired_until) {
+                    Some(shortened) => plan.plan = shortened,
+                    None => first_step = plan.plan.first_step_after(cut.expired_until - 1),
+                }
+            }
+            let snapshot = self.step(tenant, &RemotePlan::Counts(plan.clone()), context).await?;
+            let (counts, cost) = Box::pin(request_counts::answer(&snapshot, &plan, context)).await?;
+            for (sum, table) in sum.tables.iter_mut().zip(counts.tables) {
+                sum.add(if first_step > 0 { table.since(first_step) } else { table });
+            }
             sum.complete_from_unix_nanos = sum.complete_from_unix_nanos.max(counts.complete_from_unix_nanos);
             stats.add(cost);
         }
@@ -62,22 +57,24 @@ impl Reader {
         let (context, _cancel) = self.shared_context(&query.tenants, query.view.clone(), query.limits);
         let mut plan = query.plan.clone();
         let stored = self.stored_blocks(&query.tenants);
-        let (counts, stats) = if query.filter.is_some() {
-            plan.exact = Some(plan.used_steps());
-            let filtered = CountsPlan {
-                plan: plan.clone(),
-                filter: query.filter.clone(),
-            };
-            snapshot.filtered_counts(&query.tenants, &filtered, &context).await?
-        } else {
-            let is_scan_better = plan.exact.is_some() || request_counts::has_split_traces(&stored, &plan);
-            plan.exact = (is_scan_better && request_counts::may_be_exact(&stored, &plan)).then(|| plan.used_steps());
-            snapshot.counts(&query.tenants, &plan, &context).await?
+        let is_scan_better = || plan.exact.is_some() || request_counts::has_split_traces(&stored, &plan);
+        let is_exact = query.filter.is_some() || (is_scan_better() && request_counts::may_be_exact(&stored, &plan));
+        plan.exact = is_exact.then(|| plan.used_steps());
+        let (start_unix_nanos, end_unix_nanos) = plan.unix_nanos().into_inner();
+        let window = TimeRange {
+            start_unix_nanos,
+            end_unix_nanos,
         };
+        let cuts = Vec::from_iter(query.tenants.iter().map(|tenant| self.cut(tenant, window)));
+        let plan = CountsPlan {
+            plan,
+            filter: query.filter.clone(),
+        };
+        let (counts, stats) = snapshot.counts(&query.tenants, &cuts, &plan, &context).await?;
         Ok(CountsAnswer {
             quick_scan: request_counts::quick_scan(&stored, &query.plan),
             has_few_spans: request_counts::has_few_spans(&stored, &query.plan),
-            plan,
+            plan: plan.plan,
             counts,
             stats,
             held: context.budget.into(),

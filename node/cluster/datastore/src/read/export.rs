@@ -39,13 +39,23 @@ impl Reader {
             cursor: latest - latest % grain,
             spans,
             parts,
-            retained_from: now.saturating_sub(limits.retention.duration().as_nanos().try_into().unwrap_or(u64::MAX)),
+            retained_from: self.retained_from(&query.tenant),
             thinned_until: snapshot.thinned_until(TimeRange::ALWAYS).unwrap_or(0),
             is_erasing: !limits.erase.is_empty(),
         })
     }
 
     pub(super) async fn run_export(&self, query: ExportQuery, sink: Sender<Bytes>) -> Result<(), ApiError> {
+        let cut = self.cut(&query.tenant, query.window);
+        if let Some(mark) = cut.mark {
+            return Err(ApiError::new(
+                Kind::Unavailable,
+                format!("the export is incomplete: {mark}"),
+            ));
+        }
+        let Some(window) = cut.clamp(query.window) else {
+            return Ok(());
+        };
         // The client's pace bounds an export's cost in a second, and its window the whole.
         let limits = Limits {
             spans_max: u64::MAX,
@@ -63,7 +73,7 @@ impl Reader {
             stalled.store(!is_sent, std::sync::atomic::Ordering::Relaxed);
             is_sent
         };
-        let writing = search::queries::export::write(&snapshot, (query.selector, query.window), &context, send);
+        let writing = search::queries::export::write(&snapshot, (query.selector, window), &context, send);
         let mut missing = Reason::texts(&Box::pin(writing).await?.missing);
         missing.extend(
             has_stalled

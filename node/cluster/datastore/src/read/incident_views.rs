@@ -11,8 +11,10 @@ use backend::api_error::ApiError;
 use backend::querier::IncidentsQuery;
 use counts::{Breakdown, ExactSteps, Plan, Service, Table};
 use incidents::{Listing, Ownership, Record, ServiceName};
+use query::counting::CountsPlan;
 use query::reason::Code;
 
+use super::cut::Cut;
 use super::query_snapshot::{QuerySnapshot, Steps};
 use super::reader::Reader;
 
@@ -118,10 +120,18 @@ impl Reader {
         plan: &Plan,
     ) -> Result<Requests, ApiError> {
         let tenants = std::slice::from_ref(&query.tenant);
+        // The counts only decide who owns a record, which may be open for longer than the retention.
+        let (uncut, counted) = (
+            &[Cut::default()],
+            &CountsPlan {
+                plan: plan.clone(),
+                filter: None,
+            },
+        );
         let (whole, _cancel) = self.shared_context(tenants, None, query.limits);
-        let (mut of_tenant, stats) = Box::pin(snapshot.counts(tenants, plan, &whole)).await?;
+        let (mut of_tenant, stats) = Box::pin(snapshot.counts(tenants, uncut, counted, &whole)).await?;
         let (viewed, _cancel) = self.shared_context(tenants, query.view.clone(), query.limits);
-        let (mut of_view, _) = Box::pin(snapshot.counts(tenants, plan, &viewed)).await?;
+        let (mut of_view, _) = Box::pin(snapshot.counts(tenants, uncut, counted, &viewed)).await?;
         Ok(Requests {
             plan: plan.clone(),
             of_view: std::mem::take(&mut of_view[Breakdown::Services]),

@@ -141,6 +141,17 @@ impl Reader {
         let reading = self.incidents.files.listing(tenant, &policy, self.incidents.now());
         let mut listing = reading.await.map_err(unavailable)?;
         listing.incidents.retain(|record| selection.may_have(record));
+        let (retained_from, listed) = (self.retained_from(tenant) / SECOND, listing.incidents.len());
+        listing
+            .incidents
+            .retain(|record| record.end.is_none_or(|end| end >= retained_from));
+        if let Some(mark) = self.mark_of_cut().filter(|_| listing.incidents.len() < listed) {
+            listing
+                .detection
+                .get_or_insert_default()
+                .problem
+                .get_or_insert(mark.text);
+        }
         if query.view.is_some() {
             self.narrow_to_view(&query, &mut listing).await?;
         }
@@ -183,9 +194,12 @@ impl Host for Reader {
         let retention = self
             .usage
             .kept_by_budget(tenant)
-            .unwrap_or_else(|| limits.of(tenant.as_str()).retention.duration());
-        let by_age = self.incidents.now().saturating_sub(retention.as_secs());
-        // A record stays as long as a block may have its spans. So grace periods and safeguards protect it too.
+            .unwrap_or_else(|| self.retentions.of(tenant));
+        let by_age = match self.retentions.distrust() {
+            Some(_) => 0,
+            None => self.incidents.now().saturating_sub(retention.as_secs()),
+        };
+        // A record stays as long as a block may have its spans. So the waits before large deletions protect it too.
         let oldest_span = self
             .ring
             .view()

@@ -16,6 +16,7 @@ use lifecycle::trial::Trial;
 use lifecycle::{ErasureStatus, Erasures};
 use model::TenantId;
 use parking_lot::Mutex;
+use query::answer::Order;
 use query::budget::{Budget, Limits, SharedMemory};
 use search::caches::Caches;
 use search::context::QueryContext;
@@ -27,7 +28,7 @@ use settings::retention_rules::RetentionRules;
 use shard::blocks::Blocks;
 use tokio::sync::mpsc::Sender;
 
-use super::answers::{MetricsWatcher, SearchWatcher, finish};
+use super::answers::{MetricsWatcher, SearchWatcher, drop_steps_before, finish};
 use super::incidents::unavailable;
 use super::links;
 use super::live_tails::LiveTails;
@@ -35,7 +36,8 @@ use super::query_snapshot::{QuerySnapshot, Steps};
 use super::scan_peers::{PeerBackoff, ScanPeers};
 use super::usage::Usage;
 use crate::membership::ring::RingClient;
-use crate::storage::stored_blocks::StoredBlocks;
+use crate::storage::Storage;
+use crate::storage::policies::EnforcedRetentions;
 use crate::write::router::Router;
 use backend::api_error::{ApiError, Kind};
 use backend::progress::OnProgress;
@@ -72,6 +74,7 @@ pub(crate) struct Reader {
     pub(super) incidents: Monitor,
     pub(crate) usage: Arc<Usage>,
     pub(crate) erasures: Arc<Erasures>,
+    pub(super) retentions: Arc<EnforcedRetentions>,
 }
 
 /// Cancels a query's threads when its future is dropped.
@@ -88,8 +91,9 @@ impl Reader {
         node_context: NodeContext,
         tails: Arc<LiveTails>,
         router: Arc<Router>,
-        stored: &StoredBlocks,
+        storage: &Storage,
     ) -> Self {
+        let stored = &storage.stored;
         // The number of threads, over all queries, that may compute at once.
         let cpu_slots = node_context
             .settings
@@ -121,6 +125,7 @@ impl Reader {
                 Arc::clone(&node_context.clock),
             ),
             erasures: Arc::clone(&node_context.erasures),
+            retentions: Arc::clone(&storage.retentions),
             node_context,
         }
     }
@@ -208,6 +213,25 @@ impl Reader {
     ) -> Result<SearchAnswer, ApiError> {
         let (context, _cancel) = self.shared_context(&query.tenants, query.view.clone(), query.limits);
         let (mut stats, mut outside) = (ScanStats::default(), vec![Vec::new(); query.tenants.len()]);
+        let asked_window = query.plan.request().window;
+        let cuts = Vec::from_iter(query.tenants.iter().map(|tenant| self.cut(tenant, asked_window)));
+        let retained_from = Vec::from_iter(cuts.iter().map(|cut| cut.unix_nanos));
+        let marks = Vec::from_iter(cuts.iter().filter_map(|cut| cut.mark.clone()).take(1));
+        let Some(window) = cuts
+            .iter()
+            .min_by_key(|cut| cut.unix_nanos)
+            .and_then(|cut| cut.clamp(asked_window))
+        else {
+            stats.missing = marks;
+            return Ok(SearchAnswer {
+                stats,
+                ..SearchAnswer::default()
+            });
+        };
+        let is_cut = window != asked_window;
+        if is_cut {
+            query.plan = Arc::new(Arc::unwrap_or_clone(query.plan).in_window(window));
+        }
         if query.plan.follows_links() {
             let links;
             let asked = (query.plan.text(), query.plan.window());
@@ -224,7 +248,7 @@ impl Reader {
         drop(snapshots);
         for (at, (tenant, mut traces)) in query.tenants.iter().zip(outside).enumerate() {
             let earlier = query.plan.still_running(self.node_context.clock.unix_nanos());
-            if let Some(earlier) = earlier.filter(|_| page.has_room_for_earlier()).map(Arc::new) {
+            if let Some(earlier) = earlier.filter(|_| !is_cut && page.has_room_for_earlier()).map(Arc::new) {
                 let snapshot = snapshot
                     .step(tenant, &RemotePlan::Search(Arc::clone(&earlier)), &context)
                     .await?;
@@ -257,7 +281,12 @@ impl Reader {
                 search::queries::search::look_up(&snapshot, &plan, &traces, &context).await?,
             );
         }
+        page.retain_since(&retained_from);
         let page = page.finish();
+        // A full page of the newest traces would have none from before the cut anyway.
+        if page.next.is_none() || query.plan.order() != Order::Newest {
+            stats.missing.extend(marks);
+        }
         stats.add(page.stats);
         stats.note_unpriced(&context.budget);
         stats.memory_bytes = context.budget.held_most();
@@ -279,8 +308,30 @@ impl Reader {
         } else {
             Steps::One
         };
-        let run = |snapshot| self.run_metrics(snapshot, query.clone(), on_progress.clone());
-        self.on_one_snapshot(query.consistency, steps, run).await
+        let asked = query.plan.intervals();
+        let cut = self.shared_cut(&query.tenants, asked.window());
+        let plan = match cut.expired_until {
+            0 => Some(Arc::clone(&query.plan)),
+            until => query.plan.since(until).map(Arc::new),
+        };
+        let mut answer = match plan {
+            Some(plan) => {
+                let query = MetricsQuery { plan, ..query.clone() };
+                let run = |snapshot| self.run_metrics(snapshot, query.clone(), on_progress.clone());
+                self.on_one_snapshot(query.consistency, steps, run).await?
+            }
+            None => MetricsAnswer {
+                step_nanos: asked.step_nanos(),
+                ..MetricsAnswer::default()
+            },
+        };
+        answer.stats.missing.extend(cut.mark);
+        if answer.step_nanos > asked.step_nanos() {
+            // Summaries have lengthened the steps, which then begin earlier.
+            let reach = asked.window().widened(2 * answer.step_nanos);
+            drop_steps_before(&mut answer, self.shared_cut(&query.tenants, reach).expired_until);
+        }
+        Ok(answer)
     }
 
     async fn run_metrics(

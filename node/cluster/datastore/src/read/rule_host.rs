@@ -88,6 +88,10 @@ impl Host for Reader {
         })
     }
 
+    fn has_quoting_incident<'a>(&'a self, tenant: &'a TenantId) -> BoxFuture<'a, anyhow::Result<bool>> {
+        Box::pin(self.incidents.files.may_quote_erased_spans(tenant))
+    }
+
     fn background_context(&self) -> QueryContext {
         let limits = Limits {
             spans_max: u64::MAX,

@@ -8,11 +8,19 @@ use comparison::scan::Stride;
 use comparison::survey::{SPANS_PER_SCAN, Surveyor};
 use search::distributed::remote_plan::RemotePlan;
 
+use super::cut::Cut;
 use super::query_snapshot::QuerySnapshot;
 use super::reader::Reader;
 
 /// Each scan reads eight times as much as the one before it.
 const SCANS_MAX: usize = 3;
+
+fn marked(cut: &Cut) -> ScanStats {
+    ScanStats {
+        missing: Vec::from_iter(cut.mark.clone()),
+        ..ScanStats::default()
+    }
+}
 
 impl Reader {
     pub(super) async fn run_survey(
@@ -26,6 +34,14 @@ impl Reader {
             query.limits,
         );
         let mut survey = query.survey.clone();
+        let cut = self.shared_cut(&query.tenants, survey.window);
+        let Some(window) = cut.clamp(survey.window) else {
+            return Ok(SurveyAnswer {
+                found: Surveyor::new(survey).answer(),
+                stats: marked(&cut),
+            });
+        };
+        survey.window = window;
         survey.stride = Stride::every(search::queries::compare::step(
             &self.stored_blocks(&query.tenants),
             survey.window,
@@ -34,7 +50,7 @@ impl Reader {
         let mut scans = 0;
         loop {
             let surveyor = Arc::new(Surveyor::new(survey.clone()));
-            let mut stats = ScanStats::default();
+            let mut stats = marked(&cut);
             for spans in snapshot
                 .steps(&query.tenants, RemotePlan::Survey(survey.clone()), &context)
                 .await?

@@ -32,10 +32,7 @@ impl Reader {
     ) -> Result<TagsAnswer, ApiError> {
         let scopes: Vec<Scope> = query.scope.map_or(PRECEDENCE.to_vec(), |scope| vec![scope]);
         let window = query.window.unwrap_or(TimeRange::ALWAYS);
-        let wanted = Arc::new(TagFilter::new(window, query.filter.as_ref())?);
         let (context, _cancel) = self.context(&query.tenants, query.view.clone(), query.limits);
-        let lookup = TagLookup::new(window, query.filter.as_ref(), query.names_max);
-        let plan = RemotePlan::TagNames(lookup, scopes.clone());
         let shown = scopes.clone();
         let tags = Arc::new(Collected {
             sum: Mutex::new(TagNames::new(query.names_max)),
@@ -45,6 +42,12 @@ impl Reader {
         });
         let mut stats = ScanStats::default();
         for tenant in query.tenants.iter() {
+            let cut = self.cut(tenant, window);
+            stats.missing.extend(cut.mark.clone());
+            let Some(window) = cut.clamp(window) else { continue };
+            let wanted = Arc::new(TagFilter::new(window, query.filter.as_ref())?);
+            let lookup = TagLookup::new(window, query.filter.as_ref(), query.names_max);
+            let plan = RemotePlan::TagNames(lookup, scopes.clone());
             let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &context).await?;
             let scan = search::queries::tags::names(&snapshot, window, &wanted, &scopes, &context, Some(tags.clone()));
             if !tags.add(scan, query.time_max, tenant, &context, &mut stats).await? {
@@ -60,10 +63,7 @@ impl Reader {
         on_progress: OnProgress<ValuesAnswer>,
     ) -> Result<ValuesAnswer, ApiError> {
         let window = query.window.unwrap_or(TimeRange::ALWAYS);
-        let wanted = Arc::new(TagFilter::new(window, query.filter.as_ref())?);
         let (context, _cancel) = self.context(&query.tenants, query.view.clone(), query.limits);
-        let lookup = TagLookup::new(window, query.filter.as_ref(), query.values_max);
-        let plan = RemotePlan::TagValues(lookup, query.field.clone());
         let tags = Arc::new(Collected {
             sum: Mutex::new(TagValues::new(query.values_max)),
             merge: |values, parts| {
@@ -76,6 +76,12 @@ impl Reader {
         });
         let mut stats = ScanStats::default();
         for tenant in query.tenants.iter() {
+            let cut = self.cut(tenant, window);
+            stats.missing.extend(cut.mark.clone());
+            let Some(window) = cut.clamp(window) else { continue };
+            let wanted = Arc::new(TagFilter::new(window, query.filter.as_ref())?);
+            let lookup = TagLookup::new(window, query.filter.as_ref(), query.values_max);
+            let plan = RemotePlan::TagValues(lookup, query.field.clone());
             let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &context).await?;
             let scan =
                 search::queries::tags::values(&snapshot, window, &wanted, &query.field, &context, Some(tags.clone()));

@@ -141,7 +141,13 @@ impl Reader {
             let plan = RemotePlan::Spans(query.trace_id, query.bytes_max);
             let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &context).await?;
             let (blocks, bytes_max) = (&self.blocks, query.bytes_max);
-            let whole = whole_trace(&snapshot, blocks, query.trace_id, sources, bytes_max, &budget).await?;
+            let mut whole = whole_trace(&snapshot, blocks, query.trace_id, sources, bytes_max, &budget).await?;
+            let latest = whole.spans.start_unix_nanos().iter().max();
+            let end = latest.map(|start| whole.spans.max_end_unix_nanos().max(*start));
+            if end.is_some_and(|end| end < self.retained_from(tenant)) {
+                (whole.spans, whole.is_cut) = (model::SpanTable::default(), false);
+                answer.stats.missing.extend(self.mark_of_cut());
+            }
             otlp_bytes_max = otlp_bytes_max.max(whole.otlp_bytes_max(bytes_max));
             answer.stats.note_unavailable(whole.missing);
             answer.stats.add(ScanStats {

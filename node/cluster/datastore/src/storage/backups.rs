@@ -13,7 +13,8 @@ use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use settings::backup::BackupSettings;
-use shard::backup::{BackupError, Registration, Run, Source, Verification};
+use shard::backup::{BackupError, Registration, Run, Source, Verification, trusted_expiry_time};
+use shard::catalog_client::CatalogClient as _;
 use shard::repair::Fallback;
 use shard::store::Store;
 use tokio::time::sleep;
@@ -188,9 +189,17 @@ impl Schedule {
         }
         // A root has the true checksums and the whole list of flushes, which a run can otherwise only infer.
         self.bucket.refresh_checkpoint().await;
+        let expiry_unix_nanos = trusted_expiry_time(
+            &backup.snapshots().await?,
+            &self.settings,
+            &self.bucket.collector.safeguards,
+            (self.ring.now(), now_unix_nanos),
+            self.context.settings.retention.large_drop_wait.duration(),
+        );
         let run = Run {
             source,
             now_unix_nanos,
+            expiry_unix_nanos,
             retention: self.settings.retention.duration(),
             verification: Verification::Share {
                 period: self.settings.verified_within().duration(),

@@ -101,8 +101,13 @@ impl ClockWatch {
 fn advice(fault: Safeguard) -> Option<String> {
     match fault {
         Safeguard::ClockJumped { moved } => Some(format!(
-            "the clock of this machine was moved by {} while the node ran. The node deletes nothing by age until it \
-             is restarted: correct the clock first",
+            "the clock of this machine was moved by {} while the node ran. The node deletes nothing by age until the \
+             clock is corrected; if the clock is right, restart the node",
+            roughly(moved)
+        )),
+        Safeguard::ClockSettling { moved } => Some(format!(
+            "the clock of this machine was moved by {} while the node ran, or the machine has slept. The node deletes by age \
+             again when the clock has run steadily for retention.large_drop_wait: if it is wrong, correct it before then",
             roughly(moved)
         )),
         Safeguard::ClocksDiffer { by, is_ahead } => Some(format!(
@@ -165,7 +170,7 @@ mod tests {
             let watch = ClockWatch {
                 context: NodeContext::new(NodeSettings::default(), clock.clone()),
                 catalog: ring.clone(),
-                safeguards: Arc::new(Safeguards::new(clock.clone(), Duration::from_secs(600))),
+                safeguards: Arc::new(Safeguards::new(clock.clone(), &NodeSettings::default().retention)),
                 metrics: Arc::default(),
                 seen: ObservedRingTime::default(),
             };

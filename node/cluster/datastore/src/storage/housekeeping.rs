@@ -47,7 +47,7 @@ use super::backups;
 use super::bucket_watch::BucketWatch;
 use super::clock_watch::{ClockWatch, ObservedRingTime};
 use super::jobs::{ClusterWorkers, Dispatcher, LocalJobs, RewritePlanner, Rewrites, report_failures};
-use super::policies;
+use super::policies::EnforcedRetentions;
 use super::repairs::RepairPlanner;
 use super::retention_grace::Retentions;
 use super::retention_schedule::RetentionSchedule;
@@ -255,6 +255,7 @@ pub(super) fn start(
         context: context.clone(),
         ring: Arc::clone(ring),
         retention,
+        retentions: Arc::clone(&storage.retentions),
         usage: Arc::clone(usage),
         bucket,
     };
@@ -298,6 +299,7 @@ struct Deleters {
     context: NodeContext,
     ring: Arc<RingClient>,
     retention: Retention,
+    retentions: Arc<EnforcedRetentions>,
     usage: Arc<Usage>,
     bucket: Arc<BucketWatch>,
 }
@@ -363,7 +365,7 @@ impl Deleters {
 
     async fn expire(&self) {
         let limits = self.context.limits.load_full();
-        let retentions = policies::retentions(&self.context, &self.ring, &limits);
+        let retentions = self.retentions.under(&limits);
         let retention_of = |tenant: &TenantId| limits.of(tenant.as_str()).retention.duration();
         let enforced_of = |tenant: &TenantId| {
             let recorded = retentions.of(&Some(tenant.to_string()));

@@ -13,6 +13,7 @@
 //! - A hashing is forgotten only when no block is old enough to hold its hashes.
 //! - A policy or retention that cannot be read stays until written settings replace it.
 
+mod enforced;
 mod file;
 mod records;
 
@@ -23,16 +24,16 @@ use std::time::Duration;
 use catalog::CatalogView;
 use consensus::ring::{Body, RingState};
 use model::TenantId;
-use settings::LimitSettings;
 use settings::policy::{Policy, Scope};
 use shard::catalog_client::CatalogClient as _;
 use tokio::time::{Instant, sleep};
 
+pub(crate) use self::enforced::EnforcedRetentions;
 pub(crate) use self::file::Backup;
 pub(super) use self::file::back_up;
 use self::records::{ACCESS, EPOCH, Record, Records};
 use super::housekeeping::set_notice;
-use super::retention_grace::{PROGRESS_NANOS, Retentions, Timing};
+use super::retention_grace::{PROGRESS_NANOS, Retentions};
 use crate::Background;
 use crate::membership::ring::RingClient;
 use context::NodeContext;
@@ -48,16 +49,6 @@ const RENEWAL: Duration = Duration::from_secs(3_600);
 /// How long a starting node waits for the ring's newest state.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 const DAY_NANOS: u64 = 24 * 3_600 * 1_000_000_000;
-
-/// The retentions under `limits` with their grace periods, whether or not the ring has recorded them yet.
-pub(super) fn retentions(context: &NodeContext, ring: &RingClient, limits: &LimitSettings) -> Retentions {
-    let timing = Timing {
-        ring: ring.ring_view().state.clock,
-        wall_unix_nanos: context.clock.unix_nanos(),
-        wait: context.settings.retention.large_drop_wait.duration(),
-    };
-    Records::of(&ring.ring_view().state).retentions().next(limits, timing)
-}
 
 /// The cluster's epoch ([`super::prefix_owner`]).
 pub(crate) fn epoch(state: &RingState) -> Option<u64> {
@@ -127,7 +118,7 @@ async fn apply(context: &NodeContext, ring: &RingClient) -> u64 {
 }
 
 /// Keeps this node's hashing in the ring, and as its leader the policies too.
-pub(super) async fn record(context: NodeContext, ring: Arc<RingClient>) {
+pub(super) async fn record(context: NodeContext, ring: Arc<RingClient>, enforced: Arc<EnforcedRetentions>) {
     let (mut done, started) = (None, Instant::now());
     loop {
         let (view, written) = (ring.ring_view(), context.limit_sources.written());
@@ -154,7 +145,7 @@ pub(super) async fn record(context: NodeContext, ring: Arc<RingClient>) {
                 let former = known.stored();
                 let policies = to_store(&written, &former.policies);
                 let in_effect = former.in_effect(&written);
-                let Retentions(retentions) = retentions(&context, &ring, &in_effect.limits);
+                let Retentions(retentions) = enforced.under(&in_effect.limits);
                 let ended = known.readable.iter().filter(|(_, record)| match record {
                     Record::Policy { tenant, .. } => !policies.contains_key(tenant),
                     // After a long stop, the logs may hold old spans that are in no block yet.

@@ -6,7 +6,8 @@
 //! - Retention deletes by the *next* records, so a change that is not recorded yet has its whole grace period ahead.
 //! - A restart, a new leader and a rebuild neither end a grace period nor begin it again. Another shortening does begin it again.
 //! - A grace period begins by the later of ring time and the wall clock, and ends by the earlier.
-//! - A jump of ring time, as after a stop of the cluster, pauses a grace period: its start moves by as much.
+//! - A jump of ring time, as after a stop of the cluster, pauses a grace period: its start moves by as much. So do a rebuild and a
+//!   restore. No grace period ends during a fault of the clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -60,6 +61,7 @@ impl Grace {
 pub(super) struct Timing {
     pub(super) ring: RingClock,
     pub(super) wall_unix_nanos: u64,
+    pub(super) has_clock_fault: bool,
     pub(super) wait: Duration,
 }
 
@@ -71,13 +73,22 @@ impl Timing {
     fn has_ended(self, grace: Grace) -> bool {
         let earliest = self.ring.unix_nanos.min(self.wall_unix_nanos);
         let elapsed = Duration::from_nanos(earliest.saturating_sub(grace.since_unix_nanos));
-        self.ring.is_trusted() && elapsed >= self.wait
+        self.ring.is_trusted() && !self.has_clock_fault && elapsed >= self.wait
     }
 }
 
 impl RecordedRetention {
     pub(super) fn settled(current: Period) -> Self {
         Self { current, grace: None }
+    }
+
+    /// The record for a new ring, whose time has not jumped. The time since the last recorded progress does not count.
+    pub(super) fn resumed_at(mut self, unix_nanos: u64) -> Self {
+        if let Some(grace) = &mut self.grace {
+            let elapsed = grace.running_unix_nanos.saturating_sub(grace.since_unix_nanos);
+            (grace.since_unix_nanos, grace.running_unix_nanos) = (unix_nanos.saturating_sub(elapsed), unix_nanos);
+        }
+        self
     }
 
     /// The retention by which blocks expire.
@@ -112,23 +123,25 @@ impl Retentions {
         self.0.get(scope).or_else(|| self.0.get(&None)).copied()
     }
 
-    /// The records that succeed these under the limits in effect.
-    pub(super) fn next(&self, limits: &LimitSettings, timing: Timing) -> Self {
-        let changed = |scope: &Scope, current| match self.of(scope) {
+    /// The record that succeeds that of one scope under the limits in effect.
+    pub(super) fn next_of(&self, scope: &Scope, limits: &LimitSettings, timing: Timing) -> RecordedRetention {
+        let own = scope.as_ref().and_then(|tenant| limits.tenants.get(tenant)?.retention);
+        let is_deletion_of_tenant = own == Some(RETENTION_MIN);
+        let current = own.unwrap_or(limits.defaults.retention);
+        match self.of(scope).filter(|_| !is_deletion_of_tenant) {
             Some(recorded) => recorded.changed_to(current, timing),
             None => RecordedRetention::settled(current),
-        };
-        let defaults = changed(&None, limits.defaults.retention);
+        }
+    }
+
+    /// The same for all scopes.
+    pub(super) fn next(&self, limits: &LimitSettings, timing: Timing) -> Self {
+        let defaults = self.next_of(&None, limits, timing);
         let mut next = BTreeMap::from([(None, defaults)]);
         let tenants: BTreeSet<&String> = limits.tenants.keys().chain(self.0.keys().flatten()).collect();
         for tenant in tenants {
             let scope = Some(tenant.clone());
-            let own = limits.tenants.get(tenant).and_then(|own| own.retention);
-            let is_deletion_of_tenant = own == Some(RETENTION_MIN);
-            let record = match is_deletion_of_tenant {
-                true => RecordedRetention::settled(RETENTION_MIN),
-                false => changed(&scope, own.unwrap_or(defaults.current)),
-            };
+            let record = self.next_of(&scope, limits, timing);
             if record != defaults {
                 next.insert(scope, record);
             }
@@ -152,6 +165,7 @@ mod tests {
                 jumped_to_unix_nanos: None,
             },
             wall_unix_nanos: hour * HOUR_NANOS,
+            has_clock_fault: false,
             wait: Duration::from_nanos(24 * HOUR_NANOS),
         }
     }
@@ -246,6 +260,22 @@ mod tests {
             (after_jump_to(900, 915), "2d", "", "7d"),
             (after_jump_to(900, 916), "2d", "", "2d"),
         ]);
+    }
+
+    #[test]
+    fn a_rebuild_and_a_clock_fault_pause_the_wait() {
+        let records = check(&[
+            (at(0), "7d", "", "7d"),
+            (at(1), "2d", "", "7d"),
+            (at(9), "2d", "", "7d"),
+        ]);
+        let rebuilt = records.of(&None).unwrap().resumed_at(900 * HOUR_NANOS);
+        let faulty = Timing {
+            has_clock_fault: true,
+            ..at(916)
+        };
+        let enforced = [at(915), at(916), faulty].map(|timing| rebuilt.changed_to(Period::days(2), timing).enforced());
+        assert_eq!(enforced, [7, 2, 7].map(Period::days));
     }
 
     #[test]

@@ -149,5 +149,6 @@ async fn open_store(
     prefix_owner::confirm_at_start(&owned).await?;
     let uploads = object_store_client::unfinished(settings)?;
     let store = Store::new(Arc::new(Owned(Arc::clone(&owned))), prefix);
-    Ok((store.with_uploads(uploads), owned))
+    let versions = object_store_client::versions::open(&settings.storage)?;
+    Ok((store.with_uploads(uploads).with_versions(versions), owned))
 }

@@ -139,7 +139,7 @@ pub(super) async fn keep(ring: Arc<RingClient>, safeguards: Arc<Safeguards>, len
 
 async fn load_or_store(ring: &RingClient, safeguards: &Safeguards, length: Duration) -> anyhow::Result<()> {
     let waits = &safeguards.waits;
-    waits.set_paused(safeguards.clock_fault(ring.now()).is_some());
+    waits.set_paused(!safeguards.counts_running_time(ring.now()));
     let Some(log) = waits.log() else {
         // A new leader may not have applied the whole log yet.
         ring.refresh(REFRESH_TIMEOUT).await.context("the ring has no leader")?;

@@ -239,7 +239,7 @@ impl Importer {
 
 /// Names no query, because the role `write` may not read the settings.
 fn thinning_notice(limits: &Limits, wait: Period) -> Option<String> {
-    let (after, rules, percent) = (limits.thins_after()?, limits.keep.len(), limits.keep_percent);
+    let (after, rules, percent) = (limits.thins_after()?, limits.keep.len(), limits.sample_percent());
     Some(format!(
         "traces older than {after} will be thinned (thin_after), between an hour and {wait} after the import: only those \
          that one of the {rules} queries of keep finds will stay, and {percent} % of the others. /status gives the share"

@@ -15,9 +15,6 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reconciles the tenants now, before the first write, and then periodically.
 pub(crate) fn follow(context: &NodeContext, ring: &Arc<RingClient>, shards: &Arc<Shards>, background: &Background) {
-    if !context.tenancy.is_multitenant() {
-        return;
-    }
     let context = context.clone();
     let ring = Arc::clone(ring);
     let shards = Arc::clone(shards);

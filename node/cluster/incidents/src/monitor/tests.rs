@@ -495,6 +495,26 @@ async fn an_erasure_changes_only_the_records_of_its_time() {
 }
 
 #[tokio::test]
+async fn a_message_that_quotes_an_erased_span_goes_with_its_incident_also_after_a_restart() {
+    let mut cluster = Cluster::new(Some(true));
+    let without_matches = Policy {
+        matched: Vec::new(),
+        ..erasure_of(START)
+    };
+    for policy in [without_matches.clone(), erasure_of(START), without_matches] {
+        cluster.policy = policy;
+        cluster.term += 1;
+        cluster.rounds(&cluster.monitor(), 3).await;
+        assert!(cluster.stores_secret().await);
+    }
+    let (monitor, tenant) = (cluster.monitor(), TenantId::new("team(0)").unwrap());
+    assert!(monitor.files.may_quote_erased_spans(&tenant).await.unwrap());
+    cluster.is_open = Some(false);
+    cluster.rounds(&monitor, 2).await;
+    assert!(!cluster.stores_secret().await && !monitor.files.may_quote_erased_spans(&tenant).await.unwrap());
+}
+
+#[tokio::test]
 async fn a_damaged_file_is_kept_and_reported_and_detection_goes_on() {
     let mut cluster = Cluster::new(None);
     let monitor = cluster.monitor();

@@ -140,7 +140,10 @@ impl Node {
 
     /// A freshly started process, with only the settings and the stored data.
     pub(crate) fn restarted(host: TestHost) -> Self {
-        let safeguards = Arc::new(Safeguards::new(Arc::clone(&host.clock) as _, Duration::from_secs(600)));
+        let safeguards = Arc::new(Safeguards::new(
+            Arc::clone(&host.clock) as _,
+            &RetentionSettings::default(),
+        ));
         safeguards.surveyed(0);
         let erasures = Arc::new(Erasures::new(host.limits()));
         Self {

@@ -165,12 +165,12 @@ async fn history_waits_a_day_unless_the_rules_were_there_first_and_match() {
         }
         node = Node::restarted(node.host);
         node.flush(&[span_of(0, 0, 0, 1), span_of(1, 0, 0, 4)]).await;
-        node.jump_to(5 * DAY + SECOND);
+        node.jump_to(5 * DAY + 2 * SECOND);
         node.configure(after);
         let notice = node.round().await.unwrap();
         assert!(notice.contains("arrived late") && notice.contains("50.0 %"), "{notice}");
         assert_eq!(notice.contains("keep[1] matches none"), after == MISSPELT);
-        node.run_until(5 * DAY + hours * HOUR - SECOND).await;
+        node.run_until(5 * DAY + hours * HOUR - 2 * SECOND).await;
         assert_eq!(node.stored().await.len(), 12, "{after}");
         node.run_until(5 * DAY + hours * HOUR + MINUTE).await;
         assert_eq!(node.stored().await.len(), 11, "{after}");

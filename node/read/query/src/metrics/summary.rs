@@ -56,7 +56,12 @@ impl Intervals {
         }
         let step_nanos = self.step_nanos.checked_next_multiple_of(cell_nanos);
         let step_nanos = step_nanos.unwrap_or(self.step_nanos - self.step_nanos % cell_nanos);
-        Intervals::range(self.first_unix_nanos, self.window().end_unix_nanos, step_nanos)
+        let end_unix_nanos = self.window().end_unix_nanos;
+        Intervals::range(
+            self.first_unix_nanos.min(end_unix_nanos.saturating_sub(1)),
+            end_unix_nanos,
+            step_nanos,
+        )
     }
 
     /// An instant query over a range of any length.

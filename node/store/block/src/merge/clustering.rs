@@ -5,7 +5,7 @@
 //! each row group of the inputs ─► a piece for each partition ─► the spill file                  (`piece`)
 //! the pieces of each partition ─► sorted by trace id, folded and encoded ─► a row group
 //! ```
-//! Memory: 16 bytes for each trace, and one decoded row group or partition. The spill file takes about twice the bytes of the inputs.
+//! Memory: 16 bytes for each trace, and one decoded [slice](crate::reader::slices) or partition. The spill file takes about twice the bytes of the inputs.
 
 use std::fmt::Debug;
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -19,9 +19,10 @@ use super::piece::{self, Gathered};
 use super::seam::Seam;
 use super::{decode_for, write_batch};
 use crate::error::Result;
-use crate::format::MERGED_ROW_GROUP_ROWS;
+use crate::format::{MERGED_ROW_GROUP_ROWS, ROW_BYTES_MAX};
 use crate::owner_ids::OwnerIds;
 use crate::page::crc32;
+use crate::reader::slices::SLICE_EXCESS_BYTES;
 use crate::reader::{Block, Columns, RowGroup};
 use crate::rows::{Owners, SpanRows};
 use crate::writer::BlockWriter;
@@ -30,8 +31,9 @@ use crate::writer::BlockWriter;
 const ROW_GROUPS_MIN: u64 = 8;
 /// Row groups grow beyond their planned size instead, because the number of pieces is up to the square of this.
 const ROW_GROUPS_MAX: u64 = 512;
-/// A partition with more bytes for each of its planned rows is divided again. An ordinary span has 170.
-const ROW_BYTES_MAX: usize = 512;
+/// A partition with long values is divided into parts with this many bytes for each planned row. Writing a part copies its texts
+/// several times.
+const PART_BYTES_PER_ROW: u64 = 100;
 const READS_IN_FLIGHT: usize = 3;
 
 /// A temporary file.
@@ -52,6 +54,7 @@ struct Spilled {
     offset: u64,
     stored_bytes: usize,
     crc: u32,
+    rows: usize,
     decoded_bytes: usize,
     /// The resources and scopes that its ids refer to.
     owners: Arc<Owners>,
@@ -85,8 +88,10 @@ impl Clustering {
         self.file_bytes = 0;
         let mut groups = read_groups(inputs, Columns::All, READS_IN_FLIGHT);
         while let Some(group) = groups.try_next().await? {
-            let spans = decode_for(writer.schema(), &group, 0..group.len() as u32)?;
-            self.distribute(&spans, &|trace| plan.of(trace), &mut partitions)?;
+            for rows in group.slices()? {
+                let spans = decode_for(writer.schema(), &group, rows)?;
+                self.distribute(&spans, &|trace| plan.of(trace), &mut partitions)?;
+            }
         }
         let sampled = plan.sampled;
         drop(plan);
@@ -116,6 +121,7 @@ impl Clustering {
                 offset: self.file_bytes,
                 stored_bytes: stored.len(),
                 crc: crc32(&stored),
+                rows: piece.rows,
                 decoded_bytes: piece.decoded_bytes(),
                 owners: Arc::clone(&spans.owners),
             });
@@ -127,10 +133,12 @@ impl Clustering {
     /// Divides a partition in which spans with long values have come together. The plan knows only their number.
     fn within_memory(&mut self, partition: Partition) -> Result<Vec<Partition>> {
         let bytes: usize = partition.iter().map(|piece| piece.decoded_bytes).sum();
-        let count = bytes.div_ceil((self.row_group_rows as usize * ROW_BYTES_MAX).max(1 << 20));
-        if count <= 1 {
+        let at_most = |per_row: u64| (u64::from(self.row_group_rows) * per_row).max(1 << 20) as usize;
+        let rows: u64 = partition.iter().map(|piece| piece.rows as u64).sum();
+        if bytes <= at_most(ROW_BYTES_MAX).min((rows * ROW_BYTES_MAX + SLICE_EXCESS_BYTES) as usize) {
             return Ok(vec![partition]);
         }
+        let count = bytes.div_ceil(at_most(PART_BYTES_PER_ROW));
         let mut parts = Vec::from_iter((0..count).map(|_| Partition::new()));
         for piece in partition {
             for spans in self.load(&[piece])? {

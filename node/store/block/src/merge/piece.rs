@@ -26,6 +26,7 @@ const ROW_BYTES: usize = 224;
 #[derive(Default)]
 pub(super) struct Piece {
     pub partition: usize,
+    pub rows: usize,
     pub bytes: Vec<u8>,
     message_bytes: usize,
     /// The positions of its values in the current column.
@@ -180,7 +181,8 @@ impl Divider {
             picked.extend(rows);
         }
         for piece in &mut divider.pieces {
-            piece.bytes.reserve_exact(piece.picked.len() * ROW_BYTES);
+            piece.rows = piece.picked.len();
+            piece.bytes.reserve_exact(piece.rows * ROW_BYTES);
         }
         divider
     }

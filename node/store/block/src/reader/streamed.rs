@@ -1,4 +1,4 @@
-//! Reads the tail and the events row by row. With LLM messages, a page of some hundred kilobytes expands to tens of
+//! Reads long texts row by row. With LLM messages or statements, a page of some hundred kilobytes expands to tens of
 //! megabytes, so a large page is decompressed as a stream: the memory is zstd's window and one row.
 
 use std::io::{BufReader, Read};
@@ -9,13 +9,13 @@ use model::proto::{Fields, Malformed};
 use model::table::DeduplicatedBytes;
 
 use super::RowGroup;
-use crate::decode::{Chunk, CorruptPage};
+use crate::decode::{Chunk, CorruptPage, Decoded, Dictionary, Plain};
 use crate::error::Result;
 use crate::format::{PAGE_ROWS, WHOLE_PAGE_BYTES_MAX, page_stored_min};
 use crate::page::PageMeta;
 use crate::rle;
-use crate::rows::Sparse;
-use crate::schema::Field;
+use crate::rows::{Sparse, Text};
+use crate::schema::{Field, Form};
 
 impl RowGroup {
     /// Whether a column of raw fields is so large that it should be read by [`RowGroup::each_row`].
@@ -77,7 +77,57 @@ impl RowGroup {
 
 type Visit<'v> = &'v mut dyn FnMut(u32, &[u8]) -> Result<(), Malformed>;
 
-/// Visits `wanted` in an optional PLAIN column of byte strings.
+/// Decodes `rows` of a column of texts without holding a large page or dictionary whole; `None` if it has none.
+pub(super) fn long_texts(chunk: &Chunk<'_>, rows: &Range<u32>) -> Result<Option<Decoded>, CorruptPage> {
+    let is_large =
+        |page: &PageMeta| page.plain > WHOLE_PAGE_BYTES_MAX && matches!(chunk.form, Form::Text | Form::Bytes);
+    let mut text = Text::default();
+    let (listed, values) = match &chunk.meta.dictionary {
+        None if chunk.meta.pages.iter().any(is_large) => {
+            let mut listed = Vec::new();
+            stream(chunk, rows, &mut |row, value| {
+                listed.push(row);
+                text.push(value);
+                Ok(())
+            })?;
+            (listed, Plain::Text(text))
+        }
+        Some(page) if is_large(page) => {
+            let bad = CorruptPage::new(0, "dictionary page");
+            let skipped = Dictionary::Skipped(page.values as usize);
+            let Decoded {
+                rows: Some(listed),
+                values: Plain::Ids { mut ids, .. },
+            } = chunk.decode_with(Some(skipped), &Vec::from_iter(rows.clone()))?
+            else {
+                return Err(bad);
+            };
+            let mut used = ids.clone();
+            used.sort_unstable();
+            used.dedup();
+            let entries = 0..used.last().map_or(0, |last| last + 1);
+            let read = each_value(page, chunk.stored(0, page, bad)?, entries, |id, value| {
+                if used.binary_search(&id).is_ok() {
+                    text.push(value);
+                }
+                Some(())
+            });
+            read.ok_or(bad)?;
+            ids.iter_mut()
+                .for_each(|id| *id = used.partition_point(|used| used < id) as u32);
+            let dictionary = Dictionary::Text(text);
+            (
+                listed.iter().map(|row| row - rows.start).collect(),
+                Plain::Ids { ids, dictionary },
+            )
+        }
+        _ => return Ok(None),
+    };
+    let rows = (listed.len() < rows.len()).then_some(listed);
+    Ok(Some(Decoded { rows, values }))
+}
+
+/// Visits `wanted` in a PLAIN column of byte strings.
 fn stream(chunk: &Chunk<'_>, wanted: &Range<u32>, visit: Visit<'_>) -> Result<(), CorruptPage> {
     if chunk.meta.pages.len() as u32 != chunk.rows.div_ceil(PAGE_ROWS) {
         return Err(CorruptPage::new(0, "page list"));
@@ -97,9 +147,19 @@ fn stream(chunk: &Chunk<'_>, wanted: &Range<u32>, visit: Visit<'_>) -> Result<()
 }
 
 fn stream_page(page: &PageMeta, stored: &[u8], rows: Range<u32>, wanted: &Range<u32>, visit: Visit<'_>) -> Option<()> {
-    let ((levels, packed), mut present) = (stored.split_at_checked(page.levels as usize)?, Vec::new());
-    let count = rle::decode_rows(levels, rows.len(), rows.start, &mut present)?;
-    if count != page.values as usize || stored.len() < page_stored_min(page.plain as usize) {
+    let mut present = Vec::new();
+    match page.values as usize == rows.len() {
+        true => present.extend(rows),
+        false => {
+            _ = rle::decode_rows(
+                stored.get(..page.levels as usize)?,
+                rows.len(),
+                rows.start,
+                &mut present,
+            )?
+        }
+    }
+    if present.len() != page.values as usize {
         return None;
     }
     // Rows after the last wanted one are not decompressed.
@@ -109,19 +169,35 @@ fn stream_page(page: &PageMeta, stored: &[u8], rows: Range<u32>, wanted: &Range<
             .rposition(|row| wanted.contains(row))
             .map_or(0, |last| last + 1),
     );
+    each_value(page, stored, present, |row, value| {
+        match row.checked_sub(wanted.start) {
+            Some(row) => visit(row, value).ok(),
+            None => Some(()),
+        }
+    })
+}
+
+/// Visits a page's first values, one for each of `numbers`.
+fn each_value(
+    page: &PageMeta,
+    stored: &[u8],
+    numbers: impl IntoIterator<Item = u32>,
+    mut visit: impl FnMut(u32, &[u8]) -> Option<()>,
+) -> Option<()> {
+    let packed = stored
+        .get(page.levels as usize..)
+        .filter(|_| stored.len() >= page_stored_min(page.plain as usize))?;
     let values: Box<dyn Read> = match page.zstd {
         true => Box::new(BufReader::new(zstd::Decoder::with_buffer(packed).ok()?)),
         false => Box::new(packed),
     };
     let (mut values, mut length, mut value) = (values.take(page.plain.into()), [0; 4], Vec::new());
-    for row in present {
+    for number in numbers {
         values.read_exact(&mut length).ok()?;
         let length = Some(u32::from_le_bytes(length)).filter(|length| u64::from(*length) <= values.limit())?;
         value.resize(length as usize, 0);
         values.read_exact(&mut value).ok()?;
-        if let Some(row) = row.checked_sub(wanted.start) {
-            visit(row, &value).ok()?;
-        }
+        visit(number, &value)?;
     }
     Some(())
 }

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use serde::{Deserialize, Serialize};
@@ -131,14 +130,16 @@ impl Index {
         })
     }
 
-    /// The next index. `unneeded` are the backup's objects that `snapshot` lacks.
-    pub(super) fn with(mut self, snapshot: Snapshot, unneeded: Vec<String>, retention: Duration) -> Self {
+    /// The next index. `unneeded` are the backup's objects that `snapshot` lacks; `expired` counts the oldest snapshots that go.
+    pub(super) fn with(
+        mut self,
+        snapshot: Snapshot,
+        unneeded: Vec<String>,
+        expired: impl Fn(&[Snapshot]) -> usize,
+    ) -> Self {
         let number = snapshot.number;
-        let now = snapshot.taken_unix_nanos;
         self.snapshots.push(snapshot);
-        let is_old =
-            |successor: &&Snapshot| Duration::from_nanos(now.saturating_sub(successor.taken_unix_nanos)) >= retention;
-        let expired = self.snapshots[1..].iter().take_while(is_old).count();
+        let expired = expired(&self.snapshots);
         self.expired.extend(self.snapshots.drain(..expired));
         let with_number = |key: String| {
             let from = self.unneeded_from.get(&key).copied().unwrap_or(number);

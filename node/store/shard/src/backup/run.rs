@@ -49,6 +49,8 @@ pub struct Run<'a> {
     pub now_unix_nanos: u64,
     /// How long a snapshot is kept after its successor was made.
     pub retention: Duration,
+    /// The time by which snapshots and holds expire; `None` while none may.
+    pub expiry_unix_nanos: Option<u64>,
     pub verification: Verification,
     /// Gives up the data that the source has lost.
     pub accepts_loss: bool,
@@ -197,18 +199,20 @@ impl Backup {
         let has_lost_merge = defects
             .iter()
             .any(|defect| is_merged(&defect.key) && defect.fault != Fault::Archived);
-        let retention = if has_lost_merge { Duration::MAX } else { run.retention };
+        let expiry_unix_nanos = run.expiry_unix_nanos.filter(|_| !has_lost_merge);
+        let expired =
+            |snapshots: &[Snapshot]| expiry_unix_nanos.map_or(0, |at| expiry::count(snapshots, run.retention, at));
         let needed: BTreeSet<&str> = view.object_keys().collect();
         let is_needed = |key: &String| needed.contains(key.as_str()) || marked_object(key).is_some();
         let unneeded = round.present.into_keys().filter(|key| !is_needed(key)).collect();
-        let mut index = round.former.with(snapshot.clone(), unneeded, retention);
+        let mut index = round.former.with(snapshot.clone(), unneeded, expired);
         index.accepted_losses = accepted.iter().map(|defect| Arc::clone(&defect.key)).collect();
         index.losses = defects.iter().map(|defect| Arc::clone(&defect.key)).collect();
         if !index.commit(&self.store).await? {
             return Err(BackupError::Overtaken);
         }
         remove_leftovers(&data, interrupted, &view, &copies.intact).await?;
-        let expiry = expiry::run(self, &index, run.now_unix_nanos).await?;
+        let expiry = expiry::run(self, &index, run.expiry_unix_nanos.map(|_| run.now_unix_nanos)).await?;
         let completed = Completed {
             snapshot,
             objects_copied: copies.objects,

@@ -21,6 +21,7 @@ const RECORD: &str = "snapshot.json";
 
 /// A state of the source that can be restored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(Default))]
 pub struct Snapshot {
     /// Counts from 1.
     pub number: u64,

@@ -93,6 +93,7 @@ impl Site {
             },
             now_unix_nanos: self.source.now(),
             retention: Duration::from_nanos(DAY),
+            expiry_unix_nanos: Some(self.source.now()),
             verification: Verification::Share {
                 period: Duration::from_nanos(7 * DAY),
             },
@@ -273,7 +274,7 @@ async fn a_flush_that_is_lost_or_damaged_before_a_root_names_it_is_reported() {
 async fn a_run_that_is_overtaken_commits_no_stale_snapshot() {
     let site = Site::new().await;
     let stale = site.run(site.usual()).await.unwrap().snapshot;
-    let stale = Index::default().with(stale, Vec::new(), Duration::ZERO);
+    let stale = Index::default().with(stale, Vec::new(), |_| 0);
     for _ in 0..5 {
         assert!(!stale.commit(&site.backup.store).await.unwrap());
         site.run(site.usual()).await.unwrap();

@@ -321,6 +321,6 @@ async fn safeguards_hold_before_and_during_a_run() {
     fixture.clock.jump_to(now.unix_nanos + HOUR + SECOND);
     assert!(
         collector.run().await.unwrap().held.is_some(),
-        "the safeguard holds until the node restarts"
+        "a corrected clock has to settle"
     );
 }

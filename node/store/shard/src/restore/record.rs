@@ -38,6 +38,11 @@ impl RestoreRecord {
         Ok(json.map(|json| sealed_json::decode(&json).unwrap_or_default()))
     }
 
+    /// Whether a restore has certainly begun and not ended.
+    pub fn is_under_way(&self) -> bool {
+        !self.is_finished && !self.source.is_empty()
+    }
+
     pub async fn write(&self, store: &Store) -> Result<()> {
         store.upload(Self::KEY, sealed_json::encode(self)).await.map(drop)
     }

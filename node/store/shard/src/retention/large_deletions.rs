@@ -12,9 +12,9 @@ use model::TenantId;
 use catalog::TenantBlocks;
 
 /// A run that drops more than one in this many of a tenant's blocks is a mass deletion.
-pub(super) const LARGE_PART: usize = 5;
+pub(crate) const LARGE_PART: usize = 5;
 /// An expiry is normal if it is no older than this plus the interval between runs.
-const LATE_AFTER: Duration = Duration::from_secs(3_600);
+pub(crate) const LATE_AFTER: Duration = Duration::from_secs(3_600);
 
 /// A mass deletion: many blocks of one tenant that expired at once.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -105,7 +105,8 @@ fn wanted_bytes(view: &CatalogView, limit: Limit) -> u64 {
 }
 
 impl Reserve {
-    /// Writes a checkpoint with `write`. If the store is full and deletions wait for it, deletes pieces until it fits.
+    /// Writes a checkpoint with `write`. If the store refuses it and deletions wait for it, deletes pieces until it fits. They hold no data,
+    /// so nothing is lost if the refusal has another cause.
     ///
     /// Errors: those of `write`, the store or the ring. A store that counts its usage with a delay has room at a later call.
     pub async fn make_room_for<Writing>(
@@ -117,7 +118,7 @@ impl Reserve {
         Writing: Future<Output = Result<Outcome>>,
     {
         let mut outcome = write().await;
-        let is_full = |outcome: &Result<Outcome>| outcome.as_ref().is_err_and(Error::is_store_full);
+        let is_full = |outcome: &Result<Outcome>| outcome.as_ref().is_err_and(Error::may_lack_space);
         if !is_full(&outcome) || !self.do_deletions_wait(latest) || seeded_bugs::is(SeededBug::KeepsReserve) {
             return outcome;
         }
@@ -152,7 +153,11 @@ impl Reserve {
     #[boxed::future]
     pub async fn refill(&self) -> Result<()> {
         let outcome = self.resize().await;
-        let is_full = outcome.as_ref().is_err_and(Error::is_store_full);
+        // A refusal of the reserve alone, as by a narrow policy, must not stop flushes.
+        let was_spent = self.catalog.are_uploads_paused();
+        let is_full = outcome
+            .as_ref()
+            .is_err_and(|error| error.is_store_full() || (was_spent && error.may_lack_space()));
         self.catalog.pause_uploads(is_full).await?;
         outcome
     }

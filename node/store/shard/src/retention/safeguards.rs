@@ -1,16 +1,22 @@
 //! Safeguards that keep a wrong clock, or an old copy of the catalog, from deleting anything.
+//!
+//! Whatever deletes by age asks them whether time can be trusted, and their [`Waits`] how long the cluster has run.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::Clock;
 use parking_lot::Mutex;
+use seeded_bugs::SeededBug;
+use settings::RetentionSettings;
 
 use super::waits::Waits;
 use catalog::RingTime;
 
 /// The minimum tolerance between the clocks, regardless of the settings: ring time advances only in steps.
 const DIFFERENCE_MIN: Duration = Duration::from_secs(60);
+/// The longest step of the wall clock that may be a sleep: a long weekend.
+const SLEEP_MAX: Duration = Duration::from_secs(4 * 24 * 3_600);
 
 /// An active safeguard: the reason why nothing is deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -18,12 +24,16 @@ pub enum Safeguard {
     /// Ring time jumped and has not advanced steadily for long enough since. Clears by itself.
     #[error("ring time has jumped and is not trusted yet")]
     TimeUntrusted,
-    /// This node's wall clock moved against its monotonic clock. Stays on until the node restarts.
+    /// This node's wall clock moved against its monotonic clock by more than any sleep. Stays on until the clock is corrected or
+    /// the node restarts.
     #[error("the wall clock moved by {moved:?} against the monotonic clock")]
     ClockJumped {
-        /// The size of the jump, in either direction, when it was detected.
+        /// In either direction.
         moved: Duration,
     },
+    /// A smaller step, as after a sleep or a correction. Clears when the clock has run steadily for `retention.large_drop_wait`.
+    #[error("the wall clock moved by {moved:?}, and has not run steadily for long enough since")]
+    ClockSettling { moved: Duration },
     /// This node's wall clock disagrees with the ring's time, so one of them is wrong. Clears when they agree again.
     #[error("the wall clock and ring time differ by {by:?}")]
     ClocksDiffer {
@@ -51,32 +61,54 @@ pub enum Safeguard {
 pub struct Safeguards {
     clock: Arc<dyn Clock>,
     jump_max: Duration,
-    /// The wall clock at the monotonic clock's zero, measured at creation.
-    origin_unix_nanos: i128,
-    jumped: Mutex<Option<Duration>>,
+    settling_time: Duration,
+    steps: Mutex<Steps>,
     /// Unknown objects at the last survey of the store; `None` before the first.
     unknown: Mutex<Option<u64>>,
     pub waits: Waits,
+}
+
+/// The steps of the wall clock. An origin is the wall clock at the monotonic clock's zero.
+#[derive(Debug)]
+struct Steps {
+    trusted_origin: i128,
+    /// The origin since the last step.
+    origin: i128,
+    /// The size and the monotonic time of the last step; `None` once it has settled.
+    last: Option<(Duration, Duration)>,
+    /// Of the steps since the clock was trusted.
+    largest: Duration,
+}
+
+impl Steps {
+    fn trusting(origin: i128) -> Self {
+        Self {
+            trusted_origin: origin,
+            origin,
+            last: None,
+            largest: Duration::ZERO,
+        }
+    }
 }
 
 impl std::fmt::Debug for Safeguards {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Safeguards")
             .field("jump_max", &self.jump_max)
-            .field("jumped", &self.jumped)
+            .field("steps", &self.steps)
             .finish_non_exhaustive()
     }
 }
 
 impl Safeguards {
-    /// Compares the clocks from now on. A total drift beyond `jump_max` counts as a jump.
-    pub fn new(clock: Arc<dyn Clock>, jump_max: Duration) -> Self {
+    /// Compares the clocks from now on. A total drift beyond `clock_jump_max` counts as a step.
+    pub fn new(clock: Arc<dyn Clock>, settings: &RetentionSettings) -> Self {
         Self {
-            origin_unix_nanos: origin(&*clock),
+            steps: Mutex::new(Steps::trusting(origin(&*clock))),
             waits: Waits::new(Arc::clone(&clock)),
             clock,
-            jump_max,
-            jumped: Mutex::default(),
+            jump_max: settings.clock_jump_max.duration(),
+            settling_time: settings.large_drop_wait.duration(),
             unknown: Mutex::default(),
         }
     }
@@ -110,22 +142,46 @@ impl Safeguards {
         }
     }
 
-    /// The fault, if any, of this node's wall clock or of ring time; an operator has to correct it.
+    /// Whether running time counts towards the [`Waits`]. It does while a step settles, so that a sleep costs one wait and not two.
+    pub fn counts_running_time(&self, now: RingTime) -> bool {
+        matches!(self.clock_fault(now), None | Some(Safeguard::ClockSettling { .. }))
+    }
+
+    /// The fault, if any, of this node's wall clock or of ring time.
     pub fn clock_fault(&self, now: RingTime) -> Option<Safeguard> {
-        let mut jumped = self.jumped.lock();
-        if jumped.is_none() {
-            let moved = (origin(&*self.clock) - self.origin_unix_nanos).unsigned_abs();
-            let moved = Duration::from_nanos(u64::try_from(moved).unwrap_or(u64::MAX));
-            *jumped = (moved > self.jump_max).then_some(moved);
-        }
-        if let Some(moved) = *jumped {
-            return Some(Safeguard::ClockJumped { moved });
-        }
         let own = self.clock.unix_nanos();
         let by = Duration::from_nanos(own.abs_diff(now.unix_nanos));
         let is_ahead = own > now.unix_nanos;
-        (by > self.jump_max.max(DIFFERENCE_MIN)).then_some(Safeguard::ClocksDiffer { by, is_ahead })
+        let difference = (by > self.jump_max.max(DIFFERENCE_MIN)).then_some(Safeguard::ClocksDiffer { by, is_ahead });
+        match self.step() {
+            jump @ Some(Safeguard::ClockJumped { .. }) => jump,
+            settling => difference.or(settling),
+        }
     }
+
+    fn step(&self) -> Option<Safeguard> {
+        let mut steps = self.steps.lock();
+        let (origin, now) = (origin(&*self.clock), self.clock.monotonic());
+        let step = distance(origin, steps.origin);
+        if step > self.jump_max {
+            (steps.origin, steps.last, steps.largest) = (origin, Some((step, now)), steps.largest.max(step));
+        }
+        let (last, since) = steps.last?;
+        // Several sleeps may add up to more than one, and a correction undoes a jump.
+        let moved = distance(origin, steps.trusted_origin).min(steps.largest);
+        if moved > SLEEP_MAX && !seeded_bugs::is(SeededBug::TrustsAnyStep) {
+            return Some(Safeguard::ClockJumped { moved });
+        }
+        if now.saturating_sub(since) < self.settling_time || seeded_bugs::is(SeededBug::StepNeverSettles) {
+            return Some(Safeguard::ClockSettling { moved: last });
+        }
+        *steps = Steps::trusting(origin);
+        None
+    }
+}
+
+fn distance(one_nanos: i128, other_nanos: i128) -> Duration {
+    Duration::from_nanos(u64::try_from(one_nanos.abs_diff(other_nanos)).unwrap_or(u64::MAX))
 }
 
 fn origin(clock: &dyn Clock) -> i128 {

@@ -91,7 +91,7 @@ fn safeguards_at_start() -> (Arc<ManualClock>, Safeguards) {
 
 fn safeguards_at(unix_nanos: u64) -> (Arc<ManualClock>, Safeguards) {
     let clock = Arc::new(ManualClock::at(unix_nanos));
-    let safeguards = Safeguards::new(clock.clone(), Duration::from_secs(600));
+    let safeguards = Safeguards::new(clock.clone(), &RetentionSettings::default());
     (clock, safeguards)
 }
 
@@ -168,36 +168,39 @@ fn untrusted_ring_time_blocks_deletions() {
 }
 
 #[test]
-fn a_wall_clock_jump_blocks_deletions_until_restart() {
-    let catalog = catalog_of(&[("a", START)]);
-    let minute = 60 * SECOND;
-    let jumps: [(i64, bool); 8] = [
-        (3_600, true),
-        (-3_600, true),
-        (315_360_000, true),
-        (-315_360_000, true),
-        (601, true),
-        (-601, true),
-        (600, false),
-        (-600, false),
-    ];
-    for (seconds, is_held) in jumps {
-        let (clock, safeguards) = safeguards_at_start();
-        let run = || expired(catalog.view(), &days(14), at(START + YEAR), &safeguards, 10);
-        clock.advance(Duration::from_nanos(YEAR));
-        assert!(run().is_ok());
-        let before = clock.unix_nanos();
-        clock.jump_to(before.checked_add_signed(seconds * 1_000_000_000).unwrap());
-        let moved = Duration::from_secs(seconds.unsigned_abs());
-        let expected = Safeguard::ClockJumped { moved };
-        assert_eq!(run().err(), is_held.then_some(expected), "{seconds}");
-        // Moving the clock back does not clear the safeguard: either reading may have been the right one.
-        clock.jump_to(before);
-        clock.advance(Duration::from_nanos(minute));
-        assert_eq!(run().err(), is_held.then_some(expected));
-        let restarted = Safeguards::new(clock, Duration::from_secs(600));
-        assert!(expired(catalog.view(), &days(14), at(START + YEAR), &restarted, 10).is_ok());
+fn a_step_of_the_wall_clock_blocks_deletions_until_it_has_settled() {
+    const FOUR_DAYS: i64 = 4 * 86_400;
+    for seconds in [600, 601, 3_600, FOUR_DAYS, FOUR_DAYS + 1, 315_360_000] {
+        for step_nanos in [seconds, -seconds].map(|seconds| seconds * 1_000_000_000) {
+            let (clock, safeguards) = safeguards_at(START + YEAR);
+            let after = |nanos: u64| {
+                clock.advance(Duration::from_nanos(nanos));
+                safeguards.check(at(clock.unix_nanos())).err()
+            };
+            let step = |nanos: i64| clock.jump_to(clock.unix_nanos().checked_add_signed(nanos).unwrap());
+            let moved = Duration::from_secs(seconds.unsigned_abs());
+            let settling = (seconds > 600).then_some(Safeguard::ClockSettling { moved });
+            step(step_nanos);
+            if seconds > FOUR_DAYS {
+                assert_eq!([after(0), after(7 * DAY)], [Some(Safeguard::ClockJumped { moved }); 2]);
+                step(-step_nanos);
+            }
+            assert_eq!([after(0), after(DAY - 1), after(1)], [settling, settling, None]);
+        }
     }
+}
+
+#[test]
+fn nightly_sleeps_do_not_add_up_to_a_jump() {
+    let (clock, safeguards) = safeguards_at_start();
+    for _ in 0..10 {
+        clock.jump_to(clock.unix_nanos() + 16 * HOUR);
+        assert!(safeguards.counts_running_time(at(clock.unix_nanos())));
+        clock.advance(Duration::from_nanos(8 * HOUR));
+        assert!(safeguards.check(at(clock.unix_nanos())).is_err());
+    }
+    clock.advance(Duration::from_nanos(16 * HOUR));
+    assert_eq!(safeguards.check(at(clock.unix_nanos())), Ok(()));
 }
 
 /// The safeguard applies whichever of the two clocks is wrong, even if that clock was already wrong at startup.
@@ -297,7 +300,7 @@ proptest! {
             match expired(before.view(), &retention_of, ring, &safeguards, drops_max) {
                 Err(_) => assert!(has_jumped || !is_trusted),
                 Ok(Expired { ids, left }) => {
-                    assert!(is_trusted && !has_jumped && ids.len() <= drops_max);
+                    assert!(is_trusted && wall.abs_diff(now) <= 600 * SECOND && ids.len() <= drops_max);
                     let reason = DeleteReason::Retention;
                     catalog.apply(Command::Delete { ids: ids.clone(), reason }, ring).unwrap();
                     let is_old = |record: &BlockRecord| record.ages_from_unix_nanos() + by_tenant[&record.tenant] < now;

@@ -44,6 +44,11 @@ impl WaitKey {
         let digest = XxHash3_64::oneshot(text.as_bytes());
         Self { cause, digest }
     }
+
+    /// The expiry of a backup's snapshots.
+    pub fn of_snapshots() -> Self {
+        Self::new(Cause::Age, None, "snapshots")
+    }
 }
 
 /// When a wait began.

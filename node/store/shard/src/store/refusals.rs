@@ -10,6 +10,11 @@ const STATUS_PREFIX: &str = "Server returned non-2xx status code: ";
 const REQUEST_PREFIX: &str = "Error performing ";
 /// Follows the request's duration if the client has sent it more than once.
 const RETRIED: &str = ", after ";
+/// Of Azure and of S3.
+const BATCH_PREFIXES: [&str; 2] = [
+    "Bulk delete request failed for key ",
+    "DeleteObjects request failed for key ",
+];
 const REQUEST_TIMEOUT: u16 = 408;
 const TOO_MANY_REQUESTS: u16 = 429;
 const INSUFFICIENT_STORAGE: u16 = 507;
@@ -40,7 +45,23 @@ pub fn response(error: &(dyn Error + 'static)) -> Option<Response> {
     })
 }
 
-/// Whether a quota, or the space of the store, is used up.
+/// Whether the store has answered the last attempt with an error, other than throttling. Stores have no common answer for a
+/// used-up quota, so any of these may mean that.
+pub fn is_lasting(error: &(dyn Error + 'static)) -> bool {
+    is_full(error)
+        || response(error).is_some_and(|response| ![REQUEST_TIMEOUT, TOO_MANY_REQUESTS].contains(&response.status))
+}
+
+/// Whether the store has taken a batch of deletions, and refused this one. The client keeps no status of it.
+pub(crate) fn is_in_batch(error: &(dyn Error + 'static)) -> bool {
+    causes(error).any(|cause| {
+        BATCH_PREFIXES
+            .iter()
+            .any(|prefix| cause.to_string().starts_with(prefix))
+    })
+}
+
+/// Whether the store says that a quota, or its space, is used up. This chooses the advice; recovery needs only [`is_lasting`].
 pub fn is_full(error: &(dyn Error + 'static)) -> bool {
     let Some(Response { status, body }) = response(error) else {
         let mut of_files = causes(error).filter_map(|cause| cause.downcast_ref::<io::Error>());

@@ -80,7 +80,7 @@ impl Growth {
         let thinned = match newest(true) {
             Some(end) => rate(blocks(true), end).0.min(whole),
             // The share that `keep` finds is not known before the first block is thinned.
-            None => whole * limits.keep_percent / 100.0,
+            None => whole * limits.sample_percent() / 100.0,
         };
         let with_indexes = stored.bytes() as f64 / stored.block_bytes().max(1) as f64;
         Self {

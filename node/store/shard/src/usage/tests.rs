@@ -94,7 +94,7 @@ async fn growth_levels_off_by_retention_thinning_and_budgets() {
     add_hours(&fixture, "stopped", 12..72, MB, false).await;
     add_hours(&fixture, "thinned", 0..48, MB, false).await;
     add_hours(&fixture, "thinned", 48..96, MB / 10, true).await;
-    let tenants = "tenants: {thinned: {retention: 102d, thin_after: 2d}, idle: {retention: 1d}}";
+    let tenants = "tenants: {thinned: {retention: 102d, thin_after: 2d, keep_percent: 0}, idle: {retention: 1d}}";
     let report = report_of(&fixture, &format!("{{{tenants}}}"));
     for (name, stored, growth, plateau) in [
         ("young", 3 * MB, 24 * MB, 14 * 24 * MB),
@@ -112,7 +112,8 @@ async fn growth_levels_off_by_retention_thinning_and_budgets() {
     assert_eq!(young.totals.oldest_unix_ms, Some((START - 3 * HOUR) / 1_000_000));
 
     // One day of `young`, and then four days of the others: 24 + 48 + (48 + 4.8).
-    let tenants = "tenants: {thinned: {retention: 102d, thin_after: 2d}, young: {retention_bytes_max: 24MB}}";
+    let tenants =
+        "tenants: {thinned: {retention: 102d, thin_after: 2d, keep_percent: 0}, young: {retention_bytes_max: 24MB}}";
     let report = report_of(&fixture, &format!("{{retention_bytes_max: 124800KB, {tenants}}}"));
     let (young, cluster) = (&report.tenants["young"], &report.cluster.as_ref().unwrap().totals);
     assert_near(young.totals.budget.unwrap().holds_seconds.unwrap(), 86_400, 1);

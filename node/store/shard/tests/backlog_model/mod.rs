@@ -194,7 +194,7 @@ impl Model {
         let catalog = Arc::new(LocalCatalog::new(catalog, now));
         let store = Store::new(Arc::new(InMemory::new()), "".into());
         let (clock, settings) = (Arc::new(ManualClock::at(START)), RetentionSettings::default());
-        let safeguards = Arc::new(Safeguards::new(clock.clone(), settings.clock_jump_max.duration()));
+        let safeguards = Arc::new(Safeguards::new(clock.clone(), &settings));
         let flush_nanos = (FLUSH_SPANS * cluster.nodes * SECOND / cluster.spans_per_second).min(FLUSH_SECONDS * SECOND);
         let first_flush = |shard| (flush_nanos + flush_nanos * u64::from(shard) / cluster.nodes, shard);
         Self {

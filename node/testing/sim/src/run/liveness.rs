@@ -99,6 +99,11 @@ impl Run {
             run.machines.iter().all(|machine| machine.observer().is_some())
         })?;
         self.step_clocks(morning)?;
+        if day == FIRST_DAY_OF_QUOTA {
+            // The denials have spent the reserve, and a quota that leaves no room for one needs an administrator.
+            self.bucket.set_upload_fault(None);
+            self.wait(STEP_RUNS_MILLIS)?;
+        }
         match day {
             DAY_OF_TIMEOUTS => self.time_jobs_out(day, history)?,
             DAY_OF_DENIALS => self.bucket.set_upload_fault(Some(UploadFault::Denied)),
@@ -161,7 +166,7 @@ impl Run {
         self.machines[0].clock.unix_nanos()
     }
 
-    fn newest_ring(&self) -> Option<Arc<RingView>> {
+    pub(super) fn newest_ring(&self) -> Option<Arc<RingView>> {
         let rings = self
             .machines
             .iter()

@@ -38,7 +38,7 @@ impl Run {
         for step in 1..=advance_millis / STEP_MILLIS + 2 {
             self.step_clocks(step)?;
         }
-        // A node whose wall clock has jumped against its monotonic clock deletes nothing until it restarts.
+        // A node whose wall clock has jumped against its monotonic clock deletes nothing for a day, or until it restarts.
         self.restart_all()?;
         self.until("the cluster settles after the restart", SETTLE_MILLIS, Self::is_settled)?;
         let cutoff_millis = self.world.unix_nanos() / NANOS_PER_MILLI;

@@ -109,6 +109,13 @@ impl Backup {
             set_requires_tokens(ring, true).await?;
         }
         for (tenant, record) in self.named()? {
+            let record = match Record::deserialize(record) {
+                Ok(Record::Retention { tenant, retention }) if retention.grace.is_some() => {
+                    let retention = retention.resumed_at(ring.ring_view().state.clock.unix_nanos);
+                    &json!(Record::Retention { tenant, retention })
+                }
+                _ => record,
+            };
             let settings = serde_json::to_vec(record)?.into();
             ring.propose(Body::PutTenant { tenant, settings }).await?;
         }

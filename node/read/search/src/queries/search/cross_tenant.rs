@@ -126,6 +126,18 @@ impl RankedPage {
         self.rank();
     }
 
+    /// Drops each tenant's traces that ended before its time.
+    pub fn retain_since(&mut self, unix_nanos: &[u64]) {
+        for ((list, whole), since) in self.lists.iter_mut().zip(&mut self.whole).zip(unix_nanos) {
+            let has_ended = |trace: &TraceMatch| trace.start_unix_nanos.saturating_add(trace.duration_nanos) < *since;
+            list.retain(|trace| !has_ended(trace));
+            for trace in whole.values_mut() {
+                trace.take_if(|trace| has_ended(trace));
+            }
+        }
+        self.rank();
+    }
+
     /// The arguments of [`super::look_up`] for the traces on the page that the tenant's list may lack.
     pub fn lookups(&self, tenant: usize) -> Option<(Arc<SearchPlan>, Vec<TraceId>)> {
         let (request, list) = (self.plan.request(), &self.lists[tenant]);

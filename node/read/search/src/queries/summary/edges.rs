@@ -37,7 +37,7 @@ impl Division {
         Self::of_range(intervals.window(), plan.cell_nanos(), can_scan)
     }
 
-    /// Cells are right-closed, so a range that begins with a cell lacks its first nanosecond.
+    /// Cells are right-closed, so the first nanosecond of a range that begins with a cell is an edge too.
     fn of_range(asked: TimeRange, cell_nanos: u64, can_scan: impl Fn(TimeRange) -> bool) -> Self {
         let range = |start_unix_nanos, end_unix_nanos| TimeRange {
             start_unix_nanos,
@@ -53,11 +53,9 @@ impl Division {
                 false => (first, last, counted) = (last, first, range(last, first)),
             }
         } else {
-            if start < first {
-                match can_scan(range(start, first)) {
-                    true => edges.push(range(start, first)),
-                    false => (first, counted.start_unix_nanos) = (down(start), down(start)),
-                }
+            match can_scan(range(start, first)) {
+                true => edges.push(range(start, first)),
+                false => (first, counted.start_unix_nanos) = (down(start), down(start)),
             }
             if last < end {
                 match can_scan(range(last + 1, end)) {
@@ -97,7 +95,7 @@ mod tests {
             assert!(scanned_from > 0 || division.widened.is_none());
             let counted = division.widened.unwrap_or(asked);
             let summed = division.summed.map(|intervals| intervals.window());
-            for at in (0..50).filter(|at| *at != counted.start_unix_nanos || at % 10 != 0) {
+            for at in (0..50).filter(|at| scanned_from == 0 || *at != counted.start_unix_nanos || at % 10 != 0) {
                 let has = |range: &TimeRange| (range.start_unix_nanos..=range.end_unix_nanos).contains(&at);
                 let times = division.edges.iter().chain(&summed).filter(|range| has(range)).count();
                 assert_eq!(times, usize::from(has(&counted)), "{at} in {asked:?}: {division:?}");

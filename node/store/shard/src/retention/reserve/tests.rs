@@ -152,13 +152,22 @@ async fn the_reserve_is_kept_unless_it_lets_objects_be_deleted() {
         leader.checkpoint().await.unwrap_err().is_store_full(),
         "within the grace period"
     );
+    assert!(leader.may_flush().await && leader.reserved_bytes().await == whole);
+}
+
+#[tokio::test]
+async fn a_refusal_that_names_no_quota_spends_the_reserve_too() {
+    let leader = Leader::with_full_bucket(0).await;
+    *leader.fixture.inner.quota_bytes.lock() = None;
+    leader.retention.run(&|_| Duration::ZERO).await.unwrap();
     leader.fixture.advance(HOUR);
     *leader.fixture.inner.refuse.lock() = Refuse::Puts;
-    assert!(
-        !leader.checkpoint().await.unwrap_err().is_store_full(),
-        "a missing permission"
-    );
-    assert!(leader.may_flush().await && leader.reserved_bytes().await == whole);
+    assert!(!leader.checkpoint().await.unwrap_err().is_store_full());
+    assert!(leader.reserve.refill().await.is_err());
+    assert!(!leader.may_flush().await && leader.reserved_bytes().await == 0);
+    *leader.fixture.inner.refuse.lock() = Refuse::default();
+    leader.reserve.refill().await.unwrap();
+    assert!(leader.may_flush().await);
 }
 
 #[tokio::test]
