@@ -1070,7 +1070,7 @@ spec:
                           15m. Change: live.'
                         maxLength: 35
                         minLength: 2
-                        pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                        pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                       enabled:
                         default: true
@@ -1091,7 +1091,7 @@ spec:
                           Default: 30m. Change: live.'
                         maxLength: 35
                         minLength: 2
-                        pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                        pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                     type: object
                   scaleUp:
@@ -1103,7 +1103,7 @@ spec:
                           3m. Change: live.'
                         maxLength: 35
                         minLength: 2
-                        pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                        pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                       maxStep:
                         default: 3
@@ -1120,7 +1120,7 @@ spec:
                           Change: live.'
                         maxLength: 35
                         minLength: 2
-                        pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                        pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                     type: object
                   targets:
@@ -1186,7 +1186,7 @@ spec:
                       rolling restart.'
                     maxLength: 35
                     minLength: 2
-                    pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   maxAge:
                     description: 'Age of the newest snapshot from which condition
@@ -1194,7 +1194,7 @@ spec:
                       Change: live.'
                     maxLength: 35
                     minLength: 2
-                    pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   restore:
                     description: 'The snapshot with which this cluster begins: latest,
@@ -1210,7 +1210,7 @@ spec:
                       restart.'
                     maxLength: 35
                     minLength: 2
-                    pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   storage:
                     description: The backup's bucket, of any provider. Required.
@@ -1425,7 +1425,7 @@ spec:
                       rolling restart.'
                     maxLength: 35
                     minLength: 2
-                    pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                 required:
                 - storage
@@ -2844,7 +2844,7 @@ spec:
                           Default: 10m. Change: live.'
                         maxLength: 35
                         minLength: 2
-                        pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                        pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                     type: object
                   publicUrl:
@@ -3388,7 +3388,7 @@ spec:
                       any. Change: live.'
                     maxLength: 35
                     minLength: 2
-                    pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   maxTraceBytes:
                     default: 10Mi
@@ -3713,7 +3713,7 @@ spec:
                           live.'
                         maxLength: 35
                         minLength: 2
-                        pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                        pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                       labels:
                         additionalProperties:
@@ -3755,7 +3755,7 @@ spec:
                       another copy. Default: 30m. Change: live.'
                     maxLength: 35
                     minLength: 2
-                    pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   maxSize:
                     description: 'Size up to which a volume grows by itself, by half
@@ -4049,7 +4049,7 @@ spec:
                     maxLength: 35
                     minLength: 2
                     nullable: true
-                    pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   deleteGrace:
                     default: 1h
@@ -4058,7 +4058,7 @@ spec:
                       Change: rolling restart.'
                     maxLength: 35
                     minLength: 2
-                    pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   erase:
                     description: 'TraceQL searches; a trace that one of them finds
@@ -4113,7 +4113,7 @@ spec:
                       bound. Change: live.'
                     maxLength: 35
                     minLength: 2
-                    pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   thinAfter:
                     description: 'Age after which only the traces of keep and keepPercent
@@ -4123,19 +4123,21 @@ spec:
                     maxLength: 35
                     minLength: 2
                     nullable: true
-                    pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .maximum
                   message: must not be below default
                   reason: FieldValueInvalid
-                  rule: '!has(self.maximum) || (int(''0'' + self.maximum.find(''[0-9]+w'').find(''[0-9]+''))
+                  rule: '!has(self.maximum) || (int(''0'' + self.maximum.find(''[0-9]+y'').find(''[0-9]+''))
+                    * 31536000 + int(''0'' + self.maximum.find(''[0-9]+w'').find(''[0-9]+''))
                     * 604800 + int(''0'' + self.maximum.find(''[0-9]+d'').find(''[0-9]+''))
                     * 86400 + int(''0'' + self.maximum.find(''[0-9]+h'').find(''[0-9]+''))
                     * 3600 + int(''0'' + self.maximum.find(''[0-9]+m'').find(''[0-9]+''))
                     * 60 + int(''0'' + self.maximum.find(''[0-9]+s'').find(''[0-9]+''))
-                    * 1) >= (int(''0'' + (has(self.default) ? self.default : ''14d'').find(''[0-9]+w'').find(''[0-9]+''))
+                    * 1) >= (int(''0'' + (has(self.default) ? self.default : ''14d'').find(''[0-9]+y'').find(''[0-9]+''))
+                    * 31536000 + int(''0'' + (has(self.default) ? self.default : ''14d'').find(''[0-9]+w'').find(''[0-9]+''))
                     * 604800 + int(''0'' + (has(self.default) ? self.default : ''14d'').find(''[0-9]+d'').find(''[0-9]+''))
                     * 86400 + int(''0'' + (has(self.default) ? self.default : ''14d'').find(''[0-9]+h'').find(''[0-9]+''))
                     * 3600 + int(''0'' + (has(self.default) ? self.default : ''14d'').find(''[0-9]+m'').find(''[0-9]+''))
@@ -4144,7 +4146,8 @@ spec:
                 - fieldPath: .default
                   message: 'must be at least 1h: a wrong unit would delete everything'
                   reason: FieldValueInvalid
-                  rule: '!has(self.default) || (int(''0'' + self.default.find(''[0-9]+w'').find(''[0-9]+''))
+                  rule: '!has(self.default) || (int(''0'' + self.default.find(''[0-9]+y'').find(''[0-9]+''))
+                    * 31536000 + int(''0'' + self.default.find(''[0-9]+w'').find(''[0-9]+''))
                     * 604800 + int(''0'' + self.default.find(''[0-9]+d'').find(''[0-9]+''))
                     * 86400 + int(''0'' + self.default.find(''[0-9]+h'').find(''[0-9]+''))
                     * 3600 + int(''0'' + self.default.find(''[0-9]+m'').find(''[0-9]+''))
@@ -4153,7 +4156,8 @@ spec:
                 - fieldPath: .thinAfter
                   message: 'must be at least 1h: a wrong unit would delete everything'
                   reason: FieldValueInvalid
-                  rule: '!has(self.thinAfter) || (int(''0'' + self.thinAfter.find(''[0-9]+w'').find(''[0-9]+''))
+                  rule: '!has(self.thinAfter) || (int(''0'' + self.thinAfter.find(''[0-9]+y'').find(''[0-9]+''))
+                    * 31536000 + int(''0'' + self.thinAfter.find(''[0-9]+w'').find(''[0-9]+''))
                     * 604800 + int(''0'' + self.thinAfter.find(''[0-9]+d'').find(''[0-9]+''))
                     * 86400 + int(''0'' + self.thinAfter.find(''[0-9]+h'').find(''[0-9]+''))
                     * 3600 + int(''0'' + self.thinAfter.find(''[0-9]+m'').find(''[0-9]+''))
@@ -4251,7 +4255,7 @@ spec:
                       5m. Default: 15s. Change: live.'
                     maxLength: 35
                     minLength: 2
-                    pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   maxLabelSets:
                     default: 10000
@@ -4806,7 +4810,7 @@ spec:
                       Change: live, with the next CA.'
                     maxLength: 35
                     minLength: 2
-                    pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   duration:
                     default: 90d
@@ -4814,7 +4818,7 @@ spec:
                       Change: live, with the next certificate.'
                     maxLength: 35
                     minLength: 2
-                    pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   issuerRef:
                     description: 'cert-manager''s issuer. Change: live.'
@@ -4851,7 +4855,7 @@ spec:
                       Default: 30d. Change: live.'
                     maxLength: 35
                     minLength: 2
-                    pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   secretRef:
                     description: 'Secret with tls.crt, tls.key and ca.crt. Change:
@@ -4881,15 +4885,18 @@ spec:
                   message: must be shorter than duration
                   reason: FieldValueInvalid
                   rule: '(int(''0'' + (has(self.renewBefore) ? self.renewBefore :
-                    ''30d'').find(''[0-9]+w'').find(''[0-9]+'')) * 604800 + int(''0''
-                    + (has(self.renewBefore) ? self.renewBefore : ''30d'').find(''[0-9]+d'').find(''[0-9]+''))
-                    * 86400 + int(''0'' + (has(self.renewBefore) ? self.renewBefore
-                    : ''30d'').find(''[0-9]+h'').find(''[0-9]+'')) * 3600 + int(''0''
-                    + (has(self.renewBefore) ? self.renewBefore : ''30d'').find(''[0-9]+m'').find(''[0-9]+''))
-                    * 60 + int(''0'' + (has(self.renewBefore) ? self.renewBefore :
-                    ''30d'').find(''[0-9]+s'').find(''[0-9]+'')) * 1) < (int(''0''
-                    + (has(self.duration) ? self.duration : ''90d'').find(''[0-9]+w'').find(''[0-9]+''))
-                    * 604800 + int(''0'' + (has(self.duration) ? self.duration : ''90d'').find(''[0-9]+d'').find(''[0-9]+''))
+                    ''30d'').find(''[0-9]+y'').find(''[0-9]+'')) * 31536000 + int(''0''
+                    + (has(self.renewBefore) ? self.renewBefore : ''30d'').find(''[0-9]+w'').find(''[0-9]+''))
+                    * 604800 + int(''0'' + (has(self.renewBefore) ? self.renewBefore
+                    : ''30d'').find(''[0-9]+d'').find(''[0-9]+'')) * 86400 + int(''0''
+                    + (has(self.renewBefore) ? self.renewBefore : ''30d'').find(''[0-9]+h'').find(''[0-9]+''))
+                    * 3600 + int(''0'' + (has(self.renewBefore) ? self.renewBefore
+                    : ''30d'').find(''[0-9]+m'').find(''[0-9]+'')) * 60 + int(''0''
+                    + (has(self.renewBefore) ? self.renewBefore : ''30d'').find(''[0-9]+s'').find(''[0-9]+''))
+                    * 1) < (int(''0'' + (has(self.duration) ? self.duration : ''90d'').find(''[0-9]+y'').find(''[0-9]+''))
+                    * 31536000 + int(''0'' + (has(self.duration) ? self.duration :
+                    ''90d'').find(''[0-9]+w'').find(''[0-9]+'')) * 604800 + int(''0''
+                    + (has(self.duration) ? self.duration : ''90d'').find(''[0-9]+d'').find(''[0-9]+''))
                     * 86400 + int(''0'' + (has(self.duration) ? self.duration : ''90d'').find(''[0-9]+h'').find(''[0-9]+''))
                     * 3600 + int(''0'' + (has(self.duration) ? self.duration : ''90d'').find(''[0-9]+m'').find(''[0-9]+''))
                     * 60 + int(''0'' + (has(self.duration) ? self.duration : ''90d'').find(''[0-9]+s'').find(''[0-9]+''))
@@ -4897,18 +4904,22 @@ spec:
                 - fieldPath: .duration
                   message: must be shorter than caDuration
                   reason: FieldValueInvalid
-                  rule: '(int(''0'' + (has(self.duration) ? self.duration : ''90d'').find(''[0-9]+w'').find(''[0-9]+''))
-                    * 604800 + int(''0'' + (has(self.duration) ? self.duration : ''90d'').find(''[0-9]+d'').find(''[0-9]+''))
+                  rule: '(int(''0'' + (has(self.duration) ? self.duration : ''90d'').find(''[0-9]+y'').find(''[0-9]+''))
+                    * 31536000 + int(''0'' + (has(self.duration) ? self.duration :
+                    ''90d'').find(''[0-9]+w'').find(''[0-9]+'')) * 604800 + int(''0''
+                    + (has(self.duration) ? self.duration : ''90d'').find(''[0-9]+d'').find(''[0-9]+''))
                     * 86400 + int(''0'' + (has(self.duration) ? self.duration : ''90d'').find(''[0-9]+h'').find(''[0-9]+''))
                     * 3600 + int(''0'' + (has(self.duration) ? self.duration : ''90d'').find(''[0-9]+m'').find(''[0-9]+''))
                     * 60 + int(''0'' + (has(self.duration) ? self.duration : ''90d'').find(''[0-9]+s'').find(''[0-9]+''))
                     * 1) < (int(''0'' + (has(self.caDuration) ? self.caDuration :
-                    ''1825d'').find(''[0-9]+w'').find(''[0-9]+'')) * 604800 + int(''0''
-                    + (has(self.caDuration) ? self.caDuration : ''1825d'').find(''[0-9]+d'').find(''[0-9]+''))
-                    * 86400 + int(''0'' + (has(self.caDuration) ? self.caDuration
-                    : ''1825d'').find(''[0-9]+h'').find(''[0-9]+'')) * 3600 + int(''0''
-                    + (has(self.caDuration) ? self.caDuration : ''1825d'').find(''[0-9]+m'').find(''[0-9]+''))
-                    * 60 + int(''0'' + (has(self.caDuration) ? self.caDuration : ''1825d'').find(''[0-9]+s'').find(''[0-9]+''))
+                    ''1825d'').find(''[0-9]+y'').find(''[0-9]+'')) * 31536000 + int(''0''
+                    + (has(self.caDuration) ? self.caDuration : ''1825d'').find(''[0-9]+w'').find(''[0-9]+''))
+                    * 604800 + int(''0'' + (has(self.caDuration) ? self.caDuration
+                    : ''1825d'').find(''[0-9]+d'').find(''[0-9]+'')) * 86400 + int(''0''
+                    + (has(self.caDuration) ? self.caDuration : ''1825d'').find(''[0-9]+h'').find(''[0-9]+''))
+                    * 3600 + int(''0'' + (has(self.caDuration) ? self.caDuration :
+                    ''1825d'').find(''[0-9]+m'').find(''[0-9]+'')) * 60 + int(''0''
+                    + (has(self.caDuration) ? self.caDuration : ''1825d'').find(''[0-9]+s'').find(''[0-9]+''))
                     * 1)'
               tolerations:
                 description: 'Taints that the pods tolerate. Default: none. Change:
@@ -5017,7 +5028,7 @@ spec:
                           is finished. Default: 2h. Change: live.'
                         maxLength: 35
                         minLength: 2
-                        pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                        pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                       timeZone:
                         description: 'A name of the IANA time zone database, such
@@ -5051,7 +5062,7 @@ spec:
                       live.'
                     maxLength: 35
                     minLength: 2
-                    pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   strategy:
                     default: Automatic
@@ -6930,7 +6941,7 @@ spec:
                       Change: live.'
                     maxLength: 35
                     minLength: 2
-                    pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   maxTraceBytes:
                     description: 'Bytes of one trace. Default: the cluster''s. Change:
@@ -7022,7 +7033,7 @@ spec:
                     maxLength: 35
                     minLength: 2
                     nullable: true
-                    pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   erase:
                     description: 'TraceQL searches; a trace that one of them finds
@@ -7073,14 +7084,15 @@ spec:
                     maxLength: 35
                     minLength: 2
                     nullable: true
-                    pattern: ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                    pattern: ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .default
                   message: 'must be at least 1h: a wrong unit would delete everything'
                   reason: FieldValueInvalid
-                  rule: '!has(self.default) || (int(''0'' + self.default.find(''[0-9]+w'').find(''[0-9]+''))
+                  rule: '!has(self.default) || (int(''0'' + self.default.find(''[0-9]+y'').find(''[0-9]+''))
+                    * 31536000 + int(''0'' + self.default.find(''[0-9]+w'').find(''[0-9]+''))
                     * 604800 + int(''0'' + self.default.find(''[0-9]+d'').find(''[0-9]+''))
                     * 86400 + int(''0'' + self.default.find(''[0-9]+h'').find(''[0-9]+''))
                     * 3600 + int(''0'' + self.default.find(''[0-9]+m'').find(''[0-9]+''))
@@ -7089,7 +7101,8 @@ spec:
                 - fieldPath: .thinAfter
                   message: 'must be at least 1h: a wrong unit would delete everything'
                   reason: FieldValueInvalid
-                  rule: '!has(self.thinAfter) || (int(''0'' + self.thinAfter.find(''[0-9]+w'').find(''[0-9]+''))
+                  rule: '!has(self.thinAfter) || (int(''0'' + self.thinAfter.find(''[0-9]+y'').find(''[0-9]+''))
+                    * 31536000 + int(''0'' + self.thinAfter.find(''[0-9]+w'').find(''[0-9]+''))
                     * 604800 + int(''0'' + self.thinAfter.find(''[0-9]+d'').find(''[0-9]+''))
                     * 86400 + int(''0'' + self.thinAfter.find(''[0-9]+h'').find(''[0-9]+''))
                     * 3600 + int(''0'' + self.thinAfter.find(''[0-9]+m'').find(''[0-9]+''))
@@ -7683,7 +7696,7 @@ rules:
     verbs: [get, list]
   - apiGroups: [""]
     resources: [persistentvolumes]
-    verbs: [get]
+    verbs: [get, list]
   # A volume is lost if no machine is left that could mount it.
   - apiGroups: [""]
     resources: [nodes]

@@ -7,12 +7,13 @@ use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
-use k8s_openapi::jiff::SpanRelativeTo;
 use k8s_openapi::jiff::fmt::friendly::SpanParser;
+use k8s_openapi::jiff::{Span, SpanRelativeTo};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
-/// A length of time: whole numbers with the units w, d, h, m and s, the largest first. A day is 24 hours.
+/// A length of time: whole numbers with the units y, w, d, h, m and s, the largest first. A day is 24 hours, and a
+/// year 365 days.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Period(pub String);
@@ -28,8 +29,8 @@ pub struct Size(pub String);
 pub struct QuantityError(pub String);
 
 /// Six digits at most: 999,999 weeks still fit in 64 bits of nanoseconds' seconds, and in CEL's integers.
-const PERIOD_PATTERN: &str = "^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?\
-                              ((0|[1-9][0-9]{0,5})s)?$";
+const PERIOD_PATTERN: &str = "^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?\
+                              ((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$";
 /// No size is zero, and a fraction needs a unit. Twelve digits of Pi do not fit in 64 bits: [`Size::bytes`] refuses what
 /// the pattern lets through.
 const SIZE_PATTERN: &str = "^([1-9][0-9]{0,11}|([1-9][0-9]{0,11}([.][0-9]{1,3})?|0[.]([1-9][0-9]{0,2}|0[1-9][0-9]?|00[1-9]))\
@@ -43,7 +44,12 @@ impl Period {
     /// The length; an error for text that the schema would have refused.
     pub fn duration(&self) -> Result<Duration, QuantityError> {
         let span = SpanParser::new().parse_span(&self.0).ok();
-        let length = span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
+        let in_days = |span: Span| {
+            span.years(0)
+                .try_days(span.get_days() + 365 * i32::from(span.get_years()))
+                .ok()
+        };
+        let length = span.and_then(|span| in_days(span)?.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
         let length = length.and_then(|length| Duration::try_from(length).ok());
         length.ok_or_else(|| QuantityError(self.0.clone()))
     }
@@ -132,8 +138,9 @@ mod tests {
         assert_eq!(seconds("1h30m"), Ok(5_400));
         assert_eq!(seconds("1w1d1h1m1s"), Ok(694_861));
         assert_eq!(seconds("14d"), Ok(1_209_600));
+        assert_eq!(seconds("2y1d"), seconds("731d"));
         assert_eq!(seconds("999999w"), Ok(604_799_395_200));
-        for wrong in ["", "d", "14", "14D", "30m1h", "-1h", "1y", "99999999999999999999s"] {
+        for wrong in ["", "d", "14", "14D", "30m1h", "-1h", "1mo", "99999999999999999999s"] {
             assert!(seconds(wrong).is_err(), "{wrong}");
         }
     }

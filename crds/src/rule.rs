@@ -54,9 +54,16 @@ pub(crate) fn immutable(path: &str, absent: &str, message: &str) -> Rule {
     rule(FORBIDDEN, &format!(".{path}"), message, format!("{new} == {old}"))
 }
 
-/// CEL for the seconds in a [`crate::Period`]: CEL's own durations know neither days nor weeks.
+/// CEL for the seconds in a [`crate::Period`]: CEL's own durations know no unit above hours.
 pub(crate) fn seconds(field: &str) -> String {
-    let units = [('w', 604_800), ('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
+    let units = [
+        ('y', 31_536_000),
+        ('w', 604_800),
+        ('d', 86_400),
+        ('h', 3_600),
+        ('m', 60),
+        ('s', 1),
+    ];
     // The leading zero stands for a unit that is absent.
     let terms =
         units.map(|(unit, seconds)| format!("int('0' + {field}.find('[0-9]+{unit}').find('[0-9]+')) * {seconds}"));

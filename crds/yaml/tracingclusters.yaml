@@ -548,7 +548,7 @@ spec:
                         maxLength: 35
                         minLength: 2
                         pattern: >-
-                          ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                          ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                       enabled:
                         default: true
@@ -567,7 +567,7 @@ spec:
                         maxLength: 35
                         minLength: 2
                         pattern: >-
-                          ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                          ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                     type: object
                   scaleUp:
@@ -579,7 +579,7 @@ spec:
                         maxLength: 35
                         minLength: 2
                         pattern: >-
-                          ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                          ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                       maxStep:
                         default: 3
@@ -594,7 +594,7 @@ spec:
                         maxLength: 35
                         minLength: 2
                         pattern: >-
-                          ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                          ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                     type: object
                   targets:
@@ -651,14 +651,14 @@ spec:
                     maxLength: 35
                     minLength: 2
                     pattern: >-
-                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   maxAge:
                     description: "Age of the newest snapshot from which condition BackedUp is false and an alert fires. Default: three intervals. Change: live."
                     maxLength: 35
                     minLength: 2
                     pattern: >-
-                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   restore:
                     description: "The snapshot with which this cluster begins: latest, or a name such as snapshot-12. Used only while its own prefix has no cluster. Default: none, it begins empty; with spec.storage.recovery Automatic, the latest if there is one. Change: live."
@@ -670,7 +670,7 @@ spec:
                     maxLength: 35
                     minLength: 2
                     pattern: >-
-                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   storage:
                     description: The backup's bucket, of any provider. Required.
@@ -855,7 +855,7 @@ spec:
                     maxLength: 35
                     minLength: 2
                     pattern: >-
-                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                 required:
                 - storage
@@ -2083,7 +2083,7 @@ spec:
                         maxLength: 35
                         minLength: 2
                         pattern: >-
-                          ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                          ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                     type: object
                   publicUrl:
@@ -2544,7 +2544,7 @@ spec:
                     maxLength: 35
                     minLength: 2
                     pattern: >-
-                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   maxTraceBytes:
                     default: 10Mi
@@ -2828,7 +2828,7 @@ spec:
                         maxLength: 35
                         minLength: 2
                         pattern: >-
-                          ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                          ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                       labels:
                         additionalProperties:
@@ -2864,7 +2864,7 @@ spec:
                     maxLength: 35
                     minLength: 2
                     pattern: >-
-                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   maxSize:
                     description: "Size up to which a volume grows by itself, by half whenever it is three quarters full. The storage class must allow expansion. Default: none, nothing grows. Change: live."
@@ -3101,7 +3101,7 @@ spec:
                     minLength: 2
                     nullable: true
                     pattern: >-
-                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   deleteGrace:
                     default: 1h
@@ -3109,7 +3109,7 @@ spec:
                     maxLength: 35
                     minLength: 2
                     pattern: >-
-                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   erase:
                     description: "TraceQL searches; a trace that one of them finds is hidden, then removed from bucket and logs, which condition Erased reports. Name the attribute, not the secret. Default: none. Change: live."
@@ -3155,7 +3155,7 @@ spec:
                     maxLength: 35
                     minLength: 2
                     pattern: >-
-                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   thinAfter:
                     description: "Age after which only the traces of keep and keepPercent remain; rates and percentiles still count all spans. A value that is not below the retention switches it off. Default: all traces stay. Change: live."
@@ -3163,22 +3163,22 @@ spec:
                     minLength: 2
                     nullable: true
                     pattern: >-
-                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .maximum
                   message: must not be below default
                   reason: FieldValueInvalid
-                  rule: "!has(self.maximum) || (int('0' + self.maximum.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + self.maximum.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + self.maximum.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + self.maximum.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + self.maximum.find('[0-9]+s').find('[0-9]+')) * 1) >= (int('0' + (has(self.default) ? self.default : '14d').find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + (has(self.default) ? self.default : '14d').find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + (has(self.default) ? self.default : '14d').find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + (has(self.default) ? self.default : '14d').find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + (has(self.default) ? self.default : '14d').find('[0-9]+s').find('[0-9]+')) * 1)"
+                  rule: "!has(self.maximum) || (int('0' + self.maximum.find('[0-9]+y').find('[0-9]+')) * 31536000 + int('0' + self.maximum.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + self.maximum.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + self.maximum.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + self.maximum.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + self.maximum.find('[0-9]+s').find('[0-9]+')) * 1) >= (int('0' + (has(self.default) ? self.default : '14d').find('[0-9]+y').find('[0-9]+')) * 31536000 + int('0' + (has(self.default) ? self.default : '14d').find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + (has(self.default) ? self.default : '14d').find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + (has(self.default) ? self.default : '14d').find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + (has(self.default) ? self.default : '14d').find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + (has(self.default) ? self.default : '14d').find('[0-9]+s').find('[0-9]+')) * 1)"
                 - fieldPath: .default
                   message: "must be at least 1h: a wrong unit would delete everything"
                   reason: FieldValueInvalid
-                  rule: "!has(self.default) || (int('0' + self.default.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + self.default.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + self.default.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + self.default.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + self.default.find('[0-9]+s').find('[0-9]+')) * 1) >= 3600"
+                  rule: "!has(self.default) || (int('0' + self.default.find('[0-9]+y').find('[0-9]+')) * 31536000 + int('0' + self.default.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + self.default.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + self.default.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + self.default.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + self.default.find('[0-9]+s').find('[0-9]+')) * 1) >= 3600"
                 - fieldPath: .thinAfter
                   message: "must be at least 1h: a wrong unit would delete everything"
                   reason: FieldValueInvalid
-                  rule: "!has(self.thinAfter) || (int('0' + self.thinAfter.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + self.thinAfter.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + self.thinAfter.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + self.thinAfter.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + self.thinAfter.find('[0-9]+s').find('[0-9]+')) * 1) >= 3600"
+                  rule: "!has(self.thinAfter) || (int('0' + self.thinAfter.find('[0-9]+y').find('[0-9]+')) * 31536000 + int('0' + self.thinAfter.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + self.thinAfter.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + self.thinAfter.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + self.thinAfter.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + self.thinAfter.find('[0-9]+s').find('[0-9]+')) * 1) >= 3600"
                 - message: "default or erase or keep or keepPercent or thinAfter has no value: write one, or remove the key"
                   rule: >-
                     size(dyn(self)) == size([has(self.default), has(self.deleteGrace),
@@ -3260,7 +3260,7 @@ spec:
                     maxLength: 35
                     minLength: 2
                     pattern: >-
-                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   maxLabelSets:
                     default: 10000
@@ -3715,7 +3715,7 @@ spec:
                     maxLength: 35
                     minLength: 2
                     pattern: >-
-                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   duration:
                     default: 90d
@@ -3723,7 +3723,7 @@ spec:
                     maxLength: 35
                     minLength: 2
                     pattern: >-
-                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   issuerRef:
                     description: "cert-manager's issuer. Change: live."
@@ -3758,7 +3758,7 @@ spec:
                     maxLength: 35
                     minLength: 2
                     pattern: >-
-                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   secretRef:
                     description: "Secret with tls.crt, tls.key and ca.crt. Change: rolling restart; the Secret's content is reloaded live."
@@ -3784,11 +3784,11 @@ spec:
                 - fieldPath: .renewBefore
                   message: must be shorter than duration
                   reason: FieldValueInvalid
-                  rule: "(int('0' + (has(self.renewBefore) ? self.renewBefore : '30d').find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + (has(self.renewBefore) ? self.renewBefore : '30d').find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + (has(self.renewBefore) ? self.renewBefore : '30d').find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + (has(self.renewBefore) ? self.renewBefore : '30d').find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + (has(self.renewBefore) ? self.renewBefore : '30d').find('[0-9]+s').find('[0-9]+')) * 1) < (int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+s').find('[0-9]+')) * 1)"
+                  rule: "(int('0' + (has(self.renewBefore) ? self.renewBefore : '30d').find('[0-9]+y').find('[0-9]+')) * 31536000 + int('0' + (has(self.renewBefore) ? self.renewBefore : '30d').find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + (has(self.renewBefore) ? self.renewBefore : '30d').find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + (has(self.renewBefore) ? self.renewBefore : '30d').find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + (has(self.renewBefore) ? self.renewBefore : '30d').find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + (has(self.renewBefore) ? self.renewBefore : '30d').find('[0-9]+s').find('[0-9]+')) * 1) < (int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+y').find('[0-9]+')) * 31536000 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+s').find('[0-9]+')) * 1)"
                 - fieldPath: .duration
                   message: must be shorter than caDuration
                   reason: FieldValueInvalid
-                  rule: "(int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+s').find('[0-9]+')) * 1) < (int('0' + (has(self.caDuration) ? self.caDuration : '1825d').find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + (has(self.caDuration) ? self.caDuration : '1825d').find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + (has(self.caDuration) ? self.caDuration : '1825d').find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + (has(self.caDuration) ? self.caDuration : '1825d').find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + (has(self.caDuration) ? self.caDuration : '1825d').find('[0-9]+s').find('[0-9]+')) * 1)"
+                  rule: "(int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+y').find('[0-9]+')) * 31536000 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + (has(self.duration) ? self.duration : '90d').find('[0-9]+s').find('[0-9]+')) * 1) < (int('0' + (has(self.caDuration) ? self.caDuration : '1825d').find('[0-9]+y').find('[0-9]+')) * 31536000 + int('0' + (has(self.caDuration) ? self.caDuration : '1825d').find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + (has(self.caDuration) ? self.caDuration : '1825d').find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + (has(self.caDuration) ? self.caDuration : '1825d').find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + (has(self.caDuration) ? self.caDuration : '1825d').find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + (has(self.caDuration) ? self.caDuration : '1825d').find('[0-9]+s').find('[0-9]+')) * 1)"
               tolerations:
                 description: "Taints that the pods tolerate. Default: none. Change: rolling restart."
                 items:
@@ -3886,7 +3886,7 @@ spec:
                         maxLength: 35
                         minLength: 2
                         pattern: >-
-                          ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                          ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                         type: string
                       timeZone:
                         description: "A name of the IANA time zone database, such as Europe/Berlin. Default: UTC. Change: live."
@@ -3916,7 +3916,7 @@ spec:
                     maxLength: 35
                     minLength: 2
                     pattern: >-
-                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   strategy:
                     default: Automatic

@@ -500,7 +500,7 @@ spec:
                     maxLength: 35
                     minLength: 2
                     pattern: >-
-                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   maxTraceBytes:
                     description: "Bytes of one trace. Default: the cluster's. Change: live."
@@ -580,7 +580,7 @@ spec:
                     minLength: 2
                     nullable: true
                     pattern: >-
-                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                   erase:
                     description: "TraceQL searches; a trace that one of them finds is hidden, then removed from bucket and logs, which condition Erased reports. Name the attribute, not the secret. The cluster's queries apply too. Default: none. Change: live."
@@ -621,18 +621,18 @@ spec:
                     minLength: 2
                     nullable: true
                     pattern: >-
-                      ^((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
+                      ^([1-9][0-9]?y)?((0|[1-9][0-9]{0,5})w)?((0|[1-9][0-9]{0,5})d)?((0|[1-9][0-9]{0,5})h)?((0|[1-9][0-9]{0,5})m)?((0|[1-9][0-9]{0,5})s)?$
                     type: string
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .default
                   message: "must be at least 1h: a wrong unit would delete everything"
                   reason: FieldValueInvalid
-                  rule: "!has(self.default) || (int('0' + self.default.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + self.default.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + self.default.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + self.default.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + self.default.find('[0-9]+s').find('[0-9]+')) * 1) >= 3600"
+                  rule: "!has(self.default) || (int('0' + self.default.find('[0-9]+y').find('[0-9]+')) * 31536000 + int('0' + self.default.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + self.default.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + self.default.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + self.default.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + self.default.find('[0-9]+s').find('[0-9]+')) * 1) >= 3600"
                 - fieldPath: .thinAfter
                   message: "must be at least 1h: a wrong unit would delete everything"
                   reason: FieldValueInvalid
-                  rule: "!has(self.thinAfter) || (int('0' + self.thinAfter.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + self.thinAfter.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + self.thinAfter.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + self.thinAfter.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + self.thinAfter.find('[0-9]+s').find('[0-9]+')) * 1) >= 3600"
+                  rule: "!has(self.thinAfter) || (int('0' + self.thinAfter.find('[0-9]+y').find('[0-9]+')) * 31536000 + int('0' + self.thinAfter.find('[0-9]+w').find('[0-9]+')) * 604800 + int('0' + self.thinAfter.find('[0-9]+d').find('[0-9]+')) * 86400 + int('0' + self.thinAfter.find('[0-9]+h').find('[0-9]+')) * 3600 + int('0' + self.thinAfter.find('[0-9]+m').find('[0-9]+')) * 60 + int('0' + self.thinAfter.find('[0-9]+s').find('[0-9]+')) * 1) >= 3600"
                 - message: "default or erase or keep or keepPercent or thinAfter has no value: write one, or remove the key"
                   rule: >-
                     size(dyn(self)) == size([has(self.default), has(self.erase), has(self.keep),

@@ -79,6 +79,8 @@ pub enum Tool {
     Prometheus,
     /// Checks the dependencies against `deny.toml`.
     CargoDeny,
+    /// Flux's source-controller; its other controllers and the folder `crds` are in the same directory.
+    Flux,
 }
 
 /// A unit of installation, which several tools may share.
@@ -104,6 +106,8 @@ enum Source {
     Go { module: &'static str, folder: &'static str },
     /// Compiled by the Collector's own builder.
     CollectorBuilder,
+    /// Flux's controllers, compiled together into `bin`.
+    Flux,
 }
 
 impl Tool {
@@ -128,8 +132,8 @@ impl Tool {
         Self::OidcProvider,
     ];
 
-    /// The tools that few suites need. The last four are compiled, for minutes each.
-    pub const FULL: [Self; 8] = [
+    /// The tools that few suites need. The last five are compiled, for minutes each.
+    pub const FULL: [Self; 9] = [
         Self::PythonSdk,
         Self::CargoDeny,
         Self::Moto,
@@ -138,6 +142,7 @@ impl Tool {
         Self::Telemetrygen,
         Self::Collector,
         Self::Prometheus,
+        Self::Flux,
     ];
 
     /// The display name.
@@ -168,6 +173,7 @@ impl Tool {
             Self::PackagedPrometheus => "packaged-prometheus",
             Self::Prometheus => "prometheus",
             Self::CargoDeny => "cargo-deny",
+            Self::Flux => "flux",
         }
     }
 
@@ -220,6 +226,7 @@ impl Tool {
                     "",
                 ),
             ),
+            Self::Flux => ("1.10.3-helm-1.7.3", Source::Flux),
             Self::FakeGcs => ("1.56.1", go("github.com/fsouza/fake-gcs-server", "")),
             // Prometheus 3.N has module version 0.3NN.
             Self::Prometheus => ("0.314.0", go("github.com/prometheus/prometheus", "/cmd/prometheus")),
@@ -268,6 +275,7 @@ impl Tool {
             (_, Source::Python(_)) => "venv/bin/python".into(),
             (_, Source::Npm) => "node_modules/azurite/dist/src/blob/main.js".into(),
             (_, Source::Go { .. }) => Path::new("bin").join(name),
+            (_, Source::Flux) => "bin/source-controller".into(),
             (_, Source::CollectorBuilder) => Path::new("build").join(name),
         }
     }
@@ -299,6 +307,7 @@ impl Package {
             }
             Source::Go { module, folder } => go::install(dir, module, self.version, folder),
             Source::CollectorBuilder => go::install_collector(dir),
+            Source::Flux => go::install_flux(dir),
         }
     }
 }

@@ -14,6 +14,7 @@ use kube::api::{Api, ListParams, PatchParams, PostParams};
 use kube::client::{Body, ClientBuilder};
 use kube::runtime::events::{Event, Recorder};
 use kube::{Client, Config, Error, Resource};
+use serde_json::Value;
 use tower::{BoxError, Service};
 
 use crate::names;
@@ -122,6 +123,15 @@ pub(crate) fn post_params() -> PostParams {
 pub(crate) async fn publish_event(recorder: &Recorder, event: &Event, about: &ObjectReference) {
     if let Err(error) = recorder.publish(event, about).await {
         tracing::debug!(%error, "an event could not be written");
+    }
+}
+
+/// Adds null for obsolete stored fields, which a merge patch would otherwise keep.
+pub(crate) fn add_nulls(patch: &mut Value, stored: &Value) {
+    if let (Value::Object(patch), Value::Object(stored)) = (patch, stored) {
+        for (key, former) in stored {
+            add_nulls(patch.entry(key).or_insert(Value::Null), former);
+        }
     }
 }
 

@@ -93,6 +93,8 @@ pub struct Lookups {
     pub smallest_volume: Option<u64>,
     /// The location of the blocks according to volumes that a new resource would adopt.
     pub retained_location: Option<String>,
+    /// The bound claims that a cluster without a ring would adopt, by their group.
+    pub retained_claims: BTreeMap<String, Vec<String>>,
     /// Tenants that have spans.
     pub stored_tenants: StoredTenants,
     /// The limits in the nodes' current settings.
@@ -164,7 +166,7 @@ pub struct Group {
     pub name: String,
     /// Value of the zone's label; `None` for the pool.
     pub zone: Option<String>,
-    /// The group has left the spec, and is still in the status.
+    /// The group has left the spec, and still has nodes or their volumes.
     pub is_removed: bool,
 }
 
@@ -184,6 +186,8 @@ pub struct Cluster {
     pub hold: Option<last_valid::Hold>,
     /// The faults for which a new spec would be refused, and which this one had when it began to run.
     pub tolerated: Vec<Problem>,
+    /// The valid fields that do nothing, or not what they seem to do.
+    pub ineffective: Vec<Problem>,
     /// Never empty.
     pub groups: Vec<Group>,
     /// Desired node count over all groups.

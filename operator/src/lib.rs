@@ -20,7 +20,8 @@
 //! | [`admin`] | the client of the nodes' admin API |
 //! | `grafana_client` | the client of Grafana's API |
 //!
-//! [`deletion`] and [`orphans`] handle finalizers, `storage_move` the way from a volume into a bucket; [`plugin`] is `kubectl tracing`. `tests/it/imports.rs` lists every import
+//! [`deletion`] and [`orphans`] handle finalizers, `storage_move` the way from a volume into a bucket; [`preview`] says what an edit
+//! would do; [`plugin`] is `kubectl tracing`. `tests/it/imports.rs` lists every import
 //! between modules.
 //!
 //! **Always holds:** the resource's status is the only state kept between runs; every disruption happens under the one lock
@@ -48,6 +49,7 @@ pub mod ownership;
 pub mod parsed;
 pub mod plan;
 pub mod plugin;
+pub mod preview;
 pub mod quantity;
 mod refusal;
 pub mod status;

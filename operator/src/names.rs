@@ -73,7 +73,9 @@ pub const USED_AS: &str = "tracing.vivace.dev/used-as";
 pub const GROWN_AT: &str = "tracing.vivace.dev/grown-at";
 /// On a pod: `local` if its volume is tied to a machine, else `network`. It saves reading the volume again.
 pub const VOLUME_SCOPE: &str = "tracing.vivace.dev/volume-scope";
-/// On a pod with a local volume. Karpenter ignores the volume's affinity, and would consolidate the machine with it.
+/// The label of a machine that Karpenter manages.
+pub(crate) const NODE_POOL: &str = "karpenter.sh/nodepool";
+/// On a pod with a local volume, or on its machine. Karpenter ignores the volume's affinity, and would consolidate the machine with it.
 pub const DO_NOT_DISRUPT: &str = "karpenter.sh/do-not-disrupt";
 pub const RETIRED: &str = "tracing.vivace.dev/retired";
 pub const RETIRED_AT: &str = "tracing.vivace.dev/retired-at";
@@ -84,6 +86,8 @@ pub const RESTART: &str = "tracing.vivace.dev/restart";
 pub const KUBECTL_RESTART: &str = "kubectl.kubernetes.io/restartedAt";
 pub const RETIRE: &str = "tracing.vivace.dev/retire";
 pub const FORCE_REMOVE: &str = "tracing.vivace.dev/force-remove";
+/// With the value `true`, the cluster hibernates although Karpenter may then delete its local volumes.
+pub const ACCEPT_VOLUME_LOSS: &str = "tracing.vivace.dev/accept-volume-loss";
 pub const FINALIZE: &str = "tracing.vivace.dev/finalize";
 pub const REBUILD: &str = "tracing.vivace.dev/rebuild-from-bucket";
 /// Suffix of the uid in the value of [`REBUILD`] that makes the rebuild ignore the catalog checkpoint in the bucket.
@@ -257,6 +261,12 @@ pub fn founder(cluster: &str, zones: &[String]) -> String {
 /// Volume claim of a pod.
 pub fn claim(pod: &str) -> String {
     format!("data-{pod}")
+}
+
+/// The group of the pod that has this claim.
+pub(crate) fn group_of_claim<'a>(cluster: &str, claim: &'a str) -> Option<&'a str> {
+    let (group, ordinal) = claim.strip_prefix(&self::claim(&set(cluster, "")))?.rsplit_once('-')?;
+    ordinal.parse::<u32>().ok().map(|_| group)
 }
 
 /// Ordinal of a pod of this group; `None` for any other pod.

@@ -30,6 +30,7 @@ pub mod zones;
 
 mod machines;
 mod scheduler;
+mod storage_class;
 mod trust;
 
 use crds::TracingCluster;
@@ -114,9 +115,28 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
             .filter(|claim| claim.retired.is_none() && !claim.is_terminating);
         observed.lookups.retained_location = retained.find_map(|claim| claim.blocks_at.clone());
     }
+    if !observed.saved.bootstrapped {
+        observed.lookups.retained_claims = observed.claims_by_group(cluster.name);
+    }
     observed.lookups.client_tls_waits =
         must_defer_client_tls(&observed) && !can_restart_with_client_tls(cluster, &observed);
     observed.lookups.client_ca_file = observed.client_tls_secrets.client_ca_file.clone();
+    Ok(observed)
+}
+
+/// Reads the part of the state that a preview needs: no Secret, and no node.
+pub async fn for_preview(client: &kube::Client, resource: &TracingCluster) -> Result<Observed, kube::Error> {
+    let now = Timestamp::now();
+    let workload = workload::read(client, Locator::of(resource), now).await?;
+    let mut observed = Observed {
+        now,
+        saved: SavedState::of(&resource.status.clone().unwrap_or_default()),
+        sets: workload.sets,
+        pods: workload.pods,
+        claims: workload.claims,
+        ..Observed::default()
+    };
+    observed.lookups.former_limits = lookup::former_limits(client, resource).await?;
     Ok(observed)
 }
 

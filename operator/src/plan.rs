@@ -35,6 +35,7 @@ pub mod client_certificates;
 pub mod deadline;
 pub mod deleted_claims;
 pub mod disruption_budget;
+pub mod forecast;
 pub mod growth;
 pub mod jwt;
 pub mod moves;
@@ -74,8 +75,9 @@ use crate::plan::object_inputs::object_inputs;
 use crate::token::Token;
 
 pub use cluster_view::{ClusterView, Hashes, Slot};
-pub use hibernate::applied_pods;
+pub use hibernate::{applied_pods, stall as hibernation_stall};
 pub use rebuild::approved as approved_rebuild;
+pub(crate) use upgrade::requested_restart;
 
 /// The writes and the action of one reconciliation.
 #[derive(Debug)]
@@ -313,12 +315,14 @@ fn next_decision(view: &ClusterView<'_>) -> Decision {
             ..Decision::new(saved, stall.message, REQUEUE_IDLE)
         };
     }
-    // Zones that were added start empty, except before the bootstrap, for which one of them may have the founder.
+    // Zones that were added start empty, except before the bootstrap, for which one of them may have the founder or
+    // retained volumes.
     for group in &cluster.groups {
-        saved
-            .groups
-            .entry(group.name.clone())
-            .or_insert(u32::from(!saved.bootstrapped));
+        let pods = || match saved.bootstrapped {
+            true => 0,
+            false => bootstrap::existing_pods(view, group).max(1),
+        };
+        saved.groups.entry(group.name.clone()).or_insert_with(pods);
     }
     let refresh = upgrade::refresh(view).or_else(|| claims::refresh(view));
     if let Some(action) = refresh.or_else(|| replace::forced_single(view)) {
@@ -380,7 +384,7 @@ fn yield_to_replacement(view: &ClusterView<'_>, saved: &SavedState, next: Next) 
 /// With no operation running, starts the most urgent one that is due, if any.
 fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
     let now = view.observed.now;
-    if let Some(restart) = upgrade::requested_restart(view) {
+    if let Some(restart) = requested_restart(view) {
         saved.restarted_at = Some(restart);
         return save_only(saved, "restarting every node, as requested".to_owned());
     }
@@ -539,7 +543,7 @@ fn save_only(saved: SavedState, message: String) -> Decision {
 fn with_action(saved: SavedState, step: &'static str, action: PlannedAction, observed: &Observed) -> Decision {
     let mut saved = at_step(saved, step, observed);
     saved.operation.attempts += 1;
-    let message = messages::describe_action(&action);
+    let message = messages::describe_action(&action, observed);
     Decision {
         action: Some(action),
         ..Decision::new(saved, message, REQUEUE_BUSY)

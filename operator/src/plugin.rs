@@ -4,6 +4,7 @@
 pub mod connect;
 pub mod copy;
 pub mod demo;
+pub mod diff;
 pub mod flush_wait;
 pub mod grafana;
 pub mod kubeconfig;
@@ -61,7 +62,8 @@ pub fn status(cluster: &TracingCluster) -> String {
     // These conditions are present only while true; any other condition is a problem when
     // False.
     let is_problem = |kind: &str, is_true: bool| {
-        is_true == ["Reconciling", "Stalled", "Paused", "Hibernated", "ScalingLimited"].contains(&kind)
+        let of_operations = ["Reconciling", "Stalled", "Paused", "Hibernated", "ScalingLimited"];
+        is_true == (of_operations.contains(&kind) || ["SpecIneffective", "RetentionShortened"].contains(&kind))
     };
     conditions.sort_by_key(|condition| !is_problem(&condition.type_, condition.status == "True"));
     let header = ["CONDITION", "STATUS", "REASON", "MESSAGE"];

@@ -7,6 +7,7 @@
 mod access;
 mod buckets;
 mod incidents;
+mod ineffective;
 mod protocols;
 mod settings_of;
 
@@ -81,7 +82,8 @@ pub fn validate(
         template_fault: pod_template.fault,
         hold: None,
         tolerated: faults.tolerated,
-        groups: groups(resource),
+        ineffective: Vec::new(),
+        groups: groups(resource, lookups),
         name,
         namespace,
         replicas: counts.replicas,
@@ -149,6 +151,7 @@ pub fn validate(
         privacy::without_disabled_rules(&mut cluster.settings.limits);
     }
     cluster.settings.incidents.tenants = incidents::choices(&cluster, candidates);
+    ineffective::record(&mut cluster, candidates);
     Ok(cluster)
 }
 
@@ -177,6 +180,21 @@ fn check_retained_volumes(resource: &TracingCluster, lookups: &Lookups, problems
             names::BLOCKS_AT
         );
         problems.push(Problem::new("spec.storage", message));
+    }
+    let kept = names::groups(&resource.name_any(), &resource.spec.topology.zones);
+    let mut others = lookups
+        .retained_claims
+        .iter()
+        .filter(|(group, _)| !kept.contains(group));
+    if resource.spec.storage.r#type == StorageType::Filesystem
+        && let Some((_, claims)) = others.next()
+    {
+        let message = format!(
+            "the retained claim {} has the blocks, which cannot follow a node into another zone: write the former zones \
+             again, or delete that claim",
+            claims.join(", ")
+        );
+        problems.push(Problem::new("spec.topology.zones", message));
     }
 }
 
@@ -216,8 +234,8 @@ fn node_counts(resource: &TracingCluster, problems: &mut Vec<Problem>) -> NodeCo
     counts
 }
 
-/// `spec.topology`: one group per zone, or a single pool; then the groups that only the status still has.
-fn groups(resource: &TracingCluster) -> Vec<Group> {
+/// `spec.topology`: one group per zone, or a single pool; then the groups that only the status or retained volumes still have.
+fn groups(resource: &TracingCluster, lookups: &Lookups) -> Vec<Group> {
     let cluster = resource.name_any();
     let zones = &resource.spec.topology.zones;
     let kept = names::groups(&cluster, zones).into_iter().enumerate();
@@ -226,18 +244,17 @@ fn groups(resource: &TracingCluster) -> Vec<Group> {
         zone: zones.get(at).cloned(),
         is_removed: false,
     }));
-    let Some(status) = &resource.status else {
-        return groups;
-    };
-    for saved in &status.groups {
-        if groups.iter().all(|kept| kept.name != saved.name) {
+    let status = resource.status.as_ref();
+    let saved = status.iter().flat_map(|status| &status.groups).map(|saved| &saved.name);
+    for name in saved.chain(lookups.retained_claims.keys()) {
+        if groups.iter().all(|kept| kept.name != *name) {
             // A group's name may be a shortened zone.
-            let mut zones = status.members.iter().filter_map(|member| member.zone.as_ref());
-            let zone = zones.find(|zone| names::group(&cluster, zone) == saved.name);
-            let is_pool = saved.name == names::POOL;
+            let members = status.iter().flat_map(|status| &status.members);
+            let mut zones = members.filter_map(|member| member.zone.as_ref());
+            let zone = zones.find(|zone| names::group(&cluster, zone) == *name);
             groups.push(Group {
-                name: saved.name.clone(),
-                zone: zone.or((!is_pool).then_some(&saved.name)).cloned(),
+                name: name.clone(),
+                zone: zone.or((name != names::POOL).then_some(name)).cloned(),
                 is_removed: true,
             });
         }

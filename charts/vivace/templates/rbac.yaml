@@ -53,7 +53,7 @@ rules:
     verbs: [get, list]
   - apiGroups: [""]
     resources: [persistentvolumes]
-    verbs: [get]
+    verbs: [get, list]
   # A volume is lost if no machine is left that could mount it.
   - apiGroups: [""]
     resources: [nodes]

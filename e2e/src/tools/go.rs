@@ -63,3 +63,26 @@ pub(super) fn install_collector(dir: &Path) -> anyhow::Result<()> {
     let builder = dir.join("bin/builder");
     run(dir, &builder.to_string_lossy(), &["--config", "manifest.yaml"])
 }
+
+/// Builds Flux's controllers from one module, so that they share their dependencies, and copies their CRDs.
+pub(super) fn install_flux(dir: &Path) -> anyhow::Result<()> {
+    // The controllers need this revision of go-digest, and a dependency's own `replace` is ignored.
+    const MANIFEST: &str = "module vivace.local/program
+go 1.27.0
+require github.com/fluxcd/source-controller v1.10.3
+require github.com/fluxcd/kustomize-controller v1.10.3
+require github.com/fluxcd/helm-controller v1.7.3
+replace github.com/opencontainers/go-digest => github.com/opencontainers/go-digest v1.0.1-0.20231025023718-d50d2fec9c98
+";
+    fs::write(dir.join("go.mod"), MANIFEST)?;
+    // The toolchain comes from the module proxy, like any module.
+    let script = format!(
+        "export GOTOOLCHAIN=go1.27.3
+        mkdir -p bin/crds
+        for module in github.com/fluxcd/{{source,kustomize,helm}}-controller; do
+          go build -mod=mod -trimpath {NO_DEBUG_INFORMATION} '-ldflags=-s -w' -o bin/ $module
+          cp -f \"$(go list -m -f '{{{{.Dir}}}}' $module)\"/config/crd/bases/* bin/crds/
+        done"
+    );
+    run(dir, "bash", &["-ec", &script])
+}

@@ -1,6 +1,8 @@
 //! The disaster recovery drill: the folder of docs/kubernetes/gitops.md runs under a counted load, its Kubernetes is destroyed,
 //! and the same folder is applied to a new one. Clients keep their tokens and their CA.
 
+mod flux;
+
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -143,6 +145,10 @@ async fn apply(kubernetes: &LocalCluster, folder: &Path, ca: &str) -> Client {
         &format!("apply --server-side --force-conflicts -f {}", folder.display()),
     )
     .await;
+    connect(kubernetes, ca).await
+}
+
+async fn connect(kubernetes: &LocalCluster, ca: &str) -> Client {
     let mut address = String::new();
     wait(kubernetes, "the Service", async || {
         let service = kubernetes

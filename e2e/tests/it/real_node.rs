@@ -35,6 +35,12 @@ fn full_image_name(name: &str, tag: &str) -> String {
 
 /// Starts a Kubernetes with a machine in each of `zones`, the operator, and the program as "vivace:next" and under its version.
 pub(crate) async fn start(scratch: &Scratch, zones: &[char]) -> LocalCluster {
+    let kubernetes = start_without_operator(scratch, zones).await;
+    deploy_operator(&kubernetes).await;
+    kubernetes
+}
+
+pub(crate) async fn start_without_operator(scratch: &Scratch, zones: &[char]) -> LocalCluster {
     let (bin, operator) = (vivace_bin().unwrap(), operator_bin().unwrap());
     let began = Instant::now();
     let mut kubernetes = LocalCluster::start(scratch, zones).await.unwrap();
@@ -47,7 +53,6 @@ pub(crate) async fn start(scratch: &Scratch, zones: &[char]) -> LocalCluster {
         let image = Image::of(&full_image_name(name, tag), program).unwrap();
         kubernetes.import(image).await.unwrap();
     }
-    deploy_operator(&kubernetes).await;
     kubernetes
 }
 
@@ -110,6 +115,16 @@ async fn nodes_follow_a_load_that_rises_tenfold_and_falls() {
     let kubernetes = start(&scratch, &['a']).await;
     let (s3, logs) = (start_s3().await, || logs(&kubernetes));
     Box::pin(context_with_s3(&kubernetes, &s3, &logs).run_autoscaling_scenario()).await;
+    kubernetes.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and Kubernetes"]
+async fn nodes_follow_an_overload_without_a_zone() {
+    let scratch = Scratch::new("real_node-outage").unwrap();
+    let kubernetes = start(&scratch, &['b', 'a', 'c']).await;
+    let (s3, logs) = (start_s3().await, || logs(&kubernetes));
+    Box::pin(context_with_s3(&kubernetes, &s3, &logs).run_overload_without_a_zone(&kubernetes)).await;
     kubernetes.stop().await.unwrap();
 }
 

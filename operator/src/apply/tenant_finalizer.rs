@@ -107,6 +107,7 @@ mod tests {
             has_views: false,
             privacy_problem: None,
             tolerated: Vec::new(),
+            ineffective: Vec::new(),
             namespace: "a".to_owned(),
             name: "t".to_owned(),
             uid: "u".to_owned(),

@@ -1,6 +1,7 @@
 //! `kubectl tracing`: the kubectl plugin for TracingClusters. It needs only the user's own access to Kubernetes.
 
 use std::path::PathBuf;
+use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
 use clap::{Parser, Subcommand, ValueEnum};
@@ -24,6 +25,7 @@ use vivace_operator::plugin::copy::CopyOptions;
 use vivace_operator::plugin::kubeconfig::KubeFlags;
 use vivace_operator::plugin::trial::QueryAccess;
 use vivace_operator::plugin::{self, flush_wait};
+use vivace_operator::preview::Preview;
 
 /// Default number of log lines per node.
 const TAIL: i64 = 100;
@@ -97,6 +99,13 @@ enum Command {
         cluster: String,
         #[command(flatten)]
         options: plugin::grafana::Options,
+    },
+    /// Preview an edit: the pods that restart, and the volumes, tokens and data that end. Changes nothing, and exits with 3
+    /// if anything is destroyed
+    Diff {
+        /// Manifests with TracingClusters or TracingTenants: a file, a folder, or - for standard input
+        #[arg(short = 'f', long = "filename", value_name = "FILE", required = true)]
+        files: Vec<PathBuf>,
     },
     /// Show nodes and shards
     Ring { cluster: String },
@@ -175,7 +184,7 @@ enum Command {
 }
 
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+async fn main() -> anyhow::Result<ExitCode> {
     let args = Args::parse();
     let client = args
         .kube
@@ -196,10 +205,12 @@ async fn main() -> anyhow::Result<()> {
     };
     // Logs, conditions and reports quote text from spans and servers.
     match Box::pin(session.run(args.command)).await {
-        Ok(text) => print!("{}", terminal::lines(&text)),
+        Ok((text, status)) => {
+            print!("{}", terminal::lines(&text));
+            Ok(status)
+        }
         Err(error) => bail!("{}", terminal::lines(&format!("{error:?}"))),
     }
-    Ok(())
 }
 
 struct Session {
@@ -211,8 +222,16 @@ struct Session {
 }
 
 impl Session {
-    async fn run(&self, command: Command) -> anyhow::Result<String> {
-        Ok(match command {
+    async fn run(&self, command: Command) -> anyhow::Result<(String, ExitCode)> {
+        let mut status = ExitCode::SUCCESS;
+        let text = match command {
+            Command::Diff { files } => {
+                let previews = Box::pin(plugin::diff::run(&self.client, &self.namespace, &files)).await?;
+                if previews.values().any(Preview::is_destructive) {
+                    status = plugin::diff::DESTRUCTIVE.into();
+                }
+                self.render(&previews, || plugin::diff::text(&previews))?
+            }
             Command::Status { cluster } => {
                 let cluster = self.get(&cluster).await?;
                 self.render(&cluster.status, || plugin::status(&cluster))?
@@ -338,7 +357,8 @@ impl Session {
                 self.logs(&cluster, pod, params).await?
             }
             Command::Report { cluster } => serde_json::to_string_pretty(&self.report(&cluster).await?)? + "\n",
-        })
+        };
+        Ok((text, status))
     }
 
     fn render(&self, value: &impl Serialize, table: impl FnOnce() -> String) -> anyhow::Result<String> {

@@ -67,6 +67,8 @@ pub struct Verdict {
     pub privacy_problem: Option<Problem>,
     /// As [`Cluster::tolerated`].
     pub tolerated: Vec<Problem>,
+    /// As [`Cluster::ineffective`].
+    pub ineffective: Vec<Problem>,
     pub outcome: Result<TenantEffective, (Rejection, String)>,
     /// Describes values that were clamped to the cluster's bounds.
     pub note: Option<String>,
@@ -249,6 +251,7 @@ pub(crate) fn resolve(
             grants,
             privacy_problem: privacy::tenant_problem(tenant, spec, &hidden),
             tolerated: ratchet::tolerated_in_tenant(tenant, &hidden),
+            ineffective: Vec::new(),
             outcome,
             note,
             is_leaving,
@@ -480,6 +483,14 @@ impl Tenants {
             }
             *shown = effective(&limits, multitenancy);
         }
+    }
+
+    /// The first limit, rule or grant of an accepted tenant that is not in effect as written.
+    pub(crate) fn invalid_rule(&self, verdict: &Verdict, tenant: &TracingTenant) -> Option<String> {
+        let of_limits = self.problems.get(&verdict.tenant_id).cloned();
+        of_limits
+            .or_else(|| retention_rules::problem(&tenant.spec.retention))
+            .or_else(|| verdict.privacy_problem.as_ref().map(ToString::to_string))
     }
 
     /// Accepted tenants that are not being deleted.

@@ -34,20 +34,7 @@ use crate::refusal::tolerate;
 pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<Lookups, kube::Error> {
     let namespace = resource.namespace().unwrap_or_default();
     let tenants = tenants_of(client, &resource.name_any(), &namespace).await?;
-    let others = tenants
-        .iter()
-        .filter_map(|tenant| tenant.namespace())
-        .filter(|other| *other != namespace);
-    let labels = namespace_labels(client, others.collect()).await?;
-    let candidates = Vec::from_iter(tenants.into_iter().map(|tenant| {
-        Candidate {
-            namespace_labels: labels
-                .get(&tenant.namespace().unwrap_or_default())
-                .cloned()
-                .unwrap_or_default(),
-            tenant,
-        }
-    }));
+    let candidates = with_namespace_labels(client, &namespace, tenants).await?;
     let clusters = list_visible(client, &namespace, &ListParams::default()).await?;
     let former = former_settings(client, resource).await?;
     let mut lookups = Lookups {
@@ -102,6 +89,24 @@ pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<L
     (lookups.span_metrics_files, lookups.span_metrics_missing) = copies(client, wanted).await?;
     lookups.missing_authorities = missing_authorities(client, &namespace, &resource.spec).await?;
     Ok(lookups)
+}
+
+/// The tenants of a cluster in `namespace`, each with the labels of its own.
+pub(crate) async fn with_namespace_labels(
+    client: &Client,
+    namespace: &str,
+    tenants: Vec<TracingTenant>,
+) -> Result<Vec<Candidate>, kube::Error> {
+    let others = tenants.iter().filter_map(|tenant| tenant.namespace());
+    let labels = namespace_labels(client, others.filter(|other| other != namespace).collect()).await?;
+    let candidates = tenants.into_iter().map(|tenant| Candidate {
+        namespace_labels: labels
+            .get(&tenant.namespace().unwrap_or_default())
+            .cloned()
+            .unwrap_or_default(),
+        tenant,
+    });
+    Ok(candidates.collect())
 }
 
 /// The labels of namespaces, by name. Several are read with one list, unless the operator's role allows only `get`.
@@ -160,6 +165,15 @@ fn open_access() -> AccessSettings {
         mode: AccessMode::Open,
         ..AccessSettings::default()
     }
+}
+
+/// The limits in the nodes' current settings.
+pub(super) async fn former_limits(
+    client: &Client,
+    resource: &TracingCluster,
+) -> Result<Box<LimitSettings>, kube::Error> {
+    let former = former_settings(client, resource).await?;
+    Ok(former.map(|former| former.limits).unwrap_or_default())
 }
 
 /// `None` if the nodes' ConfigMap is missing or damaged.

@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::cluster::placement::HostAntiAffinity;
 use k8s_openapi::api::core::v1::{Node, PodSpec};
-use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt as _};
 
 use super::machines::Reach;
 use super::scheduler;
-use super::state::Observed;
+use super::state::{Observed, ObservedPod};
+use super::storage_class::NewClass;
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::pod_spec;
@@ -35,6 +35,10 @@ pub struct Placement {
     pub local_volumes: BTreeMap<String, bool>,
     /// Claims have another class than the spec's, and that one does not exist.
     pub lacks_storage_class: bool,
+    /// Why a volume of the spec's class might not bind where it is needed, for pods whose claim has another class.
+    pub unbindable: BTreeMap<String, String>,
+    /// While the spec hibernates: the machines with a local volume that Karpenter deletes once they are empty.
+    pub disposable_machines: BTreeSet<String>,
 }
 
 /// Why a pod could not be scheduled again.
@@ -55,12 +59,18 @@ pub(super) async fn read(client: &Client, cluster: &Cluster, observed: &Observed
     let zones: BTreeMap<String, String> = zones.collect();
     // A key that no label can have makes the request invalid.
     let machine_zones = tolerate(&[400, 403], count_zones(client, zone_key, &zones).await)?;
+    let machine_zones = machine_zones.unwrap_or_default();
+    let class = NewClass::read(client, cluster, observed).await?;
     Ok(Placement {
-        machine_zones: machine_zones.unwrap_or_default(),
+        machine_zones,
         zones,
         obstacles: obstacles(client, cluster, observed, &machines).await?,
         local_volumes: local_volumes(client, observed).await?,
-        lacks_storage_class: lacks_storage_class(client, cluster, observed).await?,
+        lacks_storage_class: matches!(class, NewClass::Missing),
+        unbindable: class
+            .unbindable(client, cluster, observed, &machines, machine_zones)
+            .await?,
+        disposable_machines: disposable_machines(client, cluster, observed, &machines).await?,
     })
 }
 
@@ -136,10 +146,7 @@ async fn obstacles(
             if names::ordinal(&cluster.name, &group.name, pod).is_none() {
                 continue;
             }
-            // Admission may add tolerations that no template shows.
-            let mut next = desired.clone();
-            let admitted = observed.pods[pod].tolerations.iter().cloned();
-            next.tolerations.get_or_insert_default().extend(admitted);
+            let next = admitted(&desired, &observed.pods[pod]);
             let Some(refusal) = scheduler::refusal(machine, &next) else {
                 continue;
             };
@@ -172,6 +179,15 @@ async fn obstacles(
     Ok(obstacles)
 }
 
+/// The successor of a pod. Admission may add tolerations that no template shows.
+pub(super) fn admitted(desired: &PodSpec, pod: &ObservedPod) -> PodSpec {
+    let mut next = desired.clone();
+    next.tolerations
+        .get_or_insert_default()
+        .extend(pod.tolerations.iter().cloned());
+    next
+}
+
 /// Lists the machines of a pod's node selector, or all if no label could match it.
 pub(super) fn selecting(pod: &PodSpec) -> ListParams {
     let is_plain = |text: &str| text.split('/').all(|part| names::label(part) == part);
@@ -181,7 +197,7 @@ pub(super) fn selecting(pod: &PodSpec) -> ListParams {
     ListParams::default().labels(&labels.join(",")).limit(MACHINES_MAX)
 }
 
-fn would_take(machine: &Node, pod: &PodSpec, cluster: &Cluster, observed: &Observed) -> bool {
+pub(super) fn would_take(machine: &Node, pod: &PodSpec, cluster: &Cluster, observed: &Observed) -> bool {
     let may_share = cluster.spec.topology.host_anti_affinity != HostAntiAffinity::Required;
     let is_free = observed.pods.values().all(|pod| pod.machine != machine.metadata.name);
     (may_share || is_free) && scheduler::refusal(machine, pod).is_none()
@@ -198,13 +214,26 @@ async fn local_volumes(client: &Client, observed: &Observed) -> Result<BTreeMap<
     Ok(local)
 }
 
-async fn lacks_storage_class(client: &Client, cluster: &Cluster, observed: &Observed) -> Result<bool, kube::Error> {
-    let wanted = &cluster.spec.persistence.storage_class_name;
-    let has_other = observed.claims.values().any(|claim| claim.class != *wanted);
-    let Some(name) = wanted.as_ref().filter(|_| has_other) else {
-        return Ok(false);
-    };
-    // A class that cannot be read is not known to exist, so no volume is given up for it.
-    let class = Api::<StorageClass>::all(client.clone()).get_opt(name).await;
-    Ok(tolerate(&[403], class)?.flatten().is_none())
+async fn disposable_machines(
+    client: &Client,
+    cluster: &Cluster,
+    observed: &Observed,
+    machines: &BTreeMap<String, Node>,
+) -> Result<BTreeSet<String>, kube::Error> {
+    let mut disposable = BTreeSet::new();
+    for (pod, machine) in machines.iter().filter(|_| cluster.spec.hibernated) {
+        let is_protected = machine
+            .annotations()
+            .get(names::DO_NOT_DISRUPT)
+            .is_some_and(|value| value == "true");
+        if machine.labels().contains_key(names::NODE_POOL)
+            && !is_protected
+            && reach_of(client, observed, pod)
+                .await?
+                .is_some_and(|reach| reach.is_local())
+        {
+            disposable.insert(machine.name_any());
+        }
+    }
+    Ok(disposable)
 }

@@ -17,6 +17,7 @@ use super::machines::Reach;
 use super::placement::{MACHINES_MAX, selecting, zone_of};
 use super::scheduler;
 use super::state::Observed;
+use super::storage_class::provisions;
 use super::zones::{self, Layout};
 use crate::cluster::Cluster;
 use crate::names;
@@ -182,21 +183,4 @@ fn is_free(machine: &Node, observed: &Observed) -> bool {
     let since = ready.and_then(|ready| ready.last_transition_time.as_ref());
     since.is_some_and(|since| observed.since(since.0) >= READY_MIN)
         && observed.pods.values().all(|pod| pod.machine != machine.metadata.name)
-}
-
-/// Whether the class creates a volume for a pod that is scheduled on this machine.
-fn provisions(class: &StorageClass, machine: &Node) -> bool {
-    let topologies = class.allowed_topologies.as_deref().unwrap_or_default();
-    let is_allowed = topologies.iter().any(|term| {
-        let mut wanted = term.match_label_expressions.iter().flatten();
-        wanted.all(|wanted| {
-            machine
-                .labels()
-                .get(&wanted.key)
-                .is_some_and(|value| wanted.values.contains(value))
-        })
-    });
-    class.provisioner != "kubernetes.io/no-provisioner"
-        && class.volume_binding_mode.as_deref() == Some("WaitForFirstConsumer")
-        && (topologies.is_empty() || is_allowed)
 }

@@ -15,6 +15,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use crate::admin::{Member, NodeStatus, RaftId};
 use crate::cluster::adoption::StoredTenants;
 use crate::cluster::{Cluster, Lookups};
+use crate::names;
 use crate::objects::client_tls::ClientCa;
 use crate::objects::endpoint::StorePods;
 use crate::objects::grafana::inventory::Grafanas;
@@ -328,6 +329,18 @@ impl Observed {
     pub fn smallest_volume(&self) -> Option<u64> {
         let used = self.claims.values().filter(|claim| claim.retired.is_none());
         used.filter_map(ObservedClaim::usable_bytes).min()
+    }
+
+    /// The names of the claims that may hold a node's data, by their group.
+    pub fn claims_by_group(&self, cluster: &str) -> BTreeMap<String, Vec<String>> {
+        let mut groups = BTreeMap::<String, Vec<String>>::new();
+        for (name, claim) in &self.claims {
+            let is_used = claim.has_volume && claim.retired.is_none() && !claim.is_terminating;
+            if let Some(group) = names::group_of_claim(cluster, name).filter(|_| is_used) {
+                groups.entry(group.to_owned()).or_default().push(name.clone());
+            }
+        }
+        groups
     }
 
     /// Whether no pod exists, and no StatefulSet will create one.

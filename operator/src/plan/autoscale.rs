@@ -3,7 +3,8 @@
 //! The recommendation is stored in the status, never in the spec. **Always holds:**
 //! - The autoscaler begins with the pods that exist.
 //! - A scale-up needs a higher recommendation throughout its stabilization window (rejected spans count at once), fresh
-//!   signals of 80 % of the nodes, and new nodes that can start: the bucket is usable, and no earlier pod still waits.
+//!   signals of half the running nodes, and new nodes that can start: the bucket is usable, and no earlier pod still waits.
+//! - A node that is down carries no load, so it is wanted on top of those that the survivors' load needs.
 //! - A scale-down goes one step. It needs a lower recommendation throughout a longer window, in which no node's signals
 //!   were missing. Fewer nodes are recommended only if their projected load meets every target.
 //! - Pods that never joined hold no data. After the scale-up's cooldown they are taken back as soon as the load no
@@ -53,10 +54,12 @@ struct Autoscaler<'a> {
     min: u64,
     max: u64,
     pods: u64,
-    /// The pods whose node has not joined.
+    /// The pods whose node has not joined, unless their zone is down.
     waiting: Vec<&'a Slot>,
     /// The number of the other pods.
     serving: u64,
+    /// The number of those whose node neither the leader nor the operator reaches.
+    down: u64,
 }
 
 impl<'a> Autoscaler<'a> {
@@ -71,7 +74,11 @@ impl<'a> Autoscaler<'a> {
         let status = view.observed.saved.autoscaling.clone().unwrap_or_default();
         let pods = view.slots().len() as u64;
         let known = u64::try_from(status.desired_replicas).ok().filter(|known| *known > 0);
-        let waiting: Vec<&Slot> = view.slots().iter().filter(|slot| view.is_waiting(&slot.pod)).collect();
+        let is_waiting = |slot: &&Slot| view.is_waiting(&slot.pod) && !view.is_group_down(&slot.group);
+        let (waiting, others): (Vec<&Slot>, Vec<&Slot>) = view.slots().iter().partition(is_waiting);
+        let is_down = |slot: &&Slot| {
+            view.node(&slot.pod).is_none() && view.member_in(&slot.pod).is_none_or(|member| !member.reachable)
+        };
         Self {
             view,
             status,
@@ -79,7 +86,8 @@ impl<'a> Autoscaler<'a> {
             min,
             max,
             pods,
-            serving: pods - waiting.len() as u64,
+            serving: others.len() as u64,
+            down: others.into_iter().filter(is_down).count() as u64,
             waiting,
         }
     }
@@ -93,10 +101,11 @@ impl<'a> Autoscaler<'a> {
         }
         // Time in which the load is unknown, or says nothing about the nodes needed, supports no change.
         let unchanged = self.desired.min(self.serving).max(self.min);
-        let load = Load::measure(view, self.serving);
+        let running = self.serving - self.down;
+        let load = Load::measure(view, running);
         let shortfall = (load.reporting < self.serving)
             .then(|| format!("{} of {} nodes report fresh load signals", load.reporting, self.serving));
-        if load.reporting * 5 < self.serving * 4 || view.ring().is_none() {
+        if load.reporting * 2 < running || view.ring().is_none() {
             self.record(unchanged, unchanged);
             self.status.reason = shortfall.or_else(|| Some("no leader with a quorum answered".to_owned()));
             return Some("SignalsMissing");
@@ -109,7 +118,7 @@ impl<'a> Autoscaler<'a> {
             self.status.reason = self.take_back().or_else(|| Some(why.to_owned()));
             return Some("StorageUnusable");
         }
-        let needed = load.needed_nodes();
+        let needed = load.needed_nodes() + self.down;
         let recommended = needed.clamp(self.min, self.max);
         self.record(
             recommended,
@@ -180,9 +189,13 @@ impl<'a> Autoscaler<'a> {
             return None;
         }
         self.change_to(wanted.min(self.desired + count(up.max_step)).min(self.max));
-        Some(match load.is_shed {
-            true => "nodes refuse spans".to_owned(),
-            false => format!("the load needs {wanted} nodes"),
+        Some(match (load.is_shed, self.down) {
+            (true, _) => "nodes refuse spans".to_owned(),
+            (false, 0) => format!("the load needs {wanted} nodes"),
+            (false, down) => format!(
+                "the load needs {} nodes besides the {down} down",
+                wanted.saturating_sub(down)
+            ),
         })
     }
 

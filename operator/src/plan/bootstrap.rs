@@ -11,6 +11,7 @@ use crds::cluster::status::OperationKind;
 
 use super::{ClusterView, Due, Next, claims, rebuild, replace};
 use crate::admin::NodeStatus;
+use crate::cluster::Group;
 use crate::names;
 use crate::observe::state::SavedState;
 
@@ -18,21 +19,14 @@ use crate::observe::state::SavedState;
 /// nodes are removed only after a drain.
 pub(super) fn groups(view: &ClusterView<'_>) -> BTreeMap<String, u32> {
     let cluster = view.cluster;
-    let found: BTreeMap<String, u32> = cluster
-        .groups
-        .iter()
-        .map(|group| {
-            let set = view.observed.sets.get(&names::set(&cluster.name, &group.name));
-            let claims = view.observed.claims.iter().filter(|(_, claim)| claim.retired.is_none());
-            let claimed = claims.filter_map(|(name, _)| {
-                let pod = name.strip_prefix("data-")?;
-                names::ordinal(&cluster.name, &group.name, pod).map(|ordinal| ordinal + 1)
-            });
-            let most = claimed.max().unwrap_or(0).max(set.map_or(0, |set| set.replicas));
-            (group.name.clone(), most)
-        })
-        .collect();
+    let found = |group: &Group| (group.name.clone(), existing_pods(view, group));
+    let mut found: BTreeMap<String, u32> = cluster.groups.iter().map(found).collect();
     if found.values().any(|pods| *pods > 0) {
+        // Volumes of other zones may turn out empty, and then the founder is needed.
+        if cluster.groups.iter().any(|group| group.is_removed) {
+            let founders = found.entry(cluster.groups[0].name.clone()).or_default();
+            *founders = (*founders).max(1);
+        }
         return found;
     }
     let spread = cluster.spread(view.replicas);
@@ -42,6 +36,16 @@ pub(super) fn groups(view: &ClusterView<'_>) -> BTreeMap<String, u32> {
         .map(|group| group.name.clone())
         .zip(spread)
         .collect()
+}
+
+/// The pods of a group according to its StatefulSet and its claims.
+pub(super) fn existing_pods(view: &ClusterView<'_>, group: &Group) -> u32 {
+    let cluster = &view.cluster.name;
+    let set = view.observed.sets.get(&names::set(cluster, &group.name));
+    let claims = view.observed.claims.iter().filter(|(_, claim)| claim.retired.is_none());
+    let ordinals = claims.filter_map(|(name, _)| names::ordinal(cluster, &group.name, name.strip_prefix("data-")?));
+    let claimed = ordinals.max().map_or(0, |last| last + 1);
+    claimed.max(set.map_or(0, |set| set.replicas))
 }
 
 /// Bootstrap is due again if the cluster id is not saved (the status was lost), or if a standalone node has become

@@ -222,6 +222,19 @@ impl<'a> ClusterView<'a> {
         self.ring.is_some() && self.node(pod).is_none() && !self.has_member_in(pod)
     }
 
+    /// Whether the ring has members in a group and its leader reaches none of them, as after the loss of a zone.
+    pub(super) fn is_group_down(&self, group: &str) -> bool {
+        let is_in_group = |member: &&Member| names::ordinal(&self.cluster.name, group, &member.pod).is_some();
+        let mut members = self.members().filter(is_in_group).peekable();
+        members.peek().is_some() && members.all(|member| !member.reachable)
+    }
+
+    /// The copies that a shard has now, or more while shards move; 0 if the ring is unknown.
+    pub(super) fn copies(&self) -> u32 {
+        let all: u32 = self.members().map(|member| member.shards).sum();
+        all.div_ceil(self.ring.map_or(1, |ring| ring.shards.total.max(1)))
+    }
+
     pub fn member(&self, id: RaftId) -> Option<&'a Member> {
         self.members().find(|member| member.raft_id == id)
     }

@@ -5,7 +5,8 @@
 use crds::cluster::storage::StorageType;
 
 use super::{
-    ClusterView, Decision, PlannedAction, REQUEUE_BUSY, REQUEUE_IDLE, SavedState, deleted_claims, with_action,
+    ClusterView, Decision, PlannedAction, REQUEUE_BUSY, REQUEUE_IDLE, SavedState, Stall, annotation, deleted_claims,
+    with_action,
 };
 use crate::cluster::Cluster;
 use crate::names;
@@ -24,9 +25,33 @@ pub fn applied_pods(cluster: &Cluster, wanted: u32, seen: Option<u32>) -> u32 {
     }
 }
 
+/// Why the nodes are not stopped: that would cost a volume.
+pub fn stall(view: &ClusterView<'_>) -> Option<Stall> {
+    deleted_claims::stall(view).or_else(|| unprotected_volumes(view))
+}
+
+/// Only a running pod keeps Karpenter from its machine, and the operator may not write to machines.
+fn unprotected_volumes(view: &ClusterView<'_>) -> Option<Stall> {
+    let machines = &view.observed.external_state.placement.disposable_machines;
+    let is_accepted = annotation(view.cluster, names::ACCEPT_VOLUME_LOSS) == Some("true");
+    let is_awake = view.observed.sets.values().any(|set| set.replicas > 0);
+    (!machines.is_empty() && is_awake && !is_accepted).then(|| Stall {
+        reason: "LocalVolumesUnprotected",
+        message: format!(
+            "the nodes keep running, because Karpenter would delete their empty machines with the local volumes. To risk that: \
+             kubectl annotate trc {} {}=true. To keep the machines, give their NodePool expireAfter: Never, and kubectl \
+             annotate node {} {}=true",
+            view.cluster.name,
+            names::ACCEPT_VOLUME_LOSS,
+            Vec::from_iter(machines.iter().map(String::as_str)).join(" "),
+            names::DO_NOT_DISRUPT,
+        ),
+    })
+}
+
 /// The next step toward hibernation.
 pub(super) fn step(view: &ClusterView<'_>, saved: SavedState) -> Decision {
-    if let Some(stall) = deleted_claims::stall(view) {
+    if let Some(stall) = stall(view) {
         return Decision {
             stalled: Some(stall.clone()),
             ..Decision::new(saved, stall.message, REQUEUE_IDLE)

@@ -86,7 +86,7 @@ pub struct AccessProblems {
 }
 
 /// Adds the issuers and the JWT and certificate grants to the settings.
-pub(super) fn add(
+pub(crate) fn add(
     settings: &mut AccessSettings,
     cluster: &Cluster,
     candidates: &[Candidate],

@@ -3,20 +3,27 @@
 use crds::cluster::status::{Operation, OperationKind};
 
 use super::PlannedAction;
-use crate::admin::{Command, DrainMode};
+use crate::admin::{Command, DrainMode, RaftId};
+use crate::observe::state::Observed;
 use crate::plan::certificates::CertificateStep;
 
 /// The message for an action in progress.
-pub(super) fn describe_action(action: &PlannedAction) -> String {
+pub(super) fn describe_action(action: &PlannedAction, observed: &Observed) -> String {
+    // A command may go to the leader, and be about another node.
+    let pod_of = |id: &RaftId| {
+        let member = observed.members().find(|member| member.raft_id == *id);
+        member.map_or("a node", |member| &member.pod)
+    };
     match action {
         PlannedAction::SendCommand { pod, command } => match command {
-            Command::Remove { member, .. } => format!("member {member} is removed from the ring"),
+            Command::Remove { member, lost: true } => format!("the lost volume of {} is given up", pod_of(member)),
+            Command::Remove { member, .. } => format!("{} is removed from the ring", pod_of(member)),
             Command::Drain {
                 mode: DrainMode::Restart,
                 ..
             } => format!("{pod} transfers its leaderships before it restarts"),
-            Command::Drain { member, .. } => format!("member {member} is drained"),
-            Command::Undrain { .. } => format!("the drain of {pod} is cancelled"),
+            Command::Drain { member, .. } => format!("{} is drained", pod_of(member)),
+            Command::Undrain { member } => format!("{} returns to full service", pod_of(member)),
             Command::Finalize { format } => format!("format level {format} is enabled"),
             Command::SetZones { zones } => format!("the ring is told the zones of {} nodes", zones.len()),
             _ => format!("{pod} is sent an admin command"),

@@ -9,6 +9,7 @@ use crds::cluster::upgrade::UpgradeStrategy;
 
 use super::gate::{self, Disruption};
 use super::{ClusterView, Due, Next, PlannedAction, Slot, Target, replace, spread, storage_class, upgrade, window};
+use crate::cluster::Cluster;
 use crate::observe::state::SavedState;
 
 /// The move that is next.
@@ -17,11 +18,16 @@ struct Move<'a> {
     keeps_volume: bool,
 }
 
+/// Whether a node may lose its volume and be copied from the others.
+pub(super) fn can_move(cluster: &Cluster) -> bool {
+    cluster.replication_factor >= 3 && cluster.voters >= 3
+}
+
 /// The remedy if the spec allows no move now.
 pub fn deferral(view: &ClusterView<'_>) -> Option<&'static str> {
     let cluster = view.cluster;
     let upgrade = &cluster.spec.upgrade;
-    if cluster.replication_factor < 3 || cluster.voters < 3 {
+    if !can_move(cluster) {
         return Some("a move needs three copies and three voters, so raise spec.replicas and spec.replicationFactor");
     }
     if upgrade.strategy == UpgradeStrategy::Manual {
@@ -57,7 +63,10 @@ pub(super) fn last_move(view: &ClusterView<'_>) -> Option<MoveStatus> {
 
 fn is_safe(view: &ClusterView<'_>, pod: &str) -> bool {
     // A pod that cannot restart may need this very move.
-    let has_no_restart_due = |slot: &Slot| view.is_current(slot) == Some(true) || view.obstacle(&slot.pod).is_some();
+    let superseded = upgrade::superseded(view);
+    let has_no_restart_due = |slot: &Slot| {
+        view.is_current(slot) == Some(true) || view.obstacle(&slot.pod).is_some() || superseded.contains(&slot)
+    };
     view.unsettled().is_none()
         && view.slots().iter().all(has_no_restart_due)
         && (view.is_settled() || upgrade::blocked(view).is_none())

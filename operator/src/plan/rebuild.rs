@@ -230,6 +230,12 @@ fn stall(view: &ClusterView<'_>) -> Stall {
         };
     }
     let uid = uid(view);
+    let claims = view.observed.claims.iter();
+    let used = claims.filter(|(name, claim)| may_hold_spans(view.cluster, view.observed, name, claim));
+    let used = match Vec::from_iter(used.map(|(name, _)| name.as_str())).join(", ") {
+        names if names.is_empty() => names,
+        names => format!(" A rebuild loses the unflushed spans on {names}, so first get their pods to run."),
+    };
     let blocker = automatic_blocker(view.cluster, view.observed).filter(|_| is_declared(view.cluster));
     let blocker = blocker
         .or_else(|| is_unfenceable(view).then(|| format!("that cluster {OWNER_NOT_FENCEABLE}")))
@@ -238,7 +244,7 @@ fn stall(view: &ClusterView<'_>) -> Stall {
     Stall {
         reason: "VolumesLost",
         message: format!(
-            "{} in the bucket belongs to a cluster whose volumes are not here: bring them back.{blocker} If all are lost permanently, rebuild the cluster from the bucket: kubectl annotate trc {} {}={uid}",
+            "{} in the bucket belongs to a cluster whose volumes are not here: bring them back.{used}{blocker} If all are lost permanently, rebuild the cluster from the bucket: kubectl annotate trc {} {}={uid}",
             view.cluster.prefix,
             view.cluster.name,
             names::REBUILD

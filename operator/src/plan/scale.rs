@@ -6,8 +6,10 @@
 //! cancels the removal. The nodes of a group that has left the spec are replaced one at a time: a successor
 //! joins, and then one of them is removed.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crds::cluster::autoscaling::AutoscalingMode;
 use crds::cluster::placement::VolumePolicy;
 use crds::cluster::status::OperationKind;
 
@@ -94,7 +96,10 @@ fn next(view: &ClusterView<'_>, saved: &SavedState) -> Option<Slot> {
     let groups = view.cluster.kept_groups();
     let replaced = scale_down_candidate(view).filter(|slot| view.is_removed(slot));
     let zone = replaced.and_then(|slot| view.zone_of(slot));
-    let least = groups.min_by_key(|group| (pods(&group.name), group.zone != zone))?;
+    // An autoscaler needs the node now. Its scale-downs level the zones again.
+    let is_avoided =
+        |name: &str| view.cluster.spec.autoscaling.mode != AutoscalingMode::Disabled && view.is_group_down(name);
+    let least = groups.min_by_key(|group| (is_avoided(&group.name), pods(&group.name), group.zone != zone))?;
     let ordinal = pods(&least.name);
     Some(Slot {
         pod: names::pod(&view.cluster.name, &least.name, ordinal),
@@ -160,7 +165,23 @@ pub(super) fn down_due(view: &ClusterView<'_>) -> Due {
 /// The pod to remove: one of a removed zone, the last pod of a group if it has not joined, otherwise that of the largest
 /// group. On a tie, a pod with the `retire` annotation wins, then the last group.
 fn scale_down_candidate<'a>(view: &'a ClusterView<'_>) -> Option<&'a Slot> {
-    let groups = &view.observed.saved.groups;
+    candidate_among(view, &view.observed.saved.groups)
+}
+
+/// The pods that scale-downs will remove, in that order.
+pub(super) fn leaving<'a>(view: &'a ClusterView<'_>) -> Vec<&'a Slot> {
+    let (mut groups, mut leaving) = (view.observed.saved.groups.clone(), Vec::new());
+    let wanted = view.replicas.max(view.cluster.floor());
+    while let Some(slot) = candidate_among(view, &groups)
+        && (view.is_removed(slot) || groups.values().sum::<u32>() > wanted)
+    {
+        groups.insert(slot.group.clone(), slot.ordinal);
+        leaving.push(slot);
+    }
+    leaving
+}
+
+fn candidate_among<'a>(view: &'a ClusterView<'_>, groups: &BTreeMap<String, u32>) -> Option<&'a Slot> {
     let last = view
         .slots()
         .iter()

@@ -1,8 +1,9 @@
 //! Decides which node gets a volume of `spec.persistence.storageClassName` next. [`super::claims`] has recreated the
 //! StatefulSets with that class by then, and [`super::moves`] moves the node.
 //!
-//! **Always holds:** no volume is given up for a class that does not exist. Only a claim that is older than its StatefulSet
-//! is replaced, so one that a user or a webhook has given another class stays, and no node moves twice for one change.
+//! **Always holds:** no volume is given up for a class that does not exist, or that might not bind where the pod runs. Only a
+//! claim that is older than its StatefulSet is replaced,
+//! so one that a user or a webhook has given another class stays, and no node moves twice for one change.
 
 use super::{ClusterView, Due, Slot, moves};
 use crate::names;
@@ -12,6 +13,8 @@ use crate::observe::state::ObservedSet;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Hindrance {
     ClassNotFound,
+    /// A volume of the class might not bind; the text says why, and has the remedy.
+    Unbindable(String),
     /// The spec allows no move now; the text is the remedy.
     Spec(&'static str),
     /// No machine would take any of the pods; the text is about the machine of one.
@@ -24,6 +27,7 @@ impl Hindrance {
             Self::ClassNotFound => "there is no such StorageClass. Create it, or correct \
                                     spec.persistence.storageClassName (`kubectl get storageclass` lists them)"
                 .to_owned(),
+            Self::Unbindable(cause) => format!("{cause}, or revert spec.persistence.storageClassName"),
             Self::Spec(remedy) => (*remedy).to_owned(),
             Self::NoMachine(cause) => format!("no machine would take the next pod, and {cause}"),
         }
@@ -64,10 +68,26 @@ pub fn next<'a>(view: &'a ClusterView<'_>) -> Result<Option<&'a Slot>, Hindrance
         return Err(Hindrance::Spec(remedy));
     }
     let obstacle = |slot: &Slot| view.obstacle(&slot.pod).filter(|obstacle| !obstacle.has_other_machine);
-    match outdated.iter().find(|slot| obstacle(slot).is_none()) {
+    let hindrance = |slot: &Slot| {
+        let unbindable = view.observed.external_state.placement.unbindable.get(&slot.pod);
+        let no_machine = obstacle(slot).map(|obstacle| Hindrance::NoMachine(obstacle.cause.clone()));
+        no_machine.or(unbindable.cloned().map(Hindrance::Unbindable))
+    };
+    match outdated.iter().find(|slot| hindrance(slot).is_none()) {
         Some(slot) => Ok(current_set(view, slot).map(|_| *slot)),
-        None => obstacle(first).map_or(Ok(None), |obstacle| Err(Hindrance::NoMachine(obstacle.cause.clone()))),
+        None => hindrance(first).map_or(Ok(None), Err),
     }
+}
+
+/// Whether nothing but the cluster's health keeps the slot's volume from being replaced.
+pub(super) fn is_due(view: &ClusterView<'_>, slot: &Slot) -> bool {
+    let is_bindable = !view
+        .observed
+        .external_state
+        .placement
+        .unbindable
+        .contains_key(&slot.pod);
+    is_outdated(view, slot) && is_bindable && next(view).is_ok()
 }
 
 /// Describes the outdated volumes; `None` if there are none.
@@ -92,6 +112,9 @@ pub(super) fn wait(view: &ClusterView<'_>) -> Due {
         Ok(_) => Due::Waits(format!("{progress}; the next moves when all are healthy")),
         Err(Hindrance::Spec(_)) => Due::No,
         Err(hindrance @ Hindrance::NoMachine(_)) => Due::Waits(format!("{progress}: {}", hindrance.remedy())),
+        Err(hindrance @ Hindrance::Unbindable(_)) => {
+            Due::stall("StorageClassUnusable", format!("{progress}: {}", hindrance.remedy()))
+        }
         Err(hindrance @ Hindrance::ClassNotFound) => {
             Due::stall("StorageClassNotFound", format!("{progress}: {}", hindrance.remedy()))
         }

@@ -4,7 +4,7 @@
 //! One node at a time, each after the health gate: learners, then voters, the leader last. A broken, outdated pod goes
 //! first and skips the gate, or a bad release could never be replaced. The lock is released between two nodes, so that
 //! a more urgent operation can run. A node that does not become ready stops the rollout, and a healthy one
-//! whose pod could not be scheduled again waits.
+//! whose pod could not be scheduled again waits. A node that is about to be removed or replaced is not restarted.
 
 use std::time::Duration;
 
@@ -15,7 +15,10 @@ use crds::cluster::upgrade::{Finalize, UpgradeStrategy};
 
 use super::cluster_view::Slot;
 use super::gate::Disruption;
-use super::{ClusterView, Due, Next, PlannedAction, Stall, Target, annotation, deleted_claims, gate, window};
+use super::{
+    ClusterView, Due, Next, PlannedAction, Stall, Target, annotation, deleted_claims, gate, scale, storage_class,
+    window,
+};
 use crate::admin::{Command, Drain, DrainMode, Member, Role, StorageProblem, storage_problem_in};
 use crate::names;
 use crate::observe::placement::Obstacle;
@@ -29,7 +32,7 @@ const HAND_OVER_MAX: Duration = Duration::from_secs(60);
 pub(super) const SOAK: &str = "Soak";
 
 /// The restart requested by annotation, if it differs from the saved one.
-pub(super) fn requested_restart(view: &ClusterView<'_>) -> Option<String> {
+pub(crate) fn requested_restart(view: &ClusterView<'_>) -> Option<String> {
     let ours = annotation(view.cluster, names::RESTART);
     let kubectl = annotation(view.cluster, names::KUBECTL_RESTART);
     // Both values are usually timestamps, and the later one wins; any other text works as long as it changes.
@@ -107,6 +110,32 @@ fn is_outdated(view: &ClusterView<'_>, slot: &Slot) -> bool {
     }
 }
 
+/// The pods that are about to be removed or to get a new volume, so that a restart would be wasted on them.
+pub(super) fn superseded<'a>(view: &'a ClusterView<'_>) -> Vec<&'a Slot> {
+    let is_clustered = !view.cluster.is_single && !view.was_standalone();
+    // A canary must be the only pod that changes.
+    if !is_clustered || view.cluster.spec.upgrade.partition > 0 {
+        return Vec::new();
+    }
+    let mut slots = Vec::from_iter(view.slots().iter().filter(|slot| storage_class::is_due(view, slot)));
+    // A leader with the former replication factor would refuse a drain that leaves fewer nodes than copies.
+    if view.copies() <= view.replicas {
+        slots.extend(scale::leaving(view));
+    }
+    slots.retain(|slot| !is_broken(view, slot) && !view.needs_restart_for_storage(slot));
+    slots
+}
+
+/// The pods that the rollout restarts.
+pub(super) fn outdated<'a>(view: &'a ClusterView<'_>) -> Vec<&'a Slot> {
+    let mut outdated = Vec::from_iter(view.slots().iter().filter(|slot| is_outdated(view, slot)));
+    if !outdated.is_empty() {
+        let superseded = superseded(view);
+        outdated.retain(|slot| !superseded.contains(slot));
+    }
+    outdated
+}
+
 /// The sort key of a rollout: broken pods, nodes without their bucket, learners, voters, the leader; then by group, and highest
 /// ordinal first.
 fn order(view: &ClusterView<'_>, slot: &Slot) -> (bool, u8, usize, u32) {
@@ -125,14 +154,14 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
     if let Some(stall) = deleted_claims::stall(view) {
         return Due::Blocked(stall);
     }
-    let mut outdated: Vec<&Slot> = view.slots().iter().filter(|slot| is_outdated(view, slot)).collect();
+    if let Some(stall) = blocked(view).filter(|_| view.slots().iter().any(|slot| is_outdated(view, slot))) {
+        return Due::Blocked(stall);
+    }
+    let mut outdated = outdated(view);
     outdated.sort_by_key(|slot| (obstacle(view, slot).is_some(), order(view, slot)));
     let Some(next) = outdated.first() else {
         return Due::No;
     };
-    if let Some(stall) = blocked(view) {
-        return Due::Blocked(stall);
-    }
     let is_broken = is_broken(view, next);
     if !is_broken {
         match deferral(view, outdated.len()) {

@@ -15,12 +15,12 @@ use raft::raft_conditions;
 
 use super::{erasure, hibernation, span_metrics, synced};
 use crate::apply::Applied;
-use crate::cluster::Cluster;
 use crate::cluster::secrets::Reference;
+use crate::cluster::{Cluster, Problem};
 use crate::objects::delivery::Delivery;
 use crate::observe::secrets::MissingSecret;
 use crate::observe::state::Observed;
-use crate::plan::{ClusterView, Decision, deleted_claims};
+use crate::plan::{ClusterView, Decision, deleted_claims, hibernation_stall};
 
 pub(super) mod access;
 mod certificates;
@@ -39,6 +39,8 @@ pub(super) mod writes;
 const MESSAGE_MAX: usize = 1_000;
 /// The condition reason if the nodes that could report the state have not responded.
 pub(super) const UNSEEN: &str = "NodesUnseen";
+
+pub(super) const SPEC_INEFFECTIVE: &str = "SpecIneffective";
 
 /// Builds the conditions of one object.
 #[derive(Debug)]
@@ -160,7 +162,7 @@ pub(super) fn conditions_of(
     applied: &Applied<'_>,
 ) -> &'static str {
     let (cluster, observed) = (view.cluster, view.observed);
-    if hibernation::is_due(cluster, observed) && deleted_claims::first(view).is_none() {
+    if hibernation::is_due(cluster, observed) && hibernation_stall(view).is_none() {
         let phase = hibernation::set_conditions(conditions, cluster, observed, decision);
         certificates_condition(conditions, cluster, observed, applied);
         grafana_condition(conditions, applied);
@@ -190,7 +192,7 @@ pub(super) fn conditions_of(
     secrets_condition(conditions, observed);
     redaction_key_condition(conditions, cluster, observed);
     retention::condition(conditions, observed, None);
-    retention::ineffective_condition(conditions, &cluster.tenants, None);
+    ineffective_condition(conditions, &cluster.ineffective);
     erasure::condition(conditions, cluster, observed, None);
     access_condition(conditions, cluster, applied.access());
     client_tls_condition(conditions, cluster, observed);
@@ -200,6 +202,14 @@ pub(super) fn conditions_of(
     config_condition(conditions, cluster);
     pod_template_condition(conditions, cluster, applied);
     health.phase()
+}
+
+/// Names the fields of a cluster or tenant that do nothing.
+pub(super) fn ineffective_condition(conditions: &mut Conditions<'_>, fields: &[Problem]) {
+    if !fields.is_empty() {
+        let message = Vec::from_iter(fields.iter().map(Problem::to_string)).join("; ");
+        conditions.set(SPEC_INEFFECTIVE, true, "NoEffect", message);
+    }
 }
 
 fn claims_condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>) {

@@ -9,7 +9,8 @@ use crds::{TracingClusterSpec, TracingClusterStatus, TracingTenantStatus};
 use crate::status::backup::RESTORED;
 use crate::status::by_type;
 use crate::status::conditions::access::{OPEN_TO_OUTSIDE, SPEC_OUTDATED};
-use crate::status::conditions::{UNSEEN, text_of};
+use crate::status::conditions::retention::RETENTION_SHORTENED;
+use crate::status::conditions::{SPEC_INEFFECTIVE, UNSEEN, text_of};
 
 /// An event to publish.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,7 +102,7 @@ fn members(before: &TracingClusterStatus, after: &TracingClusterStatus) -> Vec<N
     let joined = joined.map(|(_, pod)| about(pod, "NodeJoined", "Observe", "joined the ring"));
     let left = after.retired.iter().filter(|id| !before.retired.contains(id));
     let left = left.map(|id| {
-        let pod = were.get(id).cloned().unwrap_or_else(|| format!("member {id}"));
+        let pod = were.get(id).cloned().unwrap_or_else(|| "a former node".to_owned());
         about(
             &pod,
             "NodeRemoved",
@@ -204,7 +205,8 @@ pub fn between(before: &TracingClusterStatus, after: &TracingClusterStatus) -> V
                 (true, reason, "Observe")
             }
             "AccessProtected" if reason == OPEN_TO_OUTSIDE => (true, reason, "Observe"),
-            SPEC_OUTDATED => (true, *kind, "Plan"),
+            SPEC_OUTDATED | SPEC_INEFFECTIVE => (true, *kind, "Plan"),
+            RETENTION_SHORTENED => (true, *kind, "Observe"),
             "GrafanaReady" if is_false => (true, "GrafanaNotReady", "Apply"),
             "WritesAccepted" | "RetentionMet" | "CopiesApart" | "ClaimsIntact" if is_false => (true, reason, "Observe"),
             "ScalingLimited" if reason != "SignalsMissing" => (true, reason, "Plan"),

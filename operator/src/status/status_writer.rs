@@ -12,9 +12,9 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use kube::api::{Api, Patch};
 use kube::runtime::events::{Event, EventType};
 use kube::{Resource as _, ResourceExt as _};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::api::{patch_params, post_params, publish_event};
+use crate::api::{add_nulls, patch_params, post_params, publish_event};
 use crate::apply::{Applied, tenant_finalizer};
 use crate::context::Context;
 use crate::plan::Plan;
@@ -191,13 +191,4 @@ pub(crate) async fn write_tenant_status(
         publish(context, event, &tenant.object_ref(&())).await;
     }
     Ok(())
-}
-
-/// Adds null for obsolete stored fields, which a merge patch would otherwise keep.
-fn add_nulls(patch: &mut Value, stored: &Value) {
-    if let (Value::Object(patch), Value::Object(stored)) = (patch, stored) {
-        for (key, former) in stored {
-            add_nulls(patch.entry(key).or_insert(Value::Null), former);
-        }
-    }
 }

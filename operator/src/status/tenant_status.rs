@@ -11,7 +11,7 @@ use kube::ResourceExt as _;
 use crate::admin::limits_hash;
 use crate::apply::{Applied, datasources};
 use crate::cluster::tenants::{self, Rejection, Verdict};
-use crate::cluster::{Cluster, privacy, retention_rules};
+use crate::cluster::{Cluster, privacy};
 use crate::ledger::{READ, WRITE};
 use crate::names;
 use crate::observe::state::Observed;
@@ -245,7 +245,7 @@ pub fn of_tenant(
             access::outdated_condition(&mut conditions, &verdict.tolerated);
             writes::condition(&mut conditions, observed, Some(&verdict.tenant_id));
             retention::condition(&mut conditions, observed, Some(&verdict.tenant_id));
-            retention::ineffective_condition(&mut conditions, &cluster.tenants, Some(&verdict.tenant_id));
+            super::conditions::ineffective_condition(&mut conditions, &verdict.ineffective);
             span_metrics::tenant_condition(&mut conditions, cluster, observed, &verdict.tenant_id);
             metrics = span_metrics::tenant_status(observed, &verdict.tenant_id, before.span_metrics.as_ref());
             let chosen = &tenant.spec.incidents.receivers;
@@ -256,10 +256,7 @@ pub fn of_tenant(
             if let Some((are_ready, reason, text)) = &tokens {
                 conditions.set("TokensReady", *are_ready, reason, text.clone());
             }
-            let of_limits = cluster.tenants.problems.get(&verdict.tenant_id).cloned();
-            let invalid_rule = of_limits
-                .or_else(|| retention_rules::problem(&tenant.spec.retention))
-                .or_else(|| verdict.privacy_problem.as_ref().map(ToString::to_string));
+            let invalid_rule = cluster.tenants.invalid_rule(verdict, tenant);
             match &invalid_rule {
                 Some(problem) => conditions.set("Stalled", true, "InvalidRule", problem),
                 None => erasure::condition(&mut conditions, cluster, observed, Some(&verdict.tenant_id)),

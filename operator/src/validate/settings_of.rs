@@ -203,7 +203,7 @@ fn peers(settings: &mut NodeSettings, cluster: &Cluster) {
 }
 
 /// The spec field that corresponds to a field of the node settings.
-fn spec_field(field: &str) -> String {
+pub(super) fn spec_field(field: &str) -> String {
     let known = [
         ("listen.allowed_origins", "spec.receivers.otlp.http.allowedOrigins"),
         ("receivers.jaeger.tenant", "spec.receivers.jaeger.tenant"),

@@ -100,10 +100,10 @@ impl Model {
         cpu.max(memory).max(self.log_share(nodes, demand) / DISK_TARGET)
     }
 
-    fn fewest_nodes(&self, demand: &Demand) -> u32 {
+    fn fewest_nodes(&self, demand: &Demand, down: u32) -> u32 {
         let max = self.calibration.nodes_max();
         (self.copies..max)
-            .find(|nodes| self.pressure(*nodes, demand) <= 1.0)
+            .find(|nodes| self.pressure(nodes - down, demand) <= 1.0)
             .unwrap_or(max)
     }
 
@@ -178,6 +178,11 @@ fn simulate(model: &Model) -> Outcome {
             let demand = week::demand(f64::from(step) / f64::from(STEPS_PER_HOUR));
             let next = fake.now + STEP;
             fake.is_bucket_unavailable = demand.is_bucket_down;
+            // A single copy outlives no outage.
+            let down = u32::from(demand.is_node_down && model.copies > 1);
+            if down > 0 {
+                fake.partition("main-node-1", 2);
+            }
             fake.tick();
             fake.now = next;
             let mut observed = fake.observe();
@@ -193,11 +198,11 @@ fn simulate(model: &Model) -> Outcome {
                 last_scale_down = (wanted < before).then_some(step);
             }
             let pods = u32::try_from(observed.pods.len()).unwrap().max(model.copies);
-            let fewest = model.fewest_nodes(&demand);
+            let fewest = model.fewest_nodes(&demand, down);
             outcome.steps += 1;
             outcome.pod_steps += pods;
             outcome.fewest_steps += fewest;
-            outcome.overloaded_steps += u32::from(model.pressure(pods, &demand) > 1.1);
+            outcome.overloaded_steps += u32::from(model.pressure(pods - down, &demand) > 1.1);
             pods_min = pods_min.min(pods);
             fewest_min = fewest_min.min(fewest);
         }

@@ -162,6 +162,7 @@ fn verdict() -> Verdict {
         has_views: false,
         privacy_problem: None,
         tolerated: Vec::new(),
+        ineffective: Vec::new(),
         namespace: "tracing".to_owned(),
         name: "shop".to_owned(),
         uid: String::new(),

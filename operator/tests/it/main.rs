@@ -22,6 +22,7 @@ mod grafana_api;
 mod grafana_conflicts;
 mod grafana_links;
 mod imports;
+mod ineffective;
 mod kubernetes;
 mod many_nodes;
 mod many_tenants;

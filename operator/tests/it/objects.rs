@@ -105,7 +105,7 @@ pub(crate) fn validated(input: &Input) -> Cluster {
 }
 
 /// All objects as one YAML stream, in the order in which they are applied.
-fn printed(objects: &Objects) -> String {
+pub(crate) fn printed(objects: &Objects) -> String {
     let Objects {
         service_account,
         config_maps,

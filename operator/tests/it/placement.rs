@@ -260,7 +260,7 @@ async fn twelve_nodes_take_no_more_requests_than_three() {
 }
 
 #[tokio::test]
-async fn no_volume_is_given_up_for_a_class_that_does_not_exist() {
+async fn no_volume_is_given_up_for_a_class_that_does_not_exist_or_cannot_bind() {
     let mut site = Site::new(3, "abc").await;
     site.0.cluster.spec.persistence.storage_class_name = Some("fast".to_owned());
     site.0.reconcile().await;
@@ -273,9 +273,74 @@ async fn no_volume_is_given_up_for_a_class_that_does_not_exist() {
     site.0.reconcile().await;
     assert_eq!(site.0.condition("Stalled").reason, "StorageClassNotFound");
     assert_eq!(site.next_operation(), OperationKind::None);
-    site.0
-        .kubernetes
-        .put("storage.k8s.io/v1//storageclasses/fast", json!({"provisioner": "fast"}));
+    let only = |zone| json!([{"matchLabelExpressions": [{"key": ZONE, "values": [zone]}]}]);
+    for (provisioner, mode, topologies, cause) in [
+        (
+            "fast",
+            "Immediate",
+            json!([]),
+            Some("without regard to their pods' zones"),
+        ),
+        ("fast", "Immediate", only("b"), None),
+        (
+            "fast",
+            "WaitForFirstConsumer",
+            only("d"),
+            Some("allowedTopologies leave out machine-0"),
+        ),
+        ("fast", "WaitForFirstConsumer", json!([]), None),
+        (
+            "kubernetes.io/no-provisioner",
+            "WaitForFirstConsumer",
+            json!([]),
+            Some("no free PersistentVolume"),
+        ),
+    ] {
+        let class = json!({"provisioner": provisioner, "volumeBindingMode": mode, "allowedTopologies": topologies});
+        site.0.kubernetes.put("storage.k8s.io/v1//storageclasses/fast", class);
+        site.read().await;
+        assert_eq!(
+            site.next_operation() == OperationKind::Move,
+            cause.is_none(),
+            "{cause:?}"
+        );
+        if let Some(cause) = cause {
+            site.0.reconcile().await;
+            assert!(site.0.condition("Stalled").message.contains(cause), "{cause}");
+        }
+    }
+    let spare = json!({"spec": {"storageClassName": "fast", "capacity": {"storage": "1Ti"}}});
+    site.0.kubernetes.put("v1//persistentvolumes/spare", spare);
     site.read().await;
     assert_eq!(site.next_operation(), OperationKind::Move);
+}
+
+#[tokio::test]
+async fn hibernation_hands_no_local_volume_to_karpenter() {
+    let mut site = Site::new(3, "abc").await;
+    site.0.cluster.spec.hibernated = true;
+    let stops = async |site: &mut Site| {
+        site.read().await;
+        decide(&site.0.cluster, &site.0.observed, &site.0.hashes)
+            .action
+            .is_some()
+    };
+    assert!(stops(&mut site).await);
+    let of_pool = json!({"metadata": {"labels": {"karpenter.sh/nodepool": "default"}}});
+    site.change_machine(1, of_pool.clone());
+    assert!(!stops(&mut site).await);
+    site.0.reconcile().await;
+    assert!(site.0.condition("Stalled").message.contains("annotate node machine-1 "));
+
+    site.change_machine(1, json!({"metadata": {"annotations": {names::DO_NOT_DISRUPT: "true"}}}));
+    site.change_machine(2, of_pool.clone());
+    let network = json!({"spec": {"nodeAffinity": null}});
+    site.0.kubernetes.put("v1//persistentvolumes/main-node-2", network);
+    assert!(stops(&mut site).await);
+
+    site.change_machine(0, of_pool);
+    assert!(!stops(&mut site).await);
+    let annotations = &mut site.0.cluster.annotations;
+    annotations.insert(names::ACCEPT_VOLUME_LOSS.to_owned(), "true".to_owned());
+    assert!(stops(&mut site).await);
 }

@@ -1,7 +1,7 @@
 //! Tests that the status reports what the nodes report: refused spans, overdue deletions, the last probe.
 
 use jiff::SignedDuration;
-use vivace_operator::admin::{NodeStatus, Refusal, RefusalReason, RetentionView};
+use vivace_operator::admin::{NodeStatus, Refusal, RefusalReason, RetentionView, ShortenedRetention};
 use vivace_operator::status::by_type;
 
 use crate::fixture::Operator;
@@ -105,4 +105,33 @@ async fn probes_and_the_commit_index_cause_one_write_an_hour() {
         probed += SignedDuration::from_mins(10);
     }
     assert_eq!(writes, [0, 6]);
+}
+
+#[tokio::test]
+async fn a_shortened_retention_says_until_when_it_can_be_undone() {
+    for (settled, is_told) in [(vec![], true), (vec!["shop".to_owned()], false)] {
+        let mut operator = Operator::new().await;
+        operator.reconcile().await;
+        let until = operator.observed.now;
+        let shortened = ShortenedRetention {
+            tenant: None,
+            former: settings::Period::days(30),
+            current: settings::Period::days(3),
+            until,
+        };
+        nodes(&mut operator).next().unwrap().retention = Some(RetentionView {
+            overdue: [("other".to_owned(), until)].into(),
+            shortened: vec![shortened],
+            settled,
+            ..RetentionView::default()
+        });
+        assert_eq!(operator.reconcile().await.1, ["DeletionDelayed", "RetentionShortened"]);
+        let message = operator.condition("RetentionShortened").message;
+        assert!(
+            message.contains(&format!("until {until}")) && message.contains("default: 30d"),
+            "{message}"
+        );
+        let of_tenant = by_type(&operator.tenant_status().conditions);
+        assert_eq!(of_tenant.contains_key("RetentionShortened"), is_told);
+    }
 }

@@ -7,6 +7,7 @@
 //! `SIM_SEED=n` runs one seed and prints its log; `SIM_SEEDS=n` runs that many seeds. [`SeededBug`] lists deliberate
 //! bugs; the simulation must find each, which proves that the invariant it breaks is checked.
 
+mod edits;
 mod moves;
 mod recovery;
 mod replacements;

@@ -50,6 +50,27 @@ pub(super) async fn commands_work(harness: &Harness) {
         .await
         .unwrap();
     assert_eq!(stdout_of(&["retention", "main"]), "4d\n");
+    let generation = harness.cluster("main").await["metadata"]["generation"].take();
+    for (spec, status, text) in [
+        (json!({"retention": {"default": "1y"}}), 0, "nothing is destroyed"),
+        (json!({"priorityClassName": "high"}), 0, "pods restarted    main-node-0"),
+        (json!({"retention": {"default": "2d"}}), 3, "spans older than 2d"),
+        (json!({"retension": {}}), 1, "unknown field"),
+    ] {
+        let (file, stored) = (harness.scratch.path().join("edit.json"), harness.cluster("main").await);
+        let mut manifest = json!({"kind": "TracingCluster", "metadata": {"name": "main"}, "spec": stored["spec"]});
+        manifest["spec"]
+            .as_object_mut()
+            .unwrap()
+            .extend(spec.as_object().unwrap().clone());
+        std::fs::write(&file, manifest.to_string()).unwrap();
+        let output = run(&["diff", "-f", file.to_str().unwrap()]);
+        assert!(
+            output.status.code() == Some(status) && format!("{output:?}").contains(text),
+            "{output:?}"
+        );
+    }
+    assert_eq!(harness.cluster("main").await["metadata"]["generation"], generation);
     let report: Value = serde_json::from_str(&stdout_of(&["report", "main"])).unwrap();
     assert_eq!(report["cluster"]["spec"]["storage"]["s3"]["bucket"], json!("REDACTED"));
     // Drain one node, then restart all.

@@ -1,12 +1,13 @@
 //! The load rises tenfold and falls: one node grows to six and shrinks to three. Prints the time of each step and the
 //! CPU of each node, and checks that every acknowledged span is counted once.
 //!
-//! The senders are `vivace load`, whose gRPC connections last until a node ends them.
+//! A second scenario cuts a zone off while its cluster is overloaded. The senders are `vivace load`, whose gRPC connections last until a node ends them.
 
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use vivace_e2e::kube::condition;
+use vivace_e2e::kube::local_cluster::LocalCluster;
 use vivace_e2e::process::vivace_bin;
 
 use super::{LONG_TIMEOUT, PODS, ScenarioContext, lifecycle};
@@ -26,6 +27,12 @@ async fn load(arguments: &str) -> String {
     let output = command.output().await.unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).unwrap()
+}
+
+async fn span_bytes() -> u64 {
+    let sample = load("--dry-run --spans 20000").await;
+    let span_bytes = sample.split(", ").find_map(|part| part.strip_suffix(" bytes per span"));
+    span_bytes.unwrap().parse().unwrap()
 }
 
 struct Run<'a> {
@@ -140,10 +147,47 @@ impl Run<'_> {
 }
 
 impl ScenarioContext<'_> {
+    /// Needs machines in the zones b, a and c. The autoscaler has its default times.
+    pub(crate) async fn run_overload_without_a_zone(&self, kubernetes: &LocalCluster) {
+        let mut manifests = lifecycle::manifests(self);
+        let spec = &mut manifests.last_mut().unwrap()["spec"];
+        let target = format!("{}Ki", RATE * span_bytes().await / 1024);
+        spec["topology"] = json!({"zones": ["a", "b", "c"]});
+        spec["autoscaling"] =
+            json!({"mode": "Operator", "maxReplicas": 4, "targets": {"ingestBytesPerSecond": target}});
+        for object in &manifests {
+            self.kube.apply(object).await.unwrap();
+        }
+        self.ready().await;
+        let run = Run {
+            context: self,
+            began: Instant::now(),
+        };
+        let outage = async {
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            // Zone a would get the next pod.
+            kubernetes.set_cut_off(1, true).unwrap();
+            run.note("zone a is cut off");
+            let has_shards =
+                |member: &Value| member["pod"] == "main-b-1" && member["ready"] == true && member["shards"] != 0;
+            let is_added = |cluster: &Value| cluster["status"]["members"].as_array().unwrap().iter().any(has_shards);
+            self.wait("a fourth node", is_added).await;
+            run.note("main-b-1 has shards");
+        };
+        let mut desired = Vec::new();
+        let (acknowledged, ()) = tokio::select! {
+            outcome = async { tokio::join!(run.send(5 * RATE, Duration::from_secs(240), 1), outage) } => outcome,
+            () = run.watch(&mut desired) => unreachable!(),
+        };
+        kubernetes.set_cut_off(1, false).unwrap();
+        self.wait("the zone's return", |cluster| cluster["status"]["readyReplicas"] == 4)
+            .await;
+        self.ready().await;
+        assert_eq!(run.counted_spans().await, acknowledged as f64);
+    }
+
     pub(crate) async fn run_autoscaling_scenario(&self) {
-        let sample = load("--dry-run --spans 20000").await;
-        let span_bytes = sample.split(", ").find_map(|part| part.strip_suffix(" bytes per span"));
-        let span_bytes: u64 = span_bytes.unwrap().parse().unwrap();
+        let span_bytes = span_bytes().await;
         let mut manifests = lifecycle::manifests(self);
         let spec = &mut manifests.last_mut().unwrap()["spec"];
         spec["size"] = json!("demo");

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use settings::Period;
 
 use crate::{Member, RaftId, RingView, Signals, SpanMetricsView, TenantUse};
 
@@ -263,7 +264,7 @@ impl RefusalReason {
     }
 }
 
-/// Spans that are still stored well past their retention.
+/// Spans that are still stored past their retention.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RetentionView {
@@ -277,4 +278,29 @@ pub struct RetentionView {
     /// Why objects cannot be deleted, if that is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_cause: Option<String>,
+    /// The grace periods that run. That of the defaults is first, and holds for every tenant that is not in `settled`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub shortened: Vec<ShortenedRetention>,
+    /// The tenants that have a retention of their own, and no grace period, while the defaults have one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub settled: Vec<String>,
+}
+
+impl RetentionView {
+    /// The grace period of a tenant.
+    pub fn shortened_for(&self, tenant: &str) -> Option<&ShortenedRetention> {
+        let of = |scope: Option<&str>| self.shortened.iter().find(|one| one.tenant.as_deref() == scope);
+        of(Some(tenant)).or_else(|| of(None).filter(|_| self.settled.iter().all(|other| other != tenant)))
+    }
+}
+
+/// A retention that was shortened, while the former one still applies.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShortenedRetention {
+    /// `None` for the defaults.
+    pub tenant: Option<String>,
+    pub former: Period,
+    pub current: Period,
+    /// The earliest end of the grace period.
+    pub until: Timestamp,
 }

@@ -97,18 +97,6 @@ impl Policy {
 }
 
 impl LimitSettings {
-    /// The tenants, and `None` for the defaults, whose own `thin_after` is [lone](Limits::has_lone_thin_after).
-    pub fn lone_thin_afters(&self) -> impl Iterator<Item = Option<&str>> {
-        let of_tenants = self
-            .tenants
-            .iter()
-            .filter(|(tenant, own)| own.thin_after.is_some() && self.of(tenant).has_lone_thin_after());
-        let of_defaults = self.defaults.has_lone_thin_after().then_some(None);
-        of_defaults
-            .into_iter()
-            .chain(of_tenants.map(|(tenant, _)| Some(tenant.as_str())))
-    }
-
     /// Ends all deletion by age, size and thinning in a scope. The defaults' scope has every tenant.
     pub fn keep_everything(&mut self, scope: &Scope) {
         let keep = |own: &mut LimitsPatch| {

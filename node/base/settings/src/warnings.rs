@@ -7,10 +7,10 @@ use std::sync::LazyLock;
 use regex::Regex;
 use serde_json::Value;
 
-use crate::NodeSettings;
 use crate::listen::SINGLE_TENANT;
 use crate::problem::Problem;
 use crate::restart::child_path;
+use crate::{LimitSettings, Limits, NodeSettings};
 
 /// `${NAME}` and `${NAME:-default}`. Lower-case names are left out, because patterns and other tools' links have those.
 static VARIABLE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\$\{[A-Z][A-Z0-9_]*[:}]").expect("a valid pattern"));
@@ -73,6 +73,41 @@ impl NodeSettings {
                 "applies to no new span, because without tenancy.multitenancy_enabled their tenant is {SINGLE_TENANT}"
             )
         })
+    }
+}
+
+impl LimitSettings {
+    /// The rules of `keep` that no thinning uses, and each [lone](Limits::has_lone_thin_after) `thin_after`.
+    pub fn thinning_warnings(&self) -> Vec<Problem> {
+        let thins = |limits: &Limits| limits.thins_after().is_some();
+        let is_default_used = || thins(&self.defaults) || self.tenants.keys().any(|tenant| thins(&self.of(tenant)));
+        let mut warnings = Vec::new();
+        let mut check = |section: &str, has_unused_keep: bool, has_lone_thin_after: bool| {
+            let mut warn = |field: &str, message: &str| {
+                let (field, message) = (format!("limits.{section}.{field}"), message.to_owned());
+                warnings.push(Problem { field, message });
+            };
+            if has_unused_keep {
+                let message =
+                    "keeps no trace beyond the retention: set thin_after to the present retention, and raise retention";
+                warn("keep", message);
+            }
+            if has_lone_thin_after {
+                let message = "thins nothing without keep or keep_percent; keep_percent: 0 leaves only summaries";
+                warn("thin_after", message);
+            }
+        };
+        let has_unused_keep = !self.defaults.keep.is_empty() && !is_default_used();
+        check("defaults", has_unused_keep, self.defaults.has_lone_thin_after());
+        for (tenant, own) in &self.tenants {
+            let limits = self.of(tenant);
+            check(
+                &format!("tenants.{tenant}"),
+                own.keep.iter().any(|rules| !rules.is_empty()) && !thins(&limits),
+                own.thin_after.is_some() && limits.has_lone_thin_after(),
+            );
+        }
+        warnings
     }
 }
 

@@ -1,6 +1,6 @@
 //! Reports valid settings that may not work as they were meant, and those that wait for a restart, in the log and on `/status`.
 
-use settings::{LimitSettings, Limits, NodeSettings, Problem};
+use settings::{NodeSettings, Problem};
 use telemetry::notice::Notices;
 
 const PROTECTION_NOTICE: &str = "protection";
@@ -16,37 +16,12 @@ pub fn warnings(settings: &NodeSettings) -> Vec<Problem> {
 
 /// The grants and rules of `redact` and `keep` that may not protect what was meant.
 fn of_protection(settings: &NodeSettings) -> Vec<Problem> {
-    let mut all = [redaction::refusals(settings), redaction::warnings(settings)].concat();
-    all.extend(ineffective_keeps(&settings.limits).into_iter().map(|section| {
-        Problem {
-            field: format!("{section}.keep"),
-            message:
-                "keeps no trace beyond the retention: set thin_after to the present retention, and raise retention"
-                    .to_owned(),
-        }
-    }));
-    all.extend(settings.limits.lone_thin_afters().map(|scope| Problem {
-        field: scope.map_or("limits.defaults.thin_after".to_owned(), |tenant| {
-            format!("limits.tenants.{tenant}.thin_after")
-        }),
-        message: "thins nothing without keep or keep_percent; keep_percent: 0 leaves only summaries".to_owned(),
-    }));
-    all
-}
-
-/// The sections with rules of `keep` that no thinning uses.
-fn ineffective_keeps(limits: &LimitSettings) -> Vec<String> {
-    let thins = |limits: &Limits| limits.thins_after().is_some();
-    let is_default_used = || thins(&limits.defaults) || limits.tenants.keys().any(|tenant| thins(&limits.of(tenant)));
-    let of_defaults = (!limits.defaults.keep.is_empty() && !is_default_used()).then(|| "limits.defaults".to_owned());
-    let of_tenants = limits
-        .tenants
-        .iter()
-        .filter(|(tenant, own)| own.keep.iter().any(|rules| !rules.is_empty()) && !thins(&limits.of(tenant)));
-    of_defaults
-        .into_iter()
-        .chain(of_tenants.map(|(tenant, _)| format!("limits.tenants.{tenant}")))
-        .collect()
+    [
+        redaction::refusals(settings),
+        redaction::warnings(settings),
+        settings.limits.thinning_warnings(),
+    ]
+    .concat()
 }
 
 /// Sets the notices for these settings, and logs those that have changed.
@@ -75,11 +50,11 @@ mod tests {
 
     #[test]
     fn a_rule_of_keep_without_thinning_gets_a_warning() {
-        let mut limits = LimitSettings::default();
+        let mut limits = settings::LimitSettings::default();
         limits.defaults.keep.push("{ true }".to_owned());
-        assert_eq!(ineffective_keeps(&limits), ["limits.defaults"]);
+        assert_eq!(limits.thinning_warnings()[0].field, "limits.defaults.keep");
         limits.defaults.thin_after = Some(settings::Period::days(1));
-        assert!(ineffective_keeps(&limits).is_empty());
+        assert_eq!(limits.thinning_warnings(), []);
     }
 
     #[test]

@@ -140,6 +140,8 @@ async fn the_grace_period_of_a_shortened_retention_outlives_a_restart() {
         assert_contains(&node.page("/api/traces/1").await, "shop");
         let status = node.page("/status").await;
         announced_ends.push(status.split_once("kept until ").unwrap().1[..20].to_owned());
+        let until = format!(r#""until":"{}""#, announced_ends[0]);
+        assert_contains(&node.page("/admin/v1/status").await, &until);
         node.stop().await;
     }
     assert_eq!(announced_ends[0], announced_ends[1]);

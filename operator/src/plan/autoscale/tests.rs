@@ -88,6 +88,7 @@ impl Scenario {
         let member = |index: u32| Member {
             raft_id: RaftId(index.into()),
             pod: format!("main-node-{index}"),
+            reachable: true,
             ..Member::default()
         };
         let status = |member: Member| {
@@ -261,6 +262,25 @@ fn missing_or_stale_signals_never_scale_down() {
         scenario.run(|_| 0, 2);
         assert_eq!(scenario.changes, [5]);
     }
+}
+
+#[test]
+fn the_survivors_load_adds_nodes_and_removes_none() {
+    let mut scenario = Scenario::new();
+    scenario.fault = |observed| {
+        let lost = observed.nodes.remove("main-node-1").unwrap().signals.unwrap();
+        let survivors = observed.nodes.len() as u64;
+        for node in observed.nodes.values_mut() {
+            node.signals.as_mut().unwrap().ingest_bytes_per_second += lost.ingest_bytes_per_second / survivors;
+            node.view.iter_mut().for_each(|view| view.members[1].reachable = false);
+        }
+    };
+    scenario.run(|_| 2_000, 10);
+    assert_eq!(scenario.changes, [] as [i32; 0]);
+    scenario.run(|_| 3_000, 10);
+    assert_eq!(scenario.why, "the load needs 3 nodes besides the 1 down");
+    scenario.run(|_| 0, 120);
+    assert_eq!(scenario.changes, [4]);
 }
 
 #[test]

@@ -1,37 +1,57 @@
 //! Conditions on the retention of a cluster and of a tenant. `RetentionMet` is present only while spans outlive their retention,
-//! `SpecIneffective` only while a field does nothing. Pure.
+//! `RetentionShortened` only during a grace period. Pure.
 
-use admin_protocol::RetentionView;
+use admin_protocol::{RetentionView, ShortenedRetention};
 
 use super::Conditions;
-use crate::cluster::tenants::Tenants;
 use crate::observe::state::Observed;
 
 const RETENTION_MET: &str = "RetentionMet";
+pub(in crate::status) const RETENTION_SHORTENED: &str = "RetentionShortened";
 
-/// Names a `thinAfter` that thins nothing, of one tenant or, with `None`, of the cluster.
-pub(in crate::status) fn ineffective_condition(
-    conditions: &mut Conditions<'_>,
-    tenants: &Tenants,
-    tenant: Option<&str>,
-) {
-    let patch = tenant
-        .and_then(|tenant| tenants.patches.get(tenant))
-        .cloned()
-        .unwrap_or_default();
-    if tenants.defaults.patched(&patch).has_lone_thin_after() {
-        let message =
-            "spec.retention.thinAfter thins nothing without keep or keepPercent; keepPercent: 0 leaves only summaries";
-        conditions.set("SpecIneffective", true, "LoneThinAfter", message);
-    }
-}
-
-/// Sets `RetentionMet` for one tenant or, with `None`, for the whole cluster.
+/// Sets both conditions for one tenant or, with `None`, for the whole cluster.
 pub(in crate::status) fn condition(conditions: &mut Conditions<'_>, observed: &Observed, tenant: Option<&str>) {
+    // Only the ring's leader reports.
     let Some(report) = observed.nodes.values().find_map(|node| node.retention.as_ref()) else {
-        // Only the ring's leader reports.
+        conditions.keep(RETENTION_SHORTENED);
         return conditions.keep(RETENTION_MET);
     };
+    shortened_condition(conditions, report, tenant);
+    met_condition(conditions, report, tenant);
+}
+
+fn shortened_condition(conditions: &mut Conditions<'_>, report: &RetentionView, tenant: Option<&str>) {
+    let (first, others) = match tenant {
+        Some(tenant) => (report.shortened_for(tenant), 0),
+        None => (
+            report.shortened.iter().min_by_key(|one| one.until),
+            report.shortened.len().saturating_sub(1),
+        ),
+    };
+    let Some(ShortenedRetention {
+        tenant: of,
+        former,
+        current,
+        until,
+    }) = first
+    else {
+        return;
+    };
+    let subject = of.as_ref().map_or("the cluster's retention".to_owned(), |id| {
+        format!("the retention of tenant {id}")
+    });
+    let others = match others {
+        0 => String::new(),
+        others => format!(". {others} more have such a grace period; see the TracingTenants"),
+    };
+    let message = format!(
+        "{subject} was shortened from {former} to {current}. Older spans are kept until {until}: to undo this, write \
+         spec.retention.default: {former} before then{others}"
+    );
+    conditions.set(RETENTION_SHORTENED, true, "GracePeriod", message);
+}
+
+fn met_condition(conditions: &mut Conditions<'_>, report: &RetentionView, tenant: Option<&str>) {
     let oldest = match tenant {
         Some(tenant) => report.overdue.get_key_value(tenant),
         None => report.overdue.iter().min_by_key(|(_, end)| **end),
@@ -40,6 +60,9 @@ pub(in crate::status) fn condition(conditions: &mut Conditions<'_>, observed: &O
         return of_objects(conditions, report, tenant);
     };
     let (reason, why) = match (&report.cause, tenant) {
+        (None, _) if report.shortened_for(id).is_some() => {
+            ("DeletionDelayed", "condition RetentionShortened says until when")
+        }
         (None, _) => (
             "Behind",
             "the next runs of retention delete them, or the leader's /status says why not",

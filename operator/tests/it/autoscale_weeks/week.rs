@@ -7,6 +7,8 @@ pub(super) const HOURS: f64 = 7.0 * 24.0;
 
 const SPIKE: Range<f64> = 27.0..27.5;
 const TENANT_OVER_LIMITS: Range<f64> = 48.0..56.0;
+/// Begins at night, with the fewest nodes, and lasts until the peak.
+const NODE_OUTAGE: Range<f64> = 74.0..86.0;
 const CROWD_OF_READERS: Range<f64> = 91.0..93.0;
 const BUCKET_OUTAGE: Range<f64> = 110.0..111.0;
 const ROLLING_RESTART: f64 = 131.0;
@@ -27,6 +29,8 @@ pub(super) struct Demand {
     /// The hours of spans in the log that wait for the bucket.
     pub(super) backlog_hours: f64,
     pub(super) is_bucket_down: bool,
+    /// Whether one node is cut off, as after the loss of a zone.
+    pub(super) is_node_down: bool,
     /// Changes for a rolling restart.
     pub(super) revision: u32,
     /// Whether the load has jumped up in the last hour.
@@ -48,6 +52,7 @@ pub(super) fn demand(hours: f64) -> Demand {
     let surges = [
         SPIKE.start,
         TENANT_OVER_LIMITS.start,
+        NODE_OUTAGE.start,
         CROWD_OF_READERS.start,
         BUCKET_OUTAGE.end,
     ];
@@ -66,6 +71,7 @@ pub(super) fn demand(hours: f64) -> Demand {
         },
         backlog_hours: backlog_hours.max(0.0),
         is_bucket_down: BUCKET_OUTAGE.contains(&hour),
+        is_node_down: NODE_OUTAGE.contains(&hour),
         revision: ((hours + HOURS - ROLLING_RESTART) / HOURS) as u32,
         is_surge: surges.iter().any(|start| (*start..start + 1.0).contains(&hour)),
     }

@@ -76,6 +76,14 @@ impl FakeCluster {
         }
     }
 
+    /// Deletes the resource, and retains its claims.
+    pub(crate) fn delete_resource(&mut self) {
+        self.sets.clear();
+        self.pods.clear();
+        self.saved = Default::default();
+        self.record("the resource is deleted".to_owned());
+    }
+
     /// Deletes every claim and pod; they are then recreated.
     pub(crate) fn delete_claims_and_pods(&mut self) {
         self.claims.values_mut().for_each(|claim| claim.is_terminating = true);

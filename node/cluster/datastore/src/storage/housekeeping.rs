@@ -25,7 +25,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use jiff::Timestamp;
 use model::TenantId;
 use settings::storage::StorageType;
 use settings::{Period, RetentionSettings};
@@ -437,14 +436,10 @@ pub(crate) fn set_notice(notices: &Notices, subject: &'static str, notice: Optio
 
 /// The warning about the grace period of `tenants` that ends first.
 fn grace_notice(tenants: &[TenantId], retentions: &Retentions, wait: Period) -> Option<String> {
-    let recorded = |tenant: &TenantId| retentions.of(&Some(tenant.to_string()));
-    let tenant = tenants
-        .iter()
-        .min_by_key(|tenant| Some(recorded(tenant)?.grace?.since_unix_nanos))?;
-    let retention = recorded(tenant)?;
-    let grace = retention.grace?;
-    let end = Duration::from_nanos(grace.since_unix_nanos).saturating_add(wait.duration());
-    let end = Timestamp::from_second(i64::try_from(end.as_secs()).ok()?).ok()?;
+    let scopes = tenants.iter().map(|tenant| Some(tenant.to_string()));
+    let running = scopes.filter_map(|scope| retentions.of(&scope)?.shortened(&scope, wait));
+    let first = running.min_by_key(|shortened| shortened.until)?;
+    let (tenant, end) = (first.tenant?, first.until);
     let others = match tenants.len() - 1 {
         0 => String::new(),
         others => format!(". {others} more tenants have such a grace period"),
@@ -452,7 +447,7 @@ fn grace_notice(tenants: &[TenantId], retentions: &Retentions, wait: Period) -> 
     Some(format!(
         "the retention of tenant {tenant} was shortened from {} to {}. Its older spans are kept until {end} \
          (`retention.large_drop_wait`): if that was a mistake, restore the retention before then{others}",
-        grace.former, retention.current
+        first.former, first.current
     ))
 }
 

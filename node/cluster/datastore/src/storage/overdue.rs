@@ -9,7 +9,8 @@ use settings::{LimitSettings, RetentionSettings};
 use shard::catalog_client::CatalogClient as _;
 use shard::retention::overdue::Overdue;
 
-use super::{bucket_watch, clock_watch, housekeeping};
+use super::retention_grace::Retentions;
+use super::{bucket_watch, clock_watch, housekeeping, policies};
 use crate::membership::ring::RingClient;
 use context::NodeContext;
 
@@ -49,7 +50,16 @@ pub(crate) fn view(context: &NodeContext, ring: &Arc<RingClient>) -> Option<Rete
     let time = |unix_nanos: u64| Timestamp::from_second(i64::try_from(unix_nanos / NANOS_PER_SECOND).ok()?).ok();
     let notice = |subject| context.notices.first_of(subject);
     let blocks = overdue.blocks.iter();
+    let Retentions(recorded) = policies::recorded_retentions(&ring.ring_view().state);
+    let wait = context.settings.retention.large_drop_wait;
+    let shortened = recorded.iter().filter_map(|(scope, one)| one.shortened(scope, wait));
+    let has_default_grace = recorded.get(&None).is_some_and(|one| one.grace.is_some());
+    let settled = recorded
+        .iter()
+        .filter(|(_, one)| has_default_grace && one.grace.is_none());
     Some(RetentionView {
+        shortened: shortened.collect(),
+        settled: settled.filter_map(|(scope, _)| scope.clone()).collect(),
         overdue: blocks
             .filter_map(|(tenant, end)| Some((tenant.to_string(), time(*end)?)))
             .collect(),

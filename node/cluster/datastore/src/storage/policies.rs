@@ -184,6 +184,11 @@ pub(super) async fn record(context: NodeContext, ring: Arc<RingClient>, enforced
     }
 }
 
+/// The retentions as the ring has recorded them.
+pub(super) fn recorded_retentions(state: &RingState) -> Retentions {
+    Records::of(state).retentions()
+}
+
 /// Stores `wanted`, but over an unreadable record only if that is `obsolete`, and removes the other obsolete ones.
 ///
 /// Returns the ring's refusal of a record, which holds up no other.

@@ -12,7 +12,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use admin_protocol::ShortenedRetention;
 use consensus::ring::RingClock;
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use settings::limits::RETENTION_MIN;
 use settings::policy::Scope;
@@ -89,6 +91,18 @@ impl RecordedRetention {
             (grace.since_unix_nanos, grace.running_unix_nanos) = (unix_nanos.saturating_sub(elapsed), unix_nanos);
         }
         self
+    }
+
+    /// The running grace period of a scope with this record.
+    pub(super) fn shortened(self, scope: &Scope, wait: Period) -> Option<ShortenedRetention> {
+        let grace = self.grace?;
+        let end = Duration::from_nanos(grace.since_unix_nanos).saturating_add(wait.duration());
+        Some(ShortenedRetention {
+            tenant: scope.clone(),
+            former: grace.former,
+            current: self.current,
+            until: Timestamp::from_second(i64::try_from(end.as_secs()).ok()?).ok()?,
+        })
     }
 
     /// The retention by which blocks expire.
