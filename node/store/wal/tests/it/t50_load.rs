@@ -48,9 +48,11 @@ fn run_client(wal: &Wal, group: u64, client: &Client, stop: &AtomicBool, index_m
         }
         if index % 7 == 0 || wal.admit(1).is_err() {
             let purge = client.acknowledged.load(SeqCst).saturating_sub(2 + group);
-            client.purging.fetch_max(purge, SeqCst);
-            wal.purge_to(key, purge, 1, payload(group, purge, 1, 8), ignore())
-                .unwrap();
+            // Repeated purges would use up the reserve of a full log, while another group's thread waits for a CPU.
+            if client.purging.fetch_max(purge, SeqCst) < purge {
+                wal.purge_to(key, purge, 1, payload(group, purge, 1, 8), ignore())
+                    .unwrap();
+            }
         }
         // Concurrent reads return correct entries.
         let from = client.acknowledged.load(SeqCst).saturating_sub(4);
