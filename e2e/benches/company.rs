@@ -1,8 +1,9 @@
 //! The README's figures, for an hour of a company with 400 services: `cargo bench -p vivace-e2e --bench company`.
 //!
 //! One node has its defaults and the memory budgets of a 2 GiB pod, and its S3 server answers after 25 ms. It receives 36 million
-//! spans (`VIVACE_BENCH_SPANS`) as fast as it acknowledges them, and merges them. *Cold* is the first query after a restart with
-//! an empty disk cache. *Warm* is the median of five more, each with another id, service or step, so that no answer is reused.
+//! spans (`VIVACE_BENCH_SPANS`) as fast as it acknowledges them, and merges them. Each query is asked after a restart, once with
+//! the copies of the blocks on the node's disk, and once without. *Next* is the median of five more queries, each with another
+//! id, service or step, so that no answer is reused.
 //!
 //! The release program is built first, unless `VIVACE_BIN` names one. Only a wrong or partial answer fails the run.
 
@@ -83,6 +84,13 @@ struct Turn {
     median: String,
 }
 
+/// The disk cache at a node's start.
+#[derive(Clone, Copy)]
+enum Cache {
+    Kept,
+    Emptied,
+}
+
 struct Bench {
     scratch: Scratch,
     bucket: S3Server,
@@ -105,13 +113,16 @@ async fn main() -> anyhow::Result<()> {
         Err(_) => 3_600 * SPANS_PER_SECOND,
     };
     let bench = Bench::new(spans).await?;
-    let node = bench.start_cold().await?;
+    let node = bench.start(Cache::Emptied).await?;
     let sent = bench.receive(&node, spans).await?;
     let turns = bench.turns(&node, &sent).await?;
     node.stop().await?;
-    println!("\n| query | warm-up, MB | cold, MB | cold, reads | cold, ms | warm, ms |\n|---|---|---|---|---|---|");
-    for (name, text) in QUERIES {
-        bench.measure(name, text, &turns).await?;
+    for (cache, heading) in [(Cache::Kept, "from the volume"), (Cache::Emptied, "from the bucket")] {
+        println!("\n| {heading} | warm-up, MB | first, MB | first, reads | first, ms | next, ms |");
+        println!("|---|---|---|---|---|---|");
+        for (name, text) in QUERIES {
+            bench.measure(name, text, &turns, cache).await?;
+        }
     }
     Ok(())
 }
@@ -133,7 +144,7 @@ impl Bench {
         };
         let share = |percent: u64| format!("{}MiB", (2_048 - 64) * percent / 100);
         let settings = json!({
-            "storage": {"type": "S3", "s3": {
+            "storage": {"type": "S3", "read_cache": "10GiB", "s3": {
                 "bucket": bucket.bucket(), "region": REGION, "endpoint": bucket.endpoint(), "allow_http": true,
                 "access_key_id_file": key_file("id", ACCESS_KEY)?, "secret_access_key_file": key_file("secret", SECRET_KEY)?,
             }},
@@ -154,8 +165,10 @@ impl Bench {
         })
     }
 
-    async fn start_cold(&self) -> anyhow::Result<Node> {
-        std::fs::remove_dir_all(self.scratch.dir("company/data/cache")?)?;
+    async fn start(&self, cache: Cache) -> anyhow::Result<Node> {
+        if matches!(cache, Cache::Emptied) {
+            std::fs::remove_dir_all(self.scratch.dir("company/data/cache")?)?;
+        }
         start(&self.scratch, "company", self.settings.clone()).await
     }
 
@@ -245,9 +258,9 @@ impl Bench {
     }
 
     /// Prints the row of one query.
-    async fn measure(&self, name: &str, text: &str, turns: &[Turn]) -> anyhow::Result<()> {
+    async fn measure(&self, name: &str, text: &str, turns: &[Turn], cache: Cache) -> anyhow::Result<()> {
         self.take_reads();
-        let node = self.start_cold().await?;
+        let node = self.start(cache).await?;
         let warm_up = self.take_reads();
         let cold_ms = self.time(&node, text, &turns[0]).await?;
         let cold = self.take_reads();

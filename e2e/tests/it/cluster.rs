@@ -7,6 +7,7 @@
 
 pub(crate) mod authority;
 mod chaos;
+mod copies;
 mod load;
 mod members;
 mod metrics;

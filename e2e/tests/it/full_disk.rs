@@ -12,7 +12,9 @@ use serde_json::json;
 use vivace_e2e::client::{Otlp, Reply, Tempo};
 use vivace_e2e::ledger::Ledger;
 use vivace_e2e::process::Node;
+use vivace_e2e::s3::{Availability, S3Options, S3Server};
 use vivace_e2e::spans::{Workload, mix, text};
+use vivace_e2e::stores::Settings;
 
 use crate::faked_clock::FakedClock;
 use crate::fixture::{assert_retry_info, eventually, fixture, read_everything, send};
@@ -258,4 +260,44 @@ async fn fill_with_spans(node: &Node, workload: Workload) {
         page.contains("\nflush: ") && page.contains("\nwrites: spans are refused")
     };
     eventually("a full volume", 300, is_full).await;
+}
+
+/// The spans that a node accepts during an outage of the bucket, on a volume that had room for its disk cache before.
+async fn accepted_in_an_outage(read_cache: &str) -> usize {
+    /// The disk cache leaves this much free.
+    const RESERVED_MIB: u32 = 1024;
+    let server = S3Server::start(S3Options::default()).await.unwrap();
+    let mut fixture = fixture("full_disk::outage", json!({"compaction": {"enabled": false}}));
+    let secrets = fixture.scratch.path().join("secrets");
+    fixture.options.settings["storage"] = Settings::of(&server).for_node(&secrets).unwrap();
+    fixture.options.settings["storage"]["read_cache"] = json!(read_cache);
+    let disk = Disk::mount(&fixture.options.data_dir, RESERVED_MIB + DISK_MIB);
+    let mut run = Run {
+        ledger: Ledger::new(Workload::starting_now(5), [(1, TENANT.to_owned())]),
+        next: 0,
+    };
+    let node = fixture.start().await;
+    for _ in 0..200 {
+        assert_eq!(run.send(&node).await, Reply::Accepted);
+    }
+    let tempo = Tempo::new(&node.http_url(), None).unwrap();
+    eventually("the flushes", 60, async || tempo.has_stored_all().await.unwrap()).await;
+    let cached = async || tempo.metric("vivace_read_cache_bytes").await.unwrap().unwrap_or(0.0);
+    assert_eq!(cached().await > 0.0, read_cache != "0B");
+
+    server.toxics().set_availability(Availability::Refusing);
+    std::fs::write(disk.filler(), vec![0; (RESERVED_MIB as usize + 88) << 20]).unwrap();
+    let before = run.ledger.acknowledged();
+    run.send_until_refused(&node).await;
+    assert_eq!(cached().await, 0.0);
+    run.ledger.acknowledged() - before
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root"]
+async fn the_disk_cache_shortens_no_outage_of_the_bucket() {
+    let (without, with) = (accepted_in_an_outage("0B").await, accepted_in_an_outage("1GiB").await);
+    println!("accepted {without} spans without the cache, and {with} with it");
+    // The log grows by whole segments.
+    assert!(with >= without * 3 / 4, "{with} against {without}");
 }

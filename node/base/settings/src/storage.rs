@@ -40,8 +40,9 @@ section! {
         retry_budget: Period = Period::minutes(1),
         /// Write, read and delete one small object before the node reports ready.
         probe: bool = true,
-        /// Size of the node's disk cache of blocks, in `cache` of the data directory; `0B` for nothing. Absent: 2 GiB,
-        /// or nothing where the store is a folder of this machine.
+        /// Size of the node's disk cache, in `cache` of the data directory; `0B` for nothing. It has the newest blocks that
+        /// the node has written, and the parts of others that it has read. Absent: 2 GiB, or nothing where the store is a
+        /// folder of this machine. The operator gives it half of the volume.
         #[serde(skip_serializing_if = "Option::is_none")]
         read_cache: Option<ByteSize> = None,
         /// The folder with `owner.json` in which a single node has kept its blocks with type Filesystem. At its next start the

@@ -130,6 +130,9 @@ pub struct ServeArgs {
     /// Zone of this node; copies are spread over zones
     #[arg(long, env = "VIVACE_ZONE", value_name = "ZONE")]
     pub zone: Option<String>,
+    /// Size of the disk cache, as `storage.read_cache`
+    #[arg(long, env = "VIVACE_READ_CACHE", value_name = "SIZE")]
+    pub read_cache: Option<settings::ByteSize>,
     /// Check the settings, print one line per problem, start nothing
     #[arg(long)]
     pub check_config: bool,
@@ -198,6 +201,7 @@ impl ServeArgs {
             *address = flag.unwrap_or(*address);
         }
         settings.listen.peer = self.peer_listen.or(settings.listen.peer);
+        settings.storage.read_cache = self.read_cache.or(settings.storage.read_cache);
         let cluster = &mut settings.cluster;
         if let Some(join) = &self.join {
             cluster.join.clone_from(join);

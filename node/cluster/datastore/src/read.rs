@@ -16,7 +16,7 @@ mod pins;
 mod query_snapshot;
 pub(crate) mod reader;
 mod rule_host;
-mod scan_peers;
+pub(crate) mod scan_peers;
 mod scan_service;
 mod snapshots;
 mod survey;

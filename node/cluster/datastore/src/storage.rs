@@ -9,6 +9,7 @@ pub(crate) mod flusher;
 pub(crate) mod housekeeping;
 pub(crate) mod jobs;
 pub(crate) mod overdue;
+pub(crate) mod peer_copies;
 pub(crate) mod policies;
 pub(crate) mod prefix_owner;
 pub(crate) mod purge;
@@ -73,18 +74,24 @@ impl Storage {
         let spool_dir = disk::spool_dir(&settings.node.data_dir);
         policies::follow(context, ring, background).await;
         stored_access::keep(context, ring, background);
-        let stored = StoredBlocks::open(context, ring, objects, &spool_dir).await?;
+        let stored = StoredBlocks::open(context, ring, membership.transport(), objects, &spool_dir).await?;
         let owning = stored.clone().keep_owning(context.clone(), Arc::clone(ring));
         let safeguards = Arc::new(Safeguards::new(Arc::clone(&context.clock), &settings.retention));
         safeguards.waits.load(None);
         let retentions = Arc::new(policies::EnforcedRetentions::new(context, ring, &safeguards));
         let recording = policies::record(context.clone(), Arc::clone(ring), Arc::clone(&retentions));
         let backing_up = policies::back_up(Arc::clone(ring), stored.store.clone());
+        let tidying = stored.clone().keep_disk_cache_tidy(Arc::clone(ring));
         background.spawn(|stop| stop.run_until_cancelled_owned(owning));
+        background.spawn(|stop| stop.run_until_cancelled_owned(tidying));
         background.spawn(|stop| stop.run_until_cancelled_owned(recording));
         background.spawn(|stop| stop.run_until_cancelled_owned(backing_up));
         let heads_max = context.budgets.heads.as_usize();
-        let new_block_id = Node::block_ids(Arc::clone(ring) as Arc<dyn Clock>);
+        let mut new_block_id = Node::block_ids(Arc::clone(ring) as Arc<dyn Clock>);
+        if stored.on_disk.is_some() {
+            let (unmarked, me) = (new_block_id, ring.node());
+            new_block_id = Arc::new(move || peer_copies::marked(unmarked(), me));
+        }
         let threads = process::cores();
         let damaged_log = Arc::<DamagedLog>::default();
         let shards = Arc::new(Shards::new(ReplicaContext {

@@ -172,6 +172,7 @@ calls! {
     CopyTail { group: GroupKey, after: LogIndex } -> TailPage = Request::Copy { group, after },
         Response::Tail { entries, reached, upto } => TailPage { entries, reached, upto };
     RemoteScan { scan: Bytes } -> Bytes = Request::RemoteScan(scan), Response::ScanResult(result) => result;
+    ReadCopy { request: Bytes } -> Bytes = Request::ReadCopy(request), Response::Ranges(ranges) => ranges;
     LiveScan { scan: Bytes } -> Bytes = Request::LiveScan(scan), Response::ScanResult(result) => result;
     Lease { lease: Bytes } -> Bytes = Request::Job(lease), Response::Job(state) => state;
 

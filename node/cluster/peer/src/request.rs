@@ -65,6 +65,8 @@ pub enum PeerRequest {
     Received(Vec<TenantId>),
     /// To any member: scan these row groups (`search::distributed::scan_request::ScanRequest`).
     RemoteScan(Bytes),
+    /// To the writer of an object: read these ranges from its copy. JSON (`datastore::storage::peer_copies`).
+    ReadCopy(Bytes),
     /// To the leader of generations: scan their tails (`search::distributed::scan_request::ScanRequest`).
     LiveScan(Bytes),
     /// To the leader of a generation: store the spans within the per-trace limits, and report the rest.
@@ -95,6 +97,8 @@ pub enum PeerResponse {
     },
     /// A `search::distributed::remote_scan::RemoteScanResponse` or a `search::distributed::live_scan::LiveScanResponse`.
     ScanResult(Bytes),
+    /// The requested ranges of a copy, one after the other.
+    Ranges(Bytes),
     /// The state of a leased job (`shard::jobs::LeaseResponse`).
     Job(Bytes),
     /// A member's part of the progress of erasure, as JSON.
@@ -208,6 +212,10 @@ impl PeerRequest {
                 out.put_u8(9);
                 out.put_slice(remote_scan);
             }
+            Self::ReadCopy(request) => {
+                out.put_u8(70);
+                out.put_slice(request);
+            }
             Self::LiveScan(request) => {
                 out.reserve(request.len());
                 out.put_u8(20);
@@ -260,6 +268,7 @@ impl PeerRequest {
                 after: LogIndex(reader.bytes.u64()?),
             },
             9 => Self::RemoteScan(reader.rest()),
+            70 => Self::ReadCopy(reader.rest()),
             20 => Self::LiveScan(reader.rest()),
             5 => Self::Trace(Box::new(reader.trace_query()?)),
             6 => Self::Tail {
@@ -351,6 +360,11 @@ impl PeerResponse {
                     counts.into_iter().for_each(|count| out.put_u64_le(count));
                 }
             }
+            Self::Ranges(ranges) => {
+                out.reserve(ranges.len());
+                out.put_u8(70);
+                out.put_slice(ranges);
+            }
             Self::ScanResult(response) => {
                 out.reserve(response.len());
                 out.put_u8(9);
@@ -431,6 +445,7 @@ impl PeerResponse {
                     upto,
                 }
             }
+            70 => Self::Ranges(reader.rest()),
             9 => Self::ScanResult(reader.rest()),
             55 => Self::Erasure(reader.rest()),
             61 => Self::AdminStatus(reader.rest()),
@@ -616,6 +631,7 @@ mod tests {
             PeerRequest::AdminStatus,
             PeerRequest::Received(vec![TenantId::single()]),
             PeerRequest::RemoteScan(Bytes::from_static(b"remote_scan")),
+            PeerRequest::ReadCopy(Bytes::from_static(b"ranges")),
             PeerRequest::LiveScan(Bytes::from_static(b"live_scan")),
             PeerRequest::Copy {
                 group: GroupKey {

@@ -73,6 +73,12 @@ pub enum Columns<'a> {
 }
 
 impl Block {
+    /// The same block, with its row groups read through another reader.
+    #[must_use]
+    pub fn with_reader(self, reader: Arc<dyn RangeReader>) -> Self {
+        Self { reader, ..self }
+    }
+
     /// Reads the index of `tenant`'s section of `object`: one request.
     pub async fn open(
         reader: Arc<dyn RangeReader>,

@@ -141,6 +141,11 @@ impl OpenBlock {
     }
 }
 
+fn section_reader(reader: &Arc<dyn RangeReader>, view: &CatalogView, record: &BlockRecord) -> Arc<dyn RangeReader> {
+    let object_bytes = view.object(record.object).map_or(0, |object| object.bytes);
+    AlignedReader::for_section(reader, record.bytes + record.index.length, object_bytes)
+}
+
 fn memory_bytes_of(index: &BlockIndex) -> usize {
     // The index's own estimate leaves out its fixed part and its attribute columns, each of which it names twice.
     let columns = index.schema().attributes().len() * 160;
@@ -187,6 +192,8 @@ impl OpenIndex {
 pub struct Blocks {
     store: Store,
     pub(crate) reader: Arc<dyn RangeReader>,
+    /// Reads the inputs of merges.
+    bulk_reader: Arc<dyn RangeReader>,
     spool: Arc<dyn RangeReader>,
     pub(crate) caches: Arc<Caches>,
     /// Finds an evicted block that a query holds, and is charged for. Otherwise each query of a screen would open its own copy.
@@ -205,6 +212,7 @@ impl Blocks {
     pub fn new(store: Store, reader: Arc<dyn RangeReader>, spool_dir: &FilePath, caches: Arc<Caches>) -> Self {
         Self {
             store,
+            bulk_reader: Arc::clone(&reader),
             reader,
             spool: Arc::new(SpoolReader::new(spool_dir)),
             caches,
@@ -221,6 +229,19 @@ impl Blocks {
     #[must_use]
     pub fn with_rules(self, rules: TenantRules) -> Self {
         Self { rules, ..self }
+    }
+
+    /// Merges read their inputs through this reader.
+    #[must_use]
+    pub fn with_bulk_reader(self, bulk_reader: Arc<dyn RangeReader>) -> Self {
+        Self { bulk_reader, ..self }
+    }
+
+    /// [`Blocks::open`] for a reader of all row groups.
+    pub(crate) async fn open_for_merge(&self, view: &CatalogView, record: &BlockRecord) -> Result<Arc<OpenBlock>> {
+        let mut open = OpenBlock::clone(&*self.open(view, record).await?);
+        open.block = open.block.with_reader(section_reader(&self.bulk_reader, view, record));
+        Ok(Arc::new(open))
     }
 
     /// The block, if it is already open with its filter.
@@ -289,8 +310,7 @@ impl Blocks {
     }
 
     pub(crate) fn reader_of(&self, view: &CatalogView, record: &BlockRecord) -> Arc<dyn RangeReader> {
-        let object_bytes = view.object(record.object).map_or(0, |object| object.bytes);
-        AlignedReader::for_section(&self.reader, record.bytes + record.index.length, object_bytes)
+        section_reader(&self.reader, view, record)
     }
 
     pub(crate) fn path_of(&self, view: &CatalogView, record: &BlockRecord) -> Result<object_store::path::Path> {

@@ -1,6 +1,7 @@
-//! The disk cache of block bytes read from the object store; it survives restarts.
+//! The disk cache of objects' bytes; it survives restarts.
 //!
-//! Sits between the memory cache and the object store's reader, and caches by object and range, one file each:
+//! Sits between the memory cache and the object store's reader. It has whole [`copies`] of the newest objects that this node
+//! has written, and of other objects the ranges that were read, one file each:
 //!
 //! ```text
 //! <dir>/<xxh3-64 of the object><xxh3-64 of object and range>   the bytes, then their xxh3-64
@@ -9,10 +10,12 @@
 //! retention must not linger here until eviction.
 //!
 //! Invariants: objects are immutable, so no entry goes stale. A short, damaged or missing file is a miss, so nothing
-//! has to be synced. The files never take more than the capacity plus the writes in progress. No file is written while
-//! the disk has less than [`FREE_MIN`] free, because the log shares the disk.
+//! has to be synced. The files never take more than the capacity plus the writes in progress. The log and merges share
+//! the disk, so [`DiskCache::make_room`] deletes files until [`FREE_MIN`] is free, and none is written below that.
 //!
 //! Out of scope: whether to use the cache. A local filesystem store gets none.
+
+mod copies;
 
 use std::collections::HashMap;
 use std::fs;
@@ -24,15 +27,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use block::RangeReader;
 use bytes::Bytes;
+use catalog::{CatalogView, ObjectId};
 use parking_lot::Mutex;
 use quick_cache::sync::Cache;
 use quick_cache::{DefaultHashBuilder, Lifecycle, Weighter};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use twox_hash::XxHash3_64;
 
+use self::copies::Copies;
 use crate::page_cache::PageCache;
 use crate::permissions;
 use crate::range_cache::{self, CACHED_RANGE_MAX, CachingReader, Objects, RangeStore, TYPICAL_BYTES};
+use crate::store::Store;
 
 /// Free space reserved for the log and other users of the disk.
 pub const FREE_MIN: u64 = 1 << 30;
@@ -106,11 +112,53 @@ impl Drop for QueuedWrite {
 /// A disk cache in front of another reader.
 pub type DiskCache = CachingReader<RangesOnDisk>;
 
-/// The on-disk range store, one file per range.
-pub struct RangesOnDisk {
+/// The cached files, and the space that they may take.
+struct Files {
     dir: Arc<Path>,
-    index: Arc<CachedFiles>,
+    ranges: CachedFiles,
+    copies: Copies,
+    capacity: u64,
     free: FreeBytes,
+    /// Held while room is made, so that two callers do not both delete for one shortage.
+    making_room: Mutex<()>,
+}
+
+impl Files {
+    fn bytes(&self) -> u64 {
+        self.ranges.weight() + self.copies.bytes()
+    }
+
+    /// The bytes that all files may take now.
+    fn room(&self) -> u64 {
+        let free = (self.free)().unwrap_or(0);
+        self.capacity
+            .min(free.saturating_add(self.bytes()).saturating_sub(FREE_MIN))
+    }
+
+    /// A quarter of the room is left to the ranges of older objects.
+    fn room_for_copies(room: u64) -> u64 {
+        room - room / 4
+    }
+
+    fn make_room(&self) {
+        let _making_room = self.making_room.lock();
+        let room = self.room();
+        self.copies.trim(Self::room_for_copies(room));
+        let for_ranges = room.saturating_sub(self.copies.bytes());
+        if for_ranges != self.ranges.capacity() {
+            self.ranges.set_capacity(for_ranges);
+        }
+    }
+
+    fn evict(&self, key: u128) {
+        self.ranges.remove(&key);
+        let _ = fs::remove_file(file_of(&self.dir, key));
+    }
+}
+
+/// The on-disk range store.
+pub struct RangesOnDisk {
+    files: Arc<Files>,
     writes: Arc<Semaphore>,
     queue: Arc<Semaphore>,
     /// The ranges that wait for their write. They are hits, because a full memory cache evicts new ranges first.
@@ -121,7 +169,7 @@ pub struct RangesOnDisk {
 impl std::fmt::Debug for RangesOnDisk {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("RangesOnDisk")
-            .field("dir", &self.dir)
+            .field("dir", &self.files.dir)
             .finish_non_exhaustive()
     }
 }
@@ -155,6 +203,7 @@ impl DiskCache {
         let entries = usize::try_from(capacity / TYPICAL_BYTES).unwrap_or(usize::MAX).max(64);
         let deletes = DeleteOnEvict { dir: Arc::clone(&dir) };
         let index = Cache::with(entries, capacity, ByPages, DefaultHashBuilder::default(), deletes);
+        let copies = Copies::new(Arc::clone(&dir));
         for entry in fs::read_dir(&dir)?.flatten() {
             let name = entry.file_name();
             let key = name.to_str().filter(|name| name.len() == 32);
@@ -165,16 +214,24 @@ impl DiskCache {
                 .and_then(|meta| meta.len().checked_sub(CHECKSUM_BYTES));
             match (key, length) {
                 (Some(key), Some(length)) => index.insert(key, Length(length)),
+                _ if copies.load(&entry.path()) => {}
                 // A partial file, left by a process that ended while writing it.
                 _ => {
                     let _ = fs::remove_file(entry.path());
                 }
             }
         }
-        let ranges = RangesOnDisk {
+        let files = Files {
             dir,
-            index: Arc::new(index),
+            ranges: index,
+            copies,
+            capacity,
             free,
+            making_room: Mutex::default(),
+        };
+        files.make_room();
+        let ranges = RangesOnDisk {
+            files: Arc::new(files),
             writes: Arc::new(Semaphore::new(WRITES_MAX)),
             queue: Arc::new(Semaphore::new(QUEUE_BYTES_MAX as usize)),
             queued: Arc::default(),
@@ -185,7 +242,46 @@ impl DiskCache {
 
     /// The disk space that the cached files occupy.
     pub fn kept_bytes(&self) -> u64 {
-        self.ranges.index.weight()
+        self.ranges.files.bytes()
+    }
+
+    /// Keeps an uploaded file as the copy of its object, if there is room. The file must not change afterwards.
+    pub(crate) async fn adopt(&self, id: ObjectId, file: &Path, bytes: u64) {
+        let file = file.to_owned();
+        let adopting = self.ranges.blocking(move |files| {
+            if bytes <= Files::room_for_copies(files.room()) {
+                files.copies.adopt(id, &file)?;
+                files.make_room();
+            }
+            std::io::Result::Ok(())
+        });
+        if let Some(Err(error)) = adopting.await {
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "cannot keep a copy in the disk cache"
+            );
+        }
+    }
+
+    /// The ranges of an object from its copy; `None` if this node has no intact one.
+    pub async fn read_copy(&self, id: ObjectId, ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
+        self.ranges.read_copy(id, ranges).await
+    }
+
+    /// Deletes files until they fit the capacity, and leave [`FREE_MIN`] of the disk.
+    pub async fn make_room(&self) {
+        self.ranges.blocking(Files::make_room).await;
+    }
+
+    /// Deletes the copies of objects that have left the catalog. `view` must show this node's own announcements.
+    pub async fn keep_only_copies_in(&self, view: impl FnOnce() -> Arc<CatalogView>) {
+        // A view from before the listing could lack the announcement of a new copy.
+        let (mut ids, view) = (self.ranges.files.copies.ids(), view());
+        ids.retain(|id| !view.is_announced(*id) && (!view.knows_object(*id) || view.is_pending(*id)));
+        if !ids.is_empty() {
+            let delete = move |files: &Files| ids.into_iter().for_each(|id| files.copies.remove(id));
+            self.ranges.blocking(delete).await;
+        }
     }
 
     /// Deletes the files and queued ranges of every object that is not in `objects`; returns the number of deleted files.
@@ -196,11 +292,10 @@ impl DiskCache {
             .queued
             .lock()
             .retain(|key, _| objects.has_hash(object_of(*key)));
-        let (dir, index) = (Arc::clone(&self.ranges.dir), Arc::clone(&self.ranges.index));
-        let deleting = tokio::task::spawn_blocking(move || {
-            let keys = index.iter().map(|(key, _)| key);
+        let deleting = self.ranges.blocking(move |files| {
+            let keys = files.ranges.iter().map(|(key, _)| key);
             let others: Vec<u128> = keys.filter(|key| !objects.has_hash(object_of(*key))).collect();
-            others.iter().for_each(|key| evict(&dir, &index, *key));
+            others.iter().for_each(|key| files.evict(*key));
             others.len()
         });
         deleting.await.unwrap_or(0)
@@ -208,7 +303,8 @@ impl DiskCache {
 
     /// The memory of the index of the cached files.
     pub fn index_bytes(&self) -> u64 {
-        self.ranges.index.memory_used().total() as u64
+        let files = &self.ranges.files;
+        files.ranges.memory_used().total() as u64 + files.copies.memory_bytes()
     }
 
     /// Waits until all pending cache writes are finished and indexed.
@@ -218,13 +314,42 @@ impl DiskCache {
     }
 }
 
+impl RangesOnDisk {
+    /// `None` if the runtime is shutting down.
+    async fn blocking<T: Send + 'static>(&self, work: impl FnOnce(&Files) -> T + Send + 'static) -> Option<T> {
+        let files = Arc::clone(&self.files);
+        tokio::task::spawn_blocking(move || work(&files)).await.ok()
+    }
+
+    async fn read_copy(&self, id: ObjectId, ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
+        let copy = self.files.copies.get(id)?;
+        if let Some(read) = copy.read_now(&self.page_cache, ranges) {
+            return Some(read);
+        }
+        let ranges = ranges.to_vec();
+        let reading = self.blocking(move |files| {
+            let read = copy.read(&ranges);
+            if read.is_none() {
+                files.copies.remove(id);
+            }
+            read
+        });
+        reading.await?
+    }
+}
+
 impl RangeStore for RangesOnDisk {
     async fn find(&self, object: &Arc<str>, ranges: &[Range<u64>]) -> Vec<Option<Bytes>> {
+        if let Some(id) = Store::object_of_key(object)
+            && let Some(read) = self.read_copy(id, ranges).await
+        {
+            return read.into_iter().map(Some).collect();
+        }
         let keys: Vec<Option<u128>> = ranges
             .iter()
             .map(|range| {
                 let key = key_of(object, range);
-                let length = self.index.get(&key)?;
+                let length = self.files.ranges.get(&key)?;
                 (length.0 == range.end - range.start).then_some(key)
             })
             .collect();
@@ -236,7 +361,7 @@ impl RangeStore for RangesOnDisk {
                 if let Some(queued) = self.queued.lock().get(&key_of(object, range)) {
                     return Some(queued.clone());
                 }
-                let file = file_of(&self.dir, key.filter(|_| may_read)?);
+                let file = file_of(&self.files.dir, key.filter(|_| may_read)?);
                 let content = 0..range.end - range.start + CHECKSUM_BYTES;
                 self.page_cache.read(&file, &content).and_then(verify_checksum)
             })
@@ -246,12 +371,11 @@ impl RangeStore for RangesOnDisk {
         if keys.is_empty() {
             return found;
         }
-        let (dir, index) = (Arc::clone(&self.dir), Arc::clone(&self.index));
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = self.blocking(move |files| {
             let read = keys.into_iter().map(|key| {
-                let bytes = fs::read(file_of(&dir, key)).ok().and_then(verify_checksum);
+                let bytes = fs::read(file_of(&files.dir, key)).ok().and_then(verify_checksum);
                 if bytes.is_none() {
-                    evict(&dir, &index, key);
+                    files.evict(key);
                 }
                 bytes
             });
@@ -269,7 +393,7 @@ impl RangeStore for RangesOnDisk {
             .iter()
             .zip(read)
             .filter(|(_, bytes)| bytes.len() as u64 <= CACHED_RANGE_MAX);
-        let files: Vec<_> = worth_caching
+        let writes: Vec<_> = worth_caching
             .filter_map(|(range, bytes)| {
                 let place = Arc::clone(&self.queue)
                     .try_acquire_many_owned((bytes.len() as u64 + PAGE_BYTES) as u32)
@@ -283,19 +407,20 @@ impl RangeStore for RangesOnDisk {
                 })
             })
             .collect();
-        if files.is_empty() {
+        if writes.is_empty() {
             return;
         }
-        let (dir, index, free) = (Arc::clone(&self.dir), Arc::clone(&self.index), Arc::clone(&self.free));
+        let files = Arc::clone(&self.files);
         let write = move || {
-            for queued in files {
+            for queued in writes {
                 let key = queued.key;
                 let Some(content) = queued.ranges.lock().get(&key).cloned() else {
                     continue;
                 };
                 let length = content.len() as u64;
-                if free().is_ok_and(|free| free >= FREE_MIN + length) && write_file(&dir, key, &content).is_ok() {
-                    index.insert(key, Length(length));
+                let has_room = (files.free)().is_ok_and(|free| free >= FREE_MIN + length);
+                if has_room && write_file(&files.dir, key, &content).is_ok() {
+                    files.ranges.insert(key, Length(length));
                 }
             }
         };
@@ -310,13 +435,12 @@ impl RangeStore for RangesOnDisk {
     fn remove(&self, object: &Arc<str>, range: &Range<u64>) {
         let key = key_of(object, range);
         self.queued.lock().remove(&key);
-        self.index.remove(&key);
+        self.files.evict(key);
+        // The file may have been damaged before its sums were taken.
+        if let Some(id) = Store::object_of_key(object) {
+            self.files.copies.remove(id);
+        }
     }
-}
-
-fn evict(dir: &Path, index: &CachedFiles, key: u128) {
-    index.remove(&key);
-    let _ = fs::remove_file(file_of(dir, key));
 }
 
 /// Verifies and strips a file's checksum.

@@ -33,6 +33,7 @@ use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload, WriteMultipart};
 use tokio::io::AsyncReadExt as _;
 
+use crate::disk_cache::DiskCache;
 use crate::error::{Error, Result};
 use crate::former_versions::Versions;
 use crate::incomplete_uploads::{IncompleteUpload, Uploads};
@@ -71,6 +72,8 @@ pub struct Store {
     versions: Option<Arc<dyn Versions>>,
     /// `None` without a backup.
     fallback: Option<Arc<Fallback>>,
+    /// Keeps the uploaded files.
+    cache: Option<Arc<DiskCache>>,
 }
 
 impl Store {
@@ -82,6 +85,7 @@ impl Store {
             uploads: None,
             versions: None,
             fallback: None,
+            cache: None,
         }
     }
 
@@ -103,6 +107,11 @@ impl Store {
     /// Lets [`Store::reader`] read from a backup.
     pub fn with_fallback(self, fallback: Option<Arc<Fallback>>) -> Self {
         Self { fallback, ..self }
+    }
+
+    /// Lets [`Store::upload_file`] leave a copy in the cache. No method of the store reads from there.
+    pub fn with_cache(self, cache: Option<Arc<DiskCache>>) -> Self {
+        Self { cache, ..self }
     }
 
     /// The objects in one folder below the prefix.
@@ -191,7 +200,11 @@ impl Store {
     /// Cancel: uploaded parts stay until the garbage collector aborts the upload.
     pub async fn upload_file(&self, key: &str, file: &FilePath, bytes: u64) -> Result<Tag> {
         let span = self_tracing::Span::client("upload").with("vivace.bytes", bytes);
-        span.record(self.send_file(key, file, bytes).await)
+        let tag = span.record(self.send_file(key, file, bytes).await)?;
+        if let Some((cache, id)) = self.cache.as_ref().zip(Self::object_of_key(key)) {
+            cache.adopt(id, file, bytes).await;
+        }
+        Ok(tag)
     }
 
     async fn send_file(&self, key: &str, file: &FilePath, bytes: u64) -> Result<Tag> {

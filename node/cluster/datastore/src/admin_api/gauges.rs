@@ -103,7 +103,7 @@ impl Collector for Gauges {
             ),
             (
                 "read_cache_bytes",
-                "Parts of blocks on this node's disk",
+                "Blocks and parts of blocks on this node's disk",
                 stored.on_disk.as_ref().map_or(0, |cache| cache.kept_bytes()),
             ),
             ("wal_used_bytes", "Bytes of the log that are in use", usage.used),

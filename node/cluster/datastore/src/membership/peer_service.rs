@@ -18,6 +18,7 @@ use super::ring::RingClient;
 use crate::admin_api::Admin;
 use crate::read::live_tails::{LiveTails, LogBound};
 use crate::read::reader::Reader;
+use crate::storage::peer_copies;
 use crate::write::pacing::RequestSize;
 use crate::write::proposal_batcher::WriteError;
 use crate::write::router::Router;
@@ -155,6 +156,10 @@ impl PeerServiceParts {
                 self.tail(shards.tails.serve_tail(group, after, LogBound::Unconfirmed).await)
             }
             (PeerRequest::DiskUsage, Some(shards)) => PeerResponse::DiskUsage(shards.tails.shards.disk_usage().await),
+            (PeerRequest::ReadCopy(request), Some(shards)) => {
+                let ranges = peer_copies::serve(shards.tails.shards.disk_cache(), &request).await;
+                ranges.map_or_else(PeerResponse::Refused, PeerResponse::Ranges)
+            }
             (PeerRequest::Erasure, Some(shards)) => PeerResponse::Erasure(shards.reader.serve_erasure()),
             (PeerRequest::Behind, Some(shards)) => {
                 let lag = replica_lag::local_lag(&shards.tails.shards, self.ring.node());

@@ -119,7 +119,7 @@ impl Reader {
                 "memory.queries",
             )),
             tenant_pools: Mutex::default(),
-            backoff: PeerBackoff::default(),
+            backoff: storage.stored.backoff.clone(),
             incidents: Monitor::new(
                 Files::new(stored.blocks.store().clone()),
                 Arc::clone(&node_context.clock),

@@ -1,7 +1,8 @@
 //! Chooses and calls the peers that scan blocks for a query coordinated here.
 //!
-//! Rendezvous hashing gives each block a home node. The home scans it for every coordinator, so the block is cached on
-//! one node only. When a node joins or leaves, only its share moves.
+//! Each block has a home node, which scans it for every coordinator, so the block is cached on one node only. The home of a
+//! recent block is its writer, which has a copy ([`peer_copies`]). Rendezvous hashing places the others: when a
+//! node joins or leaves, only its share moves.
 //!
 //! Invariants: a node that has just failed or was too slow gets no remote scans
 //! for a while; its blocks are scanned locally. Out of scope: the scan itself ([`search::distributed::remote_scan`]).
@@ -20,6 +21,7 @@ use query::budget::Limits;
 use search::distributed::remote_scan::RemoteScanners;
 
 use crate::membership::members::restarting_nodes;
+use crate::storage::peer_copies;
 use peer::PeerTransport;
 use peer::call::{CallError, RemoteScan};
 
@@ -35,9 +37,13 @@ const BACKOFF: Duration = Duration::from_secs(30);
 pub(crate) struct PeerBackoff(Arc<Mutex<HashMap<NodeId, Duration>>>);
 
 impl PeerBackoff {
-    fn start(&self, node: NodeId, now: Duration) {
-        tracing::debug!(%node, "a peer failed a remote scan; backing off");
+    pub(crate) fn start(&self, node: NodeId, now: Duration) {
+        tracing::debug!(%node, "a peer failed a scan or a read; backing off");
         self.0.lock().insert(node, now + BACKOFF);
+    }
+
+    pub(crate) fn holds(&self, node: NodeId, now: Duration) -> bool {
+        self.0.lock().get(&node).is_some_and(|until| *until > now)
     }
 
     fn backed_off(&self, now: Duration) -> Vec<NodeId> {
@@ -90,6 +96,10 @@ impl ScanPeers {
         })
     }
 
+    fn writer_of(&self, block: BlockId) -> Option<NodeId> {
+        peer_copies::writer(self.nodes.iter().copied(), block, self.clock.unix_nanos())
+    }
+
     /// The limits of a query that these nodes share, from those of one node.
     pub(crate) fn pooled(&self, limits: Limits) -> Limits {
         pooled(limits, self.nodes.len() as u64)
@@ -108,7 +118,7 @@ fn pooled(limits: Limits, nodes: u64) -> Limits {
 
 /// The block's home among `nodes`, by rendezvous hashing.
 fn home(nodes: &[NodeId], block: BlockId) -> Option<NodeId> {
-    // The lower 64 bits of a block id are random.
+    // Most of the lower 64 bits of a block id are random.
     let block = block.0 as u64;
     let weight = |node: &NodeId| twox_hash::XxHash3_64::oneshot_with_seed(node.0, &block.to_le_bytes());
     nodes.iter().copied().max_by_key(|node| (weight(node), *node))
@@ -124,7 +134,13 @@ impl RemoteScanners for ScanPeers {
     }
 
     fn home_of(&self, block: BlockId) -> Option<NodeId> {
-        home(&self.nodes, block).filter(|node| *node != self.me)
+        let home = self.writer_of(block).or_else(|| home(&self.nodes, block));
+        home.filter(|node| *node != self.me)
+    }
+
+    fn holder_of(&self, block: BlockId) -> Option<NodeId> {
+        let is_other = |node: &NodeId| *node != self.me && !self.backoff.holds(*node, self.clock.monotonic());
+        self.writer_of(block).filter(is_other)
     }
 
     fn send(&self, to: NodeId, remote_scan: Bytes) -> BoxFuture<'static, Option<Bytes>> {

@@ -30,6 +30,7 @@ use parking_lot::{Mutex, RwLock};
 use process::blocking::LastKnown;
 use seeded_bugs::SeededBug;
 use shard::catalog_client::CatalogClient;
+use shard::disk_cache::DiskCache;
 use shard::flush::Flusher;
 use shard::shard_state::{Shard, ShardOptions};
 use tokio::sync::Semaphore;
@@ -152,9 +153,16 @@ impl Shards {
             .sum()
     }
 
+    pub(crate) fn disk_cache(&self) -> Option<&DiskCache> {
+        self.shared.stored.on_disk.as_deref()
+    }
+
     pub(crate) async fn disk_usage(&self) -> DiskUsage {
         let data_dir = self.shared.context.settings.node.data_dir.clone();
-        let volume = self.volume.refresh(move || process::volume(&data_dir)).await;
+        // The cache gives way, so it fills no volume.
+        let cached = self.disk_cache().map_or(0, DiskCache::kept_bytes);
+        let mut volume = self.volume.refresh(move || process::volume(&data_dir)).await;
+        volume.used_bytes = volume.used_bytes.saturating_sub(cached);
         let (view, me) = (self.shared.ring.ring_view(), self.shared.ring.node());
         // Log bytes that no generation needs do not count as data at risk.
         let holds_copies = view.state.map.uses(me);

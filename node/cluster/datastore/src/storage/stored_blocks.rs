@@ -1,9 +1,11 @@
 //! The blocks of the cluster in the object store, with this node's memory and disk caches of them.
 //!
 //! ```text
-//! blocks ─► columns (memory) ─► on_disk, where the store is not a folder ─► joined reads ─► reads (watched) ─► store
-//!                                                                                      └► the backup, for a missing object
+//! blocks ─► columns (memory) ─► the writer's copy ─► on_disk ─► joined reads ─► reads (watched) ─► store
+//!                                                                          └► the backup, for a missing object
 //! ```
+//! A store that is a folder has no `on_disk`. Merges ask no other node for its copy: bytes between zones are billed, and those
+//! from the bucket are not.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,6 +14,7 @@ use std::time::Duration;
 use block::{JoiningReader, RangeReader};
 use catalog::CatalogView;
 use object_store::ObjectStore;
+use peer::PeerTransport;
 use settings::storage::StorageType;
 use shard::blocks::Blocks;
 use shard::cache::{Caches, Pool};
@@ -24,11 +27,15 @@ use shard::single_flight::SingleFlightReader;
 use shard::store::Store;
 
 use super::housekeeping::set_notice;
+use super::peer_copies::PeerCopies;
 use super::prefix_owner::{self, Owned, OwnedStore, PrefixClaim};
 use super::{backup_client, disk, policies};
 use crate::membership::ring::RingClient;
+use crate::read::scan_peers::PeerBackoff;
 use context::NodeContext;
 
+/// The log and merges cannot fill [`shard::disk_cache::FREE_MIN`] in this time.
+const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const OWNER_NOTICE: &str = "owner";
 /// A lifecycle rule counts whole days.
 const OWNER_RENEWAL: Duration = Duration::from_secs(3_600);
@@ -43,6 +50,7 @@ pub(crate) struct StoredBlocks {
     pub(crate) columns: Arc<ColumnCache>,
     /// `None` if the disk cache is disabled, as it is by default for a file system store.
     pub(crate) on_disk: Option<Arc<DiskCache>>,
+    pub(crate) backoff: PeerBackoff,
     pub(crate) caches: Arc<Caches>,
     pub(crate) blocks: Arc<Blocks>,
 }
@@ -52,6 +60,7 @@ impl StoredBlocks {
     pub(crate) async fn open(
         context: &NodeContext,
         ring: &Arc<RingClient>,
+        peers: Option<PeerTransport>,
         objects: Arc<dyn ObjectStore>,
         spool_dir: &Path,
     ) -> anyhow::Result<Self> {
@@ -71,11 +80,27 @@ impl StoredBlocks {
             Pool::Bytes | Pool::Columns => context.budgets.column_cache.bytes() / 2,
             Pool::Derived => context.budgets.summaries.bytes(),
         });
-        let uncached = Arc::new(SingleFlightReader::new(
+        let store = store.with_cache(on_disk.clone());
+        let in_memory = |reader| {
+            let uncached = Arc::new(SingleFlightReader::new(reader));
+            Arc::new(ColumnCache::new(uncached, Arc::clone(&caches)))
+        };
+        let (inner, backoff) = (
             on_disk.clone().map_or(joining, |cache| cache as _),
-        ));
-        let columns = Arc::new(ColumnCache::new(uncached, Arc::clone(&caches)));
+            PeerBackoff::default(),
+        );
+        let without_peers = in_memory(Arc::clone(&inner));
+        let columns = peers.map_or(Arc::clone(&without_peers), |peers| {
+            in_memory(Arc::new(PeerCopies {
+                inner,
+                ring: Arc::clone(ring),
+                peers,
+                clock: Arc::clone(&context.clock),
+                backoff: backoff.clone(),
+            }))
+        });
         let blocks = Blocks::new(store.clone(), Arc::clone(&columns) as _, spool_dir, Arc::clone(&caches));
+        let blocks = blocks.with_bulk_reader(without_peers);
         let blocks = Arc::new(blocks.with_rules(context.classification_rules()));
         Ok(Self {
             store,
@@ -84,6 +109,7 @@ impl StoredBlocks {
             fallback,
             columns,
             on_disk,
+            backoff,
             caches,
             blocks,
         })
@@ -111,6 +137,33 @@ impl StoredBlocks {
                 }
             }
         }
+    }
+
+    /// Has the disk cache give way to the other users of the disk, and drop the copies of replaced and deleted objects.
+    pub(super) async fn keep_disk_cache_tidy(self, ring: Arc<RingClient>) {
+        let Some(on_disk) = &self.on_disk else { return };
+        let giving_way = async {
+            loop {
+                tokio::time::sleep(DISK_CHECK_INTERVAL).await;
+                on_disk.make_room().await;
+            }
+        };
+        let following = async {
+            // The view of a starting node may lack objects that it has written, and have some that were erased since.
+            while ring.refresh(DISK_CHECK_INTERVAL).await.is_err() {
+                tokio::time::sleep(DISK_CHECK_INTERVAL).await;
+            }
+            self.evict(ring.view()).await;
+            let mut views = ring.watch();
+            loop {
+                on_disk.keep_only_copies_in(|| ring.view()).await;
+                tokio::time::sleep(DISK_CHECK_INTERVAL).await;
+                if views.changed().await.is_err() {
+                    return;
+                }
+            }
+        };
+        futures::join!(giving_way, following);
     }
 
     /// Evicts from the caches the blocks and objects that have left the catalog, whichever node deleted them.

@@ -38,6 +38,10 @@ pub trait RemoteScanners: fmt::Debug + Send + Sync {
     fn share_delay(&self) -> BoxFuture<'static, ()>;
     /// The node that scans this block; `None`: this node.
     fn home_of(&self, block: BlockId) -> Option<NodeId>;
+    /// The other node that has a copy of this block on its disk. It scans the block however short the query is.
+    fn holder_of(&self, _block: BlockId) -> Option<NodeId> {
+        None
+    }
     /// Sends an encoded [`crate::distributed::scan_request::ScanRequest`] and returns the response; `None` on failure or timeout.
     ///
     /// Cancel: dropping the future stops the remote work soon after.

@@ -146,6 +146,11 @@ impl Shared {
         state.failure.is_none() && !state.pending.is_empty()
     }
 
+    fn has_job_for_thread(&self) -> bool {
+        let state = self.state.lock();
+        state.failure.is_none() && state.pending.has_job_for_thread()
+    }
+
     /// Joins all threads. A thread starts its replacements before it exits, so no thread starts after the list is
     /// empty.
     async fn join_threads(&self) {
@@ -156,7 +161,7 @@ impl Shared {
 
     /// Starts a thread if jobs are pending and the thread limit allows it.
     fn start_thread(self: &Arc<Self>) {
-        let has_pending_jobs = self.has_pending_jobs();
+        let has_job = self.has_job_for_thread();
         // While threads queue for the CPU, more of them would only hold more memory.
         let is_cpu_short = self.context.scheduler.waiting() > 0;
         let mut threads = self.threads.lock();
@@ -164,7 +169,7 @@ impl Shared {
             true => threads.limit.initial(),
             false => threads.limit.current(&self.context.budget),
         };
-        if has_pending_jobs && threads.active < limit {
+        if has_job && threads.active < limit {
             threads.active += 1;
             let shared = Arc::clone(self);
             threads

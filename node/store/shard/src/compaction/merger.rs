@@ -434,7 +434,7 @@ enum Role {
 }
 
 async fn open_inputs(blocks: &Blocks, view: &CatalogView, job: &Job) -> Result<Vec<Arc<OpenBlock>>> {
-    let opening = Vec::from_iter(job.inputs.iter().map(|record| blocks.open(view, record)));
+    let opening = Vec::from_iter(job.inputs.iter().map(|record| blocks.open_for_merge(view, record)));
     stream::iter(opening)
         .buffered(MERGE_READS_IN_FLIGHT)
         .try_collect()

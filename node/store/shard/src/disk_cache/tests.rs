@@ -254,3 +254,68 @@ async fn a_queued_range_of_a_deleted_object_is_never_written() {
     cache.written().await;
     assert_eq!(fixture.files().len(), 2);
 }
+
+const COPY_BYTES: u64 = 40 << 10;
+
+/// Gives the cache a copy that is filled with 200, and returns its object.
+async fn adopt(cache: &DiskCache, number: u64) -> (ObjectId, String) {
+    let (id, folder) = (
+        ObjectId(model::BlockId::from_parts(number, 0)),
+        tempfile::tempdir().unwrap(),
+    );
+    let file = folder.path().join("uploaded");
+    fs::write(&file, [200; COPY_BYTES as usize]).unwrap();
+    cache.adopt(id, &file, COPY_BYTES).await;
+    (id, Store::batch_key(id))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_serves_any_range_across_restarts_until_it_is_damaged() {
+    let fixture = Fixture::new();
+    let (_, object) = adopt(&fixture.open(1 << 20), 1).await;
+    let cache = fixture.open(1 << 20);
+    assert_eq!(read(&cache, &object, &[1..5, 16_000..COPY_BYTES]).await, [200, 200]);
+    let file = fixture
+        .files()
+        .into_iter()
+        .find(|file| file.extension().unwrap() == "copy");
+    let file = fs::File::options().write(true).open(file.unwrap()).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&file, &[0], 100).unwrap();
+    assert_eq!(read_one(&cache, &object, 1..5).await, [1]);
+    assert_eq!(
+        (fixture.source.take(), cache.kept_bytes()),
+        (vec![(1..5, false)], PAGE_BYTES)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_oldest_copies_and_then_the_ranges_give_way() {
+    let fixture = Fixture::new();
+    let cache = fixture.open(4 * COPY_BYTES);
+    read_one(&cache, "a", 1..5).await;
+    let mut ids = Vec::new();
+    for number in 1..=4 {
+        ids.push(adopt(&cache, number).await.0);
+    }
+    assert_eq!(cache.ranges.files.copies.ids(), ids[1..]);
+    fixture.free.store(FREE_MIN - COPY_BYTES, Ordering::Relaxed);
+    cache.make_room().await;
+    assert_eq!(cache.ranges.files.copies.ids(), ids[3..]);
+    fixture.free.store(0, Ordering::Relaxed);
+    cache.make_room().await;
+    assert_eq!((fixture.files(), cache.kept_bytes()), (vec![], 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_stays_only_while_the_catalog_expects_its_object() {
+    let fixture = Fixture::new();
+    let cache = fixture.open(1 << 20);
+    let [(announced, _), _] = [adopt(&cache, 1).await, adopt(&cache, 2).await];
+    cache
+        .keep_only_copies_in(|| Arc::new(CatalogView::of_announced([announced])))
+        .await;
+    assert_eq!(
+        (cache.ranges.files.copies.ids(), fixture.files().len()),
+        (vec![announced], 2)
+    );
+}

@@ -4,6 +4,8 @@
 //! its home node, in batches of row groups, newest first, while local threads continue with their own jobs. Idle local
 //! threads steal jobs assigned to other nodes, and failed remote jobs run locally. Other nodes therefore affect only
 //! latency, never the result. The clustered blocks of a [selective](super::selectivity) scan stay local.
+//!
+//! A block of which another node has a copy is the exception: it goes to that node at once, and no local thread steals it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,13 +48,15 @@ pub(super) struct PendingJobs {
     local: BTreeSet<usize>,
     /// Jobs assigned to other nodes, by node.
     remote: BTreeMap<NodeId, BTreeSet<usize>>,
+    /// Likewise, for blocks of which that node has a copy.
+    at_copies: BTreeMap<NodeId, BTreeSet<usize>>,
 }
 
 impl PendingJobs {
     pub(super) fn new(count: usize) -> Self {
         Self {
             local: (0..count).collect(),
-            remote: BTreeMap::new(),
+            ..Self::default()
         }
     }
 
@@ -62,8 +66,16 @@ impl PendingJobs {
 
     /// The newest pending job.
     pub(super) fn first(&self) -> Option<usize> {
-        let assigned = self.remote.values().filter_map(BTreeSet::first);
+        let assigned = self
+            .remote
+            .values()
+            .chain(self.at_copies.values())
+            .filter_map(BTreeSet::first);
         self.local.first().into_iter().chain(assigned).min().copied()
+    }
+
+    pub(super) fn has_job_for_thread(&self) -> bool {
+        !self.local.is_empty() || self.remote.values().any(|pending| !pending.is_empty())
     }
 
     /// The next job for a local thread: local jobs first, then one stolen from another node.
@@ -80,28 +92,55 @@ impl PendingJobs {
 
     /// The node's newest job, and further ones that `fit` it.
     fn take_for(&mut self, node: NodeId, fit: impl Fn(usize, usize) -> bool) -> Vec<usize> {
-        let Some(pending) = self.remote.get_mut(&node) else {
-            return Vec::new();
+        let (pending, batches) = match (self.at_copies.get_mut(&node), self.remote.get_mut(&node)) {
+            (Some(pending), _) if !pending.is_empty() => (pending, 1),
+            // Batches shrink, so that jobs remain for the first worker that becomes idle.
+            (_, Some(pending)) => (pending, 2 * CONCURRENT_SCANS),
+            _ => return Vec::new(),
         };
-        // Batches shrink, so that jobs remain for the first worker that becomes idle.
-        let count = pending.len().div_ceil(2 * CONCURRENT_SCANS).min(GROUPS_MAX);
+        let count = pending.len().div_ceil(batches).min(GROUPS_MAX);
         let first = pending.first().copied().unwrap_or_default();
         pending.extract_if(.., |at| fit(first, *at)).take(count).collect()
     }
 }
 
 impl Shared {
-    /// Sends jobs to their home nodes if the query runs long enough. Resolves when no remote scan is outstanding.
+    /// Sends jobs to other nodes. Resolves when no remote scan is outstanding.
     pub(super) async fn distribute(self: &Arc<Self>) {
         let may_travel = || self.stages.current().split.is_listed() && self.operator.remote_plan().is_some();
         let Some(scanners) = self.context.scanners.as_ref().filter(|_| may_travel()) else {
             return;
         };
+        let holders = self.assign_to_holders(&**scanners);
+        futures::join!(self.send_to(&**scanners, holders), self.share(&**scanners));
+    }
+
+    /// Returns the nodes that received any job.
+    fn assign_to_holders(&self, scanners: &dyn RemoteScanners) -> Vec<NodeId> {
+        let (mut holders, mut state) = (HashMap::new(), self.state.lock());
+        for (at, job) in self.jobs.iter().enumerate().filter(|(_, job)| job.outside().is_none()) {
+            let holder = |block| *holders.entry(block).or_insert_with(|| scanners.holder_of(block));
+            if let Some(node) = job.home().and_then(holder)
+                && state.pending.local.remove(&at)
+            {
+                state.pending.at_copies.entry(node).or_default().insert(at);
+            }
+        }
+        state.pending.at_copies.keys().copied().collect()
+    }
+
+    async fn send_to(self: &Arc<Self>, scanners: &dyn RemoteScanners, nodes: Vec<NodeId>) {
+        let senders = nodes.iter().flat_map(|node| [*node; CONCURRENT_SCANS]);
+        futures::future::join_all(senders.map(|node| self.send_scans(scanners, node))).await;
+    }
+
+    /// Sends the other jobs to their home nodes, once the query has run long enough.
+    async fn share(self: &Arc<Self>, scanners: &dyn RemoteScanners) {
         let read_before = self.state.lock().stats.row_groups as usize;
         let mut share_delay = scanners.share_delay();
         loop {
             let job_events = self.job_events.notified();
-            if !self.has_pending_jobs() {
+            if !self.has_job_for_thread() {
                 return;
             }
             tokio::select! {
@@ -112,9 +151,8 @@ impl Shared {
         let is_selective = self.is_selective(read_before).await;
         // Only this node can confirm the parts of traces outside the window.
         let stays_local = |job: &Job| job.outside().is_some() || (is_selective && is_clustered(job));
-        let nodes = self.assign_to_home_nodes(&**scanners, stays_local);
-        let senders = nodes.iter().flat_map(|node| [*node; CONCURRENT_SCANS]);
-        futures::future::join_all(senders.map(|node| self.send_scans(&**scanners, node))).await;
+        self.send_to(scanners, self.assign_to_home_nodes(scanners, stays_local))
+            .await;
     }
 
     /// Assigns the pending jobs to their home nodes. Returns the nodes that received any.
@@ -166,8 +204,11 @@ impl Shared {
             }
         }
         // The node's remaining jobs run locally.
-        let rest = self.state.lock().pending.remote.remove(&node);
-        self.requeue(&rest.unwrap_or_default().into_iter().collect::<Vec<_>>());
+        let rest = {
+            let pending = &mut self.state.lock().pending;
+            [pending.remote.remove(&node), pending.at_copies.remove(&node)]
+        };
+        self.requeue(&Vec::from_iter(rest.into_iter().flatten().flatten()));
     }
 
     /// The node's next jobs that are still needed.
@@ -330,5 +371,16 @@ mod tests {
         let taken: Vec<usize> = std::iter::from_fn(|| pending.take()).collect();
         assert_eq!(taken, [0, 1, 2, 3, 9, 10, 11]);
         assert!(pending.is_empty());
+    }
+
+    #[test]
+    fn no_thread_steals_a_job_from_the_node_that_has_its_copy() {
+        let mut pending = PendingJobs::new(0);
+        pending.at_copies.insert(NodeId(1), [4, 7].into());
+        assert_eq!(
+            (pending.has_job_for_thread(), pending.take(), pending.first()),
+            (false, None, Some(4))
+        );
+        assert_eq!(pending.take_for(NodeId(1), |_, _| true), [4, 7]);
     }
 }
