@@ -62,7 +62,8 @@ fn queue_links<'a>(producers: &'a Counts, consumers: &'a Counts) -> impl Iterato
 
 /// Jaeger counts each span whose parent belongs to another service. Unlike in Jaeger, a queue is a node between linked spans.
 pub(crate) fn jaeger(window: TimeRange, encode: fn(Vec<Dependency>) -> Vec<u8>) -> Plan {
-    let condition = format!("{PARENT_SERVICE} != nil && {PARENT_SERVICE} != {SERVICE}");
+    // Comparing the two names costs less for each group than for each span.
+    let condition = format!("{PARENT_SERVICE} != nil");
     let calls = count(&condition, &format!("{PARENT_SERVICE}, {SERVICE}"));
     Plan::Counts {
         queries: queue_queries("").into_iter().chain([calls]).collect(),
@@ -74,7 +75,9 @@ pub(crate) fn jaeger(window: TimeRange, encode: fn(Vec<Dependency>) -> Vec<u8>) 
                     links.add(parent.to_owned(), child.to_owned(), count, 0);
                 }
                 for (labels, count) in calls {
-                    if let [parent, child] = &labels[..] {
+                    if let [parent, child] = &labels[..]
+                        && parent != child
+                    {
                         links.add(parent.clone(), child.clone(), *count, 0);
                     }
                 }
@@ -123,8 +126,8 @@ pub(crate) fn zipkin(mut window: TimeRange) -> Plan {
     let mut queries = vec![
         count(
             &format!(
-                "{has_parent} && (kind = server || ({PARENT_SERVICE} != {SERVICE} \
-                 && (({leaf} && !{displaced}) || {brokerless} || ({kindless} && {has_peer} && {below_kind}))))"
+                "{has_parent} && (kind = server || ((({leaf} && !{displaced}) || {brokerless} \
+                 || ({kindless} && {has_peer} && {below_kind})) && {PARENT_SERVICE} != {SERVICE}))"
             ),
             &format!("kind, status, {SERVICE}, {PARENT_SERVICE}"),
         ),

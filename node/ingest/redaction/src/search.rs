@@ -239,7 +239,7 @@ impl Redactor {
     fn hashes_whole(&self, field: &Field) -> Option<bool> {
         let mut patterns = self.hashing().flat_map(|rule| &rule.keys);
         Some(match &field.name {
-            Name::Attribute(_, key) | Name::Root(_, key) => {
+            Name::Attribute(_, key) | Name::Root(_, key) | Name::Request(key) => {
                 patterns.any(|pattern| pattern.matches(key.as_bytes()) || pattern.matches_in_llm_event(key.as_bytes()))
             }
             Name::Intrinsic(which, _) if which.is_llm() && !which.ty().is_numeric() => {

@@ -443,6 +443,10 @@ impl Codec for Name {
                 (3_u8, *scope).write(out);
                 key.write(out);
             }
+            Self::Request(key) => {
+                4_u8.write(out);
+                key.write(out);
+            }
         }
     }
     fn read(from: &mut &[u8]) -> Read<Self> {
@@ -456,6 +460,7 @@ impl Codec for Name {
             }
             2 => Ok(Self::Any(Codec::read(from)?)),
             3 => Ok(Self::Root(Codec::read(from)?, Codec::read(from)?)),
+            4 => Ok(Self::Request(Codec::read(from)?)),
             _ => Err(Malformed),
         }
     }

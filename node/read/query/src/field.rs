@@ -273,6 +273,8 @@ pub enum Name {
     Any(Option<Scope>),
     /// `root.x`: an attribute of the trace's root span, whose scope is as in [`Name::Attribute`].
     Root(Option<Scope>, Arc<str>),
+    /// `request.span.x`: an attribute of the span, or else of another span of its request in the same service.
+    Request(Arc<str>),
 }
 
 /// How an intrinsic is printed.
@@ -317,11 +319,19 @@ impl Field {
         }
     }
 
+    /// The same field without `parent.`.
+    pub(crate) fn own(&self) -> Field {
+        Field {
+            of_parent: false,
+            name: self.name.clone(),
+        }
+    }
+
     /// The static type; unknown for attributes.
     pub fn ty(&self) -> Type {
         match &self.name {
             Name::Intrinsic(which, _) => which.ty(),
-            Name::Attribute(..) | Name::Any(_) | Name::Root(..) => Type::Unknown,
+            Name::Attribute(..) | Name::Any(_) | Name::Root(..) | Name::Request(_) => Type::Unknown,
         }
     }
 
@@ -330,9 +340,9 @@ impl Field {
         self.is_of_other_span() || matches!(self.name, Name::Intrinsic(which, _) if which.needs_whole_trace())
     }
 
-    /// Whether the field begins with `parent.` or `root.`.
+    /// Whether the field begins with `parent.`, `root.` or `request.`.
     pub fn is_of_other_span(&self) -> bool {
-        self.of_parent || matches!(self.name, Name::Root(..))
+        self.of_parent || matches!(self.name, Name::Root(..) | Name::Request(_))
     }
 
     /// See [`Intrinsic::reads_step`].
@@ -345,7 +355,7 @@ impl Field {
     pub fn key(&self) -> &str {
         match &self.name {
             Name::Intrinsic(which, _) => which.bare().or(which.scoped()).unwrap_or_default(),
-            Name::Attribute(_, key) | Name::Root(_, key) => key,
+            Name::Attribute(_, key) | Name::Root(_, key) | Name::Request(key) => key,
             Name::Any(_) => "*",
         }
     }
@@ -356,6 +366,7 @@ impl Field {
             Name::Attribute(scope, _) | Name::Any(scope) | Name::Root(scope, _) => {
                 !matches!(scope, Some(Scope::Resource | Scope::Instrumentation))
             }
+            Name::Request(_) => true,
             Name::Intrinsic(which, _) => which.source().is_added_by_parts(),
         }
     }

@@ -356,6 +356,11 @@ impl<'a> Lexer<'a> {
                 self.at += 1;
                 self.read_root(start)
             }
+            // Only with its scope, because `request.id` is a common key whose scope has been forgotten.
+            Some('.') if word == "request" && self.rest().starts_with(".span.") => {
+                self.at += 1;
+                self.read_request(start)
+            }
             // Not after `parent.`, where `llm:model` has always been the key of an attribute.
             Some(':') if INTRINSIC_SCOPES.contains(&word) || word == "llm" => {
                 Ok(Tok::Field(Field::intrinsic(self.read_scoped_intrinsic(start)?)))
@@ -407,6 +412,20 @@ impl<'a> Lexer<'a> {
                 start,
                 "root. takes one attribute, such as root.user.id; the root's name is trace:rootName",
             ),
+        }
+    }
+
+    /// After `request.`: an attribute of the scope `span`.
+    fn read_request(&mut self, start: usize) -> Result<Tok<'a>> {
+        self.at += "span.".len();
+        match self.read_name(start)? {
+            key if key == "*" && !self.text[..self.at].ends_with('"') => {
+                self.error(start, "request.span. takes one attribute, such as request.span.user.id")
+            }
+            key => Ok(Tok::Field(Field {
+                of_parent: false,
+                name: Name::Request(key.into()),
+            })),
         }
     }
 

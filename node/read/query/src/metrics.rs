@@ -14,6 +14,7 @@
 
 mod accumulator;
 pub mod attributes;
+mod durations;
 pub mod exemplars;
 pub mod finish;
 mod groups;

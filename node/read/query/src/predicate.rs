@@ -322,6 +322,7 @@ fn probed_columns(field: &Field) -> Option<Vec<ColumnRef>> {
     Some(match &field.name {
         // A trace that is whole in the chunk has its root and ancestors there; other traces get relaxed filters.
         Name::Attribute(scope, key) | Name::Root(scope, key) => attribute_columns(*scope, key),
+        Name::Request(key) => attribute_columns(Some(Scope::Span), key),
         Name::Intrinsic(which, _) if which.is_inherited() => source_columns(*which),
         Name::Any(_) => return None,
         Name::Intrinsic(which, _) => match which {

@@ -165,6 +165,10 @@ impl Display for Field {
                 let misread = scope.is_none() && (begins_with_scope(key) || key.starts_with("llm:"));
                 write_key(f, key, misread || &**key == "*")
             }
+            Name::Request(key) => {
+                f.write_str("request.span.")?;
+                write_key(f, key, &**key == "*")
+            }
             Name::Any(scope) => write!(f, "{}.*", scope.map_or("", scope_word)),
         }
     }

@@ -27,6 +27,10 @@ pub fn trace_id_in(text: &str) -> Option<TraceId> {
             ),?$",
         )
     });
+    // A short value in quotes is meant as a text.
+    if unquoted(text).is_some_and(|value| value.len() < 16) {
+        return None;
+    }
     let plain = text
         .trim()
         .replace(['"', '\''], "")
@@ -36,21 +40,46 @@ pub fn trace_id_in(text: &str) -> Option<TraceId> {
     TraceId::parse_hex(&digits.as_str().replace('-', ""))
 }
 
-/// The filter for pairs such as `service:checkout error=true duration>1s`; `None` for any other text.
+/// The text within the double quotes that surround it.
+pub fn unquoted(text: &str) -> Option<&str> {
+    let inner = text.trim().strip_prefix('"')?.strip_suffix('"');
+    inner.filter(|inner| !inner.is_empty() && !inner.contains('"'))
+}
+
+/// The search for pairs such as `service:checkout error=true duration>1s`; `None` for any other text.
+///
+/// A value beside them may be in any span of the trace. Two words in a row, or spaces in the pair of an unknown key, make the text
+/// a sentence or a statement instead.
 pub fn filter_of(text: &str) -> Option<String> {
-    static PAIR: LazyLock<Regex> = LazyLock::new(|| {
+    static ITEM: LazyLock<Regex> = LazyLock::new(|| {
         regex(
-            r#"^(?:(?<alias>service|operation|error|status|kind):|(?<key>[\w.:-]+)\s*(?<operator>[=!]~|[!<>]?=|[<>])\s*)(?<value>"(?:\\.|[^"\\])*"|'[^']*'\B|[^\s=][^\s]*)\s*(?:(?i:and)\s+|&&\s*)?"#,
+            r#"^(?:(?:(?<alias>service|operation|error|status|kind):|(?<key>[\w.:-]+)(?<space>\s*)(?<operator>[=!]~|[!<>]?=|[<>])\s*)(?<value>"(?:\\.|[^"\\])*"|'[^']*'\B|[^\s=][^\s]*)|(?<word>"[^"]+"|[^\s(!&|]\S*))\s*(?:(?i:and)\s+|&&\s*)?"#,
         )
     });
     let mut rest = text.trim();
-    let mut conditions = Vec::new();
+    let (mut filters, mut conditions) = (Vec::new(), Vec::new());
+    let (mut follows_word, mut has_loose_pair) = (false, false);
     while !rest.is_empty() {
-        let pair = PAIR.captures(rest)?;
-        conditions.push(condition(&pair)?);
-        rest = &rest[pair[0].len()..];
+        let item = ITEM.captures(rest)?;
+        let word = item.name("word").map(|word| word.as_str());
+        match word {
+            Some(word) if follows_word || word.eq_ignore_ascii_case("or") => return None,
+            Some(word) => filters.push(crate::whole_word_search(unquoted(word).unwrap_or(word))),
+            None => {
+                let condition = condition(&item)?;
+                let has_space = item.name("space").is_some_and(|space| !space.is_empty());
+                has_loose_pair |= has_space && condition.starts_with('.') && !item[0].starts_with('.');
+                conditions.push(condition);
+            }
+        }
+        follows_word = word.is_some();
+        rest = &rest[item[0].len()..];
     }
-    Some(format!("{{ {} }}", conditions.join(" && "))).filter(|filter| crate::parse(filter).is_ok())
+    if conditions.is_empty() || (has_loose_pair && !filters.is_empty()) {
+        return None;
+    }
+    filters.push(format!("{{ {} }}", conditions.join(" && ")));
+    Some(filters.join(" && ")).filter(|filter| crate::parse(filter).is_ok())
 }
 
 fn condition(pair: &Captures<'_>) -> Option<String> {
@@ -60,7 +89,11 @@ fn condition(pair: &Captures<'_>) -> Option<String> {
     let field = match key {
         "service" => "resource.service.name".to_owned(),
         "operation" => "name".to_owned(),
-        "error" if matches!(value, "true" | "false") => "span:failed".to_owned(),
+        "error" | "failed" if matches!(value, "true" | "false") => "span:failed".to_owned(),
+        "running" if matches!(value, "true" | "false") => "span:running".to_owned(),
+        "role" if matches!(value.trim_matches('"'), "request" | "call" | "health_check" | "detail") => {
+            "span:role".to_owned()
+        }
         _ if crate::parse(&format!("{{ }} | select({key})")).is_ok() => key.to_owned(),
         _ => format!(".{key}"),
     };

@@ -406,6 +406,7 @@ pub fn collect_tag_values(
     into.limits_variants = matches!(field.name, Name::Intrinsic(Intrinsic::Name | Intrinsic::RootName, _));
     let columns = match &field.name {
         Name::Attribute(scope, key) => attribute_columns(*scope, key),
+        Name::Request(key) => attribute_columns(Some(model::Scope::Span), key),
         Name::Root(scope, key) => {
             let columns = attribute_columns(*scope, key);
             return columns

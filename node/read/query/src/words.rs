@@ -98,7 +98,7 @@ fn of_predicate(predicate: &Predicate, words_max: usize) -> WordFilter {
 fn is_looked_up(field: &Field) -> bool {
     match &field.name {
         // Most queries name a service, and most blocks have it.
-        Name::Attribute(_, key) | Name::Root(_, key) => &**key != SERVICE_KEY,
+        Name::Attribute(_, key) | Name::Root(_, key) | Name::Request(key) => &**key != SERVICE_KEY,
         Name::Any(_) | Name::Intrinsic(Intrinsic::Name | Intrinsic::StatusMessage | Intrinsic::EventName, _) => true,
         Name::Intrinsic(which, _) => which.is_inherited(),
     }

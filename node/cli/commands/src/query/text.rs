@@ -30,13 +30,20 @@ pub(super) async fn find_pairs_or_text(
 ) -> anyhow::Result<(Operation, Fetched)> {
     if let Some(filter) = query::shorthand::filter_of(&text).filter(|_| !args.substring) {
         let search = Operation::Search(filter.clone());
-        let (path, parameters) = request(&search, args);
-        let found = node.get(&path, &parameters, accept).await?;
+        let has_values = filter.contains("{ .* =~");
+        let found = match has_values {
+            true => find_in_retention(node, &search, args, accept).await?,
+            false => {
+                let (path, parameters) = request(&search, args);
+                node.get(&path, &parameters, accept).await?
+            }
+        };
         if found.missing.is_some() || has_traces(&found, args.output == Output::Json) {
             return Ok((search, found));
         }
         eprint_line(format!("no span matches {filter}; looking for the text in all values"));
     }
+    let text = query::shorthand::unquoted(&text).unwrap_or(&text).to_owned();
     find_text(node, text, args, accept).await
 }
 
@@ -83,8 +90,17 @@ pub(super) async fn mentions(
     Ok((listed, missing))
 }
 
-/// Searches the whole retention, unless the arguments have a range.
 async fn find_words(node: &ApiClient, text: &str, args: &QueryArgs, accept: &str) -> anyhow::Result<Fetched> {
+    find_in_retention(node, &Operation::Words(text.to_owned()), args, accept).await
+}
+
+/// Searches the whole retention, unless the arguments have a range.
+async fn find_in_retention(
+    node: &ApiClient,
+    search: &Operation,
+    args: &QueryArgs,
+    accept: &str,
+) -> anyhow::Result<Fetched> {
     let mut args = args.clone();
     if args.since.is_none() && args.start.is_none() {
         let settings = node.get("/api/status/ui", &[], "application/json").await?;
@@ -92,7 +108,7 @@ async fn find_words(node: &ApiClient, text: &str, args: &QueryArgs, accept: &str
         let seconds = seconds.context("the node does not tell its longest range: give --since")?;
         args.since = Some(Period::secs(seconds));
     }
-    let (path, parameters) = request(&Operation::Words(text.to_owned()), &args);
+    let (path, parameters) = request(search, &args);
     node.get(&path, &parameters, accept).await
 }
 

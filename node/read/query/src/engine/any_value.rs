@@ -69,7 +69,7 @@ fn column_of(field: &Field) -> Option<ColumnRef> {
     match &field.name {
         Name::Attribute(scope, key) => Some(ColumnRef::Attribute((*scope)?, key.clone())),
         Name::Intrinsic(which, _) => intrinsic_column(*which).map(|(column, ..)| column),
-        Name::Any(_) | Name::Root(..) => None,
+        Name::Any(_) | Name::Root(..) | Name::Request(_) => None,
     }
 }
 

@@ -38,6 +38,8 @@ pub(crate) struct Context<'c> {
     trace_starts: OnceCell<Cow<'c, [u64]>>,
     preorder: OnceCell<Option<Preorder<'c>>>,
     groups: OnceCell<Groups>,
+    /// The ordinal and the range of rows that [`Context::run`] has found last. Rows are mostly read in order.
+    last_run: std::cell::Cell<Option<(u32, u32, u32)>>,
     roots: OnceCell<RowSet>,
     trees: RefCell<HashMap<u32, Rc<Tree>>>,
     summaries: RefCell<HashMap<u32, Summary>>,
@@ -136,6 +138,7 @@ impl<'c> Context<'c> {
             trace_starts: OnceCell::new(),
             preorder: OnceCell::new(),
             groups: OnceCell::new(),
+            last_run: None.into(),
             roots: OnceCell::new(),
             trees: RefCell::default(),
             summaries: RefCell::default(),
@@ -259,11 +262,16 @@ impl<'c> Context<'c> {
     pub(crate) fn run(&self, ordinal: u32) -> Result<TraceRun<'_>> {
         let traces = self.traces()?;
         if traces.in_preorder {
-            let start = traces.ordinals.partition_point(|o| *o < ordinal);
+            let start = match self.last_run.get() {
+                Some((last, start, end)) if last == ordinal => return Ok(TraceRun::Range(start, end)),
+                Some((last, _, end)) if last + 1 == ordinal => end as usize,
+                _ => traces.ordinals.partition_point(|o| *o < ordinal),
+            };
             // Most traces are short, and a search of all later rows would miss the processor's caches.
             let later = &traces.ordinals[start..];
             let near = later.get(..64).filter(|near| near.last() != Some(&ordinal));
             let end = start + near.unwrap_or(later).partition_point(|o| *o == ordinal);
+            self.last_run.set(Some((ordinal, start as u32, end as u32)));
             return Ok(TraceRun::Range(start as u32, end as u32));
         }
         let groups = self.groups.get_or_init(|| group(traces.ordinals, traces.ids.len()));
@@ -490,6 +498,19 @@ impl<'c> Context<'c> {
 
     fn id_at(&self, column: &ColumnRef, row: u32) -> Result<Option<[u8; 8]>> {
         id_in(&self.columns(column)?, row)
+    }
+
+    /// The row of the span's parent; `None` for a root or an orphan.
+    pub(crate) fn parent_row(&self, row: u32) -> Result<Option<u32>> {
+        let traces = self.traces()?;
+        let ordinal = traces.ordinals[row as usize];
+        if let Some(preorder) = self.preorder()?.filter(|_| traces.in_preorder) {
+            let parent = row.checked_sub(preorder.parent_distance[row as usize]);
+            return Ok(parent.filter(|parent| *parent != row && traces.ordinals[*parent as usize] == ordinal));
+        }
+        let run = self.run(ordinal)?;
+        let parent = self.tree(ordinal)?.parent[run.position(row).unwrap_or_default() as usize];
+        Ok((parent != NONE).then(|| run.row(parent)))
     }
 
     /// The span's parent id; `None` if it has none.

@@ -13,11 +13,13 @@ use model::{SpanId, Value};
 use super::any_value;
 use super::bound::links_unresolved;
 use super::context::Context;
+use super::parents::Parents;
 use super::physical::{LogicalType, plain_value, raw_value};
 use super::read::{Group, Reader, Runner, intrinsic_column, intrinsic_repeats};
 use crate::budget::BATCH;
 use crate::elements::Choices;
 use crate::error::{Error, Result};
+use crate::field::source::{Computed, TreeValue};
 use crate::field::{Field, Intrinsic, Name, scope_repeats};
 use crate::interrupt::interruptible;
 use crate::matcher::Matcher;
@@ -77,25 +79,7 @@ fn matching_rows(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) -> R
         ) => any_value::rows(ctx, *scope, matcher, within)?,
         Predicate::Match(_, matcher) if predicate.needs_failure() => failed_rows(ctx, matcher, within)?,
         Predicate::Match(field, matcher) => match_field(ctx, field, matcher, within)?,
-        Predicate::Exists(field) => match Reader::new(ctx, field, within.few(FEW_ROWS).as_deref())? {
-            Reader::Columns {
-                groups,
-                missing: Static::Nil,
-            } => {
-                let mut present = RowSet::empty(ctx.rows);
-                for group in &groups {
-                    present.add_all(&present_rows(ctx.rows, group));
-                }
-                present
-            }
-            Reader::Cost(mut costs) => {
-                costs.expects_unpriced = true;
-                per_row(ctx, &ctx.step_rows(within)?, |row| {
-                    Ok(costs.read(ctx, row)? != Static::Nil)
-                })?
-            }
-            reader => per_row(ctx, within, |row| Ok(reader.read(ctx, row)?.value != Static::Nil))?,
-        },
+        Predicate::Exists(field) => rows_with_value(ctx, field, within)?,
         Predicate::SameElement(same) => super::elements::rows(ctx, same, within)?,
         Predicate::PerSpan(program) => {
             let runner = Runner::new(ctx, program, &Choices::default())?;
@@ -105,6 +89,36 @@ fn matching_rows(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) -> R
     ctx.budget.spend_spans(ctx.rows)?;
     found.intersect_with(within);
     Ok(found)
+}
+
+/// The rows in which the field has a value; exact for those of `within`.
+fn rows_with_value(ctx: &Context<'_>, field: &Field, within: &RowSet) -> Result<RowSet> {
+    if field.of_parent {
+        let parents = Parents::of(ctx, within)?;
+        return Ok(parents.children_of(&rows_with_value(ctx, &field.own(), &parents.rows)?));
+    }
+    match Reader::new(ctx, field, within.few(FEW_ROWS).as_deref())? {
+        Reader::Columns {
+            groups,
+            missing: Static::Nil,
+        } => {
+            let mut present = RowSet::empty(ctx.rows);
+            for group in &groups {
+                present.add_all(&present_rows(ctx.rows, group));
+            }
+            Ok(present)
+        }
+        Reader::Computed(Computed::InTree(TreeValue::Parent)) => {
+            per_row(ctx, within, |row| Ok(ctx.parent_row(row)?.is_some()))
+        }
+        Reader::Cost(mut costs) => {
+            costs.expects_unpriced = true;
+            per_row(ctx, &ctx.step_rows(within)?, |row| {
+                Ok(costs.read(ctx, row)? != Static::Nil)
+            })
+        }
+        reader => per_row(ctx, within, |row| Ok(reader.read(ctx, row)?.value != Static::Nil)),
+    }
 }
 
 /// False only if the chunk's metadata shows that the matcher accepts no value of a column of text or attribute values.
@@ -209,6 +223,10 @@ fn failed_rows(ctx: &Context<'_>, matcher: &Matcher, within: &RowSet) -> Result<
 }
 
 pub(super) fn match_field(ctx: &Context<'_>, field: &Field, matcher: &Matcher, within: &RowSet) -> Result<RowSet> {
+    if field.of_parent {
+        let parents = Parents::of(ctx, within)?;
+        return Ok(parents.children_of(&match_field(ctx, &field.own(), matcher, &parents.rows)?));
+    }
     if let Some(found) = match_distinct_values(ctx, field, matcher, within)? {
         return Ok(found);
     }
@@ -230,7 +248,6 @@ fn match_distinct_values(
     within: &RowSet,
 ) -> Result<Option<RowSet>> {
     let (column, logical_type, missing) = match &field.name {
-        _ if field.of_parent => return Ok(None),
         Name::Attribute(Some(scope), key) if !scope_repeats(*scope) => {
             let column = ColumnRef::Attribute(*scope, Arc::clone(key));
             (column, LogicalType::Plain, Static::Nil)
@@ -239,7 +256,9 @@ fn match_distinct_values(
             Some(found) => found,
             None => return Ok(None),
         },
-        Name::Attribute(..) | Name::Intrinsic(..) | Name::Any(_) | Name::Root(..) => return Ok(None),
+        Name::Attribute(..) | Name::Intrinsic(..) | Name::Any(_) | Name::Root(..) | Name::Request(_) => {
+            return Ok(None);
+        }
     };
     if column == ColumnRef::Duration && !ctx.running_rows()?.is_empty() {
         return Ok(None);

@@ -41,6 +41,7 @@ impl Expected {
                 Name::Attribute(scope, key) | Name::Root(scope, key) => {
                     self.columns.extend(attribute_columns(*scope, key))
                 }
+                Name::Request(key) => self.columns.extend(attribute_columns(Some(model::Scope::Span), key)),
                 Name::Any(_) => {}
                 Name::Intrinsic(which, _) => match which.source() {
                     Source::Column(ColumnRef::LinkWait) => {}

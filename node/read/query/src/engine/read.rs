@@ -2,10 +2,13 @@
 
 use std::rc::Rc;
 
+use model::Scope;
+
 use super::context::{Context, TraceRun, service_column, text_or_empty};
 use super::elements::Chosen;
 use super::llm::{Ancestors, Costs, source_columns};
 use super::physical::{LogicalType, Physical, row_values, span_id_value};
+use super::request_scope::RequestValues;
 use super::row_expr::{Cell, Program, is_true};
 use super::templated::Templated;
 use super::tree::{NONE, Tree};
@@ -32,6 +35,8 @@ pub(crate) enum Reader<'c> {
     OfParent(Box<Reader<'c>>),
     /// From the row of the trace's root.
     OfRoot(Box<Reader<'c>>),
+    /// From the span's own row, or else from another of its request.
+    OfRequest(Box<Reader<'c>>, RequestValues),
     /// From the span's own row, or else from its nearest ancestor's that has a value.
     Inherited(Box<Reader<'c>>, Ancestors),
     Cost(Costs),
@@ -109,11 +114,7 @@ impl<'c> Reader<'c> {
     /// A reader of all rows, or only of `rows` if given.
     pub(crate) fn new(ctx: &Context<'c>, field: &Field, rows: Option<&[u32]>) -> Result<Reader<'c>> {
         if field.of_parent {
-            let own = Field {
-                of_parent: false,
-                name: field.name.clone(),
-            };
-            return Ok(Reader::OfParent(Reader::new(ctx, &own, None)?.into()));
+            return Ok(Reader::OfParent(Reader::new(ctx, &field.own(), None)?.into()));
         }
         let load = |column: &ColumnRef| match rows {
             None => ctx.columns(column),
@@ -128,6 +129,18 @@ impl<'c> Reader<'c> {
                 }
                 ctx.chunk.expect(&Expected::computed(Computed::TraceDuration))?;
                 Reader::OfRoot(Reader::optional(groups).into())
+            }
+            Name::Request(key) => {
+                let columns = attribute_columns(Some(Scope::Span), key);
+                let groups = attribute_groups(columns, |column| ctx.columns(column))?;
+                let Some(group) = groups.first() else {
+                    return Ok(Reader::optional(groups));
+                };
+                let mut expected = Expected::computed(Computed::InTree(TreeValue::Parent));
+                expected.columns.extend([ColumnRef::Kind, service_column()]);
+                ctx.chunk.expect(&expected)?;
+                let values = RequestValues::new(ctx.rows, group);
+                Reader::OfRequest(Reader::optional(groups).into(), values)
             }
             Name::Intrinsic(which, _) => Reader::of_intrinsic(ctx, *which, rows, load)?,
             Name::Any(_) => return Err(Error::invalid("any attribute can only be a condition of a filter")),
@@ -202,14 +215,9 @@ impl<'c> Reader<'c> {
             Reader::Templated(templated) => templated.read(ctx, row).map(Cell::new),
             Reader::Cost(costs) => costs.read(ctx, row).map(Cell::new),
             Reader::OfRoot(own) => own.read_at(ctx, ctx.summary(ctx.traces()?.ordinals[row as usize])?.root),
+            Reader::OfRequest(own, values) => own.read_at(ctx, values.find(ctx, row)?),
             Reader::Inherited(own, ancestors) => own.read_at(ctx, ancestors.nearest(ctx, row)?),
-            Reader::OfParent(own) => {
-                let (tree, run, position) = locate(ctx, row)?;
-                match tree.parent[position as usize] {
-                    NONE => Ok(Cell::new(Static::Nil)),
-                    parent => own.read(ctx, run.row(parent)),
-                }
-            }
+            Reader::OfParent(own) => own.read_at(ctx, ctx.parent_row(row)?),
         }
     }
 }

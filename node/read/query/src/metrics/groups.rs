@@ -12,6 +12,7 @@ use super::partial::GroupKey;
 use crate::budget::BATCH;
 use crate::elements::Choices;
 use crate::engine::context::Context;
+use crate::engine::parents::Parents;
 use crate::engine::physical::{LogicalType, dict_value, value_at};
 use crate::engine::read::{Group, Reader};
 use crate::error::Result;
@@ -125,6 +126,15 @@ pub(super) struct EncodedField {
 
 /// Dictionary-encodes the values of a field.
 pub(super) fn encode_field(ctx: &Context<'_>, choices: &Choices, field: &Field, rows: &RowSet) -> Result<EncodedField> {
+    if field.of_parent {
+        let parents = Parents::of(ctx, rows)?;
+        let own = encode_field(ctx, &Choices::default(), &field.own(), &parents.rows)?;
+        let mut codes = vec![NIL; ctx.rows];
+        for (child, parent) in parents.pairs {
+            codes[child as usize] = own.codes.get(parent as usize).copied().unwrap_or(NIL);
+        }
+        return Ok(EncodedField { codes, ..own });
+    }
     let few = rows.few(FEW_ROWS);
     let reader = Reader::choosing(ctx, choices, field, few.as_deref())?;
     let mut encoder = Encoder {

@@ -11,6 +11,7 @@ use model::column::{Rows, Values};
 use model::{SpanId, TraceId};
 
 use super::attributes::{Side, compare_rows};
+use super::durations::Durations;
 use super::exemplars::{self, ExemplarCandidates, Origin};
 use super::groups::{FEW_ROWS, group_rows};
 use super::partial::{LegPartial, MetricsPartial, seconds};
@@ -20,7 +21,7 @@ use super::weight::Weights;
 use super::{Leg, MetricsPlan, Target};
 use crate::ast::Function;
 use crate::budget::{BATCH, Budget};
-use crate::engine::context::{Context, Ints};
+use crate::engine::context::Context;
 use crate::engine::filter::filter;
 use crate::engine::physical::{LogicalType, dict_value, row_values};
 use crate::engine::pipeline::{Marks, Run};
@@ -374,7 +375,7 @@ fn rows_of_traces(ctx: &Context<'_>, run: &Run<'_, '_>, ordinals: Vec<u32>, in_t
 enum Measure<'p, 'c> {
     /// Nothing is measured, spans are counted.
     Nothing,
-    Duration(Ints<'c>),
+    Duration(Durations<'c>),
     Field(Runner<'p, 'c>),
 }
 
@@ -416,7 +417,11 @@ fn measure(
             Some(Field {
                 of_parent: false,
                 name: Name::Intrinsic(Intrinsic::Duration, _),
-            }) => Measure::Duration(ctx.durations_at(few.as_deref())?),
+            }) => Measure::Duration(Durations::OfSpans(ctx.durations_at(few.as_deref())?)),
+            Some(Field {
+                of_parent: false,
+                name: Name::Intrinsic(Intrinsic::TraceDuration, _),
+            }) => Measure::Duration(Durations::of_traces(ctx)?),
             _ => Measure::Field(Runner::new(ctx, program, &leg.spans.choices)?),
         },
     };
@@ -435,7 +440,7 @@ fn measure(
     let shown = |row: u32| {
         Ok(match &source {
             Measure::Nothing => None,
-            Measure::Duration(durations) => Some(durations.get_sparse(row).max(0) as f64 / 1e9),
+            Measure::Duration(durations) => Some(durations.get(row).max(0) as f64 / 1e9),
             Measure::Field(runner) => runner
                 .run(ctx, row)?
                 .items()
@@ -491,7 +496,7 @@ fn tally_spans(
     rows: &RowSet,
     series_cells: &SeriesCells<'_, '_>,
     (tally, groups): (&mut Tally, &[u32]),
-    durations: Option<&Ints<'_>>,
+    durations: Option<&Durations<'_>>,
     weights: &Weights,
 ) {
     let (first_slots, mut batch) = (series_cells.first_slots(tally), Batch::default());

@@ -10,7 +10,7 @@ use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson::{self, WhichCaptures};
 use regex_automata::util::pool::Pool;
 use regex_automata::{Anchored, Input, meta};
-use regex_syntax::hir::{Hir, Look};
+use regex_syntax::hir::{Dot, Hir, HirKind, Look};
 
 use super::Pattern;
 use crate::error::{Error, Result};
@@ -67,13 +67,14 @@ impl Automaton {
         let unanchored = parser
             .parse(translated.text())
             .map_err(|error| refused(syntax_fault(&translated, &error)))?;
+        let searched = as_search(&unanchored);
         let syntax = Hir::concat(vec![Hir::look(Look::Start), unanchored, Hir::look(Look::End)]);
         let config = meta::Config::new()
             // Each state would otherwise have a slot for each group.
             .which_captures(WhichCaptures::Implicit)
             .nfa_size_limit(Some(limits::REGEX_BYTES_MAX))
             .hybrid_cache_capacity(dfa_bytes(pattern.len()));
-        let built = meta::Builder::new().configure(config).build_from_hir(&syntax);
+        let built = meta::Builder::new().configure(config).build_from_hir(&searched);
         let engines = built.map_err(|error| match error.size_limit() {
             Some(bytes) => refused(format!(
                 "takes more than {bytes} bytes once compiled; a plain list a|b|c may be longer"
@@ -141,6 +142,29 @@ impl Automaton {
         }
         Some(dfa.next_eoi_state(&mut cache, state).ok()?.is_match())
     }
+}
+
+/// An expression that is found in the texts that `whole` matches. An end with `.*` needs no anchor, and without one the engines skip
+/// to its literals and stop at the first match.
+fn as_search(whole: &Hir) -> Hir {
+    let is_any_text = |part: &Hir| match part.kind() {
+        HirKind::Repetition(repeated) => {
+            repeated.min == 0 && repeated.max.is_none() && *repeated.sub == Hir::dot(Dot::AnyChar)
+        }
+        _ => false,
+    };
+    let mut parts = match whole.kind() {
+        HirKind::Concat(parts) => parts.clone(),
+        _ => vec![whole.clone()],
+    };
+    if parts.pop_if(|last| is_any_text(last)).is_none() {
+        parts.push(Hir::look(Look::End));
+    }
+    match parts.first().is_some_and(is_any_text) {
+        true => drop(parts.remove(0)),
+        false => parts.insert(0, Hir::look(Look::Start)),
+    }
+    Hir::concat(parts)
 }
 
 fn dfa_bytes(pattern_bytes: usize) -> usize {

@@ -92,7 +92,7 @@ fn access_paths(field: &Field, matcher: Option<&Matcher>) -> String {
     let columns: Vec<ColumnRef> = match &field.name {
         _ if field.of_parent => return "per span".to_owned(),
         Name::Attribute(scope, key) => attribute_columns(*scope, key),
-        Name::Root(..) => return "per trace".to_owned(),
+        Name::Root(..) | Name::Request(_) => return "per trace".to_owned(),
         Name::Intrinsic(which, _) if which.reads_step() => return "index, per step".to_owned(),
         Name::Intrinsic(which, _) if which.is_classified() => return "per trace, dictionary".to_owned(),
         Name::Any(_) if is_one_text => return "every key: word index, index, dictionary".to_owned(),

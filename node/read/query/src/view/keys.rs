@@ -83,7 +83,8 @@ impl WrittenKey {
         self.read_intrinsic(&text);
         let field = ["parent.", "root."]
             .into_iter()
-            .find_map(|span| text.strip_prefix(span));
+            .find_map(|span| text.strip_prefix(span))
+            .or(text.strip_prefix("request.").filter(|rest| rest.starts_with("span.")));
         let Some((word, key)) = field.unwrap_or(&text).split_once(['.', ':']) else {
             return;
         };

@@ -22,12 +22,12 @@ pub(crate) fn any_field() -> impl Strategy<Value = Field> {
         1 => Just("ü".to_owned()),
     ];
     let scope = prop_oneof![Just(None), proptest::sample::select(PRECEDENCE.to_vec()).prop_map(Some)];
-    let attribute = (scope, key, 0..3).prop_map(|(scope, key, owner)| Field {
+    let attribute = (scope, key, 0..4).prop_map(|(scope, key, owner)| Field {
         of_parent: owner == 1,
-        name: if owner == 2 {
-            Name::Root(scope, key.into())
-        } else {
-            Name::Attribute(scope, key.into())
+        name: match owner {
+            2 => Name::Root(scope, key.into()),
+            3 => Name::Request(key.into()),
+            _ => Name::Attribute(scope, key.into()),
         },
     });
     let intrinsic =
@@ -64,7 +64,15 @@ fn every_intrinsic_has_tempos_name() {
 
 #[test]
 fn root_takes_only_attributes_and_former_spellings_keep_their_meaning() {
-    for text in ["root.*", "root.span:name", "root.llm:model", "root.", "llm:tokens"] {
+    for text in [
+        "root.*",
+        "root.span:name",
+        "root.llm:model",
+        "root.",
+        "llm:tokens",
+        "request.id",
+        "request.span.*",
+    ] {
         assert!(query::parse(&format!("{{ {text} = 1 }}")).is_err(), "{text}");
     }
     for (text, key) in [

@@ -30,6 +30,8 @@ use crate::spans::{Span, span_id, trace_id};
 
 const SERVER: i64 = 2;
 const CLIENT: i64 = 3;
+const PRODUCER: i64 = 4;
+const CONSUMER: i64 = 5;
 
 /// Index of each span's parent; `spans` are one trace, by start and id.
 pub(crate) fn parents(spans: &[Span]) -> Vec<Option<usize>> {
@@ -501,8 +503,29 @@ impl Trace {
             Name::Root(scope, key) => self
                 .root()
                 .map_or((vec![], false), |root| self.field(&Field::attribute(*scope, key), root)),
+            Name::Request(key) => {
+                let own = |at| self.field(&Field::attribute(Some(model::Scope::Span), key), at);
+                let top = |at| self.path_in_request(at)[0];
+                let mut others = Vec::from_iter((0..self.spans.len()).filter(|other| top(*other) == top(at)));
+                others.retain(|other| !self.is_call(*other));
+                others.sort_by_key(|other| self.path_in_request(*other));
+                let mut values = std::iter::once(at).chain(others).map(own);
+                values.find(|(values, _)| !values.is_empty()).unwrap_or_default()
+            }
             Name::Intrinsic(which, _) => self.intrinsic(*which, at),
         }
+    }
+
+    fn is_call(&self, at: usize) -> bool {
+        matches!(self.spans[at].kind, CLIENT | PRODUCER)
+    }
+
+    /// From the topmost span of the request down to this one.
+    fn path_in_request(&self, at: usize) -> Vec<usize> {
+        let answers = |parent| self.is_call(parent) && matches!(self.spans[at].kind, SERVER | CONSUMER);
+        let parent = self.parents[at].filter(|parent| !answers(*parent) && self.service(*parent) == self.service(at));
+        let above = parent.map_or(Vec::new(), |parent| self.path_in_request(parent));
+        [above, vec![at]].concat()
     }
 
     fn intrinsic(&self, which: Intrinsic, at: usize) -> Values {

@@ -194,6 +194,7 @@ pub(crate) fn any_term() -> impl Strategy<Value = String> {
         "parent.span.yy",
         "root.x",
         "root.span.yy",
+        "request.span.x",
         "llm:conversation",
         ".z",
     ]);
