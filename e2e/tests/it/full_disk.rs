@@ -286,7 +286,7 @@ async fn accepted_in_an_outage(read_cache: &str) -> usize {
     assert_eq!(cached().await > 0.0, read_cache != "0B");
 
     server.toxics().set_availability(Availability::Refusing);
-    std::fs::write(disk.filler(), vec![0; (RESERVED_MIB as usize + 88) << 20]).unwrap();
+    std::fs::write(disk.filler(), vec![0; (RESERVED_MIB as usize + 64) << 20]).unwrap();
     let before = run.ledger.acknowledged();
     run.send_until_refused(&node).await;
     assert_eq!(cached().await, 0.0);
