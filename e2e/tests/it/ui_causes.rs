@@ -89,7 +89,7 @@ async fn home_shows_errors_and_affected_customers_after_a_minute() {
     visit(&node, &browser, "").await;
     let group = text_of(&browser, ".error-groups tbody", "").await;
     assert!(
-        group.starts_with("catalog GET /rates no rate for order # Too little history 20 "),
+        group.starts_with("catalog GET /rates no rate for order # 20 "),
         "{group}"
     );
     // Averaged over the hour, the rate would be 0.06.
@@ -153,7 +153,10 @@ async fn differences_name_the_cause_with_both_counts() {
     click_peak(&browser, ".line.p99").await;
     press(&browser, "button", "Correlations").await;
     let first = text_of(&browser, ".findings li", "").await;
-    assert!(first.starts_with("orders INSERT orders ×"), "{first}");
+    assert!(
+        first.starts_with("orders INSERT orders ") && first.contains(" times slower"),
+        "{first}"
+    );
 
     visit(&node, &browser, "q=status%3Derror&panel=differences").await;
     let first = text_of(&browser, ".findings li", "").await;

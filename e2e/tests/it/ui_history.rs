@@ -122,15 +122,31 @@ async fn errors_are_listed_by_status_and_filtered() {
     browser.click("[type=search]").await.unwrap();
     browser.keys("STOCK").await.unwrap();
     expect_groups(&browser, &all[2..3]).await;
+    text_of(&browser, ".choice button", "All 1").await;
     assert_eq!(value(&browser, "location.search").await, "?errors&find=STOCK");
     visit(&node, &browser, "errors&service=mail").await;
-    expect_groups(&browser, &all[3..]).await;
+    text_of(&browser, ".error-groups", "mailbox is full").await;
+    browser.text("Too little history to tell").await.unwrap();
+
+    // The click comes with the change of the service.
+    visit(&node, &browser, "errors").await;
+    text_of(&browser, ".choice button", "All 4").await;
+    browser.click("[aria-label=Service]").await.unwrap();
+    browser.keys("orders").await.unwrap();
+    browser.click(".choice button:nth-child(2)").await.unwrap();
+    browser
+        .until("location.search === '?errors&service=orders&only=new'")
+        .await
+        .unwrap();
+    expect_groups(&browser, &all[1..2]).await;
+    visit(&node, &browser, "errors&service=order").await;
+    browser.text("No service named “order”").await.unwrap();
     browser.end().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium"]
-async fn an_error_group_has_one_address_with_its_stack_trace_and_spans() {
+async fn an_error_group_has_a_lasting_address_with_its_stack_trace_and_spans() {
     let (node, browser, _fixture) = open_node("ui::error_group", json!({}), Options::default()).await;
     import_errors(&node).await;
     let mut addresses = Vec::new();
@@ -140,9 +156,12 @@ async fn an_error_group_has_one_address_with_its_stack_trace_and_spans() {
         text_of(&browser, ".error-head h1", "<img> no coupon").await;
         addresses.push(value(&browser, "location.search").await);
     }
-    addresses.dedup();
-    assert_eq!(addresses.len(), 1, "{addresses:?}");
+    // The others add which of its failures their rows have counted.
     let address = &addresses[0].as_str().unwrap()[1..];
+    assert!(
+        addresses.iter().all(|other| other.as_str().unwrap().contains(address)),
+        "{addresses:?}"
+    );
 
     visit(&node, &browser, address).await;
     text_of(&browser, ".stack-trace", "at <b>redeem</b> (coupons.js:7)").await;
@@ -227,6 +246,26 @@ async fn a_release_of_three_days_ago_is_compared_at_its_rollout() {
         visit(&node, &browser, screen).await;
         press(&browser, links, "Compare").await;
         browser.text("Compared at the rollout of 1.1").await.unwrap();
+        text_of(&browser, ".findings", "instead of 200").await;
+    }
+    browser.end().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn a_new_service_is_compared_at_its_rollout_whichever_release_is_chosen() {
+    let (node, browser, _fixture) = open_node("ui::young_release", json!({}), Options::default()).await;
+    let rollout = now() - 100 * MINUTE;
+    let old = (1..1_500).map(|at| request(rollout - at * MINUTE / 30, 200));
+    let new = (1..3_000).map(|at| request(rollout + at * MINUTE / 30, 600));
+    let releases = vec![
+        of_release("orders", "1.0", old.collect()),
+        of_release("orders", "1.1", new.collect()),
+    ];
+    import(&node, releases).await;
+    for choice in ["", "&new=1.0&since=6h"] {
+        visit(&node, &browser, &format!("versions=orders{choice}")).await;
+        text_of(&browser, ".trace-head", "1.1 against 1.0").await;
         text_of(&browser, ".findings", "instead of 200").await;
     }
     browser.end().await.unwrap();

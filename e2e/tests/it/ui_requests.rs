@@ -105,7 +105,7 @@ async fn home_a_service_and_the_map_send_one_request_for_each_panel_and_no_metri
         .await
         .unwrap();
 
-    // The two searches are for the newest traces and for running spans.
+    // The two searches are for the newest traces and for running spans. The tags tell whether to offer *Agents*.
     let home = [
         "counts call",
         "counts service",
@@ -115,6 +115,7 @@ async fn home_a_service_and_the_map_send_one_request_for_each_panel_and_no_metri
         "search",
         "search",
         "status/ui",
+        "v2/search/tags",
     ];
     assert_requests(&node, &browser, "", &home).await;
     assert_eq!(
@@ -135,6 +136,7 @@ async fn home_a_service_and_the_map_send_one_request_for_each_panel_and_no_metri
         "search",
         "search",
         "status/ui",
+        "v2/search/tags",
     ];
     assert_requests(&node, &browser, "service=web", &service).await;
     text_of(&browser, ".statements tr", "16,000").await;
@@ -142,10 +144,29 @@ async fn home_a_service_and_the_map_send_one_request_for_each_panel_and_no_metri
     press(&browser, ".waits button", "Scan").await;
     text_of(&browser, ".neighbours th", "Wait p95").await;
 
-    let map = ["counts call", "counts service", "incidents", "status/ui"];
+    let map = [
+        "counts call",
+        "counts service",
+        "incidents",
+        "status/ui",
+        "v2/search/tags",
+    ];
     assert_requests(&node, &browser, "map", &map).await;
     press(&browser, ".waits button", "Scan").await;
     text_of(&browser, ".service-node small", "queue · wait").await;
+
+    // So many spans are counted in whole minutes, and a count's link has those.
+    let start = now() / (60_000 * MILLI) * 60 - 9 * 60 + 1;
+    visit(
+        &node,
+        &browser,
+        &format!("service=web&start={start}&end={}", start + 1_799),
+    )
+    .await;
+    let counted = text_of(&browser, ".services a.count", "").await;
+    browser.text("Counts are stored in whole intervals").await.unwrap();
+    press(&browser, ".services a.count", &counted).await;
+    text_of(&browser, ".matches", &format!("{counted} matching")).await;
     browser.end().await.unwrap();
 }
 
@@ -180,5 +201,32 @@ async fn the_page_of_a_database_has_its_latency_statements_and_errors() {
     );
     press(&browser, ".error-groups a", "deadlock").await;
     text_of(&browser, ".error-endpoints", "Buy").await;
+    browser.end().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn a_refresh_keeps_the_focus_the_selection_and_the_typed_text() {
+    let (node, browser, _fixture) = open_node("ui::reader_place", json!({}), Options::default()).await;
+    send_orders(&node, 0..20).await;
+    let hurry = "const plain = setTimeout; window.setTimeout = (run, ms) => plain(run, Math.min(ms, 500));";
+    let added = browser
+        .devtools("Page.addScriptToEvaluateOnNewDocument", &json!({"source": hurry}))
+        .await;
+    added.unwrap();
+    for (at, screen) in (2..).zip(["peer=mysql&type=database", "map"]) {
+        visit(&node, &browser, screen).await;
+        let link = "[...document.querySelectorAll('.calls a')].find((one) => one.innerText === 'web')";
+        browser.until(link).await.unwrap();
+        let mark = format!(
+            "(({link}).focus(), getSelection().selectAllChildren({link}), document.querySelector('#ask .box').value = 'half')"
+        );
+        value(&browser, &mark).await;
+        send_orders(&node, at * 10..at * 10 + 10).await;
+        text_of(&browser, ".calls a.count", &format!("{}", at * 10 + 10)).await;
+        let place =
+            "[document.activeElement.innerText, String(getSelection()), document.querySelector('#ask .box').value]";
+        assert_eq!(value(&browser, place).await, json!(["web", "web", "half"]), "{screen}");
+    }
     browser.end().await.unwrap();
 }

@@ -87,6 +87,7 @@ async fn back_resumes_live() {
     text_of(&browser, ".matches", "1").await;
     send(&node, "shop", requests(1..2)).await;
     text_of(&browser, ".row.found", "GET /1").await;
+    text_of(&browser, ".matches", "2 matching").await;
     browser.end().await.unwrap();
 }
 
@@ -102,5 +103,69 @@ async fn the_reason_of_a_failure_fits_its_column() {
     let cut =
         "[...document.querySelectorAll('.found .errors')].filter((one) => one.scrollWidth > one.clientWidth).length";
     assert_eq!(value(&browser, cut).await, json!(0));
+    browser.end().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn the_slowest_spans_lead_whatever_their_traces_and_all_are_listed() {
+    let (node, browser, _fixture) = open_node("ui::slowest-spans", json!({}), Options::default()).await;
+    let start = now() - 60_000 * MILLI;
+    // One trace has more spans than a search returns of it, and its last is the slowest.
+    let mut spans = Vec::from_iter((1..=150).map(|id| {
+        span(
+            (id, 0),
+            &format!("step {id}"),
+            start,
+            (u64::from(id), u64::from(2 * id)),
+        )
+    }));
+    spans.extend(requests(0..250));
+    send(&node, "shop", spans).await;
+    visit(&node, &browser, "q&list=spans&sort=took").await;
+    text_of(&browser, ".row[aria-rowindex='2']", "step 150").await;
+    let scrolled =
+        format!("({LIST}.scrollTop = 1e6) && document.body.innerText.includes('Showing 400 spans in 251 traces')");
+    browser.until(&scrolled).await.unwrap();
+    browser.end().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn the_builder_writes_traceql_and_its_chart_leads_to_the_spans() {
+    let (node, browser, _fixture) = open_shop("ui::builder", Options::default()).await;
+    visit(&node, &browser, "q").await;
+    press(&browser, ".choice button", "Chart").await;
+    let box_has = |text: &str| {
+        format!(
+            "document.querySelector('#ask .box').value.includes({text:?}) && document.querySelector('.answer[aria-busy=false]')"
+        )
+    };
+    for (control, typed, written) in [
+        (
+            "Add a filter",
+            "service=orders",
+            r#"{ resource.service.name = "orders" } | count_over_time()"#,
+        ),
+        ("Add a key", "name", "count_over_time() by (name)"),
+    ] {
+        browser.click(&format!("[aria-label='{control}']")).await.unwrap();
+        browser.keys(&format!("{typed}{}", key::ENTER)).await.unwrap();
+        browser.until(&box_has(written)).await.unwrap();
+    }
+    for (measure, written, drawn) in [
+        ("failures", ") / (", "%"),
+        ("heatmap", "histogram_over_time(duration) by (name)", "ms – "),
+        ("p95", "quantile_over_time(duration, 0.95) by (name)", "INSERT orders"),
+    ] {
+        let choose = format!(
+            "((one) => (one.value = '{measure}') && one.dispatchEvent(new Event('change')))(document.querySelector('.builder select'))"
+        );
+        value(&browser, &choose).await;
+        browser.until(&box_has(written)).await.unwrap();
+        text_of(&browser, ".answer table", drawn).await;
+    }
+    press(&browser, ".values a", "INSERT orders").await;
+    text_of(&browser, ".row.found", "INSERT orders").await;
     browser.end().await.unwrap();
 }

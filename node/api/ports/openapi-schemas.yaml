@@ -1085,8 +1085,17 @@ CallTreeNode:
     statement: {type: string}
     peer: {type: string}
     is_n_plus_one: {type: boolean, description: Whether the call is made in a loop.}
+    in_loop: {$ref: "#/components/schemas/CallLoop"}
     failed_example: {$ref: "#/components/schemas/ExampleSpan"}
     groups: {type: array, items: {$ref: "#/components/schemas/NodeMeasures"}, description: In the order of the tree's `groups`.}
+CallLoop:
+  type: object
+  description: The requests that make a call in a loop.
+  required: [requests, calls, time]
+  properties:
+    requests: {type: number, format: double, description: Their share of all requests.}
+    calls: {type: number, format: double, description: The calls in each.}
+    time: {type: number, format: double, description: The loop's share of their duration.}
 NodeMeasures:
   type: object
   required: [total_ms, self_ms, duration_ms, calls, errors]

@@ -158,6 +158,7 @@ paths:
         - {name: limit, in: query, description: The most traces., schema: &positive {type: integer, minimum: 1}}
         - {name: spss, in: query, description: The most spans of each spanset., schema: &count {type: integer, minimum: 0}}
         - {name: cursor, in: query, description: "The header `X-Vivace-Cursor` of the page before.", schema: *text}
+        - {name: nanos, in: query, description: "Adds each trace's exact duration to its first spanset, as `trace:durationNanos`.", schema: *off}
         - &explain {name: explain, in: query, description: Returns the plan and the cost in place of the result., schema: *off}
         - *tenant
         - *consistency

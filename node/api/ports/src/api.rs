@@ -466,9 +466,13 @@ impl Api {
         let plan = params::parse_search(&pairs, &self.rules(&caller))?.plan()?;
         let is_explained = wants_explanation(&pairs, &caller)?;
         let started = Instant::now();
-        let answer = self.run_search(&caller, Arc::clone(&plan), None).await?;
+        let wants_nanos = params::wants_nanos(&pairs)?;
+        let mut answer = self.run_search(&caller, Arc::clone(&plan), None).await?;
         if is_explained {
             return Ok(explain::search(&plan, &answer, started.elapsed()));
+        }
+        if wants_nanos {
+            answer.traces.iter_mut().for_each(answer::add_exact_duration);
         }
         let held_bytes = answer.traces.iter().map(TraceMatch::held_bytes).sum();
         let (ids, bytes_max) = (ids(&caller.limits), self.settings.query.response_bytes_max);

@@ -8,11 +8,13 @@
 import { between, edges, go, href, LEAD_SECONDS, parse, read, windowOf } from './core/url_state.js';
 import { endRequests } from './core/api_client.js';
 import { loadSettings, settings } from './core/settings.js';
-import { searchWindow } from './core/time_range.js';
+import { keepReadersPlace } from './core/reading.js';
+import { defaultWindow } from './core/scope.js';
 import { loadThinning } from './core/thinning.js';
 import { finishSignIn, takeTokenFromUrl } from './core/sign_in.js';
 import { claimsOf, sessionToken, shareToken, signOut } from './core/token.js';
 import { enterVisit, restoreScroll } from './core/visit.js';
+import { agentsLink } from './components/agents_link.js';
 import { copyButton } from './components/clipboard.js';
 import { dialog } from './components/dialog.js';
 import { environmentPicker } from './components/environment_picker.js';
@@ -20,7 +22,7 @@ import { queryInput, rememberSearch } from './components/query_input.js';
 import { el, hasModifier, replace, set, table } from './core/dom.js';
 import { clock, iso, isUtc, store, stored, zoneName } from './core/format.js';
 import { errorView } from './components/error_view.js';
-import { idIn, queryOf, seeksWords } from './core/traceql.js';
+import { idIn, queryOf, seeksWords, typedOf } from './core/traceql.js';
 
 /** @import { State } from './core/url_state.js' */
 
@@ -69,8 +71,8 @@ const SHORT_WINDOW_SECONDS = 3600;
 /** Late enough not to compete with the first screen of a large store. */
 const PRELOAD_AFTER_MS = 8000;
 
-/** @param {string} screen */
-const defaultWindow = (screen) => ({ map: '15m', incidents: '24h', search: searchWindow(read().q) })[screen] ?? '1h';
+/** The screens that no window changes. */
+const TIMELESS = ['trace', 'compare', 'file', 'incident', 'status', 'usage'];
 
 /**
  * The screen that a URL names, and the parameters whose change reopens it.
@@ -85,13 +87,13 @@ function screenOf(state) {
   if (usage !== undefined) return ['usage'];
   if (agents !== undefined) return ['agents', since, start, end];
   if (conversation !== undefined) return ['conversation', conversation, since, start, end];
-  if (versions !== undefined) return ['versions', versions, old, next, since, start, end];
-  if (state.error) return ['error-group', state.error, service, since, start, end];
-  if (state.errors !== undefined) return ['errors', service, state.namespace, state.only, since, start, end];
+  if (versions !== undefined) return ['versions', versions, state.namespace, old, next, state.ago, since, start, end];
+  if (state.error) return ['error-group', state.error, service, state.namespace, state.origin, state.endpoint, state.peer, since, start, end];
+  if (state.errors !== undefined) return ['errors', since, start, end];
   if (state.incident) return ['incident', state.incident];
   if (state.incidents !== undefined) return ['incidents', since, start, end];
   if (map !== undefined) return ['map', map, since, start, end];
-  if (q !== undefined) return ['search', q, state.list, since, start, end];
+  if (q !== undefined) return ['search', q, state.list, state.spss, since, start, end];
   if (state.instrumentation !== undefined) return ['instrumentation', service, state.namespace, since, start, end];
   if (state.peer !== undefined) return ['peer', state.peer, state.type, since, start, end];
   if (state.endpoint !== undefined) return ['endpoint', service, state.namespace, state.endpoint, since, start, end];
@@ -102,6 +104,7 @@ function screenOf(state) {
 const byId = (id) => document.getElementById(id);
 const queryBox = queryInput('Trace id, TraceQL or any value', submit, true);
 const environments = environmentPicker(byId('environment'));
+const agents = agentsLink(/** @type {HTMLElement} */ (document.querySelector('[data-screen=agents]')));
 /** @param {string} text */
 const announce = (text) => void (byId('said').textContent = text);
 
@@ -110,13 +113,14 @@ function submit(text) {
   const id = idIn(text);
   if (!id) rememberSearch(text.trim());
   const q = queryOf(text);
-  go(id ?? { q, ...(q !== text.trim() && seeksWords(q) && { since: null }) });
+  // The address keeps a value as it was typed, and not its pattern.
+  go(id ?? (q !== text.trim() && seeksWords(q) ? { q: text.trim(), since: null } : { q }));
 }
 
 /** The URL with absolute times, so that it shows the same data later. */
 function permalink() {
   const state = read();
-  const window = windowOf(state, defaultWindow(screenOf(state)[0]));
+  const window = windowOf(state, defaultWindow(state));
   const end = Math.ceil(edges(window)[1] / 1000);
   return new URL(href({ ...state, since: null, start: end - window.seconds, end }), location.href).href;
 }
@@ -157,7 +161,7 @@ async function draw() {
   const loading = showView();
   try {
     const module = await MODULES[name]();
-    if (state.start || windowOf(state, defaultWindow(name)).seconds > SHORT_WINDOW_SECONDS) await Promise.all([loading, loadThinning()]);
+    if (state.start || windowOf(state, defaultWindow(state)).seconds > SHORT_WINDOW_SECONDS) await Promise.all([loading, loadThinning()]);
     if (open !== mine) return;
     // The retention is known only now.
     if (name === 'search' && seeksWords(queryOf(state.q ?? ''))) frame(read(), name);
@@ -168,7 +172,8 @@ async function draw() {
     restoreScroll();
     // The screen has asked for its counts by now, and the header may share them.
     await loading;
-    if (open === mine) environments.load();
+    if (open === mine) await environments.load();
+    if (open === mine) agents.load();
   } catch (error) {
     replace(
       byId('screen'),
@@ -177,12 +182,16 @@ async function draw() {
   }
 }
 
+/** The text that the address has last put into the box. */
+let boxText = '';
+
 /**
  * Updates the header from the URL.
  * @param {State} state
  * @param {string} name
  */
-function frame({ trace, q = '', tenant, start, end, since }, name) {
+function frame(state, name) {
+  const { trace, q = '', tenant, start, end, since } = state;
   /** @type {NodeListOf<HTMLAnchorElement>} */
   const links = document.querySelectorAll('[data-screen]');
   for (const link of links) {
@@ -191,14 +200,18 @@ function frame({ trace, q = '', tenant, start, end, since }, name) {
     const own = incidents === undefined ? { q, map, errors, agents, instrumentation, status, usage } : { incidents, since: null };
     set(link, { href: href(own), 'aria-current': link.dataset.screen === name ? 'page' : null });
   }
-  queryBox.set(trace ?? q);
+  // A change within a screen must not overwrite what is being typed.
+  const typed = trace ?? typedOf(q);
+  if (typed !== boxText || document.activeElement !== queryBox.input) queryBox.set(typed);
+  boxText = typed;
   environments.draw();
+  agents.draw();
   byId('share').hidden = trace !== undefined || ['status', 'usage', 'file'].includes(name);
-  byId('window').hidden = name === 'usage' || name === 'file';
+  byId('window').hidden = TIMELESS.includes(name);
   byId('tenant').hidden = tenant === undefined;
   byId('tenant').value = tenant ?? '';
   const fixed = start && (end ? `${clock(Number(start) * 1000)} – ${clock(Number(end) * 1000)}` : `${clock((Number(start) - LEAD_SECONDS) * 1000)} – now`);
-  const chosen = fixed || (since ?? defaultWindow(name));
+  const chosen = fixed || (since ?? defaultWindow(state));
   const options = { ...WINDOWS, [chosen]: WINDOWS[chosen] ?? chosen, choose: 'Custom range…' };
   replace(
     byId('window'),
@@ -370,6 +383,7 @@ function showUser() {
 useTheme(dataset.theme ?? 'system');
 replace(byId('ask'), queryBox.element);
 replace(byId('share'), copyButton(permalink, 'Copy link', 'Copy link with fixed times'));
+keepReadersPlace(byId('screen'));
 shareToken();
 takeTokenFromUrl();
 showUser();

@@ -39,6 +39,7 @@ files![
     "compare/compare.js",
     "compare/span_pairs.js",
     "compare/volatile.js",
+    "components/agents_link.js",
     "components/canvas.js",
     "components/changes.js",
     "components/clipboard.js",
@@ -54,6 +55,7 @@ files![
     "components/panel.js",
     "components/plot.js",
     "components/query_input.js",
+    "components/refresh.js",
     "components/sign_in_form.js",
     "components/tables.js",
     "components/ticks.js",
@@ -71,8 +73,10 @@ files![
     "core/links.js",
     "core/lists.js",
     "core/metrics.js",
+    "core/reading.js",
     "core/requests.js",
     "core/running.js",
+    "core/scope.js",
     "core/settings.js",
     "core/shell.js",
     "core/sign_in.js",
@@ -86,7 +90,6 @@ files![
     "endpoint/endpoint.js",
     "errors/errors.js",
     "errors/group.js",
-    "errors/live_answer.js",
     "icon.svg",
     "incidents/analysis.js",
     "incidents/incidents.js",
@@ -111,12 +114,19 @@ files![
     "page.css",
     "peer/peer.js",
     "search/breakdown.js",
+    "search/builder.js",
     "search/column_chooser.js",
     "search/columns.js",
+    "search/compared_values.js",
     "search/differences.js",
+    "search/distribution.js",
     "search/facets.js",
     "search/filters.js",
+    "search/listing.js",
+    "search/match_plot.js",
     "search/matched.js",
+    "search/metrics_query.js",
+    "search/no_match.js",
     "search/results.js",
     "search/scatter_plot.js",
     "search/search.js",
@@ -293,7 +303,7 @@ mod tests {
     use super::*;
 
     /// All files as they are sent; compressed a third of it.
-    const BYTES_MAX: usize = 450_000;
+    const BYTES_MAX: usize = 520_000;
 
     fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
         FILES.iter().copied().chain([("index.html", DOCUMENT)])

@@ -10,13 +10,13 @@ import { operationIs } from '../page/core/requests.js';
 import { aroundNextCondition, attribute, equals, idIn, onlyFilter, queryOf, seeksWords, withFilter, withoutHints } from '../page/core/traceql.js';
 import { cellOf, resultKey, splitColumns, withColumns } from '../page/search/columns.js';
 import { chipsOf, inSameTrace, namesSpans } from '../page/search/filters.js';
-import { isMetrics } from '../page/search/series.js';
+import { isMetrics } from '../page/search/metrics_query.js';
 import { random } from './random.js';
 
 test('the query box reads shorthand as the command line does', () => {
   for (const line of readFileSync(new URL('../../../read/query/testdata/shorthand.txt', import.meta.url), 'utf8').trim().split('\n')) {
     const [typed, expected] = line.split(' => ');
-    assert.equal(idIn(typed)?.trace ?? (seeksWords(queryOf(typed)) ? 'text' : queryOf(typed)), expected, typed);
+    assert.equal(idIn(typed)?.trace ?? (seeksWords(queryOf(typed)) && onlyFilter(queryOf(typed)) ? 'text' : queryOf(typed)), expected, typed);
   }
 });
 

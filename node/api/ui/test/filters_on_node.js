@@ -17,6 +17,7 @@ import { loadGroups } from '../page/core/errors.js';
 import { queryMetrics, SERVICE, total } from '../page/core/metrics.js';
 import { inService, operationIs, requestsOf } from '../page/core/requests.js';
 import { asSubstring, attribute, isQueryable, labelIs, queryOf, rootIs, withFilter } from '../page/core/traceql.js';
+import { Scope } from '../page/core/scope.js';
 import { windowOf } from '../page/core/url_state.js';
 import { callOf } from '../page/map/calls.js';
 import { peerFilter } from '../page/peer/peer.js';
@@ -170,20 +171,21 @@ async function checkCounts() {
   const covers = (what, q, count) =>
     check(what, q, async () => total((await queryMetrics(`${q} | count_over_time()`, window.params)).series) >= count);
   const requests = (row, narrower = '') => withFilter(requestsOf(`{ ${inService(row)} }`, row), narrower);
-  const { rows, environments } = await loadCounts('service', window);
+  const scope = new Scope({}).during(window);
+  const { rows, environments } = await loadCounts('service', scope);
   assert.ok(rows.length > 0 && environments.length > 0);
   for (const row of rows) await covers('service', requests(row), row.count);
   for (const name of environments) await covers('environment', inEnvironment('{ }', name), 1);
-  for (const row of (await loadCounts('operation', window)).rows) await covers('endpoint', requests(row, operationIs(row.operation)), row.count);
-  for (const row of (await loadCounts('pod', window)).rows) {
+  for (const row of (await loadCounts('operation', scope)).rows) await covers('endpoint', requests(row, operationIs(row.operation)), row.count);
+  for (const row of (await loadCounts('pod', scope)).rows) {
     if (row.pod) await covers('pod', requests(row, podIs(row)), row.count);
     if (releaseOf(row)) await covers('release', requests(row, releaseIs(row)), row.count);
   }
-  for (const row of (await loadCounts('call', window)).rows) {
+  for (const row of (await loadCounts('call', scope)).rows) {
     await covers('call', callOf(row, '{ }').q, row.count);
     await covers('peer', peerFilter([row]), row.count);
   }
-  const { groups } = await loadGroups(window, { origin: 'service', limit: 1000 });
+  const { groups } = await loadGroups(scope.narrowed({ origin: 'service' }), { limit: 1000 });
   assert.ok(groups.length > 0);
   for (const group of groups) await covers('error group', `{ ${group.filter} }`, group.count);
 }

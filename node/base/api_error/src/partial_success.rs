@@ -11,6 +11,8 @@ pub struct IngestOutcome {
     pub message: String,
     /// The refused spans by the reason's metric label.
     pub reasons: Vec<(&'static str, u64)>,
+    /// The message for each of `reasons`, by its label.
+    pub explanations: Vec<(&'static str, String)>,
     /// Counts of truncations and changes in accepted spans, by metric label.
     pub cut: Vec<(&'static str, u64)>,
 }

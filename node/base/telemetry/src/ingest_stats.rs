@@ -77,7 +77,9 @@ impl IngestStats {
                 stats.last_unix_ms = stats.last_unix_ms.max(unix_ms);
             }
             for (reason, count) in &outcome.reasons {
-                stats.refuse(Reason::Spans(reason), *count, unix_ms, &outcome.message);
+                let own = outcome.explanations.iter().find(|(label, _)| label == reason);
+                let message = own.map_or(&outcome.message, |(_, message)| message);
+                stats.refuse(Reason::Spans(reason), *count, unix_ms, message);
             }
         });
     }
@@ -166,6 +168,21 @@ mod tests {
 
     fn tenant(name: &str) -> TenantId {
         TenantId::new(name).unwrap()
+    }
+
+    #[test]
+    fn each_reason_of_one_request_has_its_own_message() {
+        let (ingest_stats, acme) = (IngestStats::default(), tenant("acme"));
+        let both = IngestOutcome {
+            explanations: vec![
+                ("invalid_trace_id", "no id".to_owned()),
+                ("too_old", "a year".to_owned()),
+            ],
+            ..outcome(0, vec![("invalid_trace_id", 1), ("too_old", 1)], "first: no id")
+        };
+        ingest_stats.take("otlp_http", &acme, 10, &both, 1);
+        let refused = ingest_stats.of(&[acme]).refused;
+        assert_eq!(refused[&Reason::Spans("too_old")].message, "a year");
     }
 
     fn outcome(accepted_spans: u64, reasons: Vec<(&'static str, u64)>, message: &str) -> IngestOutcome {

@@ -313,11 +313,16 @@ fn releases<'a>(pods: impl Iterator<Item = (&'a Pod, &'a Activity)>) -> Vec<Rele
     let mut releases: Vec<_> = releases.into_values().collect();
     let earliest = releases.iter().map(|release| release.first).min().unwrap_or(0);
     releases.sort_by_cached_key(|release| {
-        let numbers = release.pods[0].version.split(|c: char| !c.is_ascii_digit());
-        let numbers: Vec<u64> = numbers.filter_map(|number| number.parse().ok()).collect();
+        let numbers = version_numbers(&release.pods[0].version);
         std::cmp::Reverse((release.first.max(earliest + SAME_START), numbers, release.first))
     });
     releases
+}
+
+/// Orders versions: `1.10` follows `1.9`.
+pub(crate) fn version_numbers(version: &str) -> Vec<u64> {
+    let numbers = version.split(|c: char| !c.is_ascii_digit());
+    numbers.filter_map(|number| number.parse().ok()).collect()
 }
 
 impl Release<'_> {

@@ -67,6 +67,7 @@ async fn an_empty_request_is_a_success_without_effect() {
 async fn partial_success_is_reported_in_the_encoding_of_the_request() {
     let server = open("").await;
     server.answer(Ok(IngestOutcome {
+        explanations: Vec::new(),
         accepted_spans: 5,
         rejected_spans: 2,
         message: "span id is zero".into(),

@@ -340,6 +340,14 @@ pub(crate) fn search(
     Ok(encoded)
 }
 
+/// Tempo's message has the duration of a trace in whole milliseconds, and its clients may refuse another field.
+pub(super) fn add_exact_duration(found: &mut TraceMatch) {
+    let nanos = Static::Int(found.duration_nanos.try_into().unwrap_or(i64::MAX));
+    if let Some(first) = found.spansets.first_mut() {
+        first.attributes.push(("trace:durationNanos".to_owned(), nanos));
+    }
+}
+
 /// The header with the cursor of the next page, if there may be one.
 pub(super) fn cursor(answer: &SearchAnswer) -> HeaderMap {
     let value = answer

@@ -356,6 +356,11 @@ pub(crate) fn parse_trace(params: &Params, now_unix_nanos: u64) -> Result<TraceP
     })
 }
 
+/// Whether a search adds the exact duration of each trace.
+pub(crate) fn wants_nanos(params: &Params) -> Result<bool, ApiError> {
+    Ok(flag(params, "nanos")?.unwrap_or(false))
+}
+
 pub(crate) fn parse_search(params: &Params, rules: &Rules<'_>) -> Result<SearchParams, ApiError> {
     let durations = durations(params)?;
     let query = match (params.get("q"), params.get("tags")) {

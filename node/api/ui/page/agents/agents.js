@@ -1,26 +1,22 @@
-/**
- * The screen of LLM applications: tokens, cost, latency and failures by model, service and user; tools; the newest conversations.
- *
- * Beyond `metrics_range_max` the node answers only calls, tokens and cost by service, model and status. The other parts cover the
- * newest allowed part of the window.
- */
+/** The screen of LLM applications: tokens, cost, latency and failures by model, service and user; tools; the newest conversations. */
 
 /** @import { Series } from '../core/metrics.js' */
-/** @import { Window } from '../core/url_state.js' */
 import { serviceLabel } from '../components/colour.js';
 import { nearest, nothingIn } from '../components/empty_state.js';
-import { attempt, partialNotice } from '../components/error_view.js';
 import { lineChart } from '../components/line_chart.js';
-import { failedShare, pagedTable } from '../components/tables.js';
+import { COSTLY_MS, keepLoaded } from '../components/refresh.js';
+import { countCell, pagedTable, shareCell } from '../components/tables.js';
 import { fetchJson } from '../core/api_client.js';
 import { el, replace } from '../core/dom.js';
 import { clock, count, inSeconds, msOf } from '../core/format.js';
-import { failedOf, keyOf, queryMetrics, SERVICE, sum, total } from '../core/metrics.js';
+import { failedOf, keyOf, SERVICE, sum, total } from '../core/metrics.js';
+import { measure as measureIn } from '../core/requests.js';
+import { Scope } from '../core/scope.js';
 import { loadSettings, settings } from '../core/settings.js';
 import { thinningNote } from '../core/thinning.js';
-import { allowed, rangeNote, stepIn } from '../core/time_range.js';
-import { labelIs, withFilter } from '../core/traceql.js';
-import { between, go, href, windowOf } from '../core/url_state.js';
+import { allowed, stepIn } from '../core/time_range.js';
+import { FAILED, labelIs, withFilter } from '../core/traceql.js';
+import { between, go } from '../core/url_state.js';
 import { plainText } from '../trace/attribute_value.js';
 import { conversationHref, unpricedNotice } from './chat.js';
 import { amount, costText, MODEL_CALLS, priceOf } from './model_calls.js';
@@ -38,26 +34,28 @@ const unpricedOf = (tokens) =>
 
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
-  const window = windowOf(state);
-  const [problems, content] = [el('div.problems'), el('div.overview', { 'aria-busy': true })];
-  replace(root, problems, content);
+  const scope = new Scope(state);
+  const { window } = scope;
+  const content = el('div.overview');
+  /** The tables keep their order and length across refreshes. @type {Record<string, ReturnType<typeof pagedTable>>} */
+  const tables = {};
   context.title('Agents');
   /** Reasons why answers are partial. @type {string[]} */
   let lacks = [];
 
-  /** @param {string} q @param {Window} range @param {number} [step] */
-  async function measure(q, range, step) {
-    const answer = await queryMetrics(q, range.params, step);
+  /** @param {string} q @param {number} [step] */
+  async function measure(q, step) {
+    const answer = await measureIn(q, window, { step });
     // Models without a price have a notice of their own.
     if (answer.codes.some((code) => code !== 'unpriced')) lacks.push(answer.lack);
     return answer;
   }
 
-  /** The model calls, followed by the sums of `SUMMED`. @param {string} field @param {Window} range */
-  function usageBy(field, range) {
+  /** The model calls, followed by the sums of `SUMMED`. @param {string} field */
+  function usageBy(field) {
     const by = `${field}, ${MODEL}`;
     const stages = [`count_over_time() by (${by}, status)`, ...SUMMED.map((name) => `sum_over_time(llm:${name}) by (${by})`)];
-    return Promise.all(stages.map(async (stage) => (await measure(`${MODEL_CALLS} | ${stage}`, range)).series));
+    return Promise.all(stages.map(async (stage) => (await measure(`${MODEL_CALLS} | ${stage}`)).series));
   }
 
   /** @param {Series[][]} usage As from `usageBy` */
@@ -66,7 +64,7 @@ export function open(root, state, context) {
       'count_over_time() by (status)',
       ...['inputTokens', 'outputTokens', 'cost'].map((name) => `sum_over_time(llm:${name})`),
     ];
-    const curves = await Promise.all(stages.map((stage) => measure(`${MODEL_CALLS} | ${stage}`, window, stepIn(window))));
+    const curves = await Promise.all(stages.map((stage) => measure(`${MODEL_CALLS} | ${stage}`, stepIn(window))));
     const totals = [
       ...[calls, input, output].map((one) => count(total(one))),
       costText({ cost: total(cost), unpriced: unpricedOf([...input, ...output]) }),
@@ -74,7 +72,7 @@ export function open(root, state, context) {
     const { ends } = curves[0];
     return ['Model calls', 'Input tokens', 'Output tokens', 'Cost'].map((label, at) => {
       const chart = lineChart(`${label} over time`, label === 'Cost' ? amount : count, (from, to) =>
-        go({ q: MODEL_CALLS, ...between(from, to) }),
+        go(scope.searchOf(MODEL_CALLS, between(from, to))),
       );
       /** @param {string} name @param {Series[]} series @param {string} kind */
       const line = (name, series, kind) => {
@@ -97,7 +95,7 @@ export function open(root, state, context) {
     const isTools = field === TOOL;
     const spans = isTools ? TOOL_CALLS : MODEL_CALLS;
     if (usage[0].every(({ labels }) => (labels[field] ?? 'nil') === 'nil')) return '';
-    const { series } = await measure(`${spans} | quantile_over_time(duration, 0.5, 0.95) by (${field})`, allowed(window));
+    const { series } = await measure(`${spans} | quantile_over_time(duration, 0.5, 0.95) by (${field})`);
     const [latencies, byName, ...sums] = [series, ...usage].map((some) =>
       Map.groupBy(some, ({ labels }) => String(labels[field] ?? 'nil')),
     );
@@ -108,15 +106,15 @@ export function open(root, state, context) {
     groups.sort((a, b) => b.cost - a.cost || b.tokens[0] - a.tokens[0] || total(b.calls) - total(a.calls));
     const columns = ['Calls', 'Failed', 'p50', 'p95', ...(isTools ? [] : ['Input', 'Cached', 'Output', 'Cost'])];
     const heads = { [title]: '', ...Object.fromEntries(columns.map((name) => [name, 'number'])) };
-    const { element, show } = pagedTable(`by-${title.toLowerCase()}`, heads, ROWS, '');
+    const { element, show } = (tables[title] ??= pagedTable(`by-${title.toLowerCase()}`, heads, ROWS, ''));
     show(
       groups.map(({ name, calls, tokens, cost, unpriced }) => () => {
         const value = calls[0].labels[field] ?? 'nil';
         const q = withFilter(spans, labelIs(field, value));
         return [
-          el('a.cut', { href: href({ q }), title: name }, value === 'nil' ? '(none)' : field === SERVICE ? serviceLabel(name) : name),
-          count(total(calls)),
-          failedShare(calls, q),
+          el('a.cut', { href: scope.searchLink(q), title: name }, value === 'nil' ? '(none)' : field === SERVICE ? serviceLabel(name) : name),
+          countCell(scope, q, total(calls)),
+          shareCell(scope, withFilter(q, FAILED), { failed: total(failedOf(calls)), count: total(calls) }),
           ...[0.5, 0.95].map((p) => inSeconds(latencies.get(name)?.find(({ labels }) => Number(labels.p) === p)?.value ?? NaN) || '–'),
           ...(isTools ? [] : [...tokens.map(count), tokens.some(Boolean) ? costText({ cost, unpriced }) : '–']),
         ];
@@ -132,7 +130,7 @@ export function open(root, state, context) {
       q,
       limit: TRACES_MAX,
       spss: 1,
-      ...allowed(allowed(window), 'search').params,
+      ...allowed(window, 'search').params,
     });
     lacks.push(lack);
     /** @param {any} trace @param {string} key */
@@ -147,20 +145,23 @@ export function open(root, state, context) {
     return items.length > 0 && el('section', el('h2', 'Newest conversations'), el('ol.traces', items));
   }
 
+  const slots = Array.from({ length: 4 }, () => el('div.contents'));
+
   /** Parts are loaded in turn, so that a scan that fails leaves those before it. @param {Series[][]} usage By service and model */
   async function drawAll(usage) {
-    const note = thinningNote(window) + rangeNote('Latency, users, tools and conversations', window);
-    replace(content, !!note && el('p.soft', note), unpricedNotice(unpricedOf(usage.slice(1).flat())), el('div.cards', await cards(usage)));
-    content.append(...(await Promise.all([breakdown('Model', MODEL, usage), breakdown('Service', SERVICE, usage)])));
-    content.append(await breakdown('User', USER, await usageBy(USER, allowed(window))));
-    const tools = await measure(`${TOOL_CALLS} | count_over_time() by (${TOOL}, status)`, allowed(window));
-    content.append(el('div.two', await Promise.all([breakdown('Tool', TOOL, [tools.series]), conversations()])));
+    const note = thinningNote(window);
+    replace(slots[0], !!note && el('p.soft', note), unpricedNotice(unpricedOf(usage.slice(1).flat())), el('div.cards', await cards(usage)));
+    if (!slots[0].isConnected) replace(content, slots);
+    replace(slots[1], await Promise.all([breakdown('Model', MODEL, usage), breakdown('Service', SERVICE, usage)]));
+    replace(slots[2], await breakdown('User', USER, await usageBy(USER)));
+    const tools = await measure(`${TOOL_CALLS} | count_over_time() by (${TOOL}, status)`);
+    replace(slots[3], el('div.two', await Promise.all([breakdown('Tool', TOOL, [tools.series]), conversations()])));
   }
 
-  attempt(problems, async () => {
+  async function load() {
     lacks = [];
     await loadSettings();
-    const usage = await usageBy(SERVICE, window);
+    const usage = await usageBy(SERVICE);
     if (total(usage[0]) > 0) await drawAll(usage);
     else {
       const link = await nearest(MODEL_CALLS);
@@ -169,7 +170,7 @@ export function open(root, state, context) {
         el('div.nothing', nothingIn(window), el('p', link ? ['The newest model call is from ', link] : 'No span is a model call.')),
       );
     }
-    replace(problems, partialNotice(...lacks));
-    content.ariaBusy = 'false';
-  });
+    return lacks;
+  }
+  replace(root, keepLoaded(scope, content, load, { leastMs: COSTLY_MS }), content);
 }

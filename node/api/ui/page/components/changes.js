@@ -5,10 +5,9 @@
 import { el, replace } from '../core/dom.js';
 import { counted } from '../core/format.js';
 import { activeCauses, IncidentSource } from '../core/incidents.js';
-import { href, windowOf } from '../core/url_state.js';
+import { href } from '../core/url_state.js';
 import { capitalised, detectionNote, incidentCard, minute } from './incident_card.js';
 import { panel, withProgress } from './panel.js';
-import { refresh } from './tables.js';
 
 const CARDS_MAX = 3;
 /** An analysis of the present is renewed at most this often. */
@@ -31,15 +30,15 @@ function verdictOf({ analysis, isCovered }) {
   return verdict === 'same' ? `${capitalised(message)}. ` : `What changed is unknown: ${message}. `;
 }
 
-/** @param {Findings} findings @param {boolean} [isBrief] Without facts and notes */
-function findingsView(findings, isBrief = false) {
+/** @param {Findings} findings @param {boolean} [isBrief] Without facts and notes @param {boolean} [hidesResolved] */
+function findingsView(findings, isBrief = false, hidesResolved = false) {
   const { incidents, detection, analysis, isCovered } = findings;
-  const shown = incidents.slice(0, CARDS_MAX);
+  const shown = incidents.filter(({ state }) => !hidesResolved || state !== 'resolved').slice(0, CARDS_MAX);
   const hidden = incidents.length - shown.length;
-  const all = hidden > 0 ? el('a', { href: href({ incidents: '' }) }, counted(hidden, 'more incident')) : el('a', { href: href({ incidents: '', since: null }) }, 'Past incidents');
+  const all = hidden > 0 ? el('a', { href: href({ incidents: '' }) }, counted(hidden, shown.length > 0 ? 'more incident' : 'past incident')) : el('a', { href: href({ incidents: '', since: null }) }, 'Past incidents');
   return [
     shown.map((one, at) => incidentCard(one, { isBrief: isBrief || (at > 0 && (one.state === 'resolved' || one.isRecovering)) })),
-    el('p.soft', shown.length === 0 && verdictOf(findings), detectionNote(detection), (!isBrief || hidden > 0) && all),
+    el('p.soft', incidents.length === 0 && verdictOf(findings), detectionNote(detection), (!isBrief || hidden > 0) && all),
     !isBrief && !isCovered && analysis && notesView(analysis),
   ];
 }
@@ -57,20 +56,24 @@ export function changesLine(loading) {
   return place;
 }
 
-/** @param {import('../core/url_state.js').State} state @param {string} spans @param {(services: string[]) => void} [onCauses] */
-export function changesPanel(state, spans, onCauses) {
+/**
+ * @param {import('../core/scope.js').Scope} scope
+ * @param {{ spans?: string, isBrief?: boolean, onCauses?: (causes: import('../core/incidents.js').Cause[]) => void }} [options]
+ *   `isBrief`: without facts, and while the window ends now, without the incidents that are over
+ */
+export function changesPanel(scope, { spans = scope.spans, isBrief = false, onCauses } = {}) {
   const place = el('div', el('p.soft', 'Looking for changes…'));
-  const source = new IncidentSource(spans, state);
+  const source = new IncidentSource(spans, scope.only);
   let dueAtMs = 0;
   /** @param {Findings} findings */
   function show(findings) {
-    refresh(place, findingsView(findings));
-    onCauses?.(activeCauses(findings).map(({ service }) => service));
+    replace(place, findingsView(findings, isBrief, isBrief && scope.window.isLive));
+    onCauses?.(activeCauses(findings));
     // A new node has its verdict with the next refresh.
     if (!findings.isCovered && findings.analysis?.result.verdict !== 'inconclusive') dueAtMs = Date.now() + ANALYSIS_MS;
   }
   return panel('changes', place, async () => {
-    if (Date.now() >= dueAtMs) await source.load(windowOf(state)).then(show, (error) => place.replaceChildren(unknown(error)));
+    if (Date.now() >= dueAtMs) await source.load(scope.window).then(show, (error) => place.replaceChildren(unknown(error)));
     return [];
   });
 }

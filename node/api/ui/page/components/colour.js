@@ -72,10 +72,11 @@ export function colourAt(place) {
  * A service as it is always shown: a chip of its colour, its name, and optionally an operation.
  * @param {string} service
  * @param {string} [name]
+ * @param {string} [namespace] Only if the service's name needs it
  */
-export const serviceLabel = (service, name) => [
+export const serviceLabel = (service, name, namespace) => [
   tone(colourOf(service)),
-  el('span.service', service || '(no service)'),
+  el('span.service', service || '(no service)', !!namespace && ` (${namespace})`),
   name !== undefined && ` ${name || '(no name)'}`.slice(0, 300),
 ];
 

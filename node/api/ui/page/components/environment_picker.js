@@ -4,8 +4,8 @@ import { headerCounts } from '../core/counts.js';
 import { el, replace } from '../core/dom.js';
 import { hasEnvironment } from '../core/environment.js';
 import { acceptedReader } from '../core/settings.js';
-import { allowed } from '../core/time_range.js';
-import { go, read, windowOf } from '../core/url_state.js';
+import { Scope } from '../core/scope.js';
+import { go, read } from '../core/url_state.js';
 
 const NAMES_MAX = 200;
 /** The names of one window are listed at most this often. */
@@ -29,10 +29,10 @@ export function environmentPicker(select) {
 
   /** A failure is ignored, and the next screen asks again. */
   async function load() {
-    const [reader, range] = [acceptedReader(), allowed(windowOf(read()))];
-    const key = JSON.stringify([reader, range.params, Math.floor(Date.now() / LISTED_MS)]);
+    const [reader, scope] = [acceptedReader(), new Scope(read())];
+    const key = JSON.stringify([reader, scope.window.params, Math.floor(Date.now() / LISTED_MS)]);
     if (!reader || key === known.key || !hasEnvironment(read())) return;
-    const counts = await headerCounts(range).catch(() => undefined);
+    const counts = await headerCounts(scope).catch(() => undefined);
     if (counts) known = { reader, key, names: counts.environments.slice(0, NAMES_MAX) };
     draw();
   }

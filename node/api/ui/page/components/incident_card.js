@@ -93,7 +93,7 @@ export function incidentCard(incident, { isBrief = false, links } = {}) {
   const facts = isBrief ? [] : factsOf(incident).filter(([, value]) => value);
   return el(
     `article.cause.${lasts(incident) ? state : 'ended'}`,
-    el('header', el('span.badge', stateOf(incident)), el('h2', title), el('span.soft', timeOf(incident))),
+    el('header', el('span.badge', stateOf(incident)), el('h2', title), isBrief && !!cause.environment && el('span', `in ${cause.environment}`), el('span.soft', timeOf(incident))),
     impact.requests > 0 && el('p.impact', impactText(impact)),
     facts.length > 0 && el('dl', facts.map(([label, value]) => [el('dt', label), el('dd', value)])),
     el('p.links', linksOf(incident, isBrief), links),

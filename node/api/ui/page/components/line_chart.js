@@ -8,7 +8,6 @@ import { button, el, replace, set, svg } from '../core/dom.js';
 import { clock, size } from '../core/format.js';
 import { maxOf, minOf } from '../core/lists.js';
 import { drawing, plot, trackPointer } from './plot.js';
-import { refresh } from './tables.js';
 import { roundValues } from './ticks.js';
 
 /** @typedef {{ name: string, points: (number | undefined)[], class?: string, colour?: string }} Line */
@@ -21,7 +20,7 @@ const ROOM_FOR_MARK = 0.88;
 /**
  * @param {string} label
  * @param {(value: number) => string} format
- * @param {(fromMs: number, toMs: number, value: number | undefined) => void} click with the value of the line next to the pointer
+ * @param {(fromMs: number, toMs: number, value: number | undefined, line?: Line) => void} click with the line next to the pointer, and its value
  * @param {(fromMs: number, toMs: number) => void} [drag] by default, shows that window
  * @returns {{ element: HTMLElement, show: (lines: Line[], ends: number[]) => void, mark: (marks: Mark[]) => void }}
  *   `ends`: Unix milliseconds at which the intervals end
@@ -67,10 +66,10 @@ export function lineChart(label, format, click, drag = (from, to) => go({ ...rea
 
   /** @param {number} index @param {number} [height] */
   function choose(index, height = 1) {
-    /** @param {number} value */
-    const distance = (value) => Math.abs(value - range.min - height * (range.max - range.min));
-    const values = visible().flatMap(({ points }) => points[index] ?? []).sort((a, b) => distance(a) - distance(b));
-    if (ends.length > 0) click(ends[index] - step, ends[index], values[0]);
+    /** @param {Line} line */
+    const distance = ({ points }) => Math.abs(Number(points[index]) - range.min - height * (range.max - range.min));
+    const [nearest] = visible().filter(({ points }) => points[index] !== undefined).sort((a, b) => distance(a) - distance(b));
+    if (ends.length > 0) click(ends[index] - step, ends[index], nearest?.points[index], nearest);
   }
 
   const { element, area, draw } = plot({
@@ -116,9 +115,9 @@ export function lineChart(label, format, click, drag = (from, to) => go({ ...rea
     const values = roundValues(minOf(points), maxOf(points), format === size ? 1024 : 1000);
     range = { min: values[0], max: values[values.length - 1] };
     const ticks = values.map((value) => ({ at: heightOf(value, range) / 100, text: format(value) }));
-    draw(visible().map((line) => lineOf(line, range)), start, timeAt(1), ticks);
+    draw(visible().flatMap((line) => [lineOf(line, range), ...dotsOf(line, range)]), start, timeAt(1), ticks);
     const named = lines.filter(({ name }) => name);
-    refresh(legend, named.map((line) => button([swatch(line), el('span.cut', line.name)], () => toggle(line.name), { 'aria-pressed': alone === line.name })));
+    replace(legend, named.map((line) => button([swatch(line), el('span.cut', line.name)], () => toggle(line.name), { 'aria-pressed': alone === line.name })));
   }
 
   const pointer = trackPointer(area, {
@@ -173,6 +172,12 @@ export function pathOf(points, range) {
 /** @param {Line} line @param {Range} range */
 const lineOf = ({ points, class: name = '', colour = '' }, range) =>
   svg(`path.line.${name}`, { d: pathOf(points, range), style: { stroke: colour } });
+
+/** The points without a neighbour, which a line of its own width would hardly show. @param {Line} line @param {Range} range */
+function dotsOf({ points, class: name = '', colour = '' }, range) {
+  const dots = pathOf(points, range).match(/M[^ML]*h0/g);
+  return dots ? [svg(`path.line.lone.${name}`, { d: dots.join(''), style: { stroke: colour } })] : [];
+}
 
 /** A small curve without axes, for rows of tables. @param {(number | undefined)[]} points @param {string} [kind] class of the line */
 export const sparkline = (points, kind) =>

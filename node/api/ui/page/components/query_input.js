@@ -8,9 +8,10 @@
 import { read, windowOf } from '../core/url_state.js';
 import { fetchJson, pause } from '../core/api_client.js';
 import { el, replace, set } from '../core/dom.js';
+import { attempt } from './error_view.js';
 import { store, stored } from '../core/format.js';
 import { allowed } from '../core/time_range.js';
-import { ANY_ATTRIBUTE, aroundNextCondition, attribute, isQueryable, literal, placeAt, tokens } from '../core/traceql.js';
+import { ANY_ATTRIBUTE, aroundNextCondition, attribute, fieldOf, isQueryable, literal, placeAt, tokens } from '../core/traceql.js';
 
 /** @import { Place } from '../core/traceql.js' */
 
@@ -107,6 +108,31 @@ export function rememberSearch(text) {
 }
 
 let boxes = 0;
+
+/**
+ * An input for one attribute or intrinsic, which takes a key with or without its scope.
+ * @param {string} label
+ * @param {import('../core/scope.js').Scope} scope
+ * @param {(field: string) => void} choose
+ */
+export function attributeInput(label, scope, choose) {
+  boxes += 1;
+  const names = el('datalist', { id: `attributes${boxes}` });
+  const listNames = async () => replace(names, (await attributeNames(allowed(scope.window).params)).map(([value]) => el('option', { value })));
+  /** @type {HTMLInputElement} */
+  const input = el('input.box', {
+    list: names.id,
+    'aria-label': label,
+    placeholder: label,
+    onfocus: () => names.hasChildNodes() || attempt(names, listNames),
+    onchange() {
+      const key = input.value.trim();
+      input.value = '';
+      if (key) choose(fieldOf(key));
+    },
+  });
+  return el('span.attribute-input', input, names);
+}
 
 /** @param {string} label @param {(text: string) => void} submit @param {boolean} [offersRecent] Lists recent searches while the input is empty */
 export function queryInput(label, submit, offersRecent = false) {

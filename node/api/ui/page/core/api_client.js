@@ -19,6 +19,12 @@ const ROOTLESS = '<root span not yet received>';
 /** Whether the root of a listed trace is known. @param {string} [service] */
 export const hasRoot = (service) => !!service && service !== ROOTLESS;
 
+/** The duration of a trace that was searched with `nanos`. @param {{ durationMs?: number, spanSets?: { attributes?: import('../trace/spans.js').KeyValue[] }[] }} found */
+export function traceSeconds({ durationMs = 0, spanSets = [] }) {
+  const nanos = spanSets[0]?.attributes?.find(({ key }) => key === 'trace:durationNanos')?.value?.intValue;
+  return nanos === undefined ? durationMs / 1000 : Number(nanos) / 1e9;
+}
+
 /** Total attempts of a request while the node is busy. */
 const TRIES_MAX = 4;
 

@@ -1,9 +1,9 @@
 /** Client of `/api/counts`, with which home, the map and a service's page begin. The node answers from summaries over any range. */
 
+/** @import { Scope } from './scope.js' */
 /** @import { Window } from './url_state.js' */
 import { fetchJson, rethrowAbort } from './api_client.js';
 import { stepOf } from './metrics.js';
-import { fixedWindow, read } from './url_state.js';
 
 /** @typedef {{ start: number, end: number, step: number }} Steps */
 /** @typedef {{ count: number, failed: number }} Share */
@@ -28,20 +28,31 @@ import { fixedWindow, read } from './url_state.js';
  * @property {boolean} [fewSpans] The range has so few spans that any scan is cheap
  * @property {{ start: number, end: number }} [quickScan] The newest part of a range that has too many spans for a scan
  * @property {string} lack
+ * @property {Scope} scope With the range that was counted
  */
 
-/** @typedef {Partial<Record<'service' | 'namespace' | 'operation' | 'peer' | 'type' | 'system', string>>} Only Narrows counts or errors */
+/**
+ * Asks for counts or errors, and adds the scope of the answer.
+ * @param {string} path
+ * @param {Scope} scope
+ * @param {Record<string, string | number | undefined>} params
+ * @param {number} [step] Seconds
+ */
+export async function fetchCounted(path, scope, params, step) {
+  const answer = await fetchJson(path, { ...scope.only, env: scope.state.env, ...params, ...countedTime(scope.window, step) });
+  return Object.assign(answer, { scope: scope.countedIn(answer) });
+}
 
 /**
  * @param {'service' | 'operation' | 'pod' | 'call'} by
- * @param {Window} range
- * @param {Only & { steps?: number, step?: number, q?: string, env?: string, rows?: 'false' }} [options]
+ * @param {Scope} scope
+ * @param {{ steps?: number, step?: number, q?: string, env?: string, rows?: 'false' }} [options]
  *   `steps`: the most; one by default. `step`: their seconds instead
  * @returns {Promise<Counts>}
  */
-export function loadCounts(by, range, { steps, step = steps && stepFor(range, steps), ...rest } = {}) {
-  const loading = fetchJson('/api/counts', { by, ...rest, ...countedTime(range, step) });
-  if (by === 'service' && !rest.rows) latest = { loading, isOfAll: rest.service === undefined && !rest.q && !read().env, address: location.href };
+export function loadCounts(by, scope, { steps, step = steps && stepFor(scope.window, steps), ...rest } = {}) {
+  const loading = fetchCounted('/api/counts', scope, { by, ...rest }, step);
+  if (by === 'service' && !rest.rows) latest = { loading, isOfAll: scope.only.service === undefined && !rest.q && !scope.state.env, address: location.href };
   return loading;
 }
 
@@ -58,11 +69,11 @@ export const countedTime = ({ params }, step) => ({
 /** @type {{ loading: Promise<Counts>, isOfAll: boolean, address: string } | undefined} */
 let latest;
 
-/** The counts of all services and environments, for the header. They are the screen's own, or else wait for those. @param {Window} range */
-export async function headerCounts(range) {
+/** The counts of all services and environments, for the header. They are the screen's own, or else wait for those. @param {Scope} scope */
+export async function headerCounts(scope) {
   const own = latest?.address === location.href ? latest : undefined;
   const counts = await own?.loading.catch(rethrowAbort);
-  return (own?.isOfAll && counts) || loadCounts('service', range, { env: '', rows: 'false' });
+  return (own?.isOfAll && counts) || loadCounts('service', scope, { env: '', rows: 'false' });
 }
 
 /** Steps of whole hours and three hours let the node read its rollups of hours and days. @param {number} seconds */
@@ -99,20 +110,19 @@ export const together = (shares) =>
 const FILLED_SECONDS = 300;
 
 /**
- * The counts by service for charts, and their range.
- * @param {Window} window
- * @param {{ service?: string, namespace?: string }} only
+ * The counts by service for charts, and the scope for which they were asked.
+ * @param {Scope} whole
  * @param {boolean} mayFit Leaves out the empty time before the first request. The end stays at the present, so that an outage is visible.
  */
-export async function loadServices(window, { service, namespace }, mayFit) {
-  /** @param {Window} range */
-  const load = async (range) => ({ range, counts: await loadCounts('service', range, { service, namespace, steps: stepsIn(range) }) });
+export async function loadServices(whole, mayFit) {
+  /** @param {Scope} asked */
+  const load = async (asked) => ({ asked, counts: await loadCounts('service', asked, { steps: stepsIn(asked.window) }) });
   /** @param {Counts} counts */
   const firstIn = ({ start, step, all }) => start + step * Math.max(0, all?.counts.findIndex(Boolean) ?? 0);
-  const whole = await load(window);
-  const { start, end, lack } = whole.counts;
-  if (!mayFit || lack || firstIn(whole.counts) - start < FILLED_SECONDS) return whole;
-  const fit = await load(fixedWindow(firstIn(whole.counts), end));
+  const found = await load(whole);
+  const { start, end, lack } = found.counts;
+  if (!mayFit || lack || firstIn(found.counts) - start < FILLED_SECONDS) return found;
+  const fit = await load(whole.between({ start: firstIn(found.counts), end }));
   // Its steps are finer, and may show more empty time.
-  return firstIn(fit.counts) > fit.counts.start ? load(fixedWindow(firstIn(fit.counts), end)) : fit;
+  return firstIn(fit.counts) > fit.counts.start ? load(whole.between({ start: firstIn(fit.counts), end })) : fit;
 }

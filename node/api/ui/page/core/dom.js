@@ -67,7 +67,7 @@ export const svg = (tag, ...rest) => made((name) => document.createElementNS('ht
 export const button = (text, onclick, props) => el('button', { type: 'button', onclick, ...props }, text);
 
 /** @param {() => unknown} close */
-export const closeButton = (close) => button('×', close, { class: 'close', 'aria-label': 'Close' });
+export const closeButton = (close) => button('✕', close, { class: 'close', 'aria-label': 'Close' });
 
 /**
  * Replaces the children of `parent`.

@@ -1,9 +1,8 @@
 /** Client of `/api/errors`. The node decides where a failure began, which messages are the same, and whether an error is new. Times are Unix seconds. */
 
-/** @import { Only, Steps } from './counts.js' */
-/** @import { Window } from './url_state.js' */
-import { fetchJson } from './api_client.js';
-import { countedTime, rowStepsIn, stepFor, stepsIn } from './counts.js';
+/** @import { Steps } from './counts.js' */
+/** @import { Scope } from './scope.js' */
+import { fetchCounted, rowStepsIn, stepFor } from './counts.js';
 
 /** @typedef {'new' | 'regressed' | 'ongoing' | 'unknown'} Status `unknown`: the history is too short to tell */
 
@@ -29,14 +28,17 @@ import { countedTime, rowStepsIn, stepFor, stepsIn } from './counts.js';
  * @property {{ type: string, message: string, stackTrace: string }} [exception] Only of a group that is loaded alone
  */
 
-/** @typedef {Steps & { groups: Group[], groupCount: number, statusCounts: Record<Status, number>, lack: string }} Groups The most frequent first */
+/** @typedef {Steps & { lack: string, scope: Scope }} Counted */
+/** @typedef {Counted & { groups: Group[], groupCount: number, statusCounts: Record<Status, number> }} Groups The most frequent first */
 
-/** @param {Window} range @param {Only & { origin?: 'service', status?: string, limit: number }} options @returns {Promise<Groups>} */
-export const loadGroups = (range, options) => fetchJson('/api/errors', { ...options, ...countedTime(range, stepFor(range, rowStepsIn(range))) });
+/** A row and the page of its group have the same steps, and so the same range. @param {Scope} scope */
+const stepIn = ({ window }) => stepFor(window, rowStepsIn(window));
 
-/** @param {string} id @param {Window} range @param {{ service?: string }} only @returns {Promise<Steps & { group: Group, lack: string }>} */
-export const loadGroup = (id, range, only) =>
-  fetchJson(`/api/errors/${encodeURIComponent(id)}`, { ...only, ...countedTime(range, stepFor(range, stepsIn(range))) });
+/** @param {Scope} scope @param {{ status?: string, limit: number }} options @returns {Promise<Groups>} */
+export const loadGroups = (scope, options) => fetchCounted('/api/errors', scope, options, stepIn(scope));
+
+/** @param {string} id @param {Scope} scope @returns {Promise<Counted & { group: Group }>} */
+export const loadGroup = (id, scope) => fetchCounted(`/api/errors/${encodeURIComponent(id)}`, scope, {}, stepIn(scope));
 
 /** Pure. @param {Group} group */
 export const messageOf = ({ error, isOther }) => (isOther ? 'Other errors' : error || 'failed');
@@ -47,9 +49,14 @@ export function operationOf({ spanName, endpoints }) {
   return spanName || (others.length > 0 ? `${first} and others` : first);
 }
 
-/** Whether a group has all these words, in any case. Pure. @param {Group} group @param {string} text */
+/** A word with a digit, or a text in quotes. The message of a group has such values masked. */
+const VALUE = /(?<!\w)(["'\x60]).*?\1|\S*\d\S*/g;
+
+/** Whether a group has all these words, in any case, or a message with other values in their place. Pure. @param {Group} group @param {string} text */
 export function hasWords(group, text) {
-  const texts = [messageOf(group), group.service, group.spanName, group.firstRelease, ...group.endpoints.map(({ operation }) => operation)];
-  const all = texts.join('\n').toLowerCase();
-  return text.toLowerCase().split(/\s+/).every((word) => all.includes(word));
+  const texts = [group.id, messageOf(group), group.service, group.namespace, group.spanName, group.firstRelease, ...group.endpoints.map(({ operation }) => operation)];
+  /** @param {string} within @param {string} wanted */
+  const hasAll = (within, wanted) => wanted.toLowerCase().split(/\s+/).every((word) => within.toLowerCase().includes(word));
+  const fixed = text.replace(VALUE, ' ').trim();
+  return hasAll(texts.join('\n'), text) || (fixed !== '' && group.error.includes('#') && hasAll(group.error, fixed));
 }

@@ -16,8 +16,8 @@ const UNITS = /** @type {const} */ ([
  */
 export function duration(ns) {
   if (!Number.isFinite(ns)) return '';
+  if (Math.abs(ns) < 0.005) return '0';
   if (ns < 0) return `-${duration(-ns)}`;
-  if (ns === 0) return '0';
   if (ns >= 59.95e9) return long(Math.round(ns / 1e9));
   // 999.6 µs is 1 ms and not 1000 µs.
   const [size, unit] = UNITS.find(([size]) => ns >= size * 0.9995) ?? [1, 'ns'];
@@ -86,8 +86,8 @@ export function percent(part) {
   return `${value >= 9.95 ? Math.round(value) : Number(value.toFixed(1))} %`;
 }
 
-/** How many times as long: `×82`, `×2.4`. @param {number} factor */
-export const times = (factor) => `×${factor < 10 ? factor.toFixed(1) : count(factor)}`;
+/** How many times as long: `82 times`, `2.4 times`. The sign × is kept for numbers of spans. @param {number} factor */
+export const times = (factor) => `${factor < 10 ? factor.toFixed(1) : count(factor)} times`;
 
 export const isUtc = () => stored('zone') === 'utc';
 

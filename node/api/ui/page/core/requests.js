@@ -26,10 +26,13 @@ export const callsOf = (spans) => withFilter(spans, 'span:role = "call" && span:
 
 /** @typedef {{ service: string, namespace?: string }} ServiceId Without a namespace, the services of that name in all. */
 
+/** A service's namespace is the first of these that it has. */
+export const NAMESPACES = ['resource.k8s.namespace.name', 'resource.service.namespace'];
+
 /** The condition on a service's spans. @param {ServiceId} id */
 export function inService({ service, namespace }) {
   if (namespace === undefined) return serviceIs(service);
-  const [first, second] = ['resource.k8s.namespace.name', 'resource.service.namespace'];
+  const [first, second] = NAMESPACES;
   if (!namespace) return `${serviceIs(service)} && ${isBlank(first)} && ${isBlank(second)}`;
   return `${serviceIs(service)} && (${equals(first, namespace)} || (${isBlank(first)} && ${equals(second, namespace)}))`;
 }
@@ -63,10 +66,17 @@ export function unhealthyFirst(items, countsOf) {
 }
 
 /**
- * A metrics query with the sampling weights that the node's counts have too. Over a long range the node may estimate it.
- * @param {string} q
+ * A metrics query over the whole of any range. Where that is too much to scan, the node estimates it, and says so.
+ * @param {string} q Without hints
  * @param {Window} range
- * @param {number} [step]
+ * @param {{ step?: number, exemplars?: number, isWeighted?: boolean }} [options] `isWeighted`: by the sampling weights, as counts are
  */
-export const measure = (q, range, step) =>
-  queryMetrics(`${q} with(extrapolate=true${allowed(range) === range ? '' : ', sample=true'})`, range.params, step);
+export function measure(q, range, { step, exemplars, isWeighted = true } = {}) {
+  /** @param {string} hint */
+  const ask = (hint) => queryMetrics(`${q} with(extrapolate=${isWeighted}${hint})`, range.params, step, exemplars);
+  return ask('').catch((error) => {
+    // A `metrics_range_max` that is set bounds scans, but not estimates.
+    if (error.status !== 400 || error.column || allowed(range) === range) throw error;
+    return ask(', sample=true');
+  });
+}

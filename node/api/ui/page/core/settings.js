@@ -34,8 +34,13 @@ export const settings = {
 let loadedFor;
 const currentReader = () => `${read().tenant} ${sessionToken()}`;
 
+/** Callers take turns, so that those who ask at once cause one request. */
+let latest = Promise.resolve();
+
 /** Fetches the settings once per tenant and token. A failure is ignored: the screen's own requests report its cause. */
-export async function loadSettings() {
+export const loadSettings = () => (latest = latest.then(load));
+
+async function load() {
   const reader = currentReader();
   if (reader === loadedFor) return;
   const answer = await fetchJson('/api/status/ui').catch(() => undefined);

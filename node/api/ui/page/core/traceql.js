@@ -22,13 +22,14 @@ const LOGGED_IDS = [
 ];
 
 /**
- * The trace that a text names: 1 to 32 hexadecimal digits, a UUID, a header or log field, or a link that holds one; quotes and spaces
- * are dropped. A short word without digits is not treated as an id.
+ * The trace that a text names: 1 to 32 hexadecimal digits, a UUID, a header or log field, or a link that holds one. A short word
+ * is no id if it has no digit, or is in quotes.
  * @param {string} text
  * @returns {{ trace: string, span?: string, uuid?: '' } | undefined}
  */
 export function idIn(text) {
-  const plain = text.replace(/["'\x60\s]/g, '').toLowerCase();
+  if (/^\s*"[^"]{0,15}"\s*$/.test(text)) return undefined;
+  const plain = text.replace(/["'\x60]/g, '').trim().replace(/\s*([:=;])\s+/g, '$1').toLowerCase();
   const parent = /(?:^|[^\da-f])[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-[\da-f]{2}(?:$|[^\da-f])/.exec(plain);
   if (parent?.[1] && parent[2]) return { trace: parent[1], span: parent[2] };
   if (/^\{?[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}\}?$/.test(plain)) return { trace: plain.replace(/[{}-]/g, ''), uuid: '' };
@@ -46,7 +47,7 @@ export function idIn(text) {
 
 /**
  * The query for typed text: TraceQL is kept, `key=value` pairs become a filter, and other text, or any in quotes, is
- * searched as whole words in all values.
+ * searched as whole words in all values. A value beside pairs may be in any span of their trace.
  * @param {string} text
  * @returns {string}
  */
@@ -56,11 +57,46 @@ export function queryOf(text) {
   const signs = typed.replace(QUOTED_TEXTS, '');
   if (QUERY.test(signs) && !JSON_OBJECT.test(typed)) return typed;
   const pairs = typed.replace(COLON_PAIR, (quoted, key) => (key ? `${key}=` : quoted));
-  if (CONDITION.test(pairs)) return `{ ${pairs.replace(PAIR, expandPair)} }`;
+  const mixed = valuesAndPairs(pairs);
+  if (mixed) return [...mixed.values.map(wholeWords), filterOf(mixed.pairs.join(' '))].join(' && ');
+  return CONDITION.test(pairs) ? filterOf(pairs) : wholeWords(typed);
+}
+
+/** @param {string} pairs */
+const filterOf = (pairs) => `{ ${pairs.replace(PAIR, expandPair)} }`;
+
+/** @param {string} typed */
+function wholeWords(typed) {
   const words = /^"(.+)"$/s.exec(typed)?.[1] ?? typed;
   const before = /^[a-z\d]/i.test(words) ? WORD_START : '';
   const after = /[a-z\d]$/i.test(words) ? '\\b' : '';
   return anyValue(before + escapeRegex(words) + after);
+}
+
+/**
+ * Splits a text that has both. Two words in a row, or spaces in the pair of an unknown key, make it a sentence or a statement instead.
+ * @param {string} text
+ */
+function valuesAndPairs(text) {
+  const items = [...text.matchAll(ITEM)].filter(([item]) => !/^and$/i.test(item));
+  const isItem = items.every(([item, key, space], at) =>
+    key ? !space || fieldOf(key, '') !== `.${key}` : !/^([(!&|]|or$)/i.test(item) && (at === 0 || !!items[at - 1][1]),
+  );
+  const [pairs, values] = [true, false].map((isPair) => items.filter(([, key]) => !!key === isPair).map(([item]) => item));
+  return isItem && pairs.length > 0 && values.length > 0 ? { values, pairs } : undefined;
+}
+
+/** The inverse of `queryOf` and `idAsValue` for a search for words, whose pattern nobody would type; any other query as it is. @param {string} query */
+export function typedOf(query) {
+  if (!seeksWords(query)) return query;
+  const id = query.match(/[\da-f]{1,32}(?=[|)\\])/gi)?.find((digits) => idAsValue(digits) === query);
+  const items = filtersOf(query).flatMap(({ from, to }) => {
+    const filter = query.slice(from, to);
+    if (!seeksWords(filter)) return onlyFilter(filter) ?? [];
+    const words = unquoted(tokens(asSubstring(filter))[3].text).slice(2, -2).replace(/\\(.)/gs, '$1');
+    return /^[\p{L}\p{N}_./@-]+$/u.test(words) && !idIn(words) ? words : `"${words}"`;
+  });
+  return id ?? (queryOf(items.join(' ')) === query ? items.join(' ') : query);
 }
 
 /** A word also begins after the escape of a separator in a URL or in JSON. */
@@ -125,20 +161,34 @@ const PAIR = new RegExp(
   String.raw`${QUOTED}|(?<![\w.:*-])([\w.:*-]+)\s*([=!]~|[!<>]?=|[<>])\s*(${QUOTED}|${SINGLE_QUOTED}|${UNQUOTED})(\s+(?:and\s+)?(?=[\w.(*]))?`,
   'gis',
 );
+/** A pair, with its key and the space before its operator; or a value. */
+const ITEM = new RegExp(String.raw`([\w.:*-]+)(\s*)(?:[=!]~|[!<>]?=|[<>])\s*(?:${QUOTED}|${SINGLE_QUOTED}|[^\s=]\S*)|${QUOTED}|\S+`, 'gs');
 const ALIASES = new Map([
   ['service', 'resource.service.name'],
   ['operation', 'name'],
 ]);
 const QUALIFIED =
-  /^((span|resource|event|link|parent|trace|instrumentation)?[.:]|llm:|(name|status(Message)?|kind|duration|traceDuration|root(Service)?Name)$)/;
+  /^((span|resource|event|link|parent|trace|instrumentation)?[.:]|(root|request)\.span\.|llm:|(name|status(Message)?|kind|duration|traceDuration|root(Service)?Name)$)/;
 /** Fields whose values are keywords. */
 const ENUMS = /^(span:)?(status|kind)$/;
+
+/** Keys that mean an intrinsic if they have one of its values, as the page shows them. @type {[key: RegExp, value: RegExp, field: string][]} */
+const LABELS = [
+  [/^(error|failed)$/, /^(true|false)$/, 'span:failed'],
+  [/^running$/, /^(true|false)$/, 'span:running'],
+  [/^role$/, /^"?(request|call|health_check|detail)"?$/, 'span:role'],
+];
+
+/** The field that a typed key means. @param {string} key @param {string} [value] Of a pair */
+export function fieldOf(key, value = 'true') {
+  const alias = LABELS.find(([keys, values]) => keys.test(key) && values.test(value))?.[2] ?? ALIASES.get(key);
+  return alias ?? (QUALIFIED.test(key) ? key : `.${key}`);
+}
 
 /** @type {(whole: string, key: string | undefined, operator: string, value: string, gap?: string) => string} */
 function expandPair(whole, key, operator, value, gap) {
   if (key === undefined) return whole;
-  const alias = key === 'error' && /^(true|false)$/.test(value) ? 'span:failed' : ALIASES.get(key);
-  const field = alias ?? (QUALIFIED.test(key) ? key : `.${key}`);
+  const field = fieldOf(key, value);
   return `${field} ${operator} ${typedLiteral(field, operator, value)}${gap ? ' && ' : ''}`;
 }
 
@@ -463,7 +513,7 @@ export function tokens(query) {
 }
 
 /** The text from the first of some tokens to the last. @param {string} query @param {Token[]} some */
-const textOf = (query, some) => query.slice(some[0]?.from ?? 0, some.at(-1)?.to ?? 0);
+export const textOf = (query, some) => query.slice(some[0]?.from ?? 0, some.at(-1)?.to ?? 0);
 
 /** @param {string} query @param {(token: Token, at: number, all: Token[]) => string} replacement */
 export function replaceTokens(query, replacement) {

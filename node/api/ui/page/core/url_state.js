@@ -19,11 +19,15 @@
  * @property {string} [overlay] `week`: the charts also show the same window of last week
  * @property {string} [errors] The list of error groups, of all services or of `service`
  * @property {string} [only] The status of the listed error groups
- * @property {string} [error] The id of an error group. `service` makes it quicker to find
+ * @property {string} [error] The id of an error group. `service` makes it quicker to find; `endpoint`, `peer` and `origin` narrow it
+ * @property {string} [origin] `service`: the failures that `service` saw first, also in its calls
+ * @property {string} [system] That of the database `peer` of an error group
  * @property {string} [instrumentation]
  * @property {string} [incidents]
  * @property {string} [incident] The id of a record
  * @property {string} [list] Rows of the search, `spans` or `traces`, where the query does not decide
+ * @property {string} [spss] The most spans that are listed of each trace
+ * @property {string} [counted] The figure whose link has opened this search
  * @property {string} [q] Search; in a trace, the filter that marks spans
  * @property {string} [trace] Trace id
  * @property {string} [uuid] The id was typed as a UUID, so it is also looked up as a value
@@ -43,6 +47,7 @@
  * @property {string} [versions] Service whose versions are compared
  * @property {string} [old] Version, where it is not the node's default
  * @property {string} [new]
+ * @property {string} [ago] The old requests are those of so much earlier
  * @property {string} [sort] Column of the search, descending; ascending with the suffix `.asc`
  * @property {string} [panel] Side panel of the search: `differences` or `breakdown`
  * @property {string} [by] Attribute of the breakdown; in a comparison, the attributes and parameters to show even if they are ids
@@ -74,12 +79,17 @@ const FIELDS = [
   'endpoint',
   'peer',
   'type',
+  'system',
+  'origin',
   'versions',
   'old',
   'new',
+  'ago',
   'only',
   'overlay',
   'list',
+  'spss',
+  'counted',
   'sort',
   'panel',
   'by',
@@ -118,16 +128,22 @@ export function written(state) {
   return `?${parts.join('&')}`;
 }
 
+/** The fields for which `counted` holds. */
+const COUNTED_BY = /** @type {const} */ (['q', 'since', 'start', 'end', 'env', 'tenant']);
+
 /**
  * The state after `changes`: window, environment and tenant stay unless changed; all other fields are dropped.
  * @param {State} now
  * @param {Changes} changes
  * @returns {State}
  */
-export function next({ since, start, end, env, tenant }, changes) {
+export function next(now, changes) {
+  const { since, start, end, env, tenant } = now;
   // A window is replaced as a whole, so that old and new bounds never mix.
   const isOther = 'since' in changes || 'start' in changes || 'end' in changes;
-  return parse(written({ ...(!isOther && { since, start, end }), env, tenant, ...changes }));
+  const state = parse(written({ ...(!isOther && { since, start, end }), env, tenant, ...changes }));
+  if (state.counted === now.counted && COUNTED_BY.some((field) => state[field] !== now[field])) delete state.counted;
+  return state;
 }
 
 export const read = () => parse(location.search);

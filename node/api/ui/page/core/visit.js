@@ -1,11 +1,12 @@
 /**
- * What Back and Forward restore beside the URL: the scroll positions and *Live*. Each entry of the tab's history is a visit, and
+ * What Back and Forward restore beside the URL: the scroll positions, ticks and *Live*. Each entry of the tab's history is a visit, and
  * has its key as `history.state`. Visits are kept in memory, because an entry can no longer be written once Back has left it.
  */
 
 /**
  * @typedef {object} Visit
  * @property {boolean} [isLive] Whether *Live* of the search is on
+ * @property {string[]} [ticked] The traces that are chosen for a comparison
  * @property {(number | undefined)[]} [tops] The position of each of `SCROLLERS` when the visit was left
  */
 

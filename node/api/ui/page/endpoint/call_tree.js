@@ -17,6 +17,7 @@ import { href } from '../core/url_state.js';
  * @property {string} [statement]
  * @property {string} [peer]
  * @property {boolean} is_n_plus_one
+ * @property {{ requests: number, calls: number, time: number }} [in_loop] The share of requests with the loop; its calls and its share of the time in these
  * @property {Example} [failed_example]
  * @property {Measures[]} groups
  */
@@ -68,7 +69,7 @@ function flameGraph({ nodes, groups, is_sample }, at, widthMs) {
       '--service': colourOf(node.service),
     };
     const props = { href: href({ ...example }), title, style, tabindex: -1 };
-    return el(`a.frame.cut.${errors > 0 ? 'has-errors' : ''}`, props, el('b', share), ` ${node.service} ${nameOf(node)}`, calls >= 1.5 && ` ×${short(calls)}`);
+    return el(`a.frame.cut.${errors > 0 ? 'has-errors' : ''}`, props, el('b', share), ` ${node.service} `, calls >= 1.5 && `${short(calls)} × `, nameOf(node));
   });
   const height = `${(maxOf([0, ...drawn.map(({ depth }) => depth)]) + 1) * FRAME_PX}px`;
   const size = `${is_sample ? 'a sample of ' : ''}${counted(group.requests, 'request')}`;
@@ -110,7 +111,7 @@ function comparisonTable({ nodes, groups }, base, other) {
       const before = node.groups[base];
       const after = node.groups[other];
       const addedMs = after.self_ms - before.self_ms;
-      const difference = el(addedMs >= markedMs ? 'b.error' : -addedMs >= markedMs ? 'b' : 'span.soft', addedMs > 0 && '+', inMs(addedMs));
+      const difference = el(addedMs >= markedMs ? 'b.error' : -addedMs >= markedMs ? 'b' : 'span.soft', addedMs > 0 && inMs(addedMs) !== '0' && '+', inMs(addedMs));
       const errors = [errorsCell(node, base), ' → ', errorsCell(node, other)];
       return [nameCell(node, other), inMs(before.self_ms), inMs(after.self_ms), difference, `${short(before.calls)} → ${short(after.calls)}`, errors];
     });
@@ -118,18 +119,19 @@ function comparisonTable({ nodes, groups }, base, other) {
 }
 
 /** @param {CallTree} tree */
-const repeatedCalls = ({ nodes, groups }) =>
+const repeatedCalls = ({ nodes }) =>
   nodes
     .filter((node) => node.is_n_plus_one)
     .sort((a, b) => b.groups[0].total_ms - a.groups[0].total_ms)
     .slice(0, 3)
     .map((node) => {
-      const { calls, total_ms, example } = node.groups[0];
+      const { example } = node.groups[0];
+      const { requests = 0, calls = 0, time = 0 } = node.in_loop ?? {};
       return el(
         'p.partial',
         el('b', `N+1 ${node.statement ? 'query' : 'call'} in ${node.service}: `),
         el('a', { href: href({ ...example }) }, el('code', nameOf(node))),
-        ` runs in a loop, ${short(calls)} times per request on average. It takes ${percent(total_ms / groups[0].duration_ms || 0)} of the time.`,
+        ` runs in a loop of ${short(calls)} times in ${percent(requests)} of the requests. It takes ${percent(time)} of their time.`,
       );
     });
 

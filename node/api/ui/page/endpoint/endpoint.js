@@ -3,15 +3,15 @@
 /** @import { CallTree } from './call_tree.js' */
 import { serviceLabel } from '../components/colour.js';
 import { panel } from '../components/panel.js';
-import { refresh } from '../components/tables.js';
+import { countCell } from '../components/tables.js';
 import { fetchJson } from '../core/api_client.js';
 import { loadCounts, stepsIn, together } from '../core/counts.js';
-import { button, el } from '../core/dom.js';
+import { button, el, replace } from '../core/dom.js';
 import { counted } from '../core/format.js';
-import { inService, operationIs, requestsOf } from '../core/requests.js';
+import { requestsOf } from '../core/requests.js';
+import { Scope } from '../core/scope.js';
 import { allowed, rangeNote } from '../core/time_range.js';
-import { withFilter } from '../core/traceql.js';
-import { go, href, read, windowOf } from '../core/url_state.js';
+import { go, read } from '../core/url_state.js';
 import { chartsPanel } from '../overview/charts.js';
 import { errorsPanel } from '../overview/error_groups.js';
 import { LiveScreen } from '../overview/live_screen.js';
@@ -36,26 +36,26 @@ function breakdownView(tree) {
 
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
-  const { service = '', namespace, endpoint = '' } = state;
-  const id = { service, namespace };
-  const only = { ...id, operation: endpoint };
-  const spans = withFilter(`{ ${inService(id)} }`, operationIs(endpoint));
-  const screen = new LiveScreen(root, state, context, spans);
-  context.title(`${service} ${endpoint}`);
+  const { endpoint = '' } = state;
+  const scope = Scope.ofService(state).narrowed({ operation: endpoint });
+  const { id, spans } = scope;
+  const screen = new LiveScreen(root, scope, context);
+  context.title(`${id.service} ${endpoint}`);
 
   const links = el('span.links');
-  const head = el('div.trace-head', el('h1', el('a', { href: href(id) }, serviceLabel(service, namespace)), ` ${endpoint}`), links);
-  const charts = chartsPanel('operation', only, async () => {
+  const head = el('div.trace-head', el('h1', el('a', { href: scope.link(id) }, serviceLabel(id.service, id.namespace)), ` ${endpoint}`), links);
+  const charts = chartsPanel('operation', scope, async () => {
     // Rates are of the same range as on the service's page.
     if (screen.counts.mayFit) await screen.counts.load();
-    const range = await screen.counts.range();
-    const counts = await loadCounts('operation', range, { ...only, steps: stepsIn(range) });
+    const asked = await screen.counts.scope();
+    const counts = await loadCounts('operation', asked, { steps: stepsIn(asked.window) });
     const q = requestsOf(spans, counts.rows[0]);
-    refresh(
+    const { count } = together(counts.rows);
+    replace(
       links,
-      el('a.count', { href: href({ q }) }, counted(together(counts.rows).count, 'request')),
-      el('a', { href: href({ q, sort: 'took' }) }, 'Slowest requests'),
-      el('a', { href: href({ q, panel: 'breakdown' }) }, 'Group by'),
+      countCell(counts.scope, q, count, counted(count, 'request')),
+      el('a', { href: scope.searchLink(q, { sort: 'took' }) }, 'Slowest requests'),
+      el('a', { href: scope.searchLink(q, { panel: 'breakdown' }) }, 'Group by'),
     );
     return { counts, requests: { curves: 'all', filter: q } };
   });
@@ -63,15 +63,15 @@ export function open(root, state, context) {
   const breakdown = el('div.latency', el('p.soft', 'Merging requests…'));
   /** @type {CallTree | undefined} */
   let tree;
-  const drawTree = () => tree && refresh(breakdown, breakdownView(tree));
+  const drawTree = () => tree && replace(breakdown, breakdownView(tree));
   const latency = panel('', breakdown, async () => {
-    const whole = windowOf(state);
+    const whole = scope.window;
     // The tree has the outlines of other teams' spans, so its requests are known under a view too.
     tree = await fetchJson('/api/calltree', { q: requestsOf(spans), ...allowed(whole).params });
     drawTree();
     return [tree?.lack ?? '', rangeNote('Latency breakdown', whole)];
   });
-  const errors = errorsPanel('Errors', only, screen.counts.range);
+  const errors = errorsPanel('Errors', screen.counts.scope);
 
   screen.start([head, charts.element, latency.element, errors.element], { counted: [charts, errors], costly: [latency] });
   return {

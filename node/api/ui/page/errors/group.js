@@ -3,23 +3,34 @@
 /** @import { Group } from '../core/errors.js' */
 import { serviceLabel } from '../components/colour.js';
 import { lineChart } from '../components/line_chart.js';
-import { pagedTable, refresh } from '../components/tables.js';
+import { keepLoaded } from '../components/refresh.js';
+import { countCell, pagedTable } from '../components/tables.js';
 import { endsOf } from '../core/counts.js';
 import { el, replace } from '../core/dom.js';
 import { loadGroup, messageOf } from '../core/errors.js';
 import { clock, count, counted, inSeconds, percent, short, shortId } from '../core/format.js';
+import { Scope } from '../core/scope.js';
 import { between, go, href, LEAD_SECONDS, read } from '../core/url_state.js';
 import { historyNote, statusBadge } from '../overview/error_groups.js';
-import { keepLoaded } from './live_answer.js';
 
 const ROWS = 10;
 
 /** The half hours before and after a moment. @param {number} seconds */
 const around = (seconds) => between((seconds - LEAD_SECONDS) * 1000, (seconds + LEAD_SECONDS) * 1000);
 
-/** @param {Group} group */
-function headOf(group) {
-  const { service, spanName, firstSeen, lastSeen, firstRelease, regressedAt } = group;
+/** The service of a group, as an address has it. @param {Group} group @param {Scope} scope */
+const serviceOf = ({ service, namespace }, { only }) => ({ service, namespace: namespace || only.namespace });
+
+/** Which of the group's failures the page counts, if not those that began here. @param {Scope} scope */
+function selectionOf({ only: { operation, peer, system, origin } }) {
+  if (operation !== undefined) return `Counted in the requests of ${operation}. `;
+  if (peer !== undefined) return `Counted in the calls to ${peer || system}. `;
+  return origin ? 'Counted where this service saw it first, which may be a call. ' : '';
+}
+
+/** @param {Group} group @param {Scope} scope */
+function headOf(group, scope) {
+  const { service, namespace, spanName, firstSeen, lastSeen, firstRelease, regressedAt } = group;
   const q = `{ ${group.filter} }`;
   /** @param {string} label @param {number} seconds */
   const moment = (label, seconds) => el('span', `${label} `, el('a', { href: href({ ...read(), ...around(seconds) }), title: 'Show that hour' }, clock(seconds * 1000)));
@@ -28,24 +39,24 @@ function headOf(group) {
     el(
       'div.trace-head',
       statusBadge(group),
-      el('a.plain', { href: href({ service }) }, serviceLabel(service, spanName || undefined)),
+      el('a.plain', { href: scope.link(serviceOf(group, scope)) }, serviceLabel(service, spanName || undefined, namespace)),
       moment('First seen', firstSeen),
       firstRelease && el('span', `First release ${firstRelease}`),
       regressedAt !== undefined && moment('Regressed', regressedAt),
       moment('Last seen', lastSeen),
-      el('a.count', { href: href({ q }), title: 'Show spans' }, counted(group.count, 'span')),
-      el('a', { href: href({ q, panel: 'breakdown' }) }, 'Group by'),
-      el('a', { href: href({ q, panel: 'breakdown', by: 'resource.service.version' }) }, 'By release'),
+      countCell(scope, q, group.count, counted(group.count, 'span')),
+      el('a', { href: scope.searchLink(q, { panel: 'breakdown' }) }, 'Group by'),
+      el('a', { href: scope.searchLink(q, { panel: 'breakdown', by: 'resource.service.version' }) }, 'By release'),
     ),
-    el('p.soft.range', historyNote(group) || null),
+    el('p.soft.range', scope.note + selectionOf(scope) + historyNote(group) || null),
   ];
 }
 
-/** @param {Group} group @param {Group['endpoints'][0]} endpoint */
-const endpointCells = ({ service, count: all }, { operation, count: own }) => [
-  operation ? el('a.cut', { href: href({ service, endpoint: operation }), title: operation }, operation) : el('span.soft', '(outside of a known request)'),
+/** @param {Group} group @param {Scope} scope @param {Group['endpoints'][0]} endpoint */
+const endpointCells = (group, scope, { operation, count: own }) => [
+  operation ? el('a.cut', { href: scope.link({ ...serviceOf(group, scope), endpoint: operation }), title: operation }, operation) : el('span.soft', '(outside of a known request)'),
   count(own),
-  percent(own / all),
+  percent(own / group.count),
 ];
 
 /** @param {Group['examples'][0]} example */
@@ -62,16 +73,15 @@ function exceptionView({ type, message, stackTrace } = { type: '', message: '', 
 
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
-  const { error: id = '', service } = state;
+  const { error: id = '', endpoint: operation, origin, peer, type, system } = state;
+  const scope = Scope.ofService(state).narrowed({ operation, origin, peer, type, system });
   let q = '';
   const head = el('div.error-head');
   const chartTitle = el('h2');
-  const chart = lineChart('Failures over time', short, (from, to) => go({ q, ...between(from, to) }));
+  const chart = lineChart('Failures over time', short, (from, to) => go(scope.searchOf(q, between(from, to))));
   const endpoints = pagedTable('error-endpoints', { Endpoint: '', Count: 'number', Share: 'number' }, ROWS, 'None in this window.');
   const examples = pagedTable('examples', { Trace: '', Time: '' }, ROWS, 'No trace is stored.');
   const exception = el('div.exception');
-  /** The exception is redrawn only if it changes, so that a selection and the scroll position survive a refresh. */
-  let drawnException = '';
   /** @param {string} title @param {HTMLElement} body */
   const section = (title, body) => el('section', el('h2', title), body);
   const details = el(
@@ -84,23 +94,21 @@ export function open(root, state, context) {
   );
   const content = el('div.part', details);
 
-  const alerts = keepLoaded(state, content, async (window) => {
-    const answer = await loadGroup(id, window, { service });
+  const alerts = keepLoaded(scope, content, async () => {
+    const answer = await loadGroup(id, scope);
     const { group } = answer;
     q = `{ ${group.filter} }`;
     context.title(messageOf(group));
     details.hidden = false;
-    refresh(head, headOf(group));
+    replace(head, headOf(group, answer.scope));
     replace(chartTitle, `Failures per ${inSeconds(answer.step)}`);
     chart.show([{ name: 'Failed spans', points: group.counts, class: 'failed' }], endsOf(answer, group.counts));
     const began = group.status === 'new' ? [{ ms: group.firstSeen * 1000, text: 'first seen' }] : [];
     chart.mark(group.regressedAt === undefined ? began : [{ ms: group.regressedAt * 1000, text: 'regressed' }]);
-    endpoints.show(group.endpoints.map((endpoint) => () => endpointCells(group, endpoint)));
+    endpoints.show(group.endpoints.map((endpoint) => () => endpointCells(group, scope, endpoint)));
     examples.show(group.examples.map((example) => () => exampleCells(example)));
-    const loadedException = JSON.stringify(group.exception ?? null);
-    if (loadedException !== drawnException) replace(exception, exceptionView(group.exception));
-    drawnException = loadedException;
-    return answer.lack;
+    replace(exception, exceptionView(group.exception));
+    return [answer.lack];
   });
   replace(root, alerts, content);
 }

@@ -71,7 +71,7 @@ export function analysedView(cause, to) {
   chart.mark([{ ms: since * 1000, text: 'onset', class: 'error' }, ...(until ? [{ ms: until * 1000, text: 'end' }] : [])]);
   const card = panel('card', [el('h2', title), chart.element], async () => {
     const measured = isTime ? `${splitSymptom(q).population} | quantile_over_time(duration, 0.95)` : `${q} | rate()`;
-    const { series, ends, lack } = await measure(measured, windowOf({ start: `${start}`, end: `${end}` }), stepOf(end - start, 80));
+    const { series, ends, lack } = await measure(measured, windowOf({ start: `${start}`, end: `${end}` }), { step: stepOf(end - start, 80) });
     chart.show(
       [{ name: '', points: isTime ? (series[0]?.points ?? []) : sum(series, ends.length), class: kind === 'errors' ? 'failed' : 'accent' }],
       ends,

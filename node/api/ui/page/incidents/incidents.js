@@ -5,14 +5,14 @@
 import { attempt, partialNotice } from '../components/error_view.js';
 import { detectionNote } from '../components/incident_card.js';
 import { withProgress } from '../components/panel.js';
-import { pause } from '../core/api_client.js';
+import { keepFresh, REFRESH_MS } from '../components/refresh.js';
 import { button, el, replace } from '../core/dom.js';
 import { counted } from '../core/format.js';
 import { gapsIn, isUnrecorded, loadRecords } from '../core/incidents.js';
 import { allowed } from '../core/time_range.js';
 import { edges, href, windowOf } from '../core/url_state.js';
 import { Analysis, analysedView, HOUR } from './analysis.js';
-import { recordView, REFRESH_MS } from './record.js';
+import { recordView } from './record.js';
 
 /** Each incident has a chart, so a long list is drawn in parts. */
 const PAGE = 20;
@@ -121,16 +121,14 @@ export function open(root, state, context) {
     return analyse([{ start: analysableFrom, end }]);
   }
 
-  attempt(problems, async () => {
+  let isAnalysed = false;
+  keepFresh(problems, async () => {
     await loadList();
-    await analyse(gapsIn(list.detection?.covered ?? [], analysableFrom, end));
-    replace(problems);
-    while (window.isLive) {
-      do await pause(REFRESH_MS);
-      while (document.hidden);
-      await loadList();
-      if (list.detection?.covered.at(-1)?.end !== null) await list.analyses[0].extendToNow();
-      list.draw();
-    }
+    const covered = list.detection?.covered ?? [];
+    if (!isAnalysed) await analyse(gapsIn(covered, analysableFrom, end));
+    else if (covered.at(-1)?.end !== null) await list.analyses[0].extendToNow();
+    isAnalysed = true;
+    list.draw();
+    return window.isLive ? REFRESH_MS : undefined;
   });
 }

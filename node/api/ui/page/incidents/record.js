@@ -3,11 +3,11 @@
 /** @import { Detection, Incident } from '../core/incidents.js' */
 import { copyButton } from '../components/clipboard.js';
 import { saveFile } from '../components/download.js';
-import { attempt } from '../components/error_view.js';
 import { incidentLinks } from '../components/external_links.js';
 import { detectionNote, impactText, incidentCard, ownWindow, surroundings } from '../components/incident_card.js';
 import { lineChart } from '../components/line_chart.js';
-import { ApiError, fetchJson, pause } from '../core/api_client.js';
+import { keepFresh, REFRESH_MS } from '../components/refresh.js';
+import { ApiError, fetchJson } from '../core/api_client.js';
 import { button, el, replace, table } from '../core/dom.js';
 import { clock, count, duration, perSecond } from '../core/format.js';
 import { between, go, href } from '../core/url_state.js';
@@ -32,7 +32,6 @@ import { between, go, href } from '../core/url_state.js';
  * @property {{ service: string, name: string, offsetMicros: number, durationMicros: number, isError: boolean }[]} spans
  */
 
-export const REFRESH_MS = 10_000;
 /** The part of a chart's width at which the onset or the end stands at the latest. */
 const LAST_MARK = 0.8;
 
@@ -77,7 +76,7 @@ export function cardWithChart(incident, chart) {
   const when = surroundings(incident);
   const links = [
     el('a', { href: href(when) }, 'Home at that time'),
-    el('a', { href: href({ service: cause.service, ...when }) }, cause.service),
+    el('a', { href: href({ service: cause.service, namespace: cause.namespace || null, ...when }) }, cause.service),
     incidentLinks(cause, { id, end }),
   ];
   return el('div.two.incident', incidentCard(incident, { links }), chart);
@@ -151,26 +150,23 @@ export function open(root, { incident: id = '' }, context) {
   context.title(`Incident ${id}`);
   const note = el('p.soft.range');
   let drawn = '';
-  attempt(problems, async () => {
-    for (;;) {
-      /** @type {{ incident: IncidentRecord, detection?: Detection, markdown: string, html: string } | undefined} */
-      const found = await fetchJson('/api/incidents', { id }).catch((error) => {
-        if (!(error instanceof ApiError && error.status === 404)) throw error;
-      });
-      if (!found) return replace(place, missingView(id));
-      const { incident, detection, markdown, html } = found;
-      const download = button('Download', () => saveFile(`incident-${incident.id}.html`, 'text/html', html));
-      const head = el('div.trace-head.part', el('h1', `Incident ${incident.id}`), copyButton(markdown, 'Copy as Markdown'), download);
-      const isResolved = incident.state === 'resolved';
-      // Redrawing would lose the reader's selection and scroll position in a stack trace.
-      if (JSON.stringify(incident) !== drawn) {
-        const details = el('div.two', servicesView(incident), timelineView(incident));
-        replace(place, head, recordView(incident), note, details, stackTraceView(incident), el('div.two', incident.examples.map(exampleView)));
-        drawn = JSON.stringify(incident);
-      }
-      replace(note, !isResolved && detectionNote(detection));
-      if (isResolved) return;
-      await pause(REFRESH_MS);
+  keepFresh(problems, async () => {
+    /** @type {{ incident: IncidentRecord, detection?: Detection, markdown: string, html: string } | undefined} */
+    const found = await fetchJson('/api/incidents', { id }).catch((error) => {
+      if (!(error instanceof ApiError && error.status === 404)) throw error;
+    });
+    if (!found) return void replace(place, missingView(id));
+    const { incident, detection, markdown, html } = found;
+    const download = button('Download', () => saveFile(`incident-${incident.id}.html`, 'text/html', html));
+    const head = el('div.trace-head.part', el('h1', `Incident ${incident.id}`), copyButton(markdown, 'Copy as Markdown'), download);
+    const isResolved = incident.state === 'resolved';
+    // A redrawn chart would forget which of its lines is shown alone.
+    if (JSON.stringify(incident) !== drawn) {
+      const details = el('div.two', servicesView(incident), timelineView(incident));
+      replace(place, head, recordView(incident), note, details, stackTraceView(incident), el('div.two', incident.examples.map(exampleView)));
+      drawn = JSON.stringify(incident);
     }
+    replace(note, !isResolved && detectionNote(detection));
+    return isResolved ? undefined : REFRESH_MS;
   });
 }

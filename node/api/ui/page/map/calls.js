@@ -1,16 +1,17 @@
 /** The calls between services, from the node's counts, with the queries that find their spans. Their waits are in `waits.js`. */
 
-/** @import { Row } from '../core/counts.js' */
+/** @import { Counts, Row } from '../core/counts.js' */
+/** @import { Scope } from '../core/scope.js' */
 /** @import { ServiceId } from '../core/requests.js' */
 /** @import { Call } from './layout.js' */
 import { serviceLabel } from '../components/colour.js';
+import { countCell, shareCell } from '../components/tables.js';
 import { el } from '../core/dom.js';
-import { count, duration, percent } from '../core/format.js';
+import { duration } from '../core/format.js';
 import { maxOf } from '../core/lists.js';
-import { ERRORS_BAD, FAILURE, shortIds, unhealthyFirst } from '../core/requests.js';
+import { FAILURE, shortIds, unhealthyFirst } from '../core/requests.js';
 import { withFilter } from '../core/traceql.js';
-import { href } from '../core/url_state.js';
-import { partsOf, serviceAt, toVertex, vertexOf } from './vertex.js';
+import { partsOf, toVertex, vertexOf } from './vertex.js';
 
 /** @param {Row} row @returns {ServiceId} */
 const calleeOf = ({ peer, peerNamespace }) => ({ service: peer, namespace: peerNamespace });
@@ -30,7 +31,7 @@ export const servicesIn = (rows) => [...rows, ...rows.filter(({ type }) => type 
  * @param {Row} row
  * @param {string} filter
  * @param {ReturnType<typeof shortIds>} [idOf]
- * @returns {Call}
+ * @returns {Omit<Call, 'scope'>}
  */
 export function callOf(row, filter, idOf = shortIds([])) {
   const { type, peer, system } = row;
@@ -42,6 +43,7 @@ export function callOf(row, filter, idOf = shortIds([])) {
   return {
     from,
     to,
+    namespaces: type === 'consumes' ? { to: row.namespace } : { from: row.namespace, to: row.peerNamespace },
     get q() {
       return spansOf(row, filter, '');
     },
@@ -54,10 +56,10 @@ export function callOf(row, filter, idOf = shortIds([])) {
   };
 }
 
-/** Pure. @param {Row[]} rows @param {string} filter @param {ServiceId[]} [others] Further services that vertices must tell apart */
-export function callsIn(rows, filter, others = []) {
+/** Pure. @param {Counts} counts @param {string} filter @param {ServiceId[]} [others] Further services that vertices must tell apart @returns {Call[]} */
+export function callsIn({ rows, scope }, filter, others = []) {
   const idOf = shortIds([...servicesIn(rows), ...others]);
-  return rows.map((row) => callOf(row, filter, idOf));
+  return rows.map((row) => Object.assign(callOf(row, filter, idOf), { scope }));
 }
 
 /**
@@ -88,14 +90,17 @@ export function merged(calls) {
   return all.sort((a, b) => b.calls - a.calls);
 }
 
-/** @param {string} vertex */
-export function vertexLabel(vertex) {
+/** @param {Scope} scope @param {string} vertex @param {string} [known] The namespace of a service, which these calls may not need to tell it apart */
+export function vertexLabel(scope, vertex, known) {
   const [name, type, namespace] = partsOf(vertex);
   if (type === 'namespace') return [name, el('span.soft', ` ${type}`)];
   return type
-    ? [el('a', { href: href({ peer: name, type }) }, name), el('span.soft', ` ${type}`)]
-    : el('a', { href: href(serviceAt(vertex)) }, serviceLabel(name, namespace));
+    ? [el('a', { href: scope.link({ peer: name, type }) }, name), el('span.soft', ` ${type}`)]
+    : el('a', { href: scope.link({ service: name, namespace: namespace ?? (known || null) }) }, serviceLabel(name, namespace));
 }
+
+/** @param {Scope} scope @param {Call} call @param {'from' | 'to'} end */
+export const endLabel = (scope, call, end) => vertexLabel(scope, call[end], call.namespaces?.[end]);
 
 /** @param {Call} call */
 export const hasWait = ({ wait = NaN }) => wait >= 0;
@@ -109,9 +114,9 @@ export const callColumns = (calls) => ({
 });
 
 /** @param {Call} call */
-export const callCells = ({ q, failed, calls, errors, p95, wait = NaN }) => [
-  el('a.count', { href: href({ q }), title: 'Show spans' }, count(calls)),
-  errors > 0 ? el(`a.${errors >= ERRORS_BAD ? 'error' : ''}`, { href: href({ q: failed }) }, percent(errors)) : '–',
+export const callCells = ({ scope, q, failed, calls, errors, p95, wait = NaN }) => [
+  countCell(scope, q, calls),
+  errors > 0 ? shareCell(scope, failed, { failed: errors * calls, count: calls }) : '–',
   duration(p95),
   ...(wait >= 0 ? [duration(wait)] : []),
 ];

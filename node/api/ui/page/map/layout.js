@@ -5,7 +5,20 @@
 
 import { maxOf } from '../core/lists.js';
 
-/** @typedef {{ from: string, to: string, q: string, failed: string, calls: number, errors: number, p95: number, wait?: number, isRecentWait?: boolean }} Call `q` and `failed` find its spans; `errors` is a share; `p95` and the p95 of a consumer's `wait` are in nanoseconds. */
+/**
+ * @typedef {object} Call
+ * @property {string} from
+ * @property {string} to
+ * @property {{ from?: string, to?: string }} [namespaces] Those of its ends that are services
+ * @property {import('../core/scope.js').Scope} scope In which it was counted
+ * @property {string} q Finds its spans
+ * @property {string} failed Finds its failed spans
+ * @property {number} calls
+ * @property {number} errors A share
+ * @property {number} p95 Nanoseconds
+ * @property {number} [wait] The p95 of a consumer's wait, in nanoseconds
+ * @property {boolean} [isRecentWait]
+ */
 /** @typedef {{ column: number, row: number }} Place The middle of a service or line; rows are as high as a service. */
 
 /** Height of a line that passes between services. */

@@ -7,28 +7,27 @@
 
 /** @import { Cause } from '../core/incidents.js' */
 /** @import { Call } from './layout.js' */
-import { go, href, read, windowOf } from '../core/url_state.js';
-import { changesLine, loadFindings } from '../components/changes.js';
+import { go, href, read } from '../core/url_state.js';
+import { changesPanel } from '../components/changes.js';
 import { queryInput } from '../components/query_input.js';
 import { colourOf } from '../components/colour.js';
 import { loadCounts } from '../core/counts.js';
-import { el, replace, set, svg } from '../core/dom.js';
+import { el, replace, svg } from '../core/dom.js';
 import { count, counted, duration, percent } from '../core/format.js';
-import { activeCauses } from '../core/incidents.js';
+import { Scope } from '../core/scope.js';
 import { layout } from './layout.js';
 import { collapsed, namespaceCards, namespaceName } from './namespaces.js';
-import { withProgress } from '../components/panel.js';
-import { pagedTable, refresh } from '../components/tables.js';
+import { COSTLY_MS, keepLoaded } from '../components/refresh.js';
+import { pagedTable } from '../components/tables.js';
 import { ERRORS_BAD, inService, shortIds } from '../core/requests.js';
 import { allowed, rangeNote } from '../core/time_range.js';
-import { byHealth, callCells, callColumns, callsIn, hasWait, servicesIn, vertexLabel } from './calls.js';
-import { attempt, partialNotice } from '../components/error_view.js';
+import { byHealth, callCells, callColumns, callsIn, endLabel, hasWait, servicesIn, vertexLabel } from './calls.js';
+import { errorView } from '../components/error_view.js';
 import { maxOf } from '../core/lists.js';
 import { withFilter } from '../core/traceql.js';
 import { isAt, partsOf, serviceAt, vertexOf } from './vertex.js';
 import { WaitScanner, withWaits } from './waits.js';
 
-const WINDOW = '15m';
 /** Only the unhealthy and the busiest calls are drawn; more lines cannot be told apart. A part of a large map fans out more. */
 const [CALLS_MAX, PART_CALLS_MAX] = [60, 30];
 /** More services are shown by namespace, and more namespaces without the lines between them. */
@@ -53,10 +52,19 @@ export function open(root, state, context) {
   query.set(state.map ? filter : '');
   const place = el('div');
   const said = el('p.soft');
-  const notes = el('div.soft');
+  const notes = el('div.soft.range');
   context.title('Map');
-  const window = windowOf(state, WINDOW);
-  const changes = loadFindings(window, state.map ? filter : undefined);
+  const scope = new Scope(state);
+  /** @type {Cause[]} */
+  let causes = [];
+  const changes = changesPanel(scope, {
+    spans: state.map ? filter : undefined,
+    isBrief: true,
+    onCauses(found) {
+      causes = found;
+      draw();
+    },
+  });
   const only = state.map ? { q: filter } : {};
   const scanner = new WaitScanner(only, draw);
   const whole = { map: state.map ?? '' };
@@ -66,22 +74,10 @@ export function open(root, state, context) {
     list: 'services',
     'aria-label': 'Around a service',
     placeholder: 'Around a service',
-    onchange: () => go({ ...whole, service: find.value.trim() || null }),
+    onchange: () => go({ ...whole, ...vertexNamed(find.value.trim()) }),
   });
-  const problems = el('div.problems');
   const list = pagedTable('calls', {}, ROWS, '');
   const body = el('div.part', said, scanner.element, place, list.element);
-  replace(root, el('div.tools', el('h1', 'Service map'), query.element, find, names), problems, changesLine(changes), notes, body);
-
-  /** @type {Cause[]} */
-  let causes = [];
-  changes.then(
-    (found) => {
-      causes = activeCauses(found);
-      if (causes.length > 0) draw();
-    },
-    () => {},
-  );
 
   /** @type {Call[]} */
   let calls = [];
@@ -90,8 +86,9 @@ export function open(root, state, context) {
   let isLoaded = false;
 
   async function load() {
+    changes.load();
     // A filter needs a scan.
-    const range = state.map ? allowed(window) : window;
+    const asked = state.map ? scope.during(allowed(scope.window)) : scope;
     /** @type {import('../core/counts.js').Row[]} */
     let served = [];
     /** @param {import('../core/requests.js').ServiceId[]} calling */
@@ -101,19 +98,28 @@ export function open(root, state, context) {
       services = new Map(all.map((service) => [service.name, service]));
       draw();
     }
-    const counting = loadCounts('service', range, only).then(({ rows, lack }) => {
+    const counting = loadCounts('service', asked, only).then(({ rows, lack }) => {
       served = rows;
-      replace(names, [...new Set(rows.map(({ service }) => service))].sort().map((value) => el('option', { value })));
-      nameServices([]);
+      if (!isLoaded) nameServices([]);
       return lack;
     });
-    const [servicesLack, byCall] = await Promise.all([counting, loadCounts('call', range, only)]);
-    calls = callsIn(byCall.rows, only.q ?? '{ }', served);
+    const [servicesLack, byCall] = await Promise.all([counting, loadCounts('call', asked, only)]);
+    calls = callsIn(byCall, only.q ?? '{ }', served);
+    replace(names, [...new Set(vertices().map((vertex) => partsOf(vertex)[0]))].sort().map((value) => el('option', { value })));
     nameServices(servicesIn(byCall.rows));
-    replace(notes, range !== window && rangeNote('Calls', window), partialNotice(servicesLack, byCall.lack));
-    await scanner.update(range, byCall);
+    replace(notes, (state.map ? rangeNote('Calls', scope.window) : '') + byCall.scope.note || null);
+    await scanner.update(byCall);
     isLoaded = true;
     draw();
+    return [servicesLack, byCall.lack];
+  }
+
+  const vertices = () => [...services.keys(), ...calls.flatMap(({ from, to }) => [from, to])];
+
+  /** The address of a service, or else of a database, queue or host of that name. @param {string} name */
+  function vertexNamed(name) {
+    const named = vertices().filter((vertex) => isNamed(vertex, name));
+    return { service: (named.every((vertex) => partsOf(vertex)[1]) && named[0]) || name || null };
   }
 
   /** The first click on a service shows its neighbours, the second its traces. @param {string} vertex */
@@ -122,17 +128,19 @@ export function open(root, state, context) {
     if (type === 'namespace') return { title: namespaceName(name), href: href({ ...whole, namespace: name }) };
     const { service, namespace } = read();
     if (service === undefined || !isAt(vertex, { service, namespace })) return { title: vertex, href: href({ ...whole, ...serviceAt(vertex) }) };
-    if (type) return { title: `Details of ${name}`, href: href({ peer: name, type }), 'aria-current': true };
+    if (type) return { title: `Details of ${name}`, href: scope.link({ peer: name, type }), 'aria-current': true };
     const q = withFilter(filter, inService(serviceAt(vertex)));
-    return { title: `Traces of ${vertex}`, href: href({ q }), 'aria-current': true };
+    return { title: `Traces of ${vertex}`, href: scope.searchLink(q), 'aria-current': true };
   }
 
   /** The inputs of the drawing, which is kept while they stay the same. */
   let drawn = '';
+  let announced = '';
 
   /** All services, all namespaces, one namespace, or one service with its neighbours. */
   function draw() {
-    const { service: chosen, namespace } = read();
+    const { namespace } = read();
+    const chosen = read().service && (vertexNamed(read().service ?? '').service ?? undefined);
     const isWhole = (chosen ?? namespace) === undefined;
     /** @param {string} vertex */
     const isInside = (vertex) => isWhole || (chosen === undefined ? services.get(vertex)?.namespace === namespace : isAt(vertex, { service: chosen, namespace }));
@@ -157,36 +165,48 @@ export function open(root, state, context) {
     const text =
       counts.filter(Boolean).join(', ') + (lines.length > shown.length ? `; the ${shown.length} unhealthiest and busiest are drawn` : '');
     const around = chosen !== undefined && own.length === 1 && own[0].namespace;
-    refresh(
+    replace(
       said,
       !isWhole && [el('a', { href: href(whole) }, 'All services'), ' › '],
       around && [el('a', { href: href({ ...whole, namespace: around }) }, around), ' › '],
-      !isWhole && [chosen === undefined ? namespaceName(namespace ?? '') : vertexLabel(vertexOf({ service: chosen, namespace })), ': '],
+      !isWhole && [chosen === undefined ? namespaceName(namespace ?? '') : vertexLabel(scope, chosen.includes('\t') && own.length === 0 ? chosen : vertexOf({ service: chosen, namespace })), ': '],
       isLoaded || services.size > 0 ? text : 'Counting the calls…',
-      chosen && own.length > 0 && [' · ', el('a', { href: href({ service: chosen, namespace }) }, 'Its page')],
+      chosen && own.length > 0 && [' · ', el('a', { href: scope.link({ service: chosen, namespace }) }, 'Its page')],
     );
-    set(body, { 'aria-busy': !isLoaded });
-    if (isLoaded) context.announce(text);
+    if (isLoaded && text !== announced) context.announce((announced = text));
     const isEmpty = isLoaded && wanted.length === 0;
     const inputs = JSON.stringify([chosen, namespace, own, wanted.map((call) => [call.calls, call.wait]), causes.length, isEmpty]);
+    const rows = wanted.map((call) => () => [endLabel(scope, call, 'from'), endLabel(scope, call, 'to'), ...callCells(call)]);
+    list.show(rows, { Caller: '', Called: '', ...callColumns(wanted) });
     if (inputs === drawn) return;
     drawn = inputs;
     const blamed = causes.map(({ service }) => service);
-    refresh(
+    replace(
       place,
       hasCards && namespaceCards(own, blamed, whole, isWhole),
       shown.length > 0 && drawing(shown, services, causes, place.clientWidth - GAP_MIN, linkOf),
-      isEmpty && el('div.absent', el('h1', 'No calls between services'), el('p', 'No call matches in this window.')),
+      isEmpty && el('div.absent', el('h1', 'No calls between services'), el('p', isWhole || own.length > 0 ? 'No call matches in this window.' : 'Nothing of this name has spans or calls in this window.')),
     );
-    const rows = wanted.map((call) => () => [vertexLabel(call.from), vertexLabel(call.to), ...callCells(call)]);
-    list.show(rows, { Caller: '', Called: '', ...callColumns(wanted) });
   }
 
-  draw();
-  attempt(problems, () => withProgress(body, load));
+  function update() {
+    find.value = partsOf(read().service ?? '')[0];
+    draw();
+  }
+
+  const alerts = keepLoaded(scope, body, load, {
+    leastMs: state.map ? COSTLY_MS : undefined,
+    explain(error, again) {
+      // The filter is at fault, so there is nothing to wait for.
+      body.hidden = changes.element.hidden = /** @type {{ status?: number }} */ (error).status === 400;
+      return errorView(error, again);
+    },
+  });
+  replace(root, el('div.tools', el('h1', 'Service map'), query.element, find, names), alerts, changes.element, notes, body);
+  update();
   return {
     update() {
-      draw();
+      update();
       root.scrollIntoView();
     },
   };

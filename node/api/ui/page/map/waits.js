@@ -8,18 +8,17 @@
 /** @import { Window } from '../core/url_state.js' */
 /** @import { Call } from './layout.js' */
 import { attempt, partialNotice } from '../components/error_view.js';
-import { refresh } from '../components/tables.js';
 import { ApiError } from '../core/api_client.js';
 import { ofSpan, QUEUE } from '../core/conventions.js';
-import { button, el } from '../core/dom.js';
+import { button, el, replace } from '../core/dom.js';
 import { clock, inSeconds } from '../core/format.js';
 import { failedOf, firstLabel, SERVICE, total, valuesBy } from '../core/metrics.js';
-import { FAILURE, measure } from '../core/requests.js';
+import { FAILURE, inService, measure, NAMESPACES } from '../core/requests.js';
 import { allowed } from '../core/time_range.js';
-import { labelIs, serviceIs, withFilter } from '../core/traceql.js';
+import { isBlank, labelIs, withFilter } from '../core/traceql.js';
 import { edges, fixedWindow } from '../core/url_state.js';
 import { merged } from './calls.js';
-import { toVertex } from './vertex.js';
+import { partsOf, toVertex } from './vertex.js';
 
 const WAIT = 'quantile_over_time(link:wait, 0.95)';
 const WAIT_AFTER_PARENT = 'quantile_over_time(span:wait, 0.95)';
@@ -35,17 +34,20 @@ const textsOf = (labels, names) => names.map((name) => (labels[name] === 'nil' ?
 /** @param {string[]} keys @param {string} test */
 const anyOf = (keys, test) => keys.map((key) => `span.${key} ${test}`).join(' || ');
 
-/** @typedef {{ q?: string, service?: string }} Consumers Those among the spans of a filter, or those of a service */
+/** @typedef {{ q?: string, service?: string, namespace?: string }} Consumers Those among the spans of a filter, or those of a service */
 
 /**
  * @typedef {object} Waits
- * @property {Map<string, number>} seconds The 95th percentile, by the vertices of a queue and its consumer
+ * @property {Map<string, number>} seconds The 95th percentile, by `waitKey`
  * @property {Call[]} linked The calls that only links show
  * @property {number} fromMs The time that was scanned
  * @property {number} toMs
  * @property {boolean} isPart Whether that is less than the window
  * @property {string[]} lacks
  */
+
+/** @param {string} queue Its vertex @param {string} service @param {string} [namespace] */
+const waitKey = (queue, service, namespace = '') => `${queue}\n${namespace ? toVertex(service, '', namespace) : toVertex(service)}`;
 
 /** What a scan can find, according to the counts by call. Pure. @param {Consumers} only @param {Counts} counts */
 function consumersIn(only, { rows, linking }) {
@@ -61,10 +63,11 @@ function consumersIn(only, { rows, linking }) {
 /** The part of a window that is scanned. Pure. @param {Window} window @param {Counts} counts */
 export const scannedPart = (window, { quickScan }) => allowed(quickScan ? fixedWindow(quickScan.start, quickScan.end) : window);
 
-/** @param {Consumers} only @param {Window} window @param {Counts} counts By call @returns {Promise<Waits>} */
-export async function scanWaits(only, window, counts) {
+/** @param {Consumers} only @param {Counts} counts By call @returns {Promise<Waits>} */
+export async function scanWaits(only, counts) {
+  const { window } = counts.scope;
   const { hasConsumers, hasNamedLinks, hasUnnamedLinks } = consumersIn(only, counts);
-  const filter = withFilter(only.q ?? '{ }', only.service === undefined ? '' : serviceIs(only.service));
+  const filter = withFilter(only.q ?? '{ }', only.service === undefined ? '' : inService({ service: only.service, namespace: only.namespace }));
   const part = scannedPart(window, counts);
   const [fromMs, toMs] = edges(part);
   /** @type {string[]} */
@@ -99,37 +102,49 @@ export async function scanWaits(only, window, counts) {
         const source = `{ ${by.map((name) => labelIs(name, labels[name])).join(' && ')} }`;
         const [q, failed] = [own, withFilter(own, FAILURE)].map((spans) => `${source} <<- ${spans}`);
         const stages = ['count_over_time() by (span:failed)', 'quantile_over_time(duration, 0.95)', WAIT];
-        const [counts, ...quantiles] = await Promise.all(stages.map((stage) => seriesOf(`${q} | ${stage}`)));
+        const [spans, ...quantiles] = await Promise.all(stages.map((stage) => seriesOf(`${q} | ${stage}`)));
         const [p95, wait] = quantiles.map((series) => (series[0]?.value ?? NaN) * 1e9);
         // A linked consumer names the queue that it read, not one that it wrote to.
         const queue = kind !== 'consumer' && queues.find(Boolean);
         const from = queue ? toVertex(queue, 'queue') : toVertex(service);
-        if (total(counts) > 0 && from !== to)
-          calls.push({ from, to, q, failed, calls: total(counts), errors: total(failedOf(counts)) / total(counts), p95, wait });
+        if (total(spans) > 0 && from !== to)
+          calls.push({ from, to, scope: counts.scope.during(part), q, failed, calls: total(spans), errors: total(failedOf(spans)) / total(spans), p95, wait });
       }
     }
     return calls;
   }
-  const waiting = `${withFilter(filter, `kind = consumer && (${anyOf(QUEUE, '!= nil')})`)} | ${WAIT} by (${SERVICE}, ${QUEUES})`;
+  /**
+   * A percentile is grouped by four attributes at most, so the second kind of namespace takes a scan of its own, where a service has it.
+   * @param {string} consumers @param {string} stage @param {string[]} queues
+   */
+  async function waitsBy(consumers, stage, queues) {
+    const [first, second] = NAMESPACES;
+    const series = await seriesOf(`${consumers} | ${stage} by (${SERVICE}, ${first}, ${queues})`);
+    const others = series.filter(({ labels }) => !textsOf(labels, [first])[0]);
+    if (!others.some(({ labels }) => counts.rows.some((row) => row.namespace && row.service === labels[SERVICE]))) return series;
+    const rest = await seriesOf(`${withFilter(consumers, isBlank(first))} | ${stage} by (${SERVICE}, ${second}, ${queues})`);
+    return [...series.filter((one) => !others.includes(one)), ...rest];
+  }
+  const waiting = withFilter(filter, `kind = consumer && (${anyOf(QUEUE, '!= nil')})`);
   /** A consumer that is the child of its producer is counted under the producer's name for the queue, if there is one. */
   async function waitsOfChildren() {
     const children = withFilter(filter, 'kind = consumer && parent.span:kind = producer');
-    const series = await seriesOf(`${children} | ${WAIT_AFTER_PARENT} by (${SERVICE}, ${PARENT_QUEUES})`);
+    const series = await waitsBy(children, WAIT_AFTER_PARENT, PARENT_QUEUES);
     const named = series.filter(({ labels }) => textsOf(labels, PARENT_QUEUES).some(Boolean));
     if (named.length === series.length) return named;
     const unnamed = withFilter(children, PARENT_QUEUES.map((field) => `${field} = nil`).join(' && '));
-    return [...(await seriesOf(`${unnamed} | ${WAIT_AFTER_PARENT} by (${SERVICE}, ${QUEUES})`)), ...named];
+    return [...(await waitsBy(unnamed, WAIT_AFTER_PARENT, QUEUES)), ...named];
   }
   const [waitedAsChild, waited, linked] = await Promise.all([
     hasConsumers ? waitsOfChildren() : [],
-    hasNamedLinks ? seriesOf(waiting).catch(withoutLinks) : [],
+    hasNamedLinks ? waitsBy(waiting, WAIT, QUEUES).catch(withoutLinks) : [],
     hasUnnamedLinks ? callsByLinks().catch(withoutLinks) : [],
   ]);
   const isPart = part.seconds < window.seconds;
   if (isPart && linked.length > 0) lacks.push(`calls that only links show are those of the newest ${inSeconds(part.seconds)}`);
   const seconds = valuesBy(
     [...waitedAsChild, ...waited],
-    ({ labels }) => `${toVertex(firstLabel(labels, [...PARENT_QUEUES, ...QUEUES])[1], 'queue')}\n${toVertex(String(labels[SERVICE]))}`,
+    ({ labels }) => waitKey(toVertex(firstLabel(labels, [...PARENT_QUEUES, ...QUEUES])[1], 'queue'), String(labels[SERVICE]), firstLabel(labels, NAMESPACES)[1]),
   );
   return { seconds, linked, fromMs, toMs, isPart, lacks };
 }
@@ -137,7 +152,7 @@ export async function scanWaits(only, window, counts) {
 /** The counted calls with their waits, and with those that only links show. Pure. @param {Call[]} calls @param {Waits} [waits] */
 export function withWaits(calls, waits) {
   if (!waits) return calls;
-  const counted = calls.map((call) => ({ ...call, wait: (waits.seconds.get(`${call.from}\n${call.to}`) ?? NaN) * 1e9 }));
+  const counted = calls.map((call) => ({ ...call, wait: (waits.seconds.get(waitKey(call.from, partsOf(call.to)[0], call.namespaces?.to)) ?? NaN) * 1e9 }));
   return merged([...counted, ...waits.linked].map((call) => ({ ...call, isRecentWait: waits.isPart })));
 }
 
@@ -153,35 +168,35 @@ export class WaitScanner {
     this.onScanned = onScanned;
   }
 
-  /** Scans if that is cheap, and otherwise offers it. @param {Window} window @param {Counts} counts By call */
-  async update(window, counts) {
+  /** Scans if that is cheap, and otherwise offers it. @param {Counts} counts By call */
+  async update(counts) {
     const isUseful = Object.values(consumersIn(this.only, counts)).includes(true);
     if (!isUseful) {
       this.waits = undefined;
-      refresh(this.element);
-    } else if (counts.fewSpans) await this.#scan(window, counts);
-    else this.#offer(window, counts);
+      replace(this.element);
+    } else if (counts.fewSpans) await this.#scan(counts);
+    else this.#offer(counts);
   }
 
-  /** @param {Window} window @param {Counts} counts */
-  async #scan(window, counts) {
-    this.waits = await scanWaits(this.only, window, counts);
-    if (counts.fewSpans) refresh(this.element, partialNotice(...this.waits.lacks));
-    else this.#offer(window, counts);
+  /** @param {Counts} counts */
+  async #scan(counts) {
+    this.waits = await scanWaits(this.only, counts);
+    if (counts.fewSpans) replace(this.element, partialNotice(...this.waits.lacks));
+    else this.#offer(counts);
     this.onScanned();
   }
 
-  /** @param {Window} window @param {Counts} counts */
-  #offer(window, counts) {
+  /** @param {Counts} counts */
+  #offer(counts) {
     const scan = () => {
-      refresh(this.element, 'Scanning for waits…');
-      attempt(this.element, () => this.#scan(window, counts));
+      replace(this.element, 'Scanning for waits…');
+      attempt(this.element, () => this.#scan(counts));
     };
     const { waits } = this;
-    refresh(
+    replace(
       this.element,
       waits ? `Waits are those of ${clock(waits.fromMs)} to ${clock(waits.toMs)}. ` : 'The waits of messages, and calls that only links show, take a scan. ',
-      button(waits ? 'Scan again' : `Scan ${inSeconds(scannedPart(window, counts).seconds)}`, scan, { class: 'more' }),
+      button(waits ? 'Scan again' : `Scan ${inSeconds(scannedPart(counts.scope.window, counts).seconds)}`, scan, { class: 'more' }),
       partialNotice(...(waits?.lacks ?? [])),
     );
   }

@@ -4,26 +4,32 @@
  */
 
 /** @import { Line, Mark } from '../components/line_chart.js' */
-/** @import { Counts, Curves, Only, Share } from '../core/counts.js' */
+/** @import { Counts, Curves } from '../core/counts.js' */
+/** @import { Scope } from '../core/scope.js' */
 import { lineChart } from '../components/line_chart.js';
 import { panel } from '../components/panel.js';
-import { failures, refresh } from '../components/tables.js';
-import { endsOf, ratesOf } from '../core/counts.js';
+import { failures } from '../components/tables.js';
+import { endsOf, ratesOf, together } from '../core/counts.js';
 import { button, el, replace, set } from '../core/dom.js';
 import { inSeconds, perSecond } from '../core/format.js';
-import { FAILURE } from '../core/requests.js';
+import { callsOf, FAILURE } from '../core/requests.js';
 import { settings } from '../core/settings.js';
 import { atLeast, withFilter } from '../core/traceql.js';
-import { between, go, read, windowOf } from '../core/url_state.js';
+import { between, go, read } from '../core/url_state.js';
 import { aligned, loadLastWeek } from './last_week.js';
 
 const PERCENTILES = /** @type {const} */ (['p50', 'p95', 'p99']);
 
-/** @param {string} label @param {(value: number) => string} format @param {(value?: number) => string} condition that a click searches */
-function card(label, format, condition) {
+/**
+ * @param {Scope} scope
+ * @param {string} label
+ * @param {(value: number) => string} format
+ * @param {(value?: number) => string} condition that a click searches
+ */
+function card(scope, label, format, condition) {
   const head = el('h2', label);
   const chart = lineChart(`${label} over time`, format, (from, to, value) =>
-    go({ q: withFilter(self.filter, condition(value)), ...between(from, to) }),
+    go(scope.searchOf(withFilter(self.filter, condition(value)), between(from, to))),
   );
   const self = { ...chart, head, filter: '{ }' };
   return self;
@@ -50,14 +56,14 @@ function settledSteps({ start, end, step }, points) {
 
 /**
  * @param {Parameters<typeof loadLastWeek>[0]} by The counts that `load` gets, which are loaded for last week too
- * @param {Only} only
+ * @param {Scope} scope
  * @param {() => Promise<Charted>} load
  */
-export function chartsPanel(by, only, load) {
+export function chartsPanel(by, scope, load) {
   const noun = by === 'call' ? 'Calls' : 'Requests';
-  const rate = card(noun, perSecond, () => '');
-  const errors = card('Errors', perSecond, () => FAILURE);
-  const times = card('Percentiles', inSeconds, (value) => (value === undefined ? '' : atLeast('duration', value)));
+  const rate = card(scope, noun, perSecond, () => '');
+  const errors = card(scope, 'Errors', perSecond, () => FAILURE);
+  const times = card(scope, 'Percentiles', inSeconds, (value) => (value === undefined ? '' : atLeast('duration', value)));
   const failedShare = el('strong');
   const failedCalls = el('strong');
   replace(errors.head, 'Errors ', failedShare, by === 'service' && ['  Failed calls ', failedCalls]);
@@ -90,7 +96,7 @@ export function chartsPanel(by, only, load) {
     times.filter = requests.filter;
     errors.filter = judged.filter;
     replace(rate.head, `${title} `, el('strong', perSecond((curves?.count ?? 0) / (counts.end - counts.start))));
-    refresh(failedShare, failures(counts[judged.curves], judged.filter));
+    replace(failedShare, failures(counts.scope, judged.filter, counts[judged.curves]));
     replace(
       times.head,
       PERCENTILES.map((name) => [el(`span.${name}`, name), ' ', el('strong', curves ? inSeconds(curves[name]) : '–'), '  ']),
@@ -113,14 +119,14 @@ export function chartsPanel(by, only, load) {
     const charted = await load();
     draw(charted);
     if (!wantsLastWeek()) return [charted.counts.lack];
-    earlier = await loadLastWeek(by, only, charted.counts);
+    earlier = await loadLastWeek(by, charted.counts);
     draw(charted);
     return [charted.counts.lack, earlier.lack && `last week: ${earlier.lack}`];
   });
 
   /** The onset of an alert is always marked. @param {Mark[]} marks */
   function mark(marks) {
-    const { onset } = windowOf(read());
+    const { onset } = scope.window;
     for (const one of [rate, errors, times]) one.mark(onset ? [...marks, { ms: onset * 1000, text: 'onset', class: 'error' }] : marks);
   }
   mark([]);
@@ -128,8 +134,8 @@ export function chartsPanel(by, only, load) {
 
   return Object.assign(charts, {
     mark,
-    /** @param {Share} calls @param {string} filter */
-    showCalls: (calls, filter) => refresh(failedCalls, failures(calls, filter)),
+    /** @param {Counts} calls */
+    showCalls: (calls) => replace(failedCalls, failures(calls.scope, callsOf(scope.spans), together(calls.callers))),
     /** Follows the URL's choice of the overlay. */
     update() {
       if (toggle.ariaPressed === String(wantsLastWeek())) return;

@@ -1,17 +1,16 @@
 /** The table of error groups, and the panel that has it on home and on the pages of services, endpoints and peers. */
 
-/** @import { Only } from '../core/counts.js' */
 /** @import { Group, Groups, Status } from '../core/errors.js' */
-/** @import { Changes, Window } from '../core/url_state.js' */
+/** @import { Scope } from '../core/scope.js' */
 import { serviceLabel } from '../components/colour.js';
 import { sparkline } from '../components/line_chart.js';
 import { panel } from '../components/panel.js';
-import { pagedTable, refresh } from '../components/tables.js';
+import { countCell, pagedTable } from '../components/tables.js';
 import { ratesOf } from '../core/counts.js';
-import { el } from '../core/dom.js';
+import { el, replace } from '../core/dom.js';
 import { loadGroups, messageOf, operationOf } from '../core/errors.js';
 import { clock, count, counted, shortId } from '../core/format.js';
-import { href } from '../core/url_state.js';
+import { shortIds } from '../core/requests.js';
 
 const ROWS = 5;
 /** A panel whose heading links to the complete list loads fewer groups. */
@@ -36,69 +35,83 @@ export function historyNote({ status, historyStart }) {
   return `The errors of this service ${known}, so this one may be older.`;
 }
 
-/** @param {Group} group @param {Groups} answer @param {boolean} hasRelease */
-function cellsOf(group, answer, hasRelease) {
+/** @param {Group} group @param {Groups} answer @param {string} [namespace] Only if the name of the service needs it */
+function cellsOf(group, answer, namespace) {
   const { id, service, examples } = group;
+  const { scope } = answer;
+  const { operation: endpoint, ...only } = scope.only;
+  // The list may lack a namesake's groups, so links have every namespace.
+  const own = { service, namespace: group.namespace || namespace };
   const q = `{ ${group.filter} }`;
   const operation = operationOf(group);
   const exampleLinks = examples.map(({ traceID: trace, spanID: span }) =>
-    el('a', { href: href({ trace, span }), title: 'Example trace' }, el('code', shortId(trace).slice(0, 6))),
+    el('a', { href: scope.link({ trace, span }), title: 'Example trace' }, el('code', shortId(trace).slice(0, 6))),
   );
-  return [
-    el('a.cut.plain', { href: href({ service }), title: operation }, serviceLabel(service, operation)),
-    el('a.error', { href: href({ error: id, service }), title: messageOf(group) }, messageOf(group)),
-    statusBadge(group),
-    el('a.count', { href: href({ q }), title: 'Show spans' }, count(group.count)),
-    sparkline(ratesOf(answer, group.counts), 'failed'),
-    el('time', { title: historyNote(group) || null }, clock(group.firstSeen * 1000)),
-    el('time', clock(group.lastSeen * 1000)),
-    ...(hasRelease ? [group.firstRelease && el('span.cut', { title: group.firstRelease }, group.firstRelease)] : []),
-    el('span.links', el('a', { href: href({ q, panel: 'breakdown' }) }, 'Group by'), exampleLinks),
-  ];
+  return {
+    Operation: el('a.cut.plain', { href: scope.link(own), title: operation }, serviceLabel(service, operation, namespace)),
+    Message: el('a.error', { href: scope.link({ error: id, ...only, ...own, endpoint }), title: messageOf(group) }, messageOf(group)),
+    Status: statusBadge(group),
+    Count: countCell(scope, q, group.count),
+    'Over time': sparkline(ratesOf(answer, group.counts), 'failed'),
+    'First seen': el('time', { title: historyNote(group) || null }, clock(group.firstSeen * 1000)),
+    'Last seen': el('time', clock(group.lastSeen * 1000)),
+    'First release': group.firstRelease && el('span.cut', { title: group.firstRelease }, group.firstRelease),
+    Examples: el('span.links', el('a', { href: scope.searchLink(q, { panel: 'breakdown' }) }, 'Group by'), exampleLinks),
+  };
 }
 
 /** @param {number} rows Those shown at first @param {string} empty @param {{ hasRelease?: boolean }} [options] */
 export function errorsTable(rows, empty, { hasRelease = false } = {}) {
-  const columns = {
-    Operation: '',
-    Message: 'message',
-    Status: '',
-    Count: 'number',
-    'Over time': 'curve',
-    'First seen': '',
-    'Last seen': 'last-seen',
-    ...(hasRelease && { 'First release': 'release' }),
-    Examples: '',
-  };
-  const { element, show } = pagedTable('error-groups', columns, rows, empty);
+  const table = pagedTable('error-groups', {}, rows, empty);
+  const note = el('p.soft.range');
   /** @param {Groups} answer @param {Group[]} [groups] */
-  const showGroups = (answer, groups = answer.groups) => show(groups.map((group) => () => cellsOf(group, answer, hasRelease)));
-  return { element, show: showGroups };
+  function show(answer, groups = answer.groups) {
+    const hasStatus = groups.some(({ status }) => status !== 'unknown');
+    const columns = {
+      Operation: '',
+      Message: 'message',
+      ...(hasStatus && { Status: '' }),
+      Count: 'number',
+      'Over time': 'curve',
+      'First seen': '',
+      'Last seen': 'last-seen',
+      ...(hasRelease && { 'First release': 'release' }),
+      Examples: 'examples',
+    };
+    const idOf = shortIds(answer.groups);
+    /** @param {Group} group */
+    const row = (group) => () => Object.entries(cellsOf(group, answer, idOf(group).namespace)).flatMap(([head, cell]) => (head in columns ? [cell] : []));
+    table.show(groups.map(row), columns);
+    replace(note, groups.length > 0 && !hasStatus && 'Too little history to tell which of these are new.');
+  }
+  return { element: el('div', table.element, note), show };
 }
 
-/** The links from a panel's heading to the Errors page. @param {Groups} answer @param {Changes} list */
-function listLinks({ groupCount, statusCounts }, list) {
+/** The links from a panel's heading to the Errors page. @param {Groups} answer */
+function listLinks({ groupCount, statusCounts, scope }) {
+  const { service, namespace } = scope.only;
+  /** @param {Status} [only] */
+  const href = (only) => scope.link({ errors: '', service, namespace, only });
   const urgent = /** @type {const} */ (['new', 'regressed']).filter((status) => statusCounts[status] > 0);
   return [
-    urgent.map((only) => el(`a.${STATUSES[only].class}`, { href: href({ ...list, only }) }, `${count(statusCounts[only])} ${only}`)),
-    groupCount > 0 && el('a', { href: href(list) }, counted(groupCount, 'group')),
+    urgent.map((only) => el(`a.${STATUSES[only].class}`, { href: href(only) }, `${count(statusCounts[only])} ${only}`)),
+    groupCount > 0 && el('a', { href: href() }, counted(groupCount, 'group')),
   ];
 }
 
-/**
- * @param {string} title
- * @param {Only & { origin?: 'service' }} only
- * @param {() => Promise<Window>} rangeOf
- * @param {Changes} [list] The address of the same groups on the Errors page
- */
-export function errorsPanel(title, only, rangeOf, list) {
+/** The scope of the errors of all services, or of one with those of its calls. @param {Scope} scope */
+export const listedErrors = (scope) => (scope.only.service === undefined ? scope : scope.narrowed({ origin: 'service' }));
+
+/** @param {string} title @param {() => Promise<Scope>} scopeOf @param {boolean} [isListed] Whether the Errors page has the same groups */
+export function errorsPanel(title, scopeOf, isListed = false) {
   const { element, show } = errorsTable(ROWS, 'No span has failed.');
   const summary = el('span.links.soft');
   return panel('failures', [el('div.heading', el('h2', title), summary), element], async () => {
-    const answer = await loadGroups(await rangeOf(), { ...only, limit: list ? LINKED_GROUPS_MAX : GROUPS_MAX });
+    const scope = await scopeOf();
+    const answer = await loadGroups(isListed ? listedErrors(scope) : scope, { limit: isListed ? LINKED_GROUPS_MAX : GROUPS_MAX });
     const { groups, groupCount } = answer;
     show(answer);
-    refresh(summary, list ? listLinks(answer, list) : groups.length < groupCount && `the ${groups.length} most frequent of ${count(groupCount)}`);
+    replace(summary, isListed ? listLinks(answer) : groups.length < groupCount && `the ${groups.length} most frequent of ${count(groupCount)}`);
     return [answer.lack];
   });
 }

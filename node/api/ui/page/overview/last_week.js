@@ -1,14 +1,13 @@
 /** The same window of last week, as curves that fit the steps of the present. */
 
-/** @import { Counts, Only, Steps } from '../core/counts.js' */
+/** @import { Counts, Steps } from '../core/counts.js' */
 import { endsOf, loadCounts } from '../core/counts.js';
-import { fixedWindow } from '../core/url_state.js';
 
 const WEEK_SECONDS = 7 * 86_400;
 
-/** @param {Parameters<typeof loadCounts>[0]} by @param {Only} only @param {Steps} now @returns {Promise<Counts>} */
-export const loadLastWeek = (by, only, { start, end, step }) =>
-  loadCounts(by, fixedWindow(start - WEEK_SECONDS, end - WEEK_SECONDS), { ...only, step, rows: 'false' });
+/** @param {Parameters<typeof loadCounts>[0]} by @param {Counts} now @returns {Promise<Counts>} */
+export const loadLastWeek = (by, { start, end, step, scope }) =>
+  loadCounts(by, scope.between({ start: start - WEEK_SECONDS, end: end - WEEK_SECONDS }), { step, rows: 'false' });
 
 /**
  * For each step of the present, last week's point at its middle. The node may have chosen longer steps for last week. The time before

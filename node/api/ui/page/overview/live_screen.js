@@ -8,20 +8,17 @@
 
 /** @import { Panel } from '../components/panel.js' */
 import { commands, nearest, nothingIn } from '../components/empty_state.js';
-import { attempt, partialNotice } from '../components/error_view.js';
+import { partialNotice } from '../components/error_view.js';
 import { panel, withProgress } from '../components/panel.js';
-import { refresh } from '../components/tables.js';
+import { COSTLY_MS, keepFresh, refreshMsOf, WAIT_MS } from '../components/refresh.js';
 import { fetchJson } from '../core/api_client.js';
 import { el, replace } from '../core/dom.js';
 import { loadSettings, settings } from '../core/settings.js';
 import { allowed } from '../core/time_range.js';
-import { windowOf } from '../core/url_state.js';
 import { unfinishedSpans } from './running_now.js';
-import { PanelGroup, refreshMsOf, untilNextRound, WAIT_MS } from './schedule.js';
+import { PanelGroup } from './schedule.js';
 import { ScreenCounts } from './screen_counts.js';
 import { listItems, newestTraces, slowestPanel } from './trace_lists.js';
-
-const COSTLY_MS = 120_000;
 
 export class LiveScreen {
   #problems = el('div.problems');
@@ -38,23 +35,21 @@ export class LiveScreen {
 
   /**
    * @param {HTMLElement} root
-   * @param {import('../core/url_state.js').State} state
+   * @param {import('../core/scope.js').Scope} scope
    * @param {import('../start.js').Context} context
-   * @param {string} spans The filter of the screen
    */
-  constructor(root, state, context, spans) {
+  constructor(root, scope, context) {
     this.root = root;
-    this.state = state;
+    this.scope = scope;
     this.context = context;
-    this.spans = spans;
-    this.counts = new ScreenCounts(state);
+    this.spans = scope.spans;
+    this.counts = new ScreenCounts(scope);
     this.#running = this.#runningPanel();
     this.#unfinished = el('div.contents', this.#running.element);
   }
 
-  /** A window from an onset grows, so it is read anew. */
   get #window() {
-    return windowOf(this.state);
+    return this.scope.window;
   }
 
   get #searchable() {
@@ -73,28 +68,22 @@ export class LiveScreen {
    * @param {Panel[]} [panels.costly] Those that scan, and rarely change
    */
   start(layout, { counted, urgent = [], costly = [] }) {
-    const { service, namespace, endpoint: operation } = this.state;
-    const slowest = slowestPanel({ service, namespace, operation }, () => this.#window);
+    const slowest = slowestPanel(this.scope);
     this.#groups = [
       new PanelGroup([...counted, slowest], () => refreshMsOf(this.#window)),
       new PanelGroup(urgent),
-      new PanelGroup(costly, () => Math.max(COSTLY_MS, refreshMsOf(this.#window))),
+      new PanelGroup(costly, () => refreshMsOf(this.#window, COSTLY_MS)),
     ];
     for (const one of this.#panels) one.onLoad = () => this.#drawNotices();
     replace(this.#content, layout, this.#unfinished, el('div.two', this.#newest, slowest.element));
     replace(this.root, this.#problems, this.#notices, this.#emptyState, this.counts.note, this.#content);
-    attempt(this.#problems, () => this.#run());
-  }
-
-  /** Begins again after a sign-in or an outage. */
-  async #run() {
-    this.#makeAllDue();
-    for (;;) {
+    keepFresh(this.#problems, async (isResumed) => {
+      if (isResumed) this.#makeAllDue();
       await this.#round();
-      if (!this.#window.isLive) return;
+      if (!this.#window.isLive) return undefined;
       this.#running.load();
-      await untilNextRound(this.#content.hidden ? WAIT_MS : refreshMsOf(this.#searchable));
-    }
+      return this.#content.hidden ? WAIT_MS : refreshMsOf(this.#searchable);
+    });
   }
 
   async #round() {
@@ -103,7 +92,7 @@ export class LiveScreen {
     const { entries, lack } = await withProgress(this.#newest, () => newestTraces(this.spans, this.#searchable));
     if (entries.length > 0 || (await this.#hasOlderSpans())) {
       this.#showContent();
-      refresh(this.#newestList, listItems(entries));
+      replace(this.#newestList, listItems(entries));
       if (wasEmpty) this.#loadDue();
     } else {
       this.#hideContent();
@@ -111,7 +100,6 @@ export class LiveScreen {
     }
     this.#newestLack = lack;
     this.#drawNotices();
-    replace(this.#problems);
   }
 
   async #loadDue() {
@@ -148,7 +136,7 @@ export class LiveScreen {
   async #drawEmptyState() {
     const place = this.#emptyState;
     const [link] = await Promise.all([nearest(this.spans), loadSettings()]);
-    const isNarrowed = this.state.env || this.state.service !== undefined;
+    const isNarrowed = this.scope.state.env || this.scope.only.service !== undefined;
     // The commands are not redrawn, so that a selection in them survives.
     const hasCommands = place.querySelector('code');
     if (link || isNarrowed) replace(place, nothingIn(this.#window), link && el('p', 'The newest span is from ', link));
@@ -160,6 +148,7 @@ export class LiveScreen {
   }
 
   #drawNotices() {
+    if (!this.#content.hidden) this.counts.drawNote();
     replace(this.#notices, partialNotice(this.#newestLack, ...this.#panels.flatMap(({ lacks }) => lacks)));
   }
 
@@ -169,7 +158,7 @@ export class LiveScreen {
     const load = unfinishedSpans(this.spans);
     return panel('jobs', place, async () => {
       const sections = await load(this.#searchable);
-      refresh(place, ...sections.map(({ element }) => element));
+      replace(place, ...sections.map(({ element }) => element));
       return sections.map(({ lack }) => lack);
     });
   }

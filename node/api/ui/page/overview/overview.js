@@ -3,10 +3,10 @@
 import { changesPanel } from '../components/changes.js';
 import { serviceLabel } from '../components/colour.js';
 import { panel } from '../components/panel.js';
-import { loadCounts, together } from '../core/counts.js';
+import { loadCounts } from '../core/counts.js';
 import { el } from '../core/dom.js';
-import { callsOf, requestsOf } from '../core/requests.js';
-import { href } from '../core/url_state.js';
+import { requestsOf } from '../core/requests.js';
+import { Scope } from '../core/scope.js';
 import { chartsPanel } from './charts.js';
 import { errorsPanel } from './error_groups.js';
 import { LiveScreen } from './live_screen.js';
@@ -26,20 +26,21 @@ function charted(counts) {
 
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
-  const screen = new LiveScreen(root, state, context, '{ }');
-  const table = requestsTable('Service', ['p50', 'p95', 'p99'], (id) => el('a', { href: href(id) }, serviceLabel(id.service, id.namespace)));
-  const changes = changesPanel(state, '{ }', table.showCauses);
-  const errors = errorsPanel('Errors, where they began', {}, screen.counts.range, { errors: '' });
-  const charts = chartsPanel('service', {}, async () => {
+  const scope = new Scope(state);
+  const screen = new LiveScreen(root, scope, context);
+  const table = requestsTable('Service', (id) => el('a', { href: scope.link(id) }, serviceLabel(id.service, id.namespace)));
+  const changes = changesPanel(scope, { onCauses: table.showCauses });
+  const errors = errorsPanel('Errors, where they began', screen.counts.scope, true);
+  const charts = chartsPanel('service', scope, async () => {
     const counts = await screen.counts.load();
     table.show(counts);
     return charted(counts);
   });
   const services = panel('', table.content, async () => {
-    const { callers, lack } = await loadCounts('call', await screen.counts.range(), { rows: 'false' });
-    table.showCalls(callers);
-    charts.showCalls(together(callers), callsOf('{ }'));
-    return [lack];
+    const calls = await loadCounts('call', await screen.counts.scope(), { rows: 'false' });
+    table.showCalls(calls);
+    charts.showCalls(calls);
+    return [calls.lack];
   });
 
   const layout = [changes, charts, errors, services].map(({ element }) => element);

@@ -1,65 +1,52 @@
-/** The table of services or endpoints, which sorts by any column. By default the causes of an incident come first, then the unhealthy ones. */
+/** The table of services or endpoints. Until it is sorted, the causes of an incident come first, then the unhealthy ones. */
 
 /** @import { Counts, Row } from '../core/counts.js' */
 /** @import { ServiceId } from '../core/requests.js' */
 import { sparkline } from '../components/line_chart.js';
-import { failures, pagedTable, sorter } from '../components/tables.js';
+import { countCell, failures, pagedTable } from '../components/tables.js';
 import { ratesOf } from '../core/counts.js';
 import { el } from '../core/dom.js';
-import { count, inSeconds, perSecond } from '../core/format.js';
-import { callsOf, inService, operationIs, requestsOf, shortIds, unhealthyFirst } from '../core/requests.js';
-import { withFilter } from '../core/traceql.js';
-import { href } from '../core/url_state.js';
+import { inSeconds, perSecond } from '../core/format.js';
+import { callsOf, inService, requestsOf, shortIds, unhealthyFirst } from '../core/requests.js';
 
 const ROWS = 10;
+const PERCENTILES = /** @type {const} */ (['p50', 'p95', 'p99']);
 
 /**
  * @param {'Service' | 'Endpoint'} head
- * @param {('p50' | 'p95' | 'p99')[]} quantiles
  * @param {(id: ServiceId, name: string) => import('../core/dom.js').Child} label
- * @param {string} [namespace] The only one that was counted
  */
-export function requestsTable(head, quantiles, label, namespace) {
+export function requestsTable(head, label) {
   const isService = head === 'Service';
-  const numbers = ['Errors', ...(isService ? ['Failed calls'] : []), ...quantiles];
+  const numbers = ['Errors', ...(isService ? ['Failed calls'] : []), ...PERCENTILES];
   const heads = { [head]: '', Requests: 'number', Rate: 'number', 'Over time': 'wide', ...Object.fromEntries(numbers.map((name) => [name, 'number'])) };
-  /** @param {import('../core/counts.js').Share} [share] */
-  const failedPart = (share) => (share ? share.failed / share.count : -1);
-  /** @type {Record<string, (row: Row) => string | number>} */
-  const keys = {
-    [head]: (row) => nameOf(row),
-    Requests: (row) => row.count,
-    Rate: (row) => row.count,
-    Errors: failedPart,
-    'Failed calls': (row) => failedPart(sent.get(inService(row))),
-    p50: (row) => row.p50,
-    p95: (row) => row.p95,
-    p99: (row) => row.p99,
-  };
-  const order = sorter(keys, draw);
-  const { element, show } = pagedTable('services', heads, ROWS, 'No request matches.', order.decorate);
-  /** @type {string[]} */
+  const { element, show } = pagedTable('services', heads, ROWS, 'No request matches.');
+  /** @type {import('../core/incidents.js').Cause[]} */
   let causes = [];
   /** @type {HTMLInputElement} */
   const find = el('input', { type: 'search', placeholder: 'Filter by name', 'aria-label': `Filter ${head}s`, hidden: true, oninput: draw });
   /** @type {Counts | undefined} */
   let shown;
+  /** @type {Counts | undefined} */
+  let calls;
   let sent = new Map();
+  /** The position of a row's service among the causes, or their number. @param {Row} row */
+  const rank = (row) => [...causes, row].findIndex(({ service, namespace }) => service === row.service && (namespace || row.namespace) === row.namespace);
   /** @param {Row} row */
   const nameOf = (row) => (isService ? row.service : row.operation);
 
   /** @param {Counts} counts @param {Row} row @param {ServiceId} id */
   function cells(counts, row, id) {
-    const spans = `{ ${inService({ namespace, ...id })} }`;
-    const filter = withFilter(requestsOf(spans, row), isService ? '' : operationIs(row.operation));
+    const { spans } = counts.scope.narrowed({ ...id, operation: row.operation });
+    const filter = requestsOf(spans, row);
     return [
-      [label(id, nameOf(row)), causes.includes(row.service) && el('span.badge.error', 'Root cause')],
-      el('a.count', { href: href({ q: filter }), title: 'Show spans' }, count(row.count)),
+      [label(id, nameOf(row)), rank(row) < causes.length && el('span.badge.error', 'Root cause')],
+      countCell(counts.scope, filter, row.count),
       perSecond(row.count / (counts.end - counts.start)),
       sparkline(ratesOf(counts, row.counts)),
-      failures(row, filter),
-      ...(isService ? [failures(sent.get(inService(row)), callsOf(spans))] : []),
-      ...quantiles.map((name) => inSeconds(row[name])),
+      failures(counts.scope, filter, row),
+      ...(isService ? [calls ? failures(calls.scope, callsOf(spans), sent.get(inService(row))) : '–'] : []),
+      ...PERCENTILES.map((name) => inSeconds(row[name])),
     ];
   }
 
@@ -69,9 +56,8 @@ export function requestsTable(head, quantiles, label, namespace) {
     find.hidden = counts.rows.length <= ROWS + 1 && !find.value;
     const wanted = counts.rows.filter((row) => nameOf(row).toLowerCase().includes(find.value.trim().toLowerCase()));
     const idOf = shortIds(counts.rows);
-    const rank = (/** @type {Row} */ { service }) => [...causes, service].indexOf(service);
     const ranked = unhealthyFirst(wanted, (row) => [row.failed, row.count]).sort((a, b) => rank(a) - rank(b));
-    show(order.sorted(ranked).map((row) => () => cells(counts, row, idOf(row))));
+    show(ranked.map((row) => () => cells(counts, row, idOf(row))));
   }
 
   return {
@@ -81,14 +67,15 @@ export function requestsTable(head, quantiles, label, namespace) {
       shown = counts;
       draw();
     },
-    /** @param {string[]} services */
-    showCauses(services) {
-      causes = services;
+    /** @param {typeof causes} all */
+    showCauses(all) {
+      causes = all;
       draw();
     },
-    /** @param {Counts['callers']} callers */
-    showCalls(callers) {
-      sent = new Map(callers.map((one) => [inService(one), one]));
+    /** @param {Counts} counts By call */
+    showCalls(counts) {
+      calls = counts;
+      sent = new Map(counts.callers.map((one) => [inService(one), one]));
       draw();
     },
   };

@@ -1,25 +1,25 @@
-/** The counts by service of a live screen, and the range that they give its other panels. */
+/** The counts by service of a live screen, and the scope that they give its other panels. */
 
-import { refresh } from '../components/tables.js';
+/** @import { Scope } from '../core/scope.js' */
 import { rethrowAbort } from '../core/api_client.js';
 import { loadServices } from '../core/counts.js';
-import { el } from '../core/dom.js';
+import { el, replace } from '../core/dom.js';
 import { clock } from '../core/format.js';
-import { thinningNote } from '../core/thinning.js';
-import { edges, href, windowOf } from '../core/url_state.js';
+import { edges } from '../core/url_state.js';
 
 export class ScreenCounts {
-  /** Says which part of the window the counts cover. */
+  /** Says which time the counts cover. */
   note = el('p.soft.range');
+  #fitted = el('span');
   /** @type {ReturnType<typeof loadServices> | undefined} */
   #round;
   #isLoading = false;
 
-  /** @param {import('../core/url_state.js').State} state */
-  constructor(state) {
-    this.state = state;
+  /** @param {Scope} whole */
+  constructor(whole) {
+    this.whole = whole;
     /** Only the default window is shortened to the time that has requests. */
-    this.mayFit = !state.since && !state.start;
+    this.mayFit = !whole.state.since && !whole.state.start;
   }
 
   /** Begins a round, or joins the one that is under way. */
@@ -29,15 +29,25 @@ export class ScreenCounts {
   }
 
   async #fetch() {
-    const whole = windowOf(this.state);
+    const { state } = this.whole;
+    const ofService = this.whole.narrowed({ operation: undefined });
     this.#isLoading = true;
-    const found = await loadServices(whole, this.state, this.mayFit).finally(() => (this.#isLoading = false));
-    const toWhole = el('a', { href: href({ ...this.state, since: '1h' }) }, 'Whole hour');
-    const fitted = [`Since ${clock(edges(found.range)[0])}, the first request of this hour. `, toWhole];
-    refresh(this.note, found.range === whole ? thinningNote(whole) || null : fitted);
+    const found = await loadServices(ofService, this.mayFit).finally(() => (this.#isLoading = false));
+    const toWhole = el('a', { href: ofService.link({ ...state, since: '1h' }) }, 'Whole hour');
+    const fitted = [`Since ${clock(edges(found.asked.window)[0])}, the first request of this hour. `, toWhole];
+    replace(this.#fitted, found.asked !== ofService && fitted);
+    this.drawNote();
     return found;
   }
 
-  /** The range of the latest round. If that has failed, which its own panel says, the whole window. */
-  range = async () => (this.mayFit && (await this.#round?.catch(rethrowAbort))?.range) || windowOf(this.state);
+  /** Each panel may have counted another range. */
+  drawNote() {
+    replace(this.note, this.#fitted.hasChildNodes() ? this.#fitted : this.whole.note || null);
+  }
+
+  /** The scope of the latest round. If that has failed, which its own panel says, the whole one. */
+  scope = async () => {
+    const fitted = this.mayFit && (await this.#round?.catch(rethrowAbort))?.asked.fixed;
+    return fitted ? this.whole.during(fitted) : this.whole;
+  };
 }

@@ -3,10 +3,9 @@
 /** @import { Window } from '../core/url_state.js' */
 import { serviceLabel } from '../components/colour.js';
 import { panel } from '../components/panel.js';
-import { refresh } from '../components/tables.js';
-import { fetchJson, hasRoot } from '../core/api_client.js';
-import { countedTime } from '../core/counts.js';
-import { el } from '../core/dom.js';
+import { fetchJson, hasRoot, traceSeconds } from '../core/api_client.js';
+import { fetchCounted } from '../core/counts.js';
+import { el, replace } from '../core/dom.js';
 import { clock, inSeconds, msOf } from '../core/format.js';
 import { SERVICE } from '../core/metrics.js';
 import { href } from '../core/url_state.js';
@@ -28,24 +27,24 @@ function topmost(spans) {
 export async function newestTraces(filter, { params }) {
   const q = `${filter} | select(${SERVICE}, span:parentID)`;
   /** @type {{ traces?: any[], lack: string }} */
-  const { traces = [], lack } = await fetchJson('/api/search', { q, limit: ROWS, spss: EARLIEST, ...params });
+  const { traces = [], lack } = await fetchJson('/api/search', { q, limit: ROWS, spss: EARLIEST, nanos: 'true', ...params });
   const entries = traces.map((found) => ({
     trace: found.traceID,
     ...(hasRoot(found.rootServiceName) ? { service: found.rootServiceName, name: found.rootTraceName } : topmost(found.spanSet.spans)),
-    seconds: (found.durationMs ?? 0) / 1000,
+    seconds: traceSeconds(found),
     startMs: msOf(found.startTimeUnixNano),
   }));
   return { entries, lack };
 }
 
-/** The slowest request of each operation. @param {import('../core/counts.js').Only} only @param {() => Window} windowOf */
-export function slowestPanel(only, windowOf) {
+/** The slowest request of each operation. @param {import('../core/scope.js').Scope} scope */
+export function slowestPanel(scope) {
   const list = el('ol.traces.slowest');
-  return panel('', [el('h2', only.operation === undefined ? 'Slowest requests' : 'Slowest request'), list], async () => {
+  return panel('', [el('h2', scope.only.operation === undefined ? 'Slowest requests' : 'Slowest request'), list], async () => {
     /** @type {{ rows: (Record<'service' | 'operation' | 'traceID' | 'spanID', string> & { start: number, seconds: number })[], lack: string }} */
-    const { rows, lack } = await fetchJson('/api/counts', { by: 'slowest', ...only, limit: ROWS, ...countedTime(windowOf()) });
+    const { rows, lack } = await fetchCounted('/api/counts', scope, { by: 'slowest', limit: ROWS });
     const entries = rows.map((row) => ({ ...row, trace: row.traceID, span: row.spanID, name: row.operation, startMs: row.start * 1000 }));
-    refresh(list, listItems(entries));
+    replace(list, listItems(entries));
     return [lack];
   });
 }
@@ -60,7 +59,7 @@ export const listItems = (entries) =>
         { href: href({ trace, span }) },
         startMs > 0 && el('time', clock(startMs)),
         el('span.cut', serviceLabel(service, name)),
-        el('span.number', seconds > 0 ? inSeconds(seconds) : '< 1 ms'),
+        el('span.number', inSeconds(seconds)),
       ),
     ),
   );

@@ -1,24 +1,27 @@
 /** The page of a database, a queue or an external host: its charts, the services that use it, its statements or wait times, and its errors. */
 
-/** @import { Counts, Only, Row } from '../core/counts.js' */
-/** @import { Window } from '../core/url_state.js' */
+/** @import { Counts, Row } from '../core/counts.js' */
+/** @import { Only } from '../core/scope.js' */
 /** @import { Call } from '../map/layout.js' */
 import { colourOf } from '../components/colour.js';
 import { nothingIn } from '../components/empty_state.js';
-import { attempt, partialNotice } from '../components/error_view.js';
 import { lineChart } from '../components/line_chart.js';
 import { panel } from '../components/panel.js';
+import { COSTLY_MS, keepLoaded, refreshMsOf } from '../components/refresh.js';
 import { pagedTable } from '../components/tables.js';
 import { endsOf, loadCounts, ratesOf, stepsIn } from '../core/counts.js';
 import { el, replace } from '../core/dom.js';
 import { perSecond } from '../core/format.js';
+import { shortIds } from '../core/requests.js';
+import { Scope } from '../core/scope.js';
 import { equals, escapeRegex, literal, serviceIs, withFilter } from '../core/traceql.js';
-import { between, go, href, windowOf } from '../core/url_state.js';
-import { byHealth, callCells, callColumns, callsIn, hasWait, vertexLabel } from '../map/calls.js';
+import { between, go } from '../core/url_state.js';
+import { byHealth, callCells, callColumns, callOf, callsIn, endLabel, hasWait } from '../map/calls.js';
 import { serviceAt, toVertex } from '../map/vertex.js';
 import { scanWaits, withWaits } from '../map/waits.js';
 import { chartsPanel } from '../overview/charts.js';
 import { errorsPanel } from '../overview/error_groups.js';
+import { PanelGroup } from '../overview/schedule.js';
 import { statementsPanel } from '../service/statements.js';
 
 const CURVES_MAX = 8;
@@ -39,42 +42,54 @@ export function peerFilter(rows) {
   return withFilter(services.length <= NAMED_MAX ? `{ ${services.join(' || ')} }` : '{ }', condition);
 }
 
-/** @param {string} title @param {Call[]} calls @param {'from' | 'to'} side */
-function callsTable(title, calls, side) {
+/** @param {string} title @param {'from' | 'to'} side */
+function callsTable(title, side) {
   const { element, show } = pagedTable('calls', {}, ROWS, 'None in this window.');
-  /** @param {Call[]} shown */
-  const draw = (shown) => show(byHealth(shown).map((call) => () => [vertexLabel(call[side]), ...callCells(call)]), { Service: '', ...callColumns(shown) });
-  draw(calls);
+  /** @param {Call[]} calls */
+  const draw = (calls) => show(byHealth(calls).map((call) => () => [endLabel(call.scope, call, side), ...callCells(call)]), { Service: '', ...callColumns(calls) });
   return { element: el('section', el('h2', title), element), draw };
 }
 
-/** The consumers of a queue. Their waits take a scan each, and come later. @param {Call[]} counted @param {Counts} counts @param {Window} window */
-function consumersPanel(counted, counts, window) {
-  const { element, draw } = callsTable('Consumers', counted, 'to');
-  const services = [...new Set(counted.map(({ to }) => serviceAt(to).service))].slice(0, ROWS);
+/** The consumers of a queue. Their waits take a scan each, and come later. @param {string} queue Its vertex @param {() => Counts} countsNow */
+function consumersPanel(queue, countsNow) {
+  const table = callsTable('Consumers', 'to');
   const note = el('p.soft.range');
-  return panel('', [element, note], async () => {
-    const scans = await Promise.all(services.map((service) => scanWaits({ service }, window, counts)));
+  /** @type {import('../map/waits.js').Waits | undefined} */
+  let waits;
+  const counted = () => callsIn(countsNow(), '{ }').filter(({ from }) => from === queue);
+  const draw = () => table.draw(withWaits(counted(), waits));
+  const scanning = panel('', [table.element, note], async () => {
+    const services = [...new Set(counted().map(({ to }) => serviceAt(to).service))];
+    const scans = await Promise.all(services.slice(0, ROWS).map((service) => scanWaits({ service }, countsNow())));
     if (scans.length === 0) return [];
-    const seconds = new Map(scans.flatMap((scan) => [...scan.seconds]));
-    const linked = scans.flatMap((scan) => scan.linked).filter(({ from }) => from === counted[0].from);
-    const calls = withWaits(counted, { ...scans[0], seconds, linked });
-    draw(calls);
-    replace(note, !calls.some(hasWait) && 'Wait times need the producer as the parent of the consumer, or a span link to it.');
+    const linked = scans.flatMap((scan) => scan.linked).filter(({ from }) => from === queue);
+    waits = { ...scans[0], seconds: new Map(scans.flatMap((scan) => [...scan.seconds])), linked };
+    draw();
+    const isKnown = withWaits(counted(), waits).some(hasWait);
+    replace(note, isKnown ? services.length > ROWS && `Waits are those of the ${ROWS} busiest.` : 'Wait times need the producer as the parent of the consumer, or a span link to it.');
     return scans.flatMap(({ lacks }) => lacks);
   });
+  return Object.assign(scanning, { draw });
 }
 
-/** @param {Counts} counts @param {Row[]} rows @param {string} q */
-function rateChart(counts, rows, q) {
-  const chart = lineChart('Calls over time', perSecond, (from, to) => go({ q, ...between(from, to) }));
-  const lines = rows.slice(0, CURVES_MAX).map(({ service, type, counts: points }) => ({
-    name: ['produces', 'consumes'].includes(type) ? `${service} ${type}` : service,
-    points: ratesOf(counts, points),
-    colour: colourOf(service),
-  }));
-  chart.show(lines, endsOf(counts, rows[0].counts));
-  return el('section.card', el('h2', 'Calls by service'), chart.element);
+/** @param {Scope} scope */
+function rateChart(scope) {
+  const filters = new Map();
+  const chart = lineChart('Calls over time', perSecond, (from, to, _, line) => line && go(scope.searchOf(filters.get(line.name), between(from, to))));
+  const title = el('h2');
+  const element = el('section.card', title, chart.element);
+  /** @param {Counts} counts */
+  function show(counts) {
+    const idOf = shortIds(counts.rows);
+    const lines = counts.rows.slice(0, CURVES_MAX).map((row) => {
+      const name = [row.service, idOf(row).namespace, ['produces', 'consumes'].includes(row.type) && row.type].filter(Boolean).join(' ');
+      filters.set(name, callOf(row, '{ }').q);
+      return { name, points: ratesOf(counts, row.counts), colour: colourOf(row.service) };
+    });
+    replace(title, 'Calls by service', counts.rows.length > CURVES_MAX && `, the ${CURVES_MAX} busiest of ${counts.rows.length}`);
+    chart.show(lines, endsOf(counts, counts.rows[0]?.counts ?? []));
+  }
+  return { element, show };
 }
 
 /**
@@ -91,55 +106,67 @@ export function peersAt(peer, type) {
   ];
 }
 
-/** The first of these peers that has calls. @param {Only[]} candidates @param {Window} window */
-async function findPeer(candidates, window) {
-  for (const only of candidates) {
-    const counts = await loadCounts('call', window, { ...only, steps: stepsIn(window) });
-    if (counts.rows.length > 0 || counts.lack) return { only, counts };
+/** The counts of the first of these peers that has calls, or of the last. @param {Scope[]} candidates @returns {Promise<{ scope: Scope, counts: Counts }>} */
+async function findPeer([scope, ...others]) {
+  const counts = await loadCounts('call', scope, { steps: stepsIn(scope.window) });
+  return counts.rows.length > 0 || counts.lack || others.length === 0 ? { scope, counts } : findPeer(others);
+}
+
+/** The parts of the page, and the function that fills them. @param {Scope} scope @param {string} vertex @param {Counts} counts The first ones */
+function peerView(scope, vertex, counts) {
+  const { type, peer, system } = scope.only;
+  const isQueue = type === 'queue';
+  const links = el('span.links');
+  const callers = callsTable(isQueue ? 'Producers' : 'Callers', 'from');
+  const consumers = isQueue ? consumersPanel(vertex, () => counts) : undefined;
+  // The durations of sending and of processing messages do not belong in one curve.
+  const charts = isQueue ? undefined : chartsPanel('call', scope, async () => ({ counts, requests: { curves: 'all', filter: peerFilter(counts.rows) } }));
+  const rates = rateChart(scope);
+  const statements = type === 'database' ? statementsPanel(async () => new Scope(scope.state, { peer, system })) : undefined;
+  const errors = errorsPanel('Errors', async () => scope);
+  const panels = [charts, statements, errors].filter((one) => one !== undefined);
+  const scans = new PanelGroup(consumers ? [consumers] : [], () => refreshMsOf(scope.window, COSTLY_MS));
+
+  /** Returns why the parts are partial. @param {Counts} latest */
+  async function show(latest) {
+    counts = latest;
+    const q = peerFilter(counts.rows);
+    replace(links, el('a', { href: scope.searchLink(q) }, 'Show spans'), el('a', { href: scope.searchLink(q, { panel: 'breakdown', by: 'name' }) }, 'Group by'));
+    rates.element.hidden = !isQueue && counts.rows.length < 2;
+    rates.show(counts);
+    callers.draw(callsIn(counts, '{ }').filter(({ to }) => to === vertex));
+    consumers?.draw();
+    await Promise.all([...panels.map(({ load }) => load()), scans.loadDue()]);
+    return [...panels, ...scans.panels].flatMap(({ lacks }) => lacks);
   }
-  return undefined;
+  const parts = [charts?.element, rates.element, el('div.two.neighbours', callers.element, consumers?.element), statements?.element, errors.element];
+  return { links, parts, charts, show };
 }
 
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
   const { peer = '', type = '' } = state;
-  const vertex = toVertex(peer, type);
-  const whole = windowOf(state);
-  /** @type {ReturnType<typeof chartsPanel> | undefined} */
-  let charts;
+  const candidates = peersAt(peer, type).map((only) => new Scope(state, only));
+  const title = [el('h1', peer), el('span.soft', KINDS.get(type) ?? `Database (${type})`)];
+  const note = el('p.soft.range');
+  const content = el('div.overview');
+  /** @type {ReturnType<typeof peerView> | undefined} */
+  let view;
   context.title(peer);
-  attempt(root, async () => {
-    const found = await findPeer(peersAt(peer, type), whole);
-    const head = el('div.trace-head', el('h1', peer), el('span.soft', KINDS.get(type) ?? `Database (${type})`));
-    if (!found?.counts.rows.length) return void replace(root, partialNotice(found?.counts.lack ?? ''), head, el('div.nothing', nothingIn(whole)));
-
-    const { only, counts } = found;
-    const q = peerFilter(counts.rows);
-    head.append(el('a', { href: href({ q }) }, 'Show spans'), el('a', { href: href({ q, panel: 'breakdown', by: 'name' }) }, 'Group by'));
-    const calls = callsIn(counts.rows, '{ }');
-    const isQueue = only.type === 'queue';
-    const callers = callsTable(isQueue ? 'Producers' : 'Callers', calls.filter(({ to }) => to === vertex), 'from');
-    const consumers = isQueue ? consumersPanel(calls.filter(({ from }) => from === vertex), counts, whole) : undefined;
-    // The durations of sending and of processing messages do not belong in one curve.
-    charts = isQueue ? undefined : chartsPanel('call', only, async () => ({ counts, requests: { curves: 'all', filter: q } }));
-    const statements = only.type === 'database' ? statementsPanel({ peer: only.peer, system: only.system }, () => whole) : undefined;
-    const errors = errorsPanel('Errors', only, async () => whole);
-    const notices = el('div.notices');
-    const content = el(
-      'div.overview',
-      { 'aria-busy': true },
-      head,
-      charts?.element,
-      (isQueue || counts.rows.length > 1) && rateChart(counts, counts.rows, q),
-      el('div.two.neighbours', callers.element, consumers?.element),
-      statements?.element,
-      errors.element,
-    );
-    replace(root, notices, content);
-    const panels = [charts, consumers, statements, errors].filter((one) => one !== undefined);
-    for (const one of panels) one.onLoad = () => replace(notices, partialNotice(counts.lack, ...panels.flatMap(({ lacks }) => lacks)));
-    await Promise.all(panels.map(({ load }) => load()));
-    content.ariaBusy = 'false';
+  const alerts = keepLoaded(candidates[0], content, async () => {
+    const { scope, counts } = await findPeer(candidates);
+    replace(note, counts.scope.note || null);
+    if (counts.rows.length === 0) {
+      view = undefined;
+      replace(content, el('div.trace-head', title), el('div.nothing', nothingIn(scope.window)));
+      return [counts.lack];
+    }
+    if (!view) {
+      view = peerView(scope, toVertex(peer, type), counts);
+      replace(content, el('div.trace-head', title, view.links), view.parts);
+    }
+    return [counts.lack, ...(await view.show(counts))];
   });
-  return { update: () => charts?.update() };
+  replace(root, alerts, note, content);
+  return { update: () => view?.charts?.update() };
 }

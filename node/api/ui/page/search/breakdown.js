@@ -6,18 +6,21 @@
  */
 
 /** @import { Series } from '../core/metrics.js' */
+/** @import { Scope } from '../core/scope.js' */
 /** @import { Window } from '../core/url_state.js' */
 import { attempt, partialNotice } from '../components/error_view.js';
-import { attributeNames } from '../components/query_input.js';
+import { attributeInput, attributeNames } from '../components/query_input.js';
 import { withProgress } from '../components/panel.js';
+import { countCell, pagedTable, shareCell } from '../components/tables.js';
 import { fetchJson } from '../core/api_client.js';
-import { button, el, replace, set, table } from '../core/dom.js';
-import { count, inSeconds, percent, perSecond } from '../core/format.js';
+import { button, el, replace, set } from '../core/dom.js';
+import { inSeconds, perSecond } from '../core/format.js';
 import { maxOf, minOf } from '../core/lists.js';
-import { queryMetrics, total } from '../core/metrics.js';
-import { FAILURE, measure } from '../core/requests.js';
-import { atLeast, isQueryable, labelIs, splitSymptom } from '../core/traceql.js';
-import { go, href, read } from '../core/url_state.js';
+import { total } from '../core/metrics.js';
+import { FAILURE, measure, REQUEST } from '../core/requests.js';
+import { allowed } from '../core/time_range.js';
+import { atLeast, fieldOf, isQueryable, labelIs, splitSymptom } from '../core/traceql.js';
+import { go, read } from '../core/url_state.js';
 import { resultKey } from './columns.js';
 import { inSameSpan } from './filters.js';
 
@@ -89,13 +92,28 @@ async function audienceOf(query, names, { params }) {
   return sought.filter((name) => keys.has(resultKey(name)));
 }
 
-/** @param {HTMLElement} place @param {string} query without hints @param {Window} window */
-export async function showBreakdown(place, query, window) {
+/**
+ * The field by which to group. A middleware often sets the attribute of a request on a span of its own, and `request.span.` finds it there.
+ * @param {string} query
+ * @param {string} field
+ * @param {Window} window
+ */
+export async function groupingField(query, field, window) {
+  const [, key] = /^(?:span)?\.(.+)$/s.exec(field) ?? [];
+  if (!key) return field;
+  const q = inSameSpan(query, `request.span.${key} != nil && ${field} = nil && ${REQUEST}`);
+  const { traces = [] } = await fetchJson('/api/search', { q, limit: 1, spss: 1, ...allowed(window, 'search').params });
+  return traces.length > 0 ? `request.span.${key}` : field;
+}
+
+/** @param {HTMLElement} place @param {string} query without hints @param {Scope} scope */
+export async function showBreakdown(place, query, scope) {
+  const { window } = scope;
   const { population, symptom } = splitSymptom(query);
   /** @param {string} stage */
-  const seriesOf = async (stage) => (await queryMetrics(`${population} | ${stage}`, window.params)).series;
+  const seriesOf = async (stage) => (await measure(`${population} | ${stage}`, window)).series;
   const affected = symptom || `${FAILURE} || ${atLeast('duration', total(await seriesOf('quantile_over_time(duration, 0.95)')))}`;
-  const [compared, known] = await Promise.all([seriesOf(`compare({ ${affected} }, ${VALUES_MAX})`), attributeNames(window.params)]);
+  const [compared, known] = await Promise.all([seriesOf(`compare({ ${affected} }, ${VALUES_MAX})`), attributeNames(allowed(window).params)]);
   const counts = compared.filter(({ labels }) => Object.keys(labels).every(isQueryable));
   const audience = await audienceOf(
     query,
@@ -111,16 +129,8 @@ export async function showBreakdown(place, query, window) {
     ...new Set([...telling, ...own.flatMap(([name, values]) => (values.length > 1 || telling.length === 0 ? name : []))]),
   ].slice(0, Math.max(PROPOSALS_MAX, new Set(telling).size));
   const buttons = proposed.map((name) => button(name.replace(/^\w+\./, ''), () => choose(name)));
-  /** @type {HTMLInputElement} */
-  const input = el('input.box', {
-    list: 'attributes',
-    'aria-label': 'Attribute',
-    placeholder: 'Any attribute',
-    onchange: () => input.value.trim() && choose(input.value.trim()),
-  });
-  const options = known.map(([value]) => el('option', { value }));
   const result = el('div');
-  replace(place, el('div.tools', buttons, input), el('datalist', { id: 'attributes' }, options), result);
+  replace(place, el('div.tools', buttons, attributeInput('Any attribute', scope, choose)), result);
 
   /** @param {string} by */
   function choose(by) {
@@ -134,19 +144,20 @@ export async function showBreakdown(place, query, window) {
     // Each choice gets its own element, so that a late answer cannot overwrite a newer one.
     const target = el('div.part', 'Counting…');
     replace(result, target);
-    attempt(target, async () => replace(target, await withProgress(target, () => breakdownTable(query, by, window))));
+    attempt(target, async () => replace(target, await withProgress(target, async () => breakdownTable(query, await groupingField(query, by, window), scope))));
   }
-  show(read().by ?? proposed[0] ?? 'resource.service.name');
+  show(fieldOf(read().by ?? proposed[0] ?? 'service'));
 }
 
 /**
  * @param {string} query
  * @param {string} by
- * @param {Window} window
+ * @param {Scope} scope
  * @param {number} [level] In `RELATIVES`: a customer is often known only at the root.
  * @returns {Promise<import('../core/dom.js').Child>}
  */
-async function breakdownTable(query, by, window, level = 0) {
+async function breakdownTable(query, by, scope, level = 0) {
+  const { window } = scope;
   const { title, operator } = RELATIVES[level];
   const { population, symptom } = splitSymptom(query);
   const [selected, all] = [query, population].map((q) => (operator ? `(${q}) ${operator} { ${by} != nil } | { ${by} != nil }` : q));
@@ -158,7 +169,7 @@ async function breakdownTable(query, by, window, level = 0) {
   const values = [...new Set(top.flatMap(({ series }) => series.map(valueOf)))].filter((value) => !Number.isNaN(value));
   if (values.every((value) => value === 'nil'))
     return level + 1 < RELATIVES.length
-      ? breakdownTable(query, by, window, level + 1)
+      ? breakdownTable(query, by, scope, level + 1)
       : el('p', `No span of these traces has a plain value of ${by}.`);
 
   const isCut = top.some(({ series }) => series.length >= VALUES_MAX);
@@ -177,20 +188,23 @@ async function breakdownTable(query, by, window, level = 0) {
   const rows = groups.map(({ value, affected, spans, errors, durations }) => {
     const is = labelIs(by, value);
     const q = operator ? `{ ${is} } ${operator.replace('<<', '>>')} (${query})` : inSameSpan(query, is);
-    return [
-      el('a.cut', { href: href({ q }), title: value }, value === 'nil' ? '(none)' : String(value)),
-      count(affected),
-      ...(symptom ? [count(spans)] : []),
+    const own = inSameSpan(all, is);
+    return () => [
+      el('a.cut', { href: scope.searchLink(q), title: value }, value === 'nil' ? '(none)' : String(value)),
+      countCell(scope, inSameSpan(selected, is), affected),
+      ...(symptom ? [countCell(scope, own, spans)] : []),
       perSecond(spans / window.seconds),
-      el(`span.${errors > 0 ? 'error' : ''}`, percent(errors / spans || 0)),
+      shareCell(scope, inSameSpan(own, FAILURE), { failed: errors, count: spans }),
       ...[0.5, 0.95].map((p) => inSeconds(durations.find(({ labels }) => Number(labels.p) === p)?.value ?? NaN)),
     ];
   });
   const heads = { Value: '', ...(symptom && { Matching: 'number' }), Spans: 'number', Rate: 'number', Errors: 'number', p50: 'number', p95: 'number' };
+  const table = pagedTable('breakdown', heads, 2 * VALUES_MAX, '');
+  table.show(rows);
   return [
     el('h3', by, title),
     partialNotice(...[...top, ...answers].map(({ lack }) => lack)),
-    table('breakdown', heads, rows),
+    table.element,
     el('p.soft', isCut && 'The most frequent values. ', 'Rate, errors and percentiles are of ', el('code', all)),
     el('p.soft', 'These are plain counts. “Correlations” tests whether a difference is significant.'),
   ];

@@ -24,7 +24,8 @@ export function chooseColumns(columns, params, choose) {
     /** @param {string} name */
     const box = (name) =>
       el('input', { type: 'checkbox', checked: chosen.has(name), onchange: () => chosen.delete(name) || chosen.add(name) });
-    replace(list, ...wanted.slice(0, LISTED_MAX).map((name) => el('label', box(name), ' ', el('code', name))));
+    const rest = wanted.length > LISTED_MAX && el('p.soft', `Type to find the other ${wanted.length - LISTED_MAX}.`);
+    replace(list, wanted.slice(0, LISTED_MAX).map((name) => el('label', box(name), ' ', el('code', name))), rest);
   }
 
   /** @param {Event} event */

@@ -5,22 +5,24 @@ import { attempt, partialNotice } from '../components/error_view.js';
 import { fetchComparison, inMillis, outOf } from '../core/comparison.js';
 import { button, el, replace } from '../core/dom.js';
 import { short, times } from '../core/format.js';
+import { allowed, rangeNote } from '../core/time_range.js';
 import { href, read } from '../core/url_state.js';
 
 /**
  * @param {HTMLElement} place
  * @param {string} q without hints
- * @param {import('../core/url_state.js').Window} window
+ * @param {import('../core/scope.js').Scope} scope
  * @param {string} [selection]
  */
-export async function showDifferences(place, q, window, selection) {
-  const answer = await fetchComparison({ q, selection, ...window.params });
-  const explainSlowest = () => attempt(place, () => showDifferences(place, q, window, 'slowest'));
+export async function showDifferences(place, q, scope, selection) {
+  const answer = await fetchComparison({ q, selection, ...allowed(scope.window).params });
+  const explainSlowest = () => attempt(place, () => showDifferences(place, q, scope, 'slowest'));
   const items = answer.findings.map((finding) => item(finding, q));
   replace(
     place,
     items.length === 0 && el('p', answer.result.message),
     answer.new && el('div.soft', `${answer.new} against ${answer.old}${answer.sampled ? ', from a sample' : ''}`),
+    el('div.soft.range', rangeNote('Compared', scope.window) || null),
     partialNotice(...answer.missing),
     el('ul.findings', items),
     items.length === 0 && answer.selection !== 'slowest' && button('Why are the slowest 5 % slow?', explainSlowest),
@@ -33,7 +35,7 @@ function item(finding, query) {
   const values = [finding.old, finding.new];
   const counts = values.map(short).join(' → ');
   const change = {
-    time: [!!finding.times && el('b', times(finding.times), ' '), values.map(inMillis).join(' → ')],
+    time: [!!finding.times && el('b', times(finding.times), ' slower, '), values.map(inMillis).join(' → ')],
     calls: el('b', counts, what ? ' calls' : detail === 'model' ? ' model calls' : ' calls one after the other'),
     tokens: el('b', `${counts} ${detail} tokens`),
     errors: el('span.error', `! ${detail || 'failed'}`),

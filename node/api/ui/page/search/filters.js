@@ -44,3 +44,11 @@ export function namesSpans(query) {
   const own = onlyFilter(query);
   return own?.length === 0 || !!own?.some((condition) => NAMES_SPANS.test(condition));
 }
+
+/** The spans that meet all filters of a query that has only filters joined by `&&`; any other query as it is. @param {string} query */
+export function asOneSpan(query) {
+  const filters = filtersOf(query);
+  const signs = tokens(query).filter((token) => filters.every(({ from, to }) => token.from < from || token.from >= to));
+  if (filters.length < 2 || signs.some(({ text }) => text !== '&&')) return query;
+  return chipsOf(query).flat().reduce((all, { condition }) => withFilter(all, condition), '{ }');
+}

@@ -2,7 +2,7 @@
 
 /** @import { MatchedSpan } from './matched.js' */
 import { saveFile } from '../components/download.js';
-import { fetchJson, hasRoot } from '../core/api_client.js';
+import { fetchJson, hasRoot, traceSeconds } from '../core/api_client.js';
 import { msOf } from '../core/format.js';
 import { maxOf, minOf } from '../core/lists.js';
 import { SERVICE } from '../core/metrics.js';
@@ -32,15 +32,8 @@ const IDS_MAX = 100;
  */
 
 /** @param {any} trace @returns {Found} */
-export function foundOf({
-  traceID: id,
-  startTimeUnixNano,
-  durationMs = 0,
-  rootServiceName: service = '',
-  rootTraceName: name = '',
-  serviceStats = {},
-  spanSets = [],
-}) {
+export function foundOf(trace) {
+  const { traceID: id, startTimeUnixNano, rootServiceName: service = '', rootTraceName: name = '', serviceStats = {}, spanSets = [] } = trace;
   /** @type {[string, { spanCount?: number, errorCount?: number }][]} */
   const stats = Object.entries(serviceStats);
   stats.sort(([, a], [, b]) => (b.spanCount ?? 0) - (a.spanCount ?? 0));
@@ -50,8 +43,7 @@ export function foundOf({
   return {
     id,
     startMs: msOf(startTimeUnixNano),
-    // Traces under a millisecond have a place on the logarithmic scale, too.
-    seconds: Math.max(durationMs, Number(matched[0]?.durationNanos ?? 0) / 1e6, 0.5) / 1000,
+    seconds: Math.max(traceSeconds(trace), Number(matched[0]?.durationNanos ?? 0) / 1e9),
     service,
     name,
     spans: stats.reduce((total, [, one]) => total + (one.spanCount ?? 0), 0),
@@ -83,20 +75,22 @@ export const spansOf = (trace) =>
     matched: [span],
   }));
 
-/** Those of the traces that have a matching span, by id. @param {Found[]} traces @param {string} condition */
-async function searchAmong(traces, condition) {
+/**
+ * The traces among some that a query finds, by id.
+ * @param {Found[]} traces
+ * @param {(ids: string) => string} queryFor Gets the condition on the ids
+ * @param {Record<string, string | number>} [params]
+ */
+export async function searchAmong(traces, queryFor, params) {
   /** @type {Map<string, Found>} */
   const found = new Map();
   for (let at = 0; at < traces.length; at += IDS_MAX) {
     const some = traces.slice(at, at + IDS_MAX);
+    const start = Math.floor(minOf(some.map(({ startMs }) => startMs / 1000)));
+    const end = Math.floor(maxOf(some.map(({ startMs, seconds }) => startMs / 1000 + Math.min(seconds, 60)))) + 1;
+    const q = queryFor(`trace:id =~ ${literal(some.map(({ id }) => id.padStart(32, '0')).join('|'))}`);
     /** @type {{ traces?: any[] }} */
-    const answer = await fetchJson('/api/search', {
-      q: `{ trace:id =~ ${literal(some.map(({ id }) => id.padStart(32, '0')).join('|'))} && ${condition} } | select(${SERVICE})`,
-      limit: some.length,
-      spss: 1,
-      start: Math.floor(minOf(some.map(({ startMs }) => startMs / 1000))),
-      end: Math.ceil(maxOf(some.map(({ startMs, seconds }) => startMs / 1000 + Math.min(seconds, 60)))),
-    });
+    const answer = await fetchJson('/api/search', { q, limit: some.length, ...(params ?? { spss: 1, start, end }) });
     for (const trace of (answer.traces ?? []).map(foundOf)) found.set(trace.id, trace);
   }
   return found;
@@ -104,7 +98,7 @@ async function searchAmong(traces, condition) {
 
 /** Names the traces without a root by their earliest topmost span. @param {Found[]} traces */
 export async function nameByTopmost(traces) {
-  const topmost = await searchAmong(traces.filter(({ service }) => !hasRoot(service)), 'parent = nil');
+  const topmost = await searchAmong(traces.filter(({ service }) => !hasRoot(service)), (ids) => `{ ${ids} && parent = nil } | select(${SERVICE})`);
   for (const trace of traces) {
     const found = topmost.get(trace.id);
     for (const { service, name } of found ? spansOf(found) : []) Object.assign(trace, { service, name });
@@ -113,7 +107,7 @@ export async function nameByTopmost(traces) {
 
 /** A search counts the spans with the status error. This counts the failed ones instead, as all other screens do. @param {Found[]} traces */
 export async function countFailures(traces) {
-  const failed = await searchAmong(traces, FAILURE);
+  const failed = await searchAmong(traces, (ids) => `{ ${ids} && ${FAILURE} }`);
   for (const trace of traces) trace.errors = failed.get(trace.id)?.matches ?? 0;
 }
 

@@ -4,9 +4,10 @@
  */
 
 import { svg } from '../core/dom.js';
-import { clock, inSeconds, moment } from '../core/format.js';
+import { clock, counted, inSeconds, moment } from '../core/format.js';
 import { ordered, plot, trackPointer } from '../components/plot.js';
 import { maxOf, minOf } from '../core/lists.js';
+import { sum } from '../core/metrics.js';
 
 /** @typedef {{ id: string, startMs: number, seconds: number, errors?: number, span?: string }} Dot A trace; of exemplars `errors` is unknown */
 
@@ -15,14 +16,26 @@ import { maxOf, minOf } from '../core/lists.js';
 /** Hit radius of a dot, in pixels. */
 const NEAR = 8;
 
+/** The cells of `histogram_over_time`, whose buckets are named by their upper bounds. @param {import('../core/metrics.js').Measured} measured @param {number} stepMs */
+export function cellsOf({ series, ends }, stepMs) {
+  // The node may have chosen a longer step.
+  const lengthMs = ends.length > 1 ? ends[1] - ends[0] : stepMs;
+  return Array.from(Map.groupBy(series, ({ labels }) => Number(labels.__bucket))).flatMap(([high, own]) =>
+    sum(own, ends.length).flatMap((count, at) => (count ? [{ fromMs: ends[at] - lengthMs, toMs: ends[at], low: high / 2, high, count }] : [])),
+  );
+}
+
 /**
  * @param {(fromMs: number, toMs: number, low: number, high: number) => void} drag durations in seconds; 0 and infinity where they have no bound
  * @param {(dot: Dot) => void} click
+ * @param {(cell: Cell) => void} [clickCell] Makes it a heatmap, whose cells tell their counts
  * @returns {{ element: HTMLElement, show: (dots: Dot[], cells: Cell[], edges: [fromMs: number, toMs: number]) => void }}
  */
-export function scatterPlot(drag, click) {
+export function scatterPlot(drag, click, clickCell) {
   /** @type {Dot[]} */
   let all = [];
+  /** @type {Cell[]} */
+  let drawnCells = [];
   let [from, to, low, high] = [0, 1, 0.001, 1];
 
   /** @param {number} ms */
@@ -40,7 +53,11 @@ export function scatterPlot(drag, click) {
   };
 
   const { element, area, draw } = plot({ role: 'img', 'aria-label': 'Durations over time. The list below says the same.' });
-  element.classList.add('dots');
+  element.classList.add(clickCell ? 'heatmap' : 'dots');
+
+  /** @param {import('../components/plot.js').Place} place */
+  const cellAt = ([x, y]) =>
+    clickCell && drawnCells.find((cell) => cell.fromMs <= msAt(x) && msAt(x) <= cell.toMs && cell.low < secondsAt(y) && secondsAt(y) <= cell.high);
 
   /** @param {import('../components/plot.js').Place} place */
   function near([x, y]) {
@@ -58,7 +75,9 @@ export function scatterPlot(drag, click) {
     {
       say(at, pressed) {
         const dot = pressed ? undefined : near(at);
-        area.style.cursor = dot ? 'pointer' : '';
+        const cell = pressed ? undefined : cellAt(at);
+        area.style.cursor = dot || cell ? 'pointer' : '';
+        if (cell) return `${clock(cell.fromMs)}  ${inSeconds(cell.low)} – ${inSeconds(cell.high)}  ${counted(cell.count, 'span')}`;
         if (dot) return `${moment(dot.startMs)}  ${inSeconds(dot.seconds)}`;
         if (!pressed) return `${clock(msAt(at[0]))}  ${inSeconds(secondsAt(at[1]))}`;
         const [least, most] = range(pressed[1], at[1]);
@@ -67,8 +86,9 @@ export function scatterPlot(drag, click) {
       },
       drag: (a, b) => drag(msAt(a[0]), msAt(b[0]), ...range(a[1], b[1])),
       click(at) {
-        const dot = near(at);
+        const [dot, cell] = [near(at), cellAt(at)];
         if (dot) click(dot);
+        else if (cell) clickCell?.(cell);
       },
     },
     false,
@@ -77,7 +97,7 @@ export function scatterPlot(drag, click) {
   return {
     element,
     show(dots, cells, edges) {
-      [all, [from, to]] = [dots, edges];
+      [all, drawnCells, [from, to]] = [dots, cells, edges];
       const seconds = [...dots.map((dot) => dot.seconds), ...cells.flatMap((cell) => [cell.low * 1.01, cell.high])];
       low = 10 ** Math.floor(Math.log10(Math.max(1e-6, minOf([...seconds, 1])) * 1.0001));
       high = maxOf([...seconds, low * 10]) * 1.2;
@@ -89,7 +109,7 @@ export function scatterPlot(drag, click) {
       const grey = cells.map((cell) =>
         svg('path.cell', {
           d: `M${x(cell.fromMs)} ${y(cell.high)}H${x(cell.toMs)}V${y(cell.low)}H${x(cell.fromMs)}z`,
-          opacity: 0.1 + (0.3 * Math.log1p(cell.count)) / Math.log1p(most),
+          opacity: 0.1 + ((clickCell ? 0.9 : 0.3) * Math.log1p(cell.count)) / Math.log1p(most),
         }),
       );
       // A zero-length line is drawn as a dot, as wide as the line.

@@ -4,36 +4,22 @@
  */
 
 /** @import { Found } from './results.js' */
-import { between, edges, go, href, read, windowOf } from '../core/url_state.js';
-import { currentVisit } from '../core/visit.js';
-import { textOf } from '../trace/spans.js';
-import { fetchJson, hasRoot, pause, rethrowAbort } from '../core/api_client.js';
-import { serviceLabel } from '../components/colour.js';
-import { withProgress } from '../components/panel.js';
-import { inEnvironment } from '../core/environment.js';
-import { FAILURE, FAILURE_REASON } from '../core/requests.js';
-import { chooseColumns } from './column_chooser.js';
-import { cellOf, picksSpans, resultKey, splitColumns, withColumns } from './columns.js';
-import { countFailures, download, foundOf, nameByTopmost, spanFields, spansOf } from './results.js';
-import { thinningNote } from '../core/thinning.js';
-import { allowed, fitted, rangeNote, searchWindow } from '../core/time_range.js';
-import { showBreakdown } from './breakdown.js';
-import { showDifferences } from './differences.js';
-import { chips, facets, matchesText } from './facets.js';
-import { chipsOf, inSameSpan, inSameTrace, namesSpans } from './filters.js';
-import { searchSlowestSpans } from './slowest_spans.js';
-import { matchedValues, runningSpan } from './matched.js';
-import { RUNNING } from '../core/running.js';
-import { scatterPlot } from './scatter_plot.js';
-import { button, closeButton, el, replace, set } from '../core/dom.js';
-import { count, counted, inSeconds, moment } from '../core/format.js';
-import { queryMetrics, stepOf } from '../core/metrics.js';
-import { nearest, nothingIn } from '../components/empty_state.js';
 import { changesLine, loadFindings } from '../components/changes.js';
-import { attempt, partialNotice, errorView } from '../components/error_view.js';
+import { serviceLabel } from '../components/colour.js';
+import { attempt, errorView, partialNotice } from '../components/error_view.js';
+import { withProgress } from '../components/panel.js';
+import { keepFresh } from '../components/refresh.js';
 import { virtualList } from '../components/virtual_list.js';
-import { maxOf, minOf } from '../core/lists.js';
-import { isMetrics, showSeries } from './series.js';
+import { hasRoot, rethrowAbort } from '../core/api_client.js';
+import { button, closeButton, el, replace, set } from '../core/dom.js';
+import { inEnvironment } from '../core/environment.js';
+import { count, counted, inSeconds, moment } from '../core/format.js';
+import { maxOf } from '../core/lists.js';
+import { FAILURE, FAILURE_REASON, measure } from '../core/requests.js';
+import { RUNNING } from '../core/running.js';
+import { Scope } from '../core/scope.js';
+import { thinningNote } from '../core/thinning.js';
+import { allowed, fitted, rangeNote } from '../core/time_range.js';
 import {
   asSubstring,
   atLeast,
@@ -45,27 +31,38 @@ import {
   queryOf,
   seeksWords,
   serviceIs,
-  slowestFirst,
   soughtText,
+  typedOf,
   withFilter,
   withoutFilters,
   withoutHints,
 } from '../core/traceql.js';
+import { between, edges, go, href, read } from '../core/url_state.js';
+import { currentVisit } from '../core/visit.js';
+import { textOf } from '../trace/spans.js';
+import { showBreakdown } from './breakdown.js';
+import { firstChart } from './builder.js';
+import { chooseColumns } from './column_chooser.js';
+import { cellOf, picksSpans, resultKey, splitColumns, withColumns } from './columns.js';
+import { showDifferences } from './differences.js';
+import { chips, facets, matchesText } from './facets.js';
+import { asOneSpan, chipsOf, inSameSpan, inSameTrace, namesSpans } from './filters.js';
+import { Listing, SPANS_MAX } from './listing.js';
+import { matchPlot } from './match_plot.js';
+import { matchedValues, runningSpan } from './matched.js';
+import { isMetrics } from './metrics_query.js';
+import { noMatch } from './no_match.js';
+import { countFailures, download, nameByTopmost } from './results.js';
+import { showSeries } from './series.js';
 
-const PAGE = 200;
 /** Spans of each trace from which the column "Matched" is filled. */
 const MATCHED_MAX = 5;
-/** Matching spans of each trace that are listed at first, and on request: the node's default limit. */
-const [SPANS_LISTED, SPANS_MAX] = [20, 100];
-/** A file gets further pages until it has this many rows. */
+/** Matching spans of each trace that are listed until more are asked for. */
+const SPANS_LISTED = 20;
 const FILE_ROWS = 10_000;
 const LIVE_MS = 2000;
 /** Live polls overlap by this much, since spans arrive late. */
 const LIVE_OVERLAP_SECONDS = 10;
-/** Dots when the list has only a part of the matches: this many of the slowest traces, and as many exemplars from the whole window. */
-const EXTRA_DOTS = 100;
-/** Most conditions that are searched separately to explain an empty result. */
-const ASKED_MAX = 6;
 
 /** Side panels by their name in the URL. @type {Record<string, [title: string, show: typeof showBreakdown]>} */
 const PANELS = { differences: ['Correlations', showDifferences], breakdown: ['Group by', showBreakdown] };
@@ -116,9 +113,10 @@ export function open(root, state, context) {
   const listsSpans = state.list ? state.list === 'spans' : columns.length > 0 || (!showsMatches && picksSpans(query));
   const orders = listsSpans ? spanOrders(columns) : ORDERS;
   const defaultSort = isRunning || /slowest\s*=\s*true/.test(typed.slice(withoutHints(typed).length)) ? 'took' : 'started';
-  const wanted = windowOf(state, searchWindow(state.q));
-  const window = allowed(wanted, 'search');
-  context.title(query === '{ }' ? 'Search' : query);
+  const whole = new Scope(state);
+  const window = allowed(whole.window, 'search');
+  const scope = window.seconds < whole.window.seconds ? whole.during(window) : whole;
+  context.title(query === '{ }' ? 'Search' : typedOf(query));
 
   /** Underlines the position of a query error. @type {typeof errorView} */
   const explain = (error, again) => {
@@ -132,37 +130,29 @@ export function open(root, state, context) {
     );
   };
   if (isMetrics(query)) {
-    attempt(root, () => withProgress(root, () => showSeries(root, query)), explain);
+    showSeries(root, query, whole, explain);
     return undefined;
   }
 
-  /** @type {Map<string, Found>} */
-  const found = new Map();
+  /** @type {Listing} */
+  let listing;
   /** @type {Found[]} */
   let sorted = [];
-  /** @type {string[]} */
-  let ticked = [];
+  let ticked = currentVisit().ticked ?? [];
   let order = '';
   let isDown = true;
   /** Whether the node sorts by duration. It sorts by start otherwise, and the page sorts the loaded rows. */
   let isSlowest = false;
-  let cursor = '';
   let isLive = false;
   let longest = 1;
-  /** @type {import('./scatter_plot.js').Cell[]} */
-  let cells = [];
-  /** @type {import('./scatter_plot.js').Dot[]} */
-  let extraDots = [];
   /** The range of the plot and of the panels. */
-  let range = allowed(window);
-  /** Counts reloads and changes of *Live*, so that outdated answers and loops are dropped. */
-  let [loads, liveRuns] = [0, 0];
+  let range = window;
+  /** Counts the changes of *Live*, so that an outdated loop ends. */
+  let liveRuns = 0;
   let openPanel = '';
-  let spss = listsSpans ? SPANS_LISTED : showsMatches ? MATCHED_MAX : 1;
-  /** The page that is being loaded. @type {Promise<void> | undefined} */
-  let paging;
-  /** @type {string[]} */
-  let lacks = [];
+  const spss = listsSpans ? (state.spss ? SPANS_MAX : SPANS_LISTED) : showsMatches ? MATCHED_MAX : 1;
+  /** @type {ReturnType<typeof facets> | undefined} */
+  let shownFacets;
 
   /** Another query with the same columns. @param {string} q @param {import('../core/url_state.js').Changes} [changes] */
   const ask = (q, changes) => go({ ...read(), q: withColumns(q, columns), ...changes });
@@ -176,7 +166,8 @@ export function open(root, state, context) {
     span: marksSpans(query) && !showsMatches && !listsSpans ? null : span,
   });
 
-  const plot = scatterPlot(
+  const plot = matchPlot(
+    query,
     (fromMs, toMs, low, high) => {
       let q = withoutFilters(query, (conditions ?? []).filter((part) => part.startsWith('trace:duration')));
       if (low > 0) q = withFilter(q, `trace:duration >= ${durationLiteral(low)}`);
@@ -187,7 +178,7 @@ export function open(root, state, context) {
   );
   const heads = Object.entries(orders).map(([key, [text]]) => [
     key,
-    showsMatches && key === 'services' ? 'Matched' : button(text, () => sortBy(key), { class: 'link' }),
+    showsMatches && key === 'services' ? 'Matched' : button(text, () => sortBy(key), { class: 'link', title: text }),
   ]);
   const list = virtualList({
     label: listsSpans ? 'Spans' : 'Traces',
@@ -200,12 +191,13 @@ export function open(root, state, context) {
       if (key === ' ' && index >= 0) tick(sorted[index].id);
       return key === ' ';
     },
-    end: () => cursor && !problems.querySelector('.problem') && attempt(problems, more),
+    end: () => listing.hasMore && !problems.querySelector('.problem') && attempt(problems, more),
   });
   const said = el('span.soft');
   const problems = el('div');
-  const compare = button('Compare', compared, { disabled: true, title: 'Tick two traces' });
-  const live = button('Live', toggleLive, { 'aria-pressed': 'false' });
+  const notices = el('div.notices');
+  const compare = button('Compare', compared, { disabled: ticked.length < 2, title: 'Tick two traces' });
+  const live = button('Live', () => (isLive || window.isLive ? toggleLive() : followPresent()), { 'aria-pressed': 'false' });
   /** @type {HTMLSelectElement} */
   const services = el(
     'select',
@@ -217,12 +209,9 @@ export function open(root, state, context) {
     button(title, () => change({ panel: name === openPanel ? null : name }), { name, 'aria-pressed': false }),
   );
   const slowest = button('Slowest first', () => change({ sort: isSlowest ? 'started' : 'took' }));
-  const note = el(
-    'p.soft.range',
-    thinningNote(window) + rangeNote('Traces', wanted, 'search') + rangeNote('Plot, p95 and panels', wanted) || null,
-  );
+  const note = el('p.soft.range', thinningNote(window) + rangeNote('Traces', whole.window, 'search') || null);
   if (seeksWords(query)) {
-    const scan = href({ ...state, q: asSubstring(typed), ...(!state.start && wanted.params) });
+    const scan = href({ ...state, q: asSubstring(typed), ...(!state.start && whole.window.params) });
     note.prepend('Whole words only. ', el('a', { href: scan }, 'Scan for the text inside words too'), '. ');
   }
   const failure = chipsOf(query).flat().find(({ condition }) => [FAILURE, FAILED].includes(condition));
@@ -241,7 +230,7 @@ export function open(root, state, context) {
     button('Slower than p95', () =>
       attempt(problems, async () => {
         const { spans, field } = durationsOf(query);
-        const { series } = await queryMetrics(`${spans} | quantile_over_time(${field}, 0.95)`, allowed(window).params);
+        const { series } = await measure(`${spans} | quantile_over_time(${field}, 0.95)`, window);
         const slow = atLeast(field, series[0]?.value ?? 0);
         if (series[0]?.value) ask(inSameSpan(query, slow));
         else replace(problems, el('p.partial', { role: 'status' }, 'There is no percentile: no match in this window has a root span.'));
@@ -258,12 +247,13 @@ export function open(root, state, context) {
     'div.tools',
     el(
       'div.choice',
-      ['Spans', 'Traces'].map((name, at) =>
-        button(name, () => go({ ...read(), list: name.toLowerCase() }), { 'aria-pressed': listsSpans === !at }),
-      ),
+      // Of several filters, a list of spans would show those that meet any.
+      button('Spans', () => (asOneSpan(query) === query ? go({ ...read(), list: 'spans' }) : ask(asOneSpan(query), { list: 'spans' })), { 'aria-pressed': listsSpans }),
+      button('Traces', () => go({ ...read(), list: 'traces' }), { 'aria-pressed': !listsSpans }),
+      button('Chart', () => go(scope.addressOf({ q: firstChart(query) })), { 'aria-pressed': false }),
     ),
     button('Columns', () =>
-      chooseColumns(columns, { q: query, ...range.params }, (fields) => go({ ...read(), q: withColumns(query, fields), list: 'spans' })),
+      chooseColumns(columns, { q: query, ...allowed(range).params }, (fields) => go({ ...read(), q: withColumns(query, fields), list: 'spans' })),
     ),
     button('CSV', () => attempt(problems, () => withProgress(root, save)), { title: `Save up to ${count(FILE_ROWS)} rows` }),
     matches,
@@ -278,10 +268,12 @@ export function open(root, state, context) {
     sidebar,
     panel,
   );
-  replace(root, note, chosenFilters, plot.element, !!state.start && changesLine(loadFindings(wanted)), tools, listTools, problems, body);
+  const changes = !!state.start && changesLine(loadFindings(whole.window));
+  const showList = () => replace(root, note, chosenFilters, plot.element, changes, tools, listTools, problems, notices, body);
+  showList();
 
-  /** @param {import('../core/url_state.js').Changes} changes */
-  const change = (changes) => go({ ...read(), ...changes }, { push: false });
+  /** @param {import('../core/url_state.js').Changes} fields */
+  const change = (fields) => go({ ...read(), ...fields }, { push: false });
   /** @param {string} key */
   const sortBy = (key) => change({ sort: key === order && isDown ? `${key}.asc` : key });
 
@@ -295,7 +287,7 @@ export function open(root, state, context) {
     [order, isDown, isSlowest] = [Object.hasOwn(orders, key) ? key : 'started', !direction, by === 'took'];
     set(slowest, { 'aria-pressed': isSlowest });
     // The screen stays open across visits that differ only in these.
-    currentVisit().isLive = isLive;
+    Object.assign(currentVisit(), { isLive, ticked });
     if (needsLoad) reload();
     else {
       sort();
@@ -318,7 +310,10 @@ export function open(root, state, context) {
     });
     replace(set(panel, { 'aria-label': title }), close, el('h2', title), place);
     attempt(place, async () => {
-      await withProgress(place, async () => show(place, query, (await fitted(state)) ?? allowed(window)));
+      await withProgress(place, async () => {
+        const fit = await fitted(state);
+        await show(place, query, fit ? scope.during(fit) : scope);
+      });
       context.announce(place.querySelector('li, p')?.textContent ?? title);
     });
   }
@@ -326,28 +321,24 @@ export function open(root, state, context) {
   function sort() {
     const [, value] = orders[order];
     const way = isDown ? -1 : 1;
-    const traces = [...found.values()];
-    const keyed = (listsSpans ? traces.flatMap(spansOf) : traces).map((row) => ({ row, key: value(row) }));
+    const keyed = listing.rows.map((row) => ({ row, key: value(row) }));
     sorted = keyed.sort((a, b) => (a.key < b.key ? -way : a.key > b.key ? way : 0)).map(({ row }) => row);
     longest = sorted.reduce((most, { seconds }) => Math.max(most, seconds), 1e-9);
     for (const head of list.header.children)
       set(head, { 'aria-sort': head.className === order ? (isDown ? 'descending' : 'ascending') : null });
     if (listsSpans) set(body, { style: { '--failure-chars': maxOf([0, ...sorted.map((row) => failureOf(row).length)]) } });
     list.setCount(sorted.length);
-    const unlisted = listsSpans ? traces.reduce((sum, { matches }) => sum + matches, 0) - sorted.length : 0;
-    const listMore = () => {
-      spss = SPANS_MAX;
-      reload();
-    };
+    const { hasMore, traces, search } = listing;
+    const unlisted = listsSpans ? listing.matches - sorted.length : 0;
     replace(
       said,
       'Showing ',
       listsSpans && `${counted(sorted.length, 'span')} in `,
-      `${counted(found.size, 'trace')}${cursor ? ', more on scrolling' : ''}`,
-      !!cursor && !(isSlowest && !listsSpans) && !(order === 'started' && isDown) && ', sorted among these',
+      `${counted(traces.length, 'trace')}${hasMore ? ', more on scrolling' : ''}`,
+      hasMore && !isSlowest && !(order === 'started' && isDown) && ', sorted among these',
       unlisted > 0 && [
-        `; ${count(unlisted)} more match beyond ${spss} in a trace `,
-        spss < SPANS_MAX && button('List more', listMore, { class: 'link' }),
+        `; ${count(unlisted)} more match beyond ${search.spss} in a trace `,
+        search.spss < SPANS_MAX && button('List more', () => change({ spss: SPANS_MAX }), { class: 'link' }),
       ],
     );
   }
@@ -385,105 +376,69 @@ export function open(root, state, context) {
   }
 
   function compared() {
-    const [quick, slow] = [...found.values()].filter(({ id }) => ticked.includes(id)).sort((a, b) => a.seconds - b.seconds);
+    const [quick, slow] = ticked.map((id) => listing.traces.find((trace) => trace.id === id) ?? { id, seconds: 0 }).sort((a, b) => a.seconds - b.seconds);
     go({ trace: slow.id, with: quick.id });
   }
 
   /** @param {string} id A third ticked trace replaces the first. */
   function tick(id) {
     ticked = ticked.includes(id) ? ticked.filter((one) => one !== id) : [...ticked, id].slice(-2);
+    currentVisit().ticked = ticked;
     compare.disabled = ticked.length < 2;
     list.refresh();
   }
 
-  /** @param {{ traces?: any[], cursor: string, lack?: string }} answer Resolves when its traces have names */
-  async function add({ traces = [], cursor: next, lack }) {
-    if (lack) replace(problems, partialNotice(...(lacks = [...lacks, lack])));
-    cursor = next;
-    if (!body.isConnected) replace(root, note, chosenFilters, plot.element, tools, listTools, problems, body);
-    const added = traces.map(foundOf);
-    for (const trace of added) found.set(trace.id, trace);
+  function draw() {
+    replace(notices, partialNotice(...listing.lacks));
     sort();
-    drawPlot();
-    const names = new Set(sorted.flatMap((one) => one.services));
-    replace(
-      services,
-      el('option', { value: '' }, 'Service'),
-      [...names].sort().map((name) => el('option', { value: name }, name.slice(0, 80))),
-    );
+    plot.draw(listing.traces, range, { isRunning, isSlowest, isLive });
+  }
+
+  /** Resolves when the traces have names. @param {Found[]} added */
+  async function show(added) {
+    if (!body.isConnected) showList();
+    draw();
+    const names = [...new Set(sorted.flatMap((one) => one.services))].sort();
+    const options = names.map((name) => el('option', { value: name }, name.slice(0, 80)));
+    // An open list of options would close.
+    if (options.length + 1 !== services.length) replace(services, el('option', { value: '' }, 'Service'), options);
     await Promise.all([nameByTopmost(added), !listsSpans && countFailures(added)]).catch(rethrowAbort);
-    sort();
-    drawPlot();
+    draw();
   }
 
-  function drawPlot() {
-    const [first, to] = edges(range);
-    // Running spans are also found before the window.
-    const from = isRunning ? minOf([first, ...sorted.map(({ startMs }) => startMs)]) : first;
-    // A page of the newest traces would look like a burst at the right edge.
-    const listed = extraDots.length > 0 && !isSlowest && !isLive ? [] : found.values();
-    const dots = [...new Map([...extraDots, ...listed].map((dot) => [dot.id, dot])).values()];
-    plot.show(allowed(window) === window ? dots : dots.filter(({ startMs }) => startMs >= from), cells, [from, isLive ? Date.now() : to]);
-  }
-
-  async function loadPlot() {
-    const extra = cursor ? EXTRA_DOTS : 0;
-    const step = stepOf(range.seconds, 100);
-    const [{ series, ends, exemplars }, { traces = [] }] = await Promise.all([
-      queryMetrics(`${query} | histogram_over_time(trace:duration)`, range.params, step, extra),
-      extra && !isSlowest ? search({ ...range.params, q: slowestFirst(query), limit: extra, spss: 1 }) : { traces: [] },
-    ]);
-    const sampled = exemplars.map(({ labels, value = 0, timestampMs }) => ({
-      id: labels['trace:id'],
-      startMs: +timestampMs,
-      seconds: value,
-    }));
-    extraDots = [...sampled, ...traces.map(foundOf)];
-    cells = series.flatMap(({ labels, points }) =>
-      points.flatMap((count, at) =>
-        count
-          ? [{ fromMs: ends[at] - step * 1000, toMs: ends[at], low: Number(labels.__bucket) / 2, high: Number(labels.__bucket), count }]
-          : [],
-      ),
-    );
-    drawPlot();
-  }
-
-  /** @param {Record<string, string | number>} when @param {string} [narrowed] */
-  function search(when, narrowed = query) {
-    const q = withColumns(narrowed, listsSpans ? spanFields(columns) : []);
-    return fetchJson('/api/search', { q: isSlowest ? slowestFirst(q) : q, limit: PAGE, spss, ...when }).catch(async (error) => {
-      // A syntax error is told of the query as it was typed, without the added fields.
-      if (error.column) await fetchJson('/api/search', { q: withColumns(query, columns), limit: 1, ...when });
-      throw error;
-    });
-  }
-
-  function more() {
-    const mine = loads;
-    paging ??= search({ ...window.params, cursor })
-      .finally(() => (paging = undefined))
-      .then(async (answer) => {
-        if (mine !== loads) return;
-        await add(answer);
-        // After Back, the chosen row may be on a later page.
-        if (list.selected === 0) list.select(Math.max(0, chosenIndex()), { scroll: false });
-      });
-    return paging;
+  async function more() {
+    const mine = listing;
+    const added = await mine.loadMore();
+    if (mine !== listing) return;
+    await show(added);
+    // After Back, the chosen row may be on a later page.
+    if (list.selected === 0) list.select(Math.max(0, chosenIndex()), { scroll: false });
   }
 
   const chosenIndex = () => sorted.findIndex((row) => rowId(row) === chosen);
 
   /** @param {import('../components/panel.js').OnProgress} onProgress */
   async function save(onProgress) {
-    while (cursor && sorted.length < FILE_ROWS) {
-      onProgress(sorted.length, FILE_ROWS);
-      await more();
+    const mine = listing;
+    for (;;) {
+      if (listsSpans) await mine.loadRestOfTraces(FILE_ROWS);
+      if (!mine.hasMore || mine.rows.length >= FILE_ROWS) break;
+      onProgress(mine.rows.length, FILE_ROWS);
+      await show(await mine.loadMore());
     }
-    await nameByTopmost([...found.values()]);
-    sort();
-    download(sorted, listsSpans ? columns : undefined);
-    if (cursor) replace(problems, partialNotice(...lacks, `the file has the first ${count(sorted.length)} rows`));
+    await nameByTopmost(mine.traces);
+    if (mine !== listing) return;
+    draw();
+    const rows = sorted.slice(0, FILE_ROWS);
+    download(rows, listsSpans ? columns : undefined);
+    const isCut = mine.hasMore || rows.length < (listsSpans ? mine.matches : sorted.length);
+    if (isCut) replace(notices, partialNotice(...mine.lacks, `the file has ${count(rows.length)} rows, and more match`));
+  }
+
+  /** *Live* needs a window that ends now. */
+  function followPresent() {
+    go({ ...read(), start: null, end: null });
+    currentVisit().isLive = true;
   }
 
   function toggleLive() {
@@ -492,47 +447,48 @@ export function open(root, state, context) {
     set(live, { 'aria-pressed': isLive });
     const mine = (liveRuns += 1);
     let polledMs = Date.now();
-    attempt(problems, async () => {
-      for (; isLive && mine === liveRuns; await pause(LIVE_MS)) {
-        // Rows must not move under the pointer or the keyboard focus. After a failure the poll is sent anyway, to clear the error.
-        if (!problems.querySelector('.problem') && (document.hidden || list.element.matches(':hover, :focus-within'))) continue;
-        const now = Date.now();
-        const seconds = Math.min(window.seconds, Math.ceil((now - polledMs) / 1000) + LIVE_OVERLAP_SECONDS);
-        const { traces } = await search({ since: `${seconds}s` });
-        polledMs = now;
-        problems.querySelector('.problem')?.remove();
-        if (traces?.length > 0) await add({ traces, cursor });
-      }
+    keepFresh(problems, async (isResumed) => {
+      if (!isLive || mine !== liveRuns) return undefined;
+      // Rows must not move under the pointer or the keyboard focus. After a failure the poll is sent anyway, to clear the error.
+      if (!isResumed && list.element.matches(':hover, :focus-within')) return LIVE_MS;
+      const now = Date.now();
+      const news = await listing.poll(Math.min(window.seconds, Math.ceil((now - polledMs) / 1000) + LIVE_OVERLAP_SECONDS));
+      polledMs = now;
+      if (news.length > 0) await show(news).then(countMatches);
+      return LIVE_MS;
     });
   }
 
+  async function countMatches() {
+    // Metrics leave running spans out.
+    if (isRunning) return;
+    replace(matches, await matchesText(query, scope, listing.hasMore || listing.lacks.length > 0 ? undefined : listing.matches));
+    if (shownFacets) await shownFacets.recount();
+    else replace(sidebar, (shownFacets = facets(query, scope, ask)).content);
+  }
+
   async function load() {
-    const mine = (loads += 1);
-    cursor = '';
-    const searching =
-      isSlowest && listsSpans && !isRunning
-        ? searchSlowestSpans(query, allowed(window), PAGE, (q) => search({ ...allowed(window).params, spss: SPANS_MAX }, q))
-        : search(window.params);
-    const [answer, fit] = await Promise.all([searching, fitted(state)]);
-    if (mine !== loads) return;
-    [range, lacks] = [fit ?? range, []];
-    const { length } = answer.traces ?? [];
-    context.announce(`${counted(length, 'trace')} found`);
-    replace(problems, partialNotice(answer.lack));
-    if (length === 0) {
-      replace(root, note, chosenFilters, tools, problems, await nothing());
+    const slowestOrder = listsSpans && !isRunning ? 'slowest spans' : 'slowest traces';
+    const mine = (listing = new Listing({ query, columns, window, listsSpans, spss, order: isSlowest ? slowestOrder : 'newest' }));
+    const [added, fit] = await Promise.all([mine.loadMore(), fitted(state)]);
+    if (mine !== listing) return;
+    range = fit ?? range;
+    context.announce(`${counted(mine.traces.length, 'trace')} found`);
+    if (added.length === 0) {
+      const why = await noMatch(query, scope);
+      // *Live* may have found a trace meanwhile.
+      if (mine.traces.length === 0) replace(root, note, chosenFilters, tools, problems, replace(notices, partialNotice(...mine.lacks)), why);
       return;
     }
-    found.clear();
     list.element.scrollTop = 0;
-    attempt(problems, () => add(answer));
+    attempt(problems, () => show(added));
     showPanel(read().panel ?? '');
     attempt(problems, async () => {
-      await withProgress(root, loadPlot);
-      // Metrics leave running spans out.
-      if (isRunning) return;
-      replace(matches, await matchesText(query, allowed(window)));
-      replace(sidebar, facets(query, allowed(window), ask));
+      await withProgress(root, async () => {
+        await countMatches();
+        await plot.load(range, { isWhole: !mine.hasMore, isSlowest });
+      });
+      plot.draw(listing.traces, range, { isRunning, isSlowest, isLive });
     });
     // The focus would pause *Live*.
     if (isLive || document.activeElement !== document.body) return;
@@ -541,23 +497,9 @@ export function open(root, state, context) {
     list.element.focus({ preventScroll: true });
   }
 
-  /** Why nothing was found: the window, the nearest match, and conditions that find nothing by themselves. */
-  async function nothing() {
-    const alone = conditions && conditions.length > 1 ? conditions.slice(0, ASKED_MAX) : [];
-    const [last, ...others] = await Promise.all([query, ...alone.map((one) => `{ ${one} }`)].map(nearest));
-    const apart = (conditions ?? []).map((one) => `{ ${one} }`).join(' && ');
-    const matchesApart = alone.length > 0 && others.every(Boolean) && (await nearest(apart));
-    return el(
-      'div.nothing',
-      nothingIn(window),
-      el('p', last ? ['The last match is from ', last] : (!window.isLive || window.seconds < 604_800) && 'Nothing matches in the last 7 days either.'),
-      matchesApart && el('p', 'No single span meets all conditions. ', el('a', { href: href({ q: apart, list: 'traces' }) }, 'Match them anywhere in a trace')),
-      alone.map((one, at) => !others[at] && el('p', el('code', one), ' finds nothing by itself.')),
-    );
-  }
-
-  if (currentVisit().isLive) toggleLive();
+  const wasLive = currentVisit().isLive;
   update();
+  if (wasLive) toggleLive();
   return {
     update,
     close() {

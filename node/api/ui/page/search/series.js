@@ -1,74 +1,114 @@
-/** The answer of a metrics query: curves, and a table with the value of each series over the whole window. */
+/** The screen of a metrics query: the builder, and its answer as curves, a heatmap or a comparison. Each figure leads to its spans. */
 
-import { read, windowOf } from '../core/url_state.js';
+/** @import { Measured, Series } from '../core/metrics.js' */
+/** @import { Scope } from '../core/scope.js' */
+/** @import { Operand } from './metrics_query.js' */
 import { changesLine, loadFindings } from '../components/changes.js';
 import { colourAt, colourOf, tone } from '../components/colour.js';
+import { adviceNote } from '../components/error_view.js';
 import { lineChart } from '../components/line_chart.js';
-import { el, replace, table } from '../core/dom.js';
-import { inSeconds, perSecond, short } from '../core/format.js';
-import { finished, queryMetrics, stepOf, valuesBy } from '../core/metrics.js';
-import { adviceNote, partialNotice } from '../components/error_view.js';
+import { keepLoaded } from '../components/refresh.js';
+import { countCell, pagedTable } from '../components/tables.js';
+import { el, replace } from '../core/dom.js';
+import { count, inSeconds, percent, perSecond, short } from '../core/format.js';
+import { finished, queryMetrics, SERVICE, stepOf, valuesBy } from '../core/metrics.js';
 import { allowed, rangeNote } from '../core/time_range.js';
-import { tokens } from '../core/traceql.js';
+import { atLeast, tokens } from '../core/traceql.js';
+import { between, go } from '../core/url_state.js';
+import { builder } from './builder.js';
+import { comparisonView } from './compared_values.js';
+import { distributionView } from './distribution.js';
+import { inSameSpan } from './filters.js';
+import { chartOf, isDuration, MEASURES, operandsOf, spansOfSeries } from './metrics_query.js';
 
 const CURVES_MAX = 20;
+/** A metrics query may scan its whole window. */
+const REFRESH_MS = 30_000;
 
-/** Whether the answer of a query is numbers over time and not traces. @param {string} query */
-export const isMetrics = (query) => tokens(query).some(({ text }) => /^(rate|compare|\w+_over_time)$/.test(text));
+/**
+ * Draws an answer. `totals` has the value of each series over the whole window.
+ * @typedef {{ element: import('../core/dom.js').Child, show: (totals: Series[], curves: Measured, scope: Scope, stepMs: number) => void }} SeriesView
+ */
 
 /** The unit of a query's values. Arithmetic between series has none. @param {string} query */
 export function formatOf(query) {
+  if (chartOf(query)?.measure === 'failures') return percent;
   const words = tokens(query).map(({ text }) => text);
   const at = words.findIndex((word) => /^(rate|\w+_over_time)$/.test(word));
   if (words.slice(at).some((word) => '*/^'.includes(word)) || /^[\s(]*\d/.test(query)) return short;
   if (words[at] === 'rate') return perSecond;
-  return words[at] !== 'histogram_over_time' && /^((span:|trace:)?duration|traceDuration|(link|span):wait)$/.test(words[at + 2]) ? inSeconds : short;
+  return words[at] !== 'histogram_over_time' && isDuration(words[at + 2]) ? inSeconds : short;
 }
 
-/** @param {HTMLElement} root @param {string} q */
-export async function showSeries(root, q) {
-  const window = windowOf(read());
-  /** @param {typeof window} range */
-  const load = async ({ params, seconds }) => {
-    const asked = Date.now();
-    const curves = await queryMetrics(q, params, stepOf(seconds, 120));
-    const answer = { ...curves, totals: (await queryMetrics(q, params)).series };
-    const isTotal = tokens(q).some(({ text }) => /^(count|sum|histogram)_over_time$/.test(text));
-    return isTotal ? { ...answer, ...finished(answer, asked) } : answer;
-  };
-  let note = '';
-  // Only the node knows whether it can answer this query over a long range.
-  const { series, totals, ends, lack, advice } = await load(window).catch((error) => {
-    note = rangeNote('This query', window);
-    if (error.status !== 400 || !note) throw error;
-    return load(allowed(window));
-  });
-  const names = Object.keys(series[0]?.labels ?? {}).join(', ');
-  /** @type {import('../core/metrics.js').Key} */
-  const nameOf = ({ labels }) => Object.values(labels).join(', ');
-  const values = valuesBy(totals, nameOf);
+/** The values of a series' keys, and its percentile. Pure. @param {Pick<Series, 'labels'>} series */
+export function nameOf({ labels }) {
+  const named = Object.entries(labels).filter(([key]) => !key.startsWith('__'));
+  return named.map(([key, value]) => (key === 'p' ? `p${Number((100 * value).toFixed(4))}` : value === 'nil' ? '(none)' : value)).join(', ');
+}
+
+/** @param {string} q @param {Operand} operand @param {Scope} scope @returns {SeriesView} */
+function curvesView(q, operand, scope) {
   const format = formatOf(q);
-  const all = series
-    .map((one) => ({ name: nameOf(one), points: one.points, value: values.get(nameOf(one)) }))
-    .sort((a, b) => (b.value ?? 0) - (a.value ?? 0))
-    .slice(0, CURVES_MAX)
-    .map((one, at) => ({ ...one, colour: names === 'resource.service.name' ? colourOf(one.name) : colourAt(at) }));
-  const plot = lineChart('Series over time', format, () => {});
-  replace(
-    root,
-    note && el('p.soft', note),
-    partialNotice(lack),
-    adviceNote(advice),
-    el('div.series', plot.element),
-    !!read().start && changesLine(loadFindings(window)),
-    all.length > 0
-      ? table(
-          'values',
-          { [names]: '', 'Whole range': 'number' },
-          all.map(({ name, value, colour }) => [[tone(colour), name], value === undefined ? '–' : format(value)]),
-        )
-      : el('p', 'No series: nothing in this window matches.'),
-    series.length > CURVES_MAX && el('p.soft', `The ${CURVES_MAX} largest of ${series.length}.`),
-  );
-  plot.show(all, ends);
+  const title = MEASURES[chartOf(q)?.measure ?? '']?.[0] ?? 'Value';
+  const isCount = operand.name === 'count_over_time' && operandsOf(q).length === 1 && !tokens(q).some(({ text }) => '*/^+'.includes(text));
+  const isUpperBound = /^(quantile|max)_/.test(operand.name) && format === inSeconds;
+  /** The spans of each line, by its name. @type {Map<string, string>} */
+  let spans = new Map();
+  const plot = lineChart('Series over time', format, (from, to, value = 0, line) => {
+    const own = spans.get(line?.name ?? '') ?? operand.spans;
+    go(scope.searchOf(isUpperBound && value > 0 ? inSameSpan(own, atLeast(operand.values[0], value)) : own, between(from, to)));
+  });
+  const table = pagedTable('values', {}, CURVES_MAX, 'No series: nothing in this window matches.');
+  const note = el('p.soft.range');
+  return {
+    element: [el('div.series', plot.element), table.element, note],
+    show(totals, { series, ends }, counted) {
+      const values = valuesBy(totals, nameOf);
+      const isByService = operand.keys.join() === SERVICE && operand.values.length < 3;
+      const all = series
+        .map((one) => ({ name: nameOf(one) || title, q: spansOfSeries(operand, one.labels), points: one.points, value: values.get(nameOf(one)) }))
+        .sort((a, b) => (b.value ?? 0) - (a.value ?? 0));
+      const lines = all.slice(0, CURVES_MAX).map((one, at) => Object.assign(one, { colour: isByService ? colourOf(one.name) : colourAt(at) }));
+      spans = new Map(lines.map((one) => [one.name, one.q]));
+      plot.show(lines, ends);
+      const rows = all.map(({ name, q: own, value }, at) => () => [
+        el('a.cut.plain', { href: counted.searchLink(own), title: name }, tone(lines[at]?.colour ?? 'transparent'), name),
+        value === undefined ? '–' : isCount ? countCell(counted, own, value) : format(value),
+      ]);
+      table.show(rows, { [operand.keys.join(', ') || 'Series']: '', 'Whole range': 'number' });
+      replace(note, all.length > CURVES_MAX && `The chart has the ${CURVES_MAX} largest of ${count(all.length)}.`);
+    },
+  };
+}
+
+/** @param {HTMLElement} root @param {string} q @param {Scope} scope @param {typeof import('../components/error_view.js').errorView} explain */
+export function showSeries(root, q, scope, explain) {
+  const [operand = { spans: '{ }', name: '', values: [], keys: [] }, ...others] = operandsOf(q);
+  const isComparison = operand.name === 'compare';
+  const isDistribution = operand.name === 'histogram_over_time' && others.length === 0;
+  const view = isComparison ? comparisonView(operand) : isDistribution ? distributionView(operand, scope, nameOf) : curvesView(q, operand, scope);
+  const notes = el('div.range');
+  const content = el('div.part.answer', view.element);
+
+  /** @param {Scope} asked @param {string} [note] */
+  async function loadIn(asked, note) {
+    const { params, seconds } = asked.window;
+    const [askedMs, step] = [Date.now(), stepOf(seconds, 120)];
+    const totals = await queryMetrics(q, params);
+    const curves = isComparison ? totals : await queryMetrics(q, params, step);
+    const isTotal = /^(count|sum)_/.test(operand.name) && others.length === 0;
+    view.show(totals.series, isTotal ? finished(curves, askedMs) : curves, asked, step * 1000);
+    replace(notes, !!note && el('p.soft', note), adviceNote(curves.advice));
+    return [totals.lack, curves.lack];
+  }
+  // Only the node knows whether it can answer this query over a long range.
+  const load = () =>
+    loadIn(scope).catch((error) => {
+      const note = rangeNote('This query', scope.window);
+      if (error.status !== 400 || !note) throw error;
+      return loadIn(scope.during(allowed(scope.window)), note);
+    });
+  const chart = chartOf(q);
+  const alerts = keepLoaded(scope, content, load, { leastMs: REFRESH_MS, explain });
+  replace(root, chart && builder(chart, scope), alerts, notes, content, !!scope.state.start && changesLine(loadFindings(scope.window)));
 }

@@ -1,10 +1,8 @@
 /** Finds in the counts by pod when a release took over requests from another. */
 
 /** @import { Counts, Row } from '../core/counts.js' */
-/** @import { Window } from '../core/url_state.js' */
 import { loadCounts, stepsIn } from '../core/counts.js';
 import { totalOf } from '../core/metrics.js';
-import { fixedWindow } from '../core/url_state.js';
 
 /** A release is new, or back, if at its later share it would have served this many requests while it served none. */
 const [NEW_MIN, BACK_MIN] = [5, 20];
@@ -62,12 +60,17 @@ const LEAD_SECONDS = 3600;
 /**
  * The rollouts of a window, and the latest of one release. A second query finds the minute of that one, since a long window has steps
  * of hours.
- * @param {string} service @param {Window} window @param {string} [name]
+ * @param {import('../core/scope.js').Scope} scope @param {string} [name]
  */
-export async function findRollout(service, window, name) {
-  const all = rolloutsIn(await loadCounts('pod', window, { service, steps: stepsIn(window) }));
+export async function findRollout(scope, name) {
+  /** @param {number} start @param {number} end */
+  const byMinute = async (start, end) => rolloutsIn(await loadCounts('pod', scope.between({ start, end }), { step: 60 }));
+  const counts = await loadCounts('pod', scope, { steps: stepsIn(scope.window) });
+  const all = rolloutsIn(counts);
   const rough = rolloutOf(all, name);
-  if (!rough) return { all };
-  const byMinute = await loadCounts('pod', fixedWindow(rough.start - LEAD_SECONDS, rough.end), { service, step: 60 });
-  return { all, rollout: rolloutOf(rolloutsIn(byMinute), name) ?? rough };
+  if (rough) return { all, rollout: rolloutOf(await byMinute(rough.start - LEAD_SECONDS, rough.end), name) ?? rough };
+  // The service's first step has no time before it, and so hides the rollouts within it.
+  const first = counts.start + counts.step * sum(counts.rows).findIndex(Boolean);
+  const early = counts.rows.length > 1 ? await byMinute(first, first + counts.step) : [];
+  return { all: [...all, ...early], rollout: rolloutOf(early, name) };
 }

@@ -4,10 +4,11 @@ import { changesPanel } from '../components/changes.js';
 import { serviceLabel } from '../components/colour.js';
 import { externalLinks } from '../components/external_links.js';
 import { panel } from '../components/panel.js';
-import { loadCounts, rowStepsIn, together } from '../core/counts.js';
+import { loadCounts, rowStepsIn } from '../core/counts.js';
 import { el, set } from '../core/dom.js';
-import { callsOf, inService, requestsOf } from '../core/requests.js';
-import { edges, href, windowOf } from '../core/url_state.js';
+import { requestsOf } from '../core/requests.js';
+import { Scope } from '../core/scope.js';
+import { edges } from '../core/url_state.js';
 import { chartsPanel } from '../overview/charts.js';
 import { errorsPanel } from '../overview/error_groups.js';
 import { LiveScreen } from '../overview/live_screen.js';
@@ -18,49 +19,44 @@ import { statementsPanel } from './statements.js';
 
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
-  const { service = '', namespace } = state;
-  const id = { service, namespace };
-  const spans = `{ ${inService(id)} }`;
-  const screen = new LiveScreen(root, state, context, spans);
-  const groupBy = el('a', { href: href({ q: requestsOf(spans), panel: 'breakdown' }) }, 'Group by');
-  context.title(service);
+  const scope = Scope.ofService(state);
+  const { id, spans } = scope;
+  const screen = new LiveScreen(root, scope, context);
+  const groupBy = el('a', { href: scope.searchLink(requestsOf(spans), { panel: 'breakdown' }) }, 'Group by');
+  context.title(id.service);
 
-  const changes = changesPanel(state, spans);
-  const charts = chartsPanel('service', id, async () => {
+  const changes = changesPanel(scope);
+  const charts = chartsPanel('service', scope, async () => {
     const counts = await screen.counts.load();
     const filter = requestsOf(spans, counts.rows[0]);
-    set(groupBy, { href: href({ q: filter, panel: 'breakdown' }) });
+    set(groupBy, { href: scope.searchLink(filter, { panel: 'breakdown' }) });
     return { counts, requests: { curves: 'all', filter } };
   });
 
-  const table = requestsTable(
-    'Endpoint',
-    ['p50', 'p95', 'p99'],
-    (own, name) =>
-      el('a.cut', { href: href({ ...id, ...own, endpoint: name }), title: name }, name || '(no name)', own.namespace && el('span.soft', ` ${own.namespace}`)),
-    namespace,
+  const table = requestsTable('Endpoint', (own, name) =>
+    el('a.cut', { href: scope.link({ ...id, ...own, endpoint: name }), title: name }, name || '(no name)', own.namespace && el('span.soft', ` ${own.namespace}`)),
   );
   const endpoints = panel('', table.content, async () => {
-    const range = await screen.counts.range();
-    const counts = await loadCounts('operation', range, { ...id, steps: rowStepsIn(range) });
+    const asked = await screen.counts.scope();
+    const counts = await loadCounts('operation', asked, { steps: rowStepsIn(asked.window) });
     table.show(counts);
     return [counts.lack];
   });
 
-  const pods = podsPanel(id, screen.counts.range, charts.mark);
-  const neighbours = neighboursPanel(id, screen.counts.range, (callers) => charts.showCalls(together(callers), callsOf(spans)));
-  const statements = statementsPanel(id, () => windowOf(state));
-  const errors = errorsPanel('Errors', { ...id, origin: 'service' }, screen.counts.range, { errors: '', ...id });
+  const pods = podsPanel(screen.counts.scope, charts.mark);
+  const neighbours = neighboursPanel(id, screen.counts.scope, charts.showCalls);
+  const statements = statementsPanel(async () => scope);
+  const errors = errorsPanel('Errors', screen.counts.scope, true);
   const head = el(
     'div.trace-head',
-    el('h1', serviceLabel(service, namespace)),
-    el('a', { href: href({ q: spans }) }, 'Traces'),
+    el('h1', serviceLabel(id.service, id.namespace)),
+    el('a', { href: scope.searchLink(spans) }, 'Traces'),
     groupBy,
-    el('a', { href: href({ map: '', ...id, ...(!state.start && { since: state.since ?? '1h' }) }) }, 'Service map'),
-    el('a', { href: href({ versions: service }) }, 'Compare versions'),
-    el('a', { href: href({ instrumentation: '', ...id }) }, 'Check instrumentation'),
+    el('a', { href: scope.link({ map: '', ...id }) }, 'Service map'),
+    el('a', { href: scope.link({ versions: id.service, namespace: id.namespace }) }, 'Compare versions'),
+    el('a', { href: scope.link({ instrumentation: '', ...id }) }, 'Check instrumentation'),
     externalLinks(() => {
-      const [fromMs, toMs] = edges(windowOf(state));
+      const [fromMs, toMs] = edges(scope.window);
       return { page: 'service', ...id, fromMs, toMs };
     }),
   );

@@ -1,17 +1,16 @@
 /** Database statements by total time. The node merges those that differ only in their literals. */
 
-/** @import { Numbers, Only } from '../core/counts.js' */
-/** @import { Window } from '../core/url_state.js' */
+/** @import { Numbers } from '../core/counts.js' */
+/** @import { Scope } from '../core/scope.js' */
 import { attempt } from '../components/error_view.js';
 import { panel } from '../components/panel.js';
-import { failures, pagedTable } from '../components/tables.js';
+import { countCell, failures, pagedTable } from '../components/tables.js';
 import { fetchJson } from '../core/api_client.js';
 import { STATEMENT } from '../core/conventions.js';
-import { countedTime } from '../core/counts.js';
+import { fetchCounted } from '../core/counts.js';
 import { button, el, replace } from '../core/dom.js';
 import { count, inSeconds, percent } from '../core/format.js';
 import { equals } from '../core/traceql.js';
-import { href } from '../core/url_state.js';
 import { textOf, toTrace } from '../trace/spans.js';
 
 /** @typedef {{ traceID: string, spanID: string, seconds: number }} Example */
@@ -29,8 +28,8 @@ async function wholeText({ traceID, spanID }) {
   return texts.find(Boolean) ?? 'The slowest call does not have the whole statement. Another span of its trace may.';
 }
 
-/** @param {Only} only @param {() => Window} windowOf */
-export function statementsPanel(only, windowOf) {
+/** @param {() => Promise<Scope>} scopeOf */
+export function statementsPanel(scopeOf) {
   const { element, show } = pagedTable('statements', COLUMNS, ROWS, 'None in this window.');
   const note = el('span.soft');
   /** The whole texts that the reader has asked for, by id. They outlast a refresh. @type {Map<string, string>} */
@@ -46,26 +45,26 @@ export function statementsPanel(only, windowOf) {
     return code;
   }
 
-  /** @param {Row} row @param {number} allSeconds */
-  function cellsOf(row, allSeconds) {
+  /** @param {Row} row @param {number} allSeconds @param {Scope} scope */
+  function cellsOf(row, allSeconds, scope) {
     const { seconds, slowest } = row;
     const q = `{ ${row.filter} }`;
     return [
       textCell(row),
       inSeconds(seconds),
       percent(seconds / allSeconds || 0),
-      el('a.count', { href: href({ q }), title: 'Show spans' }, count(row.count)),
+      countCell(scope, q, row.count),
       inSeconds(seconds / row.count),
       inSeconds(row.p95),
-      slowest ? el('a', { href: href({ trace: slowest.traceID, span: slowest.spanID }), title: 'Show its trace' }, inSeconds(slowest.seconds)) : '–',
-      failures(row, q),
+      slowest ? el('a', { href: scope.link({ trace: slowest.traceID, span: slowest.spanID }), title: 'Show its trace' }, inSeconds(slowest.seconds)) : '–',
+      failures(scope, q, row),
     ];
   }
 
   return panel('', [el('div.heading', el('h2', 'Statements, by total time'), note), element], async () => {
-    /** @type {{ rows: Row[], rowCount: number, seconds: number, lack: string }} */
-    const { rows, rowCount, seconds, lack } = await fetchJson('/api/counts', { by: 'statement', ...only, limit: STATEMENTS_MAX, ...countedTime(windowOf()) });
-    show(rows.map((row) => () => cellsOf(row, seconds)));
+    /** @type {{ rows: Row[], rowCount: number, seconds: number, lack: string, scope: Scope }} */
+    const { rows, rowCount, seconds, lack, scope } = await fetchCounted('/api/counts', await scopeOf(), { by: 'statement', limit: STATEMENTS_MAX });
+    show(rows.map((row) => () => cellsOf(row, seconds, scope)));
     replace(note, rows.length < rowCount && `the ${rows.length} costliest of ${count(rowCount)}`);
     return [lack];
   });

@@ -1,11 +1,11 @@
 /** The ingest status screen: this tenant's accepted spans at this node, and its refusals with their remedies. */
 
-import { fetchJson, pause } from '../core/api_client.js';
+import { fetchJson } from '../core/api_client.js';
 import { sparkline } from '../components/line_chart.js';
 import { el, replace, table } from '../core/dom.js';
 import { clock, count, counted, duration, short } from '../core/format.js';
 import { commands } from '../components/empty_state.js';
-import { attempt } from '../components/error_view.js';
+import { keepFresh } from '../components/refresh.js';
 
 const REFRESH_MS = 2000;
 /** Number of rates kept: two minutes. */
@@ -43,6 +43,8 @@ export function open(root, _state, context) {
   /** @type {{ spans: number, now: number } | undefined} */
   let before;
   let told = '';
+  /** Drawn once, so that a button keeps its confirmation. @type {HTMLElement | undefined} */
+  let howToSend;
 
   /** @param {{ receivers: any[], refused: any[], notices?: string[], [name: string]: any }} status */
   function draw({ received, receivers, refused, notices, node, version, ready, now_unix_ms: now }) {
@@ -84,7 +86,7 @@ export function open(root, _state, context) {
         recent.length > 1 && sparkline(rates.slice(-POINTS_MAX)),
         el('p.soft', `${node}, version ${version}${ready ? '' : ', not ready'}`),
       ),
-      !isArriving && el('section', commands(receivers)),
+      !isArriving && (howToSend ??= el('section', commands(receivers))),
       el(
         'section',
         el('h2', 'Received since the start of this node'),
@@ -106,15 +108,8 @@ export function open(root, _state, context) {
     );
   }
 
-  const follow = () =>
-    attempt(problems, async () => {
-      for (;;) {
-        const status = await fetchJson('/api/status/ingest');
-        replace(problems);
-        // A redraw would drop the text selection and the focus.
-        if (!content.contains(document.activeElement) && getSelection()?.isCollapsed !== false) draw(status);
-        await pause(REFRESH_MS);
-      }
-    });
-  follow();
+  keepFresh(problems, async () => {
+    draw(await fetchJson('/api/status/ingest'));
+    return REFRESH_MS;
+  });
 }

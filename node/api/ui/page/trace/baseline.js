@@ -107,7 +107,7 @@ export function unusualRows(rows, usual) {
 }
 
 /**
- * The id of another trace with this root that took about as long as the median and did not fail.
+ * The id of another trace with this root that took about as long as the median. It has no error in any span, or else none in its root.
  * @param {Trace} trace
  * @param {Operation} root
  * @param {number} median Nanoseconds.
@@ -115,12 +115,15 @@ export function unusualRows(rows, usual) {
  */
 export async function usualTrace(trace, root, median) {
   const [least, most] = [1 - USUAL_PART, 1 + USUAL_PART].map((part) => `${Math.round(median * part)}ns`);
-  const q = `{ nestedSetParent < 0 && ${rootIs(root)} && duration >= ${least} && duration <= ${most} && span:failed = false }`;
+  const roots = `{ nestedSetParent < 0 && ${rootIs(root)} && duration >= ${least} && duration <= ${most} && span:failed = false }`;
   const { before, after } = around(trace);
-  /** @type {{ traces?: { traceID: string }[] }} */
-  const { traces = [] } = await fetchJson('/api/search', { q, limit: 2, spss: 1, start: before, end: after });
-  const ids = traces.map(({ traceID }) => traceID.padStart(32, '0'));
-  return ids.find((id) => id !== idOf(trace.spans[0]?.sent.traceId));
+  /** @param {string} q */
+  async function another(q) {
+    /** @type {{ traces?: { traceID: string }[] }} */
+    const { traces = [] } = await fetchJson('/api/search', { q, limit: 2, spss: 1, start: before, end: after });
+    return traces.map(({ traceID }) => traceID.padStart(32, '0')).find((id) => id !== idOf(trace.spans[0]?.sent.traceId));
+  }
+  return (await another(`{ span:failed = true || status = error } !<< ${roots}`)) ?? another(roots);
 }
 
 /**

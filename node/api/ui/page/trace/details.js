@@ -111,7 +111,7 @@ export function details(view, on) {
         const isHere = link.traceId === traceId;
         return [
           el(
-            'a',
+            'a.line-link',
             { href: href({ ...(isHere ? read() : { trace: of }), span }) },
             `span ${span} of ${isHere ? 'this trace' : `trace ${shortId(of)}…`}`,
           ),

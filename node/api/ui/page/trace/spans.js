@@ -6,6 +6,7 @@
  * the 19 digits of a Unix time.
  */
 
+import { HOST, STATEMENT } from '../core/conventions.js';
 import { FAILURE_REASON } from '../core/requests.js';
 import { EXACT_CHARS_MAX } from '../core/traceql.js';
 
@@ -146,6 +147,22 @@ export function nanosSince(base) {
 export function textOf(attributes, key) {
   const { stringValue, intValue = '' } = attributes?.find((pair) => pair.key === key)?.value ?? {};
   return stringValue ?? String(intValue);
+}
+
+/** Characters of a statement that a row shows. */
+const SUBJECT_CHARS = 200;
+
+/** The statement or the address of a span that is named only by its verb, as `SELECT` or `HTTP POST` is. @param {Span} span */
+export function subjectOf({ name, sent: { attributes, kind } }) {
+  const verb = /^(?:HTTP )?([A-Z]+)$/.exec(name)?.[1];
+  if (!verb) return '';
+  /** @param {string[]} keys */
+  const first = (keys) => keys.map((key) => textOf(attributes, key)).find(Boolean) ?? '';
+  const statement = first(STATEMENT).trim().slice(0, SUBJECT_CHARS).replace(/\s+/g, ' ');
+  if (statement) return statement.toUpperCase().startsWith(`${verb} `) ? statement.slice(verb.length + 1) : statement;
+  const [, host = '', path = ''] = /^\w+:\/\/(?:[^/@]*@)?([^/?#]*)([^?#]*)/.exec(first(['url.full', 'http.url'])) ?? [];
+  const own = first(['http.route', 'url.template', 'url.path']) || path;
+  return (kind === 'SPAN_KIND_SERVER' ? own : (first(HOST) || host) + own).slice(0, SUBJECT_CHARS);
 }
 
 /** An exception that came as a log record has a name of its own. @param {SpanEvent} event */

@@ -13,7 +13,7 @@ import { el, replace, svg } from '../core/dom.js';
 import { count, duration, times } from '../core/format.js';
 import { indented, virtualList } from '../components/virtual_list.js';
 import { hasNeverEnded, runningText } from '../core/running.js';
-import { nanosSince } from './spans.js';
+import { nanosSince, subjectOf } from './spans.js';
 import { ALIKE, extentOf, MISSING, openRows, parentOf, skewOf, SPAN } from './tree.js';
 import { isClosed, ticks } from './view_state.js';
 
@@ -99,6 +99,8 @@ export function timeline(view, on) {
     const openEnd = soFar !== undefined && (hasNeverEnded(soFar) ? 'never ended' : 'running');
     const isMatched = view.matched.includes(row);
     const label = isMissing ? MISSING_TEXT : `${isGroup ? `${count(size - 1)} × ` : ''}${span.name || '(no name)'}`;
+    const subjects = new Set((isGroup ? children : isMissing ? [] : [row]).map((each) => subjectOf(each.span)));
+    const [subject = ''] = subjects.size === 1 ? subjects : [];
     const { own, whole } = view.path;
     const onPath = isGroup ? children.flatMap((child) => whole.get(child) ?? []) : (size > 1 && isClosed(view, row) ? whole : own).get(row);
     const critical = (view.showsPath && onPath) || [];
@@ -109,6 +111,7 @@ export function timeline(view, on) {
     const spoken = [
       service,
       label,
+      subject,
       soFar === undefined ? inWords(took) || 'no duration' : runningText(soFar),
       isFailed && 'failed',
       tokens && `tokens ${tokens}`,
@@ -137,9 +140,9 @@ export function timeline(view, on) {
         el('span.fold', { onclick: () => size > 1 && on.fold(row) }, size > 1 && (isClosed(view, row) ? '▸' : '▾')),
         el('span.tone'),
         !isMissing && parentOf(row)?.span.service !== service && el('span.service', service || '(no service)'),
-        el('span.name', { title: `${service} ${label}`.slice(0, 2000) }, label),
+        el('span.name', { title: `${service} ${label} ${subject}`.trim().slice(0, 2000) }, label, !!subject && el('span.soft', ` ${subject}`)),
         !!tokens && el('span.aside.tokens', { title: 'Tokens' }, tokens),
-        el('span.note', factor ? `${isGroup ? 'up to ' : ''}${times(factor)}` : skew > 0 && `clock −${duration(skew)}`),
+        el('span.note', factor ? `${isGroup ? 'up to ' : ''}${times(factor)} slower` : skew > 0 && `clock −${duration(skew)}`),
         openEnd && el(`span.badge.${openEnd === 'running' ? 'running' : 'warning'}`, openEnd),
       ),
       !isMissing && (soFar === undefined ? duration(took) || '–' : `${duration(soFar)}…`),

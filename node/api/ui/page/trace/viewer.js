@@ -12,6 +12,7 @@ import { button, el, replace, set } from '../core/dom.js';
 import { count } from '../core/format.js';
 import { onlyFilter, withFilter } from '../core/traceql.js';
 import { go, read } from '../core/url_state.js';
+import { inSameTrace } from '../search/filters.js';
 import { details } from './details.js';
 import { events } from './events.js';
 import { findText, nextOf } from './find.js';
@@ -40,10 +41,12 @@ const VIEWS = [
 /** @param {View} view @param {Row} row */
 const toggle = ({ toggled }, row) => toggled.delete(row) || toggled.add(row);
 
-/** Opens the search with one more condition. @param {string} condition */
-function filter(condition) {
-  const query = read().q ?? '';
-  go({ q: withFilter(onlyFilter(query) ? query : '', condition) });
+/** Opens the search with one more condition, which is on another span unless the selected one has matched. @param {View} view @param {string} condition */
+function filter({ matched, selected }, condition) {
+  const query = read().q ?? '{ }';
+  // No row is marked if all have matched.
+  const isSameSpan = onlyFilter(query) && (matched.length === 0 || matched.includes(selected));
+  go(isSameSpan ? { q: withFilter(query, condition) } : { q: inSameTrace(query, condition), list: 'traces' });
 }
 
 export class Viewer {
@@ -78,7 +81,7 @@ export class Viewer {
     this.views = VIEWS.filter(([name]) => name !== 'chat' || view.calls.size > 0);
     this.buttons = this.views.map(([name, text]) => button(text, () => this.change({ view: name || null })));
     this.map = minimap(view, this.zoom);
-    this.pane = details(view, { select: this.select, filter, close: this.#leave });
+    this.pane = details(view, { select: this.select, filter: (condition) => filter(view, condition), close: this.#leave });
     this.body = el('div.trace-body', this.#place, this.pane.element);
   }
 

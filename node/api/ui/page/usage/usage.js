@@ -3,14 +3,16 @@
 /** @import { Child } from '../core/dom.js' */
 /** @import { Curve } from './curves.js' */
 import { colourOf, serviceLabel } from '../components/colour.js';
-import { attempt, partialNotice } from '../components/error_view.js';
+import { partialNotice } from '../components/error_view.js';
 import { lineChart } from '../components/line_chart.js';
-import { fetchJson, pause } from '../core/api_client.js';
+import { COSTLY_MS, keepFresh } from '../components/refresh.js';
+import { fetchJson } from '../core/api_client.js';
 import { button, el, replace, table } from '../core/dom.js';
 import { clock, count, counted, inSeconds, percent, short, size } from '../core/format.js';
 import { maxOf } from '../core/lists.js';
 import { attribute, equals, isQueryable, serviceIs, withFilter } from '../core/traceql.js';
-import { between, go, href } from '../core/url_state.js';
+import { Scope } from '../core/scope.js';
+import { between, go } from '../core/url_state.js';
 import { cumulative, daily, forecast } from './curves.js';
 
 /** @typedef {{ name: string, service?: string, bytes: number, spans?: number, services?: Share[] }} Share */
@@ -19,6 +21,8 @@ import { cumulative, daily, forecast } from './curves.js';
 const WAIT_MS = 5000;
 /** Rows of a table until all are asked for. */
 const ROWS = 12;
+/** The titles of the tables that show all their rows, also after a refresh. */
+const expanded = new Set();
 /** The node names in parentheses all that is no attribute, service or span name. @param {string} name */
 const isNamed = (name) => !/^\(.*\)$/s.test(name);
 
@@ -41,10 +45,10 @@ const WAITING = {
 /** A period to the hour or the minute. @param {number} seconds */
 const period = (seconds) => inSeconds(seconds < 60 ? Math.round(seconds) : Math.round(seconds / 60) * 60);
 
-/** @param {string} label @param {number} bytes @param {Child} note @param {Curve} curve @param {number} [budget] */
-function card(label, bytes, note, { points, ends }, budget) {
+/** @param {Scope} scope @param {string} label @param {number} bytes @param {Child} note @param {Curve} curve @param {number} [budget] */
+function card(scope, label, bytes, note, { points, ends }, budget) {
   /** @param {number} from @param {number} to */
-  const search = (from, to) => from < Date.now() && go({ q: '{ }', ...between(from, to) });
+  const search = (from, to) => from < Date.now() && go(scope.searchOf('{ }', between(from, to)));
   const { element, show } = lineChart(label, size, search, search);
   const limit = budget ? [{ name: 'budget', points: points.map(() => budget), class: 'p99' }] : [];
   show([{ name: 'stored', points, class: 'accent' }, ...limit], ends.length > 1 ? ends : []);
@@ -86,26 +90,26 @@ function bars(title, shares, total, nameOf) {
     replace(
       section,
       table('shares', heads, shares.slice(0, rows).map(row)),
-      shares.length > rows && button(`All ${shares.length}`, () => draw(Infinity), { class: 'link' }),
+      shares.length > rows && button(`All ${shares.length}`, () => expanded.add(title) && draw(Infinity), { class: 'link' }),
     );
-  return draw(ROWS);
+  return draw(expanded.has(title) ? Infinity : ROWS);
 }
 
-/** @param {{ isSampled: boolean, spansRead: number, attributes: Share[], services: Share[], spanNames: Share[] }} breakdown @param {number} total */
-function breakdownOf({ isSampled, spansRead, attributes, services, spanNames }, total) {
+/** @param {{ isSampled: boolean, spansRead: number, attributes: Share[], services: Share[], spanNames: Share[] }} breakdown @param {number} total @param {Scope} scope */
+function breakdownOf({ isSampled, spansRead, attributes, services, spanNames }, total, scope) {
   /** @param {Child} text @param {string | false} address */
   const link = (text, address) => (address ? el('a.cut', { href: address }, text) : el('span.cut.soft', text));
   /** @param {Share} share */
-  const attributeName = ({ name }) => link(name, isNamed(name) && isQueryable(name) && href({ q: attributeFilter(name) }));
+  const attributeName = ({ name }) => link(name, isNamed(name) && isQueryable(name) && scope.searchLink(attributeFilter(name)));
   /** @param {Share} share */
   const spanName = ({ name, service }) =>
-    service === undefined ? link(name, false) : link(serviceLabel(service, name), href({ q: spanNameFilter(service, name) }));
+    service === undefined ? link(name, false) : link(serviceLabel(service, name), scope.searchLink(spanNameFilter(service, name)));
   return [
     el('p.soft', isSampled ? `Estimated from a sample of ${count(spansRead)} spans.` : 'Counted in all blocks.', ' Sizes are after compression.'),
     bars('Attribute', attributes, total, attributeName),
     el(
       'div.two',
-      bars('Service', services, total, ({ name }) => (isNamed(name) ? link(serviceLabel(name), href({ service: name })) : link(name, false))),
+      bars('Service', services, total, ({ name }) => (isNamed(name) ? link(serviceLabel(name), scope.link({ service: name })) : link(name, false))),
       bars('Span name', spanNames, total, spanName),
     ),
   ];
@@ -119,8 +123,8 @@ function budgetNote(whose, budget) {
   return WAITING[state] ? el('p.partial', text, WAITING[state]) : holdsSeconds !== undefined && el('p', text, `holds ${period(holdsSeconds)}.`);
 }
 
-/** @param {string} name @param {any} usage @param {{ nowUnixMs: number, cluster?: any }} report */
-function tenantView(name, usage, { nowUnixMs, cluster }) {
+/** @param {string} name @param {any} usage @param {{ nowUnixMs: number, cluster?: any }} report @param {Scope} scope */
+function tenantView(name, usage, { nowUnixMs, cluster }, scope) {
   const { storedBytes, storedSpans, received, history, breakdown, budget, keptSeconds, retentionSeconds } = usage;
   const arrived = el(
     'p.soft',
@@ -145,9 +149,10 @@ function tenantView(name, usage, { nowUnixMs, cluster }) {
     ),
     el(
       'div.cards',
-      card('Stored', storedBytes, `${counted(storedSpans, 'span')} since ${clock(usage.oldestUnixMs)}`, cumulative(history)),
-      card('Growth a day', usage.growthBytesPerDay, `Measured over ${period(usage.growthMeasuredSeconds)}`, daily(history)),
+      card(scope, 'Stored', storedBytes, `${counted(storedSpans, 'span')} since ${clock(usage.oldestUnixMs)}`, cumulative(history)),
+      card(scope, 'Growth a day', usage.growthBytesPerDay, `Measured over ${period(usage.growthMeasuredSeconds)}`, daily(history)),
       card(
+        scope,
         'Levels off at',
         usage.plateauBytes,
         `Spans stay ${period(keptSeconds)}, by ${keptSeconds < retentionSeconds ? 'a size budget' : 'their retention'}`,
@@ -156,27 +161,25 @@ function tenantView(name, usage, { nowUnixMs, cluster }) {
         limit < 3 * Math.max(storedBytes, usage.plateauBytes) ? limit : undefined,
       ),
     ),
-    breakdown && breakdownOf(breakdown, storedBytes),
+    breakdown && breakdownOf(breakdown, storedBytes, scope),
   ];
 }
 
 /** @type {import('../start.js').Module['open']} */
-export function open(root, _state, context) {
+export function open(root, state, context) {
   const problems = el('div.problems');
+  const notices = el('div.notices');
   const content = el('div.overview', 'Counting…');
-  replace(root, problems, content);
+  replace(root, problems, notices, content);
   context.title('Usage');
-  attempt(problems, async () => {
-    for (;;) {
-      const report = await fetchJson('/api/usage');
-      const tenants = Object.entries(report.tenants);
-      replace(problems, partialNotice(...(report.missing ?? [])));
-      replace(
-        content,
-        tenants.map(([name, usage]) => tenantView(name, usage, report)),
-      );
-      if (tenants.some(([, usage]) => usage.history)) return;
-      await pause(WAIT_MS);
-    }
+  expanded.clear();
+  keepFresh(problems, async () => {
+    const report = await fetchJson('/api/usage');
+    const tenants = Object.entries(report.tenants);
+    /** @param {string} name */
+    const scopeOf = (name) => new Scope(state).narrowed({}, { tenant: state.tenant && name });
+    replace(notices, partialNotice(...(report.missing ?? [])));
+    replace(content, tenants.map(([name, usage]) => tenantView(name, usage, report, scopeOf(name))));
+    return tenants.some(([, usage]) => usage.history) ? COSTLY_MS : WAIT_MS;
   });
 }

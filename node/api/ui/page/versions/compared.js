@@ -4,12 +4,12 @@
  */
 
 /** @import { Comparison } from '../core/comparison.js' */
-/** @import { State } from '../core/url_state.js' */
+/** @import { Scope } from '../core/scope.js' */
 /** @import { Rollout } from '../service/rollouts.js' */
 import { fetchComparison } from '../core/comparison.js';
 import { settings } from '../core/settings.js';
 import { allowed } from '../core/time_range.js';
-import { edges, fixedWindow, windowOf } from '../core/url_state.js';
+import { edges, fixedWindow } from '../core/url_state.js';
 import { findRollout } from '../service/rollouts.js';
 
 /** The node's baseline is the ten minutes before a rollout, and its last verdict is due after an hour. */
@@ -29,21 +29,24 @@ const hasBothSides = ({ old, minutes, requests }) => old !== '' && (minutes === 
 
 /**
  * Compares within the window if the node can scan it and finds both sides there. Otherwise compares at the latest rollout before the
- * window's end.
- * @param {State} state
+ * window's end. The first release of all has no rollout, and is the old side for those after it.
+ * @param {Scope} scope
+ * @param {{ old?: string, new?: string, ago?: string }} chosen
  * @returns {Promise<{ answer: Comparison, rollout?: Rollout, rollouts: Rollout[] }>}
  */
-export async function compareVersions(state) {
-  const { versions: service = '' } = state;
-  const window = windowOf(state);
+export async function compareVersions(scope, chosen) {
+  const { window } = scope;
   /** @param {import('../core/url_state.js').Window} range */
-  const compareIn = ({ params }) => fetchComparison({ service, old: state.old, new: state.new, ...params });
+  const compareIn = ({ params }) => fetchComparison({ ...scope.id, env: scope.state.env, old: chosen.old, new: chosen.new, ago: chosen.ago, ...params });
   const inWindow = allowed(window) === window ? await compareIn(window) : undefined;
-  if (inWindow && hasBothSides(inWindow)) return { answer: inWindow, rollouts: [] };
+  /** @param {Comparison} comparison */
+  const isOldest = ({ versions }) => !chosen.old && !chosen.ago && versions.length > 1 && [versions.at(-1)?.id, versions.at(-1)?.name].includes(chosen.new);
+  if (inWindow && hasBothSides(inWindow) && !isOldest(inWindow)) return { answer: inWindow, rollouts: [] };
 
   const end = edges(window)[1] / 1000;
-  const sought = fixedWindow(end - Math.max(window.seconds, SOUGHT_SECONDS), end);
-  const { all, rollout } = await findRollout(service, sought, state.new);
-  if (!rollout) return { answer: inWindow ?? (await compareIn(allowed(window))), rollouts: all };
-  return { answer: await compareIn(windowAround(rollout, settings.metrics_range_max_seconds)), rollout, rollouts: all };
+  const { all, rollout } = await findRollout(scope.between({ start: end - Math.max(window.seconds, SOUGHT_SECONDS), end }), chosen.new);
+  if (rollout) return { answer: await compareIn(windowAround(rollout, settings.metrics_range_max_seconds)), rollout, rollouts: all };
+  const answer = inWindow ?? (await compareIn(allowed(window)));
+  const hasSuccessor = isOldest(answer) || (chosen.new && !chosen.old && !chosen.ago && answer.versions.length > 0 && all.length > 0 && !hasBothSides(answer));
+  return hasSuccessor ? compareVersions(scope, { old: chosen.new, new: all.at(-1)?.release }) : { answer, rollouts: all };
 }

@@ -6,11 +6,13 @@ import { attempt, partialNotice } from '../components/error_view.js';
 import { indented } from '../components/virtual_list.js';
 import { fetchTrace } from '../core/api_client.js';
 import { inMillis, outOf } from '../core/comparison.js';
+import { loadCounts } from '../core/counts.js';
 import { el, replace, table } from '../core/dom.js';
 import { clock, count, counted, duration, percent, short } from '../core/format.js';
 import { maxOf } from '../core/lists.js';
+import { Scope } from '../core/scope.js';
 import { rangeNote } from '../core/time_range.js';
-import { go, href, read, windowOf } from '../core/url_state.js';
+import { go, href, read } from '../core/url_state.js';
 import { toTrace } from '../trace/spans.js';
 import { toRows } from '../trace/tree.js';
 import { rowId } from '../trace/view_state.js';
@@ -28,50 +30,70 @@ const COLUMNS = [
   ['Calls each', 'calls', short],
 ];
 
+/** A name may run in several namespaces and environments, each of which has releases of its own. @param {Scope} scope */
+async function deploymentsOf(scope) {
+  const { rows, environments } = await loadCounts('service', scope);
+  const names = scope.state.env ? [] : environments.filter(Boolean);
+  const places = names.length > 1 ? names.map((env) => scope.narrowed({}, { env })) : [scope];
+  const listed = await Promise.all(places.map(async (place) => ({ place, own: place === scope ? rows : (await loadCounts('service', place)).rows })));
+  const all = listed.flatMap(({ place, own }) => own.map(({ namespace }) => (rows.length > 1 ? place.narrowed({ namespace }) : place)));
+  return all.length > 0 ? all : [scope];
+}
+
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
-  const { versions: service = '' } = state;
-  const window = windowOf(state);
+  const { versions: service = '', namespace } = state;
   context.title(`Versions of ${service}`);
   attempt(root, async () => {
     replace(root, el('p.absent', 'Comparing the versions…'));
-    const { answer, rollout, rollouts } = await compareVersions(state);
-    const { result, findings, operations, minutes } = answer;
-    const hasBoth = answer.old && answer.new;
-    replace(
-      root,
-      el(
-        'div.trace-head',
-        el('h1', el('a', { href: href({ service }) }, serviceLabel(service))),
-        el(`b.verdict.${{ fail: 'error', inconclusive: 'warning' }[result.verdict] ?? ''}`, result.verdict.toUpperCase()),
-        hasBoth && el('span', `${answer.new} against ${answer.old}, after ${counted(minutes, 'minute')}`),
-        answer.versions.length > 1 && [chooser('old', answer, []), chooser('new', answer, rollouts)],
-      ),
-      result.message !== findings[0]?.message && el('p', result.message),
-      el(
-        'p.soft.range',
-        rollout ? `Compared at the rollout of ${rollout.release}, ${clock(rollout.start * 1000)}. ` : rangeNote('Versions', window) || null,
-        answer.sampled && 'A sample of the requests was compared. ',
-        operations.length > 0 && !answer.together && 'The versions did not run side by side: an outage would look like the release.',
-      ),
-      partialNotice(...answer.missing),
-      el(
-        'ul.findings',
-        findings.map((finding, at) => item(finding, answer, at === 0)),
-      ),
-      operations.length > 0 && [el('h2', 'Operations, old → new'), operationsTable(operations)],
-    );
-    context.announce(`${result.verdict}: ${result.message}`);
+    const sections = [];
+    for (const scope of await deploymentsOf(new Scope(state, { service, namespace }))) {
+      const compared = await compareVersions(scope, state);
+      sections.push(el('section.verdict-of', comparisonView(scope, compared)));
+      replace(root, sections);
+      context.announce(`${compared.answer.result.verdict}: ${compared.answer.result.message}`);
+    }
   });
 }
 
-/** @param {'old' | 'new'} side @param {Comparison} comparison @param {{ release: string }[]} rollouts Those of other times are offered too */
-function chooser(side, { versions }, rollouts) {
+/** This screen for one deployment, with other choices. @param {Scope} scope @param {import('../core/url_state.js').Changes} changes */
+const choosing = (scope, changes) => scope.addressOf({ ...read(), namespace: scope.id.namespace, env: scope.state.env, ...changes });
+
+/** @param {Scope} scope @param {Awaited<ReturnType<typeof compareVersions>>} compared */
+function comparisonView(scope, { answer, rollout, rollouts }) {
+  const { result, findings, operations, minutes } = answer;
+  const { service, namespace } = scope.id;
+  const { ago } = read();
+  const otherBaseline = el('a', { href: href(choosing(scope, { ago: ago ? null : '1d' })) }, ago ? 'Compare with the old pods' : 'Compare with the day before (ago=1d)');
+  return [
+    el(
+      'div.trace-head',
+      el('h1', el('a', { href: scope.link(scope.id) }, serviceLabel(service, [namespace, scope.state.env].filter(Boolean).join(' ') || undefined))),
+      el(`b.verdict.${{ fail: 'error', inconclusive: 'warning' }[result.verdict] ?? ''}`, result.verdict.toUpperCase()),
+      answer.old && answer.new && el('span', `${answer.new} against ${answer.old}, after ${counted(minutes, 'minute')}`),
+      answer.versions.length > 1 && [chooser(scope, 'old', answer, []), chooser(scope, 'new', answer, rollouts)],
+    ),
+    result.message !== findings[0]?.message && el('p', result.message),
+    (ago || /\bago\b/.test(result.message)) && el('p', otherBaseline),
+    el(
+      'p.soft.range',
+      rollout ? `Compared at the rollout of ${rollout.release}, ${clock(rollout.start * 1000)}. ` : rangeNote('Versions', scope.window) || null,
+      answer.sampled && 'A sample of the requests was compared. ',
+      answer.requests.old > 0 && !answer.together && 'The versions did not run side by side: an outage would look like the release.',
+    ),
+    partialNotice(...answer.missing),
+    el('ul.findings', findings.map((finding, at) => item(finding, answer, at === 0))),
+    operations.length > 0 && [el('h2', 'Operations, old → new'), operationsTable(operations)],
+  ];
+}
+
+/** @param {Scope} scope @param {'old' | 'new'} side @param {Comparison} comparison @param {{ release: string }[]} rollouts Those of other times are offered too */
+function chooser(scope, side, { versions }, rollouts) {
   const others = new Set(rollouts.map(({ release }) => release).filter((release) => versions.every(({ name }) => name !== release)));
   /** @type {HTMLSelectElement} */
   const select = el(
     'select',
-    { onchange: () => go({ ...read(), [side]: select.value || null }) },
+    { onchange: () => go(choosing(scope, { [side]: select.value || null })) },
     el('option', { value: '' }, side === 'new' ? 'the newest' : 'all others'),
     versions.map(({ id, name, pods }) =>
       el('option', { value: id, selected: [id, name].includes(read()[side] ?? '') }, `${name}, ${counted(pods, 'pod')}`),
@@ -139,7 +161,7 @@ async function examples(finding, names) {
 /** @param {Comparison['operations']} operations */
 function operationsTable(operations) {
   const rows = operations.map((one) => [
-    [one.operation, !one.compared && el('span.soft', ' (too few to compare)')],
+    [one.operation, !one.compared && el('span.soft', one.old && one.new ? ' (too few to compare)' : ` (only ${one.old ? 'old' : 'new'})`)],
     one.caller || '–',
     ...COLUMNS.map(([, field, format]) => [one.old, one.new].map((side) => (side ? format(side[field]) : '–')).join(' → ')),
   ]);

@@ -128,6 +128,10 @@ impl Writer {
                 .reasons()
                 .map(|(reason, count)| (reason.label(), count))
                 .collect(),
+            explanations: outcome
+                .reasons()
+                .map(|(reason, _)| (reason.label(), outcome.reason(reason, &limits)))
+                .collect(),
             cut: outcome.changes().collect(),
         })
     }

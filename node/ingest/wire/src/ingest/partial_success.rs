@@ -71,7 +71,7 @@ impl Outcome {
     }
 
     /// Why spans were rejected, and by which limit.
-    fn reason(&self, reason: Rejection, limits: &IngestLimits) -> String {
+    pub fn reason(&self, reason: Rejection, limits: &IngestLimits) -> String {
         match (reason, self.full_trace, limit_of(reason, limits)) {
             (Rejection::TraceSize, Some((trace_id, limit)), _) => format!("trace {trace_id} is too large, {limit}"),
             (Rejection::TooOld, ..) => match limits.received_unix_nanos.checked_sub(limits.oldest_unix_nanos) {

@@ -15,6 +15,8 @@ use crate::scan::Density;
 /// The time of further nodes, which have the least, counts for their parents.
 const NODES_MAX: usize = 300;
 const RELEASES_MAX: usize = 4;
+/// A release whose first request comes within so many of its usual gaps may have run before the window, and is ordered by version.
+const GAPS_MAX: u64 = 10;
 /// The percentiles of the duration between which requests are typical, and from which they are slow.
 const TYPICAL: std::ops::Range<f64> = 0.25..0.75;
 const SLOW: std::ops::Range<f64> = 0.95..1.0;
@@ -52,10 +54,33 @@ pub struct Node {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub peer: String,
     pub is_n_plus_one: bool,
+    /// Only of an N+1 pattern.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub in_loop: Option<Loop>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed_example: Option<Example>,
     /// In the order of [`CallTree::groups`].
     pub groups: Vec<Measures>,
+}
+
+/// The requests that make a call in a loop. A mean over all requests would hide its length.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Loop {
+    /// Their share of all requests.
+    pub requests: f64,
+    /// The calls in each.
+    pub calls: f64,
+    /// The loop's share of their duration.
+    pub time: f64,
+}
+
+/// Weighted sums over the requests that make a call in a loop.
+#[derive(Default)]
+struct LoopSums {
+    requests: f64,
+    calls: f64,
+    nanos: f64,
+    request_nanos: f64,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -87,6 +112,7 @@ struct Candidate {
     total_nanos: u64,
     requests: usize,
     repeating_requests: usize,
+    loops: LoopSums,
     /// The position in [`CallTree::nodes`].
     listed_at: Option<usize>,
 }
@@ -96,6 +122,8 @@ struct Merged {
     candidates: Vec<Candidate>,
     /// By request and branch.
     candidate_of: Vec<Vec<usize>>,
+    /// Of all requests.
+    weight: f64,
 }
 
 impl CallTree {
@@ -225,7 +253,12 @@ impl Node {
             "  ".repeat(self.depth),
             self.service,
             self.name,
-            if self.is_n_plus_one { "  [N+1]" } else { "" },
+            self.in_loop
+                .map_or(String::new(), |Loop { requests, calls, time }| format!(
+                    "  [N+1] {calls:.0} calls in {:.0}% of the requests, {:.0}% of their time",
+                    100.0 * requests,
+                    100.0 * time
+                )),
         ))
     }
 }
@@ -265,11 +298,37 @@ fn groups_of(requests: &[Request]) -> Vec<Members> {
         is_release: true,
         requests,
     }));
-    releases.sort_by_key(|release| release.requests.iter().map(|at| requests[*at].start_unix_nanos).min());
+    let earliest = requests
+        .iter()
+        .map(|request| request.start_unix_nanos)
+        .min()
+        .unwrap_or(0);
+    releases.sort_by_cached_key(|release| {
+        let starts = || release.requests.iter().map(|at| requests[*at].start_unix_nanos);
+        let (first, last) = (starts().min().unwrap_or(0), starts().max().unwrap_or(0));
+        let usual_gap = (last - first) / release.requests.len() as u64;
+        let has_run_before = first - earliest <= usual_gap.saturating_mul(GAPS_MAX);
+        (
+            Some(first).filter(|_| !has_run_before),
+            crate::plan::version_numbers(&release.name),
+        )
+    });
     if releases.len() > 1 {
         groups.extend(releases.drain(releases.len().saturating_sub(RELEASES_MAX)..));
     }
     groups
+}
+
+/// By branch: its time on the critical path, with its descendants.
+fn total_nanos(branches: &[Branch]) -> Vec<u64> {
+    let mut nanos = Vec::from_iter(branches.iter().map(|branch| branch.own_nanos));
+    for (at, branch) in branches.iter().enumerate().rev() {
+        let own = nanos[at];
+        if let Some(parent) = nanos.get_mut(branch.parent as usize) {
+            *parent = parent.saturating_add(own);
+        }
+    }
+    nanos
 }
 
 /// Whether a call is made in a loop. Retries are not, nor is a call that each of many calls above it makes once.
@@ -293,6 +352,7 @@ impl Merged {
         let mut candidate_of = Vec::new();
         for request in requests {
             let mut of_branch: Vec<usize> = Vec::new();
+            let total_nanos = total_nanos(&request.branches);
             for (at, branch) in request.branches.iter().enumerate() {
                 let parent = of_branch.get(branch.parent as usize).copied();
                 let number = *numbers.entry((parent, &branch.label)).or_insert_with(|| {
@@ -303,6 +363,7 @@ impl Merged {
                         total_nanos: 0,
                         requests: 0,
                         repeating_requests: 0,
+                        loops: LoopSums::default(),
                         listed_at: None,
                     });
                     candidates.len() - 1
@@ -310,7 +371,13 @@ impl Merged {
                 let candidate = &mut candidates[number];
                 candidate.total_nanos = candidate.total_nanos.saturating_add(branch.own_nanos);
                 candidate.requests += 1;
-                candidate.repeating_requests += usize::from(is_repeated(&request.branches, at));
+                if is_repeated(&request.branches, at) {
+                    candidate.repeating_requests += 1;
+                    candidate.loops.requests += request.weight;
+                    candidate.loops.calls += request.weight * f64::from(branch.spans);
+                    candidate.loops.nanos += request.weight * total_nanos[at] as f64;
+                    candidate.loops.request_nanos += request.weight * request.duration_nanos as f64;
+                }
                 of_branch.push(number);
             }
             candidate_of.push(of_branch);
@@ -325,6 +392,7 @@ impl Merged {
         Self {
             candidates,
             candidate_of,
+            weight: requests.iter().map(|request| request.weight).sum(),
         }
     }
 
@@ -353,6 +421,12 @@ impl Merged {
                 peer,
             } = Label::clone(&candidate.label);
             let is_n_plus_one = candidate.repeating_requests as f64 >= REPEATING_SHARE_MIN * candidate.requests as f64;
+            let sums = &candidate.loops;
+            let in_loop = is_n_plus_one.then(|| Loop {
+                requests: sums.requests / self.weight,
+                calls: sums.calls / sums.requests,
+                time: sums.nanos / sums.request_nanos.max(1.0),
+            });
             nodes.push(Node {
                 depth,
                 service,
@@ -360,6 +434,7 @@ impl Merged {
                 statement,
                 peer,
                 is_n_plus_one,
+                in_loop,
                 ..Node::default()
             });
             pending.extend(children.remove(&Some(at)).unwrap_or_default());

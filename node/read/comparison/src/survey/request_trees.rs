@@ -324,10 +324,12 @@ impl<'a, 'c> Reducer<'a, 'c> {
         let mut latest_ends = Vec::new();
         let mut numbers = HashMap::new();
         let mut branch_of_span: Vec<u32> = Vec::with_capacity(spans.len());
+        let calls_by_wrapper = self.calls_by_wrapper(spans);
         for (span, time) in spans.iter().zip(self.path.times()) {
             let parent = branch_of_span.get(span.parent as usize).copied().unwrap_or(NONE);
-            let label = &self.labels[&span.row];
-            let verdict = self.classified.verdict(span.row);
+            let counted = calls_by_wrapper.get(&span.row).copied().unwrap_or(span.row);
+            let label = &self.labels[&counted];
+            let verdict = self.classified.verdict(counted);
             let timing = self.timings.of(span.row, &self.classified);
             let number = *numbers.entry((parent, label)).or_insert(branches.len());
             if number == BRANCHES_MAX {
@@ -345,13 +347,17 @@ impl<'a, 'c> Reducer<'a, 'c> {
                     in_sequence: 0,
                     own_nanos: 0,
                     duration_nanos: 0,
-                    example: self.reader.span_id(span.row)?,
+                    example: self.reader.span_id(counted)?,
                 });
                 latest_ends.push(0);
             }
             let branch = &mut branches[number];
-            branch.spans += 1;
+            branch_of_span.push(number as u32);
             branch.own_nanos += time.own;
+            if counted != span.row {
+                continue;
+            }
+            branch.spans += 1;
             branch.duration_nanos = branch.duration_nanos.saturating_add(timing.duration);
             // Some SDKs round starts to milliseconds, so calls in sequence may seem to overlap a little.
             let middle = timing.start.saturating_add(timing.duration / 2);
@@ -360,8 +366,23 @@ impl<'a, 'c> Reducer<'a, 'c> {
                 branch.failures += 1;
                 branch.example = self.reader.span_id(span.row)?;
             }
-            branch_of_span.push(number as u32);
         }
         Ok(branches)
+    }
+
+    /// The calls that a second library has recorded beside them, by the row of that wrapper. Both are one branch, because the
+    /// wrapper would take all the time on the critical path.
+    fn calls_by_wrapper(&self, spans: &[TreeNode]) -> HashMap<u32, u32> {
+        let calls = spans
+            .iter()
+            .filter(|span| self.classified.verdict(span.row).role == Role::Call);
+        let mut wrapped: HashMap<u32, &TreeNode> = calls
+            .filter_map(|call| Some((self.classified.outer_layer(call.row)?, call)))
+            .collect();
+        let wrappers = spans.iter().filter_map(|outer| {
+            let call = wrapped.remove(&outer.row).filter(|call| call.parent == outer.parent)?;
+            Some((outer.row, call.row))
+        });
+        wrappers.collect()
     }
 }

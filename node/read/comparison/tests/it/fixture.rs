@@ -37,6 +37,18 @@ pub(crate) fn table(batches: impl IntoIterator<Item = Batch>) -> SpanTable {
     table
 }
 
+pub(crate) fn add_spans(table: &mut SpanTable, library: &str, batches: impl IntoIterator<Item = Batch>) {
+    let mut scope = Vec::new();
+    write_bytes(&mut scope, 1, library.as_bytes());
+    let scope = table.intern_scope(Some(&scope), b"");
+    for batch in batches {
+        let resource = table.intern_resource(Some(&batch.resource), b"");
+        for span in &batch.spans {
+            table.append(resource, scope, span).unwrap();
+        }
+    }
+}
+
 pub(crate) fn collect<'a>(scan: &Scan, tables: impl IntoIterator<Item = &'a SpanTable>, requests_max: usize) -> Sample {
     let (collector, budget) = (Collector::new(requests_max), Budget::new(Limits::default()));
     for table in tables {

@@ -1,7 +1,7 @@
 //! Tests of call trees against planted delays, and of the instrumentation check.
 
 use comparison::scan::Stride;
-use comparison::survey::call_tree::CallTree;
+use comparison::survey::call_tree::{CallTree, Loop};
 use comparison::survey::instrumentation::Mistake;
 use comparison::survey::{Answer, Subject, Survey, Surveyor};
 use model::SpanTable;
@@ -10,7 +10,7 @@ use query::codec::{decode, encode};
 use query::source::TimeRange;
 use search::chunk::TableChunk;
 
-use crate::fixture::{each_second, search};
+use crate::fixture::{add_spans, each_second, search, trace_at};
 
 /// Each table is scanned by another node.
 fn answer(subject: Subject, query: &str, tables: &[SpanTable]) -> Answer {
@@ -96,6 +96,37 @@ fn a_release_with_a_loop_of_queries_has_an_n_plus_one_but_a_fan_out_has_none() {
         ["get ?"]
     );
     assert_eq!(self_times(&tree, "SELECT")[3..], [9, 72]);
+}
+
+#[test]
+fn a_rare_loop_that_two_libraries_record_has_its_own_length_and_time() {
+    let mut table = SpanTable::new();
+    for at in 0..80 {
+        let mut record = |library, line: &str| add_spans(&mut table, library, trace_at(u128::from(at) + 1, at, line));
+        record("http", "1 0 web server list 0 1000");
+        for n in 0..if at % 8 == 0 { 8 } else { 1 } {
+            let statement = "db.system=mysql db.statement=get·1";
+            let (from, to) = (100 * n, 100 * n + 100);
+            record("orm", &format!("1{n} 1 web client query {from} {to} {statement}"));
+            record(
+                "driver",
+                &format!("2{n} 1 web client SELECT {} {} {statement}", from + 2, to - 2),
+            );
+        }
+    }
+    let tree = call_tree(&[table]);
+    let loops = Vec::from_iter(tree.nodes.iter().filter_map(|node| node.in_loop));
+    let figures = |found: &Loop| [found.requests, found.calls, found.time].map(|figure| format!("{figure:.3}"));
+    assert_eq!(Vec::from_iter(loops.iter().map(figures)), [["0.125", "8.000", "0.800"]]);
+}
+
+#[test]
+fn releases_that_run_throughout_are_ordered_by_version() {
+    for first in [0, 1] {
+        let table = each_second(first..100, |at| format!("1 0 web/1.{} server list 0 10", 9 + at % 2));
+        let names = Vec::from_iter(call_tree(&[table]).groups.into_iter().map(|group| group.name));
+        assert_eq!(names[3..], ["1.9", "1.10"]);
+    }
 }
 
 #[test]

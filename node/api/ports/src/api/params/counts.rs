@@ -168,7 +168,9 @@ fn parse_counted(params: &Params, rules: &Rules<'_>, breakdown: Breakdown) -> Re
 
 fn parse_steps(params: &Params, now_unix_nanos: u64) -> Result<ExactSteps, ApiError> {
     let since = params.duration_nanos("since")?.unwrap_or(DEFAULT_SINCE_NANOS);
-    let end_unix_nanos = instant(params, "end")?.unwrap_or(now_unix_nanos);
+    // A search takes whole seconds, and can then cover the same range.
+    let whole_second = now_unix_nanos.next_multiple_of(NANOS);
+    let end_unix_nanos = instant(params, "end")?.unwrap_or(whole_second);
     let start_unix_nanos = instant(params, "start")?.unwrap_or(end_unix_nanos.saturating_sub(since));
     if end_unix_nanos <= start_unix_nanos {
         return Err(refuse("http parameter start must be before end"));
