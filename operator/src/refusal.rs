@@ -13,7 +13,9 @@ pub(crate) fn message(error: &Error) -> String {
         Error::Api(status) if !status.message.is_empty() => status.message.clone(),
         other => other.to_string(),
     };
-    text.chars().take(MESSAGE_CHARS_MAX).collect()
+    // The refusal of a patch with an unknown field quotes the whole object before it names the field.
+    let cause = text.rsplit("strict decoding error: ").next().unwrap_or_default();
+    cause.chars().take(MESSAGE_CHARS_MAX).collect()
 }
 
 /// Turns a refusal with one of these HTTP status codes into `None`.
@@ -67,5 +69,7 @@ mod tests {
         }
         assert_eq!(message(&refused(422, "as it is")), "as it is");
         assert_eq!(message(&refused(422, &"x".repeat(5_000))).len(), MESSAGE_CHARS_MAX);
+        let unknown = format!("{}: strict decoding error: unknown field \"spec.x\"", "x".repeat(5_000));
+        assert_eq!(message(&refused(422, &unknown)), "unknown field \"spec.x\"");
     }
 }
