@@ -259,30 +259,34 @@ fn spread<K: Ord>(nodes: &[&NodeRecord], count: usize, rank: impl Fn(&NodeRecord
     chosen
 }
 
-/// Moves one replica from the most loaded node to the least loaded one, if their loads differ by two or more and the
-/// shard stays as well spread over the zones.
+/// Moves one replica to the least loaded node, from the most loaded one that can give one: their loads differ by two or
+/// more, and the shard stays as well spread over the zones.
 fn rebalance_one<'a>(
     state: &'a RingState,
     active: &[&NodeRecord],
     load: &Load,
 ) -> Option<(&'a ShardRecord, BTreeSet<NodeId>)> {
-    let most = active.iter().max_by_key(|node| (load.on(node.id), node.id))?;
-    let fewest = active.iter().min_by_key(|node| (load.on(node.id), node.id))?;
-    if load.on(most.id) < load.on(fewest.id) + 2 {
-        return None;
-    }
+    let fewest = active
+        .iter()
+        .map(|node| node.id)
+        .min_by_key(|node| (load.on(*node), *node))?;
+    let mut sources = Vec::from_iter(active.iter().map(|node| (load.on(node.id), node.id)));
+    sources.retain(|(copies, _)| *copies >= load.on(fewest) + 2);
+    sources.sort_unstable();
     let is_fully_active = |record: &ShardRecord| {
         let is_active = |node: &NodeId| active.iter().any(|active| active.id == *node);
         record.members.iter().all(is_active)
     };
-    let movable = state.map.shards.values().filter(|record| {
-        record.members.contains(&most.id) && !record.members.contains(&fewest.id) && is_fully_active(record)
-    });
-    movable
-        .map(|record| {
+    let pairs =
+        (sources.iter().rev()).flat_map(|(_, source)| state.map.shards.values().map(|record| (record, *source)));
+    pairs
+        .filter(|(record, source)| {
+            record.members.contains(source) && !record.members.contains(&fewest) && is_fully_active(record)
+        })
+        .map(|(record, source)| {
             let mut members = record.members.clone();
-            members.remove(&most.id);
-            members.insert(fewest.id);
+            members.remove(&source);
+            members.insert(fewest);
             (record, members)
         })
         .find(|(record, members)| zones::largest_share(state, members) <= zones::largest_share(state, &record.members))
@@ -454,6 +458,17 @@ mod tests {
             *leader_counts.entry(record.preferred).or_default() += 1;
         }
         leader_counts.into_values().collect()
+    }
+
+    #[test]
+    fn a_new_node_relieves_its_own_zone_while_another_has_as_many_replicas() {
+        let mut state = founded(4);
+        put(&mut state, node(2, "b", NodeState::Active));
+        put(&mut state, node(3, "c", NodeState::Active));
+        settle(&mut state, 3);
+        put(&mut state, node(4, "b", NodeState::Active));
+        settle(&mut state, 3);
+        assert_eq!(copies(&state), BTreeMap::from([(1, 4), (2, 2), (3, 4), (4, 2)]));
     }
 
     #[test]
