@@ -84,6 +84,10 @@ section! {
         #[schemars(length(min = 1, max = 16), inner(length(min = 1, max = 256)), extend("x-kubernetes-list-type" = "atomic"))]
         #[serde(skip_serializing_if = "Option::is_none")]
         error: Option<Vec<String>> = None,
+        /// Ids of error groups, which the rule marks as expected. Goes only with service and failed: false. Default: any. Change: live.
+        #[schemars(length(min = 1, max = 16), inner(length(max = 16), regex(pattern = "^[0-9a-f]{16}$")), extend("x-kubernetes-list-type" = "atomic"))]
+        #[serde(skip_serializing_if = "Option::is_none")]
+        group: Option<Vec<String>> = None,
     }
 }
 

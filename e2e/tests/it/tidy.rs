@@ -98,6 +98,9 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "boxed",
             "comparison",
+            "counts",
+            "error-groups",
+            "fingerprint",
             "model",
             "object-store-client",
             "process",
@@ -109,7 +112,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     (
         "vivace-error-groups",
-        &["comparison", "conventions", "counts", "fingerprint", "model"],
+        &["comparison", "conventions", "counts", "fingerprint", "model", "query"],
     ),
     ("vivace-summaries", &["block", "catalog", "counts", "model", "query"]),
     (
@@ -291,6 +294,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "consensus",
             "context",
             "counts",
+            "error-groups",
             "incidents",
             "lifecycle",
             "model",

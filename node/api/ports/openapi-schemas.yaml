@@ -696,7 +696,7 @@ ErrorList:
   type: object
   required: [groups, groupCount, statusCounts, start, end, step, metrics]
   properties:
-    groups: {type: array, items: {$ref: "#/components/schemas/ErrorGroup"}, description: The most frequent first.}
+    groups: {type: array, items: {$ref: "#/components/schemas/ErrorGroup"}, description: "Those that have failed the most requests first, and then the most frequent."}
     groupCount: {type: integer, format: int64, description: "The groups with a wanted status, before `limit`."}
     statusCounts: {$ref: "#/components/schemas/ErrorStatusCounts"}
     start: {type: number, format: double, description: Unix seconds.}
@@ -727,7 +727,7 @@ ErrorStatusCounts:
     unknown: {type: integer, format: int64}
 ErrorGroup:
   type: object
-  required: [id, service, namespace, error, spanName, count, spans, counts, status, firstSeen, lastSeen, historyStart, firstRelease, endpoints, examples, filter]
+  required: [id, service, namespace, error, spanName, count, failedRequests, spans, counts, status, firstSeen, lastSeen, historyStart, firstRelease, endpoints, examples, filter]
   properties:
     id: {type: string}
     service: {type: string}
@@ -735,7 +735,9 @@ ErrorGroup:
     error: {type: string, description: "The value of `span:error`."}
     isOther: {type: boolean, description: Present if the group sums up the service's errors whose texts are not listed.}
     spanName: {type: string, description: "The failed span's name. Empty for a request that gives a reason, so that one exception in several endpoints is one group."}
+    host: {type: string, description: "The host of calls that no service has answered, with `*` where the names of its pods or shards differ."}
     count: {type: number, format: double, description: "In the range, corrected by sampling weights."}
+    failedRequests: {type: number, format: double, description: The part of `count` that has failed a request of the service. The rest was handled.}
     spans: {type: integer, format: int64, description: "In the range, as received."}
     counts: {type: array, items: {type: number, format: double}, description: "`count` by step."}
     status: {type: string, enum: [new, regressed, ongoing, unknown]}
@@ -743,11 +745,13 @@ ErrorGroup:
     lastSeen: {type: number, format: double, description: Unix seconds.}
     historyStart: {type: [number, "null"], format: double, description: Unix seconds since which an earlier occurrence would have been seen. Null if the history could not be read.}
     firstRelease: {type: string}
+    introducedBy: {type: string, description: "The first release, if the history shows that it has brought the error."}
     regressedAt: {type: number, format: double, description: Unix seconds.}
     endpoints: {type: array, items: {$ref: "#/components/schemas/ErrorEndpoint"}, description: The most affected first.}
     examples: {type: array, items: {$ref: "#/components/schemas/ErrorExample"}, description: The newest first.}
     filter: {type: string, description: A TraceQL condition for its spans.}
     exception: {$ref: "#/components/schemas/ErrorException", description: Only for a single group.}
+    rule: {type: string, description: "Only for a single group: an entry of `classification.rules` that marks it as expected, as YAML."}
 ErrorEndpoint:
   type: object
   required: [operation, count]

@@ -7,12 +7,13 @@ mod facts;
 mod signs;
 
 use conventions::{DATABASE, PEER, PORT, QUEUE, ROUTE, RPC_SERVICE, STATEMENT, STATUS, URL};
+use fingerprint::ErrorTexts;
 use model::column::{DictView, Values, slice_at};
 use model::{Value, ValueRef};
 
 pub use self::facts::Facts;
 pub(crate) use self::facts::{Fact, Mark, Messaging};
-use crate::rule_table::RuleSet;
+use crate::rule_table::{RuleSet, members};
 use crate::rules::Rules;
 use crate::span::{CLIENT, CONSUMER, ERROR, INTERNAL, PRODUCER, Route, SERVER, Span, UNSET};
 
@@ -85,6 +86,8 @@ pub(crate) enum Meaning {
     EventTime,
     Escaped,
     ExceptionType,
+    /// A text of an error, for the rules that name groups.
+    ErrorText,
 }
 
 type Keys = &'static [(Meaning, &'static [&'static str])];
@@ -180,9 +183,27 @@ pub struct Attribute<'r> {
 impl<'r> Attribute<'r> {
     /// All that a classification by these rules may read. A source may repeat.
     pub fn all(rules: &'r Rules, extent: Extent) -> Vec<Self> {
+        let of_errors = members(rules.table().of_groups).take(1);
         Self::of_conditions(rules, RuleSet::MAX)
             .chain(Self::of_facts(rules, extent))
+            .chain(
+                of_errors
+                    .flat_map(|_| ErrorTexts::sources().concat())
+                    .map(Self::of_error),
+            )
             .collect()
+    }
+
+    pub(crate) fn of_error(source: fingerprint::Source) -> Self {
+        Self {
+            source: match source {
+                fingerprint::Source::Span(key) => Source::Span(key),
+                fingerprint::Source::Event(key) => Source::Event(key),
+                fingerprint::Source::StatusMessage => Source::StatusMessage,
+            },
+            meaning: Meaning::ErrorText,
+            rank: 0,
+        }
     }
 
     /// The values that these rules test.
@@ -202,7 +223,9 @@ impl<'r> Attribute<'r> {
             let source = Source::Span(key);
             [Meaning::CopiedOperation, Meaning::CopiedPeer].map(|meaning| Self { source, meaning, rank })
         });
-        let of_peers = if extent == Extent::All { OF_PEERS } else { &[] };
+        // The group of a call has its host.
+        let needs_peers = extent == Extent::All || rules.table().of_groups != 0;
+        let of_peers = if needs_peers { OF_PEERS } else { &[] };
         let lists = OF_REQUESTS.iter().chain(of_peers);
         let of_spans = lists.flat_map(|(meaning, keys)| keys.iter().map(|key| (*meaning, Source::Span(key))));
         let built_in = of_spans.chain(OF_OUTCOMES).zip(1..);
@@ -220,10 +243,10 @@ impl<'r> Attribute<'r> {
 
     /// Whether its column is mostly not needed, so that it is not worth fetching ahead.
     pub fn is_rarely_needed(self) -> bool {
-        use Meaning::{Condition, DatabaseSign, Message, Method, Path, Statement, Url};
+        use Meaning::{Condition, DatabaseSign, ErrorText, Message, Method, Path, Statement, Url};
         matches!(
             self.meaning,
-            Condition | DatabaseSign | Message | Method | Path | Statement | Url
+            Condition | DatabaseSign | ErrorText | Message | Method | Path | Statement | Url
         ) || !matches!(self.source, Source::Span(_))
     }
 
@@ -234,6 +257,7 @@ impl<'r> Attribute<'r> {
         let may_call = || span.kind <= INTERNAL || span.is_client();
         match self.meaning {
             Meaning::Condition
+            | Meaning::ErrorText
             | Meaning::CopiedOperation
             | Meaning::CopiedPeer
             | Meaning::HttpStatus

@@ -142,7 +142,7 @@ impl Trees<'_> {
                 let call = calls.get(sender).map(|call| self.deputies.get(call).unwrap_or(call));
                 let is_recorded = self.consumes(at, call) || call.is_some_and(|call| self.answers(at, call));
                 let is_work = !matches!(verdict.basis, Some(Basis::Instant | Basis::OpenConnection))
-                    && span.ruled.role != Some(RuleRole::Detail);
+                    && !matches!(span.ruled.role, Some(RuleRole::Detail | RuleRole::Socket));
                 self.verdicts[at].stands_for_call = !is_recorded && is_work && self.service(sender) != self.service(at);
             }
         }

@@ -15,10 +15,11 @@
 //!   to the segment of their application (`sidecars`).
 //! - The time is linear in the number of spans.
 //!
-//! A change to any verdict raises `rules::VERSION`. docs/query/classification.md has the rules for users.
+//! A change to any verdict raises `rules::VERSION`, and one to the groups of errors `rules::GROUPING`. docs/query/classification.md has the rules for users.
 
 mod attributes;
 mod calls;
+mod expected_groups;
 mod failure;
 mod health;
 mod libraries;
@@ -33,12 +34,14 @@ mod ruling;
 mod shape;
 mod sidecars;
 mod span;
+mod span_texts;
 #[cfg(test)]
 mod tests;
 mod texts;
 mod trees;
 mod twins;
 mod verdict;
+mod witnesses;
 
 use std::sync::Arc;
 
@@ -50,7 +53,8 @@ pub use rule::{Conditions, Effects, PeerType, Rule, RuleRole, RuleText};
 pub use rules::{Overrides, Rules, RulesId, TenantRules};
 pub use ruling::Ruled;
 pub use span::{CLIENT, CONSUMER, ERROR, INTERNAL, Library, NO_PARENT, Name, PRODUCER, SERVER, Span};
-pub use verdict::{Basis, Call, Entry, Failure, Peer, Role, Verdict, peer_label};
+pub use span_texts::{SpanTexts, TextPass};
+pub use verdict::{Basis, Call, Entry, Failure, Peer, Role, Verdict, Witness, peer_label};
 
 use rule_table::RuleSet;
 use ruling::{Rulings, set_at};
@@ -104,7 +108,7 @@ impl Classifier {
         self.texts.len() + self.rulings.all.len()
     }
 
-    /// The number of the service that these resource attributes identify. The first is its name.
+    /// The number of the service that these resource attributes identify. The first is its name, and the next two are its namespace.
     pub fn service(&mut self, values: &[Option<ValueRef<'_>>]) -> u32 {
         let texts = values
             .iter()
@@ -172,6 +176,7 @@ impl Classifier {
         trees.find_requests();
         trees.excuse_expected_errors();
         trees.find_calls();
+        trees.find_witnesses();
         trees.verdicts
     }
 }

@@ -71,14 +71,14 @@ const ASGI: &[&str] = &[
 ];
 
 pub(crate) fn rules() -> Vec<Rule> {
-    use RuleRole::{Connection, Detail, Execution, Poll, Preparation, Process, Request, Step};
+    use RuleRole::{Connection, Detail, Execution, Poll, Preparation, Process, Request, Socket, Step};
     vec![
         // Net::HTTP records no request if it cannot connect.
         Rule::of("ruby-connect", INTERNAL, Connection)
             .scopes(&["OpenTelemetry::Instrumentation::Net::HTTP"])
             .names(&["connect"]),
         Rule::of("connections", CLIENT, Connection).names(CONNECTIONS),
-        Rule::of("connections", INTERNAL, Detail).names(CONNECTIONS),
+        Rule::of("connections", INTERNAL, Socket).names(CONNECTIONS),
         Rule::of("php-connections", CLIENT, Connection).scopes(PHP).names(&[
             "*::__construct",
             "*::connect",

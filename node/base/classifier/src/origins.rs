@@ -2,27 +2,47 @@
 //!
 //! A failure usually marks every span above it too, so it began at a failed span without a failed descendant. The exception that
 //! has failed a request counts too, unless a request below it has failed: any other error below it may have been handled.
+//! A [`Witness`] lends its reason, and is no origin.
 //!
 //! Invariant: an error that spans of one service pass on has one origin.
 
-use crate::verdict::{Failure, Role};
+use crate::verdict::{Failure, Role, Verdict, Witness};
 
 /// A span of a trace in which parents precede their children, and siblings ascend by start.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Outcome {
     pub parent: Option<u32>,
     pub has_local_parent: bool,
-    /// This and the next two are those of its [`crate::Verdict`].
+    /// This and the next three are those of its [`crate::Verdict`].
     pub role: Role,
     pub failure: Option<Failure>,
     pub outer_layer: Option<u32>,
-    /// `None` unless the span has failed, and its texts [tell a reason](fingerprint::ErrorTexts::tells_reason).
+    pub witness: Option<Witness>,
+    /// `None` unless the span [may tell an error](Verdict::may_tell_error), and its texts give a [`Reason`].
     pub reason: Option<Reason>,
+}
+
+impl Outcome {
+    /// Without its parent and its reason.
+    pub fn of(verdict: &Verdict) -> Self {
+        let of_error = Self {
+            role: verdict.role,
+            failure: verdict.failure,
+            outer_layer: verdict.outer_layer.filter(|_| verdict.failure.is_some()),
+            witness: verdict.witness,
+            ..Self::default()
+        };
+        if verdict.may_tell_error() {
+            of_error
+        } else {
+            Self::default()
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reason {
-    /// The [`fingerprint::id`] of the error.
+    /// The [`fingerprint::id`] of the error's [headline](fingerprint::ErrorTexts::headline).
     pub id: u64,
     pub is_thrown: bool,
 }
@@ -31,7 +51,7 @@ impl Reason {
     /// `None` unless the texts tell one.
     pub fn of(texts: &fingerprint::ErrorTexts<'_>) -> Option<Self> {
         texts.tells_reason().then(|| Self {
-            id: fingerprint::id(&texts.fingerprint()),
+            id: fingerprint::id(&texts.headline()),
             is_thrown: texts.is_thrown(),
         })
     }
@@ -48,7 +68,7 @@ pub enum Origin {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Attribution {
     pub origin: Option<Origin>,
-    /// The span of the same service whose texts are the span's error: itself, or else the last failed one below it that tells a
+    /// The span of the same service whose texts are the span's error: itself, or else the last failed one or witness below it that tells a
     /// reason, or an outer layer.
     pub described_by: u32,
 }
@@ -70,13 +90,16 @@ struct Below {
 
 /// One attribution for each span.
 pub fn attribute_errors(spans: &[Outcome]) -> Vec<Attribution> {
-    let spans = with_twins_nested(spans);
+    let mut spans = with_twins_nested(spans);
+    hear_witnesses(&mut spans);
     let causes = causes(&spans);
     let mut has_failed_request = vec![false; spans.len()];
     for (span, cause) in spans.iter().zip(&causes) {
         let is_thrown = |at: usize| spans[at].reason.is_some_and(|reason| reason.is_thrown);
         if let Some(cause) = cause.filter(|cause| span.role == Role::Request && is_thrown(*cause)) {
-            has_failed_request[cause] = true;
+            let mut at_and_above = std::iter::successors(Some(cause), |at| Some(spans[*at].parent? as usize));
+            let failed = at_and_above.find(|at| spans[*at].failure.is_some());
+            has_failed_request[failed.unwrap_or(cause)] = true;
         }
     }
     let mut origins = vec![None; spans.len()];
@@ -116,6 +139,24 @@ pub fn attribute_errors(spans: &[Outcome]) -> Vec<Attribution> {
         }
     };
     (0..spans.len()).map(attribution).collect()
+}
+
+/// Leaves a last step only its exception, and a connection only a reason that its parent lacks.
+fn hear_witnesses(spans: &mut [Outcome]) {
+    for at in 0..spans.len() {
+        let is_told_above = spans[at]
+            .parent
+            .is_some_and(|parent| spans[parent as usize].reason.is_some());
+        let span = &mut spans[at];
+        match span.witness {
+            Some(Witness::LastStep) => span.reason = span.reason.filter(|reason| reason.is_thrown),
+            Some(Witness::Connection) => {
+                span.reason = span.reason.filter(|_| !is_told_above);
+                span.failure = None;
+            }
+            None => {}
+        }
+    }
 }
 
 /// Puts the later of two layers that lie side by side below the earlier.

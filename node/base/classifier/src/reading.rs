@@ -1,7 +1,7 @@
 //! Gives spans the meaning of their attributes and events, which the caller reads for it in two passes.
 //!
 //! The first pass reads the conditions of rules. The rules that match then decide, with the span's kind, which values the second
-//! pass needs. Within a pass, span attributes may come in any order, but before the other sources.
+//! pass needs. Rules that name error groups add a pass for each text of an error. Within a pass, span attributes may come in any order, but before the other sources.
 
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use crate::Classifier;
 use crate::attributes::{Attribute, Extent, Fact, Mark, Meaning, value_at};
 use crate::rule_table::{ConditionSet, RuleSet};
 use crate::span::{CLIENT, ERROR, Span};
+use crate::span_texts::TextPass;
 
 /// The progress of matching one span.
 #[derive(Debug, Clone, Copy)]
@@ -35,6 +36,8 @@ pub struct Pass<'a> {
     unusual: &'a [u32],
     /// The meaning of the last attribute, if it mattered to no span.
     unneeded: Option<Meaning>,
+    /// Takes the values of an error's text.
+    text: Option<TextPass<'a>>,
 }
 
 impl Classifier {
@@ -77,6 +80,7 @@ impl Classifier {
                 has_expected_errors,
                 unusual: &unusual,
                 unneeded: None,
+                text: None,
             })?;
             for (span, Matching { candidates, met }) in spans.iter_mut().zip(matching) {
                 if candidates & table.conditional != 0 {
@@ -92,9 +96,21 @@ impl Classifier {
             has_expected_errors,
             unusual: &unusual,
             unneeded: None,
+            text: None,
         })?;
         self.name_by_routes(spans);
-        Ok(())
+        self.expect_groups(spans, &mut |classifier, spans, text| {
+            read(&mut Pass {
+                classifier,
+                spans,
+                attributes: &[Attribute::of_error(text.source)],
+                matching: &mut [],
+                has_expected_errors,
+                unusual: &[],
+                unneeded: None,
+                text: Some(text.reborrowed()),
+            })
+        })
     }
 }
 
@@ -124,6 +140,7 @@ impl<'a> Pass<'a> {
     pub fn concerns(&self, position: u32) -> bool {
         match self.matching.get(position as usize) {
             Some(matching) => matching.candidates & self.classifier.rules.table().conditional != 0,
+            None if let Some(text) = &self.text => text.wants(position),
             None => (position as usize) < self.spans.len(),
         }
     }
@@ -159,6 +176,7 @@ impl<'a> Pass<'a> {
                 let tests = &self.classifier.rules.table().tests[usize::from(attribute.rank)];
                 self.matching[position as usize].candidates & tests.rules != 0
             }
+            Meaning::ErrorText => self.concerns(position),
             Meaning::CopiedOperation => self.classifier.ruling_of(span).operation_key == Some(attribute.rank.into()),
             Meaning::CopiedPeer => self.classifier.ruling_of(span).peer_key == Some(attribute.rank.into()),
             Meaning::EventName if self.has_expected_errors && span.reports_error() => true,
@@ -176,6 +194,7 @@ impl<'a> Pass<'a> {
             return;
         }
         match attribute.meaning {
+            _ if let Some(text) = &mut self.text => text.value(position, value),
             Meaning::Condition => self.matching[position as usize].met |= self.conditions_met(attribute, value),
             _ => self
                 .classifier
@@ -187,6 +206,7 @@ impl<'a> Pass<'a> {
     /// Notes a column. `positions` has each row's position, or a number beyond the spans.
     pub fn column(&mut self, positions: &[u32], attribute: Attribute<'_>, column: ColumnView<'_>) {
         match attribute.meaning {
+            _ if let Some(text) = &mut self.text => text.column(positions, column),
             Meaning::Condition => self.each_value(
                 positions,
                 attribute,

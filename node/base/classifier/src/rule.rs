@@ -25,6 +25,8 @@ pub struct Conditions {
     pub events: Vec<String>,
     /// Patterns for the type or a message of the span's error.
     pub errors: Vec<String>,
+    /// The ids of error groups. Such a rule has no further condition but `services`, and only marks errors as expected.
+    pub groups: Vec<String>,
 }
 
 /// For each field, the first matching rule that sets it decides.
@@ -57,6 +59,8 @@ pub enum RuleRole {
     /// A [`RuleRole::Connection`] that has the statement of the next executions.
     Preparation,
     Execution,
+    /// A [`RuleRole::Detail`] whose failure is that of the call around it or beside it.
+    Socket,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,9 +96,14 @@ impl Rule {
             attributes,
             events,
             errors,
+            groups,
         } = &self.conditions;
         for list in [services, scopes, names, events, errors] {
             write_list(out, list);
+        }
+        // Rules without groups keep the hash that stored counts have.
+        if !groups.is_empty() {
+            write_list(out, groups);
         }
         write_sized(out, kinds);
         write_varint(out, attributes.len() as u64);

@@ -105,6 +105,8 @@ pub(crate) struct RuleTable {
     required: Vec<ConditionSet>,
     /// The rules that require any condition.
     pub(crate) conditional: RuleSet,
+    /// The rules that name error groups. They are no span's candidates.
+    pub(crate) of_groups: RuleSet,
     condition_count: usize,
     /// The distinct attributes from which rules take an operation or a peer.
     pub(crate) copied_keys: Vec<String>,
@@ -135,7 +137,10 @@ impl RuleTable {
         self.services.add(bit, &conditions.services);
         self.scopes.add(bit, &conditions.scopes);
         self.names.add(bit, &conditions.names);
-        for (kind, rules) in (0..).zip(&mut self.by_kind) {
+        if !conditions.groups.is_empty() {
+            self.of_groups |= bit;
+        }
+        for (kind, rules) in (0..).zip(&mut self.by_kind).filter(|_| conditions.groups.is_empty()) {
             if conditions.kinds.is_empty() || conditions.kinds.contains(&INTERNAL.max(kind)) {
                 *rules |= bit;
             }

@@ -13,6 +13,8 @@ use crate::rule_table::{RuleTable, matches_any, patterns};
 
 /// The version of the built-in rules.
 const VERSION: u64 = 3;
+/// The version of the groups of errors.
+const GROUPING: u64 = 1;
 
 static BUILT_IN: LazyLock<Rules> = LazyLock::new(|| Rules::new(&Overrides::default()));
 
@@ -23,6 +25,21 @@ pub struct RulesId(pub u64);
 impl RulesId {
     /// The rules of counts in format 1, or a mixture of several.
     pub const OTHER: Self = Self(1);
+
+    /// The id that counts name: it also tells how errors were grouped. Counts with the rules' own id have an earlier grouping.
+    #[must_use]
+    pub fn with_grouping(self) -> Self {
+        Self(self.0.wrapping_add(GROUPING))
+    }
+
+    /// The id of the sum of two counts.
+    #[must_use]
+    pub fn mixed_with(self, other: Self) -> Self {
+        match [self, other] {
+            [one, other] | [other, one] if one == other || one.with_grouping() == other => one,
+            _ => Self::OTHER,
+        }
+    }
 }
 
 /// Operations are patterns in which `*` stands for any text. Codes are read by [`StatusCode::parse`].

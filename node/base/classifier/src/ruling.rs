@@ -87,11 +87,7 @@ impl Classifier {
 
     /// Gives the span the effects of the rules that it matches.
     pub(crate) fn apply(&mut self, matching: RuleSet, span: &mut Span) {
-        let number = match self.rulings.numbers.get(&matching) {
-            Some(known) => *known,
-            None => self.add_ruling(matching),
-        };
-        let ruling = &self.rulings.all[number as usize];
+        let ruling = self.ruling(matching);
         span.ruled = ruling.ruled;
         if let Some(operation) = ruling.operation {
             span.set_ruled_operation(operation);
@@ -100,6 +96,21 @@ impl Classifier {
             span.set_ruled_peer(peer);
         }
         span.is_health_check = ruling.is_health_check;
+    }
+
+    /// Adds a rule that sets only `failed` to those that the span matches.
+    pub(crate) fn apply_failed(&mut self, rule: usize, span: &mut Span) {
+        let ruled = self.ruling(self.ruling_of(span).deciding | 1 << rule).ruled;
+        span.ruled.ruling = ruled.ruling;
+        span.ruled.failed = ruled.failed;
+    }
+
+    fn ruling(&mut self, matching: RuleSet) -> &Ruling {
+        let number = match self.rulings.numbers.get(&matching) {
+            Some(known) => *known,
+            None => self.add_ruling(matching),
+        };
+        &self.rulings.all[number as usize]
     }
 
     fn add_ruling(&mut self, matching: RuleSet) -> u32 {

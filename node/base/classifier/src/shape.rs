@@ -38,7 +38,7 @@ impl Shape {
             Some(RuleRole::Request | RuleRole::HealthCheck) if span.kind == CONSUMER => Self::Consumer,
             Some(RuleRole::Request | RuleRole::HealthCheck) => Self::Server,
             Some(RuleRole::Call) => Self::of_client(span),
-            Some(RuleRole::Detail) => Self::Step,
+            Some(RuleRole::Detail | RuleRole::Socket) => Self::Step,
             Some(RuleRole::Connection | RuleRole::Preparation) => Self::Connection,
             Some(RuleRole::Poll) if span.facts.messaging != Messaging::Process => Self::Poll,
             Some(RuleRole::Process) => Self::Consumer,

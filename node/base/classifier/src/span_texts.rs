@@ -1,10 +1,11 @@
 //! Collects the texts of some spans from which fingerprints are made. The caller knows the storage, and gives one source at a time.
 
-use classifier::value_at;
-use fingerprint::{READ_BYTES_MAX, Source};
+use fingerprint::Source;
 use model::ValueRef;
 use model::column::{ColumnView, Rows, Values};
 use model::table::Interner;
+
+use crate::value_at;
 
 const UNWANTED: u32 = u32::MAX;
 /// The number of the empty text.
@@ -21,6 +22,15 @@ pub struct TextPass<'a> {
 }
 
 impl TextPass<'_> {
+    pub(crate) fn reborrowed(&mut self) -> TextPass<'_> {
+        TextPass {
+            source: self.source,
+            slots: self.slots,
+            numbers: self.numbers,
+            texts: self.texts,
+        }
+    }
+
     /// Whether the span at this position may need a value. Any number may be asked about.
     #[inline]
     pub fn wants(&self, position: u32) -> bool {
@@ -68,7 +78,7 @@ impl TextPass<'_> {
 
     fn number(&mut self, value: ValueRef<'_>) -> u32 {
         match value {
-            ValueRef::String(text) => self.texts.intern(&text[..text.len().min(READ_BYTES_MAX)]),
+            ValueRef::String(text) => self.texts.intern(&self.source.extract(text)),
             ValueRef::Int(number) => self.texts.intern(number.to_string().as_bytes()),
             _ => EMPTY,
         }
@@ -76,7 +86,8 @@ impl TextPass<'_> {
 }
 
 /// `N` texts of each of some spans. Equal texts have equal numbers.
-pub(crate) struct SpanTexts<const N: usize> {
+#[derive(Debug)]
+pub struct SpanTexts<const N: usize> {
     slots: Vec<u32>,
     numbers: [Vec<u32>; N],
     texts: Interner,
@@ -84,7 +95,7 @@ pub(crate) struct SpanTexts<const N: usize> {
 
 impl<const N: usize> SpanTexts<N> {
     /// Calls `read` for each source, unless no position is wanted. Positions are below `spans`.
-    pub(crate) fn read<E>(
+    pub fn read<E>(
         sources: [Vec<Source>; N],
         spans: usize,
         wanted: impl Iterator<Item = usize>,
@@ -113,12 +124,12 @@ impl<const N: usize> SpanTexts<N> {
     }
 
     /// The numbers of a wanted span's texts.
-    pub(crate) fn of(&self, position: usize) -> [u32; N] {
+    pub fn of(&self, position: usize) -> [u32; N] {
         std::array::from_fn(|field| self.numbers[field][self.slots[position] as usize])
     }
 
     /// Passes the texts with these numbers to `read`.
-    pub(crate) fn with<T>(&self, numbers: [u32; N], read: impl FnOnce([&str; N]) -> T) -> T {
+    pub fn with<T>(&self, numbers: [u32; N], read: impl FnOnce([&str; N]) -> T) -> T {
         let texts = numbers.map(|number| String::from_utf8_lossy(self.texts.get(number)));
         read(texts.each_ref().map(|text| &**text))
     }

@@ -108,6 +108,15 @@ impl Basis {
     }
 }
 
+/// A span that may tell the reason of another's failure, and is no error of its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Witness {
+    /// The last step of a failed request, or of such a step. Some frameworks record the exception there without a status.
+    LastStep,
+    /// The failed socket or lookup of a failed call.
+    Connection,
+}
+
 /// A request that no other request is known to have caused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Entry {
@@ -213,6 +222,7 @@ pub struct Verdict {
     pub basis: Option<Basis>,
     /// The span has only passed on an error that a rule marks as expected.
     pub has_expected_error: bool,
+    pub witness: Option<Witness>,
     pub(crate) ruling: u32,
     /// The decision of the tenant's lists of codes.
     pub(crate) fails_by_list: Option<bool>,
@@ -233,6 +243,11 @@ impl Verdict {
     /// Whether the span's own service has seen a failure.
     pub fn has_own_failure(&self) -> bool {
         self.failure.is_some_and(|failure| failure != Failure::Callee)
+    }
+
+    /// Whether [`crate::origins`] needs the span's texts.
+    pub fn may_tell_error(&self) -> bool {
+        self.failure.is_some() || self.witness.is_some()
     }
 
     /// Whether the span is a request, or may be one for a reader who cannot see its parent.

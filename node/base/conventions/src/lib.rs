@@ -63,6 +63,17 @@ pub fn peer_name(value: &str) -> Option<&str> {
     (!name.is_empty() && !is_ip_address(name)).then_some(name)
 }
 
+/// The name that the hosts of one peer share. A label ends in `*` from its first digit on, as the names of pods and shards differ
+/// there; `auth0.com` stays. Empty for an IP address.
+pub fn host_pattern(host: &str) -> String {
+    let labels = Vec::from_iter(peer_name(host).unwrap_or_default().split('.'));
+    let pattern = |(at, label): (usize, &&str)| match label.split_once(|c: char| c.is_ascii_digit()) {
+        Some((word, _)) if at + 2 != labels.len() || word.is_empty() || word.ends_with('-') => format!("{word}*"),
+        _ => (*label).to_owned(),
+    };
+    Vec::from_iter(labels.iter().enumerate().map(pattern)).join(".")
+}
+
 fn is_ip_address(host: &str) -> bool {
     host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
 }
@@ -146,6 +157,19 @@ mod tests {
             ("", None),
         ] {
             assert_eq!(peer_name(value), name, "{value}");
+        }
+    }
+
+    #[test]
+    fn the_hosts_of_one_peer_have_one_pattern() {
+        for (host, pattern) in [
+            ("cards.example", "cards.example"),
+            ("cart-12.cart", "cart-*.cart"),
+            ("10-4-0-7.shop.pod.cluster.local", "*.shop.pod.cluster.local"),
+            ("eu2.auth0.com", "eu*.auth0.com"),
+            ("10.4.0.7", ""),
+        ] {
+            assert_eq!([host_pattern(host), host_pattern(pattern)], [pattern; 2]);
         }
     }
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use classifier::origins::Reason;
-use classifier::{Classifier, Entry, Failure, Peer, Role, Span, Verdict};
+use classifier::{Classifier, Entry, Failure, Peer, Role, Span, SpanTexts, TextPass, Verdict};
 use fingerprint::{ErrorTexts, StatementTexts};
 use hashbrown::HashMap;
 use model::log_buckets::NanosCodes;
@@ -15,7 +15,6 @@ use model::{SpanId, TraceId, ValueRef};
 use crate::definitions::{POD, SERVICE_KEYS, is_incoming};
 use crate::failures::{Error, FailedTrace};
 use crate::key::{Key, Labels, Service, Text};
-use crate::span_texts::{SpanTexts, TextPass};
 use crate::subject::Subjects;
 use crate::table::{Cells, Table};
 use crate::tally::{Accumulator, bucket_of};
@@ -244,6 +243,7 @@ impl Counter {
             if is_activity {
                 let of_service = Key {
                     service: span.service,
+                    detail: resource.release,
                     ..Key::default()
                 };
                 self.add(Breakdown::Errors, of_service, sample);
@@ -363,19 +363,19 @@ impl Counter {
         batch: &Batch<'_>,
         read: &mut impl FnMut(&mut TextPass<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let has_failed = |at: &usize| batch.verdicts[*at].failure.is_some();
-        let failed = (0..batch.spans.len()).filter(has_failed);
-        let texts = SpanTexts::read(ErrorTexts::sources(), batch.spans.len(), failed, read)?;
+        let may_tell = |at: &usize| batch.verdicts[*at].may_tell_error();
+        let telling = (0..batch.spans.len()).filter(may_tell);
+        let texts = SpanTexts::read(ErrorTexts::sources(), batch.spans.len(), telling, read)?;
         let mut known = HashMap::new();
         let mut end = 0;
         for spans in batch.spans.chunk_by(|one, next| one.trace == next.trace) {
             let positions = end..end + spans.len();
             end = positions.end;
-            if !positions.clone().any(|at| has_failed(&at)) {
+            if !positions.clone().any(|at| may_tell(&at)) {
                 continue;
             }
             let mut errors = vec![Error::default(); spans.len()];
-            for at in positions.clone().filter(has_failed) {
+            for at in positions.clone().filter(may_tell) {
                 let describe = |numbers: &_| texts.with(*numbers, |texts| self.error(&ErrorTexts::new(texts)));
                 errors[at - positions.start] = *known.entry(texts.of(at)).or_insert_with_key(describe);
             }
@@ -429,7 +429,7 @@ impl Counter {
         Counts {
             tables: Breakdown::ALL.map(|breakdown| self.table(breakdown, |_| true)),
             is_lossy: self.is_lossy,
-            rules: Some(self.classifier.rules().id()),
+            rules: Some(self.classifier.rules().id().with_grouping()),
             ..Counts::default()
         }
     }

@@ -7,7 +7,7 @@
 //! Limit: a key names one service. A view that shows only some of the failed services below a span may get the other kind's key.
 
 use classifier::origins::{Attribution, Outcome, Reason, attribute_errors};
-use classifier::{Call, NO_PARENT, Peer, Role, Span, Verdict};
+use classifier::{Call, INTERNAL, NO_PARENT, Peer, Role, Span, Verdict};
 
 use crate::{Key, Subject};
 
@@ -24,7 +24,7 @@ pub(crate) struct FailedTrace<'a> {
     pub(crate) first: u32,
     pub(crate) spans: &'a [Span],
     pub(crate) verdicts: &'a [Verdict],
-    /// The default for a span that has not failed.
+    /// The default unless the span [may tell an error](Verdict::may_tell_error).
     pub(crate) errors: &'a [Error],
 }
 
@@ -49,7 +49,7 @@ impl FailedTrace<'_> {
     pub(crate) fn occurrences(&self) -> Vec<Occurrence> {
         let whole = self.reading(false);
         let alone = self.reading(true);
-        let operations = self.operations();
+        let requests = self.requests();
         let failed_callees = self.failed_callees();
         let mut found = Vec::new();
         for at in (0..self.spans.len()).filter(|at| self.verdicts[*at].failure.is_some()) {
@@ -58,8 +58,8 @@ impl FailedTrace<'_> {
                 true => failed_callees[at].or(self.other_end(at)),
                 false => self.other_end(at).or(failed_callees[at]),
             };
-            let with_other = self.occurrence(at, &whole, other, operations[at]);
-            let without_other = self.occurrence(at, &alone, other, operations[at]);
+            let with_other = self.occurrence(at, &whole, other, requests[at]);
+            let without_other = self.occurrence(at, &alone, other, requests[at]);
             if other.is_none() || with_other == without_other {
                 found.extend(with_other);
                 continue;
@@ -93,10 +93,10 @@ impl FailedTrace<'_> {
 
     fn reading(&self, is_alone: bool) -> Reading {
         let outcome = |(at, verdict): (usize, &Verdict)| {
-            let has_failed = if is_alone && self.other_end(at).is_some() {
+            let may_tell = if is_alone && self.other_end(at).is_some() {
                 verdict.has_own_failure()
             } else {
-                verdict.failure.is_some()
+                verdict.may_tell_error()
             };
             let parent = if is_alone {
                 self.local_parent(at)
@@ -104,16 +104,14 @@ impl FailedTrace<'_> {
                 self.parent(at)
             };
             let of_failure = Outcome {
-                role: verdict.role,
-                failure: verdict.failure,
-                outer_layer: verdict.outer_layer.map(|position| position - self.first),
+                outer_layer: Outcome::of(verdict).outer_layer.map(|position| position - self.first),
                 reason: self.errors[at].reason,
-                ..Outcome::default()
+                ..Outcome::of(verdict)
             };
             Outcome {
                 parent: parent.map(|parent| parent as u32),
                 has_local_parent: self.local_parent(at).is_some(),
-                ..if has_failed { of_failure } else { Outcome::default() }
+                ..if may_tell { of_failure } else { Outcome::default() }
             }
         };
         let outcomes = Vec::from_iter(self.verdicts.iter().enumerate().map(outcome));
@@ -124,16 +122,25 @@ impl FailedTrace<'_> {
         }
     }
 
-    /// By span: the operation of the nearest request of its service at or above it.
-    fn operations(&self) -> Vec<u32> {
-        let mut operations = vec![0; self.spans.len()];
+    /// By span: the nearest request or health check of its service at or above it.
+    fn requests(&self) -> Vec<Option<usize>> {
+        let mut requests = vec![None; self.spans.len()];
         for (at, verdict) in self.verdicts.iter().enumerate() {
-            operations[at] = match verdict.role {
-                Role::Request | Role::HealthCheck => verdict.operation.text,
-                Role::Call | Role::Detail => self.local_parent(at).map_or(0, |parent| operations[parent]),
+            requests[at] = match verdict.role {
+                Role::Request | Role::HealthCheck => Some(at),
+                Role::Call | Role::Detail => self.local_parent(at).and_then(|parent| requests[parent]),
             };
         }
-        operations
+        requests
+    }
+
+    /// Whether the span's error is why its request has failed: the request shows that error, or has no origin of its own.
+    fn fails(&self, at: usize, request: usize, reading: &Reading) -> bool {
+        let [own, of_request] = [at, request].map(|span| reading.attributions[span]);
+        let is_unexplained = of_request.described_by as usize == request && of_request.origin.is_none();
+        self.verdicts[request].role == Role::Request
+            && reading.outcomes[request].failure.is_some()
+            && (own.described_by == of_request.described_by || is_unexplained)
     }
 
     /// By span: the first other service below it, in or below which something has failed.
@@ -155,7 +162,13 @@ impl FailedTrace<'_> {
     }
 
     /// `None` if the span has not failed for this reader, or only passes an error on inside a request.
-    fn occurrence(&self, at: usize, reading: &Reading, other: Option<u32>, operation: u32) -> Option<Occurrence> {
+    fn occurrence(
+        &self,
+        at: usize,
+        reading: &Reading,
+        other: Option<u32>,
+        request: Option<usize>,
+    ) -> Option<Occurrence> {
         let has_failed = reading.outcomes[at].failure.is_some();
         let Attribution { origin, described_by } = reading.attributions[at];
         let verdict = &self.verdicts[at];
@@ -181,6 +194,7 @@ impl FailedTrace<'_> {
             _ => call,
         });
         let call = call.unwrap_or_default();
+        let failed_request = request.filter(|request| self.fails(at, *request, reading));
         Some(Occurrence {
             span: at,
             key: Key {
@@ -188,6 +202,7 @@ impl FailedTrace<'_> {
                 peer: call.peer,
                 name: call.name,
                 detail: call.detail,
+                kind: failed_request.map_or(0, |request| self.spans[request].kind.max(INTERNAL)),
                 ..Key::default()
             },
             subject: Subject {
@@ -196,7 +211,7 @@ impl FailedTrace<'_> {
                     true => 0,
                     false => self.spans[at].name.text,
                 },
-                operation,
+                operation: request.map_or(0, |request| self.verdicts[request].operation.text),
                 origin,
                 is_request,
                 ..Subject::default()

@@ -86,9 +86,9 @@ pub struct Key<S = Service, T = Text, U = Option<Arc<Subject>>> {
     pub service: S,
     /// The operation, the pod or the peer. Empty if the name is too long, beyond a block's limit, or was thinned away.
     pub name: T,
-    /// A pod's release, or [`classifier::Call::detail`].
+    /// The release of a pod or of a service's activity, or [`classifier::Call::detail`].
     pub detail: T,
-    /// A request's OTLP `SpanKind`.
+    /// A request's OTLP `SpanKind`. An error has that of the request which it has failed, and otherwise 0.
     pub kind: u8,
     /// [`classifier::Entry::Root`]. Answers have it only for services.
     pub is_root: bool,
@@ -117,6 +117,14 @@ pub struct Labels<'a> {
 impl Key {
     pub fn is_incoming(&self) -> bool {
         is_incoming(self.kind)
+    }
+
+    /// The [`conventions::host_pattern`] of a call to a host, or else an empty text.
+    pub fn host(&self) -> String {
+        match self.peer {
+            Peer::Host => conventions::host_pattern(&self.name),
+            _ => String::new(),
+        }
     }
 
     /// The key without the texts that come from single spans or pods.

@@ -19,7 +19,6 @@ mod failures;
 mod grouping;
 mod key;
 mod plan;
-mod span_texts;
 mod subject;
 mod table;
 mod tally;
@@ -28,7 +27,7 @@ mod thinning;
 use std::ops::{Index, IndexMut};
 
 pub use classifier::origins::Origin;
-pub use classifier::{Classifier, Overrides, Peer, Role, Rules, RulesId, TenantRules, peer_label};
+pub use classifier::{Classifier, Overrides, Peer, Role, Rules, RulesId, TenantRules, TextPass, peer_label};
 pub use counter::{Counter, Observation};
 pub use details::{Details, Example, Seen};
 pub use edges::Callees;
@@ -36,7 +35,6 @@ pub use fingerprint::Source as TextSource;
 pub use grouping::Grouping;
 pub use key::{Key, Labels, Service, Text};
 pub use plan::{ExactSteps, Plan, Scanning, Visibility};
-pub use span_texts::TextPass;
 pub use subject::Subject;
 pub use table::{Series, Sum, Table};
 pub use tally::{LONG_NANOS, Tally, bucket_nanos, first_nanos_reaching};
@@ -78,7 +76,7 @@ pub enum Breakdown {
     Pods,
     Calls,
     /// Failed requests and calls, and the spans at which errors began. Its cells have no durations. A key without a subject has all
-    /// requests and calls of a service, which tell when an error would have been seen.
+    /// requests and calls of a service's release, which tell when an error would have been seen.
     Errors,
     /// Calls with a statement.
     Statements,
@@ -159,7 +157,7 @@ impl Counts {
         self.is_lossy |= other.is_lossy;
         self.lacks_details |= other.lacks_details;
         self.rules = match (self.rules, other.rules) {
-            (Some(own), Some(added)) if own != added => Some(RulesId::OTHER),
+            (Some(own), Some(added)) => Some(own.mixed_with(added)),
             (own, added) => own.or(added),
         };
         for (table, other) in self.tables.iter_mut().zip(other.tables) {

@@ -5,7 +5,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use classifier::{CLIENT, PRODUCER, Peer};
+use classifier::{CLIENT, PRODUCER, Peer, RulesId};
 use hashbrown::HashMap;
 
 use crate::key::{Key, Labels, Service, Text};
@@ -31,7 +31,7 @@ pub struct Plan {
     pub environment: Option<String>,
     /// Leaves out the steps up to the last block that other rules have counted, so that a change of rules is no change of traffic.
     pub needs_same_rules: bool,
-    /// Errors are told apart only by service, text and span name, which keeps a long range small. Not sent to other nodes.
+    /// Errors are told apart only by service, text, span name and host, which keeps a long range small. Not sent to other nodes.
     pub merges_error_sites: bool,
     /// Not sent either.
     pub scanning: Scanning,
@@ -199,6 +199,11 @@ impl Plan {
         self.service.as_deref().filter(|_| breakdown != Breakdown::Calls)
     }
 
+    /// Whether tables that name `stored` have what these rules would count. The grouping matters only to errors.
+    pub fn accepts(&self, stored: RulesId, rules: RulesId) -> bool {
+        stored == rules.with_grouping() || (stored == rules && !self.breakdowns.contains(&Breakdown::Errors))
+    }
+
     pub fn needs_details(&self) -> bool {
         self.breakdowns.iter().any(|breakdown| breakdown.is_detailed())
     }
@@ -304,6 +309,8 @@ impl Plan {
                 ..Subject::default()
             };
             return Some(Key {
+                name: error.host().into(),
+                peer: Peer::Host,
                 service: error.service,
                 subject: Some(Arc::new(merged)),
                 ..Key::default()

@@ -1,8 +1,9 @@
-//! The fingerprint of an error: its type, and the most informative of its messages.
+//! The fingerprint of an error: its type, the most informative of its messages, and its root cause.
 
 use conventions::{ERROR_MESSAGE, ERROR_TYPE, STATUS};
 
 use crate::message::{MESSAGE_BYTES_MAX, masked_message, without_colours};
+use crate::stack_trace::{Digest, STACK_TRACE};
 use crate::{Source, beginning};
 
 const MESSAGE_CHARS_MAX: usize = 200;
@@ -35,6 +36,33 @@ const FILLERS: [&str; 23] = [
 ];
 /// With so many fillers, a single other word only names the library, as in `PostgreSQL error of type 'error' occurred`.
 const VAGUE_FILLERS_MIN: usize = 3;
+/// The messages of null pointers that name nothing.
+const BARE_NULL_POINTERS: [&str; 2] = ["Object reference not set", "nil pointer dereference"];
+/// Without a message, only the place tells these apart.
+const BARE_TYPES: [&str; 2] = ["NullPointerException", "AssertionError"];
+
+/// The labels that tell groups of errors apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ErrorGroup<'a> {
+    pub service: &'a str,
+    pub namespace: &'a str,
+    /// The fingerprint, as it is [shown](crate::shown).
+    pub error: &'a str,
+    pub span_name: &'a str,
+    /// The [`conventions::host_pattern`] of a call that no service has answered.
+    pub host: &'a str,
+    /// The group has the errors whose texts are unknown.
+    pub is_other: bool,
+}
+
+impl ErrorGroup<'_> {
+    /// Links and rules contain it, so it must never change.
+    pub fn id(&self) -> u64 {
+        let texts = [self.service, self.namespace, self.error, self.span_name];
+        let sized = texts.map(|text| format!("{}:{text}", text.len())).concat();
+        crate::id(&format!("{sized}{}{}", u8::from(self.is_other), self.host))
+    }
+}
 
 /// The texts of a span about its error. An absent one is empty.
 #[derive(Debug, Clone, Copy, Default)]
@@ -45,11 +73,13 @@ pub struct ErrorTexts<'a> {
     pub exception_message: &'a str,
     pub status_message: &'a str,
     pub error_message: &'a str,
+    /// The [extract](Source::extract) of the stack trace.
+    pub stack_trace: &'a str,
 }
 
 impl<'a> ErrorTexts<'a> {
     /// For each field in order: the places of its text, of which the first with a value counts.
-    pub fn sources() -> [Vec<Source>; 6] {
+    pub fn sources() -> [Vec<Source>; 7] {
         [
             vec![Source::Event("exception.type")],
             Source::of_span(&ERROR_TYPE),
@@ -57,11 +87,12 @@ impl<'a> ErrorTexts<'a> {
             vec![Source::Event("exception.message")],
             vec![Source::StatusMessage],
             Source::of_span(&ERROR_MESSAGE),
+            vec![STACK_TRACE],
         ]
     }
 
     /// From the texts at [`ErrorTexts::sources`].
-    pub fn new(texts: [&'a str; 6]) -> Self {
+    pub fn new(texts: [&'a str; 7]) -> Self {
         let [
             exception_type,
             error_type,
@@ -69,6 +100,7 @@ impl<'a> ErrorTexts<'a> {
             exception_message,
             status_message,
             error_message,
+            stack_trace,
         ] = texts;
         Self {
             exception_type,
@@ -77,6 +109,7 @@ impl<'a> ErrorTexts<'a> {
             exception_message,
             status_message,
             error_message,
+            stack_trace,
         }
     }
 
@@ -91,8 +124,36 @@ impl<'a> ErrorTexts<'a> {
         self.is_thrown() || has_type || Words::of(self.message()).informative > 0
     }
 
-    /// The type and the message with `#` for its values, or the message alone if it names the type. Empty without either.
+    /// [`ErrorTexts::headline`], then the root cause unless the headline has it, and the function if no message names anything.
     pub fn fingerprint(&self) -> String {
+        let mut text = self.headline();
+        let Digest { function, cause } = Digest::read(self.stack_trace);
+        let (class, message) = cause.split_once(':').unwrap_or((cause, ""));
+        let message = masked_message(message, MESSAGE_CHARS_MAX);
+        // A wrapper that quotes its cause may have been cut short, or may mask it in another way.
+        let is_quoted = || message.is_empty() || self.message().contains(cause[class.len() + 1..].trim());
+        let is_told = match message.as_str() {
+            "" => text.contains(class),
+            message => text.contains(message) || (is_quoted() && text.contains(beginning(message, 40))),
+        };
+        if !is_told {
+            text = format!(
+                "{text}; caused by {}",
+                joined(beginning(class, TYPE_BYTES_MAX), &message)
+            );
+        }
+        let is_bare = BARE_NULL_POINTERS.iter().any(|message| text.contains(message))
+            || BARE_TYPES.iter().any(|class| text.ends_with(class));
+        if is_bare && !function.is_empty() {
+            text = format!("{text} in {function}");
+        }
+        text
+    }
+
+    /// The type and the message with `#` for its values, or the message alone if it names the type. Empty without either.
+    ///
+    /// Spans that pass an exception on have the same, with or without its stack trace.
+    pub fn headline(&self) -> String {
         let class = self.class();
         // The conventions make the status the type of an error that is no exception.
         let is_http_error = (class.is_empty() || class == self.http_status)
@@ -102,11 +163,7 @@ impl<'a> ErrorTexts<'a> {
             false => without_colours(class),
         };
         let message = masked_message(without_type(self.message(), &class), MESSAGE_CHARS_MAX);
-        match (class.as_str(), message.as_str()) {
-            (_, "") => class,
-            _ if message.contains(&class) => message,
-            _ => format!("{class}: {message}"),
-        }
+        joined(&class, &message)
     }
 
     fn class(&self) -> &'a str {
@@ -119,6 +176,14 @@ impl<'a> ErrorTexts<'a> {
 
     fn message(&self) -> &'a str {
         most_informative(&[self.exception_message, self.status_message, self.error_message])
+    }
+}
+
+fn joined(class: &str, message: &str) -> String {
+    match message {
+        "" => class.to_owned(),
+        _ if message.contains(class) => message.to_owned(),
+        _ => format!("{class}: {message}"),
     }
 }
 
@@ -185,13 +250,14 @@ mod tests {
             (["", "", "", "EOF", "cannot load the profile", ""], "EOF"),
             (["", "", "", "", "Internal Server Error", "disk full"], "disk full"),
         ] {
+            let texts = std::array::from_fn(|at| texts.get(at).copied().unwrap_or_default());
             assert_eq!(ErrorTexts::new(texts).fingerprint(), expected);
         }
     }
 
     #[test]
     fn the_name_of_a_status_is_no_reason() {
-        let with_message = |message| ErrorTexts::new(["", "500", "500", "", message, ""]).tells_reason();
+        let with_message = |message| ErrorTexts::new(["", "500", "500", "", message, "", ""]).tells_reason();
         assert_eq!(
             ["", "internal_error", "HTTP 500", "no coupon"].map(with_message),
             [false, false, false, true]

@@ -5,9 +5,9 @@
 //! a span's texts at StatementTexts::sources() ─► StatementTexts::fingerprint ─┘
 //! ```
 //! Invariants:
-//! - A fingerprint depends only on the texts of one span. Nothing is learned from earlier ones, and no stack trace is read, so
-//!   every node and every release of an application gives the same.
-//! - Only the beginning of a long text is read, in one pass.
+//! - A fingerprint depends only on the texts of one span. Nothing is learned from earlier ones, and no file or line of a stack trace
+//!   is read, so every node and every release of an application gives the same.
+//! - Only the beginning of a long message or statement is read, in one pass.
 //!
 //! Out of scope: the span whose texts stand for a request or a call (`classifier`).
 
@@ -17,19 +17,22 @@ mod key_value;
 mod lexer;
 mod message;
 mod sql;
+mod stack_trace;
 mod statement;
+mod summary;
 mod words;
 mod writer;
 
 use std::borrow::Cow;
 
-pub use error::{ErrorTexts, is_informative, most_informative};
+pub use error::{ErrorGroup, ErrorTexts, is_informative, most_informative};
 pub use message::masked_message;
+pub use stack_trace::STACK_TRACE;
 pub use statement::StatementTexts;
 
 const SHOWN_BYTES_MAX: usize = 2000;
-/// No fingerprint depends on the bytes of a text beyond these.
-pub const READ_BYTES_MAX: usize = 17 << 10;
+/// No fingerprint depends on the bytes of a message or a statement beyond these.
+const READ_BYTES_MAX: usize = 17 << 10;
 
 /// The place of a text in a span.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +44,14 @@ pub enum Source {
 }
 
 impl Source {
+    /// The part of a text at this place that fingerprints are made from. Readers give only that.
+    pub fn extract(self, text: &[u8]) -> Cow<'_, [u8]> {
+        match self {
+            STACK_TRACE => stack_trace::digest(&String::from_utf8_lossy(text)).into_bytes().into(),
+            _ => text[..text.len().min(READ_BYTES_MAX)].into(),
+        }
+    }
+
     fn of_span(keys: &[&'static str]) -> Vec<Self> {
         keys.iter().copied().map(Self::Span).collect()
     }

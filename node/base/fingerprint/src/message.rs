@@ -4,6 +4,7 @@
 //! in `constraint "login_key"`.
 
 use crate::beginning;
+use crate::summary::summary;
 use crate::words::{has_digit, is_random};
 
 pub(crate) const MESSAGE_BYTES_MAX: usize = 2048;
@@ -18,7 +19,7 @@ const QUOTES: [(char, char); 6] = [
     ('「', '」'),
 ];
 /// A text in quotes or after `=` that follows one of these is a name in the code or the schema, or a message itself.
-const NAME_LABELS: [&str; 27] = [
+const NAME_LABELS: [&str; 28] = [
     "constraint",
     "relation",
     "column",
@@ -46,7 +47,35 @@ const NAME_LABELS: [&str; 27] = [
     "message",
     "details",
     "desc",
+    "\"path",
 ];
+/// Runtimes and validators quote code after one of these, or before one of the next.
+const BEFORE_CODE: [&str; 10] = [
+    "invoke",
+    "because",
+    "return value of",
+    "variable",
+    "array key",
+    "import name",
+    "undefined constant",
+    "index #, name",
+    "validation for",
+    "failed on the",
+];
+const AFTER_CODE: [&str; 7] = [
+    " is not defined",
+    " is undefined",
+    " is required",
+    " is a required",
+    " as it is ",
+    " object has ",
+    " object is ",
+];
+const PYTHON_TYPES: [&str; 9] = [
+    "NoneType", "str", "int", "float", "bool", "bytes", "list", "tuple", "dict",
+];
+/// Java leaves the values after these without quotes.
+const VALUE_LABELS: [&str; 2] = ["UUID string", "enum constant"];
 /// A number from 400 to 599 after one of these is an HTTP status.
 const STATUS_LABELS: [&str; 6] = ["status", "code", "http", "error", "returned", "response"];
 /// Any short code after one of these names the error.
@@ -80,21 +109,6 @@ pub(crate) fn without_colours(text: &str) -> String {
         plain.push_str(after_sequence.map_or(piece, |(_, rest)| rest));
     }
     plain
-}
-
-/// The first line, and the next ones as long as a colon announces them. Later lines have details or a stack trace.
-fn summary(message: &str) -> String {
-    let mut lines = message.lines().map(str::trim).filter(|line| !line.is_empty());
-    let mut summary = lines.next().unwrap_or_default().to_owned();
-    if summary.starts_with("Traceback (") {
-        return lines.next_back().map_or(summary, str::to_owned);
-    }
-    while summary.ends_with(':')
-        && let Some(line) = lines.next()
-    {
-        summary.extend([" ", line]);
-    }
-    summary
 }
 
 /// The scripts from Thai on, such as Chinese, have no spaces between their words and a number.
@@ -194,7 +208,21 @@ impl Masker {
         }
         let is_whole_message = self.out.is_empty() && (after.is_empty() || after.starts_with(" object"));
         let is_json_key = after.starts_with(':') && self.out.trim_end().ends_with(['{', ',']);
-        if is_whole_message || is_json_key || self.follows(&NAME_LABELS) {
+        let is_code = self.follows(&BEFORE_CODE)
+            || AFTER_CODE.iter().any(|words| after.starts_with(words))
+            || (opening == '\'' && PYTHON_TYPES.contains(&inner));
+        if is_code && !inner.contains(['@', '/']) {
+            // The number of a variable or a closure changes with the code around it.
+            self.out.push(opening);
+            for piece in inner.split_inclusive(|c: char| c.is_ascii_digit() || c.is_control()) {
+                let name = piece.trim_end_matches(|c: char| c.is_ascii_digit() || c.is_control());
+                self.out.push_str(name);
+                if name.len() < piece.len() && !self.out.ends_with(MASK) {
+                    self.out.push_str(MASK);
+                }
+            }
+            self.out.push(closing);
+        } else if is_whole_message || is_json_key || self.follows(&NAME_LABELS) {
             self.out.push(opening);
             self.add(inner);
             self.out.push(closing);
@@ -217,6 +245,9 @@ impl Masker {
         let is_unit = UNITS.contains(&token) && self.out.trim_end().ends_with(MASK);
         if self.is_code(token, after) {
             self.out.push_str(token);
+        } else if self.follows(&VALUE_LABELS) {
+            self.out.push_str(token.trim_end_matches(|c| c != '.'));
+            self.out.push_str(MASK);
         } else if is_address(token, after) || begins_date(token, after) || is_unit {
             self.add_mask(MASK);
         } else if has_digit(token) || token.split('.').any(is_random) {
@@ -305,10 +336,16 @@ mod tests {
             "rpc error: code = Unavailable desc = I/O error",
             "failed (SQLSTATE 40P01) with reason=timeout",
             r#"{"error":"card expired"}"#,
+            r#"Cannot invoke "shop.Customer.getEmail()" because "this.customer" is null"#,
+            "name 'total' is not defined",
+            r#"Undefined array key "price""#,
+            "unsupported operand type(s) for +: 'int' and 'NoneType'",
             r"App\Models\User has no DataIntegrityViolationException",
         ];
         check(&kept.map(|message| (message, message)));
         check(&[
+            (r#"because "<local12>" is null"#, r#"because "<local#>" is null"#),
+            ("No enum constant shop.Colour.pink", "No enum constant shop.Colour.#"),
             ("500 items have status 7", "# items have status #"),
             ("psycopg2.errors.DeadlockDetected", "#.DeadlockDetected"),
         ]);
@@ -328,6 +365,26 @@ mod tests {
                 "Traceback (most recent call last):\n  File \"a.py\", line 7\nOSError: full",
                 "OSError: full",
             ),
+        ]);
+    }
+
+    #[test]
+    fn a_first_line_without_a_reason_is_continued() {
+        check(&[
+            (
+                "[\n  {\n    \"path\": [\n      \"email\"\n    ],\n    \"received\": \"ann\"\n  }\n]",
+                r##"[ { "path": [ "email" ], "received": "#" } ]"##,
+            ),
+            (
+                "Invalid `order.create()` invocation in\n/srv/a.js:14:31\n→ 14 order.create(\nTimed out",
+                "Invalid `order.create()` invocation: Timed out",
+            ),
+            (
+                "1 validation error for Order\nemail\n  Field required [type=missing, input_value={'ann': 1}]\n  See #",
+                "# validation error for Order email Field required",
+            ),
+            ("Request failed\ncard expired\nat noon", "Request failed card expired"),
+            ("Error\n    at pay (/srv/a.js:1:2)", "Error"),
         ]);
     }
 

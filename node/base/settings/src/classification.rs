@@ -208,6 +208,14 @@ mod tests {
                 many(1, "match: {}, set: {role: call}"),
                 "rules[0].match: needs a condition",
             ),
+            (
+                many(1, "match: {group: a}, set: {failed: false}"),
+                "rules[0].match.group: must be ids",
+            ),
+            (
+                many(1, "match: {group: bbcf1ed3e98ba28f}, set: {role: call}"),
+                "rules[0].match.group: goes only",
+            ),
             (many(1, "match: {name: a}, set: {}"), "rules[0].set: needs"),
             (
                 many(1, "match: {name: ''}, set: {role: call}"),

@@ -78,14 +78,6 @@ pub async fn command(args: ErrorsArgs, out: &mut dyn Write) -> anyhow::Result<()
         .map_or(Ok(()), |missing| anyhow::bail!("the answer is incomplete: {missing}"))
 }
 
-fn title(group: &Group) -> String {
-    let error = if group.error.is_empty() { "failed" } else { &group.error };
-    match group.span_name.as_str() {
-        "" => error.to_owned(),
-        span_name => format!("{error} (in {span_name})"),
-    }
-}
-
 fn table(listing: &Listing) -> String {
     if listing.groups.is_empty() {
         return "no error matches in this time\n".to_owned();
@@ -98,12 +90,15 @@ fn table(listing: &Listing) -> String {
             group.status.word().to_owned(),
             group.count.to_string(),
             instant(group.first_seen as u64),
-            group.first_release.clone(),
+            group.first_release.clone() + if group.introduced_by.is_some() { "*" } else { "" },
             group.service.clone(),
-            title(group),
+            group.title(),
         ]
     });
     let mut text = usage::text::columns(&Vec::from_iter([heading].into_iter().chain(rows)), columns);
+    if listing.groups.iter().any(|group| group.introduced_by.is_some()) {
+        text += "* this release has brought the error\n";
+    }
     if listing.group_count > listing.groups.len() {
         let shown = listing.groups.len();
         text += &format!("{shown} of {} groups are listed; see --limit\n", listing.group_count);
@@ -114,12 +109,14 @@ fn table(listing: &Listing) -> String {
 fn report(group: &Group) -> String {
     let time = |seconds: f64| instant(seconds as u64);
     let mut facts = vec![
-        ("Error", title(group)),
+        ("Error", group.title()),
         ("Service", group.service.clone()),
         ("Status", group.status.word().to_owned()),
         ("Count", group.count.to_string()),
+        ("Failed requests", group.failed_requests.to_string()),
         ("First seen", time(group.first_seen)),
         ("First release", group.first_release.clone()),
+        ("Introduced by", group.introduced_by.clone().unwrap_or_default()),
         ("Regressed", group.regressed_at.map(time).unwrap_or_default()),
         ("Last seen", time(group.last_seen)),
         ("Known since", group.history_start.map(time).unwrap_or_default()),
@@ -138,6 +135,12 @@ fn report(group: &Group) -> String {
     let mut text = usage::text::columns(&Vec::from_iter(rows), 2);
     if let Some(exception) = group.exception.as_ref().filter(|one| !one.stack_trace.is_empty()) {
         text += &format!("\n{}\n", terminal::lines(exception.stack_trace.trim_end()));
+    }
+    if let Some(rule) = &group.rule {
+        text += &format!(
+            "\nTo mark it as expected, add to classification.rules:\n{}\n",
+            terminal::lines(rule.trim_end())
+        );
     }
     text
 }

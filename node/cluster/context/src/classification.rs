@@ -81,6 +81,7 @@ fn rule(rule: &written::Rule) -> Rule {
                 .collect(),
             events: list(&conditions.event),
             errors: list(&conditions.error),
+            groups: list(&conditions.group),
         },
         effects: Effects {
             role: effects.role.and_then(role),

@@ -40,8 +40,13 @@ pub struct Group {
     pub is_other: bool,
     /// See [`counts::Subject::span_name`].
     pub span_name: String,
+    /// The host of calls that no service has answered, with `*` where the names of its pods or shards differ.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub host: String,
     /// In the window, corrected by the sampling weights.
     pub count: f64,
+    /// The part of `count` that has failed a request of the service. The rest was handled.
+    pub failed_requests: f64,
     pub spans: u64,
     /// By step.
     pub counts: Vec<f64>,
@@ -52,6 +57,9 @@ pub struct Group {
     /// Since when an occurrence before the first would have been seen. `None` if the history could not be read.
     pub history_start: Option<f64>,
     pub first_release: String,
+    /// The first release, if the history shows that it has brought the error.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub introduced_by: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub regressed_at: Option<f64>,
     /// The most affected first.
@@ -63,6 +71,21 @@ pub struct Group {
     /// Only for a single group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exception: Option<Exception>,
+    /// Only for a single group: a rule of classification that marks it as expected, as YAML.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rule: Option<String>,
+}
+
+impl Group {
+    /// The error, with the span and the host in which it occurs.
+    pub fn title(&self) -> String {
+        let error = if self.error.is_empty() { "failed" } else { &self.error };
+        match (self.span_name.as_str(), self.host.as_str()) {
+            ("", "") => error.to_owned(),
+            (span_name, "") => format!("{error} (in {span_name})"),
+            (span_name, host) => format!("{error} (in {span_name} to {host})"),
+        }
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -104,7 +127,7 @@ pub struct Listing {
     /// The number of groups with a wanted status, before the limit.
     pub group_count: usize,
     pub status_counts: StatusCounts,
-    /// The most frequent first.
+    /// Those that have failed the most requests first, and then the most frequent.
     pub groups: Vec<Group>,
 }
 

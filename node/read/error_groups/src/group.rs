@@ -5,16 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 
-use comparison::conditions::{all_of, equals, name_is};
-use counts::{Details, Key, Series, Service, Table, Tally};
+use comparison::conditions::all_of;
+use counts::{Details, Series, Service, Table, Tally};
 use model::weight::ONE;
 
+use crate::name::Name;
 use crate::status::Judgement;
 use crate::{Endpoint, Example, Group, History, Listing, Selection, Status, StatusCounts, seconds};
 
 /// The stable id of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct GroupId(u64);
+pub struct GroupId(pub(crate) u64);
 
 impl GroupId {
     /// `None` unless the text has 16 hexadecimal digits.
@@ -27,59 +28,6 @@ impl GroupId {
 impl fmt::Display for GroupId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}", self.0)
-    }
-}
-
-/// The labels that tell groups apart. A group adds up environments.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Name<'a> {
-    pub(crate) service: &'a str,
-    pub(crate) namespace: &'a str,
-    error: &'a str,
-    span_name: &'a str,
-    pub(crate) is_other: bool,
-}
-
-impl<'a> Name<'a> {
-    /// `None` for a key that counts no error.
-    pub(crate) fn of(key: &'a Key) -> Option<Self> {
-        let subject = key.subject.as_ref()?;
-        Some(Self {
-            service: key.service.name(),
-            namespace: key.service.namespace(),
-            error: if subject.is_unlisted {
-                conventions::OTHER
-            } else {
-                &subject.text
-            },
-            span_name: &subject.span_name,
-            is_other: subject.is_unlisted,
-        })
-    }
-
-    /// Links contain it, so it must never change.
-    pub(crate) fn id(&self) -> GroupId {
-        let texts = [self.service, self.namespace, self.error, self.span_name];
-        let sized = texts.map(|text| format!("{}:{text}", text.len())).concat();
-        GroupId(fingerprint::id(&format!("{sized}{}", u8::from(self.is_other))))
-    }
-
-    /// The conditions on its spans, besides that on their service.
-    fn conditions(&self) -> [Option<String>; 3] {
-        let error = match self.error {
-            "" => "span:error = nil".to_owned(),
-            text => equals("span:error", text),
-        };
-        let name = match self.span_name {
-            "" => None,
-            name => Some(name_is(name)),
-        };
-        let failed = Some("span:failed = true".to_owned());
-        if self.is_other {
-            [failed, None, None]
-        } else {
-            [failed, name, Some(error)]
-        }
     }
 }
 
@@ -100,21 +48,24 @@ impl fmt::Debug for Window<'_> {
     }
 }
 
-/// The most endpoints and examples of a group.
+/// How much of a group is written.
 #[derive(Debug, Clone, Copy)]
 struct Size {
     endpoints: usize,
     examples: usize,
+    has_rule: bool,
 }
 
 impl Size {
     const IN_LIST: Self = Self {
         endpoints: 5,
         examples: 2,
+        has_rule: false,
     };
     const ALONE: Self = Self {
         endpoints: 50,
         examples: 10,
+        has_rule: true,
     };
 }
 
@@ -123,6 +74,8 @@ struct Found<'a> {
     name: Name<'a>,
     series: Vec<Series<'a>>,
     total: Tally,
+    /// The weight of the occurrences that have failed a request.
+    failing: u64,
     judgement: Option<Judgement>,
 }
 
@@ -130,8 +83,14 @@ impl<'a> Found<'a> {
     fn new(name: Name<'a>, series: Vec<Series<'a>>, window: &Window<'a>, history: &History<'a>) -> Self {
         let mut total = Tally::default();
         series.iter().for_each(|series| total.add(&series.total()));
+        let fails = |one: &&Series<'_>| one.key.kind != 0 || one.key.subject.as_ref().is_some_and(|of| of.is_request);
         Self {
-            judgement: history.judge(name, &total, window.unix_nanos.clone()),
+            judgement: history.judge(&name, &total, window.unix_nanos.clone()),
+            failing: series
+                .iter()
+                .filter(fails)
+                .map(|one| one.total().weight)
+                .fold(0, u64::saturating_add),
             name,
             series,
             total,
@@ -167,7 +126,7 @@ pub fn list<'a>(
         unknown: count(Status::Unknown),
     };
     groups.retain(|group| statuses.contains(&group.status()));
-    groups.sort_by_key(|group| Reverse(group.total.weight));
+    groups.sort_by_key(|group| Reverse((group.failing, group.total.weight)));
     let written = |group| written(group, window, history, selection, Size::IN_LIST);
     Listing {
         group_count: groups.len(),
@@ -180,11 +139,28 @@ pub fn list<'a>(
 pub fn find<'a>(window: &Window<'a>, history: &History<'a>, selections: &[Selection], id: GroupId) -> Option<Group> {
     let mut names = window.table.keys().iter().filter_map(Name::of);
     let name = history.name_of(id).or_else(|| names.find(|name| name.id() == id))?;
-    let series_of = |selection| Vec::from_iter(window.series(selection).filter(|one| Name::of(one.key) == Some(name)));
+    let series_of = |selection| {
+        Vec::from_iter(
+            window
+                .series(selection)
+                .filter(|one| Name::of(one.key).as_ref() == Some(&name)),
+        )
+    };
     let found = selections.iter().find(|selection| !series_of(selection).is_empty());
     let selection = found.or(selections.last())?;
-    let group = Found::new(name, series_of(selection), window, history);
+    let group = Found::new(name.clone(), series_of(selection), window, history);
     Some(written(&group, window, history, selection, Size::ALONE))
+}
+
+/// By id: the environment of each group that has only one.
+pub fn sole_environments(table: &Table) -> BTreeMap<String, String> {
+    let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+    for (name, key) in table.keys().iter().filter_map(|key| Some((Name::of(key)?, key))) {
+        all.entry(name).or_default().insert(key.service.environment());
+    }
+    let sole = all.into_iter().filter(|(_, environments)| environments.len() == 1);
+    sole.map(|(name, only)| (name.id().to_string(), only.into_iter().collect()))
+        .collect()
 }
 
 impl<'a> Window<'a> {
@@ -205,7 +181,7 @@ fn written<'a>(
     selection: &Selection,
     size: Size,
 ) -> Group {
-    let name = found.name;
+    let name = &found.name;
     let mut by_step = vec![0_u64; window.steps];
     let mut by_operation = BTreeMap::<&str, u64>::new();
     let mut of_steps = Vec::new();
@@ -236,7 +212,15 @@ fn written<'a>(
     let is_of_requests = name.span_name.is_empty() && !found.series.is_empty() && found.series.iter().all(is_request);
     let role = is_of_requests && !matches!(selection, Selection::Operation(_));
     let role = role.then(|| r#"span:role = "request""#.to_owned());
-    let conditions = [Some(service), role].into_iter().chain(name.conditions());
+    let conditions = [Some(service), role]
+        .into_iter()
+        .chain(name.conditions(history.has_hosts(name)));
+    let seen = all.seen.as_ref();
+    let releases = of_steps
+        .iter()
+        .chain(&of_days)
+        .filter_map(|cell| Some(&*cell.seen.as_ref()?.first_release));
+    let introduced_by = history.introduced_by(name, releases);
     Group {
         id: name.id().to_string(),
         service: name.service.to_owned(),
@@ -244,17 +228,20 @@ fn written<'a>(
         error: name.error.to_owned(),
         is_other: name.is_other,
         span_name: name.span_name.to_owned(),
+        host: name.host.clone(),
         count: number(found.total.weight),
+        failed_requests: number(found.failing),
         spans: found.total.spans,
         counts: by_step.into_iter().map(number).collect(),
         status: found.status(),
-        first_seen: all.seen.as_ref().map_or(0.0, |seen| seconds(seen.first_unix_nanos)),
-        last_seen: all.seen.as_ref().map_or(0.0, |seen| seconds(seen.last_unix_nanos)),
+        first_seen: seen.map_or(0.0, |seen| seconds(seen.first_unix_nanos)),
+        last_seen: seen.map_or(0.0, |seen| seconds(seen.last_unix_nanos)),
         history_start: found
             .judgement
             .and_then(|judgement| judgement.history_start)
             .map(seconds),
-        first_release: all.seen.map(|seen| seen.first_release.to_string()).unwrap_or_default(),
+        introduced_by,
+        first_release: seen.map(|seen| seen.first_release.to_string()).unwrap_or_default(),
         regressed_at: found
             .judgement
             .and_then(|judgement| judgement.regressed_at)
@@ -263,6 +250,7 @@ fn written<'a>(
         examples: examples(if of_steps.is_empty() { &of_days } else { &of_steps }, size.examples),
         filter: all_of(conditions.chain([selection.condition()])),
         exception: None,
+        rule: name.rule().filter(|_| size.has_rule),
     }
 }
 
@@ -277,23 +265,4 @@ fn examples(cells: &[Details], count_max: usize) -> Vec<Example> {
     };
     let distinct = all.into_iter().rev().filter(|span| traces.insert(span.trace));
     distinct.take(count_max).map(example).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_id_never_changes() {
-        let name = Name {
-            service: "payment",
-            namespace: "shop",
-            error: "HTTP 402",
-            span_name: "POST /v2/charges",
-            is_other: false,
-        };
-        assert_eq!(name.id().to_string(), "bbcf1ed3e98ba28f");
-        assert_eq!(GroupId::parse(&name.id().to_string()), Some(name.id()));
-        assert_eq!(GroupId::parse("+123456789abcdef"), None);
-    }
 }

@@ -5,19 +5,22 @@
 //! errors by day, over the retention ─► History ┘
 //! ```
 //! Invariants:
-//! - A group's id depends only on its service, namespace, text and span name.
+//! - A group's id depends only on its service, namespace, text, span name and host.
 //! - A group is new or regressed only if its service was observed, with all its errors listed, while the group was absent.
+//! - It is not new if it may have occurred under another id.
 //!
 //! Out of scope: the spans that a group counts (`counts::failures`), and reading the tables (`ports::api::errors`).
 
 mod answer;
 mod group;
 mod history;
+mod name;
+mod release;
 mod selection;
 mod status;
 
 pub use answer::{Endpoint, Example, Exception, Group, Listing, Single, Status, StatusCounts};
-pub use group::{GroupId, Window, find, list};
+pub use group::{GroupId, Window, find, list, sole_environments};
 pub use history::History;
 pub use selection::{PeerChoice, PeerKind, Selection, is_of_endpoint};
 

@@ -36,6 +36,8 @@ pub(crate) struct Evidence<'a> {
     pub(crate) unlisted: &'a [Day],
     /// Earlier spans may be missing from the lists. `None`: any may.
     pub(crate) complete_from: Option<u64>,
+    /// It may have occurred earlier, as another group.
+    pub(crate) may_be_renamed: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,6 +55,7 @@ impl Evidence<'_> {
         let recent_from = window.start.min(window.end.saturating_sub(RECENT));
         let history_start = self.known_since(first);
         let is_new = (recent_from..window.end).contains(&first)
+            && !self.may_be_renamed
             && history_start.is_some_and(|start| first - start >= HISTORY_MIN);
         let regressed_at = (1..earlier.len())
             .rev()
@@ -78,7 +81,7 @@ impl Evidence<'_> {
     }
 
     /// The start of the time before a moment in which any occurrence would be known.
-    fn known_since(&self, moment: u64) -> Option<u64> {
+    pub(crate) fn known_since(&self, moment: u64) -> Option<u64> {
         let first_activity = self.activity.first().map_or(moment, |day| day.first);
         let unlisted = self.unlisted.iter().filter(|day| day.first < moment);
         let last_unlisted = unlisted.map(|day| day.last).max().unwrap_or(0);
@@ -142,6 +145,7 @@ mod tests {
             activity: &activity,
             unlisted: &unlisted,
             complete_from: Some(complete_from),
+            may_be_renamed: false,
         };
         evidence.judge(now.saturating_sub(window_hours * HOUR)..now).status
     }

@@ -30,7 +30,7 @@ use crate::erasures::{Erasures, Findings};
 use crate::probes::probe;
 use crate::stale_words::StaleWords;
 use crate::verdicts::{self, Holder, Verdicts};
-use crate::{HOUR_NANOS, Host, is_large, percent, shared_objects, sorted, tombstones};
+use crate::{HOUR_NANOS, Host, PAUSED, is_large, percent, shared_objects, sorted, tombstones};
 
 /// While new matches keep arriving, the filters of all blocks are read this often, for the verdicts on suspects.
 const FULL_PROBE_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -76,7 +76,9 @@ struct Progress {
     cleared: BTreeSet<BlockId>,
     /// When all blocks were last probed, or the first round began.
     fully_probed: Option<Duration>,
-    /// Suspects that match no query as a whole, ascending.
+    /// The queries that are not [paused](Host::is_paused).
+    deleting: Vec<String>,
+    /// Suspects that match none of them as a whole, ascending.
     spared: Vec<TraceId>,
     clean: Option<Clean>,
 }
@@ -155,11 +157,23 @@ impl Eraser {
         let mut bucket = BTreeMap::new();
         for (tenant, findings) in findings.into_iter().filter(|(_, findings)| findings.is_searched) {
             let progress = progress_by_tenant.entry(tenant.clone()).or_default();
+            let deleting = Vec::from_iter(findings.queries.iter().filter(|query| !host.is_paused(query)).cloned());
+            let paused = (deleting.len() < findings.queries.len()).then(|| PAUSED.to_owned());
+            if progress.deleting != deleting {
+                *progress = Progress {
+                    deleting,
+                    ..Progress::default()
+                };
+            }
             let reason = match round.list_holders(&tenant, &findings, progress).await {
                 Some(reason) => Some(reason),
                 None => round.wait_for_objects(&tenant, findings.epoch, progress).await,
             };
             let reason = reason.map(|reason| failures.remove(&tenant).unwrap_or(reason));
+            let reason = [paused, reason]
+                .into_iter()
+                .flatten()
+                .reduce(|one, other| format!("{one}; {other}"));
             bucket.insert(tenant, (findings.epoch, reason));
             progress.before = Some(findings);
         }
@@ -259,7 +273,9 @@ async fn rewrite(
 /// The traces that are to be deleted in one round, and why.
 struct Sentences<'a> {
     findings: &'a Findings,
-    /// The cause of each query.
+    /// The queries that may delete.
+    queries: Vec<String>,
+    /// The cause of each.
     causes: Vec<Cause>,
     erased: Vec<TraceId>,
     verdicts: Verdicts,
@@ -268,7 +284,7 @@ struct Sentences<'a> {
 impl Sentences<'_> {
     /// The position of a query that matches the trace for good.
     fn query_of(&self, trace: &TraceId) -> Option<usize> {
-        let Findings { queries, certain, .. } = self.findings;
+        let (queries, certain) = (&self.queries, &self.findings.certain);
         let matches = |query: &String| certain.get(query).is_some_and(|traces| sorted::contains(traces, trace));
         let judged = &self.verdicts.matching;
         let of_verdict = || Some(judged[judged.binary_search_by_key(trace, |(trace, _)| *trace).ok()?].1);
@@ -323,8 +339,9 @@ impl Round<'_> {
     ) -> Option<String> {
         let mut sentences = Sentences {
             findings,
-            causes: findings
-                .queries
+            queries: progress.deleting.clone(),
+            causes: progress
+                .deleting
                 .iter()
                 .map(|query| tombstones::erased_by(query))
                 .collect(),
@@ -368,7 +385,7 @@ impl Round<'_> {
             let mut unjudged = gap.filter(|_| has_suspects);
             if has_suspects && unjudged.is_none() {
                 let is_suspect = |trace: &TraceId| sentences.is_suspect(trace);
-                match verdicts::judge(self.host, tenant, &findings.queries, &holders, is_suspect).await {
+                match verdicts::judge(self.host, tenant, &progress.deleting, &holders, is_suspect).await {
                     Ok(verdicts) => sentences.verdicts = verdicts,
                     Err(error) => unjudged = Some(format!("{error:#}")),
                 }

@@ -37,6 +37,10 @@ pub(crate) async fn judge(
     keep: &[String],
     keep_percent: f64,
 ) -> anyhow::Result<Kept> {
+    // The leader may be of a version that does not know.
+    if keep.iter().any(|query| host.is_paused(query)) {
+        bail!(crate::PAUSED);
+    }
     let (own_rules, mut keep) = (keep.len(), keep.to_vec());
     if host.catalog().now().unix_nanos < record.max_unix_nanos.saturating_add(SPAN_REACH_NANOS) {
         keep.push(RUNNING.to_owned());

@@ -57,6 +57,7 @@ pub use self::jobs::RuleJobs;
 pub use self::scanner::Scanner;
 pub use self::thinner::Thinner;
 
+const PAUSED: &str = "a query is paused until it is written anew, because the values of span:error have changed";
 /// A deletion of more than `1 / LARGE_DROP_DIVISOR` of the whole waits for `retention.large_drop_wait`.
 const LARGE_DROP_DIVISOR: u64 = 5;
 const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
@@ -75,6 +76,10 @@ pub trait Host: Send + Sync {
     /// A rule's query that also finds the values which redaction has hashed, and why it may still miss some.
     fn with_hashes(&self, _: &TenantId, _: List, query: &str) -> anyhow::Result<(String, Option<String>)> {
         Ok((query.to_owned(), None))
+    }
+    /// Whether a query was written for other values of a field. It still hides its matches, and deletes nothing.
+    fn is_paused(&self, _query: &str) -> bool {
+        false
     }
     fn settings(&self) -> &RetentionSettings;
     fn catalog(&self) -> &dyn CatalogClient;

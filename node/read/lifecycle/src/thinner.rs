@@ -146,6 +146,9 @@ impl Thinner {
     /// `None` if the tenant's blocks are not thinned.
     fn schedule(&self, host: &dyn Host, view: &CatalogView, tenant: &TenantId, limits: &Limits) -> Option<Schedule> {
         let after = nanos(limits.thins_after()?.duration());
+        if limits.keep.iter().any(|query| host.is_paused(query)) {
+            return None;
+        }
         let history = view.blocks_of(tenant).filter(|record| is_history(record));
         let last_history = history.map(|record| record.arrived_unix_nanos()).max();
         let rules = self.rules.lock();

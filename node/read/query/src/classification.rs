@@ -322,13 +322,14 @@ pub(crate) fn text_of(value: &Static) -> &[u8] {
 impl_codec! {
     Overrides { rules, health_checks, not_health_checks, failure_codes, success_codes }
     Rule { name, conditions, effects }
-    Conditions { services, scopes, names, kinds, attributes, events, errors }
+    Conditions { services, scopes, names, kinds, attributes, events, errors, groups }
     Effects { role, failed, operation, peer, peer_type, records_escape_twice }
 }
 
 impl_enum_codec! {
     RuleRole {
         0: Request, 1: Call, 2: HealthCheck, 3: Detail, 4: Connection, 5: Poll, 6: Process, 7: Step, 8: Preparation, 9: Execution,
+        10: Socket,
     }
     RuleText { 0: Fixed(text), 1: Attribute(key) }
     PeerType { 0: Host, 1: Database, 2: Queue }

@@ -16,7 +16,9 @@ pub fn traceql_parse(bytes: &[u8]) {
     for system in ["", "postgresql", "mysql", "redis", "mongodb"] {
         let _ = fingerprint::StatementTexts::new([text, system, ""]).fingerprint();
     }
-    let _ = fingerprint::ErrorTexts::new(["", "", "", text, "", ""]).fingerprint();
+    let stack_trace = fingerprint::STACK_TRACE.extract(text.as_bytes());
+    let stack_trace = String::from_utf8_lossy(&stack_trace);
+    let _ = fingerprint::ErrorTexts::new(["", "", "", text, "", "", &stack_trace]).fingerprint();
     let _ = crate::templates::without_numbers(text, 100);
     if crate::check_patterns(&[text]).is_err() {
         return;

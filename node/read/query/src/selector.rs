@@ -6,7 +6,7 @@ use crate::ast::Body;
 use crate::budget::Budget;
 use crate::codec::{Codec, Malformed};
 use crate::error::{Error, Result};
-use crate::field::Field;
+use crate::field::{Field, Intrinsic, Name};
 use crate::plan::{SearchPlan, SearchRequest};
 use crate::source::{Chunk, TimeRange};
 
@@ -52,6 +52,17 @@ impl TraceSelector {
     /// False if a trace matches exactly when one of its spans does, each evaluated on its own.
     pub fn needs_whole_trace(&self) -> bool {
         self.0.plan.needs_whole_trace()
+    }
+
+    /// Whether its matches depend on how errors are grouped.
+    pub fn reads_error_groups(&self) -> bool {
+        let is_grouped = |field: &Field| {
+            matches!(
+                field.name,
+                Name::Intrinsic(Intrinsic::Error | Intrinsic::ErrorOrigin, _)
+            )
+        };
+        self.0.fields().iter().any(is_grouped)
     }
 
     /// The words by which a scan for the matches of all these selectors can be pruned, if any.

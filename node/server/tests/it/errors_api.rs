@@ -184,7 +184,7 @@ async fn groups_are_judged_by_the_whole_retention_and_their_filters_find_their_s
             .unwrap()
             .starts_with(&format!("{id}  new"))
     );
-    assert!(printed(&[id]).ends_with("\nat pay\n"));
+    assert!(printed(&[id]).contains("\nat pay\n"));
     node.stop().await;
 }
 

@@ -26,6 +26,7 @@ mod damaged_log;
 mod distributed_queries;
 mod drilldown;
 mod erasure;
+mod error_groups;
 mod errors_api;
 mod expiry;
 mod gaps;

@@ -14,22 +14,26 @@ import { fetchCounted, rowStepsIn, stepFor } from './counts.js';
  * @property {string} error Empty if the spans give no reason
  * @property {boolean} [isOther] The service's excess groups, and those whose texts were thinned away
  * @property {string} spanName Empty for requests that give a reason, whose group spans endpoints
+ * @property {string} [host] Of calls that no service has answered
  * @property {number} count In the window
+ * @property {number} failedRequests The part of `count` that has failed a request
  * @property {number[]} counts
  * @property {Status} status
  * @property {number} firstSeen Over the whole retention
  * @property {number} lastSeen
  * @property {number | null} historyStart Since when an earlier occurrence would be known
  * @property {string} firstRelease
+ * @property {string} [introducedBy] The release that has brought it
  * @property {number} [regressedAt]
  * @property {{ operation: string, count: number }[]} endpoints The most affected first
  * @property {{ traceID: string, spanID: string, start: number }[]} examples The newest first
  * @property {string} filter
  * @property {{ type: string, message: string, stackTrace: string }} [exception] Only of a group that is loaded alone
+ * @property {string} [rule] Likewise: the rule that marks it as expected
  */
 
 /** @typedef {Steps & { lack: string, scope: Scope }} Counted */
-/** @typedef {Counted & { groups: Group[], groupCount: number, statusCounts: Record<Status, number> }} Groups The most frequent first */
+/** @typedef {Counted & { groups: Group[], groupCount: number, statusCounts: Record<Status, number> }} Groups Those that have failed the most requests first */
 
 /** A row and the page of its group have the same steps, and so the same range. @param {Scope} scope */
 const stepIn = ({ window }) => stepFor(window, rowStepsIn(window));
@@ -44,7 +48,8 @@ export const loadGroup = (id, scope) => fetchCounted(`/api/errors/${encodeURICom
 export const messageOf = ({ error, isOther }) => (isOther ? 'Other errors' : error || 'failed');
 
 /** The span that failed, or else the endpoints that did. Pure. @param {Group} group @returns {string | undefined} */
-export function operationOf({ spanName, endpoints }) {
+export function operationOf({ spanName, host, endpoints }) {
+  if (host) return `${spanName} to ${host}`;
   const [first, ...others] = endpoints.map(({ operation }) => operation).filter(Boolean);
   return spanName || (others.length > 0 ? `${first} and others` : first);
 }
@@ -54,7 +59,7 @@ const VALUE = /(?<!\w)(["'\x60]).*?\1|\S*\d\S*/g;
 
 /** Whether a group has all these words, in any case, or a message with other values in their place. Pure. @param {Group} group @param {string} text */
 export function hasWords(group, text) {
-  const texts = [group.id, messageOf(group), group.service, group.namespace, group.spanName, group.firstRelease, ...group.endpoints.map(({ operation }) => operation)];
+  const texts = [group.id, messageOf(group), group.service, group.namespace, group.spanName, group.host, group.firstRelease, ...group.endpoints.map(({ operation }) => operation)];
   /** @param {string} within @param {string} wanted */
   const hasAll = (within, wanted) => wanted.toLowerCase().split(/\s+/).every((word) => within.toLowerCase().includes(word));
   const fixed = text.replace(VALUE, ' ').trim();

@@ -16,7 +16,7 @@ const GROUPS_MAX = 500;
 
 const chosenStatus = () => /** @type {Status | undefined} */ (Object.hasOwn(STATUSES, read().only ?? '') ? read().only : undefined);
 
-/** The most frequent groups, and also those of a status that these lack. @param {Scope} scope @param {Status} [status] */
+/** The first groups, and also those of a status that these lack. @param {Scope} scope @param {Status} [status] */
 async function loadListed(scope, status) {
   const all = await loadGroups(scope, { limit: GROUPS_MAX });
   if (!status || all.groups.length === all.groupCount) return all;
@@ -78,7 +78,8 @@ export function open(root, state, context) {
       misnamed && el('span.warning', misnamed),
       scope.note,
       scope.only.service === undefined ? 'Each failure counts once, where it began. ' : 'Each failure counts where this service saw it first, which may be a call. ',
-      groups.length < groupCount && `This list and its text filter cover the ${groups.length} most frequent of ${counted(groupCount, 'group')}. Choose a service or a status for others.`,
+      'Failed requests come before handled failures. ',
+      groups.length < groupCount && `This list and its text filter cover the first ${groups.length} of ${counted(groupCount, 'group')}. Choose a service or a status for others.`,
     );
   }
 

@@ -1,13 +1,14 @@
 /** The page of one error group: its history, its chart, its stack trace, the affected endpoints and examples. */
 
 /** @import { Group } from '../core/errors.js' */
+import { copyButton } from '../components/clipboard.js';
 import { serviceLabel } from '../components/colour.js';
 import { lineChart } from '../components/line_chart.js';
 import { keepLoaded } from '../components/refresh.js';
 import { countCell, pagedTable } from '../components/tables.js';
 import { endsOf } from '../core/counts.js';
 import { el, replace } from '../core/dom.js';
-import { loadGroup, messageOf } from '../core/errors.js';
+import { loadGroup, messageOf, operationOf } from '../core/errors.js';
 import { clock, count, counted, inSeconds, percent, short, shortId } from '../core/format.js';
 import { Scope } from '../core/scope.js';
 import { between, go, href, LEAD_SECONDS, read } from '../core/url_state.js';
@@ -30,7 +31,7 @@ function selectionOf({ only: { operation, peer, system, origin } }) {
 
 /** @param {Group} group @param {Scope} scope */
 function headOf(group, scope) {
-  const { service, namespace, spanName, firstSeen, lastSeen, firstRelease, regressedAt } = group;
+  const { service, namespace, spanName, firstSeen, lastSeen, firstRelease, introducedBy, regressedAt } = group;
   const q = `{ ${group.filter} }`;
   /** @param {string} label @param {number} seconds */
   const moment = (label, seconds) => el('span', `${label} `, el('a', { href: href({ ...read(), ...around(seconds) }), title: 'Show that hour' }, clock(seconds * 1000)));
@@ -39,16 +40,16 @@ function headOf(group, scope) {
     el(
       'div.trace-head',
       statusBadge(group),
-      el('a.plain', { href: scope.link(serviceOf(group, scope)) }, serviceLabel(service, spanName || undefined, namespace)),
+      el('a.plain', { href: scope.link(serviceOf(group, scope)) }, serviceLabel(service, spanName ? operationOf(group) : undefined, namespace)),
       moment('First seen', firstSeen),
-      firstRelease && el('span', `First release ${firstRelease}`),
+      firstRelease && el('span', introducedBy ? `Introduced by ${introducedBy}` : `First release ${firstRelease}`),
       regressedAt !== undefined && moment('Regressed', regressedAt),
       moment('Last seen', lastSeen),
       countCell(scope, q, group.count, counted(group.count, 'span')),
       el('a', { href: scope.searchLink(q, { panel: 'breakdown' }) }, 'Group by'),
       el('a', { href: scope.searchLink(q, { panel: 'breakdown', by: 'resource.service.version' }) }, 'By release'),
     ),
-    el('p.soft.range', scope.note + selectionOf(scope) + historyNote(group) || null),
+    el('p.soft.range', scope.note + selectionOf(scope) + (group.count > 0 && group.failedRequests === 0 ? 'It has failed no request. ' : '') + historyNote(group) || null),
   ];
 }
 
@@ -71,6 +72,12 @@ function exceptionView({ type, message, stackTrace } = { type: '', message: '', 
   ];
 }
 
+/** @param {string} rule */
+const ruleView = (rule) => [
+  el('p.soft', 'Add this to ', el('code', 'classification.rules'), ' in the limits of the tenant. This group then counts as no failure, and all others stay. ', copyButton(rule, 'Copy', 'Copy the rule')),
+  el('pre.expected-rule', { tabindex: 0 }, rule),
+];
+
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
   const { error: id = '', endpoint: operation, origin, peer, type, system } = state;
@@ -84,6 +91,8 @@ export function open(root, state, context) {
   const exception = el('div.exception');
   /** @param {string} title @param {HTMLElement} body */
   const section = (title, body) => el('section', el('h2', title), body);
+  const rule = el('div.exception');
+  const expected = section('Mark as expected', rule);
   const details = el(
     'div.overview',
     { hidden: true },
@@ -91,6 +100,7 @@ export function open(root, state, context) {
     el('section.card', chartTitle, chart.element),
     section('Stack trace', exception),
     el('div.two', section('Affected endpoints', endpoints.element), section('Examples', examples.element)),
+    expected,
   );
   const content = el('div.part', details);
 
@@ -108,6 +118,8 @@ export function open(root, state, context) {
     endpoints.show(group.endpoints.map((endpoint) => () => endpointCells(group, scope, endpoint)));
     examples.show(group.examples.map((example) => () => exampleCells(example)));
     replace(exception, exceptionView(group.exception));
+    expected.hidden = !group.rule;
+    replace(rule, group.rule && ruleView(group.rule));
     return [answer.lack];
   });
   replace(root, alerts, content);

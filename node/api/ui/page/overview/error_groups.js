@@ -25,12 +25,17 @@ export const STATUSES = {
   unknown: { label: 'Too little history', class: 'soft' },
 };
 
-/** @param {Group} group */
-export const statusBadge = ({ status }) => el(`span.badge.${STATUSES[status].class}`, STATUSES[status].label);
+/** A release that has brought an error says more than a history that is too short. @param {Group} group */
+export function statusBadge({ status, introducedBy }) {
+  if (introducedBy && ['new', 'unknown'].includes(status)) {
+    return el('span.badge.error', { title: `Earlier releases did not have it, and it began with ${introducedBy}` }, 'New in release');
+  }
+  return el(`span.badge.${STATUSES[status].class}`, STATUSES[status].label);
+}
 
 /** The warning that an error may be older than its first known occurrence; empty for a new one. @param {Group} group */
-export function historyNote({ status, historyStart }) {
-  if (status === 'new') return '';
+export function historyNote({ status, historyStart, introducedBy }) {
+  if (status === 'new' || introducedBy) return '';
   const known = historyStart ? `are known since ${clock(historyStart * 1000)}` : 'could not all be read';
   return `The errors of this service ${known}, so this one may be older.`;
 }
@@ -44,12 +49,14 @@ function cellsOf(group, answer, namespace) {
   const own = { service, namespace: group.namespace || namespace };
   const q = `{ ${group.filter} }`;
   const operation = operationOf(group);
+  const isHandled = group.failedRequests === 0;
+  const title = messageOf(group) + (isHandled ? '\nIt has failed no request.' : '');
   const exampleLinks = examples.map(({ traceID: trace, spanID: span }) =>
     el('a', { href: scope.link({ trace, span }), title: 'Example trace' }, el('code', shortId(trace).slice(0, 6))),
   );
   return {
     Operation: el('a.cut.plain', { href: scope.link(own), title: operation }, serviceLabel(service, operation, namespace)),
-    Message: el('a.error', { href: scope.link({ error: id, ...only, ...own, endpoint }), title: messageOf(group) }, messageOf(group)),
+    Message: el(isHandled ? 'a.soft' : 'a.error', { href: scope.link({ error: id, ...only, ...own, endpoint }), title }, messageOf(group)),
     Status: statusBadge(group),
     Count: countCell(scope, q, group.count),
     'Over time': sparkline(ratesOf(answer, group.counts), 'failed'),
@@ -66,7 +73,7 @@ export function errorsTable(rows, empty, { hasRelease = false } = {}) {
   const note = el('p.soft.range');
   /** @param {Groups} answer @param {Group[]} [groups] */
   function show(answer, groups = answer.groups) {
-    const hasStatus = groups.some(({ status }) => status !== 'unknown');
+    const hasStatus = groups.some(({ status, introducedBy }) => status !== 'unknown' || introducedBy);
     const columns = {
       Operation: '',
       Message: 'message',
@@ -111,7 +118,7 @@ export function errorsPanel(title, scopeOf, isListed = false) {
     const answer = await loadGroups(isListed ? listedErrors(scope) : scope, { limit: isListed ? LINKED_GROUPS_MAX : GROUPS_MAX });
     const { groups, groupCount } = answer;
     show(answer);
-    replace(summary, isListed ? listLinks(answer) : groups.length < groupCount && `the ${groups.length} most frequent of ${count(groupCount)}`);
+    replace(summary, isListed ? listLinks(answer) : groups.length < groupCount && `the first ${groups.length} of ${count(groupCount)}`);
     return [answer.lack];
   });
 }

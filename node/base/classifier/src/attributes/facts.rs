@@ -279,7 +279,7 @@ impl Classifier {
             Meaning::MeshService => Some(Fact::MeshService(self.texts.number(text.as_bytes()))),
             Meaning::CopiedOperation => Some(Fact::RuledOperation(self.name(text.as_bytes()))),
             Meaning::CopiedPeer => Some(Fact::RuledPeer(self.texts.number(text.as_bytes()))),
-            Meaning::Condition => None,
+            Meaning::Condition | Meaning::ErrorText => None,
             Meaning::Preparation => Some(Fact::Mark(Mark::Preparation)),
             Meaning::Broker => Some(Fact::Mark(Mark::Broker)),
             Meaning::Message => mark_if(text != "0", Mark::Message),

@@ -13,11 +13,7 @@ fn reason_in(line: &str) -> Option<Reason> {
         });
         values.into_iter().next().unwrap_or_default()
     });
-    let texts = ErrorTexts::new(texts.each_ref().map(String::as_str));
-    texts.tells_reason().then(|| Reason {
-        id: fingerprint::id(&texts.fingerprint()),
-        is_thrown: texts.is_thrown(),
-    })
+    Reason::of(&ErrorTexts::new(texts.each_ref().map(String::as_str)))
 }
 
 #[track_caller]
@@ -32,10 +28,8 @@ fn check(lines: &[&str]) {
         Outcome {
             parent: parent.map(|_| span.parent),
             has_local_parent: parent.is_some_and(|parent| parent.service == span.service),
-            role: verdict.role,
-            failure: verdict.failure,
-            outer_layer: verdict.outer_layer,
-            reason: verdict.failure.and(reason_in(line)),
+            reason: reason_in(line).filter(|_| verdict.may_tell_error()),
+            ..Outcome::of(&verdict)
         }
     }));
     for ((at, found), line) in (0..).zip(attribute_errors(&outcomes)).zip(lines) {
@@ -91,5 +85,44 @@ fn no_reason_comes_from_another_service_or_request() {
         "    b server 'GET /b' ERROR",
         "      b producer 'send' messaging.destination=jobs",
         "        b consumer 'process' ERROR exception.type=KeyError => Trace",
+    ]);
+}
+
+#[test]
+fn a_request_shows_the_exception_of_its_last_step_without_a_status() {
+    check(&[
+        "a server 'GET /a' ERROR http.status_code=500 => Trace, by router",
+        "  a internal 'catch'",
+        "    a internal 'auth' exception.type=TypeError",
+        "      a internal 'router' exception.type=TypeError",
+        "    a client 'INSERT' start=5 db.system=pg",
+    ]);
+    check(&[
+        "a server 'GET /a' ERROR http.status_code=500 => Trace",
+        "  a internal 'cache' exception.type=Miss",
+        "  a internal 'render' start=5",
+    ]);
+}
+
+#[test]
+fn the_socket_of_a_failed_call_is_no_origin() {
+    let call = "  a client 'POST' start=10 lasts=5 ERROR=refused exception.type=ECONNREFUSED server.address=b => Trace";
+    let request = "a server 'GET /a' lasts=9999999999";
+    check(&[
+        request,
+        call,
+        "  a internal 'tcp.connect' start=10 lasts=4 ERROR=refused",
+    ]);
+    check(&[
+        request,
+        "  a internal 'tcp.connect' start=10 lasts=4 ERROR=refused",
+        call,
+    ]);
+    check(&[
+        request,
+        call,
+        "    a internal 'tls.connect' start=10 ERROR=unknown+host",
+        "      a internal 'dns.lookup' start=10 ERROR=unknown+host",
+        "  a internal 'tcp.connect' start=900000000 ERROR=refused => Trace",
     ]);
 }

@@ -53,6 +53,9 @@ pub struct Conditions {
     /// The type or a message of an error or exception.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<Patterns>,
+    /// The id of an error group, as `vivace errors` lists it. Goes only with `service` and `failed: false`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<Patterns>,
 }
 
 /// A verdict that is not given stays as it is.
@@ -180,6 +183,31 @@ pub(super) fn check(rules: &[Rule], problems: &mut Problems) {
         }
         rule.conditions.check(&mut add);
         rule.effects.check(&mut add);
+        rule.check_groups(&mut add);
+    }
+}
+
+impl Rule {
+    /// A span's group follows from its other verdicts, so such a rule cannot change those.
+    fn check_groups(&self, add: &mut impl FnMut(&str, &str)) {
+        let Some(Patterns(ids)) = &self.conditions.group else {
+            return;
+        };
+        let is_id = |id: &String| id.len() == 16 && id.bytes().all(|digit| digit.is_ascii_hexdigit());
+        let conditions = Conditions {
+            service: self.conditions.service.clone(),
+            group: self.conditions.group.clone(),
+            ..Conditions::default()
+        };
+        let effects = Effects {
+            failed: Some(false),
+            ..Effects::default()
+        };
+        if !ids.iter().all(is_id) {
+            add("match.group", "must be ids of 16 hexadecimal digits, in quotes");
+        } else if self.conditions != conditions || self.effects != effects {
+            add("match.group", "goes only with service, and with set: {failed: false}");
+        }
     }
 }
 
@@ -188,7 +216,7 @@ impl Conditions {
         if *self == Self::default() {
             add(
                 "match",
-                "needs a condition: service, scope, name, kind, attributes, event or error",
+                "needs a condition: service, scope, name, kind, attributes, event, error or group",
             );
         }
         let named = [
@@ -197,6 +225,7 @@ impl Conditions {
             ("name", &self.name),
             ("event", &self.event),
             ("error", &self.error),
+            ("group", &self.group),
         ];
         let named = named
             .into_iter()

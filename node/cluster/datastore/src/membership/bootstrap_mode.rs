@@ -49,7 +49,7 @@ impl NewCluster {
         Self {
             cluster,
             rebuilt: None,
-            records: Backup::default(),
+            records: Backup::of_new_cluster(),
         }
     }
 }

@@ -9,11 +9,13 @@ use backend::querier::{
     ChangesQuery, Consistency, CountsQuery, IncidentsQuery, Querier as _, TraceQuery, TraceSources, budget_limits,
 };
 use comparison::changes::{Question, REQUESTS_MAX, Watch};
-use counts::{Breakdown, ExactSteps, Plan};
+use counts::{Breakdown, ExactSteps, HOUR_MINUTES, Plan, Scanning};
+use error_groups::History;
 use futures::future::BoxFuture;
 use incidents::warnings::{self, FilterCheck, KnownService};
-use incidents::{Detected, Host, Listing, Notifier, Policy, ROUND, Sender};
+use incidents::{Detected, ErrorTables, Host, Listing, Notifier, Policy, ROUND, Sender};
 use model::{TenantId, TraceId};
+use query::reason::Code;
 use settings::incidents::IncidentSettings;
 use shard::catalog_client::CatalogClient as _;
 use tokio::time::{Instant, sleep, timeout};
@@ -38,6 +40,8 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 const COUNTS_TIMEOUT: Duration = Duration::from_secs(30);
 const EXAMPLE_BYTES_MAX: u64 = 1 << 20;
 const SECOND: u64 = 1_000_000_000;
+/// Errors that began so shortly before history arrived are still announced, so that a long import silences no live ones.
+const LIVE_NANOS: u64 = 300 * SECOND;
 
 pub(super) fn unavailable(error: anyhow::Error) -> ApiError {
     error
@@ -157,6 +161,67 @@ impl Reader {
         }
         listing.incidents.retain(|record| selection.has_service_of(record));
         Ok(listing)
+    }
+
+    async fn error_tables(&self, tenant: &TenantId, since: u64) -> anyhow::Result<ErrorTables> {
+        let rules = self.node_context.classification_rules().of(tenant).id().with_grouping();
+        // Whole hours keep the plan the same from run to run, so that the sums of blocks stay cached.
+        let start_minute = (since / 3_600) as u32 * HOUR_MINUTES;
+        let recent = Plan {
+            start_minute,
+            step_minutes: HOUR_MINUTES,
+            steps: (self.incidents.now().saturating_sub(since) / 3_600) as u32 + 2,
+            breakdowns: vec![Breakdown::Errors],
+            scanning: Scanning::Least,
+            ..Plan::everything()
+        };
+        let count = async |plan: Plan| {
+            let query = CountsQuery {
+                tenants: Arc::from([tenant.clone()]),
+                view: None,
+                consistency: Consistency::Strict,
+                limits: budget_limits(&self.node_context.limits.load().of(tenant.as_str())),
+                plan,
+                filter: None,
+            };
+            let answer = timeout(COUNTS_TIMEOUT, self.counts(query)).await??;
+            // Blocks that cannot be summarised only shorten the history.
+            match answer
+                .stats
+                .missing
+                .iter()
+                .find(|reason| reason.code != Code::Summarised)
+            {
+                Some(reason) => anyhow::bail!("{reason}"),
+                None => Ok(answer.counts),
+            }
+        };
+        let mut window = count(recent.clone()).await?;
+        let mut history = count(History::plan(&recent)).await?;
+        Ok(ErrorTables {
+            window: std::mem::take(&mut window[Breakdown::Errors]),
+            unix_nanos: since * SECOND
+                ..recent
+                    .used_steps()
+                    .end_unix_nanos
+                    .min((self.incidents.now() + 1) * SECOND),
+            history: std::mem::take(&mut history[Breakdown::Errors]),
+            complete_from_unix_nanos: history.complete_from_unix_nanos,
+            rules: rules.0,
+            backlog_until: self.backlog_until(tenant) / SECOND,
+        })
+    }
+
+    /// The end of imported spans. History that arrives late can also show that an earlier error was new, so nearly all time before
+    /// its arrival counts.
+    fn backlog_until(&self, tenant: &TenantId) -> u64 {
+        let until = |block: &Arc<catalog::BlockRecord>| {
+            let arrived = block.arrived_unix_nanos();
+            let is_imported = block.source.is_none() && block.extent.arrived_unix_nanos.is_none();
+            let is_history = is_imported || block.max_unix_nanos.saturating_add(catalog::AHEAD_NANOS) < arrived;
+            is_history.then(|| block.max_unix_nanos.clamp(arrived.saturating_sub(LIVE_NANOS), arrived))
+        };
+        self.ring.view().blocks_of(tenant).filter_map(until).max().unwrap_or(0)
     }
 
     fn is_suspended(&self, tenant: &TenantId) -> bool {
@@ -295,6 +360,10 @@ impl Host for Reader {
                 .map(|one| known(one.key, &one.key.name));
             Ok(services.chain(peers).collect())
         })
+    }
+
+    fn errors<'a>(&'a self, tenant: &'a TenantId, since: u64) -> BoxFuture<'a, anyhow::Result<ErrorTables>> {
+        Box::pin(self.error_tables(tenant, since))
     }
 
     fn trace<'a>(&'a self, tenant: &'a TenantId, trace_id: TraceId) -> BoxFuture<'a, Option<Vec<u8>>> {

@@ -62,6 +62,10 @@ impl Host for Reader {
         Ok((rewritten.text, rewritten.undecided))
     }
 
+    fn is_paused(&self, query: &str) -> bool {
+        crate::storage::policies::is_paused(&self.ring.ring_view().state, query)
+    }
+
     fn settings(&self) -> &RetentionSettings {
         &self.node_context.settings.retention
     }

@@ -15,6 +15,7 @@
 
 mod enforced;
 mod file;
+mod former_rules;
 mod records;
 
 use std::collections::BTreeSet;
@@ -31,6 +32,7 @@ use tokio::time::{Instant, sleep};
 pub(crate) use self::enforced::EnforcedRetentions;
 pub(crate) use self::file::Backup;
 pub(super) use self::file::back_up;
+pub(crate) use self::former_rules::is_paused;
 use self::records::{ACCESS, EPOCH, Record, Records};
 use super::housekeeping::set_notice;
 use super::retention_grace::{PROGRESS_NANOS, Retentions};
@@ -42,6 +44,7 @@ use context::policies::to_store;
 pub(super) const KEY: &str = shard::store::POLICIES_KEY;
 
 const NOTICE: &str = "stored policies";
+const PAUSE_NOTICE: &str = "paused rules";
 const POLL: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_secs(10);
 /// How often records and their copy in the bucket are renewed without a change.
@@ -141,7 +144,10 @@ pub(super) async fn record(context: NodeContext, ring: Arc<RingClient>, enforced
                 .map(|of| Record::Hashing { of, until_unix_nanos })
                 .collect();
             let mut obsolete = Vec::new();
+            let paused = former_rules::notice(&view.state, &written.limits);
+            set_notice(&context.notices, PAUSE_NOTICE, paused);
             if is_leader {
+                wanted.extend(former_rules::to_record(&view.state, &written.limits));
                 let former = known.stored();
                 let policies = to_store(&written, &former.policies);
                 let in_effect = former.in_effect(&written);
@@ -153,7 +159,7 @@ pub(super) async fn record(context: NodeContext, ring: Arc<RingClient>, enforced
                         renewals > 0 && has_expired(&of.tenant, *until_unix_nanos, view.state.catalog.view(), now)
                     }
                     Record::Retention { tenant, .. } => !retentions.contains_key(tenant),
-                    Record::Epoch(_) | Record::RequiresTokens(_) => false,
+                    Record::Epoch(_) | Record::RequiresTokens(_) | Record::FormerRules(_) => false,
                 });
                 obsolete.extend(ended.map(|(name, _)| name));
                 let unreadable = known.unreadable.iter();

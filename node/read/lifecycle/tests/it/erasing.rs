@@ -16,7 +16,7 @@ use shard::fsck::absence::{SecretSearch, objects_holding};
 use shard::jobs::{JobOutput, JobRunner as _, JobSpec};
 
 use crate::fixture::{Fixture, span, text, trace_id};
-use crate::node::{DAY, HOUR, MINUTE, Node, first_hours};
+use crate::node::{DAY, HOUR, MINUTE, Node, PAUSED, first_hours};
 
 const ERASE: &str = "erase: ['{ span.db.password != nil }']";
 const SECRET: &str = "hunter2-hunter2-hunter2-hunter2";
@@ -387,5 +387,25 @@ async fn an_erasure_waits_until_a_backup_has_no_older_snapshot() {
     assert!(!is_in_bucket(&node).await);
     assert!(node.pending().unwrap().contains("a backup has older snapshots"));
     record(&node).await;
+    run_until_erased(&mut node).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_query_hides_and_deletes_nothing_while_the_others_go_on() {
+    let mut node = node_with_leak().await;
+    let paused = format!("'{{ span.db.password != nil {PAUSED}'");
+    let other = format!("'{{ trace:id = \"{}\" }}'", trace_id(1));
+    for (rules, has_other) in [(paused.clone(), true), (format!("{paused}, {other}"), false)] {
+        node.configure(&format!("erase: [{rules}]"));
+        node.run_until(node.elapsed() + 4 * HOUR).await;
+        let stored = node.stored().await;
+        assert_eq!(
+            (stored[&trace_id(0)], stored.contains_key(&trace_id(1))),
+            (13, has_other)
+        );
+        assert!(node.host.fixture.hidden.contains(&trace_id(0)));
+        assert!(node.pending().unwrap().contains("paused"));
+    }
+    node.configure(ERASE);
     run_until_erased(&mut node).await;
 }

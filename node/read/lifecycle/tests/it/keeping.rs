@@ -320,3 +320,14 @@ async fn a_running_trace_is_not_judged_until_it_is_given_up() {
         assert_eq!(Vec::from_iter(node.stored().await.into_keys()), kept, "{thin_after}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_query_stops_thinning_until_it_is_written_anew() {
+    let mut node = shop(&ERRORS.replace('}', crate::node::PAUSED)).await;
+    node.run_until(3 * DAY).await;
+    assert_eq!(node.stored().await.len(), 10_000);
+    node.configure(ERRORS);
+    // All blocks are due at once, so they wait for a day.
+    node.run_until(5 * DAY).await;
+    assert_eq!(node.stored().await.len(), 100);
+}

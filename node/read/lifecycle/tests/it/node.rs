@@ -47,6 +47,9 @@ pub(crate) fn first_hours(step: u64) -> Intervals {
     Intervals::range(NOW - HOUR, NOW + 2 * HOUR, step).unwrap()
 }
 
+/// The end of a query that is paused.
+pub(crate) const PAUSED: &str = "} ";
+
 pub(crate) struct TestHost {
     pub(crate) fixture: Fixture,
     pub(crate) clock: Arc<ManualClock>,
@@ -68,6 +71,10 @@ impl TestHost {
 impl Host for TestHost {
     fn limits(&self) -> Arc<LimitSettings> {
         Arc::new(self.settings.limits.clone())
+    }
+
+    fn is_paused(&self, query: &str) -> bool {
+        query.ends_with(PAUSED)
     }
 
     fn settings(&self) -> &RetentionSettings {

@@ -39,7 +39,7 @@ pub(super) fn failed_rows(ctx: &Context<'_>, rows: Option<&[u32]>) -> Result<Vec
         None => Vec::from_iter(of_suspects.iter()),
     };
     let verdicts = ctx.verdict_table(Some(&asked))?;
-    let failed = Vec::from_iter(of_suspects.iter().filter(|row| verdicts.failed(*row).is_some()));
+    let failed = Vec::from_iter(of_suspects.iter().filter(|row| verdicts.outcome(*row).is_some()));
     if failed.is_empty() {
         return Ok(Vec::new());
     }
@@ -64,12 +64,12 @@ pub(super) fn failed_rows(ctx: &Context<'_>, rows: Option<&[u32]>) -> Result<Vec
         let mut outcomes = Vec::with_capacity(tree.len());
         for span in &tree {
             let parent = tree.get(span.parent as usize);
-            let outcome = verdicts.failed(span.row).unwrap_or_default();
+            let outcome = verdicts.outcome(span.row).unwrap_or_default();
             outcomes.push(Outcome {
                 parent: parent.map(|_| span.parent),
                 has_local_parent: parent.is_some_and(|parent| service_of(parent.row) == service_of(span.row)),
                 outer_layer: outcome.outer_layer.map(|row| positions[row as usize]),
-                reason: match outcome.failure {
+                reason: match verdicts.outcome(span.row) {
                     Some(_) => reasons.read(ctx, span.row, |texts| Reason::of(&ErrorTexts::new(texts)))?,
                     None => None,
                 },

@@ -28,7 +28,7 @@ pub(crate) struct Templated<'c> {
 }
 
 enum Texts<'c> {
-    Error(Box<TextReader<'c, Static, 6>>),
+    Error(Box<TextReader<'c, Static, 7>>),
     Statement(Box<TextReader<'c, Static, 3>>),
 }
 
@@ -117,7 +117,7 @@ fn statement_lenders(ctx: &Context<'_>, rows: Option<&[u32]>) -> Result<HashMap<
 /// Reads `N` texts of a row, and remembers the value that was computed from them.
 pub(super) struct TextReader<'c, T, const N: usize> {
     /// For each text: the first of these that has a value counts.
-    inputs: Vec<Vec<Reader<'c>>>,
+    inputs: Vec<Vec<(Source, Reader<'c>)>>,
     known: RefCell<HashMap<[Arc<str>; N], T>>,
 }
 
@@ -126,7 +126,7 @@ impl<'c, T: Clone, const N: usize> TextReader<'c, T, N> {
         let readers = |sources: &Vec<Source>| {
             sources
                 .iter()
-                .map(|source| Reader::new(ctx, &field_of(source), rows))
+                .map(|source| Ok((*source, Reader::new(ctx, &field_of(source), rows)?)))
                 .collect()
         };
         Ok(Self {
@@ -157,14 +157,16 @@ impl<'c, T: Clone, const N: usize> TextReader<'c, T, N> {
 }
 
 /// Of several events, the last one counts.
-fn first_text<'c>(ctx: &Context<'c>, readers: &[Reader<'c>], row: u32) -> Result<Arc<str>> {
-    for reader in readers {
+fn first_text<'c>(ctx: &Context<'c>, readers: &[(Source, Reader<'c>)], row: u32) -> Result<Arc<str>> {
+    for (source, reader) in readers {
         let value = match reader.read(ctx, row)?.value {
             Static::List(values) => values.last().cloned().unwrap_or(Static::Nil),
             value => value,
         };
         match value {
-            Static::Str(text) if !text.is_empty() => return Ok(text),
+            Static::Str(text) if !text.is_empty() => {
+                return Ok(String::from_utf8_lossy(&source.extract(text.as_bytes())).into());
+            }
             Static::Int(number) => return Ok(number.to_string().into()),
             _ => {}
         }

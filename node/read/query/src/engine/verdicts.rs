@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use classifier::origins::Outcome;
-use classifier::{Call, Classifier, Entry, Extent, Failure, Peer, Role, Rules, Verdict, peer_label};
+use classifier::{Call, Classifier, Entry, Extent, Failure, Peer, Role, Rules, Verdict, Witness, peer_label};
 use hashbrown::HashMap;
 use model::Value;
 use model::column::{Column, ColumnCow, Dict, OwnedValues};
@@ -32,6 +32,7 @@ const CACHED_TABLES_MAX: usize = 3;
 struct Shown {
     role: Role,
     failure: Option<Failure>,
+    witness: Option<Witness>,
     operation: u32,
     entry: Option<Entry>,
     call: Option<Call>,
@@ -43,6 +44,7 @@ struct Shown {
 struct Labels {
     role: Role,
     failure: Option<Failure>,
+    witness: Option<Witness>,
     operation: Arc<str>,
     entry: Option<Entry>,
     peer: Option<String>,
@@ -102,15 +104,17 @@ impl VerdictTable {
         of_rows + of_relations + self.distinct.iter().map(Labels::bytes).sum::<usize>()
     }
 
-    /// The role, failure and outer layer of a failed row, the latter as a row. Its trace must have a classified row.
-    pub(super) fn failed(&self, row: u32) -> Option<Outcome> {
+    /// The outcome of a row that [may tell an error](Verdict::may_tell_error), with its outer layer as a row. Its trace must have a
+    /// classified row.
+    pub(super) fn outcome(&self, row: u32) -> Option<Outcome> {
         let labels = self
             .classified
             .contains(row)
             .then(|| &self.distinct[self.id(row) as usize])?;
-        Some(Outcome {
+        (labels.failure.is_some() || labels.witness.is_some()).then(|| Outcome {
             role: labels.role,
-            failure: Some(labels.failure?),
+            failure: labels.failure,
+            witness: labels.witness,
             outer_layer: self.outer_layers.get(row),
             ..Outcome::default()
         })
@@ -127,6 +131,7 @@ impl Shown {
         Self {
             role: verdict.role,
             failure: verdict.failure,
+            witness: verdict.witness,
             operation: verdict.operation.text,
             entry: verdict.entry,
             call: verdict.call,
@@ -145,6 +150,7 @@ impl Shown {
         Labels {
             role: self.role,
             failure: self.failure,
+            witness: self.witness,
             operation: Arc::clone(classifier.text(self.operation)),
             entry: self.entry,
             peer: match self.caller.or(callee) {
@@ -301,9 +307,7 @@ impl<'c> Context<'c> {
             Some(asked) => {
                 let mut kept = RowSet::empty(self.rows);
                 let of_traces = self.rows_of_traces(&wanted)?;
-                let failed = of_traces
-                    .iter()
-                    .filter(|row| classified.verdict(*row).failure.is_some());
+                let failed = of_traces.iter().filter(|row| classified.verdict(*row).may_tell_error());
                 failed.chain(asked.iter().copied()).for_each(|row| kept.insert(row));
                 kept
             }

@@ -284,7 +284,7 @@ impl TailReading<'_> {
         let plan = self.plan.clone();
         let adding = self.context.compute(tenant, move |budget| {
             let is_judged = !(stored.is_lossy && sums.lacks_spans);
-            if stored.rules() != budget.rules().id() || stored.lacks_details() || !is_judged {
+            if !plan.accepts(stored.rules(), budget.rules().id()) || stored.lacks_details() || !is_judged {
                 return Ok(false);
             }
             let tables = stored.tables_where(|breakdown, labels| plan.selects(breakdown, labels));

@@ -197,7 +197,7 @@ const TOOLS: [Tool; 16] = [
     ),
     (
         "list-errors",
-        "Errors grouped where they began, the most frequent first. Each is new, regressed or ongoing, and has its first and last occurrence in the whole retention, its first release, endpoints, example traces and a TraceQL filter.",
+        "Errors grouped where they began, those that have failed the most requests first. Each is new, regressed or ongoing, and has its first and last occurrence in the whole retention, its first release, endpoints, example traces and a TraceQL filter.",
         ERRORS,
     ),
     (

@@ -32,7 +32,7 @@ pub(crate) struct Backup {
     retentions: Vec<Value>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     requires_tokens: bool,
-    /// The records of unknown kinds, by name.
+    /// The records of all other kinds, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     others: BTreeMap<String, Value>,
 }
@@ -49,10 +49,18 @@ impl Backup {
                 Some((Kind::Policy | Kind::Hashing, _)) => backup.records.push(record),
                 Some((Kind::Retention, _)) => backup.retentions.push(record),
                 Some((Kind::Epoch | Kind::RequiresTokens, _)) => {}
-                None => drop(backup.others.insert(name.to_string(), record)),
+                Some((Kind::FormerRules, _)) | None => drop(backup.others.insert(name.to_string(), record)),
             }
         }
         backup
+    }
+
+    /// All rules of a cluster without data are written for this version.
+    pub(crate) fn of_new_cluster() -> Self {
+        Self {
+            records: vec![json!(Record::FormerRules(Default::default()))],
+            ..Self::default()
+        }
     }
 
     /// In place of a damaged file: every tenant with blocks may have had a policy, and tokens may have been required.

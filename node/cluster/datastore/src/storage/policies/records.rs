@@ -22,6 +22,7 @@ use crate::storage::stored_waits;
 /// Names of records. A tenant's policy has the tenant's id.
 pub(super) const EPOCH: &str = "(epoch)";
 pub(super) const ACCESS: &str = "(access)";
+pub(super) const FORMER_RULES: &str = "(former-rules)";
 const DEFAULTS: &str = "(defaults)";
 const HASHING: &str = "(hashing)";
 const RETENTION: &str = "(retention)";
@@ -47,6 +48,8 @@ pub(super) enum Record {
     },
     /// Whether the last mode of `access` that a node has applied protects reads.
     RequiresTokens(bool),
+    /// The hashes of [`super::former_rules`].
+    FormerRules(BTreeSet<u64>),
 }
 
 impl Record {
@@ -68,6 +71,7 @@ pub(super) fn name_of(record: &Value) -> anyhow::Result<TenantId> {
     let name = match Kind::of(record) {
         Some((Kind::Epoch, _)) => EPOCH.to_owned(),
         Some((Kind::RequiresTokens, _)) => ACCESS.to_owned(),
+        Some((Kind::FormerRules, _)) => FORMER_RULES.to_owned(),
         Some((Kind::Policy, fields)) => match scope_in(fields)? {
             None => DEFAULTS.to_owned(),
             // Such an id could be the name of another record.
@@ -95,6 +99,7 @@ pub(super) enum Kind {
     Hashing,
     Retention,
     RequiresTokens,
+    FormerRules,
 }
 
 impl Kind {
@@ -153,8 +158,8 @@ impl Records {
                     ),
                     until_unix_nanos: fields["until_unix_nanos"].as_u64().unwrap_or(u64::MAX),
                 },
-                // `super::epoch` and `super::requires_tokens` read their records themselves.
-                (Err(_), Some((Kind::Epoch | Kind::RequiresTokens, _)) | None) => continue,
+                // Their modules read these records themselves.
+                (Err(_), Some((Kind::Epoch | Kind::RequiresTokens | Kind::FormerRules, _)) | None) => continue,
             };
             records.readable.insert(name.clone(), record);
         }
@@ -170,7 +175,7 @@ impl Records {
             match record {
                 Record::Policy { tenant, policy } => drop(stored.policies.insert(tenant, policy)),
                 Record::Hashing { of, .. } => stored.hashing.push(of),
-                Record::Epoch(_) | Record::Retention { .. } | Record::RequiresTokens(_) => {}
+                Record::Epoch(_) | Record::Retention { .. } | Record::RequiresTokens(_) | Record::FormerRules(_) => {}
             }
         }
         stored
@@ -186,7 +191,7 @@ impl Records {
                     let retention = policy.retention.map(RecordedRetention::settled);
                     of_policies.extend(retention.map(|retention| (tenant.clone(), retention)));
                 }
-                Record::Epoch(_) | Record::Hashing { .. } | Record::RequiresTokens(_) => {}
+                Record::Epoch(_) | Record::Hashing { .. } | Record::RequiresTokens(_) | Record::FormerRules(_) => {}
             }
         }
         // A ring may have policies and no retentions yet, and its next settings may shorten one.

@@ -346,7 +346,7 @@ impl<'a> Summing<'a> {
             Ok(Some(counts)) if counts.lacks_details() => return Ok(Some(Unfit::Absent)),
             Ok(Some(counts)) if counts.is_lossy && self.sums.lacks_spans => return Ok(Some(Unfit::View)),
             Ok(Some(counts)) => {
-                if counts.rules() != rules {
+                if !plan.accepts(counts.rules(), rules) {
                     if recounts && !source.records.iter().any(|record| record.extent.is_thinned) {
                         return Ok(Some(Unfit::Rules));
                     }

@@ -86,13 +86,10 @@ impl<'a> Traces<'a> {
             .filter(|parent| self.spans[*parent].0.service == self.spans[at].0.service)
     }
 
-    fn operation(&self, at: usize) -> Text {
-        match self.spans[at].1 {
-            verdict if matches!(verdict.role, Role::Request | Role::HealthCheck) => self.text(verdict.operation.text),
-            _ => self
-                .local_parent(at)
-                .map(|parent| self.operation(parent))
-                .unwrap_or_default(),
+    fn request(&self, at: usize) -> Option<usize> {
+        match self.spans[at].1.role {
+            Role::Request | Role::HealthCheck => Some(at),
+            _ => self.request(self.local_parent(at)?),
         }
     }
 
@@ -101,17 +98,16 @@ impl<'a> Traces<'a> {
         Outcome {
             parent: self.parent(at).map(|parent| parent as u32),
             has_local_parent: self.local_parent(at).is_some(),
-            role: verdict.failure.map(|_| verdict.role).unwrap_or_default(),
-            failure: verdict.failure,
-            outer_layer: verdict.failure.and(verdict.outer_layer),
-            reason: verdict.failure.and_then(|_| Reason::of(&span.error_texts())),
+            reason: Reason::of(&span.error_texts()).filter(|_| verdict.may_tell_error()),
+            ..Outcome::of(&verdict)
         }
     }
 
     /// By span: the key of its error, if that is counted.
     fn errors(&self) -> Vec<Option<Key>> {
         let outcomes = Vec::from_iter((0..self.spans.len()).map(|at| self.outcome(at)));
-        let key = |(at, attribution): (usize, classifier::origins::Attribution)| {
+        let attributions = attribute_errors(&outcomes);
+        let key = |(at, attribution): (usize, &classifier::origins::Attribution)| {
             let (span, verdict) = self.spans[at];
             let is_request = verdict.role == Role::Request;
             verdict.failure?;
@@ -125,7 +121,10 @@ impl<'a> Traces<'a> {
                     span.name
                 }
                 .into(),
-                operation: self.operation(at),
+                operation: self.text(
+                    self.request(at)
+                        .map_or(0, |request| self.spans[request].1.operation.text),
+                ),
                 origin: attribution.origin,
                 is_request,
                 ..Subject::default()
@@ -139,16 +138,24 @@ impl<'a> Traces<'a> {
             if call.peer == Peer::Consumed && call.detail != 0 {
                 call.name = std::mem::take(&mut call.detail);
             }
+            let failed_request = self.request(at).filter(|request| {
+                let (own, verdict) = (attributions[*request], self.spans[*request].1);
+                let is_unexplained = own.described_by as usize == *request && own.origin.is_none();
+                verdict.role == Role::Request
+                    && verdict.failure.is_some()
+                    && (is_unexplained || own.described_by == attribution.described_by)
+            });
             Some(Key {
                 service: span.service(),
                 peer: call.peer,
                 name: self.text(call.name),
                 detail: self.text(call.detail),
+                kind: failed_request.map_or(0, |request| self.spans[request].0.kind.max(1)),
                 subject: Some(Arc::new(subject)),
                 ..Key::default()
             })
         };
-        attribute_errors(&outcomes).into_iter().enumerate().map(key).collect()
+        attributions.iter().enumerate().map(key).collect()
     }
 
     fn statement(&self, at: usize) -> Option<Key> {
@@ -191,7 +198,10 @@ impl<'a> Traces<'a> {
                 service: span.service(),
                 ..Key::default()
             };
-            let activity = (verdict.may_be_request() || verdict.role == Role::Call).then(|| own.clone());
+            let activity = (verdict.may_be_request() || verdict.role == Role::Call).then(|| Key {
+                detail: format!("v{}", span.trace).into(),
+                ..own.clone()
+            });
             add(
                 Breakdown::Errors,
                 activity,
