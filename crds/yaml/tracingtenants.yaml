@@ -369,6 +369,16 @@ spec:
                                   minItems: 1
                                   type: array
                                   x-kubernetes-list-type: atomic
+                                group:
+                                  description: "Ids of error groups, which the rule marks as expected. Goes only with service and failed: false. Default: any. Change: live."
+                                  items:
+                                    maxLength: 16
+                                    pattern: ^[0-9a-f]{16}$
+                                    type: string
+                                  maxItems: 16
+                                  minItems: 1
+                                  type: array
+                                  x-kubernetes-list-type: atomic
                                 kind:
                                   description: "The span's kind. Default: any. Change: live."
                                   enum:

@@ -67,6 +67,11 @@ pub struct NotificationReceiver {
     /// Change: rolling restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub opt_in: Option<bool>,
+    /// What it is told of: Incidents, and Errors that are new, have regressed or came with a release. Default: Incidents. Change:
+    /// rolling restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 2), extend("x-kubernetes-list-type" = "set"))]
+    pub topics: Option<Vec<Topic>>,
     /// Only incidents of these tenant ids. Default: of all. Change: rolling restart.
     #[serde(default)]
     #[schemars(length(max = 100), inner(length(max = 253)))]
@@ -118,4 +123,11 @@ pub enum ReceiverType {
     Webhook,
     Slack,
     Alertmanager,
+}
+
+/// A kind of notifications.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum Topic {
+    Incidents,
+    Errors,
 }

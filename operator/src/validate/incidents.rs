@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crds::cluster::client_tls::ClientTlsMode;
 use crds::cluster::incidents as spec;
-use settings::incidents::{IncidentSettings, NotificationReceiver, ReceiverType, TenantIncidentSettings};
+use settings::incidents::{IncidentSettings, NotificationReceiver, ReceiverType, TenantIncidentSettings, Topic};
 
 use crate::cluster::Cluster;
 use crate::cluster::notifications::{File, Files};
@@ -70,6 +70,13 @@ fn receiver(wanted: &spec::NotificationReceiver) -> NotificationReceiver {
     receiver.certificate_file = files.certificate.as_ref().map(File::path);
     receiver.key_file = files.key.as_ref().map(File::path);
     receiver.labels.clone_from(&wanted.labels);
+    if let Some(topics) = &wanted.topics {
+        let topic = |wanted: &spec::Topic| match wanted {
+            spec::Topic::Incidents => Topic::Incidents,
+            spec::Topic::Errors => Topic::Errors,
+        };
+        receiver.topics = topics.iter().map(topic).collect();
+    }
     receiver.tenants.clone_from(&wanted.tenants);
     receiver.opt_in = wanted.opt_in.unwrap_or_default();
     receiver.environments.clone_from(&wanted.environments);

@@ -84,6 +84,9 @@ section! {
         /// Further labels of Alertmanager's alerts. They may replace `severity`, `namespace` and `cluster_name`.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
         labels: BTreeMap<String, String> = BTreeMap::new(),
+        /// What it is told of: `incidents`, and `errors` that are new, have regressed or came with a release.
+        #[serde(skip_serializing_if = "is_only_incidents")]
+        topics: Vec<Topic> = vec![Topic::Incidents],
         /// Only incidents of these tenants. Empty: of all.
         tenants: Vec<String> = Vec::new(),
         /// Whether a tenant also has to choose this receiver, in `incidents.tenants`.
@@ -118,17 +121,37 @@ named!(ReceiverType {
     Alertmanager = "alertmanager",
 });
 
+/// A kind of notifications.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Topic {
+    Incidents,
+    Errors,
+}
+
+named!(Topic {
+    Incidents = "incidents",
+    Errors = "errors",
+});
+
+/// The default is not written, because nodes of 0.5 refuse the field.
+fn is_only_incidents(topics: &[Topic]) -> bool {
+    topics == [Topic::Incidents]
+}
+
 impl NotificationReceiver {
     /// Whether `tenants` has this tenant, or is empty. `*` may be part of a tenant's id, so it is no wildcard here.
     pub fn allows_tenant(&self, tenant: &str) -> bool {
         self.tenants.is_empty() || self.tenants.iter().any(|allowed| allowed == tenant)
     }
 
+    pub fn matches_environment(&self, environment: &str) -> bool {
+        allows(&self.environments, environment)
+    }
+
     /// Whether its lists `environments`, `namespaces` and `services` all match one service.
     pub fn matches_service(&self, environment: &str, namespace: &str, service: &str) -> bool {
-        allows(&self.environments, environment)
-            && allows(&self.namespaces, namespace)
-            && allows(&self.services, service)
+        self.matches_environment(environment) && allows(&self.namespaces, namespace) && allows(&self.services, service)
     }
 
     fn check(&self, problems: &mut Problems) {
@@ -136,6 +159,9 @@ impl NotificationReceiver {
         problems.required("url_file", &self.url_file);
         if self.url_file.to_string_lossy().contains("://") {
             problems.add("url_file", "must be the path of a file: write the URL into that file");
+        }
+        if self.topics.is_empty() {
+            problems.add("topics", "must name incidents, errors or both");
         }
         check_headers(&self.headers, &self.header_files, problems);
         let mut header_names = self.headers.keys().chain(self.header_files.keys());
@@ -171,7 +197,12 @@ fn allows(patterns: &[String], name: &str) -> bool {
 }
 
 impl IncidentSettings {
-    /// The receivers that may be told of this tenant's incidents.
+    /// The receivers that are told of this tenant's incidents, or of its errors.
+    pub fn receivers_for(&self, tenant: &str, topic: Topic) -> impl Iterator<Item = &NotificationReceiver> {
+        self.receivers_of(tenant).filter(move |one| one.topics.contains(&topic))
+    }
+
+    /// The receivers that may be told of this tenant.
     pub fn receivers_of(&self, tenant: &str) -> impl Iterator<Item = &NotificationReceiver> {
         let chosen = self.tenants.get(tenant).map_or(&[][..], |own| &own.receivers);
         let allowed = self.receivers.iter().filter(move |one| one.allows_tenant(tenant));
@@ -234,6 +265,7 @@ mod tests {
             ("headers: {Content-Type: a}", ".headers.Content-Type"),
             ("bearer_file: a, header_files: {authorization: b}", ""),
             ("certificate_file: a", ""),
+            ("topics: []", ".topics"),
         ] {
             let yaml = format!("incidents: {{receivers: [{{name: a, url_file: a, {fields}}}]}}");
             let error = crate::parse(&yaml).unwrap_err();

@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 use shard::backup::sealed_json;
 use shard::store::{INCIDENTS_FOLDER as FOLDER, Store};
 
+use crate::announcements::Announcements;
 use crate::coverage::Coverage;
 use crate::journal::{ARCHIVED_MAX, Archive, Journal};
 use crate::listing::Listing;
@@ -25,6 +26,7 @@ use crate::record::Record;
 const JSON: &str = ".json";
 const JOURNAL: &str = "";
 const ARCHIVE: &str = "=archive";
+const ANNOUNCEMENTS: &str = "=errors";
 /// Stands between the name of a damaged file and the unix second at which it was found.
 const DAMAGED: &str = "=damaged-";
 const COVERAGE: &str = "incidents/=coverage.json";
@@ -180,6 +182,15 @@ impl Files {
 
     pub(crate) async fn archive(&self, tenant: &TenantId, now: u64) -> anyhow::Result<Archive> {
         Ok(completed_archive(self.load(&key(tenant, ARCHIVE), now).await?))
+    }
+
+    pub(crate) async fn announcements(&self, tenant: &TenantId, now: u64) -> anyhow::Result<Announcements> {
+        Ok(self.load(&key(tenant, ANNOUNCEMENTS), now).await?.unwrap_or_default())
+    }
+
+    pub(crate) async fn save_announcements(&self, tenant: &TenantId, all: &Announcements) -> anyhow::Result<()> {
+        self.save(&key(tenant, ANNOUNCEMENTS), (!all.is_empty()).then_some(all))
+            .await
     }
 
     /// `None` if no leader of this version has run yet.

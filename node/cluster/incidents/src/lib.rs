@@ -1,8 +1,9 @@
-//! Incidents: detection on a timer, their records, and notifications. The crate `comparison` decides what an incident is.
+//! Incidents: detection on a timer, their records, and notifications of them and of new errors. The crate `comparison` decides what an incident is.
 //!
 //! ```text
 //! timer, or a scrape ─► Host::detect ─► journal ─► routing ─► bucket ─► notifier ─► receivers
 //!                            └► coverage   └► ended and announced ─► archive
+//! timer ─► Host::errors ─► announcements ─► bucket ─► notifier
 //! journal, archive, coverage ─► listing ─► a view's part of it ─► every screen, the command line and MCP
 //! ```
 //! Only the ring's leader runs the [`Monitor`] and writes. Every node reads the [`Files`].
@@ -17,7 +18,10 @@
 //! - a message about a team's affected services has no name or text of another service;
 //! - a receiver's address, headers and answers appear in no message, record, status or log line.
 
+mod announcements;
+mod announcer;
 mod coverage;
+mod error_message;
 mod example;
 mod failure;
 mod files;
@@ -38,6 +42,7 @@ mod timeline;
 mod view;
 pub mod warnings;
 
+pub use announcer::ErrorTables;
 pub use example::Exception;
 pub use failure::Failure;
 pub use files::Files;

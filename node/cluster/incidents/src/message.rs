@@ -15,7 +15,7 @@ use crate::report::{impact, instant};
 use crate::routing::{Status, Subject};
 
 /// As many as Prometheus sends at once by default.
-const ALERTS_PER_REQUEST: usize = 64;
+pub(crate) const ALERTS_PER_REQUEST: usize = 64;
 
 /// The cluster that sends a message.
 #[derive(Debug, Clone)]
@@ -38,7 +38,12 @@ impl Message<'_> {
     /// One for each request.
     #[deny(clippy::wildcard_enum_match_arm, reason = "a new type needs a format of its own")]
     pub(crate) fn bodies(&self, receiver: &NotificationReceiver, origin: &Origin) -> Vec<Value> {
-        let link = self.link(&origin.external_url);
+        let link = link(
+            origin,
+            ("incident", &self.record.id),
+            self.tenant,
+            &self.record.cause.environment,
+        );
         let subjects = self.subjects.iter();
         match receiver.r#type {
             ReceiverType::Webhook => subjects.map(|subject| self.for_webhook(subject, &link)).collect(),
@@ -50,25 +55,6 @@ impl Message<'_> {
             }
             other => unreachable!("receivers of the type {other:?} have no format"),
         }
-    }
-
-    /// Empty without multitenancy.
-    fn tenant_name(&self) -> &str {
-        if *self.tenant == TenantId::single() {
-            ""
-        } else {
-            self.tenant.as_str()
-        }
-    }
-
-    fn link(&self, external_url: &str) -> String {
-        let mut link = format!("{}/?incident={}", external_url.trim_end_matches('/'), self.record.id);
-        for (name, value) in [("tenant", self.tenant_name()), ("env", &self.record.cause.environment)] {
-            if !value.is_empty() {
-                link += &format!("&{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC));
-            }
-        }
-        link
     }
 
     fn end(&self) -> Option<u64> {
@@ -99,11 +85,15 @@ impl Message<'_> {
         } else {
             "Resolved"
         };
-        let headline = inert(&format!("{state}: {:.2000}", subject.message)).replace('&', "&amp;");
-        let places = [self.tenant_name(), &self.record.cause.environment, &subject.namespace]
-            .into_iter()
-            .filter(|place| !place.is_empty())
-            .map(|place| inert(&format!("{place:.200}")).replace('&', "&amp;"));
+        let headline = for_chat(&format!("{state}: {:.2000}", subject.message));
+        let places = [
+            tenant_name(self.tenant),
+            &self.record.cause.environment,
+            &subject.namespace,
+        ]
+        .into_iter()
+        .filter(|place| !place.is_empty())
+        .map(|place| for_chat(&format!("{place:.200}")));
         let facts = Vec::from_iter([impact(subject.affected, subject.requests)].into_iter().chain(places)).join(", ");
         let plain = |text: &str| json!({"type": "plain_text", "text": text, "emoji": false});
         let named_link = format!("<{}|Open incident {}>", link.replace('&', "&amp;"), self.record.id);
@@ -131,27 +121,65 @@ impl Message<'_> {
     }
 
     fn labels(&self, subject: &Subject, receiver: &NotificationReceiver, origin: &Origin) -> Value {
-        let mut labels = BTreeMap::from([
+        let labels = [
             ("alertname", "VivaceIncident"),
             ("severity", "warning"),
-            ("cluster_name", &origin.cluster),
             ("incident", &self.record.id),
-            ("tenant", self.tenant_name()),
             ("environment", &self.record.cause.environment),
-            ("namespace", &subject.namespace),
-            ("service_namespace", &subject.namespace),
             ("service", &subject.service),
             ("kind", subject.kind.word()),
-        ]);
-        labels.extend(
-            receiver
-                .labels
-                .iter()
-                .map(|(name, value)| (name.as_str(), value.as_str())),
-        );
-        let present = labels.into_iter().filter(|(_, value)| !value.is_empty());
-        present.map(|(name, value)| (name, without_markup(value))).collect()
+        ];
+        alert_labels(&labels, self.tenant, &subject.namespace, receiver, origin)
     }
+}
+
+/// An alert's own labels, with those that all have.
+pub(crate) fn alert_labels(
+    own: &[(&str, &str)],
+    tenant: &TenantId,
+    namespace: &str,
+    receiver: &NotificationReceiver,
+    origin: &Origin,
+) -> Value {
+    let mut labels = BTreeMap::from([
+        ("cluster_name", origin.cluster.as_str()),
+        ("tenant", tenant_name(tenant)),
+        ("namespace", namespace),
+        ("service_namespace", namespace),
+    ]);
+    labels.extend(own.iter().copied());
+    labels.extend(
+        receiver
+            .labels
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str())),
+    );
+    let present = labels.into_iter().filter(|(_, value)| !value.is_empty());
+    present.map(|(name, value)| (name, without_markup(value))).collect()
+}
+
+/// Empty without multitenancy.
+pub(crate) fn tenant_name(tenant: &TenantId) -> &str {
+    if *tenant == TenantId::single() {
+        ""
+    } else {
+        tenant.as_str()
+    }
+}
+
+/// The address of a page of the web UI, by its parameter and id.
+pub(crate) fn link(origin: &Origin, (page, id): (&str, &str), tenant: &TenantId, environment: &str) -> String {
+    let mut link = format!("{}/?{page}={id}", origin.external_url.trim_end_matches('/'));
+    for (name, value) in [("tenant", tenant_name(tenant)), ("env", environment)] {
+        if !value.is_empty() {
+            link += &format!("&{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC));
+        }
+    }
+    link
+}
+
+pub(crate) fn for_chat(text: &str) -> String {
+    inert(text).replace('&', "&amp;")
 }
 
 /// The text on one line, without the syntax of Slack's mentions and of links with a text.
@@ -163,7 +191,7 @@ fn without_markup(text: &str) -> String {
 }
 
 /// Also without the words that chat programs turn into mentions and links by themselves.
-fn inert(text: &str) -> String {
+pub(crate) fn inert(text: &str) -> String {
     // The brackets could form a link with the text after them, so markup is removed last.
     without_markup(
         &text

@@ -13,9 +13,10 @@ use futures::future::BoxFuture;
 use model::{Clock, TenantId, TraceId};
 use parking_lot::Mutex;
 use prost::Message as _;
-use settings::incidents::IncidentSettings;
+use settings::incidents::{IncidentSettings, Topic};
 use wire::tempopb::Trace;
 
+use crate::announcer::ErrorTables;
 use crate::coverage::{Attempt, Coverage};
 use crate::example::{Example, Exception};
 use crate::files::Files;
@@ -23,7 +24,7 @@ use crate::journal::Journal;
 use crate::policy::Policy;
 use crate::record::{Record, State};
 use crate::routing::Entry;
-use crate::schedule::{ArchiveState, ROUND, RUNS_MAX, Tenant, Term};
+use crate::schedule::{ArchiveState, ROUND, RUNS_MAX, Tenant, Term, WATCHED_FOR};
 use crate::warnings::KnownService;
 
 /// The shortest time between two runs for one tenant.
@@ -59,6 +60,8 @@ pub trait Host: Sync {
         tenant: &'a TenantId,
         within: Duration,
     ) -> BoxFuture<'a, anyhow::Result<BTreeSet<KnownService>>>;
+    /// The errors since a unix second, and their history. Errors: some could not be read.
+    fn errors<'a>(&'a self, tenant: &'a TenantId, since: u64) -> BoxFuture<'a, anyhow::Result<ErrorTables>>;
     /// A trace as protobuf.
     fn trace<'a>(&'a self, tenant: &'a TenantId, id: TraceId) -> BoxFuture<'a, Option<Vec<u8>>>;
 }
@@ -73,7 +76,9 @@ pub struct Detected {
 
 pub struct Monitor {
     pub files: Files,
-    clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<dyn Clock>,
+    /// Unix seconds.
+    pub(crate) started: u64,
     term: tokio::sync::Mutex<Option<Arc<Term>>>,
 }
 
@@ -87,6 +92,7 @@ impl Monitor {
     pub fn new(files: Files, clock: Arc<dyn Clock>) -> Self {
         Self {
             files,
+            started: clock.unix_nanos() / 1_000_000_000,
             clock,
             term: Default::default(),
         }
@@ -123,6 +129,7 @@ impl Monitor {
         }
         let has_run = outcomes.iter().any(Result::is_ok);
         for tenant in term.all() {
+            outcomes.push(self.expire_announcements(host, &tenant).await);
             let mut archive = tenant.writer.lock().await;
             if archive.oldest.is_some() || !tenant.journal().is_empty() {
                 outcomes.push(
@@ -230,6 +237,11 @@ impl Monitor {
     async fn load(&self, tenant: Arc<Tenant>) -> anyhow::Result<()> {
         let journal = self.files.journal(&tenant.id, self.now()).await?;
         *tenant.journal.lock() = Arc::new(journal);
+        let announcements = self.files.announcements(&tenant.id, self.now()).await?;
+        if announcements.is_busy() {
+            tenant.schedule.lock().watched_until = self.clock.monotonic() + WATCHED_FOR;
+        }
+        *tenant.announcements.lock().await = announcements;
         // An archive that seems expired is read by the next commit.
         tenant.writer.lock().await.oldest = Some(0);
         Ok(())
@@ -287,7 +299,9 @@ impl Monitor {
         let outcome = self.run(host, term, &tenant, &mut archive, PATIENCE, rotation).await;
         outcome.map_err(|error| error.context(format!("tenant {}", tenant.id)))?;
         tenant.schedule.lock().fresh = now..now + rotation.as_secs() * 3 / 2;
-        Ok(())
+        drop(archive);
+        let announced = self.announce_errors(host, &tenant).await;
+        announced.map_err(|error| error.context(format!("new errors of tenant {} are not announced yet", tenant.id)))
     }
 
     /// Runs detection, and notes the attempt in the coverage.
@@ -346,7 +360,7 @@ impl Monitor {
         let policy = host.policy(&tenant.id);
         journal.enforce(&policy, self.now());
         let settings = host.settings();
-        let receivers = Vec::from_iter(settings.receivers_of(tenant.id.as_str()));
+        let receivers = Vec::from_iter(settings.receivers_for(tenant.id.as_str(), Topic::Incidents));
         for entry in &mut journal.entries {
             entry.route(&receivers, self.now());
         }

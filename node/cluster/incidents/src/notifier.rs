@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use settings::incidents::ReceiverType;
+use settings::incidents::{ReceiverType, Topic};
 
+use crate::announcements::Announcements;
+use crate::error_message::ErrorMessage;
 use crate::message::Message;
 use crate::monitor::{Host, Monitor};
 use crate::routing::{Entry, Status};
@@ -29,6 +31,8 @@ pub struct Notifier {
     failures: u32,
     /// The wait that the receiver's last answer has asked for.
     retry_after: Option<Duration>,
+    /// Chooses the tenant whose errors are sent first.
+    turn: usize,
 }
 
 #[derive(Debug)]
@@ -52,6 +56,7 @@ impl Notifier {
             attempts: BTreeMap::new(),
             failures: 0,
             retry_after: None,
+            turn: 0,
         }
     }
 
@@ -90,18 +95,55 @@ impl Notifier {
         }
         // A journal keeps the routes of former settings until its next commit.
         let settings = host.settings();
-        pending.retain(|one| {
-            let mut receivers = settings.receivers_of(one.tenant.id.as_str());
+        let wants = |tenant: &Tenant, topic| {
+            let mut receivers = settings.receivers_for(tenant.id.as_str(), topic);
             receivers.any(|receiver| receiver.name == self.sender.name())
-        });
+        };
+        pending.retain(|one| wants(&one.tenant, Topic::Incidents));
+        let with_errors = Vec::from_iter(tenants.iter().filter(|tenant| wants(tenant, Topic::Errors)));
         pending.sort_by_key(|one| self.attempts.get(&one.entry.record.id).map(|last| last.time));
-        if self.sender.receiver.r#type == ReceiverType::Slack {
-            pending.truncate(1);
-        }
+        let is_chat = self.sender.receiver.r#type == ReceiverType::Slack;
         for one in pending {
             self.send(monitor, host, one).await?;
+            if is_chat {
+                return Ok(());
+            }
+        }
+        // Each call begins with another tenant, so a message that is refused blocks no other's.
+        self.turn = self.turn.wrapping_add(1);
+        let (last, first) = with_errors.split_at(self.turn % with_errors.len().max(1));
+        for tenant in first.iter().chain(last) {
+            if self.send_errors(monitor, host, tenant).await? && is_chat {
+                break;
+            }
         }
         Ok(())
+    }
+
+    /// Sends the tenant's oldest batch of errors. Returns whether it had one.
+    async fn send_errors(&mut self, monitor: &Monitor, host: &dyn Host, tenant: &Tenant) -> anyhow::Result<bool> {
+        let name = self.sender.name();
+        // The state is locked while the bucket is written, which must not delay the next incident.
+        let oldest = |all: &Announcements| all.receivers.get(name)?.undelivered.first().cloned();
+        let batch = tenant.announcements.try_lock().ok().and_then(|all| oldest(&all));
+        // A new leader has the texts after its first run.
+        let Some((batch, errors)) = batch.zip(tenant.errors.lock().get(name).cloned()) else {
+            return Ok(false);
+        };
+        let now = monitor.now();
+        if let Some(message) = ErrorMessage::new(&tenant.id, &batch, &errors, now + ALERT_LIFETIME) {
+            let bodies = message.bodies(&self.sender.receiver, &self.sender.origin);
+            let sent = self.sender.post(bodies, now).await;
+            self.retry_after = sent.as_ref().err().and_then(|failure| failure.retry_after);
+            sent?;
+        }
+        let note = |all: &mut Announcements| {
+            if let Some(outbox) = all.receivers.get_mut(name) {
+                outbox.undelivered.retain(|other| other.id != batch.id);
+            }
+        };
+        monitor.change_announcements(host, tenant, note).await?;
+        Ok(true)
     }
 
     async fn send(&mut self, monitor: &Monitor, host: &dyn Host, pending: Pending) -> anyhow::Result<()> {

@@ -9,6 +9,8 @@ use std::time::Duration;
 use model::TenantId;
 use parking_lot::Mutex;
 
+use crate::announcements::Announcements;
+use crate::announcer::Errors;
 use crate::coverage::Coverage;
 use crate::journal::Journal;
 use crate::policy::Applied;
@@ -39,6 +41,10 @@ pub(crate) struct Tenant {
     pub(crate) journal: Mutex<Arc<Journal>>,
     /// Held while the journal or the archive is changed.
     pub(crate) writer: tokio::sync::Mutex<ArchiveState>,
+    /// As they are in the bucket. Held while they are changed.
+    pub(crate) announcements: tokio::sync::Mutex<Announcements>,
+    /// By receiver.
+    pub(crate) errors: Mutex<BTreeMap<String, Arc<Errors>>>,
     pub(crate) schedule: Mutex<Schedule>,
 }
 
@@ -54,7 +60,7 @@ pub(crate) struct ArchiveState {
 #[derive(Default)]
 pub(crate) struct Schedule {
     received: u64,
-    watched_until: Duration,
+    pub(crate) watched_until: Duration,
     pub(crate) due: Duration,
     /// The unix seconds in which a scrape gets the last result.
     pub(crate) fresh: std::ops::Range<u64>,
@@ -85,6 +91,8 @@ impl Term {
                 term: self.number,
                 journal: Mutex::default(),
                 writer: Default::default(),
+                announcements: Default::default(),
+                errors: Mutex::default(),
                 schedule: Mutex::default(),
             })
         };
@@ -117,7 +125,8 @@ impl Term {
                 .try_lock()
                 .map_or(true, |archive| archive.oldest.is_some());
             let is_in_use = Arc::strong_count(tenant) > 1 || tenant.schedule.lock().fresh.contains(&now);
-            is_in_use || has_archive || received.contains_key(id) || !tenant.journal().is_empty()
+            let has_announcements = tenant.announcements.try_lock().map_or(true, |all| !all.is_empty());
+            is_in_use || has_archive || has_announcements || received.contains_key(id) || !tenant.journal().is_empty()
         });
     }
 

@@ -29,7 +29,7 @@ const TEST_ALERT_LIFETIME: u64 = 60;
 #[derive(Debug, Clone)]
 pub struct Sender {
     pub(crate) receiver: NotificationReceiver,
-    origin: Origin,
+    pub(crate) origin: Origin,
 }
 
 impl Sender {
@@ -81,13 +81,17 @@ impl Sender {
 
     /// `now` is in unix seconds.
     pub(crate) async fn send(&self, message: &Message<'_>, now: u64) -> Result<(), Failure> {
+        self.post(message.bodies(&self.receiver, &self.origin), now).await
+    }
+
+    pub(crate) async fn post(&self, bodies: Vec<serde_json::Value>, now: u64) -> Result<(), Failure> {
         let receiver = self.receiver.clone();
         let (client, endpoint) = process::blocking::call(move || {
             let endpoint = Endpoint::read(&receiver)?;
             Ok((endpoint.client()?, endpoint))
         })
         .await?;
-        for body in message.bodies(&self.receiver, &self.origin) {
+        for body in bodies {
             let request = client.post(endpoint.url.clone()).headers(endpoint.headers.clone());
             let sent = request.body(body.to_string()).send().await;
             let mut response = sent.map_err(|error| Failure::of_transport(&error))?;

@@ -8,7 +8,6 @@ use shard::store::Store;
 
 use super::*;
 use crate::coverage::Period;
-use crate::schedule::WATCHED_FOR;
 use crate::test_receiver::TestReceiver;
 use crate::timeline::EventKind;
 use crate::warnings::FilterCheck;
@@ -33,6 +32,8 @@ struct Cluster {
     /// Each has the service `web`, which the incident affects.
     namespaces: Vec<&'static str>,
     runs: Mutex<Vec<TenantId>>,
+    /// When an error has begun in `pay`, after two days without it.
+    error_since: Option<u64>,
 }
 
 fn tenant(number: usize) -> TenantId {
@@ -92,6 +93,44 @@ impl Host for Cluster {
         Box::pin(async move { Ok(self.namespaces.iter().map(service).collect()) })
     }
 
+    fn errors<'a>(&'a self, _: &'a TenantId, since: u64) -> BoxFuture<'a, anyhow::Result<ErrorTables>> {
+        let cell = |text: Option<&str>, time: u64| {
+            let key = counts::Key {
+                service: counts::Service::new("prod", "", "pay"),
+                subject: text.map(|text| {
+                    Arc::new(counts::Subject {
+                        text: text.into(),
+                        origin: Some(counts::Origin::Trace),
+                        ..Default::default()
+                    })
+                }),
+                ..Default::default()
+            };
+            let seen = counts::Seen {
+                first_unix_nanos: time * 1_000_000_000,
+                last_unix_nanos: time * 1_000_000_000,
+                first_release: "".into(),
+            };
+            let tally = counts::Tally {
+                details: Some(Box::new(counts::Details {
+                    seen: Some(seen),
+                    ..Default::default()
+                })),
+                ..counts::Tally::of_many(1, 0, true, model::weight::ONE)
+            };
+            (key, 0, tally)
+        };
+        let error = self.error_since.map(|time| cell(Some(SECRET), time));
+        let table = counts::Table::from_iter(error.into_iter().chain([cell(None, START - 48 * 3_600)]));
+        let tables = ErrorTables {
+            window: table.clone(),
+            unix_nanos: since * 1_000_000_000..(self.now() + 1) * 1_000_000_000,
+            history: table,
+            ..ErrorTables::default()
+        };
+        Box::pin(async { Ok(tables) })
+    }
+
     fn trace<'a>(&'a self, _: &'a TenantId, _: TraceId) -> BoxFuture<'a, Option<Vec<u8>>> {
         Box::pin(async { None })
     }
@@ -117,6 +156,7 @@ impl Cluster {
             onset: START,
             namespaces: vec![""],
             runs: Mutex::default(),
+            error_since: None,
         }
     }
 
@@ -545,4 +585,30 @@ async fn an_incident_that_was_open_in_a_backup_is_resolved_after_the_restore() {
     cluster.rounds(&cluster.monitor(), 1).await;
     let record = cluster.records().await.remove(0);
     assert_eq!((record.state, record.end), (State::Resolved, Some(START + 60)));
+}
+
+#[tokio::test]
+async fn a_new_error_reaches_its_receiver_once_through_failures_and_changes_of_leader() {
+    let webhook = TestReceiver::start(&["500 X"]);
+    let mut cluster = Cluster::new(None);
+    let receivers = json!([
+        {"name": "team", "url_file": webhook.url_file(), "topics": ["errors"], "environments": ["prod"]},
+        {"name": "other", "url_file": webhook.url_file(), "topics": ["errors"], "services": ["web"]},
+        {"name": "pager", "url_file": webhook.url_file()},
+    ]);
+    cluster.settings.incidents.receivers = serde_json::from_value(receivers).unwrap();
+    for turn in 0..12 {
+        cluster.term += 1;
+        let restarted = cluster.monitor();
+        cluster.rounds(&restarted, 5).await;
+        cluster.error_since = cluster.error_since.or((turn == 1).then(|| cluster.now()));
+        for sender in Sender::all(&cluster.settings) {
+            let _ = Notifier::new(sender).deliver(&restarted, &cluster).await;
+        }
+    }
+    let [refused, accepted] = <[Value; 2]>::try_from(webhook.bodies()).unwrap();
+    assert_eq!(refused, accepted);
+    assert_eq!(accepted["message"], format!("New in pay: {SECRET}"));
+    assert_eq!(accepted["errors"][0]["environment"], "prod");
+    assert!(!cluster.stores_secret().await);
 }
