@@ -34,6 +34,7 @@ mod peers;
 mod pending;
 mod ranking;
 mod releases;
+mod repeats;
 mod report;
 mod rollouts;
 mod sampling;

@@ -28,7 +28,7 @@ pub(crate) struct Effect<'a> {
     /// The median duration of the old requests, and of the hits.
     pub(crate) durations: [f64; 2],
     pub(crate) traces: Sides<String>,
-    is_retry: bool,
+    pub(crate) is_retry: bool,
     /// Whether it is a reason to stop a rollout.
     pub(crate) is_harmful: bool,
 }

@@ -68,9 +68,11 @@ pub(super) struct Anomaly {
     pub(super) harm: Harm,
     /// The milliseconds from which a request or a wait is a hit.
     pub(super) limit: Option<f64>,
-    /// The shares of hits before and after the onset. For an absence `usual` is in requests per second.
+    /// The expected shares of hits before and after the onset, which are never 0 or 1. For an absence `usual` is in requests per
+    /// second.
     pub(super) usual: f64,
     pub(super) unusual: f64,
+    pub(super) measured: Shares,
     pub(super) dispersion: f64,
     pub(super) evidence: f64,
     /// The time whose traces are the usual ones.
@@ -83,6 +85,8 @@ pub(super) struct Anomaly {
     pub(super) is_serious: bool,
     /// Whether it is a far worse stage of another anomaly.
     pub(super) is_escalation: bool,
+    /// Whether another anomaly of its incident counts the same requests.
+    pub(super) is_repeat: bool,
     /// When its traces were read for an alert.
     pub(super) diagnosed: u64,
     /// Per second, at present: the additional hits, all requests, and their spans.
@@ -91,6 +95,17 @@ pub(super) struct Anomaly {
     pub(super) span_rate: f64,
     /// The mean duration of the present hits.
     pub(super) hit_millis: f64,
+}
+
+/// The shares of hits as they were counted. Messages quote only these.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Shares {
+    /// `None` if the baseline has no request.
+    pub(super) before: Option<f64>,
+    /// Without the first and the last minute, which are partly healthy.
+    pub(super) during: f64,
+    pub(super) present: f64,
 }
 
 /// The runs of minutes that have an anomaly.
@@ -138,12 +153,17 @@ impl Anomaly {
 
     /// Its hits by minute; `None` for a lag if the history has none.
     pub(super) fn line(&self, history: &History) -> Option<Vec<Cell>> {
+        self.line_at(history, self.limit)
+    }
+
+    /// The same for another limit.
+    pub(super) fn line_at(&self, history: &History, limit: Option<f64>) -> Option<Vec<Cell>> {
         let table = if self.harm == Harm::Lag {
             history.lags.as_ref()?
         } else {
             &history.operations
         };
-        Some(history.line(table, |key| self.scope.has(key), self.limit))
+        Some(history.line(table, |key| self.scope.has(key), limit))
     }
 
     /// The episodes in minutes that begin with its onset.
@@ -251,6 +271,13 @@ impl Anomaly {
             self.seen = history.time_of(onset + harmed.len());
         }
         self.is_over = self.has_ended(history, &line) || history.time_of(end) >= self.seen + UNUSED;
+        let inner = harmed.get(1..harmed.len().saturating_sub(usize::from(self.is_over)));
+        let inner = inner.map(Cell::sum).filter(|inner| inner.spans > 0.0);
+        self.measured = Shares {
+            before: self.share_in_baseline(history, &line),
+            during: inner.unwrap_or_else(|| Cell::sum(harmed)).share(),
+            present: present.share(),
+        };
 
         let excess = |cells: &[Cell]| (Cell::sum(cells).share() - self.usual).max(0.0);
         let outage = |at: usize| excess(&line[at..=at]) * history.seconds(at..at + 1);
@@ -261,6 +288,15 @@ impl Anomaly {
         let is_lasting =
             self.seen >= self.since + LASTED && (0..3).all(|part| excess(third(part)) > excess(harmed) / 4.0);
         self.is_serious |= (is_severe && self.seen >= self.since + SETTLED) || is_lasting;
+    }
+
+    fn share_in_baseline(&self, history: &History, line: &[Cell]) -> Option<f64> {
+        let disturbed = history.disturbed(&self.scope.environment, Some(&self.scope.service));
+        let is_undisturbed = history.undisturbed_minutes(&disturbed);
+        let minutes = history.minute_of(self.baseline.start)..history.minute_of(self.baseline.end);
+        let cells = minutes.filter(|at| is_undisturbed[*at]).map(|at| line[at]);
+        let baseline = Cell::sum(&Vec::from_iter(cells));
+        (baseline.spans > 0.0).then(|| baseline.share())
     }
 
     /// The second at which the requests of an absence came back, by those of the two minutes around it.

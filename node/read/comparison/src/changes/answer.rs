@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::anomaly::Anomaly;
 use super::onset::Course;
+use super::repeats::HitTraces;
 use crate::answer::{Answer, Kind, Outcome, Sides};
 use crate::conditions::{all_of, any_of, service_is};
 use crate::details::Clue;
@@ -32,7 +33,7 @@ pub struct Changes {
     pub missing: Vec<String>,
     /// One for each service, by how much of the added time and errors it explains.
     pub causes: Vec<Cause>,
-    /// Changes that are too young to be judged. Each names the service that shows it most, which may be a victim.
+    /// Changes that are too young to be judged. Each names the service or peer to which the counts of calls lead.
     pub pending: Vec<Cause>,
     /// Changes from which nobody suffers, the latest first.
     pub notes: Vec<Note>,
@@ -76,7 +77,7 @@ pub struct Cause {
     pub since: u64,
     /// The start of the last affected trace, if later ones are healthy.
     pub until: Option<u64>,
-    /// The `pod`, `node`, `zone` and `version` outside of which requests are healthy; and the pod if there is only one.
+    /// The `pod`, `node`, `zone` and `version` outside of which requests are healthy.
     pub confined_to: BTreeMap<String, String>,
     /// The services from the root of an affected trace to the cause.
     pub path: Vec<String>,
@@ -116,6 +117,8 @@ pub struct Cause {
     /// The anomalies that it explains.
     #[serde(skip)]
     pub(super) anomalies: Vec<Anomaly>,
+    #[serde(skip)]
+    pub(super) hit_traces: Vec<HitTraces>,
     #[serde(skip)]
     pub(super) has_errors: bool,
     #[serde(skip)]

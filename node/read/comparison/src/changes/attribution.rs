@@ -8,6 +8,7 @@ use super::anomaly::{Anomaly, Harm};
 use super::answer::{Cause, Note};
 use super::diagnosis::TOGETHER;
 use super::releases::is_warm_up;
+use super::repeats::HitTraces;
 use super::{LEVEL, Observed, Windows, compare};
 use crate::answer::Sides;
 use crate::differences::Thresholds;
@@ -19,8 +20,9 @@ use crate::{SECOND, between, is_within};
 const EXPLAINS: f64 = 0.25;
 /// Counts cannot tell a fault of fewer seconds that straddles two minutes from a longer, milder one.
 pub(super) const BRIEF: u64 = 70;
-/// The factors on times that are tried in turn. The counts have shown that something is slower, if not twice as slow.
-const TIMES: [f32; 2] = [2.0, 1.25];
+/// The factors on times that are tried in turn. The counts have shown that something is slower, if not twice as slow. The last
+/// looks past a harmless shift of the median, which hides a slow tail.
+const TIMES: [f32; 3] = [2.0, 1.25, 8.0];
 /// New pods may fail this share of an operation's requests while they start.
 const STARTING_FAILURES: f64 = 0.1;
 /// This many sampled hits tell of their anomaly.
@@ -160,6 +162,7 @@ fn causes_of(observed: &Observed, windows: Windows, group: &[Anomaly]) -> Vec<Ca
                     && (anomaly.harm != Harm::Failure || cause.has_errors)
                 {
                     cause.anomalies.push(anomaly.clone());
+                    cause.hit_traces.push(HitTraces::of(anomaly, all, hits));
                 }
             }
             cause.impact > 0.0 && !cause.anomalies.is_empty()

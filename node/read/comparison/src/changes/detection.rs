@@ -10,6 +10,7 @@ use counts::{Series, Service, Table, Tally};
 
 use super::anomaly::{Anomaly, Harm};
 use super::causes::felt_millis;
+use super::diagnosis::TOGETHER;
 use super::drops::{has_moved, traffic_drop};
 use super::history::{Cell, History, Scope};
 use super::{SEARCHED, silence};
@@ -32,6 +33,10 @@ const SHORT_BASELINE: usize = 15;
 const YOUNG: usize = 8;
 /// Episodes with this many healthy minutes between them are not one anomaly.
 const APART: usize = 8;
+/// Latency only drifts while its hits take less than this many times their limit. Hits that then become that many times as slow are
+/// a change of their own.
+const DRIFT_FACTOR: f64 = 3.0;
+const STEP_FACTOR: f64 = 2.0;
 /// A baseline needs this many spans.
 pub(super) const SPANS_MIN: f64 = 10.0;
 pub(super) const ANOMALIES_MAX: usize = 200;
@@ -143,7 +148,7 @@ impl Detector<'_> {
     }
 
     /// A percentile that has passed its limit. Limits come from the older half of the history, which a leak has not reached, and
-    /// from the short baseline.
+    /// from the short baseline. A low limit would date a step to a drift before it, so the step is preferred.
     fn latency_rise(&self, scope: &Scope, harm: Harm, tallies: &[Tally]) -> Option<Anomaly> {
         let first = tallies.iter().position(|tally| tally.spans > 0)?;
         let end = tallies.len();
@@ -159,7 +164,40 @@ impl Detector<'_> {
                 ..anomaly
             })
         };
-        limits.filter_map(rise).max_by(|a, b| a.evidence.total_cmp(&b.evidence))
+        let found = Vec::from_iter(limits.filter_map(rise));
+        let mildest = found.iter().min_by_key(|one| one.limit.map(f64::to_bits))?;
+        let beyond_drift = rise(LatencyLimit {
+            percentile: Percentile::P98,
+            millis: DRIFT_FACTOR * mildest.limit?,
+        });
+        let steps = found.iter().chain(&beyond_drift);
+        let steps = steps.filter_map(|later| self.step_after(mildest, later, tallies));
+        let by_evidence = |a: &Anomaly, b: &Anomaly| a.evidence.total_cmp(&b.evidence);
+        let step = steps.max_by(by_evidence);
+        step.or_else(|| found.into_iter().max_by(by_evidence))
+    }
+
+    /// `later` with the time of `drift` as its baseline; `None` unless it is a lasting step after a mere drift.
+    fn step_after(&self, drift: &Anomaly, later: &Anomaly, tallies: &[Tally]) -> Option<Anomaly> {
+        let line = |one: &Anomaly| Vec::from_iter(tallies.iter().map(|tally| Cell::of(tally, one.limit)));
+        let [first, onset] = [drift.since, later.baseline.end].map(|time| self.history.minute_of(time));
+        if drift.harm != Harm::Slowness || onset <= first {
+            return None;
+        }
+        let (mild, own) = (line(drift), line(later));
+        let (before, after) = (Cell::sum(&mild[first..onset]), Cell::sum(&mild[onset + 1..]));
+        let is_step = before.hits >= HITS_MIN
+            && before.hit_millis() < DRIFT_FACTOR * drift.limit?
+            && after.hit_millis() >= STEP_FACTOR * before.hit_millis();
+        if !is_step || later.has_ended(self.history, &own) {
+            return None;
+        }
+        let mut step = later.clone();
+        step.usual = step.usual.max(Cell::sum(&own[first..onset]).share());
+        if drift.since + TOGETHER <= step.baseline.end && before.spans >= 3.0 * SPANS_MIN {
+            step.baseline.start = step.baseline.start.max(drift.since);
+        }
+        Some(step)
     }
 
     /// The likeliest onset since which the share of hits is far higher, and at least `share_min`.

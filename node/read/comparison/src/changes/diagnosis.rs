@@ -392,7 +392,7 @@ impl<S: Store> Diagnoser<'_, S> {
             .anomalies
             .iter()
             .filter(is_own)
-            .map(|one| one.unusual)
+            .map(|one| one.measured.during)
             .reduce(f64::max);
         if let Some(share) = weighted.filter(|share| cause.kind == Kind::Errors && 1.5 * share < cause.new) {
             cause.message += &format!("; before sampling {} % fail", number(share * 100.0));
@@ -437,8 +437,13 @@ impl Anomaly {
         } else {
             format!(" for {}", short(&operation))
         };
-        let [old, new, limit] = [self.usual * 100.0, self.unusual * 100.0, self.limit.unwrap_or(0.0)].map(number);
-        let shares = format!("in {new} % of requests instead of {old} %{of}");
+        let limit = number(self.limit.unwrap_or(0.0));
+        let (old, new) = match self.harm {
+            Harm::Absence => (Some(self.usual), self.usual - self.hit_rate),
+            _ => (self.measured.before, self.measured.during),
+        };
+        let usually = old.map_or_else(String::new, |old| format!(" instead of {} %", number(old * 100.0)));
+        let shares = format!("in {} % of requests{usually}{of}", number(new * 100.0));
         let change = match self.harm {
             Harm::Failure => format!("{service} fails"),
             Harm::Slowness => format!("{service} takes over {limit} ms"),
@@ -458,8 +463,8 @@ impl Anomaly {
             summary: change + &of,
             is_unattributed: true,
             operation,
-            old: rounded(self.usual),
-            new: rounded(self.unusual),
+            old: rounded(old.unwrap_or(0.0)),
+            new: rounded(new),
             since: self.since,
             until: self.is_over.then_some(self.seen),
             path: vec![service.clone()],

@@ -30,6 +30,7 @@ impl Cause {
         }
         other.anomalies.retain(|anomaly| !self.anomalies.contains(anomaly));
         self.anomalies.append(&mut other.anomalies);
+        self.hit_traces.append(&mut other.hit_traces);
         if other.service != self.service || other.kind != self.kind {
             self.effects.insert(0, other.into());
             self.effects.truncate(EFFECTS_MAX);

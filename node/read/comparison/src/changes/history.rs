@@ -292,7 +292,7 @@ impl History {
         let is_namesake = |other: &Service| other.name() == scope.service && other.namespace() != scope.namespace;
         let has_namesake = self.services.iter().any(is_namesake);
         all_of([
-            service_is(&scope.service),
+            service_is(&scope.service).or_else(|| Some(is_unnamed(SERVICE))),
             has_namesake.then(|| resource_condition(&counts::definitions::NAMESPACE, &scope.namespace)),
             self.environment_is(&scope.environment),
         ])
@@ -444,6 +444,11 @@ impl Cell {
             true => self.millis / self.timed_hits,
             false => 0.0,
         }
+    }
+
+    /// The sum of the durations of the hits, with sampling weights.
+    pub(super) fn total_hit_millis(&self) -> f64 {
+        self.requests * self.share() * self.hit_millis()
     }
 
     /// The natural logarithm of the likelihood of its hits at this share, but for a constant.

@@ -59,7 +59,7 @@ pub struct AffectedService {
     pub service: String,
     pub namespace: String,
     pub harm: Harm,
-    /// Whether it is part of the incident's own figure. The callers of such a service would count the same requests again.
+    /// Whether it is nearest to the cause. The incident's own figure has the requests of those services, each once.
     pub is_counted: bool,
     #[serde(flatten)]
     pub count: RequestCount,
@@ -76,6 +76,9 @@ pub struct Impact {
     pub time: Range<u64>,
     /// The nearest to the cause first.
     pub services: Vec<AffectedService>,
+    /// The counted services without the operations that repeat the requests of others; empty if there are no such operations.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    distinct: Vec<AffectedService>,
     first_minute: Option<Boundary>,
     last_minute: Option<Boundary>,
 }
@@ -140,6 +143,22 @@ impl Suffering<'_> {
         Some(counts)
     }
 
+    /// By minute: the sum of the requests' durations, or of their waits. Empty for other harm.
+    fn micros(&self, history: &History) -> Vec<u64> {
+        if !matches!(self.lead().harm, Harm::Slowness | Harm::Lag) {
+            return Vec::new();
+        }
+        let mut sums = vec![0; history.minutes()];
+        for anomaly in &self.anomalies {
+            let counted = history.line(&history.operations, |key| anomaly.scope.has(key), None);
+            let timed = anomaly.line_at(history, Some(0.0)).unwrap_or_default();
+            for (sum, (counted, timed)) in sums.iter_mut().zip(counted.iter().zip(timed)) {
+                *sum = u64::saturating_add(*sum, (counted.requests.round() * timed.hit_millis() * 1e3) as u64);
+            }
+        }
+        sums
+    }
+
     fn filter(&self, history: &History) -> String {
         let mut by_symptom = BTreeMap::<Option<String>, Vec<Option<String>>>::new();
         for anomaly in &self.anomalies {
@@ -179,25 +198,39 @@ pub(super) struct Measurement<'a, S> {
     pub(super) store: &'a S,
     pub(super) history: &'a History,
     pub(super) services: Vec<Suffering<'a>>,
+    /// The number of the first services, which are whole. Those after them are for [`Impact::distinct`].
+    pub(super) listed: usize,
     /// From the onset to the end of the last harmed minute.
     pub(super) time: Range<u64>,
     pub(super) has_ended: bool,
 }
 
 impl Impact {
-    /// The services of the incident's own figure.
+    /// The parts of the incident's own figure.
     pub fn counted(&self) -> impl Iterator<Item = &AffectedService> {
-        self.services.iter().filter(|service| service.is_counted)
+        let parts = match self.distinct.is_empty() {
+            true => &self.services,
+            false => &self.distinct,
+        };
+        parts.iter().filter(|service| service.is_counted)
     }
 
     /// Brings it up to the end of the history. `former` is the chart of an incident that was stored without an impact.
     pub(super) async fn measure<S: Store>(&mut self, measurement: &Measurement<'_, S>, former: &Chart) {
+        self.count_services(measurement, former).await;
+        self.distinct = self.services.split_off(measurement.listed);
+    }
+
+    /// Leaves all services of the measurement in `services`.
+    async fn count_services<S: Store>(&mut self, measurement: &Measurement<'_, S>, former: &Chart) {
         let Measurement { history, time, .. } = measurement;
-        let mut known = std::mem::take(&mut self.services);
-        let mut former = known.is_empty().then_some(former);
-        // By service: its minutes from the onset on; `None` if they cannot be counted in this run.
+        let mut former = self.services.is_empty().then_some(former);
+        let mut known = [&mut self.services, &mut self.distinct].map(std::mem::take);
+        let first_end = measurement.end_of_first_minutes();
+        // By service: its first minutes as one, and the later ones; `None` if they cannot be counted in this run.
         let mut minutes = Vec::new();
-        for suffering in &measurement.services {
+        for (at, suffering) in measurement.services.iter().enumerate() {
+            let known = &mut known[usize::from(at >= measurement.listed)];
             let Anomaly { scope, harm, .. } = suffering.lead();
             let is_same = |one: &AffectedService| one.service == scope.service && one.namespace == scope.namespace;
             let known = known.iter().position(is_same).map(|at| known.swap_remove(at));
@@ -213,12 +246,15 @@ impl Impact {
                 service.chart.clone_from(former);
             }
             minutes.push(suffering.counts(history).map(|counts| {
-                service.chart.extend(history, time.start, &counts);
+                let micros = suffering.micros(history);
+                service.chart.extend(history, time.start, &counts, &micros);
                 let of_minute = |minute: u64| {
                     let latest = || counts.get(history.minute_of(60 * minute)).copied();
                     service.chart.at(60 * minute).or_else(latest).unwrap_or_default()
                 };
-                Vec::from_iter((time.start / 60..time.end.div_ceil(60)).map(of_minute))
+                let first = (time.start / 60..first_end.div_ceil(60)).map(of_minute).sum();
+                let later = (first_end.div_ceil(60)..time.end.div_ceil(60)).map(of_minute);
+                Vec::from_iter([first].into_iter().chain(later))
             }));
             self.services.push(service);
         }
@@ -227,7 +263,7 @@ impl Impact {
         }
 
         // The onset of a countable harm is only estimated from its first minute, so all of that is searched.
-        let first_minute = time.start / 60 * 60..time.end.min(time.start / 60 * 60 + 60);
+        let first_minute = time.start / 60 * 60..first_end;
         let first_seconds = time.start..first_minute.end;
         let last_seconds = first_seconds.end.max((time.end - 1) / 60 * 60)..time.end;
         let whole = |pick: fn(&[RequestCount]) -> Option<&RequestCount>| {
@@ -268,7 +304,8 @@ impl Impact {
             {
                 Some(boundary) => *count = boundary.parts[at],
                 None => {
-                    let length = history.end.saturating_sub(seconds.start / 60 * 60).clamp(1, 60);
+                    let counted_until = history.end.min(seconds.end.next_multiple_of(60));
+                    let length = counted_until.saturating_sub(seconds.start / 60 * 60).max(1);
                     let share = count.requests * seconds.end.saturating_sub(seconds.start) / length;
                     count.requests = share.max(count.affected);
                     service.is_estimate = true;
@@ -295,6 +332,17 @@ fn estimated_end(minutes: &[RequestCount], last_seconds: &Range<u64>) -> u64 {
 }
 
 impl<S: Store> Measurement<'_, S> {
+    /// The end of the time in which the first affected request is searched. Traces have a lower limit than counts, so they may
+    /// date the onset to the minute before.
+    fn end_of_first_minutes(&self) -> u64 {
+        let next_minute = self.time.start / 60 * 60 + 60;
+        let counted = self.services.iter().filter(|one| one.is_counted && one.is_countable());
+        let onset = counted.flat_map(|one| &one.anomalies).map(|one| one.since).min();
+        self.time
+            .end
+            .min(next_minute + 60 * u64::from(onset == Some(next_minute)))
+    }
+
     /// `None` if the seconds cannot be scanned, or would not show the harm.
     async fn boundary(
         &self,
@@ -306,13 +354,13 @@ impl<S: Store> Measurement<'_, S> {
         if let Some(known) = known.filter(|known| known.searched == searched && known.whole == whole) {
             return Some(known);
         }
-        let is_cheap = self.store.step(seconds_between(searched.clone()), BOUNDARY_SPANS_MAX) == 1;
-        if !is_cheap || !self.services[0].is_countable() {
-            return None;
+        let mut plan = by_second(self.store, &searched).filter(|_| self.services[0].is_countable())?;
+        if let [only] = &self.services[..] {
+            plan.service = Some(only.lead().scope.service.clone());
         }
-        let table = self.store.counts(self.plan_by_second(&searched)).await.ok()?;
+        let table = self.store.counts(plan).await.ok()?;
         let length = (searched.end - searched.start) as usize;
-        let line = |anomaly: &Anomaly| by_second(&table, &anomaly.scope, anomaly.limit, length);
+        let line = |anomaly: &Anomaly| line_by_second(&table, &anomaly.scope, anomaly.limit, length);
 
         // The harm begins and ends where the likelihood ratio of the seconds on its side is highest.
         let mut ratios = vec![0.0; length];
@@ -342,25 +390,22 @@ impl<S: Store> Measurement<'_, S> {
             whole,
         })
     }
-
-    fn plan_by_second(&self, seconds: &Range<u64>) -> Plan {
-        let only = match &self.services[..] {
-            [only] => Some(only.lead().scope.service.clone()),
-            _ => None,
-        };
-        Plan {
-            exact: Some(ExactSteps {
-                start_unix_nanos: seconds.start * SECOND,
-                end_unix_nanos: seconds.end * SECOND,
-                step_nanos: SECOND,
-            }),
-            service: only,
-            ..plan(seconds.start / 60, 1, 1)
-        }
-    }
 }
 
-fn by_second(table: &Table, scope: &Scope, limit: Option<f64>, length: usize) -> Vec<Cell> {
+/// The plan for the operations in each of these seconds; `None` if they have too many spans.
+pub(super) fn by_second(store: &impl Store, seconds: &Range<u64>) -> Option<Plan> {
+    let is_cheap = store.step(seconds_between(seconds.clone()), BOUNDARY_SPANS_MAX) == 1;
+    is_cheap.then(|| Plan {
+        exact: Some(ExactSteps {
+            start_unix_nanos: seconds.start * SECOND,
+            end_unix_nanos: seconds.end * SECOND,
+            step_nanos: SECOND,
+        }),
+        ..plan(seconds.start / 60, (seconds.end - seconds.start).div_ceil(60).max(1), 1)
+    })
+}
+
+fn line_by_second(table: &Table, scope: &Scope, limit: Option<f64>, length: usize) -> Vec<Cell> {
     let mut line = vec![Cell::default(); length];
     for series in table.series_where(|key| scope.has(key)) {
         for (second, tally) in series.points() {

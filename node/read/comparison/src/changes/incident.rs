@@ -16,7 +16,8 @@ use super::diagnosis::TOGETHER;
 use super::disturbance::Disturbance;
 use super::history::{History, Scope};
 use super::impact::{Impact, Measurement, Suffering};
-use super::rollouts::{Rollout, rollouts};
+use super::repeats::repeated_scopes;
+use super::rollouts::{Rollout, add_rollouts};
 use crate::SECOND;
 use crate::answer::Kind;
 use crate::findings::number;
@@ -30,7 +31,6 @@ const OPEN_MAX: u64 = 24 * 3_600;
 /// The same fault is a new incident when it spreads to this many times the requests.
 const SPREAD: f64 = 5.0;
 const MESSAGE_BYTES_MAX: usize = 500;
-const ROLLOUTS_MAX: usize = 10;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -44,8 +44,6 @@ pub struct Incident {
     pub measured: Impact,
     /// Of the service with the cause, or of the one that calls it.
     pub rollouts: Vec<Rollout>,
-    /// Whether its harm had ended when `rollouts` were read; `None` before that.
-    had_ended_at_rollouts: Option<bool>,
     pub(super) has_relapsed: bool,
     /// Whether it only stands in for causes whose traces could not be read yet.
     pub(super) is_unexplained: bool,
@@ -75,12 +73,12 @@ impl Incident {
         }
         cause.anomalies.iter_mut().for_each(|anomaly| anomaly.diagnosed = now);
         (cause.since, cause.hits, cause.clue) = (cause.since.min(now), Default::default(), None);
-        Self {
+        let hit_traces = take(&mut cause.hit_traces);
+        let mut incident = Self {
             is_open: true,
             chart: Chart::default(),
             measured: Impact::default(),
             rollouts: Vec::new(),
-            had_ended_at_rollouts: None,
             has_relapsed: false,
             is_unexplained: false,
             seen: cause.until.unwrap_or(now),
@@ -91,7 +89,24 @@ impl Incident {
             database: cause.database.take(),
             impact: cause.impact,
             cause,
+        };
+        incident.anomalies.iter_mut().for_each(|one| one.is_repeat = false);
+        let repeated = repeated_scopes(&incident.counted(), &hit_traces);
+        for one in &mut incident.anomalies {
+            one.is_repeat = repeated.contains(&one.scope);
         }
+        incident
+    }
+
+    /// Takes the anomalies of a later diagnosis of its cause.
+    pub(super) fn join(&mut self, mut new: Self) {
+        let mut counted = self.counted().into_iter();
+        let counts_witness = counted.any(|one| new.witnesses.contains(&one.scope.service));
+        for one in &mut new.anomalies {
+            one.is_repeat |= counts_witness && !new.witnesses.contains(&one.scope.service);
+        }
+        self.anomalies.extend(new.anomalies);
+        self.anomalies.truncate(ANOMALIES_MAX);
     }
 
     /// The number of services between an anomaly and the cause.
@@ -148,6 +163,22 @@ impl Incident {
         services
     }
 
+    /// The part of its counted services that has no request twice.
+    fn without_repeats(&self) -> Vec<Suffering<'_>> {
+        let mut services = self.by_service();
+        services.retain_mut(|service| {
+            service.anomalies.retain(|one| !one.is_repeat);
+            service.is_counted && !service.anomalies.is_empty()
+        });
+        services
+    }
+
+    /// The anomalies of its own figure.
+    fn counted(&self) -> Vec<&Anomaly> {
+        let services = self.without_repeats().into_iter();
+        services.flat_map(|service| service.anomalies).collect()
+    }
+
     /// The anomalies that date its end. Requests that stayed away because of other harm return some time after it.
     fn dating(&self) -> Vec<&Anomaly> {
         let mut nearest = self.nearest();
@@ -164,9 +195,7 @@ impl Incident {
 
     /// Its impact in the last five minutes.
     pub fn present_impact(&self) -> PresentImpact {
-        let services = self.by_service();
-        let counted = services.iter().filter(|service| service.is_counted);
-        let anomalies = Vec::from_iter(counted.flat_map(|service| &service.anomalies));
+        let anomalies = self.counted();
         let per_second = anomalies.iter().fold(0.0, |sum, one| sum + one.hit_rate);
         let all: f64 = anomalies.iter().map(|one| one.request_rate).sum();
         PresentImpact {
@@ -181,10 +210,16 @@ impl Incident {
             return;
         };
         let mut impact = take(&mut self.measured);
+        let mut services = self.by_service();
+        let listed = services.len();
+        if self.nearest().iter().any(|one| one.is_repeat) {
+            services.extend(self.without_repeats());
+        }
         let measurement = Measurement {
             store,
             history,
-            services: self.by_service(),
+            services,
+            listed,
             time: self.cause.since..end,
             has_ended: self.has_ended(),
         };
@@ -193,15 +228,11 @@ impl Incident {
         self.measured = impact;
     }
 
-    /// Reads the releases before its onset when it opens, and those since when its harm ends. A failed read is repeated.
+    /// Adds the releases since the half hour before its onset. A failed read is repeated in the next run.
     pub(super) async fn add_rollouts<S: Store>(&mut self, store: &S, history: &History) {
-        let has_ended = Some(self.has_ended());
         let Some(nearest) = self.nearest().first().map(|one| one.scope.clone()) else {
             return;
         };
-        if self.had_ended_at_rollouts == has_ended {
-            return;
-        }
         let own = Scope {
             namespace: self.cause.namespace.clone(),
             service: self.cause.service.clone(),
@@ -209,13 +240,8 @@ impl Incident {
         };
         let sends_spans = history.services.iter().any(|service| service.name() == own.service);
         let time = self.cause.since.saturating_sub(BASELINE / SECOND).max(history.start)..history.end;
-        if let Ok(found) = rollouts(store, if sends_spans { &own } else { &nearest }, time).await {
-            self.rollouts.extend(found);
-            self.rollouts.sort();
-            self.rollouts.dedup();
-            self.rollouts.truncate(ROLLOUTS_MAX);
-            self.had_ended_at_rollouts = has_ended;
-        }
+        let scope = if sends_spans { &own } else { &nearest };
+        add_rollouts(store, scope, time, &mut self.rollouts).await.ok();
     }
 
     /// `None` while its harm lasts.
@@ -327,7 +353,7 @@ impl Incident {
 
     /// Its cause for an answer, with the present harm once the message is no longer new.
     pub(super) fn present_cause(&self, now: u64) -> Cause {
-        let nearest = self.nearest();
+        let counted = self.counted();
         let is_over = self.has_ended();
         let mut cause = Cause {
             until: is_over.then_some(self.seen),
@@ -336,12 +362,17 @@ impl Incident {
             impact: self.impact,
             ..self.cause.clone()
         };
-        if let Some(first) = nearest
+        if let Some(first) = counted
             .first()
             .filter(|first| !is_over && first.diagnosed + TOGETHER < now)
         {
             let service = first.scope.service.clone();
-            let impact = self.present_impact();
+            let hit_rate = |one: &&Anomaly| match one.harm {
+                Harm::Absence => one.hit_rate,
+                _ => one.measured.present * one.request_rate,
+            };
+            let per_second: f64 = counted.iter().map(hit_rate).sum();
+            let all: f64 = counted.iter().map(|one| one.request_rate).sum();
             let harm = match first.harm {
                 Harm::Failure => "fail".to_owned(),
                 Harm::Slowness => format!("take {} ms", number(first.hit_millis)),
@@ -350,8 +381,8 @@ impl Incident {
             };
             let message = format!(
                 "now {} % of these requests to {service} {harm} ({} per second)",
-                number(impact.share * 100.0),
-                number(impact.per_second)
+                number(100.0 * per_second / all.max(f64::MIN_POSITIVE)),
+                number(per_second)
             );
             cause.effects.insert(0, Symptom { service, message });
         }

@@ -347,7 +347,8 @@ impl Question {
                 && history.knows_time_before(one.since)
         });
         let is_young = |one: &&Anomaly| !one.is_serious && one.is_present(history.end) && one.harm != Harm::Absence;
-        changes.pending = pending_changes(history, anomalies.iter().filter(is_young).cloned().collect());
+        let young = anomalies.iter().filter(is_young).cloned().collect();
+        changes.pending = pending_changes(store, history, young).await;
         if let Some(search) = search {
             let asked = Vec::from_iter(history.services.iter().filter(|service| matches::<S>(search, service)));
             changes

@@ -136,7 +136,7 @@ impl<'a> Timeline<'a> {
             // Two sick pods of thirty leave the rest healthy on average, too.
             let has_most = outside.hits as f64 - usual * outside.of as f64 <= inside.hits as f64 * OUTSIDE_MAX;
             let is_confined = p <= PLACE_LEVEL && is_rest_healthy && has_most;
-            if is_confined || (outside.of == 0 && key == "pod") {
+            if is_confined {
                 found.places.insert(key.to_owned(), (*value).to_owned());
             }
             // Of places with the same requests, the narrowest is named.

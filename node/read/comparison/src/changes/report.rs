@@ -4,7 +4,7 @@ use super::fallout::{hits, silent_pods};
 use super::{Observed, Windows};
 use std::collections::BTreeMap;
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 
 use super::answer::{Cause, Note, NoteKind, Symptom};
 use super::causes::{Suspect, is_saving};
@@ -45,6 +45,14 @@ pub(super) fn causes(
     felt.retain(|effect| matches!(effect.measure, Measure::Duration | Measure::Failed));
     felt.sort_by_key(|effect| std::cmp::Reverse(effect.hits.len()));
     for cause in &mut causes {
+        // Quick retries add no time, so they are no evidence. But they add load.
+        let traces = HashSet::<_>::from_iter(cause.hits.iter().map(|(trace, _)| trace));
+        let follows = |effect: &&Effect<'_>| {
+            effect.is_retry && 2 * hits(effect).filter(|row| traces.contains(&row.trace)).count() > effect.hits.len()
+        };
+        let retries = Vec::from_iter(effects.iter().filter(follows).map(|effect| symptom(effect, rules)));
+        cause.effects.retain(|known| !retries.contains(known));
+        cause.effects.splice(..0, retries);
         // The users' view comes first: the commonest operation of each service on the way.
         let of_service = |service: &String| {
             let is_of = |effect: &&Effect<'_>| effect.difference.table.operation.service == *service;
@@ -313,15 +321,23 @@ fn examples(requests: &Requests, effect: &Effect<'_>, typical: Sides<String>) ->
 
 fn symptom(effect: &Effect<'_>, rules: &Rules<'_>) -> Symptom {
     let operation = effect.difference.table.operation;
+    let mut words = effect.words(None, rules, "");
+    if let Some(factor) = added_load(effect) {
+        words += &format!("; that is {} times as many calls in all", number(factor));
+    }
     Symptom {
         service: operation.service.clone(),
-        message: format!(
-            "{} {}: {}",
-            operation.service,
-            short(&operation.name),
-            effect.words(None, rules, "")
-        ),
+        message: format!("{} {}: {words}", operation.service, short(&operation.name)),
     }
+}
+
+/// The factor by which retries have raised the mean number of calls.
+fn added_load(effect: &Effect<'_>) -> Option<f64> {
+    let difference = effect.is_retry.then_some(&effect.difference)?;
+    let calls = difference.table.sum(|other| std::ptr::eq(other, difference.column));
+    let [old, new] = [&difference.old_rows, &difference.new_rows]
+        .map(|rows| calls[rows.clone()].iter().copied().map(f64::from).sum::<f64>() / rows.len() as f64);
+    (old > 0.0 && new >= 1.1 * old).then(|| new / old)
 }
 
 /// The services from the root of an affected trace to `service`, which is the effect's, its caller or its peer.

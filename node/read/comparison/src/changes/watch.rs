@@ -16,7 +16,7 @@ use query::SearchPlan;
 use serde::{Deserialize, Serialize};
 
 use super::anomaly::{Anomaly, Harm};
-use super::answer::{Findings, Note, NoteKind};
+use super::answer::{Cause, Findings, Note, NoteKind};
 use super::attribution::BRIEF;
 use super::detection::{ANOMALIES_MAX, BASELINE_MIN, detect};
 use super::diagnosis::{Diagnoser, Diagnosis, TOGETHER};
@@ -244,7 +244,7 @@ impl Watch {
         let is_current = purpose == Purpose::Alert || watch.is_current(now);
         watch.record(diagnoser.diagnose(anomalies.clone()).await?, now);
         anomalies.retain(|one| watch.is_pending(one, now, is_current));
-        watch.set_pending(history, anomalies);
+        watch.set_pending(pending_changes(store, history, anomalies).await, now);
         Ok(watch)
     }
 
@@ -257,10 +257,10 @@ impl Watch {
         anomaly.is_present(now) && !may_be_late && !judged.any(|one| one.includes(anomaly) && one.seen > anomaly.since)
     }
 
-    fn set_pending(&mut self, history: &History, anomalies: Vec<Anomaly>) {
+    fn set_pending(&mut self, causes: Vec<Cause>, now: u64) {
         let mut former = std::mem::take(&mut self.pending);
-        for cause in pending_changes(history, anomalies).into_iter().take(INCIDENTS_MAX) {
-            let mut change = Incident::of(cause, history.end);
+        for cause in causes.into_iter().take(INCIDENTS_MAX) {
+            let mut change = Incident::of(cause, now);
             let is_same = |known: &&mut Incident| {
                 known.cause.since == change.cause.since && known.cause.filter == change.cause.filter
             };
@@ -390,9 +390,13 @@ impl Watch {
             );
         }
         for anomaly in detect(history) {
-            let mut past = closed.iter().flat_map(|incident| &incident.anomalies);
-            let is_wanted = anomaly.lasts(now)
-                || (purpose == Purpose::AnswerOfLargeStore && !past.any(|one| one.includes(&anomaly)));
+            let past = closed.iter().flat_map(|incident| &incident.anomalies);
+            let mut past = past.filter(|one| one.includes(&anomaly));
+            // Harm that is found anew after its end is averaged with the healthy time since, and so seems to last.
+            let is_wanted = match anomaly.lasts(now) {
+                true => past.all(|one| one.seen <= anomaly.since),
+                false => purpose == Purpose::AnswerOfLargeStore && past.next().is_none(),
+            };
             if is_wanted && !found.iter().any(|relapse| relapse.includes(&anomaly)) {
                 found.push(anomaly);
             }
@@ -455,10 +459,7 @@ impl Watch {
             .iter_mut()
             .filter(|known| !known.is_unexplained && !new.is_unexplained && known.is_continued_by(&new));
         match same.max_by_key(|known| (known.is_open, known.cause.since)) {
-            Some(known) if known.is_open => {
-                known.anomalies.extend(new.anomalies);
-                known.anomalies.truncate(ANOMALIES_MAX);
-            }
+            Some(known) if known.is_open => known.join(new),
             Some(known) if has_room => {
                 (known.is_open, known.has_relapsed, known.seen, known.anomalies) =
                     (true, true, new.seen, new.anomalies);

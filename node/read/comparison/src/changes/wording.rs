@@ -62,7 +62,11 @@ impl Wording {
                 "calls from {service} to {own} spend {new} ms on the way instead of {old}"
             )),
             Measure::Time if own != service => {
-                latency(format!("{service} takes {new} ms instead of {old} for {span} of {own}"))
+                let mut summary = format!("{service} takes {new} ms instead of {old} to answer {own}");
+                if !conventions::is_generic_name(span) {
+                    summary += &format!(" ({span})");
+                }
+                latency(summary)
             }
             Measure::Time | Measure::Own => {
                 let mut summary = format!("{service} takes {after} ms instead of {before} for {operation}");

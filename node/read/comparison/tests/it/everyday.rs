@@ -93,7 +93,7 @@ fn a_timeout_is_the_callers_if_it_was_lowered_and_otherwise_follows_from_the_slo
             1_000,
             3_000,
             "psp.example",
-            "psp.example takes 3000 ms instead of 150 for POST of pay",
+            "psp.example takes 3000 ms instead of 150 to answer pay",
         ),
     ] {
         let cause = only_cause(|_, is_new| {

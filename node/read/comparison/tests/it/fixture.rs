@@ -102,7 +102,7 @@ impl Store for Tables<'_> {
         Ok(all)
     }
 
-    /// The attribute `weight` stands for a sampler's.
+    /// The attribute `weight` stands for a sampler's. A call goes to the host in `server.address`.
     async fn counts(&self, plan: counts::Plan) -> query::Result<counts::Table> {
         let (mut cells, budget, window) = (Vec::new(), Budget::new(Limits::default()), plan.unix_nanos());
         for chunk in self.tables.iter().map(|table| TableChunk::new(table)) {
@@ -115,15 +115,19 @@ impl Store for Tables<'_> {
             let numbers = [ColumnRef::Start, ColumnRef::Duration, ColumnRef::Kind];
             let [starts, nanos, kinds] = numbers.map(|column| reader.numbers(&column).unwrap());
             let classified = reader.classify(&Vec::from_iter(0..chunk.trace_count()? as u32))?;
-            let is_request = |row: &u32| classified.verdict(*row).role == counts::Role::Request;
+            let role = match plan.breakdowns[0] {
+                Breakdown::Calls => counts::Role::Call,
+                _ => counts::Role::Request,
+            };
+            let is_counted = |row: &u32| classified.verdict(*row).role == role;
             let rows = Vec::from_iter(
                 (0..starts.len() as u32)
                     .filter(|row| window.contains(&starts[*row as usize]))
-                    .filter(is_request),
+                    .filter(is_counted),
             );
             let resource = [ENVIRONMENT[0], NAMESPACE[0], "service.name", "service.version"]
                 .map(|key| ColumnRef::Attribute(Scope::Resource, key.into()));
-            let span = [ColumnRef::Attribute(Scope::Span, "weight".into())];
+            let span = ["weight", "server.address"].map(|key| ColumnRef::Attribute(Scope::Span, key.into()));
             let groups = reader.group(&[&resource[..], &[ColumnRef::Name], &span].concat(), &rows)?;
             let described = Vec::from_iter(groups.values.iter().map(|values| {
                 let text = |at: usize| {
@@ -137,9 +141,10 @@ impl Store for Tables<'_> {
                     service: Service::new(&text(0), &text(1), &text(2)),
                     ..Key::default()
                 };
-                match plan.breakdowns.contains(&Breakdown::Pods) {
-                    true => key.detail = text(3).into(),
-                    false => key.name = text(4).into(),
+                match plan.breakdowns[0] {
+                    Breakdown::Pods => key.detail = text(3).into(),
+                    Breakdown::Calls => (key.peer, key.name) = (counts::Peer::Host, text(6).into()),
+                    _ => key.name = text(4).into(),
                 }
                 (key, text(5).parse().unwrap_or(1) * ONE)
             }));

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use comparison::changes::{Harm, Incident, Watch};
+use comparison::changes::{Harm, Incident, RequestCount, Watch};
 use comparison::rollout::Thresholds;
 use futures::FutureExt as _;
 use model::SpanTable;
@@ -165,4 +165,224 @@ fn a_silence_of_busy_and_quiet_services_is_one_incident_without_a_root_cause() {
         panic!("{:?}", incidents(&watches))
     };
     assert!(incident.cause.is_unattributed, "{incident:?}");
+}
+
+/// A number below `end` that is spread evenly over the seconds.
+fn spread(at: u64, end: u64) -> u64 {
+    (at * 40_503 % 65_536) * end / 65_536
+}
+
+fn only_incident(watches: &[Watch]) -> Incident {
+    let mut all = incidents(watches);
+    assert_eq!(all.len(), 1, "{all:?}");
+    all.remove(0)
+}
+
+fn impact_of(incident: &Incident) -> RequestCount {
+    incident.measured.counted().map(|service| service.count).sum()
+}
+
+#[test]
+fn a_lock_after_a_harmless_drift_is_an_incident_from_its_first_request_to_its_last() {
+    let lock = ONSET + 630..ONSET + 930;
+    for (drifted, locked_percent) in [(25, 66), (44, 66), (25, 20), (44, 20)] {
+        let is_locked = |at: u64| lock.contains(&at) && (at - lock.start) * 37 % 100 < locked_percent;
+        let lines = |at: u64| {
+            let usual = if at < ONSET { 6 } else { drifted };
+            let millis = usual * (30 + spread(at, 150)) / 100 + if is_locked(at) { 900 } else { 0 };
+            format!("1 0 web server Buy 0 {millis}")
+        };
+        // Detection sees the drift alone first, or both at once.
+        for first_run in [ONSET, lock.end - 30] {
+            let watches = runs(first_run..lock.end + 600, lines);
+            let case = format!("{drifted} ms, {locked_percent} %, from {first_run}");
+            let found = incidents(&watches);
+            let Some(incident) = found.last() else { panic!("{case}") };
+            let locked = lock.clone().filter(|at| is_locked(*at)).count() as u64;
+            assert_eq!(incident.measured.time.start, START + lock.start, "{case}: {found:?}");
+            assert_eq!(
+                (impact_of(incident).affected, incident.is_open),
+                (locked, false),
+                "{case}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_severe_first_stage_stays_the_onset() {
+    let watches = runs(ONSET + 400..ONSET + 430, |at| {
+        let millis = [(ONSET + 180, 3_000), (ONSET, 300), (0, 6)];
+        let (_, millis) = millis.into_iter().find(|(since, _)| at >= *since).unwrap();
+        format!("1 0 web server Buy 0 {millis}")
+    });
+    assert_eq!(only_incident(&watches).measured.time.start, START + ONSET);
+}
+
+#[test]
+fn a_latency_incident_has_its_latency_in_the_chart() {
+    let watches = runs(ONSET..ONSET + 300, |at| {
+        format!("1 0 web server Buy 0 {}", if at < ONSET { 10 } else { 900 })
+    });
+    let means = only_incident(&watches).chart.coarsened(20).mean_millis();
+    let [Some(first), .., Some(last)] = means[..] else {
+        panic!("{means:?}")
+    };
+    assert!(
+        (first / 10.0 - 1.0).abs() < 0.03 && (last / 900.0 - 1.0).abs() < 0.03,
+        "{means:?}"
+    );
+}
+
+/// Each service calls the next, and the last one calls `cart`, which refuses calls from `ONSET` on.
+fn through(at: u64, route: &str, services: &[&str]) -> String {
+    let failed = if at >= ONSET { "!" } else { "" };
+    let mut lines = String::new();
+    for (depth, service) in services.iter().enumerate() {
+        let (id, callee) = (2 * depth + 1, services.get(depth + 1).unwrap_or(&"cart"));
+        let (name, end) = (if depth == 0 { route } else { "Get" }, 20 - 2 * depth);
+        let error = if at >= ONSET && *callee == "cart" {
+            "refused"
+        } else {
+            failed
+        };
+        lines += &format!("{id} {} {service} server {name} 0 {end} {failed}\n", id - 1);
+        lines += &format!(
+            "{} {id} {service} client Get 0 {end} server.address={callee} {error}\n",
+            id + 1
+        );
+    }
+    if at < ONSET {
+        lines += &format!("99 {} cart server Get 1 9", 2 * services.len());
+    }
+    lines
+}
+
+#[test]
+fn a_request_counts_once_if_a_dead_service_is_called_at_two_levels() {
+    for direct_route in ["Cart", "Buy"] {
+        let watches = runs(ONSET..ONSET + 301, |at| match at % 2 {
+            0 => through(at, direct_route, &["web"]),
+            _ => through(at, "Buy", &["web", "order"]),
+        });
+        let incident = only_incident(&watches);
+        assert_eq!(impact_of(&incident).affected, 300, "{incident:?}");
+        assert_eq!(incident.chart.affected.iter().sum::<u64>(), 300);
+        assert!((incident.present_impact().per_second - 1.0).abs() < 0.05);
+        let services = incident.measured.services.iter();
+        let own = Vec::from_iter(services.map(|one| (&*one.service, one.count.affected)));
+        assert_eq!(own, [("order", 150), ("web", 300)]);
+    }
+}
+
+#[test]
+fn a_pending_change_is_named_after_the_callee() {
+    let called = |at: u64, millis: u64, error: &str| {
+        let (millis, error) = if at < ONSET { (9, "") } else { (millis, error) };
+        let is_alive = error != "refused";
+        format!(
+            "1 0 api server Buy 0 {millis} {error}\n2 1 api client Get 0 {millis} server.address=pay {error}\n{}",
+            if is_alive {
+                format!("3 2 pay server Get 0 {millis} {error}")
+            } else {
+                String::new()
+            }
+        )
+    };
+    for (millis, error, title) in [
+        (9, "broken", "Errors in pay"),
+        (9, "refused", "Failed calls to pay"),
+        (900, "", "High latency in pay"),
+    ] {
+        let watches = runs(ONSET + 30..ONSET + 31, |at| called(at, millis, error));
+        let titles = Vec::from_iter(watches[0].pending().iter().map(|change| &*change.cause.title));
+        assert_eq!(titles, [title]);
+    }
+    let watches = runs(ONSET + 30..ONSET + 31, |at| {
+        format!("{}\n2 1 web client Get 0 9 server.address=pay", buy(at >= ONSET))
+    });
+    assert_eq!(watches[0].pending()[0].cause.title, "Errors in web");
+}
+
+#[test]
+fn the_incident_of_a_rare_endpoint_ends_once() {
+    let lines = |at: u64| match at % 28 {
+        0 => buy((ONSET..ONSET + 420).contains(&at)).replace("Buy", "Invoice"),
+        _ => buy(false),
+    };
+    let watches = runs(ONSET..ONSET + 810, lines);
+    // Without a run between the recovery and the end.
+    let spans = each_second(0..ONSET + 780, lines);
+    let store = Tables {
+        tables: &[&spans],
+        is_large: false,
+    };
+    let run = watches[14]
+        .clone()
+        .advance(&store, &store, NOW + (ONSET + 780) * SECOND);
+    let after_pause = run.now_or_never().unwrap().unwrap().watch;
+    let open = [&watches[14], &watches[26], &after_pause].map(|watch| watch.open_incidents().len());
+    assert_eq!(open, [1, 0, 0]);
+}
+
+#[test]
+fn a_withdrawn_canary_is_among_the_rollouts_with_its_second() {
+    let watches = runs(ONSET..ONSET + 200, |at| match (615..930).contains(&at) && at % 2 == 1 {
+        true => buy(false).replace("web", "web/2"),
+        false => buy(at >= ONSET).replace("web", "web/1"),
+    });
+    let rollouts = only_incident(&watches).rollouts;
+    let found = Vec::from_iter(
+        rollouts
+            .iter()
+            .map(|one| (&*one.release, &*one.withdrawn, one.time - START)),
+    );
+    assert_eq!(found, [("2", "", 615), ("1", "2", 929)]);
+}
+
+#[test]
+fn quick_retries_are_an_effect_with_their_load() {
+    let watches = runs(ONSET..ONSET + 300, |at| {
+        let attempt = |id: u64, times: &str, error: &str| {
+            format!(
+                "\n{id} 1 web client GET {times} {error}\n{} {id} pay server Get {times} {error}",
+                id + 1
+            )
+        };
+        let failed = if at < ONSET {
+            String::new()
+        } else {
+            attempt(2, "0 1", "busy")
+        };
+        format!("1 0 web server Buy 0 40{failed}{}", attempt(4, "2 38", ""))
+    });
+    let effects = only_incident(&watches).cause.effects;
+    assert_eq!(
+        Vec::from_iter(
+            effects
+                .iter()
+                .map(|effect| &*effect.message)
+                .filter(|text| text.contains("retries"))
+        ),
+        ["web Buy: retries GET to pay, 2 calls instead of 1; that is 2 times as many calls in all"]
+    );
+}
+
+#[test]
+fn a_message_from_counts_quotes_the_counted_shares() {
+    let spans = each_second(0..ONSET + 600, |at| match at % 20 {
+        0 => buy(at >= ONSET + 30),
+        _ => String::new(),
+    });
+    let tables = [&[&spans][..], &[]];
+    let [store, no_traces] = tables.map(|tables| Tables {
+        tables,
+        is_large: false,
+    });
+    let run = Watch::default().advance(&store, &no_traces, NOW + (ONSET + 600) * SECOND);
+    let incident = only_incident(&[run.now_or_never().unwrap().unwrap().watch]);
+    assert_eq!(
+        incident.cause.message,
+        "web fails in 100 % of requests instead of 0 % for Buy"
+    );
 }
