@@ -889,7 +889,7 @@ Changes:
     leftOut: {type: integer, format: int64, description: "Rare operations, calls and errors that were not compared."}
     missing: {type: array, items: {type: string}, description: Blocks and nodes that could not be read.}
     causes: {type: array, items: {$ref: "#/components/schemas/Cause"}, description: "One for each service, by how much it explains."}
-    pending: {type: array, items: {$ref: "#/components/schemas/Cause"}, description: Changes that are too young to be judged. The service may be a victim.}
+    pending: {type: array, items: {$ref: "#/components/schemas/Cause"}, description: Changes that are too young to be judged. Each names the service or peer to which the counts of calls lead.}
     notes: {type: array, items: {$ref: "#/components/schemas/ChangeNote"}, description: "Changes from which nobody suffers, the latest first."}
 Cause:
   type: object
@@ -1008,13 +1008,14 @@ IncidentChart:
     step: {type: integer, format: int64, description: Seconds.}
     requests: {type: array, items: {type: integer, format: int64}, description: By step.}
     affected: {type: array, items: {type: integer, format: int64}, description: By step.}
+    micros: {type: array, items: {type: integer, format: int64}, description: "By step: the sum of the requests' durations, or of their waits in a queue; 0 if it is unknown. Only for those two harms."}
 AffectedService:
   type: object
   required: [service, namespace, isCounted, harm, requests, affected, isEstimate, filter, chart]
   properties:
     service: {type: string}
     namespace: {type: string}
-    isCounted: {type: boolean, description: Whether it is part of the incident's `impact`. Its callers would count the same requests again.}
+    isCounted: {type: boolean, description: "Whether it is nearest to the cause. The incident's `impact` has the requests of those services, each once."}
     harm: {$ref: "#/components/schemas/Harm"}
     requests: {type: integer, format: int64, description: "To the affected operations. After a drop in traffic, those that were expected."}
     affected: {type: integer, format: int64, description: "Those that failed, were slow, waited or were missing."}
@@ -1037,6 +1038,7 @@ IncidentEvent:
     time: {type: integer, format: int64, description: Unix seconds.}
     kind: {type: string, enum: [release, pending, opened, resolved, notifiedOpen, notifiedResolved, notificationFailed, noReceiver, unknown]}
     name: {type: string, description: "The release, or the receiver."}
+    withdrawn: {type: string, description: "The release that has ended, if the one of `name` had run beside it."}
     service: {type: string, description: Of a release.}
     namespace: {type: string, description: Of a release.}
     status: {type: integer, format: int32, description: "The HTTP status of a failed notification, if there was an answer."}

@@ -1,5 +1,7 @@
 //! The parts of example traces that a record keeps: their outlines, and the exception. They stay when thinning deletes the traces.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use comparison::answer::Kind;
 use comparison::changes::Cause;
 use model::SpanId;
@@ -8,7 +10,7 @@ use wire::tempopb::Trace;
 use wire::tempopb::common::v1::KeyValue;
 use wire::tempopb::common::v1::any_value::Value;
 use wire::tempopb::trace::v1::Span;
-use wire::tempopb::trace::v1::span::Event;
+use wire::tempopb::trace::v1::span::{Event, SpanKind};
 use wire::tempopb::trace::v1::status::StatusCode;
 
 const EXAMPLE_SPANS_MAX: usize = 25;
@@ -36,7 +38,7 @@ pub struct ExampleSpan {
     pub service: String,
     pub namespace: String,
     pub name: String,
-    /// After the start of the trace.
+    /// After the start of the trace, without clock skew.
     pub offset_micros: u64,
     pub duration_micros: u64,
     pub is_error: bool,
@@ -55,9 +57,12 @@ pub struct Exception {
 }
 
 /// A span with the names of its resource.
+#[derive(Clone, Copy)]
 struct Located<'a> {
     service: &'a str,
     namespace: &'a str,
+    /// Spans of one resource share a clock.
+    resource: &'a [KeyValue],
     span: &'a Span,
 }
 
@@ -66,29 +71,83 @@ impl Located<'_> {
         let status = self.span.status.as_ref();
         status.is_some_and(|status| status.code == StatusCode::Error as i32)
     }
+
+    fn nanos(&self) -> u64 {
+        self.span
+            .end_time_unix_nano
+            .saturating_sub(self.span.start_time_unix_nano)
+    }
+
+    /// Its start below a parent that has been moved to `parent_start`. A span of another clock is moved into the middle of its parent
+    /// if it begins before that, or if it answers a successful call after that has ended.
+    fn start_below(&self, parent: &Self, parent_start: u64) -> u64 {
+        let start = self.span.start_time_unix_nano;
+        if self.resource == parent.resource {
+            return start.saturating_add_signed(
+                parent_start
+                    .wrapping_sub(parent.span.start_time_unix_nano)
+                    .cast_signed(),
+            );
+        }
+        let is_answer = self.span.kind == SpanKind::Server as i32 && parent.span.kind == SpanKind::Client as i32;
+        let slack = parent.nanos().checked_sub(self.nanos());
+        let is_late = slack.is_some_and(|slack| start > parent_start.saturating_add(slack));
+        match start < parent_start || (is_late && is_answer && !parent.is_error()) {
+            true => parent_start.saturating_add(slack.unwrap_or(0) / 2),
+            false => start,
+        }
+    }
+}
+
+/// The spans of a trace with their starts without clock skew. Parents precede their children.
+fn without_skew(trace: &Trace) -> Vec<(Located<'_>, u64)> {
+    let mut children: BTreeMap<&[u8], Vec<Located<'_>>> = BTreeMap::new();
+    for one in spans_of(trace) {
+        children.entry(&one.span.parent_span_id).or_default().push(one);
+    }
+    let ids = BTreeSet::from_iter(spans_of(trace).map(|one| &one.span.span_id[..]));
+    let mut placed: Vec<(Located<'_>, u64)> = Vec::new();
+    let mut next = 0;
+    // Spans without a stored parent come first, and then any of a cycle.
+    let mut parents = Vec::from_iter(children.keys().copied());
+    parents.sort_by_key(|id| ids.contains(id));
+    for id in parents {
+        for top in children.remove(id).unwrap_or_default() {
+            let start = top.span.start_time_unix_nano;
+            placed.push((top, start));
+        }
+        while let Some(&(parent, parent_start)) = placed.get(next) {
+            let below = children.remove(&parent.span.span_id[..]).unwrap_or_default();
+            placed.extend(
+                below
+                    .into_iter()
+                    .map(|one| (one, one.start_below(&parent, parent_start))),
+            );
+            next += 1;
+        }
+    }
+    placed
 }
 
 impl Example {
     /// `None` if the trace has no spans.
     pub(crate) fn of(trace_id: &str, is_affected: bool, trace: &Trace) -> Option<Self> {
-        let start = spans_of(trace).map(|one| one.span.start_time_unix_nano).min()?;
-        let outline = |one: Located<'_>| ExampleSpan {
+        let placed = without_skew(trace);
+        let first = placed.iter().map(|(_, start)| *start).min()?;
+        let outline = |(one, start): (Located<'_>, u64)| ExampleSpan {
             service: clipped(one.service, NAME_CHARS_MAX),
             namespace: clipped(one.namespace, NAME_CHARS_MAX),
             name: clipped(&one.span.name, NAME_CHARS_MAX),
-            offset_micros: (one.span.start_time_unix_nano - start) / 1_000,
-            duration_micros: one
-                .span
-                .end_time_unix_nano
-                .saturating_sub(one.span.start_time_unix_nano)
-                / 1_000,
+            offset_micros: (start - first) / 1_000,
+            duration_micros: one.nanos() / 1_000,
             is_error: one.is_error(),
         };
-        let mut spans = Vec::from_iter(spans_of(trace).map(outline));
+        let mut spans = Vec::from_iter(placed.into_iter().map(outline).enumerate());
         let span_count = spans.len();
-        spans.sort_by_key(|span| std::cmp::Reverse((span.is_error, span.duration_micros)));
+        spans.sort_by_key(|(_, span)| std::cmp::Reverse((span.is_error, span.duration_micros)));
         spans.truncate(EXAMPLE_SPANS_MAX);
-        spans.sort_by_key(|span| span.offset_micros);
+        spans.sort_by_key(|(at, span)| (span.offset_micros, *at));
+        let spans = spans.into_iter().map(|(_, span)| span).collect();
         Some(Self {
             trace_id: trace_id.to_owned(),
             is_affected,
@@ -157,6 +216,7 @@ fn spans_of(trace: &Trace) -> impl Iterator<Item = Located<'_>> {
         spans.map(move |span| Located {
             service,
             namespace,
+            resource: attributes,
             span,
         })
     })
@@ -187,6 +247,7 @@ fn without_middle(stack_trace: &str) -> String {
 #[cfg(test)]
 mod tests {
     use wire::tempopb::common::v1::AnyValue;
+    use wire::tempopb::common::v1::Resource;
     use wire::tempopb::trace::v1::{ResourceSpans, ScopeSpans, Status};
 
     use super::*;
@@ -210,6 +271,51 @@ mod tests {
                 ..Status::default()
             }),
             ..Span::default()
+        }
+    }
+
+    #[test]
+    fn a_callee_with_a_wrong_clock_is_moved_into_its_call() {
+        let batch = |service: &str, spans: &[(u8, SpanKind, u64, u64)]| {
+            let span = |&(id, kind, start, millis): &(u8, SpanKind, u64, u64)| Span {
+                span_id: vec![id],
+                parent_span_id: vec![id - 1],
+                name: id.to_string(),
+                kind: kind as i32,
+                start_time_unix_nano: start * 1_000_000,
+                end_time_unix_nano: (start + millis) * 1_000_000,
+                ..Span::default()
+            };
+            let name = KeyValue {
+                key: "service.name".to_owned(),
+                value: Some(AnyValue {
+                    value: Some(Value::StringValue(service.to_owned())),
+                }),
+            };
+            ResourceSpans {
+                resource: Some(Resource {
+                    attributes: vec![name],
+                    ..Resource::default()
+                }),
+                scope_spans: vec![ScopeSpans {
+                    spans: spans.iter().map(span).collect(),
+                    ..ScopeSpans::default()
+                }],
+                ..ResourceSpans::default()
+            }
+        };
+        for (callee_start, expected) in [(70, 7), (130, 7), (103, 3)] {
+            let callee = [
+                (3, SpanKind::Server, callee_start, 10),
+                (4, SpanKind::Internal, callee_start + 1, 5),
+            ];
+            let caller = [(1, SpanKind::Server, 100, 30), (2, SpanKind::Client, 102, 20)];
+            let trace = Trace {
+                resource_spans: vec![batch("pay", &callee), batch("web", &caller)],
+            };
+            let spans = Example::of("1", true, &trace).unwrap().spans;
+            let starts = Vec::from_iter(spans.iter().map(|span| (&*span.name, span.offset_micros / 1_000)));
+            assert_eq!(starts, [("1", 0), ("2", 2), ("3", expected), ("4", expected + 1)]);
         }
     }
 

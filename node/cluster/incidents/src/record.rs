@@ -82,8 +82,8 @@ impl State {
 
 impl Impact {
     /// The sum of the counted services.
-    pub(crate) fn of(services: &[AffectedService], until: u64) -> Self {
-        let counted = Vec::from_iter(services.iter().filter(|service| service.is_counted));
+    pub(crate) fn of<'a>(services: impl IntoIterator<Item = &'a AffectedService>, until: u64) -> Self {
+        let counted = Vec::from_iter(services.into_iter().filter(|service| service.is_counted));
         let filters = counted
             .iter()
             .take(FILTERED_SERVICES_MAX)
@@ -144,7 +144,7 @@ impl Record {
         }
         // A closed record without `services` has its impact stored.
         if !self.services.is_empty() || self.impact.until == 0 {
-            self.impact = Impact::of(&self.services, time.end);
+            self.impact = Impact::of(measured.counted(), time.end);
         }
         incident
             .rollouts

@@ -31,12 +31,15 @@ pub enum EventKind {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Event {
-    /// Unix seconds. A release is dated to its minute.
+    /// Unix seconds.
     pub time: u64,
     pub kind: EventKind,
     /// The release, or the receiver.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
+    /// The release that has ended, if the one of `name` had run beside it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub withdrawn: String,
     /// The service of a release.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub service: String,
@@ -66,6 +69,7 @@ impl Event {
     pub(crate) fn of_rollout(rollout: &Rollout) -> Self {
         Self {
             name: rollout.release.clone(),
+            withdrawn: rollout.withdrawn.clone(),
             service: rollout.service.clone(),
             namespace: rollout.namespace.clone(),
             ..Self::new(rollout.time, EventKind::Release)
@@ -90,9 +94,16 @@ impl Event {
 
     pub fn text(&self) -> String {
         let Self {
-            name, service, code, ..
+            name,
+            withdrawn,
+            service,
+            code,
+            ..
         } = self;
         match self.kind {
+            EventKind::Release if !withdrawn.is_empty() => {
+                format!("{service} withdrew the release {withdrawn}, and runs {name}")
+            }
             EventKind::Release => format!("{service} began to run the release {name}"),
             EventKind::Pending => "the change was noticed, and became pending".to_owned(),
             EventKind::Opened => "the incident was opened".to_owned(),

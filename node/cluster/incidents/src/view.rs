@@ -116,6 +116,10 @@ impl Record {
             seen.chart.clone_from(&self.chart);
             seen.impact.requests = self.impact.requests;
             seen.impact.affected = self.impact.affected;
+            // Otherwise it is the filter of the cause, which may name any service.
+            if !self.is_scrubbed && !self.services.is_empty() {
+                seen.impact.filter.clone_from(&self.impact.filter);
+            }
         }
         seen.complete();
         Some(seen)
