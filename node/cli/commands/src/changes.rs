@@ -83,22 +83,25 @@ fn lines(changes: &Changes, url: &str) -> Vec<String> {
         let Sides { old, new } = cause.requests;
         let until = cause.until.map(|until| format!(" until {}", time(until)));
         lines.push(format!("  {}", cause.message));
-        lines.push(format!(
-            "    since {}{}: {} of {} requests affected (baseline: {} of {})",
-            time(cause.since),
-            until.unwrap_or_default(),
-            new[0],
-            new[1],
-            old[0],
-            old[1]
-        ));
+        let mut course = format!("    since {}{}", time(cause.since), until.unwrap_or_default());
+        // A cause that only counts show has no sampled requests, and may have no trace.
+        if new[1] > 0 {
+            course += &format!(
+                ": {} of {} requests affected (baseline: {} of {})",
+                new[0], new[1], old[0], old[1]
+            );
+        }
+        lines.push(course);
         lines.push(format!("    {}", cause.path.join(" > ")));
         lines.extend(cause.effects.iter().map(|effect| format!("    - {}", effect.message)));
-        lines.push(match &cause.traces {
-            Sides { old, new } if new.is_empty() => format!("    {url}/?trace={old}"),
-            Sides { old, new } => format!("    {url}/?trace={new}&with={old}"),
+        lines.extend(match (&*cause.traces.new, &*cause.traces.old) {
+            ("", "") => None,
+            (only, "") | ("", only) => Some(format!("    {url}/?trace={only}")),
+            (new, old) => Some(format!("    {url}/?trace={new}&with={old}")),
         });
     }
+    let pending = changes.pending.iter();
+    lines.extend(pending.map(|change| format!("  pending, since {}: {}", time(change.since), change.message)));
     lines.extend(
         changes
             .notes
@@ -106,4 +109,28 @@ fn lines(changes: &Changes, url: &str) -> Vec<String> {
             .map(|note| format!("  also, since {}: {}", time(note.since), note.message)),
     );
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pending_change_is_printed_beside_a_cause() {
+        let changes = serde_json::json!({
+            "result": {"verdict": "changed", "message": ""},
+            "causes": [{"message": "orders fails", "since": 60, "path": ["orders"]}],
+            "pending": [{"message": "catalog is slow", "since": 120}],
+        });
+        assert_eq!(
+            lines(&serde_json::from_value(changes).unwrap(), "http://ui"),
+            [
+                "CHANGED",
+                "  orders fails",
+                "    since 1970-01-01T00:01:00Z",
+                "    orders",
+                "  pending, since 1970-01-01T00:02:00Z: catalog is slow"
+            ]
+        );
+    }
 }
