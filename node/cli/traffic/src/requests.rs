@@ -403,6 +403,9 @@ fn charge(run: &mut Recorder<'_>, cents: u64) -> Outcome {
             } else {
                 call_cardgate(run, None, is_declined);
             }
+            if matches!(run.fault(), Some(Fault::ProviderStatus(500..))) {
+                return Err(Failure::Internal);
+            }
             if is_declined {
                 let declined = &exceptions::DECLINED[run.rng.index(exceptions::DECLINED.len())];
                 run.throw(declined);
