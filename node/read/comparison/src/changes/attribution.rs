@@ -23,6 +23,8 @@ pub(super) const BRIEF: u64 = 70;
 /// The factors on times that are tried in turn. The counts have shown that something is slower, if not twice as slow. The last
 /// looks past a harmless shift of the median, which hides a slow tail.
 const TIMES: [f32; 3] = [2.0, 1.25, 8.0];
+/// Traces have lower limits than counts. If they date a change more than this many seconds earlier, they have found a drift.
+const EARLIER_MAX: u64 = 60;
 /// New pods may fail this share of an operation's requests while they start.
 const STARTING_FAILURES: f64 = 0.1;
 /// This many sampled hits tell of their anomaly.
@@ -52,12 +54,7 @@ impl Round {
         } = self;
         let mut causes = causes_of(&observed, windows, &group);
         // Shares are exact only from the first affected trace on.
-        if let Some(first) = causes
-            .iter()
-            .map(|cause| cause.course.since)
-            .min()
-            .filter(|_| has_onset)
-        {
+        if let Some(first) = first_affected(&observed.requests, windows.new, &group, &causes).filter(|_| has_onset) {
             let exact = Sides {
                 new: between(first, windows.new.end_unix_nanos),
                 ..windows
@@ -90,7 +87,7 @@ impl Round {
             let first = cause.anomalies.iter().map(|one| one.since).min().unwrap_or(cause.since);
             let last = cause.anomalies.iter().map(|one| one.seen).max().unwrap_or(now);
             // Traces date one episode to the second, and counts know all episodes.
-            if !has_onset || cause.since > first + TOGETHER {
+            if !has_onset || !(first.saturating_sub(EARLIER_MAX)..=first + TOGETHER).contains(&cause.since) {
                 cause.since = first;
             }
             let end = cause
@@ -138,6 +135,16 @@ impl Anomaly {
         };
         Vec::from_iter(all.rows.iter().filter(is_hit))
     }
+}
+
+/// The start of the first trace that one of the causes has affected, in unix nanoseconds.
+fn first_affected(all: &Requests, window: TimeRange, group: &[Anomaly], causes: &[Cause]) -> Option<u64> {
+    let first = causes.iter().map(|cause| cause.course.since).min()?;
+    if group.iter().any(|one| one.since <= first / SECOND + EARLIER_MAX) {
+        return Some(first);
+    }
+    let hits = group[0].sampled_hits(all, window);
+    hits.iter().map(|row| row.start_unix_nanos).min()
 }
 
 /// The causes that explain one of the anomalies, each with those that it explains.

@@ -65,7 +65,16 @@ impl Scope {
     }
 
     pub(super) fn has(&self, key: &Key) -> bool {
-        let is_named = |(kind, name): &(u8, String)| *kind == key.kind && **name == *key.name;
+        self.has_named(key, |own| *own == *key.name)
+    }
+
+    /// The same for a table of a short time, whose names with ids are too few to be folded.
+    pub(super) fn has_unfolded(&self, key: &Key) -> bool {
+        self.has_named(key, |own| conventions::is_named_by(own, &key.name))
+    }
+
+    fn has_named(&self, key: &Key, is_own_name: impl Fn(&str) -> bool) -> bool {
+        let is_named = |(kind, name): &(u8, String)| *kind == key.kind && is_own_name(name);
         key.service.name() == self.service
             && key.service.environment() == self.environment
             && key.service.namespace() == self.namespace

@@ -407,7 +407,7 @@ pub(super) fn by_second(store: &impl Store, seconds: &Range<u64>) -> Option<Plan
 
 fn line_by_second(table: &Table, scope: &Scope, limit: Option<f64>, length: usize) -> Vec<Cell> {
     let mut line = vec![Cell::default(); length];
-    for series in table.series_where(|key| scope.has(key)) {
+    for series in table.series_where(|key| scope.has_unfolded(key)) {
         for (second, tally) in series.points() {
             line[second as usize].add(&Cell::of(&tally, limit));
         }

@@ -207,7 +207,7 @@ fn cut(text: &str) -> &str {
     &text[..text.floor_char_boundary(256)]
 }
 
-fn count(spans: &SpanTable, condition: &str) -> usize {
+pub(crate) fn count(spans: &SpanTable, condition: &str) -> usize {
     let chunk = TableChunk::new(spans);
     let budget = Budget::default();
     let matches = TraceReader::new(&chunk, &budget).matches(&search(&format!("{{ {condition} }}")));

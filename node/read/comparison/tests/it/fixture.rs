@@ -173,7 +173,10 @@ impl Store for Tables<'_> {
             }));
         }
         cells.retain(|(key, ..)| plan.service.as_ref().is_none_or(|name| name == key.service.name()));
-        Ok(cells.into_iter().collect())
+        let mut counts = counts::Counts::default();
+        counts[plan.breakdowns[0]] = cells.into_iter().collect();
+        counts.fold_names();
+        Ok(std::mem::take(&mut counts[plan.breakdowns[0]]))
     }
 
     fn chunk_of(spans: &SpanTable) -> impl Chunk {

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use comparison::changes::{Harm, Incident, RequestCount, Watch};
+use comparison::changes::{Cause, Harm, Incident, RequestCount, Watch};
 use comparison::rollout::Thresholds;
 use futures::FutureExt as _;
 use model::SpanTable;
@@ -185,21 +185,39 @@ fn impact_of(incident: &Incident) -> RequestCount {
 #[test]
 fn a_lock_after_a_harmless_drift_is_an_incident_from_its_first_request_to_its_last() {
     let lock = ONSET + 630..ONSET + 930;
-    for (drifted, locked_percent) in [(25, 66), (44, 66), (25, 20), (44, 20)] {
+    for (drift, drifted, locked_percent) in [
+        (ONSET, 25, 66),
+        (ONSET, 44, 66),
+        (ONSET, 25, 20),
+        (ONSET, 44, 20),
+        (ONSET + 480, 44, 66),
+    ] {
         let is_locked = |at: u64| lock.contains(&at) && (at - lock.start) * 37 % 100 < locked_percent;
         let lines = |at: u64| {
-            let usual = if at < ONSET { 6 } else { drifted };
+            let usual = if at < drift { 6 } else { drifted };
             let millis = usual * (30 + spread(at, 150)) / 100 + if is_locked(at) { 900 } else { 0 };
             format!("1 0 web server Buy 0 {millis}")
         };
         // Detection sees the drift alone first, or both at once.
         for first_run in [ONSET, lock.end - 30] {
             let watches = runs(first_run..lock.end + 600, lines);
-            let case = format!("{drifted} ms, {locked_percent} %, from {first_run}");
+            let case = format!("{drifted} ms since {drift}, {locked_percent} %, from {first_run}");
             let found = incidents(&watches);
             let Some(incident) = found.last() else { panic!("{case}") };
             let locked = lock.clone().filter(|at| is_locked(*at)).count() as u64;
             assert_eq!(incident.measured.time.start, START + lock.start, "{case}: {found:?}");
+            let Cause {
+                since, new, requests, ..
+            } = &incident.cause;
+            let [affected, all] = requests.new;
+            assert!(
+                since.abs_diff(START + lock.start) <= 60 && *new > 900.0,
+                "{case}: {found:?}"
+            );
+            assert!(
+                100 * affected as u64 / all as u64 > locked_percent - 6,
+                "{case}: {found:?}"
+            );
             assert_eq!(
                 (impact_of(incident).affected, incident.is_open),
                 (locked, false),
@@ -384,5 +402,26 @@ fn a_message_from_counts_quotes_the_counted_shares() {
     assert_eq!(
         incident.cause.message,
         "web fails in 100 % of requests instead of 0 % for Buy"
+    );
+}
+
+#[test]
+fn the_impact_is_whole_for_names_with_ids() {
+    let lines = |at: u64| buy(at >= ONSET + 20).replace("Buy", &format!("/users/{at}"));
+    let incident = only_incident(&runs(ONSET + 240..ONSET + 241, lines));
+    assert_eq!(impact_of(&incident).affected, 220);
+}
+
+#[test]
+fn the_filter_of_a_service_without_a_name_finds_no_other() {
+    let lines = |at: u64| match at % 2 {
+        0 => buy(at >= ONSET).replace("web", "/1"),
+        _ => buy(at % 4 == 1),
+    };
+    let incident = only_incident(&runs(ONSET + 240..ONSET + 241, lines));
+    let filter = &incident.measured.services[0].filter;
+    assert_eq!(
+        crate::filters::count(&each_second(ONSET..ONSET + 240, lines), filter),
+        120
     );
 }
