@@ -62,7 +62,8 @@ fn anomaly_of<'a>(group: &'a [Anomaly], service: &Scope) -> Option<&'a Anomaly> 
     group.iter().find(is_own)
 }
 
-/// The services from that of the group's first anomaly to the last service or peer whose calls pass its harm on.
+/// The services from that of the group's first anomaly to the last service or peer whose calls pass its harm on. All but that one
+/// have an anomaly, so a view that is told of the peer has called it.
 fn origin_path(history: &History, calls: &Table, group: &[Anomaly]) -> Vec<Scope> {
     let lead = &group[0];
     let limit = lead.limit.map(|_| 0.0);
@@ -79,7 +80,7 @@ fn origin_path(history: &History, calls: &Table, group: &[Anomaly]) -> Vec<Scope
     };
     let [own, usual] = burden(&line);
     let added_min = PASSED_ON * (own - usual);
-    loop {
+    while anomaly_of(group, &path[path.len() - 1]).is_some() {
         let lines = lines_by_callee(history, calls, &path[path.len() - 1], limit);
         let passing = lines.into_iter().filter_map(|(callee, line)| {
             let [now, usual] = burden(&line);
@@ -89,9 +90,10 @@ fn origin_path(history: &History, calls: &Table, group: &[Anomaly]) -> Vec<Scope
         });
         match passing.max_by(|a, b| a.1.total_cmp(&b.1)) {
             Some((callee, _)) => path.push(callee),
-            None => return path,
+            None => break,
         }
     }
+    path
 }
 
 /// A peer that sends no spans has the namespace of its caller.
