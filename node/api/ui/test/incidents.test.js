@@ -4,7 +4,8 @@ import assert from 'node:assert/strict';
 import test from 'node:test';
 
 import { activeCauses, gapsIn, IncidentSource, isUnrecorded } from '../page/core/incidents.js';
-import { endOf, withCause } from '../page/incidents/analysis.js';
+import { Analysis, endOf, withCause } from '../page/incidents/analysis.js';
+import { serviceWithSpans } from '../page/incidents/record.js';
 
 test('an incident that two hours have seen is one, and open ones come first', () => {
   const of = (service, since, until) => ({ service, kind: 'errors', since, until });
@@ -55,4 +56,31 @@ test('the pages of all services ask the same about a past gap, and show the caus
   const pages = [{ service: 'web' }, { service: 'pay' }, { service: 'pay', namespace: 'billing' }, { service: 'mail', namespace: 'shop' }, { service: 'cart' }];
   assert.deepEqual(await Promise.all(pages.map(shown)), ['pay', 'pay', '', 'mail', '']);
   assert.deepEqual([...asked], ['./api/changes?end=1500']);
+});
+
+test('a silence is shown only if its onset stays in place', async (t) => {
+  globalThis.location = { search: '' };
+  const shown = async (onsets) => {
+    t.mock.method(globalThis, 'fetch', async (url) => {
+      if (url.includes('/api/incidents')) return Response.json({ incidents: [] });
+      const silence = { kind: 'calls', isUnattributed: true, since: onsets.shift(), until: null, requests: { new: [1, 1] } };
+      return Response.json({ causes: [silence], pending: [] });
+    });
+    const { incidents } = await new IncidentSource().load({ params: { since: '1h' }, seconds: 3600, isLive: true });
+    return incidents.length;
+  };
+  assert.deepEqual([await shown([1000, 1002]), await shown([1000, 1300])], [1, 0]);
+});
+
+test('a cause without a record is followed beyond the analysed time, and grows', async (t) => {
+  const causeWith = (affected) => ({ service: 'pay', kind: 'errors', since: 100, until: null, requests: { new: [affected, affected] } });
+  t.mock.method(globalThis, 'fetch', async () => Response.json({ causes: [causeWith(50)], missing: [], result: { verdict: 'changed' } }));
+  const analysis = Object.assign(new Analysis(0, 400), { causes: [causeWith(30)] });
+  await analysis.follow(600, () => true);
+  assert.deepEqual([analysis.causes, analysis.followedTo], [[causeWith(50)], 600]);
+});
+
+test('the link of a cause without spans leads to its caller', () => {
+  const linked = (service, services) => serviceWithSpans({ cause: { service, filter: 'resource.service.name = "pay"', path: ['pay', service] }, services }).service;
+  assert.deepEqual([linked('pay', [{ service: 'web' }]), linked('db', [{ service: 'web' }]), linked('db')], ['pay', 'web', 'pay']);
 });

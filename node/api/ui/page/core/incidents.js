@@ -6,7 +6,7 @@
 
 /** @import { Sides } from './comparison.js' */
 /** @import { Window } from './url_state.js' */
-import { fetchJson } from './api_client.js';
+import { fetchJson, pause } from './api_client.js';
 import { allowed } from './time_range.js';
 import { edges, fixedWindow, LEAD_SECONDS, read } from './url_state.js';
 
@@ -73,6 +73,9 @@ import { edges, fixedWindow, LEAD_SECONDS, read } from './url_state.js';
 
 /** A shorter time has too few traces to be analysed. */
 const GAP_MIN = 60;
+/** A silence is real if it is found again after this wait, and its onset has moved by no more than that many seconds. */
+const CONFIRMATION_MS = 2000;
+const ONSET_ERROR = 30;
 
 /** The parts of a time that are not covered, the latest first. Pure. @param {Period[]} covered Ascending @param {number} start @param {number} end */
 export function gapsIn(covered, start, end) {
@@ -156,10 +159,15 @@ async function analyse(window, q) {
   return found.causes.length > 0 ? found : changes;
 }
 
+/** The onset of a lasting silence. @param {Changes} changes */
+const silenceIn = ({ causes }) => causes.find(({ kind, isUnattributed, until }) => kind === 'calls' && isUnattributed && !until)?.since;
+
 /** Loads the findings of one screen, again and again. */
 export class IncidentSource {
   /** The answer about a gap that has ended does not change. @type {{ end: number, analysis: Changes } | undefined} */
   #past;
+  /** The onset of the silence in the last analysis of the present. @type {number | undefined} */
+  #silence;
 
   /** @param {string} [filter] Narrows an analysis @param {{ service?: string, namespace?: string }} [only] Narrows the records */
   constructor(filter, only) {
@@ -187,9 +195,19 @@ export class IncidentSource {
     return { incidents: byUrgency([...records, ...shown]), detection, analysis, isCovered, end };
   }
 
-  /** @param {Window} window @param {{ start: number, end: number }} gap @param {boolean} isFirst Whether the window begins with it */
-  #analysePresent(window, gap, isFirst) {
-    return analyse(isFirst ? window : fixedWindow(gap.start, gap.end), this.q);
+  /**
+   * While earlier spans are still arriving, the present looks like a silence whose onset moves on.
+   * @param {Window} window @param {{ start: number, end: number }} gap @param {boolean} isFirst Whether the window begins with it
+   * @returns {Promise<Changes>}
+   */
+  async #analysePresent(window, gap, isFirst) {
+    const former = this.#silence;
+    const analysis = await analyse(isFirst ? window : fixedWindow(gap.start, gap.end), this.q);
+    const silence = (this.#silence = window.isLive ? silenceIn(analysis) : undefined);
+    if (silence === undefined || silence - (former ?? -Infinity) <= ONSET_ERROR) return analysis;
+    if (former !== undefined) return { ...analysis, causes: [], pending: [], result: { verdict: 'inconclusive', message: 'earlier spans are still arriving' } };
+    await pause(CONFIRMATION_MS);
+    return this.#analysePresent(window, gap, isFirst);
   }
 
   /**

@@ -96,6 +96,8 @@ export class Analysis {
   constructor(from, to) {
     this.from = from;
     this.to = to;
+    /** The causes without an end have lasted until then. */
+    this.followedTo = to;
   }
 
   /** @param {number} end */
@@ -112,8 +114,22 @@ export class Analysis {
   async extendToNow() {
     const before = this.to;
     this.to = Math.floor(Date.now() / 1000);
-    this.causes = await Promise.all(this.causes.map((cause) => this.#followed(cause, before)));
+    await this.follow(this.to, () => true);
     for (let end = this.to; end > before; end -= HOUR) await this.#searchAt(end);
+  }
+
+  /** Brings the lasting causes up to a later time, also beyond the analysed one. @param {number} end @param {(cause: Cause) => boolean} isWanted */
+  async follow(end, isWanted) {
+    /** @param {Cause} cause */
+    const updated = async (cause) => {
+      if (cause.until || !isWanted(cause) || end <= this.followedTo) return cause;
+      const followed = await this.#followed(cause, this.followedTo, end);
+      const last = followed.until ?? end;
+      const { causes = [] } = last - cause.since <= HOUR ? await this.#ask({ start: cause.since, end: last }) : {};
+      return { ...followed, requests: (causes.find((other) => isSameCause(other, cause)) ?? cause).requests };
+    };
+    this.causes = await Promise.all(this.causes.map(updated));
+    this.followedTo = Math.max(end, this.followedTo);
   }
 
   /** Returns the verdict. @param {number} end */
@@ -136,9 +152,9 @@ export class Analysis {
   }
 
   /** @param {Cause} cause @param {number} lasted */
-  async #followed(cause, lasted) {
+  async #followed(cause, lasted, to = this.to) {
     if (cause.until) return cause;
-    const until = await endOf((end) => this.#lastsAt(cause, end), lasted, this.to);
+    const until = await endOf((end) => this.#lastsAt(cause, end), lasted, to);
     return until ? { ...cause, until } : cause;
   }
 

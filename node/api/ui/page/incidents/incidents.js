@@ -39,12 +39,14 @@ class IncidentList {
     this.openTitle = isLive ? 'Open' : 'Open at the end of this window';
   }
 
+  /** Whether a cause of an analysis is listed. @param {Cause} cause */
+  shows = (cause) => isUnrecorded(cause, this.records, this.showsCovered ? [] : (this.detection?.covered ?? []));
+
   draw() {
-    const covered = this.showsCovered ? [] : (this.detection?.covered ?? []);
-    const analysed = this.analyses.flatMap(({ causes, to }, at) =>
+    const analysed = this.analyses.flatMap(({ causes, to, followedTo }, at) =>
       causes
-        .filter((cause) => isUnrecorded(cause, this.records, covered))
-        .map((cause) => ({ cause, isPast: !!cause.until || at > 0, draw: () => analysedView(cause, to) })),
+        .filter(this.shows)
+        .map((cause) => ({ cause, isPast: !!cause.until || (at > 0 && followedTo === to), draw: () => analysedView(cause, followedTo) })),
     );
     const recorded = this.records.map((record) => ({ cause: record.cause, isPast: record.state === 'resolved', draw: () => recordView(record) }));
     const items = [...recorded, ...analysed].sort((a, b) => b.cause.since - a.cause.since);
@@ -128,6 +130,9 @@ export function open(root, state, context) {
     if (!isAnalysed) await analyse(gapsIn(covered, analysableFrom, end));
     else if (covered.at(-1)?.end !== null) await list.analyses[0].extendToNow();
     isAnalysed = true;
+    // A change that began before detection did may have no record, however long it lasts.
+    const last = window.isLive ? Math.floor(Date.now() / 1000) : end;
+    for (const analysis of list.analyses.slice(1)) await analysis.follow(last, list.shows);
     list.draw();
     return window.isLive ? REFRESH_MS : undefined;
   });

@@ -9,15 +9,17 @@ import { lineChart } from '../components/line_chart.js';
 import { keepFresh, REFRESH_MS } from '../components/refresh.js';
 import { ApiError, fetchJson } from '../core/api_client.js';
 import { button, el, replace, table } from '../core/dom.js';
-import { clock, count, duration, perSecond } from '../core/format.js';
+import { clock, count, duration, inSeconds, perSecond } from '../core/format.js';
+import { SERVICE } from '../core/metrics.js';
+import { equals } from '../core/traceql.js';
 import { between, go, href } from '../core/url_state.js';
 
-/** @typedef {{ time: number, kind: string, name?: string, service?: string, status?: number, code?: string }} Event */
+/** @typedef {{ time: number, kind: string, name?: string, withdrawn?: string, service?: string, status?: number, code?: string }} Event */
 
 /**
  * @typedef {object} RecordParts Instants are Unix seconds
  * @property {string} id
- * @property {{ start: number, step: number, requests: number[], affected: number[] }} chart
+ * @property {{ start: number, step: number, requests: number[], affected: number[], micros?: number[] }} chart
  * @property {Event[]} timeline
  * @property {Example[]} examples
  */
@@ -37,7 +39,7 @@ const LAST_MARK = 0.8;
 
 /** @type {Record<string, (event: Event) => string>} */
 const EVENTS = {
-  release: ({ service, name }) => `${service} began to run the release ${name}`,
+  release: ({ service, name, withdrawn }) => (withdrawn ? `${service} withdrew the release ${withdrawn}, and runs ${name}` : `${service} began to run the release ${name}`),
   pending: () => 'Pending',
   opened: () => 'Opened',
   resolved: () => 'Resolved',
@@ -47,57 +49,84 @@ const EVENTS = {
   noReceiver: () => 'No receiver matched, so nobody was notified',
 };
 
-/** @param {IncidentRecord} record */
-function chartOf({ start, end, impact, chart, timeline }) {
+/**
+ * @param {IncidentRecord} record
+ * @param {string} title
+ * @param {(value: number) => string} format
+ * @param {import('../components/line_chart.js').Line[]} lines With a point for each step of the record's chart
+ */
+function chartOf({ start, end, impact, chart, timeline }, title, format, lines) {
+  if (chart.requests.length <= 1) return false;
   const drawn = lineChart(
-    'Requests',
-    perSecond,
+    title,
+    format,
     (first, last) => go({ q: `{ ${impact.filter} }`, ...between(first, last) }),
     (first, last) => go(between(first, last)),
   );
   // Empty steps at the end leave room for the label of a late mark after it.
   const length = Math.max(chart.requests.length, Math.ceil(((end ?? start) - chart.start) / chart.step / LAST_MARK));
-  /** @param {number[]} counts */
-  const rates = (counts) => Array.from({ length }, (_, at) => (at < counts.length ? counts[at] / chart.step : undefined));
-  const lines = [
-    { name: 'all', points: rates(chart.requests), class: 'accent' },
-    { name: 'affected', points: rates(chart.affected), class: 'failed' },
-  ];
+  const padded = lines.map((line) => ({ ...line, points: Array.from({ length }, (_, at) => line.points[at]) }));
   const ends = Array.from({ length }, (_, at) => (chart.start + (at + 1) * chart.step) * 1000);
   const releases = timeline.filter(({ kind }) => kind === 'release').map(({ time, name = '' }) => ({ ms: time * 1000, text: name }));
   drawn.mark([{ ms: start * 1000, text: 'onset', class: 'error' }, ...(end ? [{ ms: end * 1000, text: 'end' }] : []), ...releases]);
-  drawn.show(lines, ends);
-  return el('section.part.card', el('h2', 'Requests'), drawn.element);
+  drawn.show(padded, ends);
+  return el('section.part.card', el('h2', title), drawn.element);
+}
+
+/** @param {IncidentRecord} record */
+function requestsChart(record) {
+  const { requests, affected, step } = record.chart;
+  return chartOf(record, 'Requests', perSecond, [
+    { name: 'all', points: requests.map((sum) => sum / step), class: 'accent' },
+    { name: 'affected', points: affected.map((sum) => sum / step), class: 'failed' },
+  ]);
+}
+
+/** False unless requests are slow or wait. @param {IncidentRecord} record */
+function latencyChart(record) {
+  const { requests, micros = [] } = record.chart;
+  const points = micros.map((sum, at) => (sum > 0 && requests[at] > 0 ? sum / requests[at] / 1e6 : undefined));
+  const title = record.impact.harm === 'lag' ? 'Mean wait' : 'Mean latency';
+  return points.length > 0 && chartOf(record, title, inSeconds, [{ name: '', points, class: 'accent' }]);
+}
+
+/** The service that has the incident's spans. A database, a host or a dead service has none, so it is their caller. Pure. @param {Incident} incident */
+export function serviceWithSpans({ cause, services = [] }) {
+  const hasSpans = services.some(({ service }) => service === cause.service) || cause.filter.includes(equals(SERVICE, cause.service));
+  return hasSpans ? cause : (services[0] ?? { service: cause.path.at(-2) ?? cause.service, namespace: '' });
 }
 
 /** @param {Incident} incident @param {HTMLElement | false} chart */
 export function cardWithChart(incident, chart) {
   const { id, end, cause } = incident;
   const when = surroundings(incident);
+  const { service, namespace } = serviceWithSpans(incident);
   const links = [
     el('a', { href: href(when) }, 'Home at that time'),
-    el('a', { href: href({ service: cause.service, namespace: cause.namespace || null, ...when }) }, cause.service),
+    el('a', { href: href({ service, namespace: namespace || null, ...when }) }, service),
     incidentLinks(cause, { id, end }),
   ];
   return el('div.two.incident', incidentCard(incident, { links }), chart);
 }
 
 /** @param {IncidentRecord} record */
-export const recordView = (record) => cardWithChart(record, record.chart.requests.length > 1 && chartOf(record));
+export const recordView = (record) => cardWithChart(record, latencyChart(record) || requestsChart(record));
 
 /** @param {string} title @param {...import('../core/dom.js').Child} content */
 const section = (title, ...content) => el('section.part', el('h2', title), content);
 
 /** @param {IncidentRecord} record */
 function servicesView(record) {
-  const { services = [], cause } = record;
+  const { services = [] } = record;
   const rows = services.map((one) => [
     [el('a', { href: href({ service: one.service, namespace: one.namespace || null, ...surroundings(record) }) }, one.service), el('span.soft', ` ${one.namespace}`)],
     one.requests > 0 && el('a', { href: href({ q: `{ ${one.filter} }`, ...(one.harm === 'absence' ? surroundings(record) : ownWindow(record)) }) }, impactText(one)),
   ]);
-  if (rows.length === 0) return cause.effects.length > 0 && section('Effects', el('ul', cause.effects.map(({ message }) => el('li', message))));
-  return section('Affected services', table('affected-services', { Service: '', Requests: '' }, rows));
+  return rows.length > 0 && section('Affected services', table('affected-services', { Service: '', Requests: '' }, rows));
 }
+
+/** @param {IncidentRecord} record */
+const effectsView = ({ cause: { effects } }) => effects.length > 0 && section('Effects', el('ul', effects.map(({ message }) => el('li', message))));
 
 /** @param {IncidentRecord} record */
 function timelineView({ start, impact, state, isRecovering, timeline }) {
@@ -162,8 +191,9 @@ export function open(root, { incident: id = '' }, context) {
     const isResolved = incident.state === 'resolved';
     // A redrawn chart would forget which of its lines is shown alone.
     if (JSON.stringify(incident) !== drawn) {
-      const details = el('div.two', servicesView(incident), timelineView(incident));
-      replace(place, head, recordView(incident), note, details, stackTraceView(incident), el('div.two', incident.examples.map(exampleView)));
+      const details = el('div.two', el('div.overview', servicesView(incident), effectsView(incident)), timelineView(incident));
+      const charts = el('div.overview', latencyChart(incident), requestsChart(incident));
+      replace(place, head, cardWithChart(incident, charts), note, details, stackTraceView(incident), el('div.two', incident.examples.map(exampleView)));
       drawn = JSON.stringify(incident);
     }
     replace(note, !isResolved && detectionNote(detection));
