@@ -46,6 +46,10 @@ fn translated_values_generate_metrics_for_the_same_tenants() {
 fn every_backend_and_the_longest_retention_are_valid() {
     for config in [
         "tempo: {retention: '${RETENTION}', metricsGenerator: {enabled: true}}\ntempoQuery: {enabled: true}",
+        "tempo: {multitenancyEnabled: false}\ngateway: {enabled: true, basicAuth: {enabled: true}}",
+        "{querier: {search: {query_timeout: 5m}}, overrides: {max_bytes_per_trace: 50000000}, \
+         distributor: {receivers: {otlp: {protocols: {grpc: {max_recv_msg_size_mib: 100}}}}}, \
+         metrics_generator: {registry: {inject_tenant_id_as: team}}}",
         "storage: {trace: {backend: azure, azure: {container_name: spans, storage_account_name: shop, storage_account_key: k}}}",
         "storage: {trace: {backend: s3, s3: {bucket: '${BUCKET}', endpoint: '${ENDPOINT}'}}}",
     ] {

@@ -3,6 +3,7 @@
 //! The classifier, the service graph and comparisons read these lists. The web UI copies some in `core/conventions.js`, which a test
 //! compares with them. In each list the first attribute that is present counts.
 
+pub mod go_regex;
 pub mod llm;
 pub mod llm_messages;
 mod name_limit;

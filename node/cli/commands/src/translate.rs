@@ -20,7 +20,8 @@ pub enum TranslateCommand {
 
 #[derive(Debug, Clone, Args)]
 pub struct TempoArgs {
-    /// A tempo.yaml, a ConfigMap that holds one, or the values of the chart tempo or tempo-distributed
+    /// A tempo.yaml, a ConfigMap that holds one, or values of the chart tempo or tempo-distributed, also within Flux's
+    /// HelmRelease or Argo CD's Application
     #[arg(value_name = "FILE")]
     pub config: PathBuf,
     /// The per-tenant overrides, which per_tenant_override_config names

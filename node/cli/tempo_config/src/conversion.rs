@@ -12,6 +12,7 @@ use crate::keys::Outcome;
 use crate::yaml::has_placeholder;
 
 pub(crate) const HAS_PLACEHOLDER: &str = "has a placeholder or a template: write the value into the output";
+pub(crate) const KEEPS_DEFAULT: &str = "Vivace's default applies, which is at least as high";
 
 /// Nanoseconds per unit. Go's durations end at hours; those of Prometheus, which overrides use, go on to years.
 const UNITS: [(&str, u128); 10] = [
@@ -67,7 +68,7 @@ impl Conversion {
             Self::Count => limit(value)?.map(Value::from),
             Self::CountAbove(default) => match limit(value)? {
                 Some(count) if count <= default => {
-                    return Err(Outcome::unnecessary("Vivace's default is at least as high"));
+                    return Err(Outcome::translated("", KEEPS_DEFAULT));
                 }
                 count => count.map(Value::from),
             },

@@ -8,12 +8,14 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use settings::NodeSettings;
 
-use crate::Target;
 use crate::conversion::Conversion;
 use crate::keys::{Keys, Outcome, join, name_of};
+use crate::{Target, Verdict};
 
 /// The folder of the files that the user fills with Tempo's secrets.
 const SECRETS_FOLDER: &str = "/etc/vivace/secrets";
+/// Each item of a refused list costs a check of the settings, whose lists are no longer than this.
+pub(crate) const ITEMS_MAX: usize = 128;
 
 /// One key of Tempo with a direct equivalent.
 #[derive(Debug)]
@@ -104,11 +106,46 @@ impl Translator {
     pub(crate) fn apply(&mut self, rule: &Rule, key_section: &str, setting_section: &str) {
         let key = join(key_section, rule.key);
         let Some(value) = self.keys.value(&key) else { return };
-        let outcome = match rule.conversion.apply(value) {
-            Ok(converted) => self.set(&join(setting_section, rule.setting), converted, rule.remark),
-            Err(outcome) => outcome,
-        };
+        let (value, setting) = (value.clone(), join(setting_section, rule.setting));
+        let mut outcome = self.convert(rule, &value, &setting);
+        if let Some(items) = value.as_array().filter(|_| outcome.verdict == Verdict::Unsupported) {
+            outcome = self.convert_some(rule, items, &setting).unwrap_or(outcome);
+        }
         self.keys.judge(&key, outcome);
+    }
+
+    fn convert(&mut self, rule: &Rule, value: &Value, setting: &str) -> Outcome {
+        match rule.conversion.apply(value) {
+            Ok(converted) => self.set(setting, converted, rule.remark),
+            Err(outcome) => outcome,
+        }
+    }
+
+    /// Writes the items of a list that can be translated; `None` if there are none.
+    fn convert_some(&mut self, rule: &Rule, items: &[Value], setting: &str) -> Option<Outcome> {
+        let (mut kept, mut left_out) = (Vec::new(), Vec::new());
+        for (number, item) in (1_usize..).zip(items.iter().take(ITEMS_MAX)) {
+            kept.push(item.clone());
+            if self.convert(rule, &json!(kept), setting).verdict != Verdict::Translated {
+                kept.pop();
+                left_out.push(number.to_string());
+            }
+        }
+        if items.len() > ITEMS_MAX {
+            left_out.push(format!("all after {ITEMS_MAX}"));
+        }
+        let remark = format!(
+            "these items cannot be translated, and are left out: {}",
+            left_out.join(", ")
+        );
+        (!kept.is_empty()).then(|| Outcome {
+            setting: setting.to_owned(),
+            ..Outcome::unsupported(&remark)
+        })
+    }
+
+    pub(crate) fn is_multitenant(&self) -> bool {
+        self.draft.get("tenancy.multitenancy_enabled") == Some(&json!(true))
     }
 
     /// Writes a setting, and returns the outcome for the keys that it comes from.

@@ -35,11 +35,8 @@ pub(crate) fn translate(value: &Value) -> Result<Value, Outcome> {
     if !includes.is_empty() {
         alternatives.push(includes.into_iter().flat_map(conditions).collect());
     }
-    let clauses = distribute(&alternatives).ok_or_else(|| {
-        Outcome::unsupported(&format!(
-            "its include_any needs more than {POLICIES_MAX} policies, so all spans are counted"
-        ))
-    })?;
+    let clauses = distribute(&alternatives)
+        .ok_or_else(|| Outcome::unsupported(&format!("its include_any needs more than {POLICIES_MAX} policies")))?;
     let inclusions = clauses.into_iter().map(|clause| FilterPolicy {
         include_any: Some(any_of(clause)),
         ..FilterPolicy::default()

@@ -1,6 +1,7 @@
 //! Recognises the form of the input, and gives its keys the paths of a `tempo.yaml` with nested overrides.
 //!
-//! The forms are a `tempo.yaml`, manifests with a ConfigMap that holds one, and Helm values (`chart`).
+//! The forms are a `tempo.yaml`, manifests with a ConfigMap that holds one, Helm values (`chart`), and manifests with a
+//! release that has such values (`gitops`).
 //!
 //! **Always holds:** later modules see one spelling of each key: Tempo's legacy flat overrides are nested here.
 
@@ -8,7 +9,7 @@ use serde_json::Value;
 
 use crate::keys::{Keys, Outcome, below, join, leaves};
 use crate::retention::{RETENTION_FLAG, Unread};
-use crate::{Error, chart, yaml};
+use crate::{Error, chart, gitops, rate, yaml};
 
 pub(crate) const CONFIG: &str = "the configuration";
 const OVERRIDES: &str = "the file of overrides";
@@ -96,8 +97,7 @@ pub(crate) fn read(config: &str, overrides: Option<&str>) -> Result<Input, Error
     let mut input = Input::default();
     let documents = yaml::parse(config, CONFIG)?;
     let mut overrides_text = overrides;
-    if documents.iter().any(is_manifest) {
-        let text = embedded(&documents, &CONFIG_NAMES).ok_or(Error::NotTempo)?;
+    if let Some(text) = embedded(&documents, &CONFIG_NAMES) {
         add_config(
             &mut input.keys,
             only_mapping(&yaml::parse(text, "the ConfigMap's tempo.yaml")?)?,
@@ -110,14 +110,17 @@ pub(crate) fn read(config: &str, overrides: Option<&str>) -> Result<Input, Error
                 Outcome::unsupported("flags are not read"),
             );
         }
-        input
-            .notes
-            .push("Only Tempo's files in the ConfigMaps were read, and no flags or other manifests.".to_owned());
+        if let Some(count) = rate::distributors_in(&documents) {
+            input.keys.imply(rate::REPLICAS, count.into());
+        }
+        let note = "Only Tempo's files in the ConfigMaps and the number of distributors were read, and no flags.";
+        input.notes.push(note.to_owned());
+    } else if documents.iter().any(is_manifest) {
+        add_release(&mut input, &gitops::find(&documents)?.ok_or(Error::NotTempo)?)?;
     } else {
         let document = only_mapping(&documents)?;
-        input.is_chart = chart::is_values(document);
-        match input.is_chart {
-            true => chart::add_values(&mut input, document)?,
+        match chart::is_values(document) {
+            true => chart::add_values(&mut input, document, chart::Identity::default())?,
             false => add_config(&mut input.keys, document)?,
         }
     }
@@ -126,7 +129,7 @@ pub(crate) fn read(config: &str, overrides: Option<&str>) -> Result<Input, Error
     }
     if let Some(file) = input.keys.text(OVERRIDES_FILE) {
         let is_read = overrides_text.is_some() || (input.is_chart && chart::OVERRIDES_FILES.contains(&file));
-        input.unread.has_overrides = !is_read;
+        input.unread.has_overrides |= !is_read;
         let outcome = match is_read {
             true => Outcome::unnecessary("the tenants' limits are part of the output"),
             false => Outcome::unsupported("pass this file with --overrides"),
@@ -134,6 +137,16 @@ pub(crate) fn read(config: &str, overrides: Option<&str>) -> Result<Input, Error
         input.keys.judge(OVERRIDES_FILE, outcome);
     }
     Ok(input)
+}
+
+fn add_release(input: &mut Input, release: &gitops::Release) -> Result<(), Error> {
+    for field in &release.unread {
+        input.unread.has_overrides = true;
+        let remark =
+            "brings in values that were not read: translate the output of `helm get values` or `helm template`";
+        input.keys.add_judged(field.clone(), Outcome::unsupported(remark));
+    }
+    chart::add_values(input, &release.values, release.identity)
 }
 
 fn is_manifest(document: &Value) -> bool {
@@ -162,7 +175,7 @@ fn add_config(keys: &mut Keys, document: &Value) -> Result<(), Error> {
     Ok(())
 }
 
-fn add_overrides(keys: &mut Keys, text: &str) -> Result<(), Error> {
+pub(crate) fn add_overrides(keys: &mut Keys, text: &str) -> Result<(), Error> {
     let mut documents = yaml::parse(text, OVERRIDES)?;
     if documents.iter().any(is_manifest) {
         documents = yaml::parse(

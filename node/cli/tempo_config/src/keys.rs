@@ -97,13 +97,16 @@ impl Keys {
         });
     }
 
-    /// Adds a default of Tempo or of a chart, unless the input has that key.
+    /// Adds a default of Tempo or of a chart, unless the input has a value for that key.
     pub(crate) fn imply(&mut self, path: &str, value: Value) {
-        self.by_path.entry(path.to_owned()).or_insert(Key {
+        let key = self.by_path.entry(path.to_owned()).or_insert(Key {
             origin: None,
-            value,
+            value: Value::Null,
             outcome: None,
         });
+        if key.value.is_null() {
+            key.value = value;
+        }
     }
 
     /// The value at `path`, unless it is absent or null.

@@ -1,13 +1,15 @@
 //! Judges the keys that no setting comes from: the reason why each is unnecessary, or the advice for an unsupported one.
 //!
-//! **Always holds:** a key with a value is unnecessary only if a row here says so. A key without a row stays unsupported.
+//! **Always holds:** a key with a value is unnecessary only if a row here says so, and a row says so only of what tunes Tempo's
+//! internals or its pods, and changes nothing for senders and readers. A key without a row stays unsupported.
 
 use std::sync::LazyLock;
 
 use regex::Regex;
 
+use crate::conversion::{duration, text};
 use crate::keys::{Keys, Outcome};
-use crate::report::Verdict::{self, Unnecessary, Unsupported};
+use crate::report::Verdict::{self, Translated, Unnecessary, Unsupported};
 use crate::yaml::is_empty;
 
 struct Row {
@@ -44,9 +46,21 @@ const ROWS: &[Row] = &[
     row(Unsupported, "Vivace queries no other store", "querier.trace_by_id.external"),
     row(Unsupported, "set the identity in the environment, or in spec.storage.credentials",
         "storage.trace.azure.{use_managed_identity,use_federated_token,user_assigned_id} chart.serviceAccount.annotations"),
-    row(Unsupported, "Vivace is open to all clients until access or spec.auth.access is set", "chart.gateway.basicAuth"),
-    row(Unsupported, "set spec.exposure", "chart.{ingress,route,networkPolicy} chart.*.ingress \
-         chart.*service.{annotations,loadBalancer*}"),
+    row(Unsupported, "give the clients Vivace's tokens", "chart.gateway.basicAuth"),
+    row(Unsupported, "Vivace has no gateway: set spec.exposure, spec.clientTls and spec.auth",
+        "chart.gateway.nginxConfig.{*Snippet,file,ssl,tlsSecretName}"),
+    row(Unsupported, "set spec.exposure", "chart.{ingress,route,networkPolicy} chart.*.{ingress,route} \
+         chart.*service.{annotations,loadBalancer*,type,nodePort,external*,additionalPorts} distributor.receivers.*.port"),
+    row(Unsupported, "set spec.podTemplate", "chart.*{podAnnotations,podLabels}"),
+    row(Unsupported, "set spec.serviceAccount", "chart.serviceAccount.name"),
+    row(Unsupported, "set spec.image", "chart.*{[rR]egistry,[pP]ullSecrets}"),
+    row(Unsupported, "set spec.autoscaling", "chart.*.autoscaling.enabled"),
+    row(Unsupported, "set storage.ca_file, or spec.storage.tls.caConfigMapRef", "storage.trace.s3.tls_ca_path"),
+    row(Unsupported, "name the dual-stack endpoint", "storage.trace.s3.enable_dual_stack"),
+    row(Unsupported, "Vivace has metrics and alerts of its own for its objectives", "query_frontend.*_slo"),
+    row(Unsupported, "Vivace's answers have the newest spans too", "query_frontend.query_end_cutoff"),
+    row(Unsupported, "TraceQL metrics count spans of every kind: add kind = server to the queries", "*.filter_server_spans"),
+    row(Unsupported, "probe /ready on the HTTP port", "internal_server"),
     row(Unsupported, "set spec.observability", "chart.{serviceMonitor,metaMonitoring,prometheusRule}"),
     row(Unsupported, "set spec.nodeSelector, spec.tolerations or spec.topology",
         "chart.*{nodeSelector,tolerations,affinity,topologySpreadConstraints,zoneAwareReplication}"),
@@ -54,8 +68,10 @@ const ROWS: &[Row] = &[
     row(Unsupported, "flags and environment variables are not read", "chart.*extra{Args,Env,EnvFrom}"),
     row(Unsupported, "set spec.persistence", "chart.*persistence.{size,storageClass*}"),
 
+    row(Translated, "gRPC queries are served on the HTTP port", "server.grpc_listen_{address,port}"),
+
     row(Unnecessary, "every node runs all components",
-        "target internal_server distributor.{ring,override_ring_key,extend_writes} compactor.{ring,override_ring_key} \
+        "target distributor.{ring,override_ring_key,extend_writes} compactor.{ring,override_ring_key} \
          ingester ingester_client metrics_generator_client live_store live_store_client \
          block_builder partition_ring_live_store \
          backend_scheduler backend_scheduler_client \
@@ -70,10 +86,9 @@ const ROWS: &[Row] = &[
         "{compactor,backend_worker,ENTRY}.compaction.{compaction_*,compacted_block_retention,max_*,retention_concurrency} \
          compactor.compaction.{v2_*,chunk_size_bytes,flush_size_bytes,iterator_buffer_size}"),
     row(Unnecessary, "Vivace plans its own queries",
-        "query_frontend.{max_retries,max_batch_size,response_consumers,weights,query_end_cutoff} \
+        "query_frontend.{max_retries,max_batch_size,response_consumers,weights} \
          query_frontend.*.{concurrent_jobs,target_bytes_per_job,*_shards,*_per_shard,query_backend_after,query_ingesters_until} \
          query_frontend.*.{interval,hedge_*} ENTRY.read.{max_blocks_per_tag_values_query,unsafe_query_hints}"),
-    row(Unnecessary, "it only classifies queries in Tempo's own metrics", "query_frontend.*_slo"),
     row(Unnecessary, "TraceQL metrics need no processor",
         "*metrics_generator.processor.local_blocks metrics_generator.{traces_storage,traces_query_storage}"),
     row(Unnecessary, "Vivace buffers metrics in its own way",
@@ -81,15 +96,15 @@ const ROWS: &[Row] = &[
          *.remote_write.*.{name,queue_config,metadata_config,remote_timeout}"),
     row(Unnecessary, "Vivace's client for the object store does not need it",
         "storage.trace.{s3,gcs,azure}.{hedge_*,*buffer*,part_size,list_blocks_concurrency,retry_*,max_retries} \
-         storage.trace.s3.{forcepathstyle,bucket_lookup_type,enable_dual_stack,native_aws_auth_enabled}"),
+         storage.trace.s3.{forcepathstyle,bucket_lookup_type,native_aws_auth_enabled}"),
     row(Unnecessary, "HTTP and gRPC share one port, with Vivace's own limits",
-        "server.{grpc_listen_*,grpc_server_*,http_server_*_timeout,graceful_shutdown_timeout} \
-         distributor.receivers.*.{max_recv_msg_size_mib,max_request_body_size,include_metadata,keepalive,port}"),
-    row(Unnecessary, "Vivace applies rate limits to the whole cluster", "ENTRY.ingestion.rate_strategy"),
+        "server.{grpc_server_*,http_server_*_timeout,graceful_shutdown_timeout} \
+         distributor.receivers.*.{include_metadata,keepalive}"),
+    row(Unnecessary, "Tempo reads only that of overrides.defaults", "tenants.*.ingestion.rate_strategy"),
     row(Unnecessary, "Vivace reloads its settings, and has one form of them",
         "overrides.{per_tenant_override_period,enable_legacy_overrides}"),
     row(Unnecessary, "Vivace sends no usage reports", "usage_report"),
-    row(Unnecessary, "Vivace always offers it", "stream_over_http_enabled search_enabled metrics_generator_enabled"),
+    row(Unnecessary, "Vivace always offers it", "stream_over_http_enabled"),
     row(Unnecessary, "the operator sizes the pods: choose spec.size",
         "chart.*{replicas,resources,autoscaling,persistence,memBallastSizeMbs} memory"),
     row(Unnecessary, "the operator makes the pods and Services",
@@ -103,49 +118,63 @@ const ROWS: &[Row] = &[
 
 /// Switches that are unnecessary when they are on, because Vivace always behaves that way.
 const ALWAYS_ON: &str = "*.send_exemplars *.send_native_histograms *.remote_write_add_org_id_header \
-    query_frontend.multi_tenant_queries_enabled ENTRY.ingestion.retry_info_enabled";
-/// Switches that are unnecessary when they are off.
+    query_frontend.multi_tenant_queries_enabled ENTRY.ingestion.retry_info_enabled search_enabled metrics_generator_enabled";
+/// Keys that are unnecessary when they are false or 0.
 const OFF_BY_DEFAULT: &str = "*.enabled *insecure* *.use_managed_identity *.use_federated_token *.signature_v2 \
-    distributor.log_* chart.useExternalConfig";
+    distributor.log_* chart.useExternalConfig *_slo *.query_end_cutoff *.filter_server_spans *.enable_dual_stack \
+    internal_server.enable chart.gateway.nginxConfig.ssl compactor.disabled *.max_global_traces_per_user";
+/// Keys that switch something on by their presence.
+const ON_WHEN_EMPTY: &str = "distributor.receivers.{kafka,opencensus}$ *.remote_write.*.sigv4$";
+/// The endings of keys, each with a value that asks for nothing special.
+const USUAL_VALUES: [(&str, &str); 4] = [
+    ("service.type", "ClusterIP"),
+    ("egistry", "docker.io"),
+    ("otlp.protocols.grpc.port", "4317"),
+    ("otlp.protocols.http.port", "4318"),
+];
 
 pub(crate) fn judge(keys: &mut Keys) {
     for path in keys.pending() {
-        let value = keys.value(&path).filter(|value| !is_empty(value));
-        let outcome = match value.map(serde_json::Value::as_bool) {
-            None => Some(Outcome::unnecessary("has no value")),
-            Some(Some(true)) if MATCHERS.always_on.is_match(&path) => {
-                Some(Outcome::unnecessary("Vivace always does this"))
-            }
-            Some(Some(false)) if MATCHERS.off_by_default.is_match(&path) => {
-                Some(Outcome::unnecessary("is switched off"))
-            }
-            Some(_) => {
-                let row = ROWS
-                    .iter()
-                    .zip(&MATCHERS.rows)
-                    .find(|(_, matcher)| matcher.is_match(&path));
-                row.map(|(row, _)| Outcome {
-                    verdict: row.verdict,
-                    ..Outcome::unnecessary(row.remark)
-                })
-            }
-        };
-        if let Some(outcome) = outcome {
+        if let Some(outcome) = outcome_of(keys, &path) {
             keys.judge(&path, outcome);
         }
     }
+}
+
+fn outcome_of(keys: &Keys, path: &str) -> Option<Outcome> {
+    let value = keys.value(path).filter(|value| !is_empty(value));
+    let text = value.and_then(text).unwrap_or_default();
+    let is_off = text == "false" || value.and_then(duration).is_some_and(|duration| duration.is_zero());
+    let is_usual = |(ending, usual): &(&str, &str)| path.ends_with(ending) && text == *usual;
+    if value.is_none() && !MATCHERS.on_when_empty.is_match(path) {
+        return Some(Outcome::unnecessary("has no value"));
+    } else if text == "true" && MATCHERS.always_on.is_match(path) {
+        return Some(Outcome::unnecessary("Vivace always does this"));
+    } else if is_off && MATCHERS.off_by_default.is_match(path) {
+        return Some(Outcome::unnecessary("is switched off"));
+    } else if USUAL_VALUES.iter().any(is_usual) {
+        return Some(Outcome::unnecessary("is the default"));
+    }
+    let mut rows = ROWS.iter().zip(&MATCHERS.rows);
+    let (row, _) = rows.find(|(_, matcher)| matcher.is_match(path))?;
+    Some(Outcome {
+        verdict: row.verdict,
+        ..Outcome::unnecessary(row.remark)
+    })
 }
 
 struct Matchers {
     rows: Vec<Regex>,
     always_on: Regex,
     off_by_default: Regex,
+    on_when_empty: Regex,
 }
 
 static MATCHERS: LazyLock<Matchers> = LazyLock::new(|| Matchers {
     rows: ROWS.iter().map(|row| compile(row.patterns)).collect(),
     always_on: compile(ALWAYS_ON),
     off_by_default: compile(OFF_BY_DEFAULT),
+    on_when_empty: compile(ON_WHEN_EMPTY),
 });
 
 fn compile(patterns: &str) -> Regex {

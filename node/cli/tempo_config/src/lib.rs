@@ -1,4 +1,4 @@
-//! Translates Grafana Tempo's configuration, or the values of its Helm charts, into node settings or custom resources.
+//! Translates Grafana Tempo's configuration, or the values of its Helm charts or releases, into node settings or custom resources.
 //!
 //! ```
 //! let translation = tempo_config::translate("compactor: {compaction: {block_retention: 720h}}", None, None).unwrap();
@@ -14,16 +14,20 @@
 //! shorter than Tempo's; the storage does not overlap Tempo's; only the values of known keys that hold no secret are
 //! copied, and errors quote nothing. **Not here:** files and the environment, so `${VARIABLE}` is never expanded.
 
+mod access;
 mod chart;
 mod conversion;
+mod differences;
 mod draft;
 mod filters;
 #[doc(hidden)]
 pub mod fuzzing;
+mod gitops;
 mod input;
 mod keys;
 mod leftovers;
 mod overrides;
+mod rate;
 mod remote_write;
 mod report;
 mod resources;
@@ -64,8 +68,12 @@ pub enum Error {
     TooLarge { file: &'static str },
     #[error("{file} has a key of more than {limit} bytes", limit = keys::PATH_BYTES_MAX)]
     KeyTooLong { file: &'static str },
-    #[error("the configuration is not a tempo.yaml, the values of a Tempo chart, or one ConfigMap with a tempo.yaml")]
+    #[error(
+        "the configuration is not a tempo.yaml, one ConfigMap with a tempo.yaml, the values of a Tempo chart, or a HelmRelease or Application of one"
+    )]
     NotTempo,
+    #[error("the manifests have several releases of Tempo: translate one at a time")]
+    SeveralReleases,
     #[error("the overrides are not a file with the one key \"overrides\", or a ConfigMap that holds overrides.yaml")]
     NotOverrides,
     #[error("useExternalConfig is set, so Tempo does not use these values: translate its tempo.yaml instead")]
@@ -89,7 +97,8 @@ pub fn translate(config: &str, overrides: Option<&str>, target: Option<Target>) 
     let tenants = overrides::translate(&mut translator);
     retention::translate(&mut translator, &tenants, input.unread);
     leftovers::judge(&mut translator.keys);
-    server::access(&mut translator);
+    let access_mode = access::translate(&mut translator);
+    differences::note(&mut translator);
 
     let settings = translator.draft.settings();
     let settings_yaml = yaml::print(&settings);
@@ -102,7 +111,7 @@ pub fn translate(config: &str, overrides: Option<&str>, target: Option<Target>) 
     let yaml = match translator.target {
         Target::Settings => settings_yaml,
         Target::Resources => {
-            let documents: Vec<_> = resources::of(settings, &mut translator)
+            let documents: Vec<_> = resources::of(settings, access_mode, &mut translator)
                 .iter()
                 .map(yaml::print)
                 .collect();

@@ -4,9 +4,10 @@
 //! Vivace has no wildcard, so that entry becomes its defaults. Its tenants inherit each field separately.
 //!
 //! **Always holds:** a tenant gets the metrics that Tempo generates for it. A limit that its entry omits is 0 in Tempo, and
-//! inherited here. **Not here:** retention (`retention`).
+//! inherited here. **Not here:** retention (`retention`) and rates (`rate`).
 
 use serde_json::{Value, json};
+use settings::limits::Limits;
 use settings::span_metrics::GeneratorSettings;
 
 use crate::conversion::Conversion::{
@@ -15,17 +16,20 @@ use crate::conversion::Conversion::{
 use crate::conversion::whole_number;
 use crate::draft::{Rule, Translator, get, merge};
 use crate::keys::{Outcome, join, name_of};
+use crate::rate::Distributors;
 use crate::{Target, remote_write, resources};
 
 pub(crate) const DEFAULTS: &str = "overrides.defaults";
 pub(crate) const WILDCARD: &str = "tenants.*";
 const GENERATOR_DEFAULTS: &str = "span_metrics.defaults";
 const INTRINSIC_DIMENSIONS: &str = "span_metrics.intrinsic_dimensions";
+/// A span with ids, times, a name and one attribute.
+const SPAN_BYTES_MIN: u64 = 100;
 const HISTOGRAMS: &[(&str, &str)] = &[("classic", "classic"), ("native", "native"), ("both", "both")];
 
 #[rustfmt::skip]
 const LIMITS: &[Rule] = &[
-    Rule::new("ingestion.burst_size_bytes", "ingest_burst", Bytes),
+    Rule::new("ingestion.burst_size_bytes", "ingest_burst", Bytes).noting("at each node"),
     Rule::new("ingestion.max_traces_per_user", "live_traces_max", CountAbove(100_000)).noting("for each shard"),
     Rule::new("ingestion.max_attribute_bytes", "attribute_value_bytes_max", Bytes),
     Rule::new("global.max_bytes_per_trace", "trace_bytes_max", Bytes),
@@ -105,7 +109,10 @@ pub(crate) struct Tenants {
 pub(crate) fn translate(translator: &mut Translator) -> Tenants {
     let tenants = tenants(translator);
     let default_entry = if tenants.has_wildcard { WILDCARD } else { DEFAULTS };
-    let distributors = distributors(translator);
+    let distributors = Distributors::of(&mut translator.keys);
+    distributors.translate_default(translator, default_entry);
+    let of_tenants = tenants.accepted.iter().map(|tenant| join("tenants", tenant));
+    spans_of_a_trace(translator, of_tenants.chain([default_entry.to_owned()]));
     let inherited = shared_generator(translator);
     limits(translator, default_entry, "limits.defaults", distributors);
     generator(translator, default_entry, GENERATOR_DEFAULTS);
@@ -163,33 +170,24 @@ fn tenants(translator: &mut Translator) -> Tenants {
     tenants
 }
 
-/// The number of distributors that each enforce the rate limit, if the input says.
-fn distributors(translator: &Translator) -> Option<u64> {
-    match translator.keys.text("overrides.defaults.ingestion.rate_strategy") {
-        Some("global") => Some(1),
-        _ => whole_number(translator.keys.value("chart.distributor.replicas")?).filter(|count| *count > 0),
-    }
-}
-
-fn limits(translator: &mut Translator, entry: &str, section: &str, distributors: Option<u64>) {
+fn limits(translator: &mut Translator, entry: &str, section: &str, distributors: Distributors) {
     for rule in LIMITS {
         translator.apply(rule, entry, section);
     }
-    let key = join(entry, "ingestion.rate_limit_bytes");
-    let Some(value) = translator.keys.value(&key) else {
-        return;
-    };
-    let total = whole_number(value).map(|rate| json!(rate.saturating_mul(distributors.unwrap_or(1))));
-    let remark = match distributors {
-        Some(1) => "",
-        Some(_) => "multiplied by the number of distributors",
-        None => "for the whole cluster: multiply it by the number of Tempo's distributors",
-    };
-    let outcome = match Bytes.apply(total.as_ref().unwrap_or(value)) {
-        Ok(rate) => translator.set(&join(section, "ingest_rate"), rate, remark),
-        Err(outcome) => outcome,
-    };
-    translator.keys.judge(&key, outcome);
+    distributors.translate(translator, entry, section);
+}
+
+/// Tempo limits only the bytes of a trace. The limit of spans, which a TracingTenant cannot set, must not be reached first.
+fn spans_of_a_trace(translator: &mut Translator, entries: impl Iterator<Item = String>) {
+    let bytes_of = |entry: String| whole_number(translator.keys.value(&join(&entry, "global.max_bytes_per_trace"))?);
+    let spans = entries.filter_map(bytes_of).max().unwrap_or(0) / SPAN_BYTES_MIN;
+    if spans > Limits::default().trace_spans_max.into() {
+        let setting = "limits.defaults.trace_spans_max";
+        translator.draft.set(setting, json!(spans.min(u32::MAX.into())));
+        translator.note(format!(
+            "{setting} is raised, so that a trace can reach max_bytes_per_trace."
+        ));
+    }
 }
 
 /// Translates Tempo's own `metrics_generator`, and returns what an entry without overrides generates.

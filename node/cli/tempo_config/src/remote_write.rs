@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::Target;
 use crate::conversion::{HAS_PLACEHOLDER, public_url, text};
-use crate::draft::{Translator, put, secret_file};
+use crate::draft::{ITEMS_MAX, Translator, put, secret_file, take};
 use crate::keys::{Outcome, join, name_of};
 use crate::yaml::{has_placeholder, is_empty};
 
@@ -39,6 +39,8 @@ struct Receiver<'a> {
     settings: Value,
     /// By key. They count only if the settings accept the receiver.
     outcomes: Vec<(String, Outcome)>,
+    /// The optional parts of `settings` by their paths, each with a key that it comes from.
+    parts: Vec<(String, String)>,
 }
 
 pub(crate) fn translate(translator: &mut Translator) {
@@ -51,15 +53,24 @@ pub(crate) fn translate(translator: &mut Translator) {
             name: format!("receiver-{}", accepted.len() + 1),
             settings: json!({}),
             outcomes: Vec::new(),
+            parts: Vec::new(),
         };
         let built = receiver.build();
-        let Receiver { settings, outcomes, .. } = receiver;
+        let Receiver {
+            settings,
+            outcomes,
+            parts,
+            ..
+        } = receiver;
         let has_room = translator.target == Target::Settings || accepted.len() < RESOURCE_RECEIVERS_MAX;
-        let extended = [accepted.as_slice(), &[settings]].concat();
-        if built.is_ok() && has_room && translator.draft.set(SETTING, json!(extended)) {
-            accepted = extended;
+        let added = (built.is_ok() && has_room).then(|| add(translator, &mut accepted, settings, &parts));
+        if let Some(refused_parts) = added.flatten() {
             for (key, outcome) in outcomes {
                 translator.keys.judge(&key, outcome);
+            }
+            for (_, key) in parts.iter().filter(|(part, _)| refused_parts.contains(part)) {
+                let outcome = Outcome::unsupported("Vivace does not accept it, so the receiver lacks it");
+                translator.keys.judge(key, outcome);
             }
         } else {
             let reason = built.err().unwrap_or("Vivace does not accept it");
@@ -69,6 +80,36 @@ pub(crate) fn translate(translator: &mut Translator) {
             );
         }
     }
+}
+
+/// Adds a receiver, and returns the parts without which it was accepted; `None` if it was not.
+fn add(
+    translator: &mut Translator,
+    accepted: &mut Vec<Value>,
+    mut receiver: Value,
+    parts: &[(String, String)],
+) -> Option<Vec<String>> {
+    let mut accepts = |receiver: &Value| {
+        let extended = [accepted.as_slice(), std::slice::from_ref(receiver)].concat();
+        translator.draft.set(SETTING, json!(extended))
+    };
+    let mut refused = Vec::new();
+    if !accepts(&receiver) {
+        let taken = parts
+            .iter()
+            .filter_map(|(part, _)| Some((part, take(&mut receiver, part)?)));
+        let taken = Vec::from_iter(taken);
+        accepts(&receiver).then_some(())?;
+        for (index, (part, value)) in taken.into_iter().enumerate() {
+            put(&mut receiver, part, value);
+            if index >= ITEMS_MAX || !accepts(&receiver) {
+                take(&mut receiver, part);
+                refused.push(part.clone());
+            }
+        }
+    }
+    accepted.push(receiver);
+    Some(refused)
 }
 
 impl Receiver<'_> {
@@ -161,16 +202,27 @@ impl Receiver<'_> {
         put(&mut self.settings, setting, json!(secret_file(&file)));
         for key in keys {
             self.translated(key, &self.translator.secret_remark(&file));
+            self.note_part(setting, key);
         }
     }
 
     fn copy(&mut self, key: &str, setting: &str) {
         if let Some(text) = self.plain_text(key) {
             put(&mut self.settings, setting, json!(text));
+            self.note_part(setting, key);
             self.translated(key, "");
         } else if self.has(key) {
             self.judge(key, Outcome::unsupported(HAS_PLACEHOLDER));
         }
+    }
+
+    /// A section such as `tls` is one part, and so is each header.
+    fn note_part(&mut self, setting: &str, key: &str) {
+        let part = match setting.split_once('.') {
+            Some((section, _)) if section != "header_files" => section,
+            _ => setting,
+        };
+        self.parts.push((part.to_owned(), join(&self.section, key)));
     }
 
     fn value(&self, key: &str) -> Option<&Value> {

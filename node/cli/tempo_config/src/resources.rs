@@ -13,8 +13,8 @@ use settings::listen::SINGLE_TENANT;
 
 use crate::draft::{Translator, get, put, take};
 use crate::keys::{Outcome, join, leaves, name_of, segment};
-use crate::remote_write;
 use crate::report::Verdict;
+use crate::{remote_write, server};
 
 /// The Secret that the user fills with Tempo's secrets.
 pub(crate) const SECRET: &str = "vivace-credentials";
@@ -24,6 +24,7 @@ const TENANT_ID_BYTES_MAX: usize = 64;
 /// Leaves room for a suffix within the 63 characters of a label.
 const NAME_BYTES_MAX: usize = 50;
 const LIVE_TRACES_MAX: u64 = 100_000_000;
+const ADDRESSES: [&str; 3] = ["listen.http", "listen.otlp_grpc", "listen.otlp_http"];
 const GROUPS: [&str; 3] = ["span-metrics", "service-graphs", "host-info"];
 
 struct Field {
@@ -64,6 +65,7 @@ const CLUSTER_FIELDS: &[Field] = &[
     field("storage.gcs.bucket", "storage.gcs.bucket", same),
     field("storage.azure.account", "storage.azure.account", same),
     field("storage.azure.container", "storage.azure.container", same),
+    field("span_metrics.tenant_label", "spanMetrics.tenantLabel", same),
     field("span_metrics.interval", "spanMetrics.interval", whole_seconds),
     field(remote_write::SETTING, "spanMetrics.remoteWrite", |all| Some(all.as_array()?.iter().map(receiver).collect())),
 ];
@@ -97,7 +99,13 @@ pub(crate) fn is_tenant_id(name: &str) -> bool {
     is_plain && name.starts_with(|first: char| first.is_ascii_alphanumeric()) && name.len() <= TENANT_ID_BYTES_MAX
 }
 
-pub(crate) fn of(mut settings: Value, translator: &mut Translator) -> Vec<Value> {
+pub(crate) fn of(mut settings: Value, access_mode: Option<&str>, translator: &mut Translator) -> Vec<Value> {
+    for outcome in translator.keys.outcomes_mut() {
+        let address = get(&settings, &outcome.setting);
+        if address.and_then(|address| server::has_unusual_port(&outcome.setting, address)) == Some(true) {
+            *outcome = Outcome::unsupported("the operator's Services have the standard port: change the clients");
+        }
+    }
     let mut places = Places::new();
     let tenants = tenants(&mut settings, &mut places, translator);
     let mut spec = json!({});
@@ -115,12 +123,8 @@ pub(crate) fn of(mut settings: Value, translator: &mut Translator) -> Vec<Value>
         translator
             .note("Multitenancy is off, so the operator accepts the TracingTenants only with spec.auth.mode: Header.");
     }
-    if spec["auth"]["mode"] == "Header" {
-        put(&mut spec, "auth.access.mode", json!("ProtectReads"));
-        translator.note(
-            "As in Tempo, any client may send spans for any tenant. To require tokens of senders too, set spec.auth.access.mode: \
-             Required.",
-        );
+    if let Some(mode) = access_mode {
+        put(&mut spec, "auth.access.mode", json!(mode));
     }
     if get(&spec, "receivers.jaeger.udp").is_some() {
         put(&mut spec, "receivers.jaeger.enabled", json!(true));
@@ -137,7 +141,7 @@ pub(crate) fn of(mut settings: Value, translator: &mut Translator) -> Vec<Value>
         ));
     }
     // The operator chooses folders, addresses and the files of credentials.
-    for section in ["node", "listen", "storage"] {
+    for section in ["node", "storage"].into_iter().chain(ADDRESSES) {
         take(&mut settings, section);
     }
     places.insert("storage".to_owned(), "spec.storage.credentials".to_owned());
@@ -237,8 +241,11 @@ fn relocate(outcome: &mut Outcome, places: &Places) {
             outcome.remark = "on the protocol's standard port".to_owned();
         }
         outcome.setting.clone_from(place);
-    } else if section == "listen" && setting != "listen.allowed_origins" {
-        *outcome = Outcome::unnecessary("the operator's Services have the ports 3200, 4317 and 4318");
+    } else if ADDRESSES.contains(&setting) {
+        outcome.setting.clear();
+        if outcome.verdict == Verdict::Translated {
+            outcome.remark = "the operator's Services have this port".to_owned();
+        }
     } else if setting.split('.').nth(1) == Some("tenants") {
         *outcome = Outcome::unsupported("a TracingTenant has no field for this value");
     } else {

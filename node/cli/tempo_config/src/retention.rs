@@ -29,7 +29,7 @@ const DEFAULT_SETTING: &str = "limits.defaults.retention";
 pub(crate) struct Unread {
     /// A flag or a template may set the component's retention.
     pub has_retention: bool,
-    /// The file of per-tenant overrides.
+    /// The file of per-tenant overrides, or values that may have any.
     pub has_overrides: bool,
 }
 
@@ -81,7 +81,7 @@ pub(crate) fn translate(translator: &mut Translator, tenants: &Tenants, unread: 
         translator.note(format!("{cause}, so {RETENTION_LONGEST} stands in for it."));
     } else if of_components.is_none() && default == TEMPO_DEFAULT {
         translator.note(format!(
-            "The default retention is Tempo's own default, {TEMPO_DEFAULT}."
+            "No retention is written, so it is Tempo's own default, {TEMPO_DEFAULT}. The charts' defaults are shorter."
         ));
     }
 }
@@ -103,6 +103,12 @@ fn of_components(keys: &mut Keys) -> Option<Period> {
             Reading::Stated(retention) => Some(retention),
             Reading::Absent => None,
         };
+        let switch = join(component, "disabled");
+        if keys.value(&switch).is_some_and(|value| flag(value) != Some(false)) {
+            let remark = format!("Tempo then deletes nothing, so the retention is {RETENTION_LONGEST}");
+            keys.judge(&switch, Outcome::translated(DEFAULT_SETTING, &remark));
+            stated = Some(RETENTION_LONGEST);
+        }
         let is_configured = keys.within(component).iter().any(|path| keys.value(path).is_some());
         has_default |= retention.is_none() && is_configured;
         stated = stated.max(retention);

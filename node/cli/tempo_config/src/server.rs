@@ -5,11 +5,11 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use serde_json::{Value, json};
-use settings::NodeSettings;
+use settings::{ByteSize, NodeSettings, Period};
 
 use crate::Target;
 use crate::conversion::Conversion::{Bytes, Choice, Count, Duration, Flag, Same, Text};
-use crate::conversion::{HAS_PLACEHOLDER, text};
+use crate::conversion::{HAS_PLACEHOLDER, KEEPS_DEFAULT, duration, text, whole_number};
 use crate::draft::{Rule, Translator};
 use crate::keys::Outcome;
 use crate::yaml::has_placeholder;
@@ -70,6 +70,8 @@ pub(crate) fn translate(translator: &mut Translator) {
     for rule in RULES {
         translator.apply(rule, "", "");
     }
+    raise_limits(translator);
+    replication(translator);
     http_address(translator);
     for receiver in RECEIVERS {
         receiver_address(translator, receiver);
@@ -86,16 +88,108 @@ pub(crate) fn translate(translator: &mut Translator) {
     }
 }
 
-/// Writes `mode: open` where a node would not start without a mode, because Tempo has no authentication.
-pub(crate) fn access(translator: &mut Translator) {
-    let settings = serde_json::from_value::<NodeSettings>(translator.draft.settings());
-    if translator.target == Target::Settings && settings.is_ok_and(|settings| settings.missing_access().is_some()) {
-        translator.draft.set("access.mode", json!("open"));
-        translator.note(
-            "As in Tempo, any client that can connect may read and write all spans. To require tokens, replace the section \
-             access with the one that `vivace token` prints.",
-        );
+/// Raises our timeouts and sizes to Tempo's. Its lower ones apply to a part of a query, or to one of its protocols.
+fn raise_limits(translator: &mut Translator) {
+    const WHOLE_QUERY: [&str; 2] = ["server.http_server_write_timeout", "query_frontend.api_timeout"];
+    let ours = NodeSettings::default();
+    let nanos = |period: Period| u64::try_from(period.duration().as_nanos()).unwrap_or(u64::MAX);
+    let timeouts = |keys: &[&[&str]]| -> Vec<(String, Option<u64>)> {
+        let written = keys.concat().into_iter().filter_map(|key| {
+            let value = translator.keys.value(key)?;
+            Some((key.to_owned(), duration(value).map(Period).map(nanos)))
+        });
+        written.collect()
+    };
+    let (of_search, of_trace) = (["querier.search.query_timeout"], ["querier.trace_by_id.query_timeout"]);
+    let periods = [
+        (
+            "limits.defaults.query_time_max",
+            ours.limits.defaults.query_time_max,
+            timeouts(&[&WHOLE_QUERY, &of_search, &of_trace]),
+        ),
+        (
+            "query.metrics_timeout",
+            ours.query.metrics_timeout,
+            timeouts(&[&WHOLE_QUERY, &of_search]),
+        ),
+        ("query.trace_timeout", ours.query.trace_timeout, timeouts(&[&of_trace])),
+        (
+            "query.search_timeout",
+            ours.query.search_timeout,
+            timeouts(&[&WHOLE_QUERY, &of_search]),
+        ),
+    ];
+    for (setting, default, keys) in periods {
+        let print = |nanos| Period(std::time::Duration::from_nanos(nanos)).to_string();
+        raise(translator, setting, nanos(default), &keys, print);
     }
+    let sizes = translator.keys.within(RECEIVERS_SECTION).into_iter().filter_map(|key| {
+        let unit = match key.rsplit('.').next()? {
+            "max_recv_msg_size_mib" => ByteSize::mib(1).bytes(),
+            "max_request_body_size" => 1,
+            _ => return None,
+        };
+        let bytes = whole_number(translator.keys.value(&key)?).map(|size| size.saturating_mul(unit));
+        Some((key, bytes))
+    });
+    let sizes = Vec::from_iter(sizes);
+    for (setting, default) in [
+        ("listen.request_wire_bytes_max", ours.listen.request_wire_bytes_max),
+        ("listen.request_bytes_max", ours.listen.request_bytes_max),
+    ] {
+        raise(translator, setting, default.bytes(), &sizes, |bytes| {
+            ByteSize(bytes).to_string()
+        });
+    }
+}
+
+/// Writes the largest amount of `keys` if it is above the default.
+fn raise(
+    translator: &mut Translator,
+    setting: &str,
+    default: u64,
+    keys: &[(String, Option<u64>)],
+    print: fn(u64) -> String,
+) {
+    let largest = keys.iter().filter_map(|(_, amount)| *amount).max();
+    let raised = largest.filter(|largest| *largest > default);
+    let raised = raised.map(|amount| translator.set(setting, json!(print(amount)), ""));
+    for (key, amount) in keys {
+        let outcome = match (amount, &raised) {
+            (None, _) => Outcome::unsupported("the value is not understood"),
+            (Some(amount), Some(raised)) if *amount > default => raised.clone(),
+            (Some(_), _) => Outcome::translated("", KEEPS_DEFAULT),
+        };
+        translator.keys.judge(key, outcome);
+    }
+}
+
+/// A node's settings describe one node, and a TracingCluster with a bucket keeps three copies.
+fn replication(translator: &mut Translator) {
+    for key in [
+        "ingester.lifecycler.ring.replication_factor",
+        "ingester.replication_factor",
+    ] {
+        let outcome = match (translator.keys.value(key).and_then(whole_number), translator.target) {
+            (Some(2..), Target::Settings) => {
+                Outcome::unsupported("the settings are those of one node: set cluster to add more")
+            }
+            (Some(4..), Target::Resources) => {
+                Outcome::unsupported("set spec.replicationFactor, which is 3 with a bucket")
+            }
+            _ => continue,
+        };
+        translator.keys.judge(key, outcome);
+    }
+}
+
+/// Whether `address` has another port than the operator's Service; `None` if `setting` is no port's address.
+pub(crate) fn has_unusual_port(setting: &str, address: &Value) -> Option<bool> {
+    let ports = RECEIVERS.iter().map(|receiver| (receiver.setting, receiver.port));
+    let (_, port) = ports
+        .chain([("listen.http", HTTP_PORT)])
+        .find(|(known, _)| *known == setting)?;
+    Some(address.as_str()?.parse::<SocketAddr>().ok()?.port() != port)
 }
 
 fn http_address(translator: &mut Translator) {
@@ -120,8 +214,7 @@ fn receiver_address(translator: &mut Translator, receiver: &Receiver) {
     let endpoint_key = format!("{section}.endpoint");
     // A chart's switch, which opens the port on all addresses.
     let switch_key = format!("{section}.enabled");
-    let is_multitenant = translator.draft.get("tenancy.multitenancy_enabled") == Some(&json!(true));
-    let outcome = if is_multitenant && receiver.setting.contains("udp") {
+    let outcome = if translator.is_multitenant() && receiver.setting.contains("udp") {
         Outcome::unsupported("UDP carries no tenant: open the port and name one for Jaeger's receiver")
     } else if let Some(endpoint) = translator.keys.value(&endpoint_key).cloned() {
         set_address(translator, receiver.setting, &endpoint)

@@ -172,6 +172,10 @@ fn s3(translator: &mut Translator) {
         translator.keys.judge(&key("endpoint"), outcome.clone());
         translator.keys.judge(&key("insecure"), outcome);
     }
+    if translator.target == Target::Settings {
+        let rule = Rule::new("tls_ca_path", "ca_file", Conversion::Text);
+        translator.apply(&rule, "storage.trace.s3", "storage");
+    }
     // Tempo's number for URLs of the form bucket.endpoint.
     if translator.keys.value(&key("bucket_lookup_type")) == Some(&json!(1)) {
         let outcome = translator.set("storage.s3.virtual_hosted_style", json!(true), "");
@@ -215,10 +219,14 @@ fn s3_endpoint(translator: &mut Translator, endpoint: &str, is_insecure: bool) -
     {
         let region = host.trim_start_matches(".dualstack").trim_start_matches(['.', '-']);
         let is_standard = !region.contains('.') && !["fips", "accelerate"].iter().any(|word| region.contains(word));
-        if is_standard && (region.is_empty() || translator.draft.get("storage.s3.region").is_some()) {
-            return Outcome::unnecessary("Vivace derives Amazon's endpoint from the region");
-        } else if is_standard {
-            return translator.set("storage.s3.region", json!(region), "");
+        let derives_region = is_standard && !region.is_empty() && translator.draft.get("storage.s3.region").is_none();
+        let outcome = match derives_region {
+            true => translator.set("storage.s3.region", json!(region), ""),
+            false => Outcome::unnecessary("Vivace derives Amazon's endpoint from the region"),
+        };
+        // Only the dual-stack endpoint has IPv6.
+        if is_standard && !host.starts_with(".dualstack") {
+            return outcome;
         }
     }
     if let Some(url) = url {

@@ -1,11 +1,12 @@
 //! Reads the literal part of a chart's `config`, which is a Go template of `tempo.yaml`.
 //!
-//! No template is evaluated. Conditional blocks are left out, a reference to a value that `chart` translates becomes null,
-//! and any other action becomes a placeholder.
+//! There is no template engine. A block that depends on one switch in the values is kept or dropped, and other conditional
+//! blocks are left out. A reference to a value that `chart` translates becomes null, and any other action a placeholder.
 //!
 //! **Always holds:** [`Literal::may_hide_retention`] is set if a line that is left out names a retention, or inserts unknown
 //! keys unconditionally. Any other omission sets [`Literal::is_partial`], which makes `config` unsupported.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
@@ -19,6 +20,10 @@ static PRINT: LazyLock<Regex> = LazyLock::new(|| {
     let pattern = r"^\{\{-?\s*(?:toYaml\s+)?\.Values\.([\w.]+)\s*(?:\|\s*(?:quote|toYaml|n?indent \d+)\s*)*-?\}\}$";
     Regex::new(pattern).expect("a valid pattern")
 });
+/// A line that only opens a block on one value.
+static SWITCH: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"^\s*\{\{-?\s*if\s+\.Values\.([\w.]+)\s*-?\}\}\s*$").expect("a valid pattern"));
+static KEY: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"^[\s-]*([a-z_]{1,64}):(?:\s|$)").expect("a valid pattern"));
 static RETENTION: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\b(block_retention|compaction_disabled)\b").expect("a valid pattern"));
 
@@ -28,6 +33,8 @@ pub(crate) struct Literal {
     /// Whether a condition or an action was left out.
     pub is_partial: bool,
     pub may_hide_retention: bool,
+    /// The names of the keys in the lines that were left out.
+    pub omitted_keys: BTreeSet<String>,
 }
 
 /// The paths of the values that a template refers to.
@@ -49,6 +56,64 @@ impl References {
     }
 }
 
+/// The first word of an action.
+fn keyword(action: &str) -> &str {
+    let mut words = action.trim_matches(['{', '}', '-']).split_whitespace();
+    words.next().unwrap_or_default()
+}
+
+fn opens_block(keyword: &str) -> bool {
+    ["if", "with", "range", "define", "block"].contains(&keyword)
+}
+
+/// Replaces each block `if .Values.PATH` by its branch in effect, if `switch` knows that value and the block's `else` and
+/// `end` have lines of their own.
+pub(crate) fn with_switches_set(template: &str, switch: impl Fn(&str) -> Option<bool>) -> String {
+    /// An open block, with the indexes of its first line and of its `else`.
+    struct Block {
+        is_on: Option<bool>,
+        start: usize,
+        alternative: Option<usize>,
+    }
+    let lines: Vec<&str> = template.lines().collect();
+    // For each line, the number of dropped ranges that begin there, less those that ended before it.
+    let mut changes = vec![0_isize; lines.len() + 1];
+    let mut open: Vec<Block> = Vec::new();
+    for (index, line) in lines.iter().enumerate() {
+        for action in ACTION.find_iter(line).map(|found| found.as_str()) {
+            let (word, is_alone) = (keyword(action), line.trim() == action);
+            if opens_block(word) {
+                open.push(Block {
+                    is_on: SWITCH.captures(line).and_then(|found| switch(&found[1])),
+                    start: index,
+                    alternative: None,
+                });
+            } else if let ("else", Some(block)) = (word, open.last_mut()) {
+                let is_plain = action.trim_matches(['{', '}', '-', ' ']) == "else";
+                block.is_on = block.is_on.filter(|_| is_alone && is_plain);
+                block.alternative = Some(index);
+            } else if let Some(block) = open.pop_if(|_| word == "end") {
+                let middle = block.alternative.unwrap_or(index);
+                let dropped = match block.is_on.filter(|_| is_alone) {
+                    Some(true) => [(block.start, block.start), (middle, index)],
+                    Some(false) => [(block.start, middle), (index, index)],
+                    None => continue,
+                };
+                for (first, last) in dropped {
+                    changes[first] += 1;
+                    changes[last + 1] -= 1;
+                }
+            }
+        }
+    }
+    let mut depth = 0;
+    let kept = lines.iter().zip(changes).filter(|(_, change)| {
+        depth += change;
+        depth == 0
+    });
+    kept.flat_map(|(line, _)| [*line, "\n"]).collect()
+}
+
 /// `is_translated` says whether the value at a path is translated by itself.
 pub(crate) fn literal(template: &str, is_translated: impl Fn(&str) -> bool) -> Literal {
     let prints_translated = |action: &str| PRINT.captures(action).is_some_and(|found| is_translated(&found[1]));
@@ -58,10 +123,10 @@ pub(crate) fn literal(template: &str, is_translated: impl Fn(&str) -> bool) -> L
         let mut is_conditional = depth > 0;
         let mut has_other_action = false;
         for action in ACTION.find_iter(line).map(|found| found.as_str()) {
-            match action.trim_matches(['{', '}', '-', ' ']).split(' ').next() {
-                Some("if" | "with" | "range" | "define") => depth += 1,
-                Some("end") => depth = depth.saturating_sub(1),
-                Some("else") => {}
+            match keyword(action) {
+                word if opens_block(word) => depth += 1,
+                "end" => depth = depth.saturating_sub(1),
+                "else" => {}
                 _ => has_other_action |= !prints_translated(action),
             }
             is_conditional |= depth > 0;
@@ -71,6 +136,9 @@ pub(crate) fn literal(template: &str, is_translated: impl Fn(&str) -> bool) -> L
             let inserts_unknown_keys = !is_conditional && has_other_action;
             literal.is_partial |= is_conditional || has_other_action;
             literal.may_hide_retention |= inserts_unknown_keys || RETENTION.is_match(line);
+            literal
+                .omitted_keys
+                .extend(KEY.captures(line).map(|found| found[1].to_owned()));
             continue;
         }
         let replaced = ACTION.replace_all(line, |found: &Captures<'_>| {

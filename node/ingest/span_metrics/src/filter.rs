@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use conventions::go_regex::Pattern;
 use regex::Regex;
 use settings::span_metrics::processors::{FilterPolicy, MatchType, PolicyMatch, PolicyValue};
 
@@ -84,7 +85,7 @@ fn compile(part: &PolicyMatch, sources: &mut Sources) -> Vec<Condition> {
         };
         let matcher = match part.match_type {
             MatchType::Strict => Matcher::Text(text.into()),
-            MatchType::Regex => Regex::new(&text).map_or(Matcher::Invalid, Matcher::Pattern),
+            MatchType::Regex => Regex::new(Pattern::new(&text).text()).map_or(Matcher::Invalid, Matcher::Pattern),
         };
         Condition { field, matcher }
     });

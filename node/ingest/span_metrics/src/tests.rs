@@ -451,6 +451,10 @@ fn filter_policies_select_the_counted_spans() {
             "exclude: {match_type: regex, attributes: [{key: name, value: '.'}]}",
             &[],
         ),
+        (
+            "include: {match_type: regex, attributes: [{key: name, value: 'GET /users/{id}|^charge'}]}",
+            &["charge"],
+        ),
         ("exclude: {attributes: [{key: span.nothing, value: 1}]}", &all),
     ] {
         let options = settings_of(&format!(

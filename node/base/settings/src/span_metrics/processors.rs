@@ -132,7 +132,7 @@ section! {
 section! {
     /// Attributes that are compared with a span's.
     pub struct PolicyMatch {
-        /// strict or regex.
+        /// strict, or regex for patterns in Go's syntax that match anywhere in a value.
         match_type: MatchType = MatchType::Strict,
         attributes: Vec<PolicyAttribute> = Vec::new(),
     }
@@ -421,7 +421,7 @@ fn check_match(problems: &mut Problems, field: &str, part: &PolicyMatch) {
                 problems.add(&format!("{field}.value"), "must be a finite number");
             }
             (PolicyValue::Text(pattern), MatchType::Regex) => {
-                if let Err(error) = regex::Regex::new(pattern) {
+                if let Err(error) = regex::Regex::new(conventions::go_regex::Pattern::new(pattern).text()) {
                     problems.add(
                         &format!("{field}.value"),
                         format!("is not a valid regular expression: {error}"),

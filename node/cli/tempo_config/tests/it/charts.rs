@@ -19,7 +19,7 @@ fn values_become_a_cluster_and_its_tenants() {
     };
     for (pointer, expected) in [
         ("/auth/mode", json!("Header")),
-        ("/auth/access/mode", json!("ProtectReads")),
+        ("/auth/access/mode", json!("Required")),
         ("/retention/default", json!("7d")),
         ("/limits/ingestBytesPerSecond", json!("30M")),
         ("/receivers", json!({"jaeger": {"enabled": true}})),
@@ -81,4 +81,86 @@ fn structured_config_replaces_config_which_replaces_values() {
         keys_with(&report, Verdict::Unnecessary),
         ["config>http_api_prefix", "server.logLevel"]
     );
+}
+
+#[test]
+fn a_copied_template_keeps_the_branch_in_effect_and_the_charts_defaults() {
+    let config = "config: |
+  distributor:
+    receivers:
+      {{- toYaml .Values.tempo.receivers | nindent 4 }}
+  {{- if .Values.tempo.metricsGenerator.enabled }}
+  overrides: {metrics_generator_processors: [service-graphs]}
+  metrics_generator:
+    storage:
+      remote_write:
+        - url: {{ .Values.tempo.metricsGenerator.remoteWriteUrl }}
+  {{- else }}
+  http_api_prefix: /off
+  {{- end }}";
+    for is_on in [true, false] {
+        let values = format!("tempo: {{metricsGenerator: {{enabled: {is_on}}}}}\n{config}");
+        let Translated { settings, report, .. } = translated(&values, None);
+        assert_eq!(
+            settings.span_metrics.sends() && settings.span_metrics.of("any").makes_any(),
+            is_on
+        );
+        assert_eq!(settings.query.path_prefix.is_empty(), is_on);
+        assert!(settings.receivers.jaeger.is_some());
+        assert_eq!(report.count(Verdict::Unsupported), 0, "{report}");
+    }
+    let report = translated(&config.replace("if .Values", "if not .Values"), None).report;
+    assert!(keys_with(&report, Verdict::Unsupported).contains(&"config"));
+    assert!(
+        report
+            .notes
+            .iter()
+            .any(|note| note.contains("metrics_generator, overrides")),
+        "{report}"
+    );
+}
+
+#[test]
+fn a_guarded_tempo_is_not_opened() {
+    for config in [
+        "gateway: {enabled: true, basicAuth: {enabled: true}}",
+        "server: {http_tls_config: {client_auth_type: RequireAndVerifyClientCert}}",
+    ] {
+        assert!(translated(config, None).settings.missing_access().is_some(), "{config}");
+        let resources = translate(config, None, Some(Target::Resources)).unwrap().yaml;
+        assert!(resources.contains("mode: Required"), "{config}");
+    }
+}
+
+#[test]
+fn a_key_that_clients_would_miss_is_unsupported() {
+    for config in [
+        "service: {type: LoadBalancer}",
+        "podLabels: {azure.workload.identity/use: 'true'}",
+        "gateway: {enabled: true, nginxConfig: {serverSnippet: a}}",
+        "server: {http_listen_port: 3100}",
+        "distributor: {receivers: {opencensus: }}",
+        "query_frontend: {search: {duration_slo: 5s}}",
+        "search_enabled: false",
+    ] {
+        let report = translate(config, None, Some(Target::Resources)).unwrap().report;
+        assert_eq!(report.count(Verdict::Unsupported), 1, "{config}");
+    }
+    let usual =
+        "service: {type: ClusterIP}\ntraces: {kafka: {}}\nqueryFrontend: {config: {search: {duration_slo: 0s}}}";
+    assert_eq!(
+        translate(usual, None, None).unwrap().report.count(Verdict::Unsupported),
+        0
+    );
+}
+
+#[test]
+fn the_oldest_charts_have_their_tenants_as_text() {
+    let limits = translated(
+        "global_overrides: {}\noverrides: 'overrides: {shop: {block_retention: 90d}}'",
+        None,
+    )
+    .settings
+    .limits;
+    assert_eq!(limits.of("shop").retention, settings::Period::days(90));
 }

@@ -86,7 +86,11 @@ fn the_storage_is_outside_tempos() {
 #[test]
 fn only_amazons_own_endpoint_is_left_out() {
     for (endpoint, expected) in [
-        ("s3.dualstack.eu-west-1.amazonaws.com", json!([null, "eu-west-1"])),
+        ("s3.eu-west-1.amazonaws.com", json!([null, "eu-west-1"])),
+        (
+            "s3.dualstack.eu-west-1.amazonaws.com",
+            json!(["https://s3.dualstack.eu-west-1.amazonaws.com", "eu-west-1"]),
+        ),
         ("s3.amazonaws.com", json!([null, null])),
         (
             "s3-fips.us-east-2.amazonaws.com",
@@ -173,5 +177,50 @@ fn the_access_mode_is_written_where_one_is_needed() {
             is_written,
             "{config}"
         );
+    }
+}
+
+#[test]
+fn one_value_that_cannot_be_translated_leaves_its_neighbours() {
+    let config = "overrides: {metrics_generator_processors: [span-metrics, unheard-of]}
+metrics_generator:
+  storage: {remote_write: [{url: 'https://a/write', headers: {'X A': a, X-B: b}}]}
+  processor:
+    span_metrics:
+      dimensions: [a, '${B}', c]
+      filter_policies:
+        - exclude: {match_type: regex, attributes: [{key: name, value: '('}]}
+        - exclude: {match_type: regex, attributes: [{key: name, value: 'GET /users/{id}'}]}";
+    let Translated { settings, report, .. } = translated(config, None);
+    let metrics = settings.span_metrics.of("any");
+    assert_eq!(metrics.processors.unwrap(), [Processor::SpanMetrics]);
+    assert_eq!(metrics.span_metrics.dimensions, ["a", "c"]);
+    assert_eq!(metrics.span_metrics.filter_policies.len(), 1);
+    assert_eq!(
+        Vec::from_iter(settings.span_metrics.remote_write[0].header_files.keys()),
+        ["X-B"]
+    );
+    assert_eq!(report.count(Verdict::Unsupported), 4, "{report}");
+}
+
+#[test]
+fn limits_that_tempo_has_raised_stay_raised() {
+    let config = "querier: {search: {query_timeout: 5m}, trace_by_id: {query_timeout: 1s}}
+distributor: {receivers: {otlp: {protocols: {grpc: {max_recv_msg_size_mib: 100}}}}}
+overrides: {max_bytes_per_trace: 50000000}";
+    let Translated { settings, report, .. } = translated(config, None);
+    let (query, limits) = (&settings.query, &settings.limits.defaults);
+    assert_eq!([query.search_timeout, limits.query_time_max], [Period::minutes(5); 2]);
+    assert_eq!(query.trace_timeout, Period::secs(10));
+    assert_eq!(settings.listen.request_bytes_max, ByteSize::mib(100));
+    assert_eq!(limits.trace_spans_max, 500_000);
+    assert_eq!(report.count(Verdict::Translated), 4, "{report}");
+}
+
+#[test]
+fn the_report_names_the_defaults_that_change_answers() {
+    let notes = translated(CONFIG, Some(OVERRIDES)).report.notes.join("\n");
+    for difference in ["redacted", "extrapolate", "the label tenant"] {
+        assert!(notes.contains(difference), "{notes}");
     }
 }

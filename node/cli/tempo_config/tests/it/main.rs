@@ -5,7 +5,9 @@ mod charts;
 mod config;
 mod corpus;
 mod filters;
+mod gitops;
 mod properties;
+mod rates;
 mod retention;
 
 use settings::NodeSettings;

@@ -48,6 +48,19 @@ const OTHER_KEYS: &[&str] = &[
     "overrides.*.max_bytes_per_trace",
 ];
 
+const RELEASE_FIELDS: &[&str] = &[
+    "spec.chart.spec.chart",
+    "spec.chart.spec.version",
+    "spec.chartRef",
+    "spec.values",
+    "spec.valuesFrom",
+    "spec.sources",
+    "spec.source.chart",
+    "spec.source.targetRevision",
+    "spec.source.helm.valuesObject",
+    "spec.source.helm.parameters.0.name",
+];
+
 const SECRET_URLS: &[&str] = &[
     "https://me:hunter2@host/write",
     "https://hunter2@host/write",
@@ -145,6 +158,43 @@ proptest! {
         reported.sort();
         expected.sort();
         prop_assert_eq!(reported, expected);
+    }
+
+    /// Each block is a switch with its value, and whether it has an `else`. They nest.
+    #[test]
+    fn only_the_branch_in_effect_of_a_template_is_read(blocks in prop::collection::vec(any::<(bool, bool)>(), 1..5)) {
+        let prefix = |name: usize| format!("http_api_prefix: /{name}\n");
+        let (mut config, mut expected) = (prefix(blocks.len()), Some(blocks.len()));
+        let mut values = json!({});
+        for (depth, (is_on, has_else)) in blocks.into_iter().enumerate() {
+            let alternative = if has_else { format!("{{{{ else }}}}\n{}", prefix(depth)) } else { String::new() };
+            config = format!("{{{{- if .Values.switch{depth} }}}}\n{config}{alternative}{{{{- end }}}}\n");
+            values[format!("switch{depth}")] = json!(is_on);
+            expected = if is_on { expected } else { has_else.then_some(depth) };
+        }
+        values["config"] = json!(config + "target: all");
+        let settings = translated(&values.to_string(), None).settings;
+        prop_assert_eq!(settings.query.path_prefix, expected.map(|name| format!("/{name}")).unwrap_or_default());
+    }
+
+    #[test]
+    fn no_release_is_quoted_or_translated_to_invalid_settings(
+        fields in prop::collection::vec((select(RELEASE_FIELDS), any_value()), 0..5),
+        kind in select(&["HelmRelease", "Application"][..]),
+    ) {
+        let values = json!({"tempo": {"storage": {"trace": {"s3": {"secret_key": SECRET}}}}});
+        let source = json!({"chart": "tempo", "helm": {"values": values.to_string(), "parameters": [{"name": "a", "value": SECRET}]}});
+        let spec = json!({"chart": {"spec": {"chart": "tempo"}}, "values": values, "source": source});
+        let mut release = json!({"apiVersion": "v1", "kind": kind, "spec": spec});
+        for (field, value) in fields {
+            put(&mut release, field, value);
+        }
+        let printed = match translate(&release.to_string(), None, None) {
+            Ok(translation) => format!("{}{}", translation.yaml, translation.report),
+            Err(error @ Error::InvalidOutput { .. }) => panic!("{error}"),
+            Err(error) => error.to_string(),
+        };
+        prop_assert!(!printed.contains(SECRET), "{}", printed);
     }
 
     #[test]

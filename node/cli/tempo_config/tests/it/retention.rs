@@ -29,6 +29,32 @@ fn the_default_retention_is_at_least_tempos() {
             "backend_scheduler: {provider: {compaction: {compaction: {block_retention: 720h}}}}",
             "30d",
         ),
+        (
+            "backendScheduler: {config: {provider: {compaction: {compaction: {block_retention: 72h}}}}}",
+            "3d",
+        ),
+        (
+            "backendScheduler: {config: {provider: {compaction: {compaction: {block_retention: 24h}}}}}",
+            "1d",
+        ),
+        (
+            "compactor: {config: {compaction: {compaction_window: 1h}}}\nbackendScheduler: {config: {provider: {compaction: {compaction: {block_retention: 72h}}}}}",
+            "3d",
+        ),
+        (
+            "ingester: {replicas: 3}\nbackendScheduler: {config: {provider: {compaction: {compaction: {block_retention: 24h}}}}}",
+            "2d",
+        ),
+        ("backendScheduler: {enabled: false}", "36500d"),
+        (
+            "compactor: {replicas: 0, config: {compaction: {block_retention: 1h}}}",
+            "36500d",
+        ),
+        ("compactor: {disabled: true}", "36500d"),
+        (
+            "tempo: {retention: 9d, structuredConfig: {compactor: {compaction: {block_retention: 1h}}}}",
+            "9d",
+        ),
         ("compactor: {block_retention: 720h}", "30d"),
         ("overrides: {block_retention: 1y}", "365d"),
         ("overrides: {compaction: {block_retention: 5w}}", "35d"),

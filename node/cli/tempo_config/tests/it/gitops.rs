@@ -1,0 +1,112 @@
+//! Values within Flux's HelmRelease and Argo CD's Application.
+
+use serde_json::{Value, json};
+use tempo_config::{Error, RETENTION_LONGEST, Verdict, translate};
+
+use crate::{Translated, keys_with, translated};
+
+fn manifest(kind: &str, spec: &Value) -> String {
+    json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "traces"}, "spec": spec}).to_string()
+}
+
+fn flux(chart: &str, version: &str, values: &Value) -> String {
+    let spec = json!({"chart": {"spec": {"chart": chart, "version": version}}, "values": values});
+    manifest("HelmRelease", &spec)
+}
+
+fn argo(helm: &Value) -> String {
+    manifest("Application", &json!({"source": {"chart": "tempo", "helm": helm}}))
+}
+
+#[test]
+fn a_release_is_translated_as_its_values_are() {
+    let values = json!({"tempo": {"retention": "720h", "multitenancyEnabled": true}});
+    let parameters =
+        json!([{"name": "tempo.retention", "value": "720h"}, {"name": "tempo.multitenancyEnabled", "value": "true"}]);
+    let source = json!({"chart": "tempo", "helm": {"valuesObject": values}});
+    let url = "oci://charts.example/tempo";
+    for text in [
+        flux("tempo", "*", &values),
+        [flux("loki", "*", &json!({"tempo": {}})), flux("tempo", "*", &values)].join("\n---\n"),
+        [
+            manifest("OCIRepository", &json!({"url": url})),
+            manifest(
+                "HelmRelease",
+                &json!({"chartRef": {"kind": "OCIRepository", "name": "traces"}, "values": values}),
+            ),
+        ]
+        .join("\n---\n"),
+        argo(&json!({"values": values.to_string()})),
+        argo(&json!({"values": "replicas: 9", "valuesObject": values})),
+        argo(&json!({"values": "tempo: {retention: 1h}", "parameters": parameters})),
+        manifest("Application", &json!({"sources": [{"path": "extras/tempo"}, source]})),
+        manifest("ApplicationSet", &json!({"template": {"spec": {"source": source}}})),
+    ] {
+        let expected = translate(&values.to_string(), None, None).unwrap();
+        assert_eq!(translate(&text, None, None).unwrap(), expected, "{text}");
+    }
+}
+
+#[test]
+fn values_that_lie_elsewhere_are_unsupported_and_shorten_no_retention() {
+    let values = json!({"tempo": {"retention": "1h"}, "per_tenant_overrides": {"shop": {}}});
+    let chart = json!({"spec": {"chart": "tempo"}});
+    let in_git = json!({"spec": {"chart": "./tempo", "sourceRef": {"kind": "GitRepository"}}});
+    let release = |spec: Value| manifest("HelmRelease", &spec);
+    for (text, key) in [
+        (
+            release(json!({"chart": chart, "values": values, "valuesFrom": [{}]})),
+            "spec.valuesFrom",
+        ),
+        (
+            release(json!({"chart": chart, "postRenderers": [{}]})),
+            "spec.postRenderers",
+        ),
+        (
+            release(json!({"chart": in_git, "values": values})),
+            "spec.chart.spec.chart",
+        ),
+        (
+            argo(&json!({"valuesObject": values, "valueFiles": ["a"]})),
+            "spec.source.helm.valueFiles",
+        ),
+        (
+            argo(&json!({"parameters": [{"name": "a[0]", "value": "1"}]})),
+            "spec.source.helm.parameters.0",
+        ),
+        (
+            manifest("Application", &json!({"source": {"path": "tempo", "helm": {}}})),
+            "spec.source.path",
+        ),
+    ] {
+        let Translated { settings, report, .. } = translated(&text, None);
+        assert_eq!(keys_with(&report, Verdict::Unsupported), [key]);
+        assert_eq!(settings.limits.of("shop").retention, RETENTION_LONGEST, "{key}");
+    }
+}
+
+#[test]
+fn the_charts_name_and_version_choose_its_defaults() {
+    let values = json!({"tempo": {"metricsGenerator": {"enabled": true}}});
+    for (chart, version, expected) in [
+        ("tempo", "1.18.3", (true, true)),
+        ("tempo", "1.19.0", (false, true)),
+        ("tempo-distributed", "1.18.3", (false, false)),
+    ] {
+        let settings = translated(&flux(chart, version, &values), None).settings;
+        let generates = settings.span_metrics.sends() && settings.span_metrics.of("any").makes_any();
+        assert_eq!(
+            (generates, settings.receivers.jaeger.is_some()),
+            expected,
+            "{chart} {version}"
+        );
+    }
+}
+
+#[test]
+fn there_must_be_one_release_of_tempo() {
+    let release = |chart| flux(chart, "*", &json!({}));
+    assert_eq!(translate(&release("loki"), None, None), Err(Error::NotTempo));
+    let both = [release("tempo"), release("tempo-distributed")].join("\n---\n");
+    assert_eq!(translate(&both, None, None), Err(Error::SeveralReleases));
+}
