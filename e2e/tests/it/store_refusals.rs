@@ -32,7 +32,6 @@ const CREDENTIALS: &str = "the credentials are missing, wrong or expired";
 const BUCKET: &str = "the bucket does not exist: create it, or correct its name";
 const ALLOWED: &str = "the credentials are not allowed to: grant put, get, delete and list";
 const REGION: &str = "the bucket is in another region: set storage.s3.region";
-const CONDITIONS: &str = "use a store that honours If-None-Match";
 
 /// Starts a node that must fail to start, and returns its error line about the object store.
 async fn refused(fixture: &Fixture, storage: Value) -> String {
@@ -164,9 +163,11 @@ async fn a_start_without_list_permission_names_that_permission() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_without_conditional_writes_is_refused() {
-    let fixture = fixture("store_refusals::conditions", json!({}));
+async fn a_store_without_conditional_writes_gets_an_owner_and_a_catalog() {
     for conditions in [Conditions::Ignored, Conditions::Refused] {
+        let quick =
+            json!({"flush": {"tail_age": "1s"}, "retention": {"interval": "1s"}, "compaction": {"interval": "5s"}});
+        let mut fixture = fixture(&format!("store_refusals::conditions::{conditions:?}"), quick);
         let rules = Rules {
             conditions,
             ..Rules::default()
@@ -178,10 +179,18 @@ async fn a_store_without_conditional_writes_is_refused() {
         .await
         .unwrap();
         let storage = Settings::of(&server).for_node(&fixture.scratch.path().join("secrets"));
-        let message = refused(&fixture, storage.unwrap()).await;
-        assert!(message.contains(CONDITIONS), "{conditions:?}: {message}");
-        let left = server.memory().objects(server.bucket(), "");
-        assert!(left.is_empty(), "{left:?}");
+        fixture.options.settings["storage"] = storage.unwrap();
+        let node = fixture.start().await;
+        let ledger = Ledger::new(Workload::starting_now(17), [(1, TENANT.to_owned())]);
+        let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), None).unwrap();
+        assert_eq!(send(&mut otlp, &ledger, 1, 0, 50).await, Reply::Accepted);
+        let has = |part: &str| {
+            let objects = server.memory().objects(server.bucket(), "");
+            objects.iter().any(|(key, _)| key.contains(part))
+        };
+        eventually("a root of the catalog", 30, async || has("catalog/roots")).await;
+        assert!(has("owner.json") && !has(".claims"), "{conditions:?}");
+        node.stop().await.unwrap();
     }
 }
 
@@ -233,7 +242,6 @@ async fn a_store_without_bulk_deletes_is_supported() {
     assert!(!left.iter().any(|(key, _)| key.contains("probe-")), "{left:?}");
 }
 
-/// MinIO may reset the connection after it has refused the probe's conditional write.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reset_of_the_probes_delete_does_not_stop_the_start() {
     let mut fixture = fixture("store_refusals::reset", json!({}));

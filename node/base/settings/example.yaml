@@ -136,6 +136,7 @@ storage:
   connect_timeout: 5s
   retries_max: 6
   retry_budget: 1m # all retries of one request together
+  # ca_file: /s3/ca.crt # private CAs of the bucket's certificate
   probe: true # write, read and delete an object before the node is ready
   # read_cache: 2GiB # of blocks, on this node's disk; absent: 2GiB, nothing with type Filesystem
   # move_from: /var/lib/vivace/objects # the former folder of a single node; its next start moves the blocks into the bucket

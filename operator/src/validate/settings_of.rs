@@ -46,6 +46,7 @@ const RESERVED_SETTINGS: &[(&str, &str)] = &[
     ),
     ("storage.type", "write spec.storage"),
     ("storage.prefix", "write spec.storage"),
+    ("storage.ca_file", "write spec.storage.tls.caConfigMapRef"),
     ("storage.s3", "write spec.storage.s3"),
     ("storage.gcs", "write spec.storage.gcs"),
     ("storage.azure", "write spec.storage.azure"),

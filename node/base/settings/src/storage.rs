@@ -38,6 +38,9 @@ section! {
         retries_max: u32 = 6,
         /// Time all retries of one request may take together.
         retry_budget: Period = Period::minutes(1),
+        /// PEM: private CAs of the bucket's certificate, trusted beside the system's. It is read at the start.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        ca_file: Option<PathBuf> = None,
         /// Write, read and delete one small object before the node reports ready.
         probe: bool = true,
         /// Size of the node's disk cache, in `cache` of the data directory; `0B` for nothing. It has the newest blocks that
@@ -185,6 +188,9 @@ impl StorageSettings {
                 "move_from",
                 "moves blocks into a bucket, but storage.type is Filesystem",
             );
+        }
+        if self.ca_file.is_some() && self.r#type == StorageType::Filesystem {
+            problems.add("ca_file", "has no effect, because storage.type is Filesystem");
         }
         if !is_prefix(&self.prefix) {
             problems.add(

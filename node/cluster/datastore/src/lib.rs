@@ -194,11 +194,12 @@ impl Node {
     ) -> anyhow::Result<Report> {
         let platform = Platform::machine();
         let settings = &context.settings;
+        let former = storage::prefix_owner::newest(objects, &object_store_client::prefix(settings)).await?;
         if !settings.cluster.rebuild_force {
             let dead = storage::prefix_owner::ensure_dead(settings, &**objects).await;
             dead.context("nothing was rebuilt; --force fences a running cluster")?;
         }
-        let founding = membership::bootstrap_mode::rebuild_cluster(context, objects, cluster).await?;
+        let founding = membership::bootstrap_mode::rebuild_cluster(context, objects, cluster, &former).await?;
         let data_dir = settings.node.data_dir.as_path();
         let snapshot_dir = membership::snapshot_dir(data_dir);
         for dir in [data_dir, &snapshot_dir] {

@@ -10,6 +10,7 @@ mod agents;
 mod any_text;
 mod api;
 mod backups;
+mod bucket_ca;
 mod built_filters;
 mod call_tree_command;
 mod certificate_expiry;

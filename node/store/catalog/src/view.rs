@@ -268,6 +268,14 @@ impl CatalogView {
         part
     }
 
+    /// An empty catalog, which raises the revision of one that absorbs it.
+    pub fn at_revision(revision: u64) -> Self {
+        Self {
+            revision,
+            ..Self::default()
+        }
+    }
+
     /// A catalog that holds only announcements of these objects.
     pub fn of_announced(objects: impl IntoIterator<Item = ObjectId>) -> Self {
         Self {

@@ -8,6 +8,7 @@ use std::error::Error;
 use admin_protocol::StorageProblem;
 use object_store::client::{HttpError, HttpErrorKind};
 use object_store::path::Path as ObjectPath;
+use rustls::CertificateError;
 
 use shard::store::refusals::{self, Response};
 use telemetry::error_chain;
@@ -27,7 +28,10 @@ const ROLE_REFUSED: &str = "the credentials are missing, because STS refuses the
                             names this pod's namespace and ServiceAccount";
 const WRONG_CLOCK: &str = "the clock of this machine is wrong";
 const OTHER_REGION: &str = "the bucket is in another region: set storage.s3.region";
-pub(super) const NO_CONDITIONS: &str = "use a store that honours If-None-Match";
+const UNKNOWN_CA: &str = "its certificate is from a CA that is not trusted: name that CA in storage.ca_file, or under \
+     Kubernetes in spec.storage.tls.caConfigMapRef";
+const INVALID_CERTIFICATE: &str = "its certificate has expired, is for another name, or is not signed by a CA of \
+     storage.ca_file: correct the certificate, the endpoint or that file";
 const NOT_IMPLEMENTED: &str =
     "the store does not implement this request: use one that can put, get, list and delete objects as S3 does";
 const UNREACHABLE: &str = "it cannot be reached: check endpoint and network";
@@ -47,7 +51,6 @@ pub(super) enum Step {
     Read,
     Write,
     ReadBack,
-    ConditionalWrite,
     Delete,
     List,
     /// A read of an object that does not exist.
@@ -60,7 +63,6 @@ impl Step {
             Self::Read => "read",
             Self::Write => "write",
             Self::ReadBack => "read back",
-            Self::ConditionalWrite => "write on a condition",
             Self::Delete => "delete",
             Self::List => "list below",
             Self::ReadMissing => "check the existence of",
@@ -84,6 +86,10 @@ pub(super) fn is_refusal(error: &object_store::Error) -> bool {
 
 pub(super) fn demands_checksum(error: &object_store::Error) -> bool {
     of(error) == NO_CHECKSUM
+}
+
+pub(super) fn is_not_implemented(error: &object_store::Error) -> bool {
+    of(error) == NOT_IMPLEMENTED
 }
 
 /// The problem whose advice appears in `text`.
@@ -110,8 +116,6 @@ pub(super) fn problem(text: &str) -> StorageProblem {
 /// The remedy for a failure of `step`.
 pub(super) fn at(step: Step, error: &object_store::Error) -> &'static str {
     match of(error) {
-        // Stores return the same code for every unimplemented feature, not only for conditional writes.
-        NO_CONDITIONS if step != Step::ConditionalWrite => NOT_IMPLEMENTED,
         NOT_ALLOWED if matches!(step, Step::List | Step::ReadMissing) => LIST_DENIED,
         NOT_ALLOWED if step == Step::Write => WRITE_DENIED,
         advice => advice,
@@ -138,6 +142,11 @@ fn of(error: &(dyn Error + 'static)) -> &'static str {
         }
         return of_code(code(&body)).unwrap_or_else(|| of_status(status, &body));
     }
+    match tls_error(error) {
+        Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => return UNKNOWN_CA,
+        Some(rustls::Error::InvalidCertificate(_)) => return INVALID_CERTIFICATE,
+        _ => {}
+    }
     // The request's URL follows the method.
     let is_metadata_request = causes().any(|cause| {
         let message = cause.to_string();
@@ -157,6 +166,15 @@ fn of(error: &(dyn Error + 'static)) -> &'static str {
         (_, true) => UNREACHABLE,
         _ => OTHER,
     }
+}
+
+fn tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
+    // The source of an I/O error skips the error that it wraps.
+    let mut causes = std::iter::successors(Some(error), |&cause| match cause.downcast_ref::<std::io::Error>() {
+        Some(wrapper) => wrapper.get_ref().map(|inner| inner as &(dyn Error + 'static)),
+        None => cause.source(),
+    });
+    causes.find_map(|cause| cause.downcast_ref())
 }
 
 /// The error code in a response body; S3, Google and Azure use the same XML element.
@@ -187,7 +205,7 @@ fn of_code(code: &str) -> Option<&'static str> {
         | "InsufficientAccountPermissions" => NOT_ALLOWED,
         "PermanentRedirect" | "TemporaryRedirect" | "AuthorizationHeaderMalformed" => OTHER_REGION,
         "MissingContentMD5" => NO_CHECKSUM,
-        "NotImplemented" => NO_CONDITIONS,
+        "NotImplemented" => NOT_IMPLEMENTED,
         _ => return None,
     })
 }
@@ -205,7 +223,7 @@ fn of_status(status: u16, body: &str) -> &'static str {
         401 => WRONG_CREDENTIALS,
         403 => NOT_ALLOWED,
         404 if body.contains("bucket does not exist") => NO_BUCKET,
-        501 => NO_CONDITIONS,
+        501 => NOT_IMPLEMENTED,
         _ => OTHER,
     }
 }

@@ -6,12 +6,14 @@
 //! parameter; an empty variable counts as unset.
 
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 use std::sync::Arc;
 
+use anyhow::anyhow;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{MicrosoftAzure, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder, GoogleConfigKey};
-use object_store::{ClientOptions, RetryConfig};
+use object_store::{Certificate, ClientOptions, RetryConfig};
 use settings::storage::{AzureSettings, GcsSettings, S3Settings, StorageSettings};
 
 use super::keys::{Files, KeyFiles};
@@ -69,7 +71,7 @@ pub(super) fn s3_builder(
         .with_bucket_name(&s3.bucket)
         .with_virtual_hosted_style_request(bucket_in_host)
         .with_allow_http(s3.allow_http)
-        .with_client_options(client(storage, s3.allow_http))
+        .with_client_options(client(storage, s3.allow_http)?)
         .with_http_connector(throttling::Connector::new(storage))
         .with_retry(retry(storage));
     if let Some(region) = &s3.region {
@@ -146,7 +148,7 @@ pub(super) fn gcs(
     let allow_http = url.is_some_and(|url| url.starts_with("http://"));
     builder = builder
         .with_bucket_name(&gcs.bucket)
-        .with_client_options(client(storage, allow_http))
+        .with_client_options(client(storage, allow_http)?)
         .with_http_connector(throttling::Connector::new(storage))
         .with_retry(retry(storage));
     Ok(builder.build()?)
@@ -157,7 +159,7 @@ pub(super) fn azure(storage: &StorageSettings, azure: &AzureSettings) -> anyhow:
         .with_account(&azure.account)
         .with_container_name(&azure.container)
         .with_allow_http(azure.allow_http)
-        .with_client_options(client(storage, azure.allow_http))
+        .with_client_options(client(storage, azure.allow_http)?)
         .with_http_connector(throttling::Connector::new(storage))
         .with_retry(retry(storage));
     if let Some(endpoint) = &azure.endpoint {
@@ -172,12 +174,21 @@ pub(super) fn azure(storage: &StorageSettings, azure: &AzureSettings) -> anyhow:
     Ok(builder.build()?)
 }
 
-pub(super) fn client(storage: &StorageSettings, allow_http: bool) -> ClientOptions {
-    ClientOptions::new()
+pub(super) fn client(storage: &StorageSettings, allow_http: bool) -> anyhow::Result<ClientOptions> {
+    let options = ClientOptions::new()
         .with_timeout(storage.request_timeout.duration())
         .with_connect_timeout(storage.connect_timeout.duration())
         .with_pool_max_idle_per_host(IDLE_CONNECTIONS)
-        .with_allow_http(allow_http)
+        .with_allow_http(allow_http);
+    let authorities = storage.ca_file.as_deref().map(authorities).transpose()?;
+    Ok((authorities.into_iter().flatten()).fold(options, ClientOptions::with_root_certificate))
+}
+
+fn authorities(file: &Path) -> anyhow::Result<Vec<Certificate>> {
+    let pem = settings::read_text(file).map_err(|error| anyhow!("storage.ca_file: {error}"))?;
+    let certificates = Certificate::from_pem_bundle(pem.trim_start_matches('\u{feff}').as_bytes()).ok();
+    let certificates = certificates.filter(|certificates| !certificates.is_empty());
+    certificates.ok_or_else(|| anyhow!("storage.ca_file: {} must hold certificates as PEM", file.display()))
 }
 
 fn retry(storage: &StorageSettings) -> RetryConfig {

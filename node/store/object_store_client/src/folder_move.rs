@@ -20,7 +20,8 @@ use object_store::buffered::BufWriter;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{Error, ObjectStore, ObjectStoreExt as _, PutMode};
+use object_store::{Error, ObjectStore, ObjectStoreExt as _};
+use shard::store::{Store, claims};
 use tokio::io::AsyncWriteExt as _;
 
 /// The folders of blocks, trace-id indexes and catalog checkpoints.
@@ -121,10 +122,8 @@ impl<'a> FolderMove<'a> {
 
     /// Writes the owner's record under `key`, unless it is there already.
     async fn claim(&self, key: &str, owner: &[u8]) -> Result<()> {
-        let (path, record) = (key.into(), owner.to_vec().into());
-        if self.read(key).await?.is_none() {
-            self.bucket.put_opts(&path, record, PutMode::Create.into()).await?;
-        }
+        let store = Store::new(Arc::clone(&self.bucket), Path::default());
+        claims::create_once(&store, key, owner.to_vec().into(), rand::random()).await?;
         self.ensure_not_foreign(key, owner).await
     }
 

@@ -12,9 +12,9 @@
     reason = "the server reads clocks and random numbers and passes them to the other crates"
 )]
 
+mod adaptive_s3;
 mod advice;
 mod backup;
-mod checksums;
 mod clouds;
 pub mod folder_move;
 mod keys;
@@ -35,7 +35,7 @@ use futures::StreamExt as _;
 use object_store::aws::AwsCredentialProvider;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as ObjectPath;
-use object_store::{Error as StoreError, ObjectStore, ObjectStoreExt as _, PutMode, PutPayload};
+use object_store::{Error as StoreError, ObjectStore, ObjectStoreExt as _, PutPayload};
 use settings::storage::{S3Settings, StorageSettings, StorageType};
 use settings::{NodeSettings, Period};
 use shard::page_cache::CachedFileReader;
@@ -74,7 +74,7 @@ fn open_as(settings: &NodeSettings, role: Option<&AwsCredentialProvider>) -> any
         StorageType::S3 => {
             let section = storage.s3.as_ref().ok_or_else(|| missing("s3"))?;
             let builder = clouds::s3_builder(storage, section, &clouds::environment())?;
-            Arc::new(checksums::ChecksumsOnDemand::new(role::apply(builder, role))?)
+            Arc::new(adaptive_s3::AdaptiveS3::new(role::apply(builder, role))?)
         }
         StorageType::GCS => {
             let section = storage.gcs.as_ref().ok_or_else(|| missing("gcs"))?;
@@ -147,9 +147,8 @@ pub fn read_secret(path: &Path) -> anyhow::Result<String> {
 }
 
 /// Checks that the store supports the operations that a node needs. Writes, reads and deletes a small object below
-/// `prefix`. In between it attempts a conditional create, which must fail: if two clusters claim a prefix concurrently,
-/// only one may become its owner. It then lists the prefix and requests the deleted object, as a node does when it
-/// looks for an owner; S3 refuses both without the list permission.
+/// `prefix`. It then lists the prefix and requests the deleted object, as a node does when it looks for an owner; S3
+/// refuses both without the list permission.
 ///
 /// A full store is only logged, as is any refused write below an owned prefix: it can be read, and the node resumes flushing
 /// when there is space.
@@ -185,30 +184,12 @@ pub async fn probe(store: &dyn ObjectStore, prefix: &ObjectPath, name: &str) -> 
         if read != content.as_bytes() {
             bail!("object store: {key} reads back differently than it was written; the store is shared or broken");
         }
-        let conditional = PutPayload::from(content.clone().into_bytes());
-        let conditional = store.put_opts(&key, conditional, PutMode::Create.into()).await;
-        // Delete first, so that a failure of the next check leaves nothing behind.
         let mut deleted = store.delete(&key).await;
-        // Some releases of MinIO reset the connection after refusing a conditional write, and the client retries only
-        // reads on a reset.
+        // The client retries only reads on a reset.
         if deleted.as_ref().is_err_and(is_reset) {
             deleted = store.delete(&key).await;
         }
         deleted.map_err(|error| advice::explain(Step::Delete, &key, &error))?;
-        match conditional {
-            Err(StoreError::AlreadyExists { .. } | StoreError::Precondition { .. }) => {}
-            // Only the first claim of a prefix depends on the condition.
-            Ok(_) if store.head(&prefix.clone().join("owner.json")).await.is_ok() => {
-                tracing::warn!("the object store ignores If-None-Match, so no new cluster can claim a prefix in it");
-            }
-            Ok(_) => bail!(
-                "object store: a conditional write overwrote an existing object: {}. Ceph ignores it in a bucket with \
-                 versioning or Object Lock: enable versioning after the first start, or make sure that no other cluster \
-                 has this prefix and set storage.probe: false",
-                advice::NO_CONDITIONS
-            ),
-            Err(error) => return Err(advice::explain(Step::ConditionalWrite, &key, &error)),
-        }
         // The first page is enough.
         if let Some(Err(error)) = store.list(Some(prefix)).next().await {
             return Err(advice::explain(Step::List, prefix, &error));

@@ -96,7 +96,7 @@ impl AssumedRole {
         form.extend(role.external_id.iter().map(|id| format!("&ExternalId={}", encoded(id))));
         Ok(Arc::new(Self {
             own: Arc::clone(builder.build()?.credentials()),
-            client: ReqwestConnector::default().connect(&clouds::client(storage, endpoint.starts_with("http://")))?,
+            client: ReqwestConnector::default().connect(&clouds::client(storage, endpoint.starts_with("http://"))?)?,
             endpoint,
             region,
             form,

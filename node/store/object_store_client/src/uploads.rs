@@ -88,7 +88,7 @@ impl Bucket {
         let section = storage.s3.as_ref().ok_or_else(|| missing("s3"))?;
         Ok(Self {
             bucket: role::apply(clouds::s3_builder(storage, section, &clouds::environment())?, role).build()?,
-            client: ReqwestConnector::default().connect(&clouds::client(storage, section.allow_http))?,
+            client: ReqwestConnector::default().connect(&clouds::client(storage, section.allow_http)?)?,
         })
     }
 

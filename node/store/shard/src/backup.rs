@@ -11,7 +11,7 @@
 //!
 //! Invariants:
 //! - A snapshot's record is written after its objects, and its index after that. Nothing is deleted before the index.
-//! - An index is written on the condition that its number is free, so of concurrent runs one commits.
+//! - An index is [created once](crate::store::claims), so of concurrent runs one commits, and only that one deletes.
 //! - A run deletes only objects that it listed before it read the source's catalog, and that this catalog lacks. No later
 //!   catalog names those, so no concurrent run needs them.
 //! - A snapshot is kept for the retention after its successor was made. The newest is kept for ever, and the objects of one that

@@ -15,7 +15,8 @@
 //!   every disk is lost.
 //! - **No blocks are merged before there is a root**, so without a root the flushed objects hold all flushed spans.
 //! - A root is written after its manifests, and only if the bucket has no root of the same or a newer revision. So a
-//!   restored older data directory never hides a newer catalog.
+//!   restored older data directory never hides a newer catalog. A store that ignores the write's condition lets two leaders
+//!   write one revision, with the same catalog. A rebuild skips revisions, so no fenced leader shares one with its successor.
 //! - Manifests are content-addressed. A manifest is deleted only when no kept root references it and no running
 //!   checkpoint can still reference it.
 //!

@@ -62,6 +62,9 @@ pub enum Error {
     /// A catalog checkpoint in the object store is unusable.
     #[error("catalog object {path}: {why}")]
     Checkpoint { path: String, why: String },
+    /// See [`crate::store::claims`].
+    #[error("object store: cannot create {path}: {why}")]
+    Claim { path: String, why: &'static str },
     /// The catalog refused a command.
     #[error("catalog")]
     Refused(#[from] CatalogError),
@@ -153,7 +156,7 @@ impl Error {
             Self::Spool { .. } | Self::Store { .. } | Self::Verify { .. } | Self::Ring(_) | Self::Stale(_) => {
                 Kind::Unavailable
             }
-            Self::UploadsPaused | Self::TooManyFailedUploads { .. } => Kind::Unavailable,
+            Self::UploadsPaused | Self::TooManyFailedUploads { .. } | Self::Claim { .. } => Kind::Unavailable,
             Self::Refused(_) => Kind::Fenced,
             Self::Job(failure) => failure.kind,
         }

@@ -2,6 +2,8 @@
 //!
 //! ```text
 //! <prefix>/owner.json                                        the cluster that owns this prefix
+//! <prefix>/fences/<owner id>                                 the rebuild that has succeeded that owner
+//! <prefix>/<key>.claims/…                                    bids to create one of those ([`claims`])
 //! <prefix>/ping                                              asks whether that cluster is alive
 //! <prefix>/cluster.json                                      the operator's marker
 //! <prefix>/l0/<shard>-<generation>/<from>-<to>-<uuid>.parquet   as flushed, all tenants of a cut
@@ -18,6 +20,7 @@
 //! ```
 //! Keys of data are never reused and their objects are immutable, so an upload needs no precondition and may be repeated.
 
+pub mod claims;
 pub mod refusals;
 
 use std::path::Path as FilePath;
@@ -299,6 +302,8 @@ impl Store {
     }
 
     /// Writes a small object unless the key exists (a conditional put). Returns whether it was written.
+    ///
+    /// A store may ignore the condition. Where writers with different contents can race, use [`claims::create_once`].
     pub async fn create(&self, key: &str, body: Bytes) -> Result<bool> {
         let path = self.path(key);
         let options = PutOptions::from(PutMode::Create);

@@ -116,6 +116,12 @@ seeded_bugs! {
     StepNeverSettles = "step-never-settles",
     /// Snapshots of a backup expire by the wall clock, whether or not it is trusted.
     SnapshotsExpireByWallClock = "snapshots-expire-by-wall-clock",
+    /// A claimant proposes its own content, although a rival's may have been chosen.
+    IgnoresAcceptedClaim = "ignores-accepted-claim",
+    /// A node reads only `owner.json`, into which a late renewal can put a former epoch.
+    ReadsNoFence = "reads-no-fence",
+    /// A rebuilt catalog continues the revisions of the fenced one.
+    RebuildKeepsRevision = "rebuild-keeps-revision",
 }
 
 #[cfg(feature = "on")]

@@ -2,6 +2,7 @@
 //!
 //! Injected faults: requests fail before they have an effect, or after it (the reply is lost); all requests but reads
 //! are delayed; the store is unavailable for a while; uploads are denied, time out or exceed a quota. Listings and reads are strongly consistent, as in S3.
+//! Conditions may be ignored, and one write may arrive long after it has timed out.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{
-    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
+    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMode,
     PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 use parking_lot::Mutex;
@@ -71,6 +72,16 @@ pub(crate) enum UploadFault {
     Quota { bytes: u64, is_reached: bool },
 }
 
+/// A write that times out, and takes effect when the scenario says so.
+enum LatePut {
+    /// Of the writes whose keys match, the one after `skipped` others.
+    Awaited {
+        matches: fn(&str) -> bool,
+        skipped: u64,
+    },
+    Held(Path, PutPayload, Box<PutOptions>),
+}
+
 struct Inner {
     world: Arc<World>,
     objects: InMemory,
@@ -80,6 +91,8 @@ struct Inner {
     rng: Mutex<Rng>,
     /// The delay of the next upload of a merged block.
     next_merge_millis: Mutex<Option<u64>>,
+    ignores_conditions: AtomicBool,
+    late_put: Mutex<Option<LatePut>>,
 }
 
 /// Clones share the bucket.
@@ -96,7 +109,48 @@ impl Bucket {
             was_too_full_for_a_checkpoint: AtomicBool::new(false),
             rng: Mutex::new(Rng::of(seed, "bucket")),
             next_merge_millis: Mutex::default(),
+            ignores_conditions: AtomicBool::new(false),
+            late_put: Mutex::default(),
         }))
+    }
+
+    pub(crate) fn ignore_conditions(&self) {
+        self.0.ignores_conditions.store(true, Ordering::Relaxed);
+    }
+
+    /// See [`LatePut`].
+    pub(crate) fn hold_put(&self, matches: fn(&str) -> bool, skipped: u64) {
+        *self.0.late_put.lock() = Some(LatePut::Awaited { matches, skipped });
+    }
+
+    pub(crate) fn holds_a_put(&self) -> bool {
+        matches!(*self.0.late_put.lock(), Some(LatePut::Held(..)))
+    }
+
+    /// Gives the held write its effect, or stops waiting for one.
+    pub(crate) fn land_held_put(&self) -> Result<()> {
+        if let Some(LatePut::Held(path, payload, options)) = self.0.late_put.lock().take() {
+            self.0.world.note("bucket", &format!("put {path} arrives late"));
+            let put = self.0.objects.put_opts(&path, payload, *options);
+            put.now_or_never().transpose()?;
+        }
+        Ok(())
+    }
+
+    /// Whether this write is the one to hold.
+    fn holds(&self, path: &Path, payload: &PutPayload, options: &PutOptions) -> bool {
+        let mut late_put = self.0.late_put.lock();
+        match &mut *late_put {
+            Some(LatePut::Awaited { matches, skipped }) if matches(path.as_ref()) => match skipped.checked_sub(1) {
+                Some(left) => *skipped = left,
+                None => {
+                    *late_put = Some(LatePut::Held(path.clone(), payload.clone(), Box::new(options.clone())));
+                    return true;
+                }
+            },
+            _ => {}
+        }
+        false
     }
 
     pub(crate) fn set_fault_rates(&self, rates: FaultRates) {
@@ -247,7 +301,13 @@ impl fmt::Display for Bucket {
 
 #[async_trait]
 impl ObjectStore for Bucket {
-    async fn put_opts(&self, location: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
+    async fn put_opts(&self, location: &Path, payload: PutPayload, mut options: PutOptions) -> Result<PutResult> {
+        if self.0.ignores_conditions.load(Ordering::Relaxed) {
+            options.mode = PutMode::Overwrite;
+        }
+        if self.holds(location, &payload, &options) {
+            return Err(failed("timed out"));
+        }
         let is_merged = location.parts().any(|part| part.as_ref() == "blocks");
         let delay = self.0.next_merge_millis.lock().take_if(|_| is_merged);
         if let Some(millis) = delay {

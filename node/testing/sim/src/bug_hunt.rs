@@ -31,7 +31,7 @@ fn named(name: &str) -> anyhow::Result<SeededBug> {
 }
 
 /// Searches for each seeded bug, or for one, and prints the seed that finds it. Returns whether all were found.
-pub(crate) fn find_all(only: Option<&str>, seeds: u64, jobs: usize) -> anyhow::Result<bool> {
+pub(crate) fn find_all(only: Option<&str>, seeds: u64, jobs: usize, flags: &[&str]) -> anyhow::Result<bool> {
     let wanted = match only {
         Some(name) => vec![named(name)?],
         None => SeededBug::ALL.to_vec(),
@@ -41,7 +41,9 @@ pub(crate) fn find_all(only: Option<&str>, seeds: u64, jobs: usize) -> anyhow::R
     let next = || wanted.lock().next();
     seed_runner::in_parallel(jobs, || {
         while let Some(bug) = next() {
-            let search = find(bug.name(), seeds, seed_runner::one)?;
+            let search = find(bug.name(), seeds, |seed, bug| {
+                seed_runner::one(seed, &[flags, bug].concat())
+            })?;
             all_found.fetch_and(matches!(search, Search::Found(..)), Ordering::Relaxed);
             let result = match search {
                 Search::Found(seed, why) => format!("seed {seed:>3}: {why}"),

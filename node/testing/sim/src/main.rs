@@ -5,6 +5,7 @@
 //! vivace-sim --seed 7 -v       the same, and prints every event; -vv also every message and write
 //! vivace-sim --seeds 0..40     many runs, each in a process of its own
 //! vivace-sim --seed 7 --twice  two runs, which must have the same fingerprint
+//! vivace-sim --ownership       with any of those: only the contest of clusters for a prefix
 //! vivace-sim --seeded-bugs     each seeded bug, and the seed that finds it; needs `--features seeded-bugs`
 //! ```
 //!
@@ -26,6 +27,7 @@
 //! - I14 metrics from spans count a committed span at one node only, and every one while no node is killed or cut off;
 //! - I13 and I16 retention deletes nothing early, and resumes by itself under a quota, refusals and nightly stops
 //!   (`run::liveness`), and with wrong clocks and backups (`run::clock_faults`);
+//! - I17 of racing, paused and rebuilt clusters one writes, in a store that ignores conditions ([`ownership`]);
 //! - searches, metrics, tag values and traces agree with a naive evaluator, while late spans, parts, copies and links
 //!   arrive, flush and merge between the scans of each query (`run::oracle`), with and without word indexes;
 //! - counts of requests equal the spans (`run::request_counts`);
@@ -53,6 +55,7 @@ mod host;
 mod log_capture;
 mod machine;
 mod net;
+mod ownership;
 mod questions;
 mod run;
 mod scenario;
@@ -77,6 +80,9 @@ struct Args {
     /// Runs each seed twice and compares.
     #[arg(long)]
     twice: bool,
+    /// Runs only the contest of clusters for a prefix, which otherwise ends every third seed.
+    #[arg(long)]
+    ownership: bool,
     /// Switches a seeded bug on (`--features seeded-bugs`).
     #[arg(long)]
     seeded_bug: Option<String>,
@@ -95,13 +101,17 @@ fn main() -> anyhow::Result<()> {
         cfg!(target_os = "linux"),
         "the simulation runs only on Linux, where it can replace the clock and the random numbers"
     );
+    let (parts, flags): (_, &[&str]) = match args.ownership {
+        true => (run::Parts::Ownership, &["--ownership"]),
+        false => (run::Parts::All, &[]),
+    };
     if let Some(seeds) = args.seeded_bugs {
-        let all_passed = bug_hunt::find_all(args.seeded_bug.as_deref(), seeds, args.jobs)?;
+        let all_passed = bug_hunt::find_all(args.seeded_bug.as_deref(), seeds, args.jobs, flags)?;
         std::process::exit(i32::from(!all_passed));
     }
     if args.seeds.is_some() || args.twice {
         let seeds = args.seeds.unwrap_or(seed_runner::Seeds::one(args.seed));
-        let all_passed = seed_runner::run(seeds, args.jobs, args.twice)?;
+        let all_passed = seed_runner::run(seeds, args.jobs, args.twice, flags)?;
         std::process::exit(i32::from(!all_passed));
     }
     #[cfg(target_os = "linux")]
@@ -115,7 +125,7 @@ fn main() -> anyhow::Result<()> {
     log_capture::install(&world)?;
     let begun = std::time::Instant::now();
     clock::simulate(true);
-    let outcome = run::run(args.seed, world)?;
+    let outcome = run::run(args.seed, &world, parts)?;
     clock::simulate(false);
     println!("{outcome}");
     if args.verbose > 0 {

@@ -95,11 +95,45 @@ struct Run {
     catalog_sample: Option<catalog_growth::CatalogSample>,
 }
 
+/// The parts of a seed that run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Parts {
+    /// The cluster, and in some seeds [`crate::ownership`] after it.
+    All,
+    Ownership,
+}
+
 /// Runs one seed to its end.
-pub(crate) fn run(seed: u64, world: Arc<World>) -> anyhow::Result<Outcome> {
+pub(crate) fn run(seed: u64, world: &Arc<World>, parts: Parts) -> anyhow::Result<Outcome> {
+    let tally = match parts {
+        Parts::All => run_cluster(seed, Arc::clone(world))?,
+        Parts::Ownership => Tally::default(),
+    };
+    if world.verdict().is_none() && (parts == Parts::Ownership || ignores_conditions(seed)) {
+        crate::ownership::run(seed, world)?;
+    }
+    let (hash, events) = world.fingerprint();
+    Ok(Outcome {
+        seed,
+        violation: world.verdict(),
+        fingerprint: (hash ^ crate::entropy::drawn(), events),
+        simulated_millis: world.now_millis(),
+        tally,
+    })
+}
+
+/// Whether the seed's store ignores conditional writes.
+fn ignores_conditions(seed: u64) -> bool {
+    seed % 3 == 1
+}
+
+fn run_cluster(seed: u64, world: Arc<World>) -> anyhow::Result<Tally> {
     let scenario = Scenario::draw(seed);
     let net = Net::new(Arc::clone(&world), seed);
     let bucket = Bucket::new(Arc::clone(&world), seed);
+    if ignores_conditions(seed) {
+        bucket.ignore_conditions();
+    }
     let environment = Environment {
         world: Arc::clone(&world),
         net: net.clone(),
@@ -123,14 +157,7 @@ pub(crate) fn run(seed: u64, world: Arc<World>) -> anyhow::Result<Outcome> {
     world.note("scenario", &format!("{:?}", run.scenario));
     seeded_bugs::former_release::set(seed.is_multiple_of(UPGRADED_SEEDS));
     run.execute()?;
-    let (hash, events) = world.fingerprint();
-    Ok(Outcome {
-        seed,
-        violation: world.verdict(),
-        fingerprint: (hash ^ crate::entropy::drawn(), events),
-        simulated_millis: world.now_millis(),
-        tally: run.clients.tally,
-    })
+    Ok(run.clients.tally)
 }
 
 fn settings_of(scenario: &Scenario) -> anyhow::Result<settings::NodeSettings> {

@@ -46,7 +46,7 @@ pub(crate) fn one(seed: u64, more: &[&str]) -> std::io::Result<(String, bool)> {
 }
 
 /// Runs all seeds; returns whether all passed.
-pub(crate) fn run(seeds: Seeds, jobs: usize, twice: bool) -> std::io::Result<bool> {
+pub(crate) fn run(seeds: Seeds, jobs: usize, twice: bool, flags: &[&str]) -> std::io::Result<bool> {
     let (next, all_passed) = (AtomicU64::new(seeds.from), AtomicBool::new(true));
     let work = || -> std::io::Result<()> {
         loop {
@@ -54,10 +54,10 @@ pub(crate) fn run(seeds: Seeds, jobs: usize, twice: bool) -> std::io::Result<boo
             if seed >= seeds.to {
                 return Ok(());
             }
-            let (output, mut passed) = one(seed, &[])?;
+            let (output, mut passed) = one(seed, flags)?;
             println!("{output}");
             if twice {
-                let (again, _) = one(seed, &[])?;
+                let (again, _) = one(seed, flags)?;
                 if again != output {
                     println!("seed {seed} is not deterministic: {again}");
                     passed = false;

@@ -7,7 +7,7 @@ use context::NodeContext;
 use net::certificates::expiry::{CertificateFile, Usage};
 use net::certificates::read_file;
 
-/// Names the CAs of the object store, and of every service without a setting of its own.
+/// Names the CAs of every service without a setting of its own. The operator gives it the object store's.
 const CA_VARIABLE: &str = "SSL_CERT_FILE";
 
 /// Reads each file once, however many tenants name it.
@@ -20,6 +20,10 @@ pub(super) fn read(context: &NodeContext) -> Vec<CertificateFile> {
         Usage::Authorities,
         std::env::var_os(CA_VARIABLE).map(PathBuf::from).as_ref(),
     );
+    let (storage, backup) = (&context.settings.storage, context.settings.backup.as_ref());
+    add("storage.ca_file", Usage::Authorities, storage.ca_file.as_ref());
+    let of_backup = backup.and_then(|backup| backup.storage.ca_file.as_ref());
+    add("backup.storage.ca_file", Usage::Authorities, of_backup);
     for path in context.access.issuer_ca_files() {
         add("access.issuers.ca_file", Usage::Authorities, Some(&path));
     }

@@ -2,6 +2,7 @@
 //! all its disks.
 //!
 //! Invariants:
+//! - A new cluster claims its prefix before it is bootstrapped, with an id that it has stored. After a crash it resumes with that.
 //! - A rebuild requires an explicit setting (`cluster.rebuild`), a prefix that has an owner, and that no node of that
 //!   owner responds at any join address or to a ping in the object store. It fences the former nodes, but only once the
 //!   catalog has proved readable.
@@ -14,21 +15,23 @@ use std::time::Duration;
 
 use admin_protocol::RESTORE_FAILED;
 use anyhow::{Context as _, bail, ensure};
+use catalog::CatalogView;
 use futures::{StreamExt as _, TryStreamExt as _};
 use object_store::ObjectStore;
 use object_store::path::Path;
+use seeded_bugs::SeededBug;
 use settings::NodeSettings;
 use settings::backup::BackupSettings;
 use shard::backup::{BackupError, Restore};
 use shard::catalog_checkpoint::has_root;
 use shard::rebuild::{RebuildOptions, Rebuilt, rebuild};
 use shard::restore::{RestoreRecord, restore};
-use shard::store::Store;
+use shard::store::{Store, refusals};
 
 use super::identity;
 use crate::Node;
 use crate::storage::policies::Backup;
-use crate::storage::prefix_owner;
+use crate::storage::prefix_owner::{self, Owner};
 use context::NodeContext;
 use peer::PeerTransport;
 
@@ -52,6 +55,17 @@ impl NewCluster {
             records: Backup::of_new_cluster(),
         }
     }
+
+    /// The revisions begin at the epoch, so that a fenced leader's late root neither replaces nor hides one of ours.
+    fn begin_epoch(&mut self, epoch: u64) -> anyhow::Result<()> {
+        self.records.set_epoch(epoch);
+        if let Some(rebuilt) = &mut self.rebuilt
+            && !seeded_bugs::is(SeededBug::RebuildKeepsRevision)
+        {
+            rebuilt.catalog.absorb(&CatalogView::at_revision(epoch))?;
+        }
+        Ok(())
+    }
 }
 
 /// The cluster to bootstrap; `None` if the node is to join one.
@@ -71,20 +85,10 @@ pub(crate) async fn for_empty_disk(
                 true => prefix_owner::of(objects, prefix, name).await.ok(),
                 false => None,
             };
-            match (lost, RestoreSource::of(settings)) {
-                (Some(lost), _) => lost,
-                (None, None) => {
-                    ensure_vacant(context, objects, prefix).await?;
-                    return Ok(Some(NewCluster::new(identity::new_cluster())));
-                }
-                (None, Some(source)) => {
-                    let id = identity::founding(&settings.node.data_dir)?;
-                    if !prefix_owner::take(objects, prefix, id, name).await? {
-                        ensure_vacant(context, objects, prefix).await?;
-                    }
-                    return restore_cluster(context, objects, prefix, source, id).await.map(Some);
-                }
-            }
+            let Some(lost) = lost else {
+                return found_standalone(context, objects, prefix).await.map(Some);
+            };
+            lost
         }
         Some(_) if cluster.founder.is_none() || cluster.founder != cluster.name => {
             prefix_owner::check_name(&**objects, prefix, name).await?;
@@ -115,6 +119,7 @@ pub(crate) async fn for_empty_disk(
             owner
         }
     };
+    let former = prefix_owner::newest(objects, prefix).await?;
     if cluster.rebuild_unattended {
         prefix_owner::ensure_fenceable(&**objects, prefix, lost).await?;
     }
@@ -134,10 +139,40 @@ pub(crate) async fn for_empty_disk(
         && may_replace(&store).await?
     {
         let mut restored = restore_cluster(context, objects, prefix, source, lost).await?;
-        restored.records.set_epoch(fence(context, objects).await?);
+        restored.begin_epoch(fence(context, objects, &former).await?)?;
         return Ok(Some(restored));
     }
-    rebuild_cluster(context, objects, lost).await.map(Some)
+    rebuild_cluster(context, objects, lost, &former).await.map(Some)
+}
+
+/// Claims the prefix for a node that has no cluster to join.
+async fn found_standalone(
+    context: &NodeContext,
+    objects: &Arc<dyn ObjectStore>,
+    prefix: &Path,
+) -> anyhow::Result<NewCluster> {
+    let settings = &context.settings;
+    let (id, source) = (
+        identity::founding(&settings.node.data_dir)?,
+        RestoreSource::of(settings),
+    );
+    if prefix_owner::of_any_name(objects, prefix).await.ok() != Some(id) {
+        ensure_vacant(context, objects, prefix).await?;
+    }
+    match prefix_owner::take(objects, prefix, id, &settings.node.cluster).await {
+        Ok(true) => {}
+        Ok(false) => {
+            ensure_vacant(context, objects, prefix).await?;
+            bail!("another cluster has claimed the prefix \"{prefix}\" of the object store");
+        }
+        // Spans wait in the log, and the node claims the prefix before its first write.
+        Err(error) if source.is_none() && refusals::is_full(error.as_ref()) => {}
+        Err(error) => return Err(error),
+    }
+    match source {
+        Some(source) => restore_cluster(context, objects, prefix, source, id).await,
+        None => Ok(NewCluster::new(id)),
+    }
 }
 
 /// [`prefix_owner::ensure_vacant`], which advises a rebuild only if the owner is not alive.
@@ -155,11 +190,12 @@ async fn ensure_vacant(context: &NodeContext, objects: &Arc<dyn ObjectStore>, pr
 }
 
 /// Takes the prefix from the cluster's former nodes, and returns the new epoch once they have stopped writing.
-async fn fence(context: &NodeContext, objects: &Arc<dyn ObjectStore>) -> anyhow::Result<u64> {
+async fn fence(context: &NodeContext, objects: &Arc<dyn ObjectStore>, former: &Owner) -> anyhow::Result<u64> {
     let (settings, now) = (&context.settings, context.clock.unix_nanos());
     let epoch = prefix_owner::take_over(
         objects,
         &object_store_client::prefix(settings),
+        former,
         &settings.node.cluster,
         now,
     )
@@ -170,11 +206,12 @@ async fn fence(context: &NodeContext, objects: &Arc<dyn ObjectStore>) -> anyhow:
     Ok(epoch)
 }
 
-/// Reads a cluster from its object store, and fences its former nodes.
+/// Reads a cluster from its object store, and fences the nodes of `former`, which is the owner that was found dead.
 pub(crate) async fn rebuild_cluster(
     context: &NodeContext,
     objects: &Arc<dyn ObjectStore>,
     cluster: u128,
+    former: &Owner,
 ) -> anyhow::Result<NewCluster> {
     let store = Store::new(Arc::clone(objects), object_store_client::prefix(&context.settings));
     let (mut rebuilt, mut records) = read_cluster(context, &store, cluster).await.map_err(|error| {
@@ -187,18 +224,19 @@ pub(crate) async fn rebuild_cluster(
         };
         anyhow::Error::new(error).context(format!("the rebuild failed, and nothing was written{advice}"))
     })?;
-    let epoch = fence(context, objects).await?;
+    let epoch = fence(context, objects, former).await?;
     if context.settings.cluster.rebuild_force {
         // The former nodes may have flushed until they were fenced.
         (rebuilt, records) = read_cluster(context, &store, cluster).await?;
     }
-    records.set_epoch(epoch);
     tracing::info!(report = ?rebuilt.report, "the catalog was read from the object store");
-    Ok(NewCluster {
+    let mut rebuilt = NewCluster {
         cluster,
         rebuilt: Some(rebuilt),
         records,
-    })
+    };
+    rebuilt.begin_epoch(epoch)?;
+    Ok(rebuilt)
 }
 
 async fn read_cluster(context: &NodeContext, store: &Store, cluster: u128) -> shard::Result<(Rebuilt, Backup)> {

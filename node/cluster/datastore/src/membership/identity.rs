@@ -19,7 +19,7 @@ pub(crate) fn cluster(data_dir: &Path) -> anyhow::Result<u128> {
     read_cluster_id(&data_dir.join(CLUSTER_FILE))
 }
 
-pub(crate) fn new_cluster() -> u128 {
+fn new_cluster() -> u128 {
     rand::random::<u128>() | 1
 }
 
@@ -54,7 +54,14 @@ fn read_cluster_id(path: &Path) -> anyhow::Result<u128> {
 /// Stores the cluster's id durably. A disk belongs to one cluster for life.
 pub(crate) fn store_cluster_id(data_dir: &Path, id: u128) -> anyhow::Result<()> {
     match cluster(data_dir)? {
-        0 => write_durably(data_dir, &data_dir.join(CLUSTER_FILE), &format!("{id:032x}\n")),
+        0 => {
+            write_durably(data_dir, &data_dir.join(CLUSTER_FILE), &format!("{id:032x}\n"))?;
+            // With it, a partly emptied data directory would found this cluster again, over its blocks.
+            match fs::remove_file(data_dir.join(FOUNDING_FILE)) {
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+                removed => removed.with_context(|| format!("cannot remove {FOUNDING_FILE}")),
+            }
+        }
         known if known == id => Ok(()),
         known => bail!("this disk belongs to cluster {known:032x}, not to {id:032x}"),
     }

@@ -3,11 +3,11 @@
 //! Garbage collection deletes objects that are not in the catalog. A second catalog over the same objects, from another
 //! cluster or from a node that restarted with an empty disk, would therefore delete the first catalog's blocks. So:
 //! - A cluster is bootstrapped only on a prefix without an owner and without blocks ([`ensure_vacant`]). The first
-//!   cluster claims the prefix with a conditional write.
+//!   cluster claims the prefix ([`take`]), which needs no conditional write ([`claims`]).
 //! - Nothing is written or deleted below a prefix unless its owner was this cluster a moment ago ([`OwnedStore`]).
 //! - A rebuild keeps the cluster's id and raises its *epoch*, a fencing token ([`take_over`]). Nodes of a lower epoch
-//!   are fenced. An owner rewrites the file by compare-and-swap ([`replace`]), so a slow write cannot lift a fence. Where
-//!   the store has none, nodes of the higher epoch restore the file.
+//!   are fenced. It records that in `<prefix>/fences/<former owner id>` too, which no owner writes: where the store ignores
+//!   the condition of [`replace`], a slow renewal brings the former file back, but lifts no fence.
 //! - A hibernated owner says so in the file, and counts as alive.
 //! - An owner shows that it is alive by deleting `<prefix>/ping` ([`is_alive`]). That needs no common clock and no
 //!   regular write, of which a bucket with versioning would keep every one.
@@ -31,7 +31,7 @@ use serde::{Deserialize, Serialize};
 use settings::NodeSettings;
 use settings::storage::StorageType;
 use shard::catalog_checkpoint::cluster_of_newest;
-use shard::store::Store;
+use shard::store::{Store, claims};
 use tokio::time::Instant;
 
 pub(crate) use self::owned_store::{Owned, OwnedStore, PrefixClaim};
@@ -40,6 +40,12 @@ pub(crate) use self::owned_store::{Owned, OwnedStore, PrefixClaim};
 const OWNER_BYTES_MAX: u64 = 4 << 10;
 /// How long startup waits to learn the prefix's owner.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(5);
+const OWNER: &str = "owner.json";
+pub(super) const FENCES: &str = "fences";
+/// The least distance between two epochs. An epoch's catalog begins at that revision, and must not reach the next one's.
+const EPOCH_STEP: u64 = 1_000_000_000;
+/// The former epoch's renewals are an hour apart, so they fail few attempts to replace the file.
+const REPLACE_ATTEMPTS: usize = 3;
 pub(super) const PING: &str = "ping";
 const PING_POLL: Duration = Duration::from_millis(500);
 
@@ -94,6 +100,11 @@ impl Owner {
     pub(crate) fn owner_id(&self) -> String {
         self.epoch
             .map_or_else(|| self.cluster.clone(), |epoch| format!("{}-{epoch}", self.cluster))
+    }
+
+    /// The key below the prefix of the record of this owner's successor.
+    fn fence(&self) -> String {
+        format!("{FENCES}/{}", self.owner_id())
     }
 
     fn to_json(&self) -> String {
@@ -188,8 +199,11 @@ pub(crate) async fn take(
     let owner = match find(objects, prefix).await.context("object store")? {
         Some(owner) => owner,
         None => {
-            ensure_vacant(&**objects, prefix).await?;
-            claim(&**objects, prefix, &ours).await.context("object store")?
+            // A rival may have won since.
+            if let Err(error) = ensure_vacant(&**objects, prefix).await {
+                read(&**objects, &key(prefix)).await.ok().flatten().ok_or(error)?;
+            }
+            claim(objects, prefix, &ours).await.context("object store")?
         }
     };
     owner.check_name(name)?;
@@ -197,23 +211,53 @@ pub(crate) async fn take(
 }
 
 /// Tries to claim the prefix and returns its owner afterwards.
-async fn claim(objects: &dyn ObjectStore, prefix: &Path, ours: &Owner) -> Result<Owner> {
-    let key = key(prefix);
+async fn claim(objects: &Arc<dyn ObjectStore>, prefix: &Path, ours: &Owner) -> Result<Owner> {
+    create_once(objects, prefix, OWNER, ours.to_json()).await?;
+    read_written(&**objects, &key(prefix)).await
+}
+
+/// Returns whether `content` has won.
+async fn create_once(objects: &Arc<dyn ObjectStore>, prefix: &Path, key: &str, content: String) -> Result<bool> {
+    let store = Store::new(Arc::clone(objects), prefix.clone());
+    match claims::create_once(&store, key, content.clone().into(), rand::random()).await {
+        Ok(created) => Ok(created == content),
+        Err(shard::Error::Store { source, .. }) => Err(source),
+        Err(error) => Err(unusable(error)),
+    }
+}
+
+/// Writes the missing file of a cluster that owns the prefix, and returns the owner afterwards.
+async fn write_again(objects: &dyn ObjectStore, key: &Path, ours: &Owner) -> Result<Owner> {
     match objects
-        .put_opts(&key, ours.to_json().into(), PutMode::Create.into())
+        .put_opts(key, ours.to_json().into(), PutMode::Create.into())
         .await
     {
-        Ok(written) => Ok(Owner {
-            version: Some(written.into()),
-            ..ours.clone()
-        }),
-        // Another node claimed it first, or our own claim succeeded and the response was lost.
-        Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {
-            let owner = read(objects, &key).await?;
-            owner.ok_or_else(|| unusable("the file was deleted while it was being claimed"))
-        }
+        // Another node was first, or our own write succeeded and the response was lost.
+        Ok(_) | Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => read_written(objects, key).await,
         Err(error) => Err(error),
     }
+}
+
+async fn read_written(objects: &dyn ObjectStore, key: &Path) -> Result<Owner> {
+    let owner = read(objects, key).await?;
+    owner.ok_or_else(|| unusable("the file was deleted while it was being claimed"))
+}
+
+/// The owner that a rebuild has put in the place of `owner`.
+async fn successor(objects: &dyn ObjectStore, prefix: &Path, owner: &Owner) -> Result<Option<Owner>> {
+    let successor = read(objects, &prefix.clone().join(FENCES).join(owner.owner_id())).await?;
+    Ok(successor.filter(|successor| successor.epoch > owner.epoch))
+}
+
+/// The owner of the newest epoch, whether or not its rebuild got as far as the owner file.
+///
+/// Errors: the prefix has no owner, or the store is unreachable.
+pub(crate) async fn newest(objects: &Arc<dyn ObjectStore>, prefix: &Path) -> anyhow::Result<Owner> {
+    let mut owner = find_existing(objects, prefix).await?;
+    while let Some(next) = successor(&**objects, prefix, &owner).await.context("object store")? {
+        owner = next;
+    }
+    Ok(owner)
 }
 
 /// Replaces the owner file, unless it has changed since `former` was read.
@@ -284,28 +328,39 @@ pub(crate) async fn ensure_fenceable(objects: &dyn ObjectStore, prefix: &Path, c
     Ok(())
 }
 
-/// Raises the epoch of the prefix's owner, and returns it. The time keeps it rising if the file was lost, and makes the
-/// epochs of concurrent rebuilds differ.
+/// Fences `former`, and returns the next epoch. The time keeps it rising if the file was lost.
+///
+/// Errors: another rebuild has fenced `former` first, or the store is unreachable.
 pub(crate) async fn take_over(
     objects: &Arc<dyn ObjectStore>,
     prefix: &Path,
+    former: &Owner,
     name: &str,
     now_unix_nanos: u64,
 ) -> anyhow::Result<u64> {
-    let former = find_existing(objects, prefix).await?;
-    let epoch = (now_unix_nanos / 1_000).max(former.epoch.unwrap_or(0).saturating_add(1));
-    let owner = Owner {
-        name: Some(name.to_owned()),
-        epoch: Some(epoch),
-        fenceable: true,
-        hibernated_unix_nanos: None,
-        ..former
-    };
-    objects
-        .put(&key(prefix), owner.to_json().into())
-        .await
-        .context("object store")?;
-    Ok(epoch)
+    let key = key(prefix);
+    let epoch = (now_unix_nanos / 1_000).max(former.epoch.unwrap_or(0).saturating_add(EPOCH_STEP));
+    let next = Owner::new(former.id(&key)?, Some(name), Some(epoch));
+    let mut fence = serde_json::to_value(&next)?;
+    // Concurrent rebuilds may choose the same epoch.
+    fence["nonce"] = format!("{:032x}", rand::random::<u128>()).into();
+    let is_first = create_once(objects, prefix, &former.fence(), fence.to_string()).await;
+    ensure!(
+        is_first.context("object store")?,
+        "another rebuild has taken the prefix \"{prefix}\" of the object store meanwhile: join that cluster, or stop it and try again"
+    );
+    let mut attempts = 1;
+    loop {
+        let outcome = match read(&**objects, &key).await.context("object store")? {
+            Some(file) if file.epoch >= next.epoch => Ok(()),
+            Some(file) => replace(&**objects, &key, &file, &next).await,
+            None => write_again(&**objects, &key, &next).await.map(drop),
+        };
+        match outcome {
+            Err(Error::Precondition { .. }) if attempts < REPLACE_ATTEMPTS => attempts += 1,
+            outcome => return outcome.map(|()| epoch).context("object store"),
+        }
+    }
 }
 
 /// Fails if the prefix's owner has another name than `name`. If the store does not respond, the name is checked again
@@ -336,7 +391,7 @@ pub(crate) async fn confirm_at_start(owned: &OwnedStore) -> anyhow::Result<()> {
 }
 
 fn key(prefix: &Path) -> Path {
-    prefix.clone().join("owner.json")
+    prefix.clone().join(OWNER)
 }
 
 async fn find_existing(objects: &Arc<dyn ObjectStore>, prefix: &Path) -> anyhow::Result<Owner> {

@@ -16,11 +16,11 @@ use object_store_client::folder_move::MARKER;
 use settings::NodeSettings;
 use shard::catalog_checkpoint::Root;
 use shard::restore::RestoreRecord;
-use shard::store::Store;
+use shard::store::{Store, claims};
 use shard::transfer::marks::Mark;
 
 use super::policies;
-use super::prefix_owner::{self, Owner, PING, found};
+use super::prefix_owner::{self, FENCES, Owner, PING, found};
 use crate::membership::identity;
 
 /// Concurrent deletions.
@@ -41,14 +41,19 @@ pub struct NotOwner {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Data,
+    /// The roots and the fences.
     Root,
     Owner,
 }
 
 /// `None` for a key that no cluster writes below its own prefix.
 fn kind_of(key: &str) -> Option<Kind> {
+    if let Some(claimed) = claims::claimed_key(key) {
+        return kind_of(claimed).map(|_| Kind::Data);
+    }
     let is_data = match key.split('/').collect::<Vec<_>>()[..] {
         ["owner.json" | MARKER] => return Some(Kind::Owner),
+        [FENCES, name] => return is_owner_id(name).then_some(Kind::Root),
         ["catalog", "roots", _] => return Root::revision_of(key).map(|_| Kind::Root),
         ["l0" | "blocks", _, name] => name.ends_with(".parquet"),
         ["traces", _, name] => name.ends_with(".index"),
@@ -59,6 +64,11 @@ fn kind_of(key: &str) -> Option<Kind> {
         _ => [policies::KEY, RestoreRecord::KEY].contains(&key) || Mark::of_key(key).is_some(),
     };
     is_data.then_some(Kind::Data)
+}
+
+fn is_owner_id(name: &str) -> bool {
+    let (cluster, epoch) = name.split_once('-').unwrap_or((name, "0"));
+    cluster.len() == 32 && u128::from_str_radix(cluster, 16).is_ok() && epoch.parse::<u64>().is_ok()
 }
 
 /// Deletes the objects of the cluster whose owner id is `named`, or else of the stopped cluster that the settings' data
@@ -139,6 +149,8 @@ mod tests {
         let (objects, root): (Arc<dyn ObjectStore>, _) = (Arc::new(InMemory::new()), Root::key(1));
         let keys = [
             "owner.json",
+            "owner.json.claims/1-00000000000000000000000000000009.accept",
+            "fences/00000000000000000000000000000007-5",
             "l0/0-1/a.parquet",
             "blocks/t/a.parquet",
             "traces/t/a.index",

@@ -146,20 +146,12 @@ async fn each_error_response_gets_its_advice() {
     }
 }
 
-/// Regression test: a store that cannot delete used to get the advice about conditional writes.
 #[tokio::test]
-async fn the_advice_for_not_implemented_depends_on_the_step() {
+async fn the_advice_names_the_step() {
     let endpoint = mock_store("501 Not Implemented", "<Error><Code>NotImplemented</Code></Error>").await;
-    for (step, expected) in [
-        (
-            Step::ConditionalWrite,
-            format!("cannot write on a condition k: {NO_CONDITIONS} ("),
-        ),
-        (Step::Delete, format!("cannot delete k: {NOT_IMPLEMENTED} (")),
-    ] {
-        let message = step_error(step, &endpoint, "k").await;
-        assert!(message.starts_with(&format!("object store: {expected}")), "{message}");
-    }
+    let message = step_error(Step::Delete, &endpoint, "k").await;
+    let expected = format!("object store: cannot delete k: {NOT_IMPLEMENTED} (");
+    assert!(message.starts_with(&expected), "{message}");
     // A denied listing names only the list permission.
     let endpoint = mock_store("403 Forbidden", "<Error><Code>AccessDenied</Code></Error>").await;
     for step in [Step::List, Step::ReadMissing] {

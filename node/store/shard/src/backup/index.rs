@@ -14,7 +14,7 @@ use super::snapshot::{Snapshot, newer_folders};
 use super::verification::Cursor;
 use super::{BackupError, DATA, damaged, sealed_json};
 use crate::error::Result;
-use crate::store::Store;
+use crate::store::{Store, claims};
 
 pub(super) const FOLDER: &str = "backup-index";
 const FORMAT: u32 = 1;
@@ -55,14 +55,12 @@ pub(super) fn key(number: u64) -> String {
     format!("{FOLDER}/{number:020}.json")
 }
 
+fn number_of(key: &str) -> Option<u64> {
+    let name = key.strip_prefix(FOLDER)?.strip_prefix('/')?;
+    name.strip_suffix(".json")?.parse().ok()
+}
+
 async fn numbers(store: &Store) -> Result<BTreeSet<u64>> {
-    let number_of = |key: &str| {
-        key.strip_prefix(FOLDER)?
-            .strip_prefix('/')?
-            .strip_suffix(".json")?
-            .parse::<u64>()
-            .ok()
-    };
     store
         .list(FOLDER)
         .try_filter_map(|(key, _)| ready(Ok(number_of(&key))))
@@ -180,17 +178,27 @@ impl Index {
             .map_or(0, |oldest| oldest.revision)
     }
 
-    /// Returns false if another run has committed since the former index was read.
-    pub(super) async fn commit(&self, store: &Store) -> Result<bool> {
-        let number = self.newest().map_or(0, |newest| newest.number);
-        // The condition alone misses a number that was taken and deleted again, and some stores ignore it.
-        let existing = numbers(store).await?;
-        let is_taken = existing.last().is_some_and(|last| *last >= number);
-        if is_taken || !store.create(&key(number), sealed_json::encode(self)).await? {
+    /// Returns false if another run has committed since the former index was read. `claimant` is random.
+    pub(super) async fn commit(&self, store: &Store, claimant: u128) -> Result<bool> {
+        let (number, ours) = (
+            self.newest().map_or(0, |newest| newest.number),
+            sealed_json::encode(self),
+        );
+        let is_taken = numbers(store).await?.last().is_some_and(|last| *last >= number);
+        if is_taken || claims::create_once(store, &key(number), ours.clone(), claimant).await? != ours {
             return Ok(false);
         }
-        for old in existing.into_iter().filter(|old| old + FILES_KEPT <= number) {
-            match store.delete(&key(old)).await {
+        let files: BTreeSet<String> = store.list(FOLDER).map_ok(|(key, _)| key).try_collect().await?;
+        // A later run may have deleted this number's index or claims, so that a second run could take it.
+        if files.iter().any(|file| number_of(file) > Some(number)) {
+            return Ok(false);
+        }
+        let is_old = |file: &&String| match claims::claimed_key(file) {
+            Some(claimed) => number_of(claimed).is_some_and(|old| old < number),
+            None => number_of(file).is_some_and(|old| old + FILES_KEPT <= number),
+        };
+        for old in Vec::from_iter(files.iter().filter(is_old)) {
+            match store.delete(old).await {
                 // An immutable bucket refuses the younger files too.
                 Err(error) if error.is_refusal() => break,
                 deleted => deleted?,

@@ -208,7 +208,7 @@ impl Backup {
         let mut index = round.former.with(snapshot.clone(), unneeded, expired);
         index.accepted_losses = accepted.iter().map(|defect| Arc::clone(&defect.key)).collect();
         index.losses = defects.iter().map(|defect| Arc::clone(&defect.key)).collect();
-        if !index.commit(&self.store).await? {
+        if !index.commit(&self.store, new_block_id().0).await? {
             return Err(BackupError::Overtaken);
         }
         remove_leftovers(&data, interrupted, &view, &copies.intact).await?;

@@ -276,8 +276,36 @@ async fn a_run_that_is_overtaken_commits_no_stale_snapshot() {
     let stale = site.run(site.usual()).await.unwrap().snapshot;
     let stale = Index::default().with(stale, Vec::new(), |_| 0);
     for _ in 0..5 {
-        assert!(!stale.commit(&site.backup.store).await.unwrap());
+        assert!(!stale.commit(&site.backup.store, 1).await.unwrap());
         site.run(site.usual()).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_two_runs_at_once_one_commits_in_a_store_that_ignores_conditions() {
+    for slow_write in 0..6 {
+        let site = Site::new().await;
+        let first = site.snapshot().await.snapshot;
+        *site.bucket.ignores_conditions.lock() = true;
+        let delay = |write| Duration::from_millis(if write == slow_write { 60_000 } else { 10 });
+        site.bucket.put_delays.lock().extend((0..20).map(delay));
+        let [one, other] = [1, 2].map(|spans| {
+            let (number, former) = (first.number + 1, first.clone());
+            Index::default().with(
+                Snapshot {
+                    number,
+                    spans,
+                    ..former
+                },
+                Vec::new(),
+                |_| 0,
+            )
+        });
+        let store = &site.backup.store;
+        let (has_one, has_other) = tokio::join!(one.commit(store, 1), other.commit(store, 2));
+        let newest = site.backup.snapshots().await.unwrap().pop().unwrap();
+        let winners = [has_one.unwrap(), has_other.unwrap()];
+        assert_eq!(winners, [newest.spans == 1, newest.spans == 2], "{slow_write}");
     }
 }
 

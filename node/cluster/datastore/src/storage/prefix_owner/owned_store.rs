@@ -19,9 +19,11 @@ use object_store::{
     ObjectStoreExt as _, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
 };
 use parking_lot::Mutex;
+use seeded_bugs::SeededBug;
+use shard::store::{Store, claims};
 use tokio::time::Instant;
 
-use super::{Owner, PING, by_catalog, claim, found, key, read, replace};
+use super::{OWNER, Owner, PING, by_catalog, claim, found, key, read, replace, successor, write_again};
 
 /// A node that still runs this long after it has seen a record of hibernation removes it: the cluster has woken up, or
 /// was not stopped after all.
@@ -95,14 +97,18 @@ impl OwnedStore {
         self.check().await.map(drop)
     }
 
-    /// Reads the prefix's owner, and writes the file if it is missing or behind.
+    /// Reads the prefix's owner and this epoch's fence, and writes the file if it is missing or behind.
     ///
     /// Errors: the prefix is another's ([`OwnedStore::loss`]); our owner file is missing; or the store is unreachable.
     pub(crate) async fn check(&self) -> Result<Owner> {
         let (checked, ours) = (Instant::now(), self.as_owner());
         let owner = match read(&*self.objects, &self.key).await? {
-            Some(owner) => owner,
-            None => self.reclaim(&ours).await?,
+            Some(owner) if owner.cluster != ours.cluster || owner.epoch > ours.epoch => owner,
+            Some(owner) if seeded_bugs::is(SeededBug::ReadsNoFence) => owner,
+            file => match successor(&*self.objects, &self.prefix, &ours).await?.or(file) {
+                Some(owner) => owner,
+                None => self.reclaim(&ours).await?,
+            },
         };
         let standing = if owner.cluster != ours.cluster {
             Standing::Foreign(format!(
@@ -140,7 +146,9 @@ impl OwnedStore {
             (_, Standing::Fenced(_) | Standing::Foreign(_)) => false,
             (Some(_), _) => true,
             (None, Standing::Owner { .. }) => !self.claim.may_vanish,
-            (None, Standing::Unknown) => !(self.claim.has_objects)(),
+            (None, Standing::Unknown) if (self.claim.has_objects)() => false,
+            // Nothing shows that the prefix was ever ours, so a rival has the same right.
+            (None, Standing::Unknown) => return claim(&self.objects, &self.prefix, ours).await,
         };
         if !may_claim {
             return Err(self.missing_owner_error());
@@ -148,16 +156,18 @@ impl OwnedStore {
         if (self.claim.has_objects)() {
             tracing::warn!(key = %self.key, "the owner file was deleted, perhaps by a lifecycle rule; writing it again");
         }
-        claim(&*self.objects, &self.prefix, ours).await
+        write_again(&*self.objects, &self.key, ours).await
     }
 
-    /// Rewrites a bucket's owner file, so that no lifecycle rule finds it old.
+    /// Rewrites a bucket's owner file, so that no lifecycle rule finds it old, and deletes the claims that rivals have left.
     pub(crate) async fn renew(&self) -> Result<()> {
         if self.claim.may_vanish {
             return Ok(());
         }
         let owner = self.check().await?;
-        self.rewrite(&owner, owner.hibernated_unix_nanos).await
+        self.rewrite(&owner, owner.hibernated_unix_nanos).await?;
+        claims::remove(&Store::new(Arc::clone(&self.objects), self.prefix.clone()), OWNER).await;
+        Ok(())
     }
 
     /// Records in the owner file that the nodes are about to stop on purpose.

@@ -155,7 +155,7 @@ async fn a_founder_claims_a_vacant_prefix_or_joins_its_owner() {
 async fn one_of_two_concurrent_claims_wins() {
     let objects: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
     let (prefix, all) = (prefix(), [1, 2, 3, 4].map(|n| Owner::new(n, None, None)));
-    let outcomes = futures::future::join_all(all.iter().map(|owner| claim(&*objects, &prefix, owner))).await;
+    let outcomes = futures::future::join_all(all.iter().map(|owner| claim(&objects, &prefix, owner))).await;
     let owners: std::collections::BTreeSet<String> = outcomes.into_iter().map(|owner| owner.unwrap().cluster).collect();
     assert_eq!(owners.len(), 1);
 }
@@ -240,6 +240,36 @@ async fn with_root_of(cluster: u128) -> Arc<dyn ObjectStore> {
     objects
 }
 
+async fn rebuild(objects: &Arc<dyn ObjectStore>) -> u64 {
+    let former = newest(objects, &prefix()).await.unwrap();
+    take_over(objects, &prefix(), &former, "c", 0).await.unwrap()
+}
+
+#[tokio::test]
+async fn an_epoch_has_one_successor() {
+    let objects = with_root_of(7).await;
+    let former = newest(&objects, &prefix()).await.unwrap();
+    let first = rebuild(&objects).await;
+    let refused = take_over(&objects, &prefix(), &former, "c", 0).await.unwrap_err();
+    assert!(refused.to_string().contains("another rebuild"), "{refused}");
+    // The first rebuild was interrupted before it had written the file.
+    objects.delete(&key(&prefix())).await.unwrap();
+    assert!(rebuild(&objects).await > first);
+    assert!(put(&node(&objects, Some(first)), BLOCK).await.is_err());
+}
+
+#[tokio::test]
+async fn a_rivals_claim_does_not_stop_an_owner_that_has_lost_its_file() {
+    let objects = with_root_of(7).await;
+    let claim = Path::from(format!("t/owner.json.claims/9-{:032x}.accept", 8));
+    let rival = Owner::new(8, Some("c"), None);
+    objects.put(&claim, rival.to_json().into()).await.unwrap();
+    let owner = node(&objects, None);
+    put(&owner, BLOCK).await.unwrap();
+    owner.0.renew().await.unwrap();
+    assert!(objects.head(&claim).await.is_err());
+}
+
 #[tokio::test]
 async fn without_the_file_the_catalogs_root_names_the_owner() {
     for (cluster, is_ours) in [(7, true), (8, false)] {
@@ -256,12 +286,13 @@ async fn a_rebuild_fences_the_former_epoch_even_if_its_file_comes_back() {
     let objects = with_root_of(7).await;
     let old = node(&objects, None);
     put(&old, BLOCK).await.unwrap();
-    let epoch = take_over(&objects, &prefix(), "c", 0).await.unwrap();
+    let epoch = rebuild(&objects).await;
     // A renewal that was under way.
     objects
         .put(&key(&prefix()), old.0.as_owner().to_json().into())
         .await
         .unwrap();
+    assert!(put(&node(&objects, None), BLOCK).await.is_err());
     let new = node(&objects, Some(epoch));
     put(&new, BLOCK).await.unwrap();
     tokio::time::sleep(LEASE).await;
@@ -270,13 +301,13 @@ async fn a_rebuild_fences_the_former_epoch_even_if_its_file_comes_back() {
     objects.delete(&key(&prefix())).await.unwrap();
     assert!(put(&old, BLOCK).await.is_err());
     put(&new, BLOCK).await.unwrap();
-    assert!(take_over(&objects, &prefix(), "c", 0).await.unwrap() > epoch);
+    assert!(rebuild(&objects).await > epoch);
 }
 
 #[tokio::test(start_paused = true)]
 async fn only_the_owner_answers_a_ping() {
     let (objects, prefix) = (with_root_of(7).await, prefix());
-    let epoch = take_over(&objects, &prefix, "c", 0).await.unwrap();
+    let epoch = rebuild(&objects).await;
     for epoch in [None, Some(epoch)] {
         let checking = async {
             tokio::time::sleep(LEASE / 2).await;
@@ -310,11 +341,11 @@ async fn a_slow_renewal_does_not_lift_a_fence() {
     };
     let throttled: Arc<dyn ObjectStore> = Arc::new(ThrottledStore::new(Arc::clone(&objects), config));
     let old = node(&throttled, None);
-    let rebuild = async {
+    let rebuilding = async {
         tokio::time::sleep(LEASE / 2).await;
-        take_over(&objects, &prefix(), "c", 0).await.unwrap()
+        rebuild(&objects).await
     };
-    let (renewal, epoch) = tokio::join!(old.0.renew(), rebuild);
+    let (renewal, epoch) = tokio::join!(old.0.renew(), rebuilding);
     assert_eq!(find_existing(&objects, &prefix()).await.unwrap().epoch, Some(epoch));
     assert!(renewal.is_err());
 }

@@ -1,9 +1,11 @@
-//! An S3 client that sends checksums once the bucket has demanded one, as a default retention of Object Lock does.
+//! An S3 client that adapts its writes to the bucket's refusals. A refused write is repeated here.
 //!
-//! Checksums are not sent from the start, because not every S3-compatible store takes them. A refused write is repeated here;
-//! a multipart upload fails once, and its caller begins another.
+//! - It sends checksums once the bucket has demanded one, as a default retention of Object Lock does. Not every S3-compatible
+//!   store takes them. A multipart upload fails once, and its caller begins another.
+//! - It leaves out a kind of condition that the store does not implement. Callers must expect a store to ignore conditions anyway.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
@@ -12,27 +14,31 @@ use futures::stream::BoxStream;
 use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::path::Path;
 use object_store::{
-    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
+    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMode,
     PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
 };
 
-use crate::advice::demands_checksum;
+use crate::advice::{demands_checksum, is_not_implemented};
 
-pub(super) struct ChecksumsOnDemand(Arc<Clients>);
+pub(super) struct AdaptiveS3(Arc<Clients>);
 
 struct Clients {
     builder: AmazonS3Builder,
     plain: AmazonS3,
     with_checksums: OnceLock<AmazonS3>,
+    lacks_if_none_match: AtomicBool,
+    lacks_if_match: AtomicBool,
 }
 
-impl ChecksumsOnDemand {
+impl AdaptiveS3 {
     pub(super) fn new(builder: AmazonS3Builder) -> Result<Self> {
         let plain = builder.clone().build()?;
         Ok(Self(Arc::new(Clients {
             builder,
             plain,
             with_checksums: OnceLock::new(),
+            lacks_if_none_match: AtomicBool::new(false),
+            lacks_if_match: AtomicBool::new(false),
         })))
     }
 }
@@ -54,15 +60,31 @@ impl Clients {
         }
         is_demanded
     }
+
+    async fn put(&self, location: &Path, payload: PutPayload, opts: PutOptions) -> Result<PutResult> {
+        match self.current().put_opts(location, payload.clone(), opts.clone()).await {
+            Err(error) if self.switch_on(&error) => self.current().put_opts(location, payload, opts).await,
+            result => result,
+        }
+    }
 }
 
 #[async_trait]
-impl ObjectStore for ChecksumsOnDemand {
+impl ObjectStore for AdaptiveS3 {
     async fn put_opts(&self, location: &Path, payload: PutPayload, opts: PutOptions) -> Result<PutResult> {
-        match self.0.current().put_opts(location, payload.clone(), opts.clone()).await {
-            Err(error) if self.0.switch_on(&error) => self.0.current().put_opts(location, payload, opts).await,
-            result => result,
+        let lacks_condition = match opts.mode {
+            PutMode::Overwrite => return self.0.put(location, payload, opts).await,
+            PutMode::Create => &self.0.lacks_if_none_match,
+            PutMode::Update(_) => &self.0.lacks_if_match,
+        };
+        if !lacks_condition.load(Ordering::Relaxed) {
+            match self.0.put(location, payload.clone(), opts.clone()).await {
+                Err(error) if is_not_implemented(&error) => lacks_condition.store(true, Ordering::Relaxed),
+                result => return result,
+            }
         }
+        let mode = PutMode::Overwrite;
+        self.0.put(location, payload, PutOptions { mode, ..opts }).await
     }
 
     async fn put_multipart_opts(&self, location: &Path, opts: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
@@ -98,14 +120,14 @@ impl ObjectStore for ChecksumsOnDemand {
     }
 }
 
-impl fmt::Display for ChecksumsOnDemand {
+impl fmt::Display for AdaptiveS3 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.0.plain)
     }
 }
 
 // The builder may hold keys.
-impl fmt::Debug for ChecksumsOnDemand {
+impl fmt::Debug for AdaptiveS3 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{self}")
     }
@@ -114,7 +136,7 @@ impl fmt::Debug for ChecksumsOnDemand {
 #[derive(Debug)]
 struct Upload {
     parts: Box<dyn MultipartUpload>,
-    store: ChecksumsOnDemand,
+    store: AdaptiveS3,
 }
 
 #[async_trait]
@@ -175,9 +197,9 @@ mod tests {
                 .with_bucket_name("b")
                 .with_http_connector(Bucket { is_locked });
             let builder = builder.with_access_key_id("id").with_secret_access_key("key");
-            let (store, key) = (ChecksumsOnDemand::new(builder.clone()).unwrap(), Path::from("a"));
+            let (store, key) = (AdaptiveS3::new(builder.clone()).unwrap(), Path::from("a"));
             store.put(&key, "x".into()).await.unwrap();
-            let store = ChecksumsOnDemand::new(builder).unwrap();
+            let store = AdaptiveS3::new(builder).unwrap();
             for is_refused in [is_locked, false] {
                 let mut upload = store.put_multipart(&key).await.unwrap();
                 assert_eq!(upload.put_part("x".into()).await.is_err(), is_refused);
