@@ -1,4 +1,4 @@
-# The schemas of JSON responses, which `api/openapi.rs` serves as `components.schemas` of openapi.yaml.
+# The schemas of JSON responses, which `api/operations/openapi.rs` serves as `components.schemas` of openapi.yaml.
 #
 # `required` names the fields that are always there. Objects stay open, so that a generated client survives a new field;
 # the server's test `openapi_answers` treats them as closed, and compares them with a node's answers.

@@ -1,4 +1,4 @@
-# The HTTP API. A node serves it at /api/openapi.json, with its version and with each route's roles from `api::route`.
+# The HTTP API. A node serves it at /api/openapi.json, with its version and with each route's roles from `api::server::routes`.
 # The schemas of responses are in openapi-schemas.yaml.
 openapi: 3.1.0
 info:

@@ -17,11 +17,11 @@ use wire::inflate::Encoding;
 
 use crate::api::Api;
 use crate::api::params::{
-    Canary, Params, Rules, parse_changes, parse_compare, parse_pruning, parse_search, parse_tags, parse_trace,
-    parse_values,
+    Canary, Params, Rules, parse_changes, parse_compare, parse_search, parse_tags, parse_trace, parse_values,
 };
-use crate::api::route::route;
-use crate::api::streaming::request;
+use crate::api::server::routes;
+use crate::api::tempo::streaming::request;
+use crate::api::tempo::trace::parse_pruning;
 use access::credential::presented_token;
 use access::jwks::KeySet;
 use access::jwt::UnverifiedJwt;
@@ -48,8 +48,8 @@ pub fn peer_calls(bytes: &[u8]) {
 pub fn http_params(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     let (path, query) = text.split_once('?').unwrap_or((text, ""));
-    if let Some(route) = route(path) {
-        assert!(route.pattern().starts_with('/'));
+    if let Some((route, _)) = routes::find(path) {
+        assert!(route.pattern.starts_with('/'));
     }
     let refused = |refusal: ApiError| {
         assert_eq!(refusal.kind, Kind::Rejected);

@@ -35,7 +35,7 @@ use model::{Clock, TenantId};
 use settings::{ByteSize, LimitSettings, Role};
 use wire::inflate::{Encoding, InflateLimits, inflate};
 
-use crate::api::ports::Ports;
+use crate::api::server::ports::Ports;
 use crate::readiness::Readiness;
 use access::tenant::Tenancy;
 use access::{Access, AccessRequest, Sender};

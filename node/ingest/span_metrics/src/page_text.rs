@@ -1,7 +1,7 @@
 //! Estimates the text size of a label set at `/metrics/spans`, where every line repeats its labels.
 //!
 //! A scraper reads that page completely or not at all, so its size is bounded where label sets are admitted: the excess
-//! goes to overflow sets. `ports::api::span_metrics::page` writes it.
+//! goes to overflow sets. `ports::api::prometheus::page` writes it.
 
 use crate::histogram::HistogramForm;
 use crate::series::Labels;

@@ -8,9 +8,13 @@
 
 pub(crate) mod buffer;
 pub(crate) mod columns;
+pub(crate) mod compression;
 pub(crate) mod llm;
+pub(crate) mod plain;
+pub(crate) mod response;
 pub(crate) mod series;
 pub(crate) mod service;
+pub(crate) mod trace_size;
 
 use std::collections::BTreeMap;
 
@@ -28,14 +32,10 @@ use wire::json::Dialect;
 use wire::schema;
 use wire::tempopb::common::v1::any_value::Value;
 use wire::tempopb::common::v1::{AnyValue, ArrayValue, KeyValue};
-use wire::tempopb::{
-    self, MetadataMetrics, PartialStatus, SearchMetrics, TraceByIdMetrics, TraceSearchMetadata, table,
-};
+use wire::tempopb::{self, MetadataMetrics, SearchMetrics, TraceSearchMetadata, table};
 
 use self::buffer::BodyCharge;
-use super::params::cursor_text;
-use super::queries::FoundTrace;
-use super::trace_size;
+use crate::api::params::cursor_text;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::{HeldMemory, Reason, ScanStats, SearchAnswer, TagsAnswer, TraceAnswer, ValuesAnswer};
 
@@ -115,7 +115,7 @@ impl EncodedAnswer {
 const ANY_SIZE: ByteSize = ByteSize(u64::MAX);
 
 /// `message` is charged to `held`.
-fn encode_body(
+pub(super) fn encode_body(
     table: &'static schema::Message,
     message: Vec<u8>,
     format: ResponseFormat,
@@ -203,7 +203,7 @@ pub(super) fn partial(missing: &[Reason]) -> HeaderMap {
     text.into_iter().chain(partial_codes(missing)).collect()
 }
 
-fn partial_codes(reasons: &[Reason]) -> Option<(HeaderName, HeaderValue)> {
+pub(super) fn partial_codes(reasons: &[Reason]) -> Option<(HeaderName, HeaderValue)> {
     let mut words: Vec<_> = reasons.iter().map(|reason| reason.code.word()).collect();
     words.sort_unstable();
     words.dedup();
@@ -230,82 +230,6 @@ pub(super) fn reserve_decoded(answer: &TraceAnswer) -> query::Result<Reservation
     answer.held.reserve(table::TRACE_V1.decoded_bytes(&answer.trace))
 }
 
-/// A bare `tempopb.Trace`; in JSON its top-level field is `batches`.
-pub(super) fn trace_v1(found: FoundTrace, format: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
-    let answer = found.answer;
-    if answer.is_cut {
-        return Err(ApiError::new(
-            Kind::AnswerTooLarge,
-            trace_size::too_large(found.bytes_max),
-        ));
-    }
-    if answer.trace.is_empty() {
-        // Tempo's 404 has no body.
-        return Ok(EncodedAnswer {
-            status: StatusCode::NOT_FOUND,
-            headers: partial(&answer.stats.missing),
-            ..EncodedAnswer::default()
-        });
-    }
-    let mut encoded = encode_body(
-        &table::TRACE_V1,
-        answer.trace.into(),
-        format,
-        &answer.stats.missing,
-        answer.held,
-    )?;
-    encoded.is_trace = true;
-    Ok(encoded)
-}
-
-/// `tempopb.TraceByIDResponse`. The trace is spliced in as bytes: it is never decoded.
-pub(super) fn trace_v2(
-    found: FoundTrace,
-    format: ResponseFormat,
-    bytes_max: ByteSize,
-) -> Result<EncodedAnswer, ApiError> {
-    let answer = found.answer;
-    if format == ResponseFormat::Llm {
-        let mut encoded = llm::trace(&answer, bytes_max)?;
-        encoded.headers.extend(partial(&answer.stats.missing));
-        return Ok(encoded);
-    }
-    let held = answer.held.successor(answer.trace.len())?;
-    let mut message = Vec::with_capacity(answer.trace.len() + 64);
-    model::proto::write_bytes(&mut message, 1, &answer.trace);
-    drop((answer.trace, answer.held));
-    let metrics = TraceByIdMetrics {
-        inspected_bytes: answer.stats.bytes,
-        backend_reads: answer.stats.reads,
-        backend_bytes: answer.stats.bytes,
-        ..Default::default()
-    };
-    model::proto::write_bytes(&mut message, 2, &metrics.encode_to_vec());
-    let mut reasons = answer.stats.missing.clone();
-    if answer.is_cut {
-        reasons.push(Reason::limit(trace_size::too_large(found.bytes_max)));
-    }
-    let (codes, mut reasons) = (partial_codes(&reasons), Reason::texts(&reasons));
-    if answer.is_picked {
-        reasons.push("only the spans that q asks for are returned".to_owned());
-    }
-    reasons.extend(found.pruned.reason().map(str::to_owned));
-    if !reasons.is_empty() {
-        model::proto::write_varint_field(&mut message, 3, PartialStatus::Partial as u64);
-        model::proto::write_bytes(&mut message, 4, reasons.join("; ").as_bytes());
-    }
-    let mut encoded = encode_body(
-        &table::TRACE_BY_ID_RESPONSE,
-        message,
-        format,
-        &answer.stats.missing,
-        held,
-    )?;
-    encoded.headers.extend(HeaderMap::from_iter(codes));
-    encoded.is_trace = true;
-    Ok(encoded)
-}
-
 /// How trace ids are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ids {
@@ -313,6 +237,11 @@ pub(crate) enum Ids {
     Full,
     /// Without leading zeros, as Tempo writes them and its clients compare them.
     Trimmed,
+}
+
+/// The tenant's format of trace ids.
+pub(crate) fn ids(limits: &settings::Limits) -> Ids {
+    if limits.trim_trace_ids { Ids::Trimmed } else { Ids::Full }
 }
 
 pub(crate) fn search(

@@ -1,7 +1,7 @@
 //! Zipkin's and Jaeger's query APIs, on their own ports and on the query port below `/zipkin` and `/jaeger`.
 //!
 //! A request is authorized like a request to Tempo's API, turned into a plan by the `compat` crate, and run by
-//! [`executor`]. A partial response has the header `X-Vivace-Partial`; the systems' UIs get what [`super::partial`] decides.
+//! [`executor`]. A partial response has the header `X-Vivace-Partial`; the systems' UIs get what [`crate::api::run::partial`] decides.
 
 mod executor;
 
@@ -19,9 +19,10 @@ use serde_json::json;
 use settings::Role;
 use settings::query::QuerySettings;
 
-use super::answer::EncodedAnswer;
-use super::params::{decode, nanos, percent_decode, refuse};
-use super::{Api, ApiBody, answer, compression, consistency, failure, full, status};
+use crate::api::answer::response::{ApiBody, failure, full, method_label};
+use crate::api::answer::{self, EncodedAnswer, compression};
+use crate::api::params::{decode, nanos, percent_decode, refuse};
+use crate::api::run::{Api, consistency};
 use backend::api_error::{ApiError, Kind};
 use net::Received;
 use net::grpc;
@@ -98,7 +99,7 @@ pub(crate) fn serve<'a>(
         };
         response.headers_mut().extend(answer::partial(&missing));
         response.headers_mut().extend(consistency::mark(&head.headers));
-        let method = super::method_label(&head.method);
+        let method = method_label(&head.method);
         net::observe_request(&api.metrics, system.prefix(), method, &response, started);
         response
     })
@@ -135,7 +136,7 @@ async fn plan_request(
     let segments = request.segments();
     // Health probes send no credential.
     if let (System::Zipkin, ["health" | "info"]) = (system, &segments[..]) {
-        status::ready(&api.readiness)?;
+        api.readiness.check()?;
         return Ok(Plan::Ready(
             json!({"status": "UP", "zipkin": {"status": "UP"}}).to_string().into(),
         ));

@@ -8,7 +8,6 @@
 //! call; only protocol violations are protocol errors. A web page may call the server only if its [`origin`] is
 //! allowed.
 
-pub(super) mod origin;
 mod revision;
 mod size;
 mod tools;
@@ -17,9 +16,10 @@ use ::http::{HeaderMap, StatusCode, Uri};
 use serde_json::{Value, json};
 
 use self::revision::{HANDSHAKE_VERSIONS, Revision, VERSIONS};
-use super::Api;
-use super::answer::EncodedAnswer;
-use super::params::excerpt;
+use crate::api::answer::EncodedAnswer;
+use crate::api::params::excerpt;
+use crate::api::run::partial::Audience;
+use crate::api::run::{Api, origin};
 use backend::api_error::{ApiError, Kind};
 
 const INSTRUCTIONS: &str = "Traces of a distributed system. Look for attribute names and values before writing TraceQL; \
@@ -87,7 +87,7 @@ impl Api {
         if !query.mcp_enabled || origin::is_same_or_allowed_origin(uri, headers, &query.mcp_origins) {
             return Ok(());
         }
-        Err(forbidden_origin())
+        Err(origin::forbidden_origin())
     }
 
     /// Handles one JSON-RPC message.
@@ -156,19 +156,13 @@ impl Api {
             .ok_or_else(|| Failure(INVALID_PARAMS, format!("no tool {}", excerpt(name))))?;
         // A tool's text has the mark, whatever language its client is written in.
         let mut headers = headers.clone();
-        super::partial::Audience::accept_partial(&mut headers);
+        Audience::accept_partial(&mut headers);
         let (text, is_error) = match self.run_tool(&headers, arguments).await {
             Ok(text) => (size::fit_text(text), false),
             Err(refusal) => (refusal.message.into_owned(), true),
         };
         Ok(json!({"content": [{"type": "text", "text": text}], "isError": is_error}))
     }
-}
-
-/// The error for a page of a foreign origin.
-pub(super) fn forbidden_origin() -> ApiError {
-    let message = "this origin is not allowed: name it in query.mcp_origins";
-    ApiError::new(Kind::Forbidden, message)
 }
 
 fn reply(id: Value, result: Result<Value, Failure>) -> EncodedAnswer {

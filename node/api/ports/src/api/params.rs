@@ -14,8 +14,10 @@ mod ignored;
 mod incidents;
 mod metrics;
 mod pick;
+pub(super) mod price_list;
 mod survey;
 mod time;
+mod view_roots;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -38,9 +40,9 @@ pub(crate) use self::counts::{
 };
 pub(crate) use self::incidents::parse_incidents;
 pub(crate) use compare::{Canary, parse_changes, parse_compare};
-pub(crate) use ignored::ignored_header;
+pub(crate) use ignored::{TempoQuery, ignored_header};
 pub(crate) use metrics::{Shape, bounds, flag, long_scan_advice, parse_metrics, parse_scrape, window_of};
-pub(crate) use pick::{parse_classify, parse_pick, parse_pruning};
+pub(crate) use pick::{parse_classify, parse_pick};
 pub(crate) use survey::parse_survey;
 use time::instant;
 pub(crate) use time::{text_of_nanos, unix_nanos, unix_seconds};
@@ -140,7 +142,7 @@ pub(crate) struct ValuesParams {
 pub(crate) struct Rules<'a> {
     pub(crate) query: &'a QuerySettings,
     pub(crate) limits: &'a Limits,
-    pub(crate) prices: &'a super::price_list::PriceList,
+    pub(crate) prices: &'a price_list::PriceList,
     /// The redactors whose hashes a query has to find.
     pub(crate) redactors: &'a [Arc<redaction::Redactor>],
     /// Whether the reader's view leaves out spans, so that its topmost spans count as roots.
@@ -215,7 +217,7 @@ impl Params {
             .filter(|value| !value.is_empty())
     }
 
-    fn number<T: std::str::FromStr>(&self, name: &'static str) -> Result<Option<T>, ApiError> {
+    pub(super) fn number<T: std::str::FromStr>(&self, name: &'static str) -> Result<Option<T>, ApiError> {
         let parse = |text: &str| {
             text.parse()
                 .map_err(|_| refuse(format!("invalid {name}: {:?} is not a number that fits", excerpt(text))))
@@ -459,9 +461,9 @@ pub(super) fn for_stored_values(query: &str, rules: &Rules<'_>) -> Result<String
     check_cost(query, rules)?;
     let mut query = context::redactors::with_hashes(rules.redactors, query)?;
     if rules.lacks_spans {
-        query = super::view_roots::rewrite(query);
+        query = view_roots::rewrite(query);
     }
-    Ok(super::price_list::append(query, rules.prices))
+    Ok(price_list::append(query, rules.prices))
 }
 
 pub(crate) fn parse_tags(params: &Params, rules: &Rules<'_>) -> Result<TagsParams, ApiError> {

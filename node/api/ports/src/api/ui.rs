@@ -1,13 +1,16 @@
 //! Serves the web UI: the HTML document at `/`, its files at `/ui/REVISION/FILE`, its settings at `/api/status/ui`, and
 //! its sign-in at `/api/sign-in`. The files are in the crate `ui`.
 
+mod links;
+mod trace_file;
+
 use ::http::header::CACHE_CONTROL;
 use ::http::{HeaderMap, HeaderValue};
 
-use super::Api;
-use super::answer::EncodedAnswer;
-use super::params::{Params, refuse};
-use super::status::json_page;
+use crate::api::answer::EncodedAnswer;
+use crate::api::answer::plain::json_page;
+use crate::api::params::{Params, price_list, refuse};
+use crate::api::run::Api;
 use backend::api_error::{ApiError, Kind};
 
 /// A file never changes under its revision.
@@ -41,9 +44,9 @@ impl Api {
             "thinned_before_ms": caller.tenants.iter().filter_map(|tenant| self.querier.thinned_until(tenant)).max().map(|until| until / 1_000_000),
             "retention": limits.retention.to_string(),
             "thin_after": limits.thins_after().map(|after| after.to_string()),
-            "prices": super::price_list::for_page(&caller.prices),
+            "prices": price_list::for_page(&caller.prices),
             "logs_url": self.settings.query.ui_logs_url,
-            "links": super::ui_links::for_page(&self.context.links.load(), &self.context.span_metrics.load(), &tenants, self.tenancy.is_multitenant()),
+            "links": links::for_page(&self.context.links.load(), &self.context.span_metrics.load(), &tenants, self.tenancy.is_multitenant()),
             "search_range_max_seconds": limits.searched_range().duration().as_secs(),
             "metrics_range_max_seconds": limits.metrics_range_max.duration().as_secs(),
         })))

@@ -18,7 +18,7 @@ use model::TenantId;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::api::route::{Route, route};
+use crate::api::server::routes::{self, SPAN_METRICS_PATH};
 use crate::api::{Api, ApiBody};
 use context::NodeContext;
 use context::span_counters::SpanCounters;
@@ -87,7 +87,7 @@ impl LastScrape {
 }
 
 async fn handle(api: Arc<Api>, request: Request<Received>) -> Response<ApiBody> {
-    if route(request.uri().path()) == Some(Route::SpanMetrics) {
+    if routes::find(request.uri().path()).is_some_and(|(route, _)| route.pattern == SPAN_METRICS_PATH) {
         return Box::pin(crate::api::serve(api, request)).await;
     }
     let text = Full::<Bytes>::from("this node is stopping\n");

@@ -14,7 +14,7 @@ use wire::inflate::{Encoding, inflate};
 
 use super::cors::Cors;
 use super::{INLINE_BYTES_MAX, Receiver, TEXT, refuse, respond};
-use crate::api::ports::Purpose;
+use crate::api::server::ports::Purpose;
 use access::Sender;
 use backend::api_error::{ApiError, Kind};
 use net::Received;

@@ -16,7 +16,7 @@ use prost::Message as _;
 
 use super::health::Probe;
 use super::{Receiver, signals};
-use crate::api::ports::Purpose;
+use crate::api::server::ports::Purpose;
 use backend::api_error::{ApiError, Kind};
 use net::Received;
 use net::grpc::{Reply, failure, framing, is_call, is_protobuf, reply};

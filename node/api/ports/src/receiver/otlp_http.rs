@@ -13,7 +13,7 @@ use wire::inflate::Encoding;
 
 use super::health::Probe;
 use super::{Receiver, signals};
-use crate::api::ports::Purpose;
+use crate::api::server::ports::Purpose;
 use backend::api_error::{ApiError, Kind};
 use net::Received;
 use net::grpc::{self, Reply};

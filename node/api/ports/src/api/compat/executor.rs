@@ -16,13 +16,13 @@ use query::source::TimeRange;
 use query::value::Static;
 use settings::Period;
 
-use crate::api::answer::{self, EncodedAnswer};
+use crate::api::answer::{self, EncodedAnswer, trace_size};
 use crate::api::params::{
     self, NAMES_UNLIMITED, Params, Shape, TraceParams, ValuesParams, nanos, refuse, text_of_nanos,
 };
-use crate::api::partial::{Audience, Mark, admit_lookup};
-use crate::api::queries::Caller;
-use crate::api::{Api, trace_size};
+use crate::api::run::Api;
+use crate::api::run::caller::Caller;
+use crate::api::run::partial::{Audience, Mark, admit_lookup};
 use backend::api_error::{ApiError, Kind};
 use backend::querier::{HeldMemory, TraceAnswer};
 

@@ -8,10 +8,11 @@ use serde_json::{Map, Value, json};
 use wire::tempopb::to_json;
 
 use super::{page, size};
-use crate::api::answer::{self, ResponseFormat, llm, series};
+use crate::api::answer::{self, ResponseFormat, ids, llm, series};
 use crate::api::params::{self, Params, Shape, refuse};
-use crate::api::partial::{Mark, admit_lookup};
-use crate::api::{Api, field_v2, ids};
+use crate::api::run::Api;
+use crate::api::run::partial::{Mark, admit_lookup};
+use crate::api::tempo::tags::field_v2;
 use backend::api_error::ApiError;
 
 /// A call of a known tool, with its arguments.

@@ -1,10 +1,9 @@
-//! Parameters that filter the spans of a trace: `q`, the levels kept around its matches, and span pruning.
+//! Parameters that filter the spans of a trace: `q`, and the levels kept around its matches.
 
 use query::{Levels, SpanPick};
 
 use super::metrics::flag;
 use super::{Params, Rules, for_stored_values, invalid_query, refuse};
-use crate::api::pruning::Pruning;
 use backend::api_error::ApiError;
 
 /// Parses `q`, `keep_hierarchy`, `match_depth` and `ancestor_depth`; each is validated even where it has no effect.
@@ -20,15 +19,6 @@ pub(crate) fn parse_pick(params: &Params, rules: &Rules<'_>) -> Result<Option<Sp
     let query = query::parse(&for_stored_values(query, rules)?).map_err(invalid_query)?;
     let pick = SpanPick::new(&query, above, below).map_err(|error| refuse(error.to_string()))?;
     Ok(Some(pick))
-}
-
-/// Parses `span_pruning` and its related parameters; each is validated even where it has no effect.
-pub(crate) fn parse_pruning(params: &Params) -> Result<Option<Pruning>, ApiError> {
-    let group_by = params.get("span_pruning_group_by");
-    let spans_min = params.number("span_pruning_min_spans")?;
-    let parent_levels = params.number("span_pruning_max_parent_depth")?;
-    let pruning = Pruning::new(group_by, spans_min, parent_levels).map_err(refuse)?;
-    Ok(flag(params, "span_pruning")?.unwrap_or(false).then_some(pruning))
 }
 
 /// A number of levels; -1 for all.

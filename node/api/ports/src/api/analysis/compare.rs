@@ -1,0 +1,114 @@
+//! `/api/compare`: the verdict on a rollout (canary analysis), or how a selection of traces differs from the others.
+//! `/api/changes`: the causes of what changed in a window.
+//!
+//! Missing data is an inconclusive verdict and not an HTTP error, because Argo Rollouts aborts a rollout after repeated
+//! errors. Flagger reads only the status, so the parameter `ok` turns verdicts into 409.
+
+use ::http::{HeaderMap, HeaderValue, StatusCode};
+use query::source::TimeRange;
+
+use crate::api::answer::{EncodedAnswer, plain};
+use crate::api::params::{Params, parse_changes, parse_compare, refuse};
+use crate::api::run::caller::Caller;
+use crate::api::run::execution::Timeout;
+use crate::api::run::query_log::Asked;
+use crate::api::run::{AnalysisKey, Api};
+use backend::api_error::{ApiError, Kind};
+use backend::querier::{ChangesQuery, CompareAnswer, CompareQuery, Compared, budget_limits};
+
+impl Api {
+    /// `body` is empty, or the payload of a Flagger webhook.
+    pub(crate) async fn compare(
+        &self,
+        headers: &HeaderMap,
+        params: &Params,
+        body: &[u8],
+    ) -> Result<EncodedAnswer, ApiError> {
+        let caller = self.caller(headers)?;
+        let canary = (!body.is_empty()).then(|| serde_json::from_slice(body)).transpose();
+        let canary =
+            canary.map_err(|_| refuse("invalid body: JSON with the name and namespace of a Canary is expected"))?;
+        let params = parse_compare(params, canary, &self.rules(&caller))?;
+        let asked = match &params.compared {
+            Compared::Rollout(rollout) => Asked::new("rollout", rollout.service.clone(), Some(rollout.window)),
+            Compared::Selection(of) => Asked::new("selection", Some(of.search.text().to_owned()), Some(of.window)),
+        };
+        let query = CompareQuery {
+            view: caller.view.clone(),
+            tenants: caller.tenants.clone(),
+            consistency: caller.consistency,
+            limits: budget_limits(&caller.limits),
+            compared: params.compared,
+            thresholds: params.thresholds,
+            requests_max: self.settings.query.compare_requests_max as usize,
+        };
+        let answer = match self
+            .run_queued(&caller, Timeout::Metrics, asked, self.querier.compare(query))
+            .await
+        {
+            Err(error) if error.kind == Kind::Unavailable => incomplete(&error),
+            other => other?,
+        };
+        if !params.ok.contains(&answer.result.verdict) {
+            let mut encoded = plain::text(&format!("{}: {}", answer.result.verdict.word(), answer.result.message));
+            encoded
+                .headers
+                .insert("x-content-type-options", HeaderValue::from_static("nosniff"));
+            encoded.status = StatusCode::CONFLICT;
+            return Ok(encoded);
+        }
+        json(&answer)
+    }
+
+    pub(crate) async fn changes(&self, headers: &HeaderMap, params: &Params) -> Result<EncodedAnswer, ApiError> {
+        let caller = self.caller(headers)?;
+        let (asked, _) = self.changes_query(&caller, params)?;
+        let key = AnalysisKey {
+            tenants: caller.tenants.clone(),
+            view: caller.view.as_ref().map(|view| view.cache_key()),
+            consistency: caller.consistency,
+            params: params.clone(),
+        };
+        let analysing = self.with_permit(&caller, async {
+            // A window that ends now must also end after the arrival of the requests that share the answer.
+            let (_, query) = self.changes_query::<()>(&caller, params)?;
+            self.querier.changes(query).await
+        });
+        let running = self.analyses.run(key, analysing);
+        json(
+            &match self.run_logged(&caller, Timeout::Metrics, asked, running).await {
+                Err(error) if error.kind == Kind::Unavailable => incomplete(&error).into(),
+                other => other?,
+            },
+        )
+    }
+
+    fn changes_query<T>(&self, caller: &Caller, params: &Params) -> Result<(Asked<T>, ChangesQuery), ApiError> {
+        let (question, thresholds) = parse_changes(params, &self.rules(caller))?;
+        let window = question.start_unix_nanos.map(|start_unix_nanos| TimeRange {
+            start_unix_nanos,
+            end_unix_nanos: question.end_unix_nanos,
+        });
+        let text = question.search.as_ref().map(|search| search.text().to_owned());
+        let asked = Asked::new("changes", text, window);
+        let query = CompareQuery {
+            view: caller.view.clone(),
+            tenants: caller.tenants.clone(),
+            consistency: caller.consistency,
+            limits: budget_limits(&caller.limits),
+            compared: question,
+            thresholds,
+            requests_max: comparison::changes::REQUESTS_MAX,
+        };
+        Ok((asked, query))
+    }
+}
+
+fn incomplete(error: &ApiError) -> CompareAnswer {
+    CompareAnswer::incomplete(vec![error.message.to_string()])
+}
+
+fn json(answer: &impl serde::Serialize) -> Result<EncodedAnswer, ApiError> {
+    let body = serde_json::to_vec(answer).map_err(|error| ApiError::new(Kind::Internal, error.to_string()))?;
+    Ok(EncodedAnswer::json(body))
+}

@@ -1,0 +1,47 @@
+//! `/api/metrics/query_range` and `/api/metrics/query`: TraceQL metrics.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use http::HeaderMap;
+use query::metrics::Series;
+
+use super::advice;
+use super::explain::{self, wants_explanation};
+use crate::api::answer::{self, EncodedAnswer, ResponseFormat};
+use crate::api::params::{self, Params, Shape};
+use crate::api::run::Api;
+use backend::api_error::ApiError;
+
+impl Api {
+    pub(crate) async fn metrics(
+        &self,
+        shape: Shape,
+        headers: &HeaderMap,
+        query: Option<&str>,
+    ) -> Result<EncodedAnswer, ApiError> {
+        let format = ResponseFormat::of(headers);
+        let (caller, pairs) = (self.caller(headers)?, Params::parse(query)?);
+        let params = params::parse_metrics(&pairs, shape, &self.rules(&caller))?;
+        let plan = params.plan()?;
+        let is_explained = wants_explanation(&pairs, &caller)?;
+        let started = Instant::now();
+        let series_max = params.series_max;
+        let answer = self.run_metrics(&caller, Arc::clone(&plan), series_max, None).await?;
+        if is_explained {
+            return Ok(explain::metrics(&plan, &answer, started.elapsed()));
+        }
+        let held_bytes = answer.series.iter().map(Series::held_bytes).sum();
+        let bytes_max = self.settings.query.response_bytes_max;
+        let advice = answer.advice.clone();
+        let encode = move || match shape {
+            Shape::Range => answer::series::range(&answer, series_max, format, bytes_max),
+            Shape::Instant => answer::series::instant(&answer, series_max, format, bytes_max),
+        };
+        let mut encoded = self.run_encoder(held_bytes, encode).await?;
+        if let Some(advice) = advice {
+            advice::add_header(&mut encoded, &advice);
+        }
+        Ok(encoded)
+    }
+}

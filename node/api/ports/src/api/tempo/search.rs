@@ -1,0 +1,35 @@
+//! `/api/search`: the traces that match a TraceQL query or tags.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use http::HeaderMap;
+use query::answer::TraceMatch;
+
+use super::explain::{self, wants_explanation};
+use crate::api::answer::{self, EncodedAnswer, ResponseFormat, ids};
+use crate::api::params::{self, Params};
+use crate::api::run::Api;
+use backend::api_error::ApiError;
+
+impl Api {
+    pub(crate) async fn search(&self, headers: &HeaderMap, query: Option<&str>) -> Result<EncodedAnswer, ApiError> {
+        let format = ResponseFormat::of(headers);
+        let (caller, pairs) = (self.caller(headers)?, Params::parse(query)?);
+        let plan = params::parse_search(&pairs, &self.rules(&caller))?.plan()?;
+        let is_explained = wants_explanation(&pairs, &caller)?;
+        let started = Instant::now();
+        let wants_nanos = params::wants_nanos(&pairs)?;
+        let mut answer = self.run_search(&caller, Arc::clone(&plan), None).await?;
+        if is_explained {
+            return Ok(explain::search(&plan, &answer, started.elapsed()));
+        }
+        if wants_nanos {
+            answer.traces.iter_mut().for_each(answer::add_exact_duration);
+        }
+        let held_bytes = answer.traces.iter().map(TraceMatch::held_bytes).sum();
+        let (ids, bytes_max) = (ids(&caller.limits), self.settings.query.response_bytes_max);
+        let encode = move || answer::search(&answer, ids, format, bytes_max);
+        self.run_encoder(held_bytes, encode).await
+    }
+}
