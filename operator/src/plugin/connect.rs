@@ -1,12 +1,15 @@
-//! `kubectl tracing connect`: prints a client's configuration. Pure. It refers to Secrets by name and never shows their
+//! `kubectl tracing connect`: prints a client's configuration. It refers to Secrets by name and never shows their
 //! contents. It takes only the key `token` from a Secret, because a user's own Secret has no other.
 
+use anyhow::bail;
 use clap::ValueEnum;
 use quoting::shell;
 
+use super::session::Session;
+use super::target::{Encryption, Target};
 use crate::ledger::{METRICS, READ, WRITE};
 use crate::names;
-use crate::objects::client_tls::{CA_KEY, CLIENT_FOLDER, Hosts};
+use crate::objects::client_tls::{CA_KEY, CLIENT_FOLDER};
 
 /// A kind of client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -23,64 +26,19 @@ pub enum Client {
     Curl,
 }
 
-/// The clients' transport security.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Encryption {
-    None,
-    /// TLS with a publicly trusted CA.
-    Known,
-    /// TLS with a private CA, which is in a ConfigMap beside the token's Secret.
-    Own,
-}
-
-/// The cluster and tenant that the client connects to.
-#[derive(Debug)]
-pub struct Target {
-    pub cluster: String,
-    /// The cluster's namespace.
-    pub namespace: String,
-    pub hosts: Hosts,
-    /// Port of OTLP over HTTP.
-    pub otlp_http: i32,
-    /// Port of OTLP over gRPC, if the Services offer only that.
-    pub only_grpc: Option<i32>,
-    pub encryption: Encryption,
-    /// Namespace and name of the TracingTenant; `None` for a single-tenant cluster.
-    pub tenant: Option<(String, String)>,
-}
-
-impl Target {
-    /// Namespace and name of the Secret with the token of `grant`.
-    pub(super) fn secret(&self, grant: &str) -> (&str, String) {
-        match &self.tenant {
-            Some((namespace, tenant)) => (namespace, names::tenant_token(tenant, grant)),
-            None => (&self.namespace, names::cluster_token(&self.cluster, grant)),
+impl Session {
+    pub async fn connect(&self, tenant: &str, client: Client) -> anyhow::Result<String> {
+        let (target, access) = self.target(tenant).await?;
+        if access.is_open {
+            let cluster = target.cluster;
+            bail!("{cluster} requires no tokens: `kubectl tracing status {cluster}` shows where spans and queries go");
         }
-    }
-
-    /// Name of the ConfigMap with the private CA.
-    pub(super) fn authority(&self) -> String {
-        match &self.tenant {
-            Some((_, tenant)) => names::tenant_ca(tenant),
-            None => names::cluster_ca(&self.cluster),
-        }
-    }
-
-    pub fn scheme(&self) -> &'static str {
-        match self.encryption {
-            Encryption::None => "http",
-            Encryption::Known | Encryption::Own => "https",
-        }
-    }
-
-    /// `text` if clients need a custom CA, otherwise nothing.
-    fn for_authority<'a>(&self, text: &'a str) -> &'a str {
-        if self.encryption == Encryption::Own { text } else { "" }
+        Ok(text(&target, client))
     }
 }
 
 /// The configuration snippet for `client`.
-pub fn text(target: &Target, client: Client) -> String {
+fn text(target: &Target, client: Client) -> String {
     match client {
         Client::Sdk => sdk(target),
         Client::Collector => collector(target),
@@ -282,6 +240,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
+    use crate::objects::client_tls::Hosts;
 
     #[test]
     fn the_name_of_a_cluster_adds_no_command() {

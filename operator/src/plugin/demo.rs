@@ -12,8 +12,8 @@ use kube::api::{ListParams, LogParams, PostParams};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::connect::{Encryption, Target};
-use super::trial::QueryAccess;
+use super::session::Session;
+use super::target::{Encryption, QueryAccess, Target};
 use crate::ledger::WRITE;
 use crate::names;
 use crate::objects::client_tls::CA_KEY;
@@ -25,8 +25,23 @@ const READY_TIMEOUT: Duration = Duration::from_secs(600);
 /// Kubernetes fails the Job after this time, also if its pod never starts.
 const JOB_SECONDS_MAX: u32 = 300;
 
+impl Session {
+    pub async fn demo(&self, name: &str, incident: &str) -> anyhow::Result<String> {
+        let (target, _) = self.target(name).await?;
+        let clusters = Api::namespaced(self.client.clone(), &target.namespace);
+        wait_until_ready(&clusters, &target.cluster).await?;
+        // A cluster that was starting had no certificate authority yet.
+        let (target, access) = self.target(name).await?;
+        let report = run(self.client.clone(), &target, &access, incident).await?;
+        Ok(format!(
+            "{report}kubectl tracing open {name} -n {} shows them\n",
+            self.namespace
+        ))
+    }
+}
+
 /// Waits for the cluster, runs the Job, and returns the sender's report.
-pub async fn run(client: Client, target: &Target, access: &QueryAccess, incident: &str) -> anyhow::Result<String> {
+async fn run(client: Client, target: &Target, access: &QueryAccess, incident: &str) -> anyhow::Result<String> {
     let nodes = Api::<Pod>::namespaced(client.clone(), &target.namespace);
     let nodes = nodes
         .list(
@@ -72,7 +87,7 @@ pub async fn run(client: Client, target: &Target, access: &QueryAccess, incident
 }
 
 /// Waits until a cluster is ready, and prints the reason whenever it changes.
-pub async fn wait_until_ready(clusters: &Api<TracingCluster>, name: &str) -> anyhow::Result<()> {
+async fn wait_until_ready(clusters: &Api<TracingCluster>, name: &str) -> anyhow::Result<()> {
     let (began, mut printed) = (Instant::now(), String::new());
     loop {
         let conditions = clusters.get(name).await?.status.unwrap_or_default().conditions;

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 
 use anyhow::{Context as _, anyhow, ensure};
 use crds::cluster::autoscaling::AutoscalingMode;
@@ -17,6 +18,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::session::Session;
 use crate::api::add_nulls;
 use crate::observe;
 use crate::observe::lookup::{tenants_of, with_namespace_labels};
@@ -24,7 +26,7 @@ use crate::preview::{Preview, Resources, preview};
 use crate::refusal;
 
 /// The exit status of a destructive edit. An error has 1, and a wrong argument 2.
-pub const DESTRUCTIVE: u8 = 3;
+const DESTRUCTIVE: u8 = 3;
 
 /// The edited resources of one cluster.
 #[derive(Default)]
@@ -33,8 +35,19 @@ struct Edit {
     tenants: Vec<TracingTenant>,
 }
 
+impl Session {
+    pub async fn diff(&self, files: &[PathBuf]) -> anyhow::Result<(String, ExitCode)> {
+        let previews = Box::pin(run(&self.client, &self.namespace, files)).await?;
+        let status = match previews.values().any(Preview::is_destructive) {
+            true => DESTRUCTIVE.into(),
+            false => ExitCode::SUCCESS,
+        };
+        Ok((self.render(&previews, || text(&previews))?, status))
+    }
+}
+
 /// The preview of each cluster that the manifests concern, by `namespace/name`. `namespace` is for those that name none.
-pub async fn run(client: &Client, namespace: &str, paths: &[PathBuf]) -> anyhow::Result<BTreeMap<String, Preview>> {
+async fn run(client: &Client, namespace: &str, paths: &[PathBuf]) -> anyhow::Result<BTreeMap<String, Preview>> {
     let mut edits = BTreeMap::<(String, String), Edit>::new();
     for manifest in manifests(paths)? {
         let namespace = manifest["metadata"]["namespace"]
@@ -165,7 +178,7 @@ async fn of_cluster(client: &Client, namespace: &str, name: &str, edit: Edit) ->
 }
 
 /// One paragraph for each cluster.
-pub fn text(previews: &BTreeMap<String, Preview>) -> String {
+fn text(previews: &BTreeMap<String, Preview>) -> String {
     let mut text = String::new();
     for (cluster, preview) in previews {
         let added = Vec::from_iter((preview.added_nodes > 0).then(|| preview.added_nodes.to_string()));

@@ -16,14 +16,14 @@ const UPLOAD_MARGIN: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long to wait for the spans that the cluster has acknowledged so far.
-pub fn duration(cluster: &TracingCluster) -> Duration {
+pub(super) fn duration(cluster: &TracingCluster) -> Duration {
     let written = cluster.spec.config.get("flush").cloned();
     let flush: Option<FlushSettings> = written.and_then(|flush| serde_json::from_value(flush).ok());
     flush.unwrap_or_default().tail_age.duration() + UPLOAD_MARGIN
 }
 
 /// Why a cluster's nodes cannot flush now, or `None` if they can.
-pub fn obstacle(cluster: &TracingCluster) -> Option<String> {
+pub(super) fn obstacle(cluster: &TracingCluster) -> Option<String> {
     if cluster.spec.hibernated {
         return Some("it is hibernated".to_owned());
     }
@@ -34,7 +34,7 @@ pub fn obstacle(cluster: &TracingCluster) -> Option<String> {
 ///
 /// An [`obstacle`] ends the wait at once. A cluster that serves but is not ready flushes most shards, so the wait
 /// continues.
-pub async fn wait(
+pub(super) async fn wait(
     cluster: &TracingCluster,
     get: impl AsyncFn() -> anyhow::Result<TracingCluster>,
 ) -> anyhow::Result<Option<String>> {
@@ -54,7 +54,7 @@ pub async fn wait(
 }
 
 /// The message that explains which spans of `source` the copy has; `problem` is the result of [`wait`].
-pub fn summary(source: &str, problem: Option<&str>) -> String {
+pub(super) fn summary(source: &str, problem: Option<&str>) -> String {
     match problem {
         None => format!(
             "{source} stayed ready for a full flush interval, so the copy includes the spans accepted before this command. \

@@ -1,4 +1,4 @@
-//! `kubectl tracing grafana`: prints the values that lead from a log line and from an exemplar to a trace. Pure.
+//! `kubectl tracing grafana`: prints the values that lead from a log line and from an exemplar to a trace.
 //!
 //! The values belong in the data sources of Loki and Prometheus, which the operator never edits.
 
@@ -10,6 +10,8 @@ use crds::TracingCluster;
 use crds::cluster::status::{DatasourceStatus, LinkStatus};
 use serde_json::{Value, json};
 use settings::span_metrics::GeneratorSettings;
+
+use super::session::Session;
 
 /// Finds `trace_id=…`, `"traceId": "…"` and the like in a line, as a pattern of JavaScript.
 const ID_IN_LINE: &str = r#"[tT]race[_.-]?[iI][dD]["']?\s*[:=]\s*["']?([0-9a-f]{16,32})"#;
@@ -34,6 +36,12 @@ pub struct Options {
     /// The tenant that it reads; Loki's chart requires one by default
     #[arg(long, value_name = "ID", requires = "loki_url")]
     pub loki_tenant: Option<String>,
+}
+
+impl Session {
+    pub async fn grafana(&self, cluster: &str, options: &Options) -> anyhow::Result<String> {
+        text(&self.get(cluster).await?, options)
+    }
 }
 
 pub fn text(cluster: &TracingCluster, options: &Options) -> anyhow::Result<String> {

@@ -2,14 +2,90 @@
 
 use std::fmt::Display;
 
-use futures::StreamExt as _;
+use anyhow::bail;
+use futures::{AsyncBufReadExt as _, StreamExt as _, TryStreamExt as _};
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
+use kube::api::{Api, ListParams, LogParams};
+use quoting::terminal;
+
+use super::session::Session;
+use crate::names;
+
+/// Default number of log lines per node.
+const TAIL: i64 = 100;
 
 /// Logs that are read at the same time, each through the API server.
 const READS_MAX: usize = 16;
 
+/// The flags of the command.
+#[derive(Debug)]
+pub struct LogOptions {
+    pub follow: bool,
+    pub previous: bool,
+    /// A period, such as `10m`.
+    pub since: Option<String>,
+    pub tail: Option<i64>,
+}
+
+impl LogOptions {
+    fn params(&self) -> anyhow::Result<LogParams> {
+        let since_seconds = match &self.since {
+            Some(period) => Some(i64::try_from(crds::Period::new(period).duration()?.as_secs())?),
+            None => None,
+        };
+        Ok(LogParams {
+            container: Some(names::CONTAINER.to_owned()),
+            follow: self.follow,
+            previous: self.previous,
+            since_seconds,
+            tail_lines: self.tail.or(self.since.is_none().then_some(TAIL)),
+            timestamps: !self.follow,
+            ..LogParams::default()
+        })
+    }
+}
+
+impl Session {
+    /// The merged logs of a cluster's nodes. With `follow`, lines are printed as they arrive instead.
+    pub async fn logs(&self, cluster: &str, only: Option<String>, options: LogOptions) -> anyhow::Result<String> {
+        let params = options.params()?;
+        let pods = Api::<Pod>::namespaced(self.client.clone(), &self.namespace);
+        let nodes = ListParams::default().labels(&names::nodes_selector(cluster));
+        let found = pods.list(&nodes).await?.items;
+        let mut found: Vec<String> = found.iter().map(|pod| pod.name_any()).collect();
+        found.retain(|pod| only.as_ref().is_none_or(|only| only == pod));
+        if found.is_empty() {
+            bail!(
+                "there is no such pod of {cluster} in {}: kubectl tracing ring {cluster} shows its nodes",
+                self.namespace
+            );
+        }
+        if params.follow {
+            let width = found.iter().map(String::len).max().unwrap_or(0);
+            let (pods, params) = (&pods, &params);
+            let all = found.iter().map(|pod| async move {
+                let mut lines = pods.log_stream(pod, params).await?.lines();
+                while let Some(line) = lines.try_next().await? {
+                    println!("{pod:<width$}  {}", terminal::line(&line));
+                }
+                anyhow::Ok(())
+            });
+            futures::future::try_join_all(all).await?;
+            return Ok(String::new());
+        }
+        let logs = read(found, |pod| {
+            let (pods, params) = (&pods, &params);
+            async move { pods.logs(&pod, params).await }
+        })
+        .await;
+        Ok(merged(&logs))
+    }
+}
+
 /// Each pod with its log. An unreadable log is reported on stderr and does not hide the others.
-pub async fn read<E: Display, F: Future<Output = Result<String, E>>>(
+async fn read<E: Display, F: Future<Output = Result<String, E>>>(
     pods: Vec<String>,
     log_of: impl Fn(String) -> F,
 ) -> Vec<(String, String)> {
@@ -26,7 +102,7 @@ pub async fn read<E: Display, F: Future<Output = Result<String, E>>>(
 
 /// Merges the pods' log lines by timestamp, and prefixes each with its pod's name. Lines in `logs` begin with the
 /// timestamp that the API server adds; a line without one takes the time of the line before it.
-pub fn merged(logs: &[(String, String)]) -> String {
+fn merged(logs: &[(String, String)]) -> String {
     let width = logs.iter().map(|(pod, _)| pod.len()).max().unwrap_or(0);
     let mut lines: Vec<(Timestamp, &str, &str)> = Vec::new();
     for (pod, text) in logs {

@@ -6,15 +6,66 @@ use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, bail};
+use crds::TracingCluster;
+use crds::cluster::access::AccessMode;
+use crds::cluster::client_tls::ClientPlaintext;
+use kube::Api;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
+use super::session::Session;
+use super::target::read_token;
 use crate::names;
+
+impl Session {
+    /// Serves the web UI until the process ends. A user who may not read the token still gets the page.
+    pub async fn open(&self, name: &str, wants_browser: bool) -> anyhow::Result<String> {
+        let (namespace, cluster, token) = match self.target(name).await {
+            Ok((target, access)) => {
+                let token = read_token(self.client.clone(), &target, &access).await;
+                (target.namespace, target.cluster, token)
+            }
+            // A cluster with several tenants has no read token of its own.
+            Err(error) => match self.clusters.get_opt(name).await? {
+                Some(cluster) => {
+                    let is_open = cluster.spec.auth.access_mode() == AccessMode::Open;
+                    (
+                        self.namespace.clone(),
+                        name.to_owned(),
+                        if is_open { Ok(None) } else { Err(error) },
+                    )
+                }
+                None => return Err(error),
+            },
+        };
+        // A team may be unable to read its tenant's cluster.
+        let clusters = Api::<TracingCluster>::namespaced(self.client.clone(), &namespace);
+        let plaintext = clusters
+            .get(&cluster)
+            .await
+            .map(|cluster| cluster.spec.client_tls.plaintext);
+        let scheme = if matches!(plaintext, Ok(ClientPlaintext::Refuse)) {
+            "https"
+        } else {
+            "http"
+        };
+        let token = token.inspect_err(|error| eprintln!("the browser is not signed in: {error:#}"));
+        open(
+            self.kube.kubectl(),
+            &namespace,
+            &cluster,
+            scheme,
+            token.ok().flatten().as_deref(),
+            wants_browser,
+        )?;
+        Ok(String::new())
+    }
+}
 
 /// Forwards a local port to the cluster's query Service until the process ends, and prints the web UI's address. Starts a
 /// browser if one is wanted and there is a user to see it; otherwise prints the address that signs in.
 ///
 /// Errors: kubectl cannot be started, or exits.
-pub fn open(
+fn open(
     mut kubectl: Command,
     namespace: &str,
     cluster: &str,

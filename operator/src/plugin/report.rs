@@ -1,4 +1,4 @@
-//! The support bundle of `kubectl tracing report`, redacted for sharing: no bucket, host, address or key. Pure.
+//! The support bundle of `kubectl tracing report`, redacted for sharing: no bucket, host, address or key.
 //!
 //! Owns [`report`]. **Always holds:** a string of the spec is shown only if it is known to be harmless: an enum value
 //! of the schema, a quantity, or the value of a field in [`SHOWN`]. So a new field is hidden until it is allowlisted.
@@ -11,7 +11,11 @@ use std::net::IpAddr;
 use crds::{Period, Size, TracingCluster};
 use k8s_openapi::api::core::v1::{Event, Pod};
 use kube::ResourceExt as _;
+use kube::api::{Api, ListParams};
 use serde_json::{Map, Value, json};
+
+use super::session::Session;
+use crate::names;
 
 const REDACTED: &str = "REDACTED";
 
@@ -36,8 +40,23 @@ const SHOWN: [&str; 13] = [
 /// host.
 const NAMES: [&str; 4] = ["account", "bucket", "container", "host"];
 
+impl Session {
+    pub async fn report(&self, name: &str) -> anyhow::Result<String> {
+        let cluster = self.get(name).await?;
+        let pods = Api::<Pod>::namespaced(self.client.clone(), &self.namespace);
+        let pods = pods
+            .list(&ListParams::default().labels(&names::list_selector(name)))
+            .await?;
+        let events = Api::<Event>::namespaced(self.client.clone(), &self.namespace);
+        let events = events
+            .list(&ListParams::default().fields(&format!("involvedObject.name={name}")))
+            .await?;
+        Ok(serde_json::to_string_pretty(&report(&cluster, &pods.items, &events.items))? + "\n")
+    }
+}
+
 /// The redacted support report of a cluster.
-pub fn report(cluster: &TracingCluster, pods: &[Pod], events: &[Event]) -> Value {
+fn report(cluster: &TracingCluster, pods: &[Pod], events: &[Event]) -> Value {
     let mut hidden = Hidden::default();
     let written = serde_json::to_value(&cluster.spec).unwrap_or_default();
     let spec = public(&written, &schema(), "", &mut hidden);

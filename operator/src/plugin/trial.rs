@@ -7,31 +7,25 @@ use std::path::Path;
 use std::process::{Child, Stdio};
 
 use anyhow::{Context as _, ensure};
-use k8s_openapi::api::core::v1::Secret;
-use kube::{Api, Client};
+use kube::Client;
 use settings::listen::SINGLE_TENANT;
 use settings::retention_rules::RetentionRules;
 
-use super::connect::Target;
-use super::kubeconfig::KubeFlags;
 use super::open;
-use crate::ledger::READ;
-use crate::objects::token;
+use super::session::Session;
+use super::target::{QueryAccess, Target, read_token};
 
-/// The parts of a request that a [`Target`] does not name.
-#[derive(Debug)]
-pub struct QueryAccess {
-    pub kube: KubeFlags,
-    /// `None` for a single-tenant cluster.
-    pub tenant_id: Option<String>,
-    /// The cluster's own certificate authority, as PEM.
-    pub authority: Option<String>,
-    /// Whether the cluster is known to require no token.
-    pub is_open: bool,
+impl Session {
+    /// Without `name`, the rules are tried for the resource in `file`.
+    pub async fn try_retention(&self, name: Option<String>, file: &Path) -> anyhow::Result<String> {
+        let name = name.map_or_else(|| resource_name(file), Ok)?;
+        let (target, access) = self.target(&name).await?;
+        run(self.client.clone(), &target, &access, file).await
+    }
 }
 
 /// The name of the resource in a manifest.
-pub fn resource_name(file: &Path) -> anyhow::Result<String> {
+fn resource_name(file: &Path) -> anyhow::Result<String> {
     let manifest: serde_json::Value = serde_saphyr::from_str(&settings::read_text(file)?)?;
     let name = manifest["metadata"]["name"].as_str().map(str::to_owned);
     name.context("the file has no metadata.name: name the TracingTenant or TracingCluster before --try")
@@ -48,7 +42,7 @@ impl Drop for PortForward {
 }
 
 /// Dry-runs the rules in `file` on a node, and returns the node's table of results.
-pub async fn run(client: Client, target: &Target, access: &QueryAccess, file: &Path) -> anyhow::Result<String> {
+async fn run(client: Client, target: &Target, access: &QueryAccess, file: &Path) -> anyhow::Result<String> {
     let tenant = access.tenant_id.as_deref().unwrap_or(SINGLE_TENANT);
     let rules = RetentionRules::read(file, tenant)?;
     ask(client, target, access, "/api/retention/try", Some(&rules)).await
@@ -100,15 +94,4 @@ pub(super) async fn ask(
     let text = response.text().await?;
     ensure!(status.is_success(), "{status}: {}", text.trim());
     Ok(text)
-}
-
-/// The target's read token; `None` if it needs none, or the operator has not written it yet.
-pub async fn read_token(client: Client, target: &Target, access: &QueryAccess) -> anyhow::Result<Option<String>> {
-    if access.is_open {
-        return Ok(None);
-    }
-    let (namespace, name) = target.secret(READ);
-    let secret = Api::<Secret>::namespaced(client, namespace).get_opt(&name).await?;
-    let token = secret.and_then(|secret| secret.data?.remove(token::KEY));
-    Ok(token.map(|token| String::from_utf8_lossy(&token.0).trim().to_owned()))
 }

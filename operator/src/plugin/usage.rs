@@ -1,19 +1,57 @@
 //! `kubectl tracing usage`: a tenant's report from a node, or the totals that the resources' statuses have.
 
 use ::usage::{Budget, BudgetState, ClusterUsage, Received, Report, TenantUsage, Totals};
+use crds::cluster::security::AuthMode;
 use crds::cluster::status::Usage;
 use crds::{Size, TracingCluster, TracingTenant};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::Client;
+use kube::{Api, Client};
 
-use super::connect::Target;
-use super::trial::{QueryAccess, ask};
+use super::session::Session;
+use super::target::{QueryAccess, Target};
+use super::trial::ask;
+use crate::observe::lookup::tenants_of;
 
 /// Rows of each table by attribute, service and span name.
-pub const ROWS: usize = 10;
+const ROWS: usize = 10;
+
+impl Session {
+    pub async fn usage(&self, name: &str) -> anyhow::Result<String> {
+        let report = Box::pin(self.usage_report(name)).await?;
+        self.render(&report, || ::usage::text::report(&report, ROWS))
+    }
+
+    /// The usage of a TracingTenant or TracingCluster. One tenant's comes from a node, if one can be reached.
+    async fn usage_report(&self, name: &str) -> anyhow::Result<Report> {
+        let (tenants, now) = (
+            Api::<TracingTenant>::namespaced(self.client.clone(), &self.namespace),
+            jiff::Timestamp::now(),
+        );
+        let mut report = match tenants.get_opt(name).await? {
+            Some(tenant) => from_statuses(None, &[tenant], now),
+            None => {
+                let cluster = self.get(name).await?;
+                let tenants = tenants_of(&self.client, name, &self.namespace).await?;
+                let report = from_statuses(Some(&cluster), &tenants, now);
+                if cluster.spec.auth.mode == AuthMode::Header {
+                    return Ok(report);
+                }
+                report
+            }
+        };
+        let (target, access) = self.target(name).await?;
+        match from_node(self.client.clone(), &target, &access).await {
+            Ok(detailed) => report = detailed,
+            Err(error) => report.missing.push(format!(
+                "these are the totals of the status, because no node was reached: {error:#}"
+            )),
+        }
+        Ok(report)
+    }
+}
 
 /// The target's report with its breakdown, through `kubectl port-forward`.
-pub async fn from_node(client: Client, target: &Target, access: &QueryAccess) -> anyhow::Result<Report> {
+async fn from_node(client: Client, target: &Target, access: &QueryAccess) -> anyhow::Result<Report> {
     Ok(serde_json::from_str(
         &ask(client, target, access, "/api/usage", None).await?,
     )?)

@@ -41,7 +41,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("controller", "api apply cluster context deletion name_conflicts observe orphans ownership parsed plan refusal status storage_move token validate"),
     ("watching", "context controller names objects observe orphans parsed refusal"),
     ("preview", "cluster ledger names observe plan token validate version"),
-    ("plugin", "api ledger names objects observe preview refusal"),
+    ("plugin", "api cluster ledger names objects observe preview refusal"),
 ];
 
 /// Adds the top-level modules that the code in `path` names; `depth` is the number of modules between it and the root.
