@@ -2,7 +2,7 @@
 //!
 //! | module | subject | needs |
 //! |---|---|---|
-//! | `tidy`, `limits_page`, `manual` | the repository and its documentation | nothing |
+//! | `tidy`, `layers`, `limits_page`, `manual` | the repository and its documentation | nothing |
 //! | `s3` | our S3 server and its injected faults | nothing |
 //! | `stores` | conformance of third-party object stores | installed tools |
 //! | `node_on_stores` | one node on each object store | the binary, tools |
@@ -51,6 +51,7 @@ mod four_commands;
 mod full_disk;
 mod gitops;
 mod guides;
+mod layers;
 mod limits_page;
 mod manual;
 mod memory_limit;

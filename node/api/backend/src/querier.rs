@@ -10,7 +10,6 @@ use std::time::Duration;
 use admin_protocol::arrivals::Arrivals;
 use bytes::Bytes;
 pub use comparison::answer::Answer as CompareAnswer;
-pub use comparison::changes::{Changes as ChangesAnswer, Incident};
 use futures::future::BoxFuture;
 use lifecycle::ErasureStatus;
 use lifecycle::trial::Trial;
@@ -24,6 +23,7 @@ use query::metrics::{MetricsPlan, Series};
 pub use query::reason::{Code, Reason};
 use query::source::TimeRange;
 use query::tags::ValueList;
+pub use root_causes::{Changes as ChangesAnswer, Incident};
 pub use search::stats::ScanStats;
 pub use search::trace::classified_trace::with_verdicts;
 use settings::retention_rules::RetentionRules;
@@ -255,7 +255,7 @@ pub struct CountsAnswer {
 /// The two sides of a comparison.
 #[derive(Debug, Clone)]
 pub enum Compared {
-    Rollout(comparison::plan::Question),
+    Rollout(rollouts::plan::Question),
     Selection(comparison::selection::Selection),
 }
 
@@ -267,13 +267,13 @@ pub struct CompareQuery<C = Compared> {
     pub consistency: Consistency,
     pub limits: Limits,
     pub compared: C,
-    pub thresholds: comparison::rollout::Thresholds,
+    pub thresholds: comparison::differences::Thresholds,
     /// Maximum of requests sampled from each side of a rollout.
     pub requests_max: usize,
 }
 
 /// A comparison of a window with the time before it.
-pub type ChangesQuery = CompareQuery<comparison::changes::Question>;
+pub type ChangesQuery = CompareQuery<root_causes::Question>;
 
 /// A query for the records of incidents.
 #[derive(Debug, Clone)]
@@ -292,12 +292,12 @@ pub struct SurveyQuery {
     pub view: OptionalView,
     pub consistency: Consistency,
     pub limits: Limits,
-    pub survey: comparison::survey::Survey,
+    pub survey: surveys::Survey,
 }
 
 #[derive(Debug)]
 pub struct SurveyAnswer {
-    pub found: comparison::survey::Answer,
+    pub found: surveys::Answer,
     pub stats: ScanStats,
 }
 
@@ -417,7 +417,7 @@ pub trait Querier: Send + Sync + 'static {
     }
     /// The default is that of an empty store.
     fn survey(&self, query: SurveyQuery) -> BoxFuture<'_, Result<SurveyAnswer, ApiError>> {
-        let found = comparison::survey::Surveyor::new(query.survey).answer();
+        let found = surveys::Surveyor::new(query.survey).answer();
         Box::pin(async {
             Ok(SurveyAnswer {
                 found,

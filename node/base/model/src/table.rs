@@ -11,7 +11,7 @@
 //! - attributes and events with the messages of LLM applications are only in [`SpanTable::llm_messages`];
 //! - a failed append leaves the table as it was.
 //!
-//! Out of scope: locks (`shard::head`), sort order and pages (`block`).
+//! Out of scope: locks (`shard::live::head`), sort order and pages (`block`).
 
 mod append;
 pub mod attribute;

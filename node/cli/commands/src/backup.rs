@@ -1,4 +1,4 @@
-//! `vivace backup`: makes, lists or verifies the snapshots of a backup ([`shard::backup`]). It needs no running node.
+//! `vivace backup`: makes, lists or verifies the snapshots of a backup ([`shard::recovery::backup`]). It needs no running node.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use clap::Args;
 use model::Clock;
 use settings::NodeSettings;
 use settings::backup::{BackupSettings, LATEST, SNAPSHOT_PREFIX, snapshot_number};
-use shard::backup::{Backup, Run, Snapshot, Source, Verification};
+use shard::recovery::backup::{Backup, Run, Snapshot, Source, Verification};
 use usage::text::bytes;
 
 use super::fsck::open_store;

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use clap::Args;
 use comparison::answer::{Sides, Verdict};
-use comparison::changes::Changes;
+use root_causes::Changes;
 use settings::Period;
 
 use super::api_client::ApiArgs;

@@ -10,9 +10,9 @@ use clap::Args;
 use serde::Serialize;
 use settings::NodeSettings;
 use settings::storage::StorageType;
-use shard::fsck::{Depth, Findings};
-use shard::incomplete_uploads::IncompleteUpload;
+use shard::recovery::fsck::{Depth, Findings};
 use shard::store::Store;
+use shard::store::incomplete_uploads::IncompleteUpload;
 
 use super::query::time::instant;
 use datastore::Node;
@@ -79,7 +79,7 @@ pub async fn command(args: FsckArgs, out: &mut (dyn Write + Send)) -> anyhow::Re
         return absent::prove(&settings, &store, file, args.allow_unchecked, out).await;
     }
     let depth = if args.deep { Depth::Bytes } else { Depth::Names };
-    let findings = shard::fsck::fsck(&store, cluster, depth).await?;
+    let findings = shard::recovery::fsck::fsck(&store, cluster, depth).await?;
     let unfinished = store.unfinished().await;
     match args.output {
         Output::Text => {

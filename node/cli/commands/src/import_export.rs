@@ -277,7 +277,7 @@ pub async fn export(args: ExportArgs, out: &mut (dyn Write + Send)) -> Result<()
     // Capped at now, so that future hours are not recorded as finished.
     let window = window(args.start, args.end.min(parse_time("now")?))?;
     if !args.to.contains("://") && !Path::new(&args.to).exists() {
-        shard::permissions::folder(Path::new(&args.to))
+        shard::disk::permissions::folder(Path::new(&args.to))
             .with_context(|| format!("cannot make the folder {}", args.to))?;
     }
     let (store, prefix) = open_location(&args.to)?;

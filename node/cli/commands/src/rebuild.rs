@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use shard::rebuild::{RebuildOptions, Report};
+use shard::recovery::rebuild::{RebuildOptions, Report};
 
 use super::fsck::open_store;
 use super::query::time::instant;
@@ -74,7 +74,7 @@ pub async fn command(args: CatalogArgs, out: &mut (dyn Write + Send)) -> anyhow:
         let options = RebuildOptions {
             without_root: args.without_root,
         };
-        let rebuilt = shard::rebuild::rebuild(&store, cluster, options, &*new_block_id).await;
+        let rebuilt = shard::recovery::rebuild::rebuild(&store, cluster, options, &*new_block_id).await;
         let rebuilt = rebuilt.context("nothing was written; --without-root rebuilds without the catalog checkpoint")?;
         return Ok(print_report(&rebuilt.report, out)?);
     }

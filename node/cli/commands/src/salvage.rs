@@ -23,7 +23,7 @@ use prost::Message as _;
 use reqwest::StatusCode;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use settings::Period;
-use shard::command::ShardCommand;
+use shard::live::command::ShardCommand;
 use wal::Wal;
 use wire::assemble::TraceAssembler;
 use wire::frame::{Entry, EntryBody, EntryReader};

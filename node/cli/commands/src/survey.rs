@@ -5,14 +5,14 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use comparison::survey::call_tree::CallTree;
-use comparison::survey::instrumentation::Report;
-use comparison::survey::rule_trial;
 use quoting::{shell, terminal};
 use serde::de::DeserializeOwned;
 use settings::Period;
 use settings::classification::Classification;
 use settings::listen::SINGLE_TENANT;
+use surveys::call_tree::CallTree;
+use surveys::instrumentation::Report;
+use surveys::rule_trial;
 
 use super::api_client::{ApiArgs, ApiClient, Fetched};
 use super::query::{Output, indented};

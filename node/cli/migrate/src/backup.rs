@@ -1,4 +1,4 @@
-//! Imports tenants and times from a snapshot of a backup ([`shard::backup`]), newest block first, one row group at a time.
+//! Imports tenants and times from a snapshot of a backup ([`shard::recovery::backup`]), newest block first, one row group at a time.
 //!
 //! The spans pass the node's checks like any import. So those that it has already, has erased or would not keep are not stored.
 
@@ -11,7 +11,7 @@ use block::{Block, Columns, JoiningReader, RangeReader, RowGroup, SectionLocatio
 use catalog::{BlockRecord, CatalogView};
 use model::table::{Interner, read_owner};
 use model::{Clock, SpanTable, TenantId};
-use shard::backup::{Backup, BackupError, Hold};
+use shard::recovery::backup::{Backup, BackupError, Hold};
 use wire::assemble::TraceAssembler;
 use wire::frame::Blob;
 use wire::ingest::Rejection;

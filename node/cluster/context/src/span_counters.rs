@@ -1,6 +1,6 @@
 //! The node's span metrics counters, by tenant, for the spans that it proposed.
 //!
-//! Owns [`SpanCounters`]. The shards ([`shard::span_counter`]) submit their rows when the series are read, when spans
+//! Owns [`SpanCounters`]. The shards ([`shard::live::span_counter`]) submit their rows when the series are read, when spans
 //! are flushed to a block, and when leadership moves. Settings are read each time, so a change takes effect at once.
 //!
 //! Lock order: shard, table, tenant's counters.
@@ -19,9 +19,9 @@ use parking_lot::{Mutex, RwLock};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use settings::{LimitSettings, SpanMetricsSettings};
-use shard::head::HeadChunk;
-use shard::shard_state::Shard;
-use shard::span_counter::{SpanCounter, Uncounted};
+use shard::live::head::HeadChunk;
+use shard::live::shard_state::Shard;
+use shard::live::span_counter::{SpanCounter, Uncounted};
 use span_metrics::{Memory, Now, Options, Series, ShardKey, TableCache, TenantCounters};
 
 use self::redaction::Redaction;

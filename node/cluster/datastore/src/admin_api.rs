@@ -34,7 +34,7 @@ use anyhow::Context as _;
 use futures::future::BoxFuture;
 use model::NodeId;
 use parking_lot::Mutex;
-use shard::circuit_breaker::CircuitBreakerReader;
+use shard::store::circuit_breaker::CircuitBreakerReader;
 use wal::Wal;
 
 use super::Background;

@@ -63,7 +63,7 @@ use futures::future::BoxFuture;
 use model::{BlockId, Clock};
 use object_store::ObjectStore;
 use settings::NodeSettings;
-use shard::rebuild::Report;
+use shard::recovery::rebuild::Report;
 use wal::Wal;
 
 use admin_api::Admin;
@@ -183,7 +183,7 @@ impl Node {
     }
 
     /// Rebuilds the cluster with the id `cluster` in an empty data directory, from the contents of its object store
-    /// ([`shard::rebuild`]). The next [`Node::open`] starts that cluster.
+    /// ([`shard::recovery::rebuild`]). The next [`Node::open`] starts that cluster.
     ///
     /// Errors: the cluster is alive and `cluster.rebuild_force` is not set, or a step failed. A retry resumes at that step.
     #[boxed::future]
@@ -203,7 +203,8 @@ impl Node {
         let data_dir = settings.node.data_dir.as_path();
         let snapshot_dir = membership::snapshot_dir(data_dir);
         for dir in [data_dir, &snapshot_dir] {
-            shard::permissions::folder(dir).with_context(|| format!("cannot make the folder {}", dir.display()))?;
+            shard::disk::permissions::folder(dir)
+                .with_context(|| format!("cannot make the folder {}", dir.display()))?;
         }
         let id = membership::identity::load_or_create(data_dir)?;
         let wal = storage::disk::open_wal(context, id, &platform, &data_dir.join("wal"))?;

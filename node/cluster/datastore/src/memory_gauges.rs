@@ -8,8 +8,8 @@ use std::sync::{Arc, Weak};
 use context::NodeContext;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
-use shard::cache::{Kind, Pool};
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
+use shard::read::cache::{Kind, Pool};
 use wal::Wal;
 
 use crate::read::ReadPath;
@@ -55,7 +55,7 @@ impl Collector for MemoryGauges {
             ("queries", reader.memory.held()),
             ("span_metrics", context.span_counters.heap_bytes() as u64),
             ("log", self.wal.heap_bytes() as u64),
-            ("dedup", shard::dedup::heap_bytes() as u64),
+            ("dedup", shard::live::dedup::heap_bytes() as u64),
             ("catalog", reader.ring.view().heap_bytes() as u64),
         ];
         let owners = [&owners[..], &cache_owners(&self.stored)].concat();

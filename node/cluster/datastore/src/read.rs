@@ -56,7 +56,7 @@ impl ReadPath {
             ring: Arc::clone(&membership.ring),
             shards: Arc::clone(&storage.shards),
             peers: membership.transport(),
-            options: shard::shard_state::ShardOptions {
+            options: shard::live::shard_state::ShardOptions {
                 spool_dir: storage.spool_dir.clone(),
                 rules: context.classification_rules(),
                 // The budget of all mirrors is checked after each page.

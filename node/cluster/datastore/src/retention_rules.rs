@@ -14,7 +14,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use lifecycle::{Eraser, RuleJobs, Scanner, Thinner};
 use model::backoff::Backoff;
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
 use shard::compaction::{Compactor, Merger};
 use shard::jobs::{JobOutput, JobRunner as _, JobSpec, LeasedRunner};
 use wal::Wal;

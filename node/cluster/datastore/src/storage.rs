@@ -27,9 +27,9 @@ use std::sync::Arc;
 
 use model::{BlockId, Clock};
 use object_store::ObjectStore;
-use shard::catalog_client::CatalogClient;
+use shard::cataloging::catalog_client::CatalogClient;
+use shard::deletion::retention::Safeguards;
 use shard::housekeeping::HousekeepingMetrics;
-use shard::retention::Safeguards;
 use tokio::sync::Semaphore;
 use wal::Wal;
 

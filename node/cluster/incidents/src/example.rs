@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use comparison::answer::Kind;
-use comparison::changes::Cause;
 use model::SpanId;
+use root_causes::Cause;
 use serde::{Deserialize, Serialize};
 use wire::tempopb::Trace;
 use wire::tempopb::common::v1::KeyValue;

@@ -6,14 +6,14 @@
 use std::collections::BTreeSet;
 
 use anyhow::Context as _;
-use comparison::changes::Watch;
 use futures::TryStreamExt as _;
 use model::TenantId;
 use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
+use root_causes::Watch;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use shard::backup::sealed_json;
+use shard::recovery::backup::sealed_json;
 use shard::store::{INCIDENTS_FOLDER as FOLDER, Store};
 
 use crate::announcements::Announcements;

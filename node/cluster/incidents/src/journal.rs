@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use comparison::changes::{Incident, Removal, Watch};
 use model::TenantId;
+use root_causes::{Incident, Removal, Watch};
 use serde::{Deserialize, Serialize};
 
 use crate::policy::{Applied, Policy, may_quote};

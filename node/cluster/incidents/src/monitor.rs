@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use comparison::changes::{Incident, Run, Watch};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use model::{Clock, TenantId, TraceId};
 use parking_lot::Mutex;
 use prost::Message as _;
+use root_causes::{Incident, Run, Watch};
 use settings::incidents::{IncidentSettings, Topic};
 use wire::tempopb::Trace;
 

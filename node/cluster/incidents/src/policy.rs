@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use comparison::changes::Removal;
+use root_causes::Removal;
 use twox_hash::XxHash3_64;
 
 /// The traces that explain an incident start up to this long before it, and up to that long after it.

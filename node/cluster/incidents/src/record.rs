@@ -5,9 +5,9 @@
 //!    └► forgotten
 //! ```
 
-use comparison::changes::{AffectedService, Cause, Chart, Harm, Incident, Removal};
 use comparison::conditions::{all_of, any_of, service_is};
 use model::TenantId;
+use root_causes::{AffectedService, Cause, Chart, Harm, Incident, Removal};
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 

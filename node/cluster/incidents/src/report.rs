@@ -2,7 +2,7 @@
 //!
 //! Invariant: text from spans is in a code span or a code block in Markdown, and escaped in HTML.
 
-use comparison::changes::{Chart, Harm, RequestCount};
+use root_causes::{Chart, Harm, RequestCount};
 
 use crate::example::{Example, ExampleSpan};
 use crate::record::{Record, State};

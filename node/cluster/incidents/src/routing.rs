@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use comparison::answer::Kind;
-use comparison::changes::Harm;
+use root_causes::Harm;
 use serde::{Deserialize, Serialize};
 use settings::incidents::{NotificationReceiver, ReceiverType};
 

@@ -1,6 +1,6 @@
 //! The timeline of an incident: releases, changes of its state, and notifications.
 
-use comparison::changes::Rollout;
+use root_causes::Rollout;
 use serde::{Deserialize, Serialize};
 
 /// Beyond this number the oldest events of the later half are dropped, so that the beginning and the end stay.

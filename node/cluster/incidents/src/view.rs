@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use comparison::changes::{AffectedService, Cause, Chart};
 use comparison::conditions::{all_of, service_is};
+use root_causes::{AffectedService, Cause, Chart};
 
 use crate::example::Example;
 use crate::record::{Impact, Record};

@@ -10,7 +10,7 @@
 //! Counts are integers (see [`model::weight`]), so totals do not depend on the order in which spans are counted. Parts
 //! of spans ([`model::parts`]) are never counted.
 //!
-//! Out of scope: which spans a node counts (`shard::span_counter`), and exporting the series (`context::span_counters`).
+//! Out of scope: which spans a node counts (`shard::live::span_counter`), and exporting the series (`context::span_counters`).
 
 mod attributes;
 mod edge_labels;

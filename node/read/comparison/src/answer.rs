@@ -180,7 +180,7 @@ pub struct Finding {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub effects: Vec<String>,
     #[serde(skip)]
-    pub(crate) clue: Option<Clue>,
+    pub clue: Option<Clue>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -206,6 +206,6 @@ pub struct SideSummary {
 }
 
 /// Rounds to four decimals, so that JSON does not show `f32` rounding noise.
-pub(crate) fn rounded(value: f64) -> f64 {
+pub fn rounded(value: f64) -> f64 {
     (value * 1e4).round() / 1e4
 }

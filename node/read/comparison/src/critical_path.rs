@@ -19,23 +19,23 @@ const TOLERANCE: u64 = 10;
 
 /// A span as it was recorded.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Timing {
-    pub(crate) start: u64,
-    pub(crate) duration: u64,
-    pub(crate) kind: u64,
+pub struct Timing {
+    pub start: u64,
+    pub duration: u64,
+    pub kind: u64,
     /// Spans of one pod share a clock.
-    pub(crate) pod: u64,
+    pub pod: u64,
     /// See [`classifier::Verdict::is_detached`].
     pub(crate) is_detached: bool,
 }
 
 impl Timing {
-    pub(crate) fn end(&self) -> u64 {
+    pub fn end(&self) -> u64 {
         self.start.saturating_add(self.duration)
     }
 
     /// Whether the span handles a message or a job, for which its parent does not wait.
-    pub(crate) fn is_detached_from(&self, parent: &Self) -> bool {
+    pub fn is_detached_from(&self, parent: &Self) -> bool {
         self.is_detached || (parent.kind as u8 == PRODUCER && self.pod != parent.pod)
     }
 }
@@ -44,13 +44,13 @@ impl Timing {
 /// parent begins a path.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Interval {
-    pub(crate) parent: u32,
-    pub(crate) start: u64,
-    pub(crate) end: u64,
+    pub parent: u32,
+    pub start: u64,
+    pub end: u64,
     /// Whether another clock than its parent's timed it.
     pub(crate) is_remote: bool,
     /// Whether it is a client or producer span.
-    pub(crate) is_call: bool,
+    pub is_call: bool,
 }
 
 impl Interval {
@@ -65,10 +65,10 @@ impl Interval {
 
 /// A span's nanoseconds on the path.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct OnPath {
-    pub(crate) own: u64,
+pub struct OnPath {
+    pub own: u64,
     /// With its descendants.
-    pub(crate) whole: u64,
+    pub whole: u64,
     start: u64,
     /// The end of the part that no child has been assigned yet.
     open_end: u64,
@@ -76,7 +76,7 @@ pub(crate) struct OnPath {
 
 /// Buffers that are reused from request to request.
 #[derive(Debug, Default)]
-pub(crate) struct CriticalPath {
+pub struct CriticalPath {
     pub(crate) spans: Vec<Interval>,
     order: Vec<u32>,
     /// By span: the nanoseconds by which it was moved, modulo 2^64.
@@ -89,7 +89,7 @@ pub(crate) struct CriticalPath {
 
 impl CriticalPath {
     /// Replaces `spans`. With `detaches`, the handler of a message begins a path of its own.
-    pub(crate) fn load(&mut self, spans: &[TreeNode], timing_of: impl Fn(u32) -> Timing, detaches: bool) {
+    pub fn load(&mut self, spans: &[TreeNode], timing_of: impl Fn(u32) -> Timing, detaches: bool) {
         self.spans.clear();
         self.spans.extend(spans.iter().map(|span| {
             let own = timing_of(span.row);
@@ -107,7 +107,7 @@ impl CriticalPath {
     }
 
     /// The times of each of `spans`, which are changed.
-    pub(crate) fn times(&mut self) -> &[OnPath] {
+    pub fn times(&mut self) -> &[OnPath] {
         self.correct_clock_skew();
         self.nest_in_wrappers();
         let Self {

@@ -16,7 +16,7 @@ use crate::statistics::{Count, fisher};
 use crate::templates::masked_message;
 
 /// The differences of one answer that get details.
-pub(crate) const CLUES_MAX: usize = 3;
+pub const CLUES_MAX: usize = 3;
 /// The traces of each group of a clue.
 const TRACES_MAX: usize = 120;
 /// The significance level of all inputs together.
@@ -31,7 +31,7 @@ const INPUTS_MAX: usize = 2;
 
 /// A difference, and the traces to read for its details.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Clue {
+pub struct Clue {
     operation: Operation,
     fact: Fact,
     /// The traces that reach the limit, and the other new ones of the operation.
@@ -44,13 +44,13 @@ pub(crate) struct Clue {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Details {
-    pub(crate) statement: Option<String>,
-    pub(crate) error: Option<String>,
+pub struct Details {
+    pub statement: Option<String>,
+    pub error: Option<String>,
     /// Values by their keys.
-    pub(crate) inputs: BTreeMap<String, String>,
+    pub inputs: BTreeMap<String, String>,
     /// The inputs with their shares, in words; empty if there are none.
-    pub(crate) inputs_text: String,
+    pub inputs_text: String,
 }
 
 /// Blocks are sorted by trace id, so the smallest ids are a fair sample from few row groups.
@@ -59,7 +59,7 @@ fn smallest(traces: impl Iterator<Item = TraceId>) -> Vec<TraceId> {
 }
 
 impl Clue {
-    pub(crate) fn of(effect: &Effect<'_>) -> Self {
+    pub fn of(effect: &Effect<'_>) -> Self {
         let difference = &effect.difference;
         let trace = |at: usize| difference.table.requests[at].trace;
         let spared = difference
@@ -76,7 +76,7 @@ impl Clue {
         }
     }
 
-    pub(crate) fn with_load(self, load: [impl Iterator<Item = TraceId>; 2]) -> Self {
+    pub fn with_load(self, load: [impl Iterator<Item = TraceId>; 2]) -> Self {
         Self {
             load: load.map(smallest),
             ..self
@@ -84,7 +84,7 @@ impl Clue {
     }
 
     /// The scans that read the details of `clues`, from the scans that found them.
-    pub(crate) fn scans<'a>(clues: impl Iterator<Item = &'a Self>, scans: &[Scan]) -> Vec<Scan> {
+    pub fn scans<'a>(clues: impl Iterator<Item = &'a Self>, scans: &[Scan]) -> Vec<Scan> {
         let groups = |clue: &'a Self| [&clue.affected, &clue.spared, &clue.usual, &clue.load[0], &clue.load[1]];
         let traces = Vec::from_iter(BTreeSet::from_iter(clues.flat_map(groups).flatten().copied()));
         let scans = scans.iter().filter(|_| !traces.is_empty());
@@ -92,7 +92,7 @@ impl Clue {
     }
 
     /// From the sample of [`Clue::scans`].
-    pub(crate) fn details(&self, sample: &Sample) -> Details {
+    pub fn details(&self, sample: &Sample) -> Details {
         let all = &sample.requests;
         let rows = |traces: &[TraceId]| {
             let is_wanted =

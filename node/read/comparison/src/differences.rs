@@ -13,10 +13,10 @@ use crate::shapes::{EXCEPTIONS, is_changed_mix};
 use crate::statistics::{Count, fisher, nth, quantile, rank};
 use crate::table::{Column, Period, Table};
 
-pub(crate) const OLD_MIN: usize = 20;
+pub const OLD_MIN: usize = 20;
 pub(crate) const NEW_MIN: usize = 5;
 /// The minimum number of new requests for comparing times in a rollout.
-pub(crate) const TIMED_MIN: usize = 20;
+pub const TIMED_MIN: usize = 20;
 pub(crate) const MEDIAN: f64 = 0.5;
 const QUANTILES: [f64; 2] = [MEDIAN, 0.95];
 /// The smallest increases that matter, in calls, milliseconds and tokens.
@@ -61,7 +61,7 @@ impl Default for Thresholds {
 
 /// The two sides of a comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Subject {
+pub enum Subject {
     /// Old and new pods, so that differences between machines, moments and names have to be discounted.
     Rollout,
     /// Selected traces and others.
@@ -74,7 +74,7 @@ pub(crate) enum Subject {
 impl Subject {
     /// The fewest old and new requests that are compared. A window allows fewer, because it also weighs by how much
     /// they exceed the old ones.
-    pub(crate) fn requests_min(self) -> (usize, usize) {
+    pub fn requests_min(self) -> (usize, usize) {
         match self {
             Self::Rollout | Self::Selection => (OLD_MIN, NEW_MIN),
             Self::Window { .. } => (OLD_MIN / 2, SLICES_MIN),
@@ -82,15 +82,16 @@ impl Subject {
     }
 }
 
-pub(crate) struct Rules<'a> {
-    pub(crate) thresholds: &'a Thresholds,
+#[derive(Debug)]
+pub struct Rules<'a> {
+    pub thresholds: &'a Thresholds,
     /// The significance level.
-    pub(crate) level: f64,
-    pub(crate) subject: Subject,
+    pub level: f64,
+    pub subject: Subject,
     /// Whether old pods still receive requests.
-    pub(crate) together: bool,
+    pub together: bool,
     /// The minimum number of new requests for comparing times.
-    pub(crate) timed_min: usize,
+    pub timed_min: usize,
 }
 
 impl Rules<'_> {
@@ -99,24 +100,25 @@ impl Rules<'_> {
     }
 }
 
-pub(crate) struct Difference<'a> {
-    pub(crate) table: &'a Table<'a>,
-    pub(crate) column: &'a Column<'a>,
+#[derive(Debug)]
+pub struct Difference<'a> {
+    pub table: &'a Table<'a>,
+    pub column: &'a Column<'a>,
     /// The quantile of the old requests from which the limit is derived.
-    pub(crate) quantile: f64,
-    pub(crate) limit: f32,
-    pub(crate) old_rows: Range<usize>,
-    pub(crate) new_rows: Range<usize>,
-    pub(crate) old: Count,
-    pub(crate) new: Count,
+    pub quantile: f64,
+    pub limit: f32,
+    pub old_rows: Range<usize>,
+    pub new_rows: Range<usize>,
+    pub old: Count,
+    pub new: Count,
     p: f64,
-    pub(crate) confidence: f64,
+    pub confidence: f64,
     /// False while the old pods have too few requests since minute 0 to show that they are not affected too.
-    pub(crate) is_confirmed: bool,
+    pub is_confirmed: bool,
 }
 
 /// The significant differences.
-pub(crate) fn differences<'a>(tables: impl Iterator<Item = &'a Table<'a>>, rules: &Rules<'_>) -> Vec<Difference<'a>> {
+pub fn differences<'a>(tables: impl Iterator<Item = &'a Table<'a>>, rules: &Rules<'_>) -> Vec<Difference<'a>> {
     let (mut found, mut tests) = (Vec::new(), 0);
     let (old_min, _) = rules.subject.requests_min();
     for table in tables.filter(|table| table.old_rows().len() >= old_min) {

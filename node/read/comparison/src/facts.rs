@@ -11,7 +11,7 @@ use model::TraceId;
 use query::value::Static;
 
 pub use self::fact::{Fact, Measure, PeerKind, Spans};
-pub(crate) use self::fact::{NO_ADDRESS, PLACES};
+pub use self::fact::{NO_ADDRESS, PLACES};
 
 /// Longer names and messages are truncated.
 pub(crate) const TEXT_BYTES_MAX: usize = 256;
@@ -51,7 +51,8 @@ pub struct Requests {
 }
 
 impl Requests {
-    pub(crate) fn operation_of(&self, request: &Request) -> &Operation {
+    #[inline]
+    pub fn operation_of(&self, request: &Request) -> &Operation {
         &self.operations[request.operation]
     }
 
@@ -61,14 +62,16 @@ impl Requests {
     }
 
     /// The value of the request's first fact of this measure.
-    pub(crate) fn value_of(&self, request: &Request, measure: Measure) -> Option<f32> {
+    #[inline]
+    pub fn value_of(&self, request: &Request, measure: Measure) -> Option<f32> {
         let mut values = self.values_of(request).iter();
         let found = values.find(|(fact, _)| self.facts[*fact].measure() == measure);
         found.map(|(_, value)| *value)
     }
 
     /// The request's facts of this measure, with their values.
-    pub(crate) fn facts_of(&self, request: &Request, measure: Measure) -> impl Iterator<Item = (&Fact, f32)> {
+    #[inline]
+    pub fn facts_of(&self, request: &Request, measure: Measure) -> impl Iterator<Item = (&Fact, f32)> {
         let facts = self
             .values_of(request)
             .iter()
@@ -77,7 +80,7 @@ impl Requests {
     }
 
     /// The request's value for one of [`PLACES`].
-    pub(crate) fn place_of(&self, request: &Request, key: &str) -> Option<&str> {
+    pub fn place_of(&self, request: &Request, key: &str) -> Option<&str> {
         let found = self
             .facts_of(request, Measure::Place)
             .find(|(fact, _)| fact.name() == key);
@@ -85,7 +88,7 @@ impl Requests {
     }
 
     /// The requests of each trace; the first is its root.
-    pub(crate) fn traces(&self) -> impl Iterator<Item = &[Request]> {
+    pub fn traces(&self) -> impl Iterator<Item = &[Request]> {
         self.rows.chunk_by(|one, next| one.trace == next.trace)
     }
 
@@ -110,7 +113,7 @@ impl Requests {
     }
 
     /// Removes the requests that `keep` rejects, in place. Their names stay.
-    pub(crate) fn retain(&mut self, keep: impl Fn(&Request) -> bool) {
+    pub fn retain(&mut self, keep: impl Fn(&Request) -> bool) {
         self.rows.retain(keep);
         let mut end = 0;
         for request in &mut self.rows {
@@ -122,31 +125,24 @@ impl Requests {
     }
 
     /// An estimate.
-    pub(crate) fn heap_bytes(&self) -> usize {
+    pub fn heap_bytes(&self) -> usize {
         let names = self.operations.entries.len() + self.facts.entries.len();
         size_of_val(&*self.rows) + size_of_val(&*self.values) + names * TEXT_BYTES_MAX
     }
 }
 
 /// Accumulates the values of one request at a time, with one entry per fact.
-pub(crate) struct Sums {
-    pub(crate) values: Vec<(u32, f32)>,
+#[derive(Debug, Default)]
+pub struct Sums {
+    pub values: Vec<(u32, f32)>,
     /// Where the current request begins.
-    pub(crate) from: usize,
+    pub from: usize,
     /// By fact: its last position in `values`, plus one.
     ends: Vec<usize>,
 }
 
 impl Sums {
-    pub(crate) fn new() -> Self {
-        Self {
-            values: Vec::new(),
-            from: 0,
-            ends: Vec::new(),
-        }
-    }
-
-    pub(crate) fn of(&mut self, fact: u32) -> &mut f32 {
+    pub fn of(&mut self, fact: u32) -> &mut f32 {
         if self.ends.len() <= fact as usize {
             self.ends.resize(fact as usize + 1, 0);
         }
@@ -158,7 +154,7 @@ impl Sums {
         &mut self.values[*end - 1].1
     }
 
-    pub(crate) fn raise(&mut self, fact: u32, value: f32) {
+    pub fn raise(&mut self, fact: u32, value: f32) {
         let known = self.of(fact);
         *known = value.max(*known);
     }
@@ -167,7 +163,7 @@ impl Sums {
 /// Assigns dense ids, from 0, to distinct values.
 #[derive(Debug, Clone)]
 pub struct Dictionary<T> {
-    pub(crate) entries: Vec<T>,
+    pub entries: Vec<T>,
     /// By entry. A fact has several texts, which a growing table would hash again and again.
     hashes: Vec<u64>,
     numbers: HashTable<u32>,
@@ -191,12 +187,12 @@ impl<T: Clone + Eq + Hash> Dictionary<T> {
         self.find(hash, value).unwrap_or_else(|| self.push(hash, value.clone()))
     }
 
-    pub(crate) fn intern_owned(&mut self, value: T) -> u32 {
+    pub fn intern_owned(&mut self, value: T) -> u32 {
         let hash = self.hasher.hash_one(&value);
         self.find(hash, &value).unwrap_or_else(|| self.push(hash, value))
     }
 
-    pub(crate) fn number_of(&self, value: &T) -> Option<u32> {
+    pub fn number_of(&self, value: &T) -> Option<u32> {
         self.find(self.hasher.hash_one(value), value)
     }
 
@@ -223,7 +219,7 @@ impl<T> Index<u32> for Dictionary<T> {
 }
 
 /// A value as bounded text: empty for nil, and the first element of a list.
-pub(crate) fn text(value: &Static) -> String {
+pub fn text(value: &Static) -> String {
     match value {
         Static::Nil => String::new(),
         Static::Str(text) => text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned(),

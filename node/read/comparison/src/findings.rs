@@ -17,24 +17,25 @@ const ATTRIBUTES_MAX: usize = 10;
 const PART_MIN: f64 = 0.05;
 
 /// A difference with its typical values.
-pub(crate) struct Effect<'a> {
-    pub(crate) difference: Difference<'a>,
-    pub(crate) fact: &'a Fact,
-    pub(crate) measure: Measure,
-    pub(crate) old: f64,
-    pub(crate) new: f64,
+#[derive(Debug)]
+pub struct Effect<'a> {
+    pub difference: Difference<'a>,
+    pub fact: &'a Fact,
+    pub measure: Measure,
+    pub old: f64,
+    pub new: f64,
     /// The positions of the new requests that reach the limit.
-    pub(crate) hits: Vec<usize>,
+    pub hits: Vec<usize>,
     /// The median duration of the old requests, and of the hits.
-    pub(crate) durations: [f64; 2],
-    pub(crate) traces: Sides<String>,
-    pub(crate) is_retry: bool,
+    pub durations: [f64; 2],
+    pub traces: Sides<String>,
+    pub is_retry: bool,
     /// Whether it is a reason to stop a rollout.
-    pub(crate) is_harmful: bool,
+    pub is_harmful: bool,
 }
 
 /// One effect for each fact, ordered by operation. Where both quantiles differ, the median is reported.
-pub(crate) fn effects<'a>(mut differences: Vec<Difference<'a>>) -> Vec<Effect<'a>> {
+pub fn effects<'a>(mut differences: Vec<Difference<'a>>) -> Vec<Effect<'a>> {
     let key = |one: &Difference<'a>| (one.table.operation, one.column.fact, one.column.measure);
     differences.sort_by_key(|one| (key(one), one.quantile != MEDIAN));
     differences.dedup_by_key(|one| key(one));
@@ -42,7 +43,7 @@ pub(crate) fn effects<'a>(mut differences: Vec<Difference<'a>>) -> Vec<Effect<'a
 }
 
 /// `service` is the service of a rollout, whose facts do not include one.
-pub(crate) fn findings(differences: Vec<Difference<'_>>, rules: &Rules<'_>, service: &str) -> Vec<Finding> {
+pub fn findings(differences: Vec<Difference<'_>>, rules: &Rules<'_>, service: &str) -> Vec<Finding> {
     let effects = effects(differences);
     let mut ranked = Vec::new();
     for effects in effects.chunk_by(|one, next| one.difference.table.operation == next.difference.table.operation) {
@@ -167,12 +168,12 @@ impl<'a> Effect<'a> {
     }
 
     /// The additional share of requests that reach the limit.
-    pub(crate) fn affected(&self) -> f64 {
+    pub fn affected(&self) -> f64 {
         self.difference.new.share() - self.difference.old.share()
     }
 
     /// The increase in the mean of all requests, roughly.
-    pub(crate) fn growth(&self) -> f64 {
+    pub fn growth(&self) -> f64 {
         match self.measure.is_binary() {
             true => self.new - self.old,
             false => (self.new - self.old) * self.difference.new.share(),
@@ -180,7 +181,7 @@ impl<'a> Effect<'a> {
     }
 
     /// `time` is the effect on the time of the same calls, if there is one.
-    pub(crate) fn finding(&self, time: Option<&Self>, rules: &Rules<'_>, service: &str) -> Finding {
+    pub fn finding(&self, time: Option<&Self>, rules: &Rules<'_>, service: &str) -> Finding {
         let Difference {
             table,
             old,
@@ -267,7 +268,7 @@ impl<'a> Effect<'a> {
     }
 
     /// The caller and the callee of a `Transit` fact, or else of the request. `service` is the service of a rollout.
-    pub(crate) fn link<'s>(&'s self, service: &'s str) -> [&'s str; 2] {
+    pub fn link<'s>(&'s self, service: &'s str) -> [&'s str; 2] {
         let (fact, operation) = (self.fact, self.difference.table.operation);
         let own = first_name([&operation.service, service]);
         match fact {
@@ -277,7 +278,7 @@ impl<'a> Effect<'a> {
     }
 
     /// The span's name, with its target if the name says too little.
-    pub(crate) fn span(&self) -> String {
+    pub fn span(&self) -> String {
         let (name, detail) = (self.fact.name(), self.fact.detail());
         let is_vague = is_generic_name(name) || self.measure == Measure::Missing;
         match is_vague && self.measure != Measure::Error && !detail.is_empty() {
@@ -287,7 +288,7 @@ impl<'a> Effect<'a> {
     }
 
     /// The difference in words, without its operation.
-    pub(crate) fn words(&self, time: Option<&Self>, rules: &Rules<'_>, service: &str) -> String {
+    pub fn words(&self, time: Option<&Self>, rules: &Rules<'_>, service: &str) -> String {
         let (Self { fact, old, new, .. }, operation) = (self, self.difference.table.operation);
         let is_local = rules.subject != Subject::Selection || fact.service() == operation.service;
         let is_own = fact.name() == operation.name && is_local;
@@ -357,7 +358,7 @@ fn first_name<const N: usize>(names: [&str; N]) -> &str {
 }
 
 /// The method of a gRPC name (`shop.v1.Cart/GetCart`); any other name unchanged.
-pub(crate) fn short(name: &str) -> &str {
+pub fn short(name: &str) -> &str {
     match name.trim_start_matches('/').split_once('/') {
         Some((service, method)) if service.contains('.') && !name.contains(' ') && !method.is_empty() => method,
         _ => name,
@@ -365,7 +366,7 @@ pub(crate) fn short(name: &str) -> &str {
 }
 
 /// Formats with about two significant digits, but keeps all digits before the point.
-pub(crate) fn number(value: f64) -> String {
+pub fn number(value: f64) -> String {
     let scale = match value {
         ..1.0 => 100.0,
         1.0..10.0 => 10.0,

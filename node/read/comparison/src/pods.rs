@@ -51,17 +51,17 @@ pub struct Pod {
 }
 
 impl Pod {
-    pub(crate) fn keys() -> Vec<Arc<str>> {
+    pub fn keys() -> Vec<Arc<str>> {
         KEYS.map(Arc::from).into()
     }
 
     /// The columns to announce. All attributes of resources share one stored column, and each key costs a pass over a block's pods.
-    pub(crate) fn columns() -> Vec<ColumnRef> {
+    pub fn columns() -> Vec<ColumnRef> {
         vec![ColumnRef::Attribute(Scope::Resource, KEYS[0].into())]
     }
 
     /// From the values of [`Pod::keys`].
-    pub(crate) fn of(values: &[Static]) -> Self {
+    pub fn of(values: &[Static]) -> Self {
         let (deployment, replica_set, name) = (text(&values[3]), text(&values[4]), first_text(&values[5..8]));
         let of_name = name.rsplit_once('-').filter(|(_, suffix)| suffix.len() == 5);
         let named = split_hash(&replica_set).or_else(|| split_hash(of_name?.0));
@@ -79,12 +79,12 @@ impl Pod {
     }
 
     /// Ids travel between nodes, so every build must compute the same.
-    pub(crate) fn id(&self) -> u64 {
+    pub fn id(&self) -> u64 {
         XxHash3_64::oneshot(&query::codec::encode(self))
     }
 
     /// An identifier that is equal for pods that run the same code; empty if unknown.
-    pub(crate) fn release(&self) -> &str {
+    pub fn release(&self) -> &str {
         if self.template.is_empty() {
             self.label()
         } else {
@@ -93,21 +93,21 @@ impl Pod {
     }
 
     /// The release's display name.
-    pub(crate) fn label(&self) -> &str {
+    pub fn label(&self) -> &str {
         let names = [&self.version, &self.image_tag, &self.template];
         names.into_iter().find(|name| !name.is_empty()).map_or("", |name| name)
     }
 
     /// Whether both pods belong to the same service, environment and namespace.
-    pub(crate) fn is_same_service(&self, other: &Self) -> bool {
+    pub fn is_same_service(&self, other: &Self) -> bool {
         self.service == other.service && self.environment == other.environment && self.namespace == other.namespace
     }
 
-    pub(crate) fn has_name(&self, name: &str) -> bool {
+    pub fn has_name(&self, name: &str) -> bool {
         self.workload == name || self.runs(name)
     }
 
-    pub(crate) fn runs(&self, release: &str) -> bool {
+    pub fn runs(&self, release: &str) -> bool {
         self.template == release || self.version == release || self.image_tag == release
     }
 }
@@ -122,10 +122,10 @@ fn split_hash(name: &str) -> Option<(&str, &str)> {
 /// The first and last start of a pod's spans, in unix nanoseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Activity {
-    pub(crate) first: u64,
+    pub first: u64,
     /// The first start of a server or consumer span.
     pub(crate) first_incoming: u64,
-    pub(crate) last: u64,
+    pub last: u64,
 }
 
 impl Activity {
@@ -145,7 +145,7 @@ impl Activity {
     }
 
     /// Start-up spans, such as migrations, count only for pods that serve no requests.
-    pub(crate) fn first_request(self) -> u64 {
+    pub fn first_request(self) -> u64 {
         if self.first_incoming == u64::MAX {
             self.first
         } else {
@@ -261,6 +261,12 @@ impl Inventory {
         }
         Ok(Self { pods })
     }
+}
+
+/// Orders versions: `1.10` follows `1.9`.
+pub fn version_numbers(version: &str) -> Vec<u64> {
+    let numbers = version.split(|c: char| !c.is_ascii_digit());
+    numbers.filter_map(|number| number.parse().ok()).collect()
 }
 
 #[cfg(test)]

@@ -82,7 +82,7 @@ pub struct Density {
 }
 
 impl Density {
-    pub(crate) fn factor_at(densities: &[Self], unix_nanos: u64) -> f64 {
+    pub fn factor_at(densities: &[Self], unix_nanos: u64) -> f64 {
         // Late spans extend a block into the time of those before it.
         let around = densities
             .iter()
@@ -98,15 +98,15 @@ impl Density {
 pub struct Scan {
     pub window: TimeRange,
     pub stride: Stride,
-    pub(crate) unit: Unit,
+    pub unit: Unit,
     /// Chunks cache the requests of one scan for each service. `None`: nothing is cached.
-    pub(crate) service: Option<String>,
+    pub service: Option<String>,
     /// If set, only these traces are read, with their statements, error messages and attributes. Ascending.
-    pub(crate) details_of: Option<Vec<TraceId>>,
+    pub details_of: Option<Vec<TraceId>>,
 }
 
 #[derive(Debug, Clone)]
-pub(crate) enum Unit {
+pub enum Unit {
     /// Requests to pods, by stratum. A request that matches both sides counts as new.
     Requests(Box<[Option<Side>; 2]>),
     /// Whole traces with these roots. Without roots: all selected traces, and no facts.
@@ -125,20 +125,20 @@ pub(crate) enum Unit {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Side {
-    pub(crate) pods: PodSet,
-    pub(crate) filter: Option<Arc<SearchPlan>>,
+pub struct Side {
+    pub pods: PodSet,
+    pub filter: Option<Arc<SearchPlan>>,
 }
 
 #[derive(Debug, Clone)]
-pub(crate) enum PodSet {
+pub enum PodSet {
     Listed(BTreeSet<u64>),
     /// The pods of this pod's service, environment and namespace; if a name is given, only those that have it.
     SameService(Pod, Option<String>),
 }
 
 impl PodSet {
-    pub(crate) fn contains(&self, pod: &Pod) -> bool {
+    pub fn contains(&self, pod: &Pod) -> bool {
         match self {
             Self::Listed(ids) => ids.contains(&pod.id()),
             Self::SameService(like, name) => {
@@ -182,7 +182,7 @@ impl Scan {
     }
 
     /// Whether it takes every trace of some chunks of a large store.
-    pub(crate) fn is_large_and_unfiltered(&self) -> bool {
+    pub fn is_large_and_unfiltered(&self) -> bool {
         self.stride.skips_chunks() && matches!(self.unit, Unit::Services { search: None, .. })
     }
 
@@ -212,7 +212,7 @@ impl Scan {
         }
     }
 
-    pub(crate) fn skip_split_traces(&mut self) {
+    pub fn skip_split_traces(&mut self) {
         if let Unit::Services { joins, .. } = &mut self.unit {
             *joins = false;
         }
@@ -230,11 +230,11 @@ impl Scan {
 
 /// The sampling level of each stratum.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub(crate) struct Levels(pub(crate) [u32; STRATA]);
+pub struct Levels(pub [u32; STRATA]);
 
 impl Levels {
     /// Whether these levels keep every trace that `other` keeps.
-    pub(crate) fn includes(&self, other: &Self) -> bool {
+    pub fn includes(&self, other: &Self) -> bool {
         self.0.iter().zip(&other.0).all(|(own, other)| own <= other)
     }
 
@@ -255,12 +255,12 @@ fn highest_level(trace: &TraceId) -> u32 {
 #[derive(Debug, Default)]
 pub struct Sample {
     pub requests: Requests,
-    pub(crate) levels: Levels,
+    pub levels: Levels,
     /// Attributes that were not read in every chunk, so that their counts would be wrong.
     pub(crate) skipped_keys: BTreeSet<String>,
     /// Whether a scan had a stride.
-    pub(crate) skips_chunks: bool,
-    pub(crate) densities: Vec<Density>,
+    pub skips_chunks: bool,
+    pub densities: Vec<Density>,
     counts: [usize; STRATA],
     /// By stratum, then by [`highest_level`]: the requests that chunks have announced.
     announced: [BTreeMap<u32, usize>; STRATA],
@@ -273,7 +273,7 @@ impl Sample {
         self.skips_chunks = true;
     }
 
-    pub(crate) fn of(requests: Requests, levels: Levels, skipped_keys: BTreeSet<String>) -> Self {
+    pub fn of(requests: Requests, levels: Levels, skipped_keys: BTreeSet<String>) -> Self {
         let mut sample = Self {
             requests,
             levels,
@@ -290,7 +290,7 @@ impl Sample {
     }
 
     /// The number of requests of each stratum.
-    pub(crate) fn counts(&self) -> [usize; STRATA] {
+    pub fn counts(&self) -> [usize; STRATA] {
         self.counts
     }
 
@@ -332,8 +332,8 @@ impl Sample {
 /// The state from which another node collects its part of a sample.
 #[derive(Debug, Clone, Copy)]
 pub struct Sampling {
-    pub(crate) requests_max: usize,
-    pub(crate) levels: Levels,
+    pub requests_max: usize,
+    pub levels: Levels,
 }
 
 /// Gathers a [`Sample`] from many threads.
@@ -378,7 +378,7 @@ impl Collector {
         }
     }
 
-    pub(crate) fn levels(&self) -> Levels {
+    pub fn levels(&self) -> Levels {
         self.sample.lock().levels
     }
 

@@ -17,6 +17,7 @@ use crate::findings::findings;
 use crate::scan::{OUTSIDE, ROOTS_MAX, SELECTED, STRATA_PER_ROOT, Sample, Scan, Stride, UNMATCHED, Unit};
 use crate::shapes;
 use crate::statistics::quantile;
+use crate::store::Store;
 use crate::table::{OPERATIONS_MAX, Period, Table, compared_share, request_counts, tables};
 use crate::{MINUTE, between};
 
@@ -63,6 +64,15 @@ impl Roots {
 }
 
 impl Selection {
+    /// Errors: those of the store.
+    pub async fn answer<S: Store>(self, store: &S, thresholds: Thresholds) -> Result<Answer, S::Error> {
+        let Some(roots) = Roots::of(&store.sample(&[self.scan_for_roots()]).await?) else {
+            return Ok(Answer::inconclusive("the query selects no trace in this window"));
+        };
+        let sample = store.sample(&[self.scan_for_facts(&roots)]).await?;
+        store.compute(move || self.explain(&roots, &sample, &thresholds)).await
+    }
+
     pub fn scan_for_roots(&self) -> Scan {
         self.scan(self.window, Vec::new())
     }

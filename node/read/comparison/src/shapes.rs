@@ -138,7 +138,7 @@ fn is_vanished(old: Count, new: Count) -> bool {
 }
 
 /// Gives shapes to the tables that mix endpoints. Returns a table of `Missing` for each call that may have vanished.
-pub(crate) fn examine<'a>(tables: &mut [Table<'a>], old_min: usize) -> Vec<Table<'a>> {
+pub fn examine<'a>(tables: &mut [Table<'a>], old_min: usize) -> Vec<Table<'a>> {
     let mut vanished = Vec::new();
     for table in tables.iter_mut().filter(|table| table.old_rows().len() >= old_min) {
         let calls = Calls::of(table);
@@ -159,7 +159,7 @@ pub(crate) fn examine<'a>(tables: &mut [Table<'a>], old_min: usize) -> Vec<Table
     vanished
 }
 
-pub(crate) fn shapes(table: &Table<'_>) -> Vec<Shape> {
+pub fn shapes(table: &Table<'_>) -> Vec<Shape> {
     let mut shapes = vec![[0_u64; 2]; table.requests.len()];
     for (number, column) in (0_u64..).zip(&table.columns) {
         if matches!(column.measure, Measure::Calls | Measure::Time | Measure::Route) {

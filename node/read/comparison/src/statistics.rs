@@ -2,13 +2,13 @@
 
 /// `hits` out of `of` requests reach a limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Count {
-    pub(crate) hits: usize,
-    pub(crate) of: usize,
+pub struct Count {
+    pub hits: usize,
+    pub of: usize,
 }
 
 impl Count {
-    pub(crate) fn reaching(values: &[f32], limit: f32) -> Self {
+    pub fn reaching(values: &[f32], limit: f32) -> Self {
         // Without overflow checks, which would keep the loop from being vectorized.
         let hits = values
             .iter()
@@ -16,18 +16,18 @@ impl Count {
         Self { hits, of: values.len() }
     }
 
-    pub(crate) fn add(&mut self, is_hit: bool) {
+    pub fn add(&mut self, is_hit: bool) {
         self.hits += usize::from(is_hit);
         self.of += 1;
     }
 
-    pub(crate) fn share(self) -> f64 {
+    pub fn share(self) -> f64 {
         self.hits as f64 / self.of.max(1) as f64
     }
 }
 
 /// The one-sided p-value: the probability that at least `new.hits` of all hits fall on the new side by chance.
-pub(crate) fn fisher(mut old: Count, mut new: Count) -> f64 {
+pub fn fisher(mut old: Count, mut new: Count) -> f64 {
     if new.hits == 0 || old.hits == old.of {
         return 1.0;
     }
@@ -68,12 +68,12 @@ fn ln_factorial(n: usize) -> f64 {
 }
 
 /// The position of a quantile among `length` ascending values.
-pub(crate) fn rank(length: usize, quantile: f64) -> usize {
+pub fn rank(length: usize, quantile: f64) -> usize {
     (length.saturating_sub(1) as f64 * quantile) as usize
 }
 
 /// One of the values, never an interpolation; 0 if there are none.
-pub(crate) fn quantile(values: &[f32], quantile: f64) -> f32 {
+pub fn quantile(values: &[f32], quantile: f64) -> f32 {
     nth(values, rank(values.len(), quantile))
 }
 

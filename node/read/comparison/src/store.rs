@@ -1,7 +1,4 @@
-//! The reads that a comparison asks of its caller, and their order for a rollout and a selection.
-//!
-//! A scan of many spans first reads a part of the chunks. It reads more only while its sample is too small, so the cost follows the
-//! question and not the traffic.
+//! The reads that a comparison asks of its caller.
 
 use std::sync::Arc;
 
@@ -9,14 +6,7 @@ use model::SpanTable;
 use query::metrics::{MetricsPartial, MetricsPlan};
 use query::source::{Chunk, TimeRange};
 
-use crate::answer::Answer;
-use crate::plan::Plan;
-use crate::rollout::{Thresholds, judge, needs_more};
 use crate::scan::{Sample, Scan};
-use crate::selection::{Roots, Selection};
-
-/// The spans of blocks that each scan of a rollout reads at first. Its service has only a part of them.
-const ROLLOUT_SPANS: u64 = 2 << 20;
 
 /// One snapshot of a tenant's spans.
 pub trait Store: Sync {
@@ -50,46 +40,4 @@ pub trait Store: Sync {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> impl Future<Output = Result<T, Self::Error>> + Send;
-}
-
-impl Plan {
-    /// `requests_max` is the size of the store's samples. Errors: those of the store.
-    pub async fn answer<S: Store>(
-        self,
-        store: &S,
-        thresholds: &Thresholds,
-        requests_max: usize,
-    ) -> Result<Answer, S::Error> {
-        let (mut scans, checkpoint) = (self.scans, self.checkpoint);
-        for scan in &mut scans {
-            scan.stride.steps = [store.step(scan.window, ROLLOUT_SPANS); 2];
-        }
-        loop {
-            let (sample, thresholds, mut heading) =
-                (store.sample(&scans).await?, thresholds.clone(), self.heading.clone());
-            heading.sampled = sample.is_partial();
-            let judging =
-                store.compute(move || judge(heading, &sample.requests.with_folded_names(), checkpoint, &thresholds));
-            let (mut answer, mut is_enough) = (judging.await?, true);
-            for scan in &mut scans {
-                is_enough &= !scan.stride.widen(needs_more(&answer, requests_max));
-            }
-            if is_enough {
-                let scans = answer.scans_for_details(&scans);
-                answer.add_details(&store.sample(&scans).await?);
-                return Ok(answer);
-            }
-        }
-    }
-}
-
-impl Selection {
-    /// Errors: those of the store.
-    pub async fn answer<S: Store>(self, store: &S, thresholds: Thresholds) -> Result<Answer, S::Error> {
-        let Some(roots) = Roots::of(&store.sample(&[self.scan_for_roots()]).await?) else {
-            return Ok(Answer::inconclusive("the query selects no trace in this window"));
-        };
-        let sample = store.sample(&[self.scan_for_facts(&roots)]).await?;
-        store.compute(move || self.explain(&roots, &sample, &thresholds)).await
-    }
 }

@@ -8,7 +8,7 @@ use crate::facts::{Fact, Measure, Operation, Request, Requests};
 use crate::shapes::Shape;
 use crate::statistics::{Count, quantile};
 
-pub(crate) const OPERATIONS_MAX: usize = 200;
+pub const OPERATIONS_MAX: usize = 200;
 /// The maximum number of facts per measure in one operation.
 pub(crate) const FACTS_MAX: usize = 64;
 const ATTRIBUTES_MAX: usize = 1_000;
@@ -16,7 +16,7 @@ const SIZING_REQUESTS: usize = 1_000;
 
 /// Early and late are the halves of the time since minute 0. A selection has only `Before` and `NewLate`.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Period {
+pub enum Period {
     Before,
     OldEarly,
     OldLate,
@@ -24,35 +24,37 @@ pub(crate) enum Period {
     NewLate,
 }
 
-pub(crate) struct Column<'a> {
-    pub(crate) fact: &'a Fact,
+#[derive(Debug)]
+pub struct Column<'a> {
+    pub fact: &'a Fact,
     /// The fact's measure, or `Missing` for the absence of a call.
-    pub(crate) measure: Measure,
+    pub measure: Measure,
     /// Position of the request, ascending, and its value.
-    pub(crate) values: Vec<(u32, f32)>,
+    pub values: Vec<(u32, f32)>,
     /// The number of old requests that list the fact.
-    pub(crate) old: usize,
-    pub(crate) new: usize,
+    pub old: usize,
+    pub new: usize,
 }
 
-pub(crate) struct Table<'a> {
-    pub(crate) operation: &'a Operation,
-    pub(crate) requests: Vec<&'a Request>,
+#[derive(Debug)]
+pub struct Table<'a> {
+    pub operation: &'a Operation,
+    pub requests: Vec<&'a Request>,
     /// By [`Period`]: where its requests begin.
     bounds: [usize; 6],
     /// Ordered by fact.
-    pub(crate) columns: Vec<Column<'a>>,
+    pub columns: Vec<Column<'a>>,
     /// The operation's importance, from 0 to 1.
-    pub(crate) share: f64,
+    pub share: f64,
     /// By request, in milliseconds.
-    pub(crate) durations: Vec<f32>,
+    pub durations: Vec<f32>,
     /// By request; empty unless differences have to hold among requests of the same shape.
-    pub(crate) shapes: Vec<Shape>,
+    pub shapes: Vec<Shape>,
 }
 
 /// The tables of the most common operations, and how many operations and facts were left out. Shares are of the old
 /// requests.
-pub(crate) fn tables(
+pub fn tables(
     all: &Requests,
     operations_max: usize,
     period: impl Fn(&Request) -> Option<Period>,
@@ -98,14 +100,14 @@ pub(crate) fn tables(
 }
 
 /// The summed shares of the tables that have enough requests on both sides.
-pub(crate) fn compared_share(tables: &[Table<'_>], is_compared: impl Fn(&Table<'_>) -> bool) -> f64 {
+pub fn compared_share(tables: &[Table<'_>], is_compared: impl Fn(&Table<'_>) -> bool) -> f64 {
     let compared = tables.iter().filter(|table| is_compared(table));
     // `sum` of no floats is -0.0.
     compared.fold(0.0, |sum, table| sum + table.share)
 }
 
 /// The requests of all tables by side.
-pub(crate) fn request_counts(tables: &[Table<'_>]) -> Sides<usize> {
+pub fn request_counts(tables: &[Table<'_>]) -> Sides<usize> {
     Sides {
         old: tables.iter().map(|table| table.old_rows().len()).sum(),
         new: tables.iter().map(|table| table.new_rows().len()).sum(),
@@ -170,7 +172,7 @@ impl<'a> Table<'a> {
     }
 
     /// A table of one column, for the requests in `values`: their positions, ascending, and their values.
-    pub(crate) fn part(&self, fact: &'a Fact, measure: Measure, values: &[(u32, f32)]) -> Self {
+    pub fn part(&self, fact: &'a Fact, measure: Measure, values: &[(u32, f32)]) -> Self {
         let rows = || values.iter().map(|(at, _)| *at as usize);
         let bounds = self
             .bounds
@@ -195,20 +197,20 @@ impl<'a> Table<'a> {
     }
 
     /// The positions of the requests from one period to another, inclusive.
-    pub(crate) fn rows(&self, first: Period, last: Period) -> Range<usize> {
+    pub fn rows(&self, first: Period, last: Period) -> Range<usize> {
         self.bounds[first as usize]..self.bounds[last as usize + 1]
     }
 
-    pub(crate) fn old_rows(&self) -> Range<usize> {
+    pub fn old_rows(&self) -> Range<usize> {
         self.rows(Period::Before, Period::OldLate)
     }
 
-    pub(crate) fn new_rows(&self) -> Range<usize> {
+    pub fn new_rows(&self) -> Range<usize> {
         self.rows(Period::NewEarly, Period::NewLate)
     }
 
     /// By request: the sum of the chosen columns.
-    pub(crate) fn sum(&self, is_chosen: impl Fn(&Column<'_>) -> bool) -> Vec<f32> {
+    pub fn sum(&self, is_chosen: impl Fn(&Column<'_>) -> bool) -> Vec<f32> {
         let mut sums = vec![0.0; self.requests.len()];
         for column in self.columns.iter().filter(|column| is_chosen(column)) {
             let sums = sums.as_mut_slice();
@@ -220,11 +222,11 @@ impl<'a> Table<'a> {
     }
 
     /// By request: the sum of all facts of a measure.
-    pub(crate) fn total(&self, measure: Measure) -> Vec<f32> {
+    pub fn total(&self, measure: Measure) -> Vec<f32> {
         self.sum(|column| column.measure == measure)
     }
 
-    pub(crate) fn summary(&self, service: &str, compared: bool) -> OperationSummary {
+    pub fn summary(&self, service: &str, compared: bool) -> OperationSummary {
         let [failed, calls] = [Measure::Failed, Measure::Calls].map(|measure| self.total(measure));
         let durations = &self.durations;
         let side = |rows: Range<usize>| {

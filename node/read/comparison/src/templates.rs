@@ -17,7 +17,7 @@ pub(crate) fn masked_message(message: &str) -> String {
 }
 
 /// The columns that [`statement`] takes the values of.
-pub(crate) fn statement_columns() -> Vec<ColumnRef> {
+pub fn statement_columns() -> Vec<ColumnRef> {
     let column = |source| match source {
         Source::Span(key) => ColumnRef::Attribute(Scope::Span, key.into()),
         Source::Event(key) => ColumnRef::Attribute(Scope::Event, key.into()),
@@ -37,7 +37,7 @@ fn statement_texts(mut values: &[Static]) -> StatementTexts<'_> {
     }))
 }
 
-pub(crate) fn has_statement(values: &[Static]) -> bool {
+pub fn has_statement(values: &[Static]) -> bool {
     values
         .iter()
         .take(conventions::STATEMENT.len())
@@ -45,7 +45,7 @@ pub(crate) fn has_statement(values: &[Static]) -> bool {
 }
 
 /// Empty without a statement. A long one loses its list of columns first, and then its end.
-pub(crate) fn statement(values: &[Static]) -> String {
+pub fn statement(values: &[Static]) -> String {
     let mut text = statement_texts(values).fingerprint();
     let upper = text.to_ascii_uppercase();
     if let Some(from) = upper

@@ -10,7 +10,8 @@ use query::trace_reader::{NONE, TraceReader};
 use crate::critical_path::{CriticalPath, Timing};
 use crate::pods::Pod;
 
-pub(crate) struct Timings {
+#[derive(Debug)]
+pub struct Timings {
     starts: Vec<u64>,
     durations: Vec<u64>,
     kinds: Vec<u64>,
@@ -21,7 +22,7 @@ pub(crate) struct Timings {
 }
 
 impl Timings {
-    pub(crate) fn read(chunk: &dyn Chunk, reader: &TraceReader<'_>) -> Result<Self> {
+    pub fn read(chunk: &dyn Chunk, reader: &TraceReader<'_>) -> Result<Self> {
         let columns = [
             Pod::columns(),
             vec![ColumnRef::Start, ColumnRef::Duration, ColumnRef::Kind],
@@ -45,11 +46,11 @@ impl Timings {
         })
     }
 
-    pub(crate) fn start(&self, row: u32) -> u64 {
+    pub fn start(&self, row: u32) -> u64 {
         self.starts[row as usize]
     }
 
-    pub(crate) fn of(&self, row: u32, classified: &Classified) -> Timing {
+    pub fn of(&self, row: u32, classified: &Classified) -> Timing {
         let is_detached = classified.verdict(row).is_detached;
         let row = row as usize;
         Timing {
@@ -61,7 +62,7 @@ impl Timings {
         }
     }
 
-    pub(crate) fn pod(&self, row: u32) -> &Pod {
+    pub fn pod(&self, row: u32) -> &Pod {
         &self.pods[self.resources[row as usize] as usize]
     }
 }

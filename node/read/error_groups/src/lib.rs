@@ -9,7 +9,7 @@
 //! - A group is new or regressed only if its service was observed, with all its errors listed, while the group was absent.
 //! - It is not new if it may have occurred under another id.
 //!
-//! Out of scope: the spans that a group counts (`counts::failures`), and reading the tables (`ports::api::errors`).
+//! Out of scope: the spans that a group counts (`counts::failures`), and reading the tables (`ports::api::analysis::errors`).
 
 mod answer;
 mod group;

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use catalog::BlockRecord;
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
 use shard::compaction::{Compactor, CompactorOptions};
 use traffic::template::{PREFIX_BYTES, Templates};
 

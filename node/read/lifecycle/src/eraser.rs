@@ -6,7 +6,7 @@
 //!       ─► when none is left, record the objects that may still have their bytes ([`crate::shared_objects`])
 //!       ─► rewrite the word indexes that have their words ([`crate::stale_words`])
 //!       ─► move other blocks out of those objects ─► wait until retention and the garbage collector delete the objects
-//!       ─► wait until no backup has a snapshot from before that ([`shard::backup`])
+//!       ─► wait until no backup has a snapshot from before that ([`shard::recovery::backup`])
 //! ```
 //! The same moves free the objects in which expired spans lie beside another tenant's.
 
@@ -19,12 +19,12 @@ use model::{BlockId, TenantId, TraceId};
 use parking_lot::Mutex;
 use search::error::chain;
 use seeded_bugs::SeededBug;
-use shard::backup::Registration;
 use shard::compaction::{Claim, Compactor};
-use shard::former_versions;
+use shard::deletion::former_versions;
+use shard::deletion::retention::Safeguards;
+use shard::deletion::retention::waits::{self, WaitKey, Waits};
 use shard::jobs::{JobRunner, JobSpec, TRACES_MAX};
-use shard::retention::Safeguards;
-use shard::retention::waits::{self, WaitKey, Waits};
+use shard::recovery::backup::Registration;
 
 use crate::erasures::{Erasures, Findings};
 use crate::probes::probe;

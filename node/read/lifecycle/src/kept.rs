@@ -12,7 +12,7 @@ use model::times::SPAN_REACH_NANOS;
 use search::queries::select::Target;
 use search::snapshot::Snapshot;
 use settings::retention_rules::is_pin;
-use shard::blocks::shared_traces::neighbours;
+use shard::read::blocks::shared_traces::neighbours;
 
 use crate::jobs::{Precision, held_traces};
 use crate::{Host, linked, long_traces_among, select, sorted, tenant_rules, tombstones};

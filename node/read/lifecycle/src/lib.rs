@@ -19,7 +19,7 @@
 //!   block that is not thinned.
 //! - Erasure is reported as done only when no object and no log holds a matched span.
 //!
-//! Out of scope: deleting blocks past their retention (`shard::retention`), timers and the log's files (`datastore`).
+//! Out of scope: deleting blocks past their retention (`shard::deletion::retention`), timers and the log's files (`datastore`).
 
 mod eraser;
 mod erasures;
@@ -48,8 +48,8 @@ use search::context::QueryContext;
 use search::queries::select::{Rules, Selection, Target};
 use search::snapshot::Snapshot;
 use settings::{LimitSettings, RetentionSettings};
-use shard::catalog_client::CatalogClient;
-use shard::long_traces::LongTraces;
+use shard::cataloging::catalog_client::CatalogClient;
+use shard::indexes::long_traces::LongTraces;
 
 pub use self::eraser::{Eraser, Erasure};
 pub use self::erasures::{ErasureStatus, Erasures, Hiding, MatchedTimes};
@@ -142,7 +142,7 @@ async fn long_traces_among(
     Ok(LongTraces::of(&lists, |trace| sorted::contains(traces, &trace.id)))
 }
 
-/// Whether a deletion is so large that it waits ([`shard::retention::waits`]).
+/// Whether a deletion is so large that it waits ([`shard::deletion::retention::waits`]).
 fn is_large(part: u64, whole: u64) -> bool {
     part * LARGE_DROP_DIVISOR > whole
 }

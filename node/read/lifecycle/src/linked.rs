@@ -14,7 +14,7 @@ use model::TraceId;
 use search::queries::linked::linked_from;
 use search::queries::select::{Rules, Target};
 use search::snapshot::Snapshot;
-use shard::cache::{Key, Kind, Stored};
+use shard::read::cache::{Key, Kind, Stored};
 
 use crate::{HOUR_NANOS, Host, select, sorted};
 

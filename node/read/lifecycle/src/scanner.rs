@@ -12,7 +12,7 @@ use catalog::{BlockRecord, CatalogView, ObjectId, Tombstones};
 use model::{BlockId, TenantId, TimeCoverage, TraceId};
 use search::queries::select::{Rules, Selection, Target};
 use search::snapshot::Snapshot;
-use shard::long_traces::{LongTraces, oldest_unjoined};
+use shard::indexes::long_traces::{LongTraces, oldest_unjoined};
 
 use crate::erasures::{Erasures, Findings};
 use crate::suspects::{SETTLE_NANOS, Suspects};

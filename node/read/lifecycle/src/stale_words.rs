@@ -94,11 +94,12 @@ impl StaleWords {
                 .map(|rollup| rollup.object.id)
                 .filter(|id| tainted.contains(id)),
         );
-        shard::rollups::discard(host.catalog(), tenant, rollups.clone()).await?;
+        shard::indexes::rollups::discard(host.catalog(), tenant, rollups.clone()).await?;
         let listed = tainted
             .iter()
             .filter(|id| !view.is_pending(**id) && !rollups.contains(id));
-        let rewrites = Vec::from_iter(listed.map(|id| shard::word_index::rewrite(host.catalog(), runner, tenant, *id)));
+        let rewrites =
+            Vec::from_iter(listed.map(|id| shard::indexes::word_index::rewrite(host.catalog(), runner, tenant, *id)));
         stream::iter(rewrites)
             .buffer_unordered(REWRITES_IN_FLIGHT)
             .try_collect::<()>()

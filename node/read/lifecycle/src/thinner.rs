@@ -16,10 +16,10 @@ use search::error::chain;
 use seeded_bugs::SeededBug;
 use settings::{LimitSettings, Limits};
 use shard::compaction::{Claim, Compactor};
+use shard::deletion::retention::Safeguards;
+use shard::deletion::retention::waits::{self, WaitKey};
+use shard::indexes::long_traces::oldest_unjoined;
 use shard::jobs::{JobOutput, JobRunner, JobSpec};
-use shard::long_traces::oldest_unjoined;
-use shard::retention::Safeguards;
-use shard::retention::waits::{self, WaitKey};
 
 use crate::{HOUR_NANOS, Host, is_large, kept, long_traces_among, nanos, percent, tombstones};
 

@@ -3,7 +3,7 @@
 
 use catalog::{CatalogView, Cause, Command, TOMBSTONES_MAX, TOMBSTONES_PER_COMMAND, Tombstones};
 use model::{TenantId, TraceId};
-use shard::catalog_client::CatalogClient;
+use shard::cataloging::catalog_client::CatalogClient;
 
 use crate::sorted;
 

@@ -21,10 +21,10 @@ use catalog::{Catalog, TraceIndexRecord};
 use query::source::TimeRange;
 use search::trace::{TraceSources, whole_trace};
 use settings::CompactionSettings;
-use shard::blocks::Blocks;
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
 use shard::compaction::{Compactor, CompactorOptions};
-use shard::trace_index::{Indexer, Outcome};
+use shard::indexes::trace_index::{Indexer, Outcome};
+use shard::read::blocks::Blocks;
 
 use self::fixture::{Fixture, NOW, SECOND, span};
 use self::stand_ins::{DAY, count_reads, fill};

@@ -19,7 +19,7 @@ use model::cells::{Cell, CellTable, Histogram, INTERVAL_NANOS, interval_of};
 use object_store::memory::InMemory;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use query::metrics::Intervals;
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
 
 use self::fixture::{Fixture, NOW, SECOND, metrics_plan, span};
 

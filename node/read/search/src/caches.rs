@@ -1,9 +1,9 @@
 //! The keys of what queries cache in the node's [`Caches`], where several modules share them.
 //!
-//! Out of scope: the pools and their eviction ([`shard::cache`]), and the keys of stored bytes, indexes and filters (`shard`).
+//! Out of scope: the pools and their eviction ([`shard::read::cache`]), and the keys of stored bytes, indexes and filters (`shard`).
 
 pub(crate) mod names;
 pub(crate) mod row_groups;
 pub(crate) mod shared_traces;
 
-pub use shard::cache::Caches;
+pub use shard::read::cache::Caches;

@@ -6,7 +6,7 @@ use model::TenantId;
 use query::budget::Budget;
 use query::codec::{Codec, encode};
 use query::view::View;
-use shard::blocks::Blocks;
+use shard::read::blocks::Blocks;
 
 use crate::caches::Caches;
 use crate::chunk::row_group::FetchContext;

@@ -12,10 +12,10 @@ use model::{BlockId, Generation, LogIndex, ManualClock, ShardId};
 use query::budget::Budget;
 use query::codec::{Codec, WithComparisons, decode, encode};
 use query::tags::{TagNames, TagValues};
-use shard::catalog_checkpoint::Root;
-use shard::command::ShardCommand;
+use shard::cataloging::catalog_checkpoint::Root;
 use shard::jobs::{LeaseRequest, LeaseResponse};
-use shard::shard_state::{Shard, ShardOptions};
+use shard::live::command::ShardCommand;
+use shard::live::shard_state::{Shard, ShardOptions};
 
 use crate::distributed::live_scan::LiveScanResponse;
 use crate::distributed::remote_scan::RemoteScanResponse;

@@ -15,10 +15,11 @@ use model::{TenantId, TraceId};
 use query::reason::{Code, Reason};
 use query::source::TimeRange;
 use seeded_bugs::SeededBug;
-use shard::catalog_client::CatalogClient;
-use shard::head::{LiveTable, StaleCatalog, Tail};
-use shard::shard_state::Shard;
-use shard::spool::SpooledBlock;
+use shard::cataloging::catalog_client::CatalogClient;
+use shard::error::StaleCatalog;
+use shard::live::head::{LiveTable, Tail};
+use shard::live::shard_state::Shard;
+use shard::live::spool::SpooledBlock;
 use shard::{Error, Result};
 
 use crate::distributed::live_scan::ScannedTails;

@@ -17,7 +17,7 @@ use query::budget::Budget;
 use query::codec::{Codec, Malformed, read_bytes, write_bytes};
 use query::source::TimeRange;
 use shard::Result;
-use shard::blocks::Blocks;
+use shard::read::blocks::Blocks;
 
 use self::lookup::Lookup;
 use crate::chunk::blob;

@@ -4,7 +4,7 @@
 //! summaries of spans ─► Decoder ─► DaySum, cached ─► series of a TraceQL query
 //! tables of counts ─► CountSums ─► counts by step
 //! ```
-//! Out of scope: their format (`block::summary`), which of them to read (`shard::rollups`), and the scans beside them (`search`).
+//! Out of scope: their format (`block::summary`), which of them to read (`shard::indexes::rollups`), and the scans beside them (`search`).
 
 mod count_sums;
 mod day_sum;

@@ -5,7 +5,7 @@
 //!       └ the directory and tail of a trace-id index without blocks, which is all that version 0.5 reads
 //! ```
 //!
-//! Out of scope: finding the traces (`shard::long_traces`).
+//! Out of scope: finding the traces (`shard::indexes::long_traces`).
 
 use std::sync::Arc;
 

@@ -19,7 +19,7 @@
 //!   The garbage collector deletes only orphans of twice that age, so it never races a slow upload.
 //! - **Announced before uploaded.** Every object is announced here first, after its content was complete. So an object
 //!   in the bucket that was never announced was not uploaded under this catalog, but perhaps under a newer copy of it,
-//!   and the collector leaves it alone (`shard::garbage_collector`).
+//!   and the collector leaves it alone (`shard::deletion::garbage_collector`).
 //!
 //! Out of scope: generations and their seals (the ring, which calls [`Catalog::open_group`] and
 //! [`Catalog::retire_group`]), a block's contents (`block`), which blocks to merge or to delete (compaction,
@@ -63,7 +63,7 @@ pub const TRACE_INDEXES_MAX: usize = 64;
 pub const RANGED_INDEXES_MAX: usize = 65_536;
 /// Maximum number of announced objects that are not in the catalog. Successful flushes leave none, so these are a day's
 /// failed uploads. Beyond the limit the oldest announcement is dropped. Its object, if it exists, then counts as
-/// unknown, which stops deletions until an operator has checked. So uploaders stay below the limit (`shard::announcements`).
+/// unknown, which stops deletions until an operator has checked. So uploaders stay below the limit (`shard::cataloging::announcements`).
 pub const ANNOUNCED_MAX: usize = 10_000;
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 const NANOS_PER_MILLI: u64 = 1_000_000;

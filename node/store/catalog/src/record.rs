@@ -207,7 +207,7 @@ impl TraceIndexRecord {
         self.object.path.starts_with(ROLLUP_PREFIX)
     }
 
-    /// Whether the object is a list of long traces (`shard::long_traces`).
+    /// Whether the object is a list of long traces (`shard::indexes::long_traces`).
     pub fn lists_long_traces(&self) -> bool {
         self.object.path.starts_with(LONG_TRACES_PREFIX)
     }

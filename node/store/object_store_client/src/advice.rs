@@ -10,7 +10,7 @@ use object_store::client::{HttpError, HttpErrorKind};
 use object_store::path::Path as ObjectPath;
 use rustls::CertificateError;
 
-use shard::store::refusals::{self, Response};
+use shard::error::refusals::{self, Response};
 use telemetry::error_chain;
 
 const NO_BUCKET: &str = "the bucket does not exist: create it, or correct its name";

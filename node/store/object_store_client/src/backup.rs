@@ -7,7 +7,7 @@ use block::StoreReader;
 use settings::NodeSettings;
 use settings::backup::BackupSettings;
 use settings::storage::{StorageSettings, StorageType};
-use shard::backup::Backup;
+use shard::recovery::backup::Backup;
 use shard::store::Store;
 
 use super::role::AssumedRole;

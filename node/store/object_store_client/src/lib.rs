@@ -38,7 +38,7 @@ use object_store::path::Path as ObjectPath;
 use object_store::{Error as StoreError, ObjectStore, ObjectStoreExt as _, PutPayload};
 use settings::storage::{S3Settings, StorageSettings, StorageType};
 use settings::{NodeSettings, Period};
-use shard::page_cache::CachedFileReader;
+use shard::disk::page_cache::CachedFileReader;
 
 use self::advice::Step;
 pub use self::advice::remedy;
@@ -64,7 +64,8 @@ fn open_as(settings: &NodeSettings, role: Option<&AwsCredentialProvider>) -> any
     Ok(match storage.r#type {
         StorageType::Filesystem => {
             let path = folder(settings);
-            shard::permissions::folder(&path).with_context(|| format!("cannot make the folder {}", path.display()))?;
+            shard::disk::permissions::folder(&path)
+                .with_context(|| format!("cannot make the folder {}", path.display()))?;
             Arc::new(
                 LocalFileSystem::new_with_prefix(&path)?
                     .with_fsync(true)
@@ -102,7 +103,7 @@ pub fn for_reads(settings: &NodeSettings, objects: Arc<dyn ObjectStore>) -> anyh
         return Ok(Arc::new(CachedFileReader::new(reader, folder(settings))));
     }
     let reader = Arc::new(StoreReader::new(open(&with_short_retries(settings))?));
-    Ok(Arc::new(shard::hedged_reads::HedgedReader::new(reader)))
+    Ok(Arc::new(shard::store::hedged_reads::HedgedReader::new(reader)))
 }
 
 fn with_short_retries(settings: &NodeSettings) -> NodeSettings {
@@ -161,14 +162,14 @@ pub async fn probe(store: &dyn ObjectStore, prefix: &ObjectPath, name: &str) -> 
         let payload = PutPayload::from(content.clone().into_bytes());
         match store.put(&key, payload).await {
             Ok(_) => {}
-            Err(error) if shard::store::refusals::is_full(&error) => {
+            Err(error) if shard::error::refusals::is_full(&error) => {
                 tracing::error!(%key, "the object store is full; blocks wait until it has free space");
                 return Ok(());
             }
             Err(error) => {
                 let refusal = advice::explain(Step::Write, &key, &error);
                 // The cause may be a quota, which only the running node's retention frees.
-                let may_be_full = shard::store::refusals::is_lasting(&error)
+                let may_be_full = shard::error::refusals::is_lasting(&error)
                     && store.head(&prefix.clone().join("owner.json")).await.is_ok();
                 if !may_be_full {
                     return Err(refusal);

@@ -65,7 +65,7 @@ impl HttpService for Retrying {
             if !is_throttled || Instant::now() >= end {
                 return Ok(response);
             }
-            shard::hedged_reads::note_throttling();
+            shard::store::hedged_reads::note_throttling();
             drop(response);
             // Jitter keeps the reads of one query from returning together.
             let [random, ..] = RandomState::new().hash_one(()).to_le_bytes();
@@ -83,7 +83,7 @@ mod tests {
     use block::{RangeReader as _, StoreReader};
     use object_store::RetryConfig;
     use object_store::aws::AmazonS3Builder;
-    use shard::hedged_reads::HedgedReader;
+    use shard::store::hedged_reads::HedgedReader;
 
     use super::*;
 

@@ -22,7 +22,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use settings::NodeSettings;
 use settings::storage::{StorageSettings, StorageType};
-use shard::incomplete_uploads::{IncompleteUpload, UNFINISHED_MAX, Uploads};
+use shard::store::incomplete_uploads::{IncompleteUpload, UNFINISHED_MAX, Uploads};
 
 use super::{clouds, folder, missing, role};
 

@@ -8,7 +8,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use object_store::path::Path;
 use serde::Deserialize;
 use settings::storage::{StorageSettings, StorageType};
-use shard::former_versions::Versions;
+use shard::store::versions::Versions;
 
 use super::uploads::Bucket;
 

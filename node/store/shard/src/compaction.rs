@@ -15,7 +15,7 @@
 //! - Concurrent merges need no coordination. [`catalog::Command::Replace`] is all or nothing, so of two merges that
 //!   share an input one wins, and the other leaves an orphan.
 //! - A crash or an error between any two steps leaves at most a scratch file, which is removed at the next start, and
-//!   an orphan, which [`crate::garbage_collector`] deletes. The compactor deletes an orphan itself only if the catalog
+//!   an orphan, which [`crate::deletion::garbage_collector`] deletes. The compactor deletes an orphan itself only if the catalog
 //!   proves that no record refers to it.
 //! - A merge holds a bounded part of its inputs in memory, whatever their size.
 //! - A failed merge is retried with backoff, and one damaged block does not keep its neighbours from being merged.
@@ -25,6 +25,7 @@
 mod backoff;
 mod batching;
 mod compactor;
+pub mod hash_cell;
 mod merger;
 mod picker;
 mod splits;

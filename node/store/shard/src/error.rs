@@ -1,15 +1,18 @@
 //! Errors of shard storage (head, spool, object store, catalog), classified by the caller's next step.
 
+pub mod refusals;
+
 use std::io;
 use std::path::PathBuf;
 
 use catalog::CatalogError;
+use model::LogIndex;
 use model::proto::Malformed;
 
-use crate::command::CommandError;
-use crate::head::StaleCatalog;
-use crate::jobs::JobFailure;
-use crate::store::{CREATE, UPLOAD, refusals};
+/// The operation in the error of a request that sends an object or a part of it.
+pub(crate) const UPLOAD: &str = "upload";
+/// That of a conditional write.
+pub(crate) const CREATE: &str = "write";
 
 /// How the caller should handle the error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,7 +71,7 @@ pub enum Error {
     /// The catalog refused a command.
     #[error("catalog")]
     Refused(#[from] CatalogError),
-    /// See [`crate::retention::reserve`].
+    /// See [`crate::deletion::retention::reserve`].
     #[error("the object store is full, and uploads wait until retention has freed space or the quota is raised")]
     UploadsPaused,
     /// So many uploads may have left orphans that the catalog has no room to announce another.
@@ -181,6 +184,58 @@ impl Error {
             | block::Error::WrongTenant { object, .. } => Some(object),
             block::Error::Store { object, .. } if error.kind() == block::Kind::Missing => Some(object),
             _ => None,
+        }
+    }
+}
+
+/// The reason why a log entry cannot be decoded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum CommandError {
+    /// Written by a newer version.
+    #[error("log entry has format {found}, this version reads {supported}")]
+    Format { found: u8, supported: u8 },
+    /// The bytes are not a valid shard command.
+    #[error("log entry is malformed")]
+    Malformed,
+}
+
+/// The reader's catalog snapshot is older than the head's oldest data; the reader needs one that covers `dropped_to`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("live spans up to log index {dropped_to} have become blocks that this catalog snapshot does not name")]
+pub struct StaleCatalog {
+    /// The catalog covers the log up to this index.
+    pub dropped_to: LogIndex,
+}
+
+/// A job's error, in a form that travels between nodes.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct JobFailure {
+    pub message: String,
+    pub kind: Kind,
+    /// See [`Error::damaged_object`].
+    pub damaged_object: Option<String>,
+}
+
+impl JobFailure {
+    pub fn new(kind: Kind, message: impl Into<String>) -> Self {
+        Self {
+            message: message.into(),
+            kind,
+            damaged_object: None,
+        }
+    }
+
+    /// The error for a job or an output of the wrong kind.
+    pub fn unexpected() -> Error {
+        Self::new(Kind::Internal, "a job and its handler do not match").into()
+    }
+
+    pub(crate) fn of(error: &Error) -> Self {
+        Self {
+            message: error.with_causes(),
+            kind: error.kind(),
+            damaged_object: error.damaged_object().map(str::to_owned),
         }
     }
 }

@@ -18,15 +18,15 @@ use catalog::{
 use model::{BlockId, LogIndex, TimeCoverage};
 use seeded_bugs::SeededBug;
 
-use crate::announcements::announce_flush;
-use crate::blocks::Blocks;
-use crate::blocks::shared_traces::{FILTERS_READ_MAX, neighbours};
-use crate::catalog_client::CatalogClient;
-use crate::circuit_breaker::CircuitBreakerReader;
+use crate::cataloging::announcements::announce_flush;
+use crate::cataloging::catalog_client::CatalogClient;
 use crate::error::{Error, Result};
-use crate::shard_state::{CutOutcome, Shard};
-use crate::spool::{SectionTraces, SpooledBlock};
+use crate::live::shard_state::{CutOutcome, Shard};
+use crate::live::spool::{SectionTraces, SpooledBlock};
+use crate::read::blocks::Blocks;
+use crate::read::blocks::shared_traces::{FILTERS_READ_MAX, neighbours};
 use crate::store::Store;
+use crate::store::circuit_breaker::CircuitBreakerReader;
 
 /// Uploads one shard's spooled blocks.
 #[derive(Clone)]

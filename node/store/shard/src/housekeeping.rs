@@ -1,4 +1,4 @@
-//! Metrics of the block maintenance tasks: [`crate::compaction`], [`crate::retention`], [`crate::garbage_collector`].
+//! Metrics of the block maintenance tasks: [`crate::compaction`], [`crate::deletion::retention`], [`crate::deletion::garbage_collector`].
 //!
 //! Plain atomics; `datastore` exports them under their metric names. Block counts per tenant come from the catalog.
 
@@ -72,6 +72,3 @@ pub(crate) fn count(counter: &AtomicU64, more: u64) {
 pub(crate) fn set_gauge(gauge: &AtomicU64, value: u64) {
     gauge.store(value, Ordering::Relaxed);
 }
-
-#[cfg(test)]
-pub(crate) mod fixture;

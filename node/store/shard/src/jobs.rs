@@ -14,7 +14,7 @@
 //! - A node runs at most `compaction.jobs_max` jobs, whichever leaders granted them.
 //! - A job that has failed is retried with a backoff, whatever its kind (`retries`).
 //!
-//! Out of scope: choosing the jobs ([`crate::compaction`], [`crate::trace_index`], `lifecycle`), the network (`datastore`).
+//! Out of scope: choosing the jobs ([`crate::compaction`], [`crate::indexes::trace_index`], `lifecycle`), the network (`datastore`).
 
 mod encoding;
 mod retries;
@@ -34,8 +34,9 @@ pub use self::scheduler::{LeasedRunner, Scheduler, Slot, Workers};
 pub use self::slots::Slots;
 pub use self::threads::JobThreads;
 pub use self::worker::Worker;
-use crate::error::{Error, Kind, Result};
-use crate::transfer::Mended;
+pub use crate::error::JobFailure;
+use crate::error::Result;
+use crate::store::transfer::Mended;
 
 /// A lease ends this long after its last renewal.
 pub const LEASE: Duration = Duration::from_secs(15);
@@ -122,39 +123,6 @@ impl JobOutput {
         Self::Change {
             command: Box::new(command),
             damaged: Vec::new(),
-        }
-    }
-}
-
-/// A job's error, in a form that travels between nodes.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{message}")]
-pub struct JobFailure {
-    pub message: String,
-    pub kind: Kind,
-    /// See [`Error::damaged_object`].
-    pub damaged_object: Option<String>,
-}
-
-impl JobFailure {
-    pub fn new(kind: Kind, message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            kind,
-            damaged_object: None,
-        }
-    }
-
-    /// The error for a job or an output of the wrong kind.
-    pub fn unexpected() -> Error {
-        Self::new(Kind::Internal, "a job and its handler do not match").into()
-    }
-
-    fn of(error: &Error) -> Self {
-        Self {
-            message: error.with_causes(),
-            kind: error.kind(),
-            damaged_object: error.damaged_object().map(str::to_owned),
         }
     }
 }

@@ -11,17 +11,24 @@
 //! <prefix>/blocks/tenants=several/<uuid>.parquet             merged, a block for each of some small tenants
 //! <prefix>/blocks/imported=<tenant>/<uuid>.parquet           one request of an import
 //! <prefix>/traces/<tenant>/<uuid>.index                      merged trace-id index
-//! <prefix>/catalog/…                                         the catalog itself ([`crate::catalog_checkpoint`])
-//! <prefix>/catalog/backups/<hash>.json                       a backup of this cluster ([`crate::backup`])
-//! <prefix>/catalog/damaged/…                                 marks of damage ([`crate::transfer::marks`])
-//! <prefix>/catalog/reserve/<number>                          reserved space ([`crate::retention::reserve`])
-//! <prefix>/catalog/restore.json                              the origin of a restored cluster ([`crate::restore`])
+//! <prefix>/catalog/…                                         the catalog itself ([`crate::cataloging::catalog_checkpoint`])
+//! <prefix>/catalog/backups/<hash>.json                       a backup of this cluster ([`crate::recovery::backup`])
+//! <prefix>/catalog/damaged/…                                 marks of damage ([`crate::store::transfer::marks`])
+//! <prefix>/catalog/reserve/<number>                          reserved space ([`crate::deletion::retention::reserve`])
+//! <prefix>/catalog/restore.json                              the origin of a restored cluster ([`crate::recovery::restore`])
 //! <prefix>/catalog/policies.json                             the tenants' last retention and redaction
 //! ```
 //! Keys of data are never reused and their objects are immutable, so an upload needs no precondition and may be repeated.
 
+pub mod circuit_breaker;
 pub mod claims;
-pub mod refusals;
+pub mod disk_cache;
+pub mod hedged_reads;
+pub mod incomplete_uploads;
+pub mod range_cache;
+pub mod single_flight;
+pub mod transfer;
+pub mod versions;
 
 use std::path::Path as FilePath;
 use std::sync::Arc;
@@ -36,22 +43,16 @@ use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload, WriteMultipart};
 use tokio::io::AsyncReadExt as _;
 
-use crate::disk_cache::DiskCache;
-use crate::error::{Error, Result};
-use crate::former_versions::Versions;
-use crate::incomplete_uploads::{IncompleteUpload, Uploads};
-use crate::repair::Fallback;
+use crate::error::{CREATE, Error, Result, UPLOAD};
+use crate::store::disk_cache::DiskCache;
+use crate::store::incomplete_uploads::{IncompleteUpload, Uploads};
+use crate::store::versions::Versions;
 
 /// Objects up to this size are uploaded in one request; larger ones in parts of this size. S3 requires parts of at
 /// least 5 MiB.
 pub const PART_BYTES: usize = 16 << 20;
 /// Parts of one upload in flight.
 const PARTS_IN_FLIGHT: usize = 2;
-
-/// The operation in the error of a request that sends an object or a part of it.
-pub(crate) const UPLOAD: &str = "upload";
-/// That of a conditional write.
-pub(crate) const CREATE: &str = "write";
 
 /// The start of the keys of imported blocks. No tenant's name has a `=`, and every release takes such a key for a block's.
 pub(crate) const IMPORTED_PREFIX: &str = "blocks/imported=";
@@ -64,6 +65,12 @@ pub const INCIDENTS_FOLDER: &str = "incidents";
 /// The object's ETag, if the store returns one.
 pub type Tag = Option<Arc<str>>;
 
+/// A second source for the objects that the bucket lacks.
+pub trait ReadFallback: std::fmt::Debug + Send + Sync {
+    /// `bucket` reads the objects below `prefix`.
+    fn behind(self: Arc<Self>, bucket: Arc<dyn RangeReader>, prefix: Path) -> Arc<dyn RangeReader>;
+}
+
 /// The object store, scoped to the cluster's prefix.
 #[derive(Debug, Clone)]
 pub struct Store {
@@ -74,7 +81,7 @@ pub struct Store {
     /// `None` if the store cannot list former versions.
     versions: Option<Arc<dyn Versions>>,
     /// `None` without a backup.
-    fallback: Option<Arc<Fallback>>,
+    fallback: Option<Arc<dyn ReadFallback>>,
     /// Keeps the uploaded files.
     cache: Option<Arc<DiskCache>>,
 }
@@ -98,7 +105,7 @@ impl Store {
         self
     }
 
-    /// Enables [`crate::former_versions`].
+    /// Enables [`crate::deletion::former_versions`].
     pub fn with_versions(self, versions: Option<Arc<dyn Versions>>) -> Self {
         Self { versions, ..self }
     }
@@ -108,7 +115,7 @@ impl Store {
     }
 
     /// Lets [`Store::reader`] read from a backup.
-    pub fn with_fallback(self, fallback: Option<Arc<Fallback>>) -> Self {
+    pub fn with_fallback(self, fallback: Option<Arc<dyn ReadFallback>>) -> Self {
         Self { fallback, ..self }
     }
 
@@ -127,10 +134,10 @@ impl Store {
         self.falling_back(Arc::new(StoreReader::new(Arc::clone(&self.inner))))
     }
 
-    /// `reader` with the [`Fallback`] behind it, if there is one.
+    /// `reader` with the [`ReadFallback`] behind it, if there is one.
     pub fn falling_back(&self, reader: Arc<dyn RangeReader>) -> Arc<dyn RangeReader> {
         match &self.fallback {
-            Some(fallback) => fallback.behind(reader, self.prefix.clone()),
+            Some(fallback) => Arc::clone(fallback).behind(reader, self.prefix.clone()),
             None => reader,
         }
     }

@@ -9,7 +9,6 @@
 
 pub mod breakdown;
 mod forecast;
-mod inventory;
 
 use std::time::Duration;
 
@@ -18,8 +17,8 @@ use settings::{LimitSettings, RetentionSettings};
 
 pub use self::forecast::history;
 use self::forecast::{Growth, holds};
-pub use self::inventory::{Inventory, SizedBlock, TenantInventory};
-use crate::retention::budget::{Plan, Verdict};
+use crate::cataloging::inventory::Inventory;
+use crate::deletion::retention::budget::{Plan, Verdict};
 
 const NANOS_PER_MILLI: u64 = 1_000_000;
 const HOUR_SECONDS: f64 = 3_600.0;

@@ -21,7 +21,7 @@ use object_store::{
     PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 use parking_lot::Mutex;
-use shard::catalog_checkpoint::{MANIFESTS, ROOTS};
+use shard::cataloging::catalog_checkpoint::{MANIFESTS, ROOTS};
 
 use crate::entropy::Rng;
 use crate::world::World;

@@ -12,7 +12,7 @@ use anyhow::{Context as _, ensure};
 use futures::FutureExt as _;
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
-use shard::catalog_checkpoint::ROOTS;
+use shard::cataloging::catalog_checkpoint::ROOTS;
 use tokio::sync::oneshot;
 use wal::sim_vfs::Crash;
 

@@ -16,9 +16,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use futures::TryStreamExt as _;
 use settings::NodeSettings;
 use settings::storage::StorageType;
-use shard::fsck::absence::{SecretSearch, object_holds, objects_holding};
-use shard::incomplete_uploads::{IncompleteUpload, UNFINISHED_MAX};
+use shard::recovery::fsck::absence::{SecretSearch, object_holds, objects_holding};
 use shard::store::Store;
+use shard::store::incomplete_uploads::{IncompleteUpload, UNFINISHED_MAX};
 use tokio::io::AsyncReadExt as _;
 
 use crate::query::time::instant;

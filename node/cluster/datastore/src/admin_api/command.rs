@@ -10,7 +10,7 @@ use consensus::{ConsensusError, Kind};
 use model::{Generation, NodeId, ShardId};
 use settings::LimitSettings;
 use settings::policy::Written;
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
 
 use super::listener::truncated;
 use super::status::UNREACHABLE_AFTER;

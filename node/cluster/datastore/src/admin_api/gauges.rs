@@ -8,9 +8,9 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::{MetricType, TypedMetric};
-use shard::cache::{Caches, Kind, Pool};
-use shard::catalog_client::CatalogClient;
+use shard::cataloging::catalog_client::CatalogClient;
 use shard::housekeeping::HousekeepingMetrics;
+use shard::read::cache::{Caches, Kind, Pool};
 use wal::{Wal, WalError};
 
 use crate::storage::overdue::OverdueWatch;

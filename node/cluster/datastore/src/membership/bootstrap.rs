@@ -14,7 +14,7 @@ use catalog::Catalog;
 use consensus::ring::{Body, HashRange, NodeRecord, NodeState, RingMachine, ShardRecord};
 use consensus::{GroupId, Groups, Kind};
 use model::{Generation, ShardId};
-use shard::rebuild::Rebuilt;
+use shard::recovery::rebuild::Rebuilt;
 
 use super::bootstrap_mode::NewCluster;
 use super::identity;

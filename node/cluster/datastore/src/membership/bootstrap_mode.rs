@@ -22,11 +22,12 @@ use object_store::path::Path;
 use seeded_bugs::SeededBug;
 use settings::NodeSettings;
 use settings::backup::BackupSettings;
-use shard::backup::{BackupError, Restore};
-use shard::catalog_checkpoint::has_root;
-use shard::rebuild::{RebuildOptions, Rebuilt, rebuild};
-use shard::restore::{RestoreRecord, restore};
-use shard::store::{Store, refusals};
+use shard::cataloging::catalog_checkpoint::has_root;
+use shard::error::refusals;
+use shard::recovery::backup::{BackupError, Restore};
+use shard::recovery::rebuild::{RebuildOptions, Rebuilt, rebuild};
+use shard::recovery::restore::{RestoreRecord, restore};
+use shard::store::Store;
 
 use super::identity;
 use crate::Node;
@@ -352,7 +353,7 @@ pub(crate) async fn check_unowned(settings: &NodeSettings, objects: &Arc<dyn Obj
     }
     let store = Store::new(Arc::clone(objects), prefix.clone());
     ensure!(
-        !matches!(shard::backup::Backup::is_in(&store).await, Ok(true)),
+        !matches!(shard::recovery::backup::Backup::is_in(&store).await, Ok(true)),
         "{RESTORE_FAILED}, and no cluster can begin: the prefix \"{prefix}\" of the object store holds a backup. Name that bucket \
          in backup.storage, and an empty one in storage"
     );

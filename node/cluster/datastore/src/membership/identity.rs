@@ -99,7 +99,7 @@ pub(crate) fn load_or_create(data_dir: &Path) -> anyhow::Result<NodeId> {
 fn write_durably(dir: &Path, path: &Path, text: &str) -> anyhow::Result<()> {
     let write = || {
         let staged = path.with_extension("new");
-        shard::permissions::write(&staged, text.as_bytes())?.sync_all()?;
+        shard::disk::permissions::write(&staged, text.as_bytes())?.sync_all()?;
         fs::rename(&staged, path)?;
         File::open(dir)?.sync_all()
     };

@@ -14,7 +14,7 @@ use consensus::ring::{Body, RingChange, RingCommand, RingCommandError, RingMachi
 use consensus::{ConsensusError, Group, Payload};
 use futures::future::BoxFuture;
 use model::{Clock, LogIndex, NodeId};
-use shard::catalog_client::CatalogClient;
+use shard::cataloging::catalog_client::CatalogClient;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use wal::WalError;

@@ -12,7 +12,7 @@ use backend::querier::{Code, Reason};
 use model::{Clock as _, TenantId};
 use query::source::TimeRange;
 use search::snapshot::Snapshot;
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
 
 use super::reader::Reader;
 

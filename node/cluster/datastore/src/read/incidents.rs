@@ -8,7 +8,6 @@ use backend::api_error::{ApiError, Kind};
 use backend::querier::{
     ChangesQuery, Consistency, CountsQuery, IncidentsQuery, Querier as _, TraceQuery, TraceSources, budget_limits,
 };
-use comparison::changes::{Question, REQUESTS_MAX, Watch};
 use counts::{Breakdown, ExactSteps, HOUR_MINUTES, Plan, Scanning};
 use error_groups::History;
 use futures::future::BoxFuture;
@@ -16,8 +15,9 @@ use incidents::warnings::{self, FilterCheck, KnownService};
 use incidents::{Detected, ErrorTables, Host, Listing, Notifier, Policy, ROUND, Sender};
 use model::{TenantId, TraceId};
 use query::reason::Code;
+use root_causes::{Question, REQUESTS_MAX, Watch};
 use settings::incidents::IncidentSettings;
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::query_snapshot::Steps;

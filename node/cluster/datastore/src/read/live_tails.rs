@@ -32,7 +32,7 @@ use catalog::GroupKey;
 use consensus::{ConsensusError, Kind};
 use model::{LogIndex, NodeId};
 use parking_lot::Mutex;
-use shard::shard_state::{Shard, ShardOptions};
+use shard::live::shard_state::{Shard, ShardOptions};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

@@ -25,7 +25,7 @@ use search::execute::fair_scheduler::{Background, FairScheduler};
 use search::queries::search::RankedPage;
 use search::snapshot::Snapshot;
 use settings::retention_rules::RetentionRules;
-use shard::blocks::Blocks;
+use shard::read::blocks::Blocks;
 use tokio::sync::mpsc::Sender;
 
 use super::answers::{MetricsWatcher, SearchWatcher, drop_steps_before, finish};

@@ -13,7 +13,7 @@ use search::queries::select::{Rules, Target};
 use search::snapshot::Snapshot;
 use settings::retention_rules::RetentionRules;
 use settings::{LimitSettings, RetentionSettings};
-use shard::catalog_client::CatalogClient;
+use shard::cataloging::catalog_client::CatalogClient;
 
 use super::reader::Reader;
 use backend::api_error::ApiError;

@@ -19,7 +19,7 @@ use search::distributed::live_scan::ScannedTails;
 use search::distributed::remote_plan::RemotePlan;
 use search::snapshot::Snapshot;
 use seeded_bugs::SeededBug;
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
 
 use super::live_scans::LiveScans;
 use super::live_tails::LiveGeneration;
@@ -73,7 +73,7 @@ impl Reader {
             if !was_withheld || snapshot.is_empty() {
                 self.erasures.apply(hiding, &mut snapshot);
                 // After a stop, a rebuild or an upgrade the job has not had its time yet.
-                let has_run_long = self.node_context.clock.monotonic() >= shard::long_traces::OVERDUE;
+                let has_run_long = self.node_context.clock.monotonic() >= shard::indexes::long_traces::OVERDUE;
                 snapshot.judged_at = has_run_long.then(|| self.ring.now().unix_nanos);
                 return Ok((snapshot, leaders));
             }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use backend::api_error::ApiError;
 use backend::querier::{ScanStats, SurveyAnswer, SurveyQuery};
 use comparison::scan::Stride;
-use comparison::survey::{SPANS_PER_SCAN, Surveyor};
 use search::distributed::remote_plan::RemotePlan;
+use surveys::{SPANS_PER_SCAN, Surveyor};
 
 use super::cut::Cut;
 use super::query_snapshot::QuerySnapshot;

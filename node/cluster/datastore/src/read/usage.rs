@@ -18,9 +18,9 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 use settings::LimitSettings;
-use shard::blocks::Blocks;
-use shard::catalog_client::CatalogClient as _;
-use shard::usage::Inventory;
+use shard::cataloging::catalog_client::CatalogClient as _;
+use shard::cataloging::inventory::Inventory;
+use shard::read::blocks::Blocks;
 use shard::usage::breakdown::Sampler;
 
 use crate::membership::ring::RingClient;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use shard::backup::Backup;
-use shard::circuit_breaker::CircuitBreakerReader;
-use shard::repair::Fallback;
+use shard::recovery::backup::Backup;
+use shard::recovery::repair::Fallback;
+use shard::store::circuit_breaker::CircuitBreakerReader;
 
 use context::NodeContext;
 

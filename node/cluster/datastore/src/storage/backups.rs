@@ -1,4 +1,4 @@
-//! The schedule of backups ([`shard::backup`]), on the ring's leader, and their status and metrics.
+//! The schedule of backups ([`shard::recovery::backup`]), on the ring's leader, and their status and metrics.
 //!
 //! The time of the last success is in the cluster's bucket. So a restart, a new leader and `vivace backup` keep the schedule.
 //! A backup's bucket that cannot be used never stops a node.
@@ -13,9 +13,9 @@ use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use settings::backup::BackupSettings;
-use shard::backup::{BackupError, Registration, Run, Source, Verification, trusted_expiry_time};
-use shard::catalog_client::CatalogClient as _;
-use shard::repair::Fallback;
+use shard::cataloging::catalog_client::CatalogClient as _;
+use shard::recovery::backup::{BackupError, Registration, Run, Source, Verification, trusted_expiry_time};
+use shard::recovery::repair::Fallback;
 use shard::store::Store;
 use tokio::time::sleep;
 

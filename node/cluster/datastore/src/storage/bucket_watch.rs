@@ -11,12 +11,12 @@ use catalog::ObjectId;
 use model::BlockId;
 use object_store::ObjectStoreExt as _;
 use object_store_client::watch::refused;
-use shard::catalog_checkpoint::{CatalogCheckpointer, Outcome as CheckpointOutcome, has_root};
-use shard::garbage_collector::{Collector, CollectorRun};
-use shard::repair::Repairs;
-use shard::retention::Safeguard;
-use shard::retention::reserve::Reserve;
-use shard::transfer::marks::Mark;
+use shard::cataloging::catalog_checkpoint::{CatalogCheckpointer, Outcome as CheckpointOutcome, has_root};
+use shard::deletion::garbage_collector::{Collector, CollectorRun};
+use shard::deletion::retention::Safeguard;
+use shard::deletion::retention::reserve::Reserve;
+use shard::recovery::repair::Repairs;
+use shard::store::transfer::marks::Mark;
 
 use super::housekeeping::{IsLeader, cause};
 use super::prefix_owner::found;

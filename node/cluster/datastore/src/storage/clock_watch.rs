@@ -12,9 +12,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use settings::Period;
-use shard::catalog_client::CatalogClient;
+use shard::cataloging::catalog_client::CatalogClient;
+use shard::deletion::retention::{Safeguard, Safeguards};
 use shard::housekeeping::HousekeepingMetrics;
-use shard::retention::{Safeguard, Safeguards};
 use tokio_util::sync::CancellationToken;
 
 use super::housekeeping::set_notice;
@@ -137,7 +137,7 @@ mod tests {
     use catalog::{Catalog, RingTime};
     use model::{Clock as _, ManualClock};
     use settings::NodeSettings;
-    use shard::catalog_client::LocalCatalog;
+    use shard::cataloging::catalog_client::LocalCatalog;
 
     use super::*;
 

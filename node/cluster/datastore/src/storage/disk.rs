@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use block::RangeReader;
 use model::NodeId;
 use settings::NodeSettings;
-use shard::disk_cache::DiskCache;
+use shard::store::disk_cache::DiskCache;
 use wal::{RealVfs, Vfs as _, Wal, WalError, WalOptions, WriterMode};
 
 use crate::membership::snapshot_dir;
@@ -28,7 +28,7 @@ pub(crate) fn spool_dir(data_dir: &Path) -> PathBuf {
 pub(crate) fn prepare(data_dir: &Path, platform: &Platform) -> anyhow::Result<()> {
     let (spool_dir, snapshot_dir) = (spool_dir(data_dir), snapshot_dir(data_dir));
     for dir in [data_dir, &spool_dir, &snapshot_dir] {
-        shard::permissions::folder(dir).with_context(|| format!("cannot make the folder {}", dir.display()))?;
+        shard::disk::permissions::folder(dir).with_context(|| format!("cannot make the folder {}", dir.display()))?;
     }
     let created = platform.vfs.create_dir(&snapshot_dir);
     created.with_context(|| format!("cannot make the folder {}", snapshot_dir.display()))
@@ -56,7 +56,7 @@ pub(crate) async fn lock_and_open_wal(context: &NodeContext, id: NodeId, platfor
         tokio::time::sleep(LOCK_RETRY).await;
     };
     let spool_dir = spool_dir(data_dir);
-    shard::spool::clear(&spool_dir).with_context(|| format!("cannot clear {}", spool_dir.display()))?;
+    shard::live::spool::clear(&spool_dir).with_context(|| format!("cannot clear {}", spool_dir.display()))?;
     Ok(wal)
 }
 

@@ -14,9 +14,9 @@ use model::backoff::Backoff;
 use seeded_bugs::SeededBug;
 use self_tracing::Span;
 use settings::FlushSettings;
-use shard::command::ShardCommand;
 use shard::flush::Flusher;
-use shard::shard_state::TailSize;
+use shard::live::command::ShardCommand;
+use shard::live::shard_state::TailSize;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use wal::{Level, Wal};
@@ -32,7 +32,7 @@ use telemetry::notice::{Notices, shard_part};
 const POLL: Duration = Duration::from_millis(250);
 /// Exponential backoff after a failure, capped at the circuit breaker's pause for reads. The cap also delays everything
 /// that waits for a flush, such as a shard move, once the store is back.
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), shard::circuit_breaker::BACKOFF_MAX);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), shard::store::circuit_breaker::BACKOFF_MAX);
 /// Blocks that may wait on local disk for the object store before cutting stops and the log keeps the rest.
 const SPOOLED_MAX: usize = 64;
 /// Up to this many spooled blocks wait for the last block of the shard's former generation. If two blocks share traces,

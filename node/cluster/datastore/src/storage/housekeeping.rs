@@ -14,7 +14,7 @@
 //! | the reserve of space in the bucket | after each run of retention; all of them every [`FULL_BUCKET_RETRY`] while it lacks space | stop token |
 //!
 //! Merges wait for the first catalog checkpoint: without one it is unknown which flushed blocks a merged one replaces,
-//! so a cluster that lost every disk could not be rebuilt ([`shard::rebuild`]).
+//! so a cluster that lost every disk could not be rebuilt ([`shard::recovery::rebuild`]).
 //!
 //! Except where the table says every node, only the ring's leader runs these tasks. They move no spans, and their
 //! safeguards are in its memory, except the waits ([`super::stored_waits`]).
@@ -28,16 +28,16 @@ use std::time::Duration;
 use model::TenantId;
 use settings::storage::StorageType;
 use settings::{Period, RetentionSettings};
-use shard::catalog_checkpoint::CatalogCheckpointer;
-use shard::catalog_client::CatalogClient;
+use shard::cataloging::catalog_checkpoint::CatalogCheckpointer;
+use shard::cataloging::catalog_client::CatalogClient;
 use shard::compaction::{Compactor, CompactorOptions};
-use shard::garbage_collector::{Collector, NAME_MARGIN_NANOS};
+use shard::deletion::garbage_collector::{Collector, NAME_MARGIN_NANOS};
+use shard::deletion::retention::large_deletions::LargeDrop;
+use shard::deletion::retention::reserve::{Limit, Reserve};
+use shard::deletion::retention::{Retention, Safeguard, budget};
 use shard::housekeeping::HousekeepingMetrics;
+use shard::indexes::trace_index::Indexer;
 use shard::jobs::{JobThreads, Scheduler, Worker};
-use shard::retention::large_deletions::LargeDrop;
-use shard::retention::reserve::{Limit, Reserve};
-use shard::retention::{Retention, Safeguard, budget};
-use shard::trace_index::Indexer;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -188,11 +188,11 @@ pub(super) fn start(
         ..replacing.clone()
     };
     background.spawn(|stop| replacing.clone().run(Arc::clone(&jobs.compactor), stop));
-    let words = shard::word_index::WordIndexer::new(jobs.indexer.clone());
+    let words = shard::indexes::word_index::WordIndexer::new(jobs.indexer.clone());
     background.spawn(|stop| indexing.clone().run(words, stop));
-    let rollups = shard::rollups::RollupPlanner::new(jobs.indexer.clone());
+    let rollups = shard::indexes::rollups::RollupPlanner::new(jobs.indexer.clone());
     background.spawn(|stop| indexing.clone().run(rollups, stop));
-    let long_traces = shard::long_traces::LongTracePlanner::new(jobs.indexer.clone());
+    let long_traces = shard::indexes::long_traces::LongTracePlanner::new(jobs.indexer.clone());
     background.spawn(|stop| indexing.clone().run(long_traces, stop));
     background.spawn(|stop| indexing.run(jobs.indexer.clone(), stop));
     background.spawn(|stop| replacing.run(RewritePlanner(jobs), stop));

@@ -11,16 +11,16 @@ use futures::future::BoxFuture;
 use model::NodeId;
 use self_tracing::Span;
 use shard::compaction::{Compactor, Merger, Outcome};
+use shard::deletion::retention::deletion;
+use shard::indexes::long_traces::LongTracePlanner;
+use shard::indexes::rollups::RollupPlanner;
+use shard::indexes::trace_index::{self, Indexer};
+use shard::indexes::word_index::WordIndexer;
 use shard::jobs::{
     JobFailure, JobOutput, JobRunner, JobSpec, LEASE, LeaseRequest, LeaseResponse, LeasedRunner, Scheduler, Slot,
     Worker, Workers,
 };
-use shard::long_traces::LongTracePlanner;
-use shard::repair::{self, Fallback};
-use shard::retention::deletion;
-use shard::rollups::RollupPlanner;
-use shard::trace_index::{self, Indexer};
-use shard::word_index::WordIndexer;
+use shard::recovery::repair::{self, Fallback};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 

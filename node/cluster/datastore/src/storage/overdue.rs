@@ -1,4 +1,4 @@
-//! The leader's report of overdue deletions ([`shard::retention::overdue`]), for the admin API and `/metrics`.
+//! The leader's report of overdue deletions ([`shard::deletion::retention::overdue`]), for the admin API and `/metrics`.
 
 use std::sync::Arc;
 
@@ -6,8 +6,8 @@ use admin_protocol::RetentionView;
 use jiff::Timestamp;
 use model::Clock;
 use settings::{LimitSettings, RetentionSettings};
-use shard::catalog_client::CatalogClient as _;
-use shard::retention::overdue::Overdue;
+use shard::cataloging::catalog_client::CatalogClient as _;
+use shard::deletion::retention::overdue::Overdue;
 
 use super::retention_grace::Retentions;
 use super::{bucket_watch, clock_watch, housekeeping, policies};

@@ -1,4 +1,4 @@
-//! The copies that other nodes keep of the objects that they have written ([`shard::disk_cache`]).
+//! The copies that other nodes keep of the objects that they have written ([`shard::store::disk_cache`]).
 //!
 //! The id of a block or an object carries a mark of its writer, so no catalog has to say where a copy is. Scans go to that node
 //! ([`crate::read::scan_peers`]), and [`PeerCopies`] asks it for the bytes that a query needs here, such as indexes.
@@ -19,8 +19,8 @@ use model::{BlockId, Clock, NodeId};
 use peer::PeerTransport;
 use peer::call::{CallError, ReadCopy};
 use serde::{Deserialize, Serialize};
-use shard::disk_cache::DiskCache;
 use shard::store::Store;
+use shard::store::disk_cache::DiskCache;
 
 use crate::membership::ring::RingClient;
 use crate::read::scan_peers::PeerBackoff;

@@ -26,7 +26,7 @@ use catalog::CatalogView;
 use consensus::ring::{Body, RingState};
 use model::TenantId;
 use settings::policy::{Policy, Scope};
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
 use tokio::time::{Instant, sleep};
 
 pub(crate) use self::enforced::EnforcedRetentions;

@@ -30,7 +30,7 @@ use object_store_client::folder_move::FOLDERS;
 use serde::{Deserialize, Serialize};
 use settings::NodeSettings;
 use settings::storage::StorageType;
-use shard::catalog_checkpoint::cluster_of_newest;
+use shard::cataloging::catalog_checkpoint::cluster_of_newest;
 use shard::store::{Store, claims};
 use tokio::time::Instant;
 

@@ -14,10 +14,10 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};
 use object_store_client::folder_move::MARKER;
 use settings::NodeSettings;
-use shard::catalog_checkpoint::Root;
-use shard::restore::RestoreRecord;
+use shard::cataloging::catalog_checkpoint::Root;
+use shard::recovery::restore::RestoreRecord;
+use shard::store::transfer::marks::Mark;
 use shard::store::{Store, claims};
-use shard::transfer::marks::Mark;
 
 use super::policies;
 use super::prefix_owner::{self, FENCES, Owner, PING, found};
@@ -58,7 +58,7 @@ fn kind_of(key: &str) -> Option<Kind> {
         ["l0" | "blocks", _, name] => name.ends_with(".parquet"),
         ["traces", _, name] => name.ends_with(".index"),
         ["catalog", "manifests", _, name] => !name.contains('.'),
-        ["catalog", "reserve", _] => shard::retention::reserve::number_of(key).is_some(),
+        ["catalog", "reserve", _] => shard::deletion::retention::reserve::number_of(key).is_some(),
         ["incidents", name] | ["catalog", "backups", name] => name.ends_with(".json") && name != "owner.json",
         [name] => name.starts_with("probe-") || [PING, "cluster.json"].contains(&name),
         _ => [policies::KEY, RestoreRecord::KEY].contains(&key) || Mark::of_key(key).is_some(),

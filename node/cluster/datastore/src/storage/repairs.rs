@@ -1,4 +1,4 @@
-//! Connects [`shard::repair`] to the leader's loop of jobs, and reports repairs and the restore: at `/status`, in the admin
+//! Connects [`shard::recovery::repair`] to the leader's loop of jobs, and reports repairs and the restore: at `/status`, in the admin
 //! status and as gauges.
 
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use settings::backup::SNAPSHOT_PREFIX;
 use shard::housekeeping::HousekeepingMetrics;
 use shard::jobs::LeasedRunner;
-use shard::repair::{Loss, Progress, Repairs, RepairsOptions};
-use shard::restore::RestoreRecord;
+use shard::recovery::repair::{Loss, Progress, Repairs, RepairsOptions};
+use shard::recovery::restore::RestoreRecord;
 use usage::text::bytes;
 
 use super::Storage;
@@ -248,7 +248,7 @@ fn time(unix_nanos: u64) -> Timestamp {
 
 #[cfg(test)]
 mod tests {
-    use shard::transfer::Fault;
+    use shard::store::transfer::Fault;
 
     use super::*;
 

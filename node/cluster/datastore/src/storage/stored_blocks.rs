@@ -16,15 +16,15 @@ use catalog::CatalogView;
 use object_store::ObjectStore;
 use peer::PeerTransport;
 use settings::storage::StorageType;
-use shard::blocks::Blocks;
-use shard::cache::{Caches, Pool};
-use shard::catalog_client::CatalogClient as _;
-use shard::circuit_breaker::CircuitBreakerReader;
-use shard::column_cache::ColumnCache;
-use shard::disk_cache::DiskCache;
-use shard::repair::Fallback;
-use shard::single_flight::SingleFlightReader;
+use shard::cataloging::catalog_client::CatalogClient as _;
+use shard::read::blocks::Blocks;
+use shard::read::cache::{Caches, Pool};
+use shard::read::column_cache::ColumnCache;
+use shard::recovery::repair::Fallback;
 use shard::store::Store;
+use shard::store::circuit_breaker::CircuitBreakerReader;
+use shard::store::disk_cache::DiskCache;
+use shard::store::single_flight::SingleFlightReader;
 
 use super::housekeeping::set_notice;
 use super::peer_copies::PeerCopies;
@@ -34,7 +34,7 @@ use crate::membership::ring::RingClient;
 use crate::read::scan_peers::PeerBackoff;
 use context::NodeContext;
 
-/// The log and merges cannot fill [`shard::disk_cache::FREE_MIN`] in this time.
+/// The log and merges cannot fill [`shard::store::disk_cache::FREE_MIN`] in this time.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const OWNER_NOTICE: &str = "owner";
 /// A lifecycle rule counts whole days.
@@ -67,7 +67,7 @@ impl StoredBlocks {
         let settings = &context.settings;
         let (store, ownership) = open_store(context, ring, &objects).await?;
         let fallback = backup_client::fallback(context);
-        let store = store.with_fallback(fallback.clone());
+        let store = store.with_fallback(fallback.clone().map(|fallback| fallback as _));
         let reads = Arc::new(CircuitBreakerReader::new(
             object_store_client::for_reads(settings, objects)?,
             Arc::clone(&context.clock),

@@ -1,4 +1,4 @@
-//! Keeps the waits before large deletions ([`shard::retention::waits`]) in the ring, so that they outlive a restart and a leader.
+//! Keeps the waits before large deletions ([`shard::deletion::retention::waits`]) in the ring, so that they outlive a restart and a leader.
 //!
 //! The records are JSON in the ring's map of tenants, beside those of [`super::policies`]. One record has the running
 //! time, and pages have the starts. So progress costs one small command, however many tenants wait.
@@ -14,9 +14,9 @@ use consensus::ring::{Body, RingState};
 use model::TenantId;
 use seeded_bugs::SeededBug;
 use serde::{Deserialize, Serialize};
-use shard::catalog_client::CatalogClient as _;
-use shard::retention::Safeguards;
-use shard::retention::waits::{Cause, WaitKey, WaitLog, WaitStart};
+use shard::cataloging::catalog_client::CatalogClient as _;
+use shard::deletion::retention::Safeguards;
+use shard::deletion::retention::waits::{Cause, WaitKey, WaitLog, WaitStart};
 
 use crate::membership::ring::RingClient;
 

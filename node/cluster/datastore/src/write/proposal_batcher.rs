@@ -21,7 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use consensus::{ConsensusError, Group, Payload, Submitted};
 use model::{Clock, NodeId};
-use shard::command::ShardCommand;
+use shard::live::command::ShardCommand;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;

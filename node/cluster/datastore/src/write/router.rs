@@ -21,7 +21,7 @@ use model::{NodeId, ShardId, TenantId};
 use parking_lot::Mutex;
 use seeded_bugs::SeededBug;
 use settings::ByteSize;
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use wire::frame::SubBatch;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use consensus::{Applied, Machine, MachineError, MachineSnapshot, Payload, SnapshotPoint};
 use model::LogIndex;
-use shard::shard_state::{Appended, Shard};
+use shard::live::shard_state::{Appended, Shard};
 use wire::frame::SubBatch;
 
 #[derive(Debug)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use context::NodeContext;
 use process::tick_unless_stopped;
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
 
 use crate::Background;
 use crate::membership::ring::RingClient;

@@ -10,7 +10,7 @@ use futures::future::{BoxFuture, try_join_all};
 use model::{ShardId, TenantId};
 use settings::limits::Oversize;
 use settings::{ByteSize, Limits};
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
 use tokio::time::Instant;
 use wire::frame::BatchHash;
 use wire::ingest::{IngestLimits, Outcome, Routed, scan};

@@ -68,7 +68,7 @@ impl Extraction<'_> {
             classified: &self.classified,
             inputs,
             facts,
-            sums: Sums::new(),
+            sums: Sums::default(),
             awaited,
             own,
             failed: Vec::new(),

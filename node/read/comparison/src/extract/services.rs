@@ -108,7 +108,7 @@ impl Extraction<'_> {
     /// Leaves one row for each operation of a trace, in the order of their first requests.
     pub(super) fn merge_repeats(&mut self) {
         let requests = &self.found.requests;
-        let (mut rows, mut sums, mut order) = (Vec::new(), Sums::new(), Vec::new());
+        let (mut rows, mut sums, mut order) = (Vec::new(), Sums::default(), Vec::new());
         let mut positions = vec![None; requests.operations.entries.len()];
         for trace in requests.rows.chunk_by(|one, next| one.trace == next.trace) {
             order.clear();

@@ -3,9 +3,9 @@
 use query::links::SpanRef;
 
 /// The address of a failed call that names none, as gRPC's when no connection was made.
-pub(crate) const NO_ADDRESS: &str = "?";
+pub const NO_ADDRESS: &str = "?";
 /// The keys of [`Fact::Place`], narrowest first.
-pub(crate) const PLACES: [&str; 4] = ["pod", "node", "zone", "version"];
+pub const PLACES: [&str; 4] = ["pod", "node", "zone", "version"];
 
 /// The spans of a request that are alike.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -183,14 +183,14 @@ impl Fact {
         }
     }
 
-    pub(crate) fn attribute(key: &str, value: &str) -> Self {
+    pub fn attribute(key: &str, value: &str) -> Self {
         Self::Attribute {
             key: key.to_owned(),
             value: value.to_owned(),
         }
     }
 
-    pub(crate) fn spans(&self) -> Option<&Spans> {
+    pub fn spans(&self) -> Option<&Spans> {
         match self {
             Self::Calls(spans) | Self::Retries(spans) | Self::Time(spans) => Some(spans),
             Self::Error { spans, .. } | Self::RoundTrip { spans, .. } | Self::Failure { spans, .. } => Some(spans),
@@ -199,12 +199,12 @@ impl Fact {
     }
 
     /// See [`Spans::service`].
-    pub(crate) fn service(&self) -> &str {
+    pub fn service(&self) -> &str {
         self.spans().map_or("", |spans| &spans.service)
     }
 
     /// See [`Spans::peer`].
-    pub(crate) fn peer(&self) -> &str {
+    pub fn peer(&self) -> &str {
         self.spans().map_or("", |spans| &spans.peer)
     }
 
@@ -242,7 +242,7 @@ impl Measure {
     pub(crate) const COUNT: usize = Self::Example as usize + 1;
 
     /// Whether values are 0 or 1.
-    pub(crate) fn is_binary(self) -> bool {
+    pub fn is_binary(self) -> bool {
         matches!(
             self,
             Self::Failed | Self::Error | Self::Attribute | Self::Missing | Self::Route | Self::Place
@@ -250,7 +250,7 @@ impl Measure {
     }
 
     /// Whether several values in one request give the largest, and not their sum.
-    pub(crate) fn is_maximum(self) -> bool {
+    pub fn is_maximum(self) -> bool {
         self.is_binary() || matches!(self, Self::Lag | Self::RoundTrip | Self::Failure | Self::Link)
     }
 

@@ -25,13 +25,13 @@ impl Fact {
 
 impl Requests {
     #[must_use]
-    pub(crate) fn with_folded_names(self) -> Self {
+    pub fn with_folded_names(self) -> Self {
         let folded = self.names_to_fold();
         if folded.is_empty() {
             return self;
         }
         let mut result = Self::default();
-        let mut sums = Sums::new();
+        let mut sums = Sums::default();
         let mut numbers = HashMap::new();
         for request in &self.rows {
             let operation = self.operation_of(request);

@@ -1,6 +1,6 @@
 //! Tests of requests that no longer come, counted from a sample and from counts.
 
-use comparison::changes::{Changes, NoteKind};
+use root_causes::{Changes, NoteKind};
 
 use crate::fixture::{NOW, SECOND, Tables, question, table, trace_at};
 

@@ -1,11 +1,12 @@
 //! The changes of `vivace load --agents`, as "what changed?" and rollouts see them.
 
 use comparison::answer::Answer;
-use comparison::changes::NoteKind;
-use comparison::rollout::{Checkpoint, Thresholds, judge};
+use comparison::differences::Thresholds;
 use comparison::scan::{NEW, OLD, Scan};
 use model::SpanTable;
 use query::source::TimeRange;
+use rollouts::verdict::{Checkpoint, judge};
+use root_causes::NoteKind;
 use traffic::agents::{Agents, CHANGE_NANOS, Change};
 
 use crate::fixture::{NOW, SECOND, changes, collect, pod, question, table};

@@ -1,7 +1,7 @@
 //! Tests of "what changed?" on written traces: time, place, ranking, and answers without a verdict.
 
 use comparison::answer::Verdict;
-use comparison::changes::{Question, REQUESTS_MAX};
+use root_causes::{Question, REQUESTS_MAX};
 
 use crate::fixture::{NOW, SECOND, changes, each_second, question, search, table, trace_at};
 

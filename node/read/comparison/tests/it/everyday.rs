@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use comparison::changes::{Cause, NoteKind, Watch};
-use comparison::rollout::Thresholds;
+use comparison::differences::Thresholds;
 use comparison::scan::{Sample, Scan};
 use comparison::store::Store;
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use query::metrics::{MetricsPartial, MetricsPlan};
 use query::source::TimeRange;
+use root_causes::{Cause, NoteKind, Watch};
 
 use crate::fixture::{Tables, changes, each_second, question, table, trace_at};
 

@@ -2,7 +2,7 @@
 
 use comparison::answer::{Answer, Sides};
 use comparison::conditions::{SERVICE, all_of, is_unnamed, may_be, name_is, operation_is, service_is};
-use comparison::rollout::{Checkpoint, Thresholds, judge};
+use comparison::differences::Thresholds;
 use comparison::scan::{NEW, Scan};
 use comparison::selection::{Roots, Selection, TRACES_MAX};
 use conventions::{OTHER, name_pattern};
@@ -15,6 +15,7 @@ use proptest::sample::{Index, select};
 use query::budget::Budget;
 use query::source::TimeRange;
 use query::trace_reader::TraceReader;
+use rollouts::verdict::{Checkpoint, judge};
 use search::chunk::TableChunk;
 use traffic::template::Batch;
 

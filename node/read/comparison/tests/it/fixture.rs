@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use comparison::changes::{Changes, Question, REQUESTS_MAX, Watch};
+use comparison::differences::Thresholds;
 use comparison::pods::Pod;
-use comparison::rollout::Thresholds;
 use comparison::scan::{Collector, Sample, Scan};
 use comparison::store::Store;
 use counts::definitions::{ENVIRONMENT, NAMESPACE};
@@ -20,6 +19,7 @@ use query::source::{Chunk, ColumnRef, TimeRange};
 use query::trace_reader::TraceReader;
 use query::value::Static;
 use query::{SearchPlan, SearchRequest};
+use root_causes::{Changes, Question, REQUESTS_MAX, Watch};
 use search::chunk::TableChunk;
 use traffic::template::Batch;
 

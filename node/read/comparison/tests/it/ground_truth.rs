@@ -9,11 +9,12 @@ use std::collections::HashMap;
 use std::ops::Range;
 
 use comparison::answer::{Answer, Finding, Kind, Verdict};
+use comparison::differences::Thresholds;
 use comparison::facts::{Request, Requests};
 use comparison::pods::Pod;
-use comparison::rollout::{Checkpoint, MINUTES, Thresholds, judge};
 use comparison::scan::{NEW, OLD, Scan};
 use query::source::TimeRange;
+use rollouts::verdict::{Checkpoint, MINUTES, judge};
 use traffic::rollout::{BASELINE_NANOS, Entry, Rollout, Visit};
 use traffic::scenarios::{Fault, HARMLESS, PLANTED, Scenario};
 

@@ -2,7 +2,7 @@
 //! have no cause. `ROUNDS=20` and `--nocapture` print the table in the manual.
 
 use comparison::answer::Verdict;
-use comparison::changes::Changes;
+use root_causes::Changes;
 use traffic::incidents::{HARMLESS, PLANTED};
 use traffic::rollout::{BASELINE_NANOS, Rollout};
 use traffic::scenarios::Scenario;

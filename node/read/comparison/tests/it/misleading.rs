@@ -1,11 +1,12 @@
 //! Traces that mislead an analysis, each put to all three comparisons: a window, a selection and a rollout.
 
 use comparison::answer::{Answer, Split, Verdict};
-use comparison::rollout::{Checkpoint, Thresholds, judge};
+use comparison::differences::Thresholds;
 use comparison::scan::{NEW, Scan};
 use comparison::selection::{Roots, Selection, TRACES_MAX};
 use model::SpanTable;
 use query::source::TimeRange;
+use rollouts::verdict::{Checkpoint, judge};
 
 use crate::fixture::{NOW, SECOND, changes, collect, each_second, pod, question, search, table, trace_at};
 

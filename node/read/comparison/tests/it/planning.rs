@@ -1,7 +1,7 @@
 //! Tests of planning: the sides and the checkpoint chosen for a set of pods, or the reason why there are none.
 
-use comparison::plan::{Question, Selector};
 use comparison::pods::{Activity, Inventory, Pod};
+use rollouts::plan::{Question, Selector};
 
 use crate::fixture::{NOW, SECOND, pod, window};
 

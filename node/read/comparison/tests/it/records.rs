@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-use comparison::changes::{Cause, Harm, Incident, RequestCount, Watch};
-use comparison::rollout::Thresholds;
+use comparison::differences::Thresholds;
 use futures::FutureExt as _;
 use model::SpanTable;
+use root_causes::{Cause, Harm, Incident, RequestCount, Watch};
 
 use crate::fixture::{NOW, SECOND, Tables, each_second, question, table, trace_at};
 

@@ -1,9 +1,9 @@
 //! Tests of the extraction of requests and their facts from spans.
 
-use comparison::changes::Question;
 use comparison::scan::{Collector, Scan};
 use query::budget::Budget;
 use query::source::TimeRange;
+use root_causes::Question;
 
 use crate::fixture::{NOW, SECOND, collect, pod, table, trace};
 

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use comparison::changes::Watch;
-use comparison::rollout::Thresholds;
+use comparison::differences::Thresholds;
 use comparison::scan::{Sample, Scan};
 use comparison::store::Store;
 use futures::FutureExt as _;
@@ -11,6 +10,7 @@ use model::SpanTable;
 use parking_lot::Mutex;
 use query::metrics::{MetricsPartial, MetricsPlan};
 use query::source::TimeRange;
+use root_causes::Watch;
 
 use crate::fixture::{Tables, each_second, question};
 

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use comparison::answer::{Answer, Kind, Split, Verdict};
-use comparison::rollout::Thresholds;
+use comparison::differences::Thresholds;
 use comparison::selection::{Roots, Selection, TRACES_MAX};
 use model::SpanTable;
 use query::source::TimeRange;

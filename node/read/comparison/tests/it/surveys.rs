@@ -1,14 +1,14 @@
 //! Tests of call trees against planted delays, and of the instrumentation check.
 
 use comparison::scan::Stride;
-use comparison::survey::call_tree::{CallTree, Loop};
-use comparison::survey::instrumentation::Mistake;
-use comparison::survey::{Answer, Subject, Survey, Surveyor};
 use model::SpanTable;
 use query::budget::Budget;
 use query::codec::{decode, encode};
 use query::source::TimeRange;
 use search::chunk::TableChunk;
+use surveys::call_tree::{CallTree, Loop};
+use surveys::instrumentation::Mistake;
+use surveys::{Answer, Subject, Survey, Surveyor};
 
 use crate::fixture::{add_spans, each_second, search, trace_at};
 

@@ -1,9 +1,10 @@
 //! Tests of the verdict rules that the ground-truth scenarios do not cover.
 
 use comparison::answer::{Answer, Verdict};
-use comparison::rollout::{Checkpoint, Thresholds, judge};
+use comparison::differences::Thresholds;
 use comparison::scan::{NEW, Scan};
 use query::source::TimeRange;
+use rollouts::verdict::{Checkpoint, judge};
 
 use crate::fixture::{NOW, SECOND, collect, pod, table, trace};
 

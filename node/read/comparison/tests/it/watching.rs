@@ -4,14 +4,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use comparison::changes::{Changes, Incident, NoteKind, Removal, Watch};
-use comparison::rollout::Thresholds;
+use comparison::differences::Thresholds;
 use comparison::scan::{Sample, Scan};
 use comparison::store::Store;
 use futures::FutureExt as _;
 use model::SpanTable;
 use query::metrics::{MetricsPartial, MetricsPlan};
 use query::source::TimeRange;
+use root_causes::{Changes, Incident, NoteKind, Removal, Watch};
 use traffic::incidents::named;
 use traffic::rollout::{BASELINE_NANOS, Rollout};
 
@@ -301,7 +301,7 @@ fn environments_are_judged_apart_and_an_incident_has_its_harm() {
         ["web fails in 50 % of requests instead of 0 % for Buy: broken; in staging"]
     );
     let incident = &all[0].0;
-    let comparison::changes::PresentImpact {
+    let root_causes::PresentImpact {
         per_second: rate,
         share,
     } = incident.present_impact();

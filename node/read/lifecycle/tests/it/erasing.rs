@@ -11,9 +11,9 @@ use proptest::prelude::*;
 use query::budget::Budget;
 use query::source::{Chunk, TimeRange};
 use query::tags::{TagFilter, TagNames, TagValues, collect_tag_names, collect_tag_values};
-use shard::backup::Registration;
-use shard::fsck::absence::{SecretSearch, objects_holding};
 use shard::jobs::{JobOutput, JobRunner as _, JobSpec};
+use shard::recovery::backup::Registration;
+use shard::recovery::fsck::absence::{SecretSearch, objects_holding};
 
 use crate::fixture::{Fixture, span, text, trace_id};
 use crate::node::{DAY, HOUR, MINUTE, Node, PAUSED, first_hours};
@@ -180,7 +180,7 @@ async fn erasure_completes_after_a_catalog_rebuild_in_any_round() {
     for rounds in [0, 2, 5, 9] {
         let mut node = node_with_leak().await;
         node.configure(ERASE);
-        let checkpointer = shard::catalog_checkpoint::CatalogCheckpointer {
+        let checkpointer = shard::cataloging::catalog_checkpoint::CatalogCheckpointer {
             store: node.host.fixture.flusher.store.clone(),
             catalog: Arc::clone(&node.host.fixture.catalog) as _,
             cluster: 7,
@@ -193,11 +193,12 @@ async fn erasure_completes_after_a_catalog_rebuild_in_any_round() {
         checkpointer.run().await.unwrap();
         let (fixture, options) = (
             &node.host.fixture,
-            shard::rebuild::RebuildOptions { without_root: false },
+            shard::recovery::rebuild::RebuildOptions { without_root: false },
         );
-        let rebuilt = shard::rebuild::rebuild(&fixture.flusher.store, 7, options, &*fixture.flusher.new_block_id)
-            .await
-            .unwrap();
+        let rebuilt =
+            shard::recovery::rebuild::rebuild(&fixture.flusher.store, 7, options, &*fixture.flusher.new_block_id)
+                .await
+                .unwrap();
         fixture.catalog.edit(|catalog| *catalog = rebuilt.catalog);
         node = Node::restarted(node.host);
         run_until_erased(&mut node).await;

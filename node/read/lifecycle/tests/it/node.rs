@@ -17,9 +17,9 @@ use search::context::QueryContext;
 use search::queries::select::{Rules, Target};
 use search::snapshot::Snapshot;
 use settings::{LimitSettings, NodeSettings, RetentionSettings};
-use shard::catalog_client::CatalogClient;
+use shard::cataloging::catalog_client::CatalogClient;
+use shard::deletion::retention::{Retention, Safeguards};
 use shard::jobs::{JobOutput, JobRunner, JobSpec};
-use shard::retention::{Retention, Safeguards};
 
 use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, span};
 

@@ -3,7 +3,7 @@
 use lifecycle::Host as _;
 use model::TenantId;
 use opentelemetry_proto::tonic::trace::v1::Span;
-use shard::fsck::absence::objects_holding;
+use shard::recovery::fsck::absence::objects_holding;
 
 use crate::fixture::{NOW, SECOND, metrics_plan, text};
 use crate::node::{DAY, HOUR, MINUTE, Node, first_hours, id, span_of};

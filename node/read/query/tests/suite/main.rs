@@ -21,6 +21,5 @@ mod replay;
 mod series;
 mod span_text;
 mod spans;
-mod speed;
 mod suggestions;
 mod tempo_rows;

@@ -24,14 +24,14 @@ use search::queries::metrics_query::measure;
 use search::queries::search::search;
 use search::snapshot::Snapshot;
 use search::trace::{TraceSources, whole_trace};
-use shard::blocks::Blocks;
-use shard::catalog_client::LocalCatalog;
-use shard::circuit_breaker::CircuitBreakerReader;
-use shard::column_cache::ColumnCache;
-use shard::command::ShardCommand;
+use shard::cataloging::catalog_client::LocalCatalog;
 use shard::flush::Flusher;
-use shard::shard_state::{Shard, ShardOptions};
+use shard::live::command::ShardCommand;
+use shard::live::shard_state::{Shard, ShardOptions};
+use shard::read::blocks::Blocks;
+use shard::read::column_cache::ColumnCache;
 use shard::store::Store;
+use shard::store::circuit_breaker::CircuitBreakerReader;
 use wire::frame::{BatchHash, EntryBuilder};
 use wire::ingest::{IngestLimits, scan};
 
@@ -107,7 +107,7 @@ impl Fixture {
     pub fn new(requests: &[Vec<u8>], limits: &IngestLimits) -> (Self, Costs) {
         let dir = tempfile::tempdir().unwrap();
         let spool_dir = dir.path().join("spool");
-        shard::spool::clear(&spool_dir).unwrap();
+        shard::live::spool::clear(&spool_dir).unwrap();
         let group = GroupKey {
             shard: ShardId(0),
             generation: Generation(1),
@@ -141,7 +141,7 @@ impl Fixture {
             tenant: TenantId::single(),
             decoded: Caches::with_pools_of(CACHE_BYTES),
             stored: Caches::new(|pool| {
-                if pool == shard::cache::Pool::Metadata {
+                if pool == shard::read::cache::Pool::Metadata {
                     64 << 20
                 } else {
                     0

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use model::TenantId;
-use shard::cache::{Caches, Key, Kind, Stored};
+use shard::read::cache::{Caches, Key, Kind, Stored};
 use twox_hash::XxHash3_128;
 
 /// Sorted, distinct names.

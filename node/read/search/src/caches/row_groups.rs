@@ -11,7 +11,7 @@ use std::sync::Arc;
 use hashbrown::HashSet;
 use model::TraceId;
 use model::column::{Column, ColumnRef, Dict, Note, Seconds};
-use shard::cache::{Key, Kind, Stored};
+use shard::read::cache::{Key, Kind, Stored};
 
 /// Memory overhead per column: its own fields and those of its dictionary. It exceeds the rows of a small block.
 const COLUMN_BYTES: usize = 192;

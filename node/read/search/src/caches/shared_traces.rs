@@ -1,6 +1,6 @@
 //! Caches which traces two blocks, or a block and a part of a live tail, have in common.
 //!
-//! Out of scope: the list of shared traces that a flush or merge records for a new block ([`shard::blocks::shared_traces`]).
+//! Out of scope: the list of shared traces that a flush or merge records for a new block ([`shard::read::blocks::shared_traces`]).
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use block::TraceFilter;
 use catalog::{BlockRecord, GroupKey, SplitTraces};
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, LogIndex, TenantId, TraceId};
-use shard::cache::{Caches, Key, Kind, Stored};
+use shard::read::cache::{Caches, Key, Kind, Stored};
 use twox_hash::XxHash3_128;
 
 /// A block's record with its Bloom filter of trace ids.

@@ -38,7 +38,7 @@ use query::source::{
     Chunk, ColumnRead, ColumnRef, Distinct, Expected, Note, Preorder, Resources, Reuse, TimeRange, TraceRows, ValueTest,
 };
 use query::value::Static;
-use shard::blocks::OpenBlock;
+use shard::read::blocks::OpenBlock;
 
 pub(crate) use self::prefetch::prefetch_all;
 pub(crate) use self::pruning::traces_in_row_group;

@@ -8,13 +8,13 @@ mod shared_traces;
 use std::sync::Arc;
 
 use comparison::scan::Collector;
-use comparison::survey::Surveyor;
 use model::TraceId;
 use query::codec::{WithComparisons, encode};
 use query::source::TimeRange;
 use query::tags::{TagNames, TagValues};
 use seeded_bugs::SeededBug;
-use shard::long_traces::LongTraces;
+use shard::indexes::long_traces::LongTraces;
+use surveys::Surveyor;
 
 use self::shared_traces::shared_with_blocks;
 use crate::context::QueryContext;

@@ -37,7 +37,7 @@ pub enum RemotePlan {
     Requests(Scan, Sampling),
     /// Counts of requests and calls.
     Counts(query::counting::CountsPlan),
-    Survey(comparison::survey::Survey),
+    Survey(surveys::Survey),
 }
 
 /// The spans from which tag names or values are collected.

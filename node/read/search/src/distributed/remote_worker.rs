@@ -5,10 +5,10 @@ use std::sync::Arc;
 use catalog::CatalogView;
 use comparison::pods::Inventory;
 use comparison::scan::Collector;
-use comparison::survey::Surveyor;
 use model::TraceId;
 use query::codec::encode;
-use shard::blocks::Probes;
+use shard::read::blocks::Probes;
+use surveys::Surveyor;
 
 use crate::context::QueryContext;
 use crate::distributed::remote_plan::RemotePlan;

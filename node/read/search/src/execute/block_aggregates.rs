@@ -17,8 +17,8 @@ use model::{BlockId, TraceId};
 use parking_lot::Mutex;
 use query::budget::Budget;
 use query::metrics::{Intervals, MetricsPartial, MetricsPlan};
-use shard::blocks::OpenBlock;
-use shard::cache::{Key, Kind, Stored};
+use shard::read::blocks::OpenBlock;
+use shard::read::cache::{Key, Kind, Stored};
 
 use crate::context::QueryContext;
 use crate::plan::job::Job;

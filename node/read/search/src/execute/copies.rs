@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use query::budget::Budget;
 use query::source::{Chunk, ColumnRead, ColumnRef, Expected, TimeRange};
 use seeded_bugs::SeededBug;
-use shard::blocks::{OpenBlock, Probes};
+use shard::read::blocks::{OpenBlock, Probes};
 
 use crate::caches::shared_traces::{CopiesKey, FilteredBlock, Pair, of_pair, pair};
 use crate::context::QueryContext;

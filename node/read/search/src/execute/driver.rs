@@ -13,7 +13,7 @@ use std::sync::Arc;
 use model::TraceId;
 use query::source::TimeRange;
 use self_tracing::Span;
-use shard::long_traces::LongTraces;
+use shard::indexes::long_traces::LongTraces;
 
 use crate::context::QueryContext;
 use crate::distributed::live_scan::MALFORMED;

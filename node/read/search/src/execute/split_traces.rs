@@ -24,7 +24,7 @@ use hashbrown::HashMap;
 use model::{SpanTable, TraceId};
 use query::budget::Budget;
 use query::source::{Chunk, TraceRows};
-use shard::blocks::{OpenBlock, Probes};
+use shard::read::blocks::{OpenBlock, Probes};
 
 pub(crate) use self::bounds::Demands;
 use self::bounds::{Bounds, Extent, exact_extents, expected_times, rows_of};

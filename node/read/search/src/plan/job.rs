@@ -7,8 +7,8 @@ use catalog::BlockRecord;
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TraceId};
 use query::source::{Chunk as _, TimeRange};
-use shard::blocks::OpenBlock;
-use shard::head::LiveTable;
+use shard::live::head::LiveTable;
+use shard::read::blocks::OpenBlock;
 
 use crate::chunk::row_group::{FetchContext, RowGroupChunk};
 

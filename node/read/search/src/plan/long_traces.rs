@@ -1,4 +1,4 @@
-//! Selects the long traces of a query ([`shard::long_traces`]): those with a stored part in its window, or with live spans.
+//! Selects the long traces of a query ([`shard::indexes::long_traces`]): those with a stored part in its window, or with live spans.
 //!
 //! They count as split wherever they may lie. One that has a piece which may match is joined with all its parts.
 
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hashbrown::HashSet;
 use query::source::TimeRange;
-use shard::long_traces::{LongTraces, OVERDUE, oldest_unjoined};
+use shard::indexes::long_traces::{LongTraces, OVERDUE, oldest_unjoined};
 
 use crate::context::QueryContext;
 use crate::error::chain;

@@ -13,7 +13,7 @@ use futures::stream::FuturesOrdered;
 use hashbrown::HashSet;
 use model::{BlockId, TraceId};
 use query::budget::Budget;
-use shard::blocks::{Blocks, OpenBlock, Probes};
+use shard::read::blocks::{Blocks, OpenBlock, Probes};
 
 use crate::caches::shared_traces::FilteredBlock;
 use crate::context::QueryContext;

@@ -10,7 +10,7 @@ use futures::{Stream, StreamExt as _};
 use model::times::JOINED_WITHIN_NANOS;
 use model::{BlockId, TimeCoverage};
 use query::source::TimeRange;
-use shard::cache::{Key, Kind, Stored};
+use shard::read::cache::{Key, Kind, Stored};
 
 use crate::context::QueryContext;
 use crate::plan::opening::CONCURRENT_OPENS;

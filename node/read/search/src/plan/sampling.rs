@@ -13,7 +13,7 @@ use block::BlockIndex;
 use comparison::scan::{Density, Stride};
 use query::metrics::Intervals;
 use query::source::{Chunk, TimeRange};
-use shard::blocks::OpenBlock;
+use shard::read::blocks::OpenBlock;
 
 use crate::chunk::row_group::RowGroupChunk;
 use crate::context::QueryContext;

@@ -23,9 +23,9 @@ use model::words::Sought;
 use model::{BlockId, TimeCoverage, TraceId};
 use query::budget::Budget;
 use query::source::TimeRange;
-use shard::blocks::{Blocks, OpenBlock, Probes};
-use shard::long_traces::LongTraces;
-use shard::word_index::Pruning;
+use shard::indexes::long_traces::LongTraces;
+use shard::indexes::word_index::Pruning;
+use shard::read::blocks::{Blocks, OpenBlock, Probes};
 
 use crate::caches::shared_traces::{self, FilteredBlock};
 use crate::context::QueryContext;

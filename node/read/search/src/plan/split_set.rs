@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TraceId};
 use parking_lot::Mutex;
-use shard::blocks::OpenBlock;
+use shard::read::blocks::OpenBlock;
 
 use crate::caches::shared_traces::FilteredBlock;
 use crate::chunk::row_group::traces_in_row_group;

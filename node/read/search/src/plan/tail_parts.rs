@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TenantId, TimeCoverage, TraceId};
-use shard::head::LiveTable;
-use shard::spool::SpooledBlock;
+use shard::live::head::LiveTable;
+use shard::live::spool::SpooledBlock;
 
 use crate::caches::Caches;
 use crate::caches::shared_traces::{FilteredBlock, PartKey, check_part};

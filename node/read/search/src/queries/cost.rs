@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use query::metrics::MetricsPlan;
-use shard::word_index::Pruning;
+use shard::indexes::word_index::Pruning;
 
 use crate::context::QueryContext;
 use crate::plan::job::row_group_jobs;

@@ -35,7 +35,7 @@ use crate::plan::sampling::{ChunkTest, Draw, evenly, matching_groups, rows_of};
 use crate::queries::metrics_query::{MetricsAnswer, measure_live, measure_sample};
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
-use shard::blocks::Probes;
+use shard::read::blocks::Probes;
 
 /// The beginning of the note with which an estimate says that it is one.
 const NOTE: &str = "estimated from a sample of";

@@ -19,8 +19,8 @@ use counts::{Breakdown, Counts, Peer, Plan, Scanning, Service, Sum};
 use query::budget::Budget;
 use query::counting::{CountsPlan, window};
 use query::reason::{Code, Reason};
-use shard::head::{LiveTable, Tail};
-use shard::spool::SpooledBlock;
+use shard::live::head::{LiveTable, Tail};
+use shard::live::spool::SpooledBlock;
 use summaries::{CountSums, ServiceFilter};
 
 pub(crate) use self::stored::StoredSum;

@@ -29,7 +29,7 @@ use query::budget::Budget;
 use query::codec::decode;
 use query::source::Chunk;
 use query::{Find, SearchPlan, SplitCandidate};
-use shard::blocks::OpenBlock;
+use shard::read::blocks::OpenBlock;
 
 pub use self::cross_tenant::{RankedPage, SearchPage};
 use self::cutoff::Cutoff;

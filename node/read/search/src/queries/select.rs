@@ -2,7 +2,7 @@
 //! spans. It is a search without a limit.
 //!
 //! A split trace is evaluated as a whole, even if its part in these blocks matches nothing. All blocks that hold parts
-//! of it therefore get the same verdict, the distant ones once it is listed as long ([`shard::long_traces`]).
+//! of it therefore get the same verdict, the distant ones once it is listed as long ([`shard::indexes::long_traces`]).
 
 use std::sync::Arc;
 

@@ -27,8 +27,8 @@ use query::metrics::partial::LegPartial;
 use query::metrics::summary::SummaryPipeline;
 use query::metrics::{Intervals, MetricsPartial, MetricsPlan};
 use query::reason::Code;
-use shard::cache::{Key, Kind, Stored};
-use shard::rollups::{Need, Source};
+use shard::indexes::rollups::{Need, Source};
+use shard::read::cache::{Key, Kind, Stored};
 use summaries::{Binning, DayKey, DaySum, Decoder, Flaws};
 
 use self::edges::Division;

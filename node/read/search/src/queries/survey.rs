@@ -1,8 +1,8 @@
-//! The scan of a survey ([`comparison::survey`]), on this node, leaders and home nodes.
+//! The scan of a survey ([`surveys`]), on this node, leaders and home nodes.
 
 use std::sync::Arc;
 
-use comparison::survey::Surveyor;
+use surveys::Surveyor;
 
 use crate::context::QueryContext;
 use crate::distributed::remote_plan::RemotePlan;

@@ -21,7 +21,7 @@ use model::TraceId;
 use parking_lot::Mutex;
 use query::budget::Budget;
 use shard::Result;
-use shard::blocks::{Blocks, OpenBlock, OpenIndex};
+use shard::read::blocks::{Blocks, OpenBlock, OpenIndex};
 
 use super::TraceSources;
 use crate::error::{chain, unreadable};

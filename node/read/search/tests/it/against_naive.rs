@@ -19,7 +19,7 @@ use query::SearchRequest;
 use query::answer::{Order, TraceMatch};
 use query::metrics::Intervals;
 use query::source::TimeRange;
-use shard::catalog_client::CatalogClient;
+use shard::cataloging::catalog_client::CatalogClient;
 
 use crate::fixture::Fixture;
 use crate::random::{any_metrics, any_query, any_spans};

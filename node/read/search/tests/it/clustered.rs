@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use catalog::RingTime;
-use comparison::changes::Question;
 use comparison::scan::{Collector, Stride};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, pending, ready};
@@ -19,8 +18,9 @@ use query::metrics::{Intervals, SeriesSet};
 use query::source::TimeRange;
 use query::view::View;
 use query::{SearchPlan, SearchRequest};
+use root_causes::Question;
 use search::distributed::remote_scan::RemoteScanners;
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
 
 use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, span, text, trace_id};
 use crate::stand_ins::DAY;

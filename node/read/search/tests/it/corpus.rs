@@ -8,9 +8,9 @@ use model::{LogIndex, TenantId};
 use query::budget::Budget;
 use search::distributed::scan_request::ScanRequest;
 use search::fuzzing;
-use shard::catalog_checkpoint::build_checkpoint;
-use shard::catalog_client::CatalogClient;
-use shard::command::ShardCommand;
+use shard::cataloging::catalog_checkpoint::build_checkpoint;
+use shard::cataloging::catalog_client::CatalogClient;
+use shard::live::command::ShardCommand;
 
 use crate::fixture::{Fixture, append_command, group, span};
 use crate::replay::replay;

@@ -19,7 +19,7 @@ use query::budget::{Budget, Limits};
 use query::metrics::Intervals;
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
-use shard::catalog_client::{CatalogClient, LocalCatalog};
+use shard::cataloging::catalog_client::{CatalogClient, LocalCatalog};
 use tokio::sync::watch;
 
 use crate::fixture::{Fixture, NOW, SECOND, span, text};

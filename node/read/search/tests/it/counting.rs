@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use bytes::Bytes;
 use model::{LogIndex, ManualClock, TenantId};
-use shard::head::HeadChunk;
-use shard::shard_state::{CutOutcome, Shard, ShardOptions};
-use shard::span_counter::{SpanCounter, Uncounted};
+use shard::live::head::HeadChunk;
+use shard::live::shard_state::{CutOutcome, Shard, ShardOptions};
+use shard::live::span_counter::{SpanCounter, Uncounted};
 
 use crate::fixture::{NOW, append_command, group, ids, span};
 

@@ -5,7 +5,7 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use proptest::prelude::*;
 use query::metrics::Intervals;
 use query::source::TimeRange;
-use shard::catalog_client::CatalogClient;
+use shard::cataloging::catalog_client::CatalogClient;
 
 use crate::fixture::{Fixture, NOW, SECOND, span};
 

@@ -12,9 +12,9 @@ use futures::future::BoxFuture;
 use model::{LogIndex, ManualClock, TenantId};
 use object_store::memory::InMemory;
 use object_store::{ObjectStore, ObjectStoreExt};
-use shard::catalog_client::{CatalogClient, LocalCatalog};
-use shard::circuit_breaker::{CircuitBreakerReader, FAILURES_MAX, PROBES_MAX};
-use shard::shard_state::{CutOutcome, Shard, ShardOptions};
+use shard::cataloging::catalog_client::{CatalogClient, LocalCatalog};
+use shard::live::shard_state::{CutOutcome, Shard, ShardOptions};
+use shard::store::circuit_breaker::{CircuitBreakerReader, FAILURES_MAX, PROBES_MAX};
 use tokio::sync::watch;
 
 use crate::fixture::{Fixture, NOW, append_command, group, ids, span};
@@ -195,7 +195,7 @@ async fn a_successful_upload_closes_the_circuit_breaker() {
     }
     assert!(reads.is_open());
     remote.is_down.store(false, Ordering::Relaxed);
-    clock.advance(shard::circuit_breaker::BACKOFF_MAX);
+    clock.advance(shard::store::circuit_breaker::BACKOFF_MAX);
     fixture.send(&[span(blocks, 0, 0, 0, 0)]);
     fixture.flush().await;
     assert_eq!(fixture.shard.head().spooled_blocks(), 0);
@@ -235,7 +235,7 @@ async fn duplicate_entries_advance_the_watermark_without_a_block() {
     assert_eq!(fixture.catalog.view().block_count(), 1);
     // The new watermark is written to the log once.
     assert_eq!(fixture.flusher.purgeable_to(), Some(LogIndex(2)));
-    let flushed_command = shard::command::ShardCommand::Flushed { to: LogIndex(2) }.encode();
+    let flushed_command = shard::live::command::ShardCommand::Flushed { to: LogIndex(2) }.encode();
     fixture.shard.apply(LogIndex(3), &flushed_command, None).unwrap();
     assert_eq!(fixture.flusher.purgeable_to(), None);
     assert_eq!(fixture.find("{}").await[0].spansets[0].matched, 1);
@@ -422,7 +422,7 @@ fn the_replicated_state_survives_a_snapshot() {
     let mut fixture = Fixture::new();
     fixture.send(&[span(0, 0, 0, 0, 0)]);
     fixture.send(&[span(1, 0, 0, 0, 0)]);
-    let flushed = shard::command::ShardCommand::Flushed { to: LogIndex(1) }.encode();
+    let flushed = shard::live::command::ShardCommand::Flushed { to: LogIndex(1) }.encode();
     fixture.shard.apply(LogIndex(3), &flushed, None).unwrap();
     let (at, state) = fixture.shard.snapshot();
     assert_eq!(at, LogIndex(1));

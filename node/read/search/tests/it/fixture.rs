@@ -30,19 +30,19 @@ use search::queries::search::{SearchAnswer, SearchObserver, search};
 use search::snapshot::Snapshot;
 use search::stats::ScanStats;
 use search::trace::{TraceSources, whole_trace};
-use shard::blocks::Blocks;
-use shard::catalog_client::{CatalogClient, LocalCatalog};
-use shard::circuit_breaker::CircuitBreakerReader;
-use shard::column_cache::ColumnCache;
-use shard::command::ShardCommand;
+use shard::cataloging::catalog_client::{CatalogClient, LocalCatalog};
 use shard::compaction::{Compactor, CompactorOptions};
 use shard::flush::Flusher;
+use shard::indexes::rollups::RollupPlanner;
+use shard::indexes::trace_index::Indexer;
+use shard::indexes::word_index::WordIndexer;
 use shard::jobs::{JobOutput, JobRunner, JobSpec};
-use shard::rollups::RollupPlanner;
-use shard::shard_state::{Appended, Shard, ShardOptions};
+use shard::live::command::ShardCommand;
+use shard::live::shard_state::{Appended, Shard, ShardOptions};
+use shard::read::blocks::Blocks;
+use shard::read::column_cache::ColumnCache;
 use shard::store::Store;
-use shard::trace_index::Indexer;
-use shard::word_index::WordIndexer;
+use shard::store::circuit_breaker::CircuitBreakerReader;
 use wire::frame::{BatchHash, EntryBuilder};
 use wire::ingest::{IngestLimits, scan};
 
@@ -88,7 +88,7 @@ impl Fixture {
     pub(crate) fn over(store: Arc<dyn ObjectStore>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let spool_dir = dir.path().join("spool");
-        shard::spool::clear(&spool_dir).unwrap();
+        shard::live::spool::clear(&spool_dir).unwrap();
         let mut catalog = Catalog::new();
         catalog.open_group(group());
         let catalog = Arc::new(LocalCatalog::new(
@@ -466,7 +466,7 @@ impl Fixture {
             unix_nanos: now.unix_nanos + SECOND,
             ..now
         });
-        let planner = shard::long_traces::LongTracePlanner::new(self.indexer());
+        let planner = shard::indexes::long_traces::LongTracePlanner::new(self.indexer());
         planner.discard_damaged().await.unwrap();
         planner.plan();
         while let Some(claim) = planner.next_planned() {

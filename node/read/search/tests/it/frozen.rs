@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use model::{LogIndex, TenantId};
-use shard::command::ShardCommand;
+use shard::live::command::ShardCommand;
 
 use crate::fixture::{Fixture, append_command, span};
 

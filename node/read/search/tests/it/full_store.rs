@@ -8,7 +8,7 @@ use query::budget::{Budget, Limits};
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
 use search::queries::search::{SearchAnswer, search};
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
 
 use crate::fixture::{Fixture, NOW, SECOND, span, trace_id};
 use crate::stand_ins::{DAY, count_reads, fill};

@@ -9,7 +9,7 @@ use query::metrics::{Intervals, MetricsPlan, MetricsRequest};
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
 use search::snapshot::Snapshot;
-use shard::shard_state::{Shard, ShardOptions};
+use shard::live::shard_state::{Shard, ShardOptions};
 
 use crate::fixture::{Fixture, NOW, SECOND, append_command, group, ids, span};
 

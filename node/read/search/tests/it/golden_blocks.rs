@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use catalog::{BlockExtent, BlockRecord, ByteRange, Command, ObjectId, ObjectRecord};
 use object_store::ObjectStoreExt as _;
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
 
 use crate::fixture::{Fixture, NOW, span};
 use crate::parts_and_links::count;

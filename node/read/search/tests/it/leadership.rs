@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use model::{LogIndex, TenantId};
-use shard::command::ShardCommand;
-use shard::shard_state::{CutOutcome, Shard};
+use shard::live::command::ShardCommand;
+use shard::live::shard_state::{CutOutcome, Shard};
 
 use crate::fixture::{Fixture, NOW, SECOND, append_body, append_command, request, span};
 

@@ -22,7 +22,7 @@ use search::distributed::scan_request::{ScanQuery, ScanRequest, Tails};
 use search::queries::select::{Rules, Target};
 use search::snapshot::Snapshot;
 use search::trace::{TraceSources, whole_trace};
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
 use shard::flush::Flusher;
 
 use crate::cut_anywhere::{METRICS, QUERIES, spans};
@@ -329,7 +329,7 @@ impl Cluster {
             split: None,
             now_unix_nanos: NOW,
         };
-        let question = comparison::changes::Question {
+        let question = root_causes::Question {
             search: None,
             start_unix_nanos: Some(window.start_unix_nanos),
             end_unix_nanos: window.end_unix_nanos,

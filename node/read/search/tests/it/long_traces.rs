@@ -10,8 +10,8 @@ use query::budget::Budget;
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
 use search::snapshot::Snapshot;
-use shard::catalog_client::CatalogClient as _;
-use shard::long_traces::{LongTraces, oldest_unjoined};
+use shard::cataloging::catalog_client::CatalogClient as _;
+use shard::indexes::long_traces::{LongTraces, oldest_unjoined};
 
 use crate::against_naive::{any_case, body, check_stored, run_cases};
 use crate::fixture::{Fixture, NOW, SECOND, span};

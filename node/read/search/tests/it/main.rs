@@ -51,7 +51,7 @@ mod shared_ids;
 mod spans;
 mod stages;
 mod stand_ins;
-#[path = "../../../../store/shard/src/housekeeping/fixture/mod.rs"]
+#[path = "../../../../store/shard/src/fixture/mod.rs"]
 #[allow(dead_code, reason = "the tests of `shard` use the rest")]
 mod store_fixture;
 mod summaries;
@@ -64,7 +64,4 @@ mod word_indexes;
 mod zero_ids;
 
 // `store_fixture` belongs to `shard`, and imports these modules through `crate::`.
-use shard::{
-    Error, Result, blocks, cache, catalog_checkpoint, catalog_client, compaction, flush, garbage_collector,
-    housekeeping, retention, spool, store, trace_index,
-};
+use shard::{Error, Result, cataloging, compaction, deletion, flush, housekeeping, indexes, live, read, store};

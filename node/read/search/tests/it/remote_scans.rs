@@ -16,7 +16,7 @@ use search::context::QueryContext;
 use search::distributed::remote_plan::{Hidden, RemotePlan};
 use search::distributed::remote_scan::RemoteScanners;
 use search::distributed::scan_request::{RowGroups, ScanQuery, ScanRequest};
-use shard::catalog_client::{CatalogClient as _, LocalCatalog};
+use shard::cataloging::catalog_client::{CatalogClient as _, LocalCatalog};
 
 use crate::fixture::{Fixture, NOW, SECOND, span, trace_id};
 
@@ -206,7 +206,7 @@ async fn queries_and_comparisons_stay_distributed_while_traces_are_hidden() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stride_bounds_the_row_groups_that_a_comparison_reads() {
     let mut fixture = Fixture::new();
-    let question = comparison::changes::Question {
+    let question = root_causes::Question {
         search: None,
         start_unix_nanos: Some(NOW),
         end_unix_nanos: NOW + 300 * SECOND,

@@ -17,7 +17,7 @@ use query::source::{ColumnRead, ColumnRef, TimeRange};
 use search::context::QueryContext;
 use search::execute::whole_traces::{self, Visitor};
 use search::queries::metrics_query::measure;
-use shard::circuit_breaker::CircuitBreakerReader;
+use shard::store::circuit_breaker::CircuitBreakerReader;
 
 use crate::fixture::{Fixture, NOW, SECOND, span};
 

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use catalog::{BlockExtent, BlockRecord, CatalogView, ObjectId};
 use futures::future::BoxFuture;
 use model::{ManualClock, TimeCoverage};
-use shard::catalog_client::CatalogClient as _;
-use shard::circuit_breaker::CircuitBreakerReader;
+use shard::cataloging::catalog_client::CatalogClient as _;
+use shard::store::circuit_breaker::CircuitBreakerReader;
 
 use super::fixture::{Fixture, NOW, SECOND};
 

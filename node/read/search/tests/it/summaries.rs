@@ -11,7 +11,7 @@ use prost::Message as _;
 use query::budget::{Budget, Limits};
 use query::metrics::{Intervals, SeriesSet};
 use search::stats::ScanStats;
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
 
 use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, request, span, text};
 use crate::stand_ins::{DAY, count_reads, fill};

@@ -15,9 +15,9 @@ use object_store::ObjectStoreExt;
 use parking_lot::Mutex;
 use search::snapshot::Snapshot;
 use search::trace::{TraceSources, WholeTrace, whole_trace};
-use shard::blocks::Blocks;
-use shard::catalog_client::CatalogClient as _;
-use shard::trace_index::{ExistingIndex, Indexer, Outcome, PlannedIndex, UNCOVERED_MAX, plan};
+use shard::cataloging::catalog_client::CatalogClient as _;
+use shard::indexes::trace_index::{ExistingIndex, Indexer, Outcome, PlannedIndex, UNCOVERED_MAX, plan};
+use shard::read::blocks::Blocks;
 use tokio::sync::oneshot;
 
 use crate::store_fixture::{Fixture, HOUR, START, Span, tenant, trace};
@@ -236,7 +236,7 @@ fn slow_blocks(fixture: &Fixture) -> (Arc<Blocks>, Arc<LockstepReader>) {
         fixture.store.clone(),
         Arc::clone(&reader) as _,
         fixture.dir.path(),
-        shard::cache::Caches::with_pools_of(64 << 20),
+        shard::read::cache::Caches::with_pools_of(64 << 20),
     );
     (Arc::new(blocks), reader)
 }

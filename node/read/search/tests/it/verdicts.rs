@@ -6,7 +6,7 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use query::budget::Budget;
 use query::metrics::Intervals;
 use search::queries::metrics_query::measure;
-use shard::cache::{Caches, Pool};
+use shard::read::cache::{Caches, Pool};
 
 use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, span, text};
 

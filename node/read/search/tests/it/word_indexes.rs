@@ -12,8 +12,8 @@ use proptest::sample::select;
 use query::metrics::Intervals;
 use query::source::TimeRange;
 use query::view::View;
-use shard::catalog_client::CatalogClient as _;
-use shard::word_index::{Existing, Planned, plan, without_deferred};
+use shard::cataloging::catalog_client::CatalogClient as _;
+use shard::indexes::word_index::{Existing, Planned, plan, without_deferred};
 
 use crate::against_naive::{Case, any_case, ingest, run_cases};
 use crate::fixture::{Fixture, NOW, SECOND, span, text, trace_id};
@@ -288,7 +288,7 @@ async fn the_words_of_a_deleted_block_leave_the_index() {
         let (view, store) = (fixture.catalog.view(), &fixture.flusher.store);
         let path = store.path(&view.word_indexes_of(&fixture.tenant).next().unwrap().object.path);
         for (word, is_there) in [(b"t0s0n0", is_there), (b"t1s0n0", true)] {
-            let holds = shard::fsck::absence::object_holds(store, &path, None, &[word]).await;
+            let holds = shard::recovery::fsck::absence::object_holds(store, &path, None, &[word]).await;
             assert_eq!(holds.unwrap(), Some(is_there));
         }
     }

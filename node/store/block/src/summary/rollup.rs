@@ -6,7 +6,7 @@
 //!       └ the directory and tail of a trace-id index without blocks
 //! ```
 //!
-//! Out of scope: which blocks get one, and when it is valid (`shard::rollups`).
+//! Out of scope: which blocks get one, and when it is valid (`shard::indexes::rollups`).
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -14,12 +14,12 @@ use super::backoff::{self, Backoff};
 use super::batching::batches;
 use super::merger::Merger;
 use super::picker::{Job, Rules, due_except};
-use crate::blocks::Blocks;
-use crate::catalog_client::CatalogClient;
+use crate::cataloging::catalog_client::CatalogClient;
 use crate::error::{Error, Kind, Result};
 use crate::housekeeping::{HousekeepingMetrics, count, set_gauge};
 use crate::jobs::{JobFailure, JobOutput, JobRunner, JobThreads};
-use crate::spool;
+use crate::live::spool;
+use crate::read::blocks::Blocks;
 use crate::store::Store;
 
 /// A ring that works has ticked by then.

@@ -14,16 +14,16 @@ use tokio::sync::watch;
 use super::CompactorOptions;
 use super::picker::{Job, ROW_BYTES};
 use super::splits;
-use crate::aligned_reader::AlignedReader;
-use crate::announcements::{announce, withdraw_if_refused};
-use crate::blocks::shared_traces::FoundShared;
-use crate::blocks::{Blocks, OpenBlock};
-use crate::catalog_client::CatalogClient;
+use crate::cataloging::announcements::{announce, withdraw_if_refused};
+use crate::cataloging::catalog_client::CatalogClient;
+use crate::disk::scratch::{ScratchFile, SpillFile};
 use crate::error::{Error, Result};
 use crate::flush::record_of_section;
 use crate::housekeeping::{HousekeepingMetrics, count};
 use crate::jobs::{JobFailure, JobOutput, JobRunner, JobSpec, JobThreads};
-use crate::scratch::{ScratchFile, SpillFile};
+use crate::read::aligned_reader::AlignedReader;
+use crate::read::blocks::shared_traces::FoundShared;
+use crate::read::blocks::{Blocks, OpenBlock};
 use crate::store::Store;
 
 /// Selects the traces that a rewrite keeps.
@@ -207,7 +207,7 @@ impl Merger {
             self.store.clone(),
             AlignedReader::for_task(&self.store, view),
             &self.scratch_dir,
-            crate::cache::Caches::with_pools_of(1 << 20),
+            crate::read::cache::Caches::with_pools_of(1 << 20),
         );
         let jobs = batch.by_tenant();
         let mut inputs = Vec::new();

@@ -40,7 +40,7 @@ use catalog::{BlockRecord, CatalogView};
 
 pub(super) use self::settling::SEAM_REACH_NANOS;
 use self::settling::Settling;
-use crate::hash_cell::{HashCell, depth_for, depth_of_shards};
+use crate::compaction::hash_cell::{HashCell, depth_for, depth_of_shards};
 use crate::jobs::JobSpec;
 
 /// Maximum number of spans per block. A trace lookup costs the same in a block of any size; with ten million spans a

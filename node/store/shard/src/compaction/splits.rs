@@ -13,9 +13,9 @@ use catalog::{BlockExtent, BlockRecord, CatalogView, Settlement, SplitTraces};
 use model::{BlockId, TraceId};
 
 use super::picker::{Job, SEAM_REACH_NANOS, STRAGGLER_DIVISOR};
-use crate::blocks::shared_traces::{FoundShared, blocks_from};
-use crate::blocks::{Blocks, OpenBlock};
 use crate::error::Result;
+use crate::read::blocks::shared_traces::{FoundShared, blocks_from};
+use crate::read::blocks::{Blocks, OpenBlock};
 
 /// A block is rewritten for its split traces if there is one for every so many of its row groups.
 const GROUPS_PER_TRACE_MAX: usize = 16;

@@ -13,10 +13,10 @@ use proptest::prelude::*;
 use settings::CompactionSettings;
 
 use super::*;
-use crate::blocks::Blocks;
-use crate::catalog_client::CatalogClient;
-use crate::housekeeping::fixture::faults::{Lose, Refuse};
-use crate::housekeeping::fixture::{DAY, Fixture, HOUR, START, Span, tenant, trace};
+use crate::cataloging::catalog_client::CatalogClient;
+use crate::fixture::faults::{Lose, Refuse};
+use crate::fixture::{DAY, Fixture, HOUR, START, Span, tenant, trace};
+use crate::read::blocks::Blocks;
 
 async fn merge_all(compactor: &Compactor) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
@@ -429,7 +429,7 @@ async fn the_inputs_of_a_merge_are_read_concurrently() {
         fixture.store.clone(),
         reader.clone(),
         fixture.dir.path(),
-        crate::cache::Caches::with_pools_of(64 << 20),
+        crate::read::cache::Caches::with_pools_of(64 << 20),
     );
     fixture.blocks = Arc::new(blocks);
     let outcomes = merge_all(&fixture.compactor(CompactionSettings::default(), "scratch")).await;

@@ -14,7 +14,7 @@ use prost::Message;
 
 use super::{JobFailure, JobOutput, JobSpec, LeaseRequest, LeaseResponse};
 use crate::error::Kind;
-use crate::transfer::{Fault, Mended};
+use crate::store::transfer::{Fault, Mended};
 
 const FORMAT: u8 = 1;
 /// A failure names its kind by the position in this list.

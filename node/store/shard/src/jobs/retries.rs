@@ -16,7 +16,7 @@ use model::backoff::Backoff;
 use super::{JobFailure, JobSpec};
 
 const OF_ONE_JOB: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(600));
-/// At this pace the uploads of a day leave a third of the announcements that jobs may have ([`crate::announcements`]).
+/// At this pace the uploads of a day leave a third of the announcements that jobs may have ([`crate::cataloging::announcements`]).
 const BETWEEN_RETRIES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 /// A job that no plan has listed for this long is no longer needed.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(1_800);

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::retries::{JobKey, Retries};
 use super::{JobFailure, JobOutput, JobRunner, JobSpec, LEASE, LeaseRequest, LeaseResponse, RENEWAL, Slots};
-use crate::catalog_client::CatalogClient;
+use crate::cataloging::catalog_client::CatalogClient;
 use crate::error::{Kind, Result};
 
 /// Timeout of one request: a renewal's wait, and the way there and back.

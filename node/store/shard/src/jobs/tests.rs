@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::*;
-use crate::catalog_client::{CatalogClient, LocalCatalog};
+use crate::cataloging::catalog_client::{CatalogClient, LocalCatalog};
+use crate::error::Error;
 
 const JOBS_MAX: u32 = 2;
 const JOB_TIME: Duration = Duration::from_secs(60);
@@ -193,7 +194,7 @@ async fn a_node_that_fails_at_once_does_not_take_the_whole_backlog() {
 #[tokio::test(start_paused = true)]
 async fn a_worker_waits_for_the_leaders_catalog() {
     let (cluster, ahead) = (Cluster::of(1), local_catalog());
-    let group = crate::housekeeping::fixture::GROUP;
+    let group = crate::fixture::GROUP;
     ahead.edit(|catalog| catalog.open_group(group));
     let leader = cluster.leader_with(ahead);
     let error = leader.run(job()).await.unwrap_err();
@@ -232,7 +233,7 @@ fn the_job_of_a_rollup_round_trips() {
 
 #[test]
 fn a_repair_and_its_result_round_trip() {
-    use crate::transfer::Fault;
+    use crate::store::transfer::Fault;
     let objects = vec![ObjectId(BlockId(1)), ObjectId(BlockId(2))];
     let grant = LeaseRequest::Grant {
         lease: 1,

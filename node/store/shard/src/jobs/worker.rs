@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::{JobFailure, JobOutput, JobRunner, JobSpec, LEASE, LeaseRequest, LeaseResponse, RENEWAL};
-use crate::catalog_client::CatalogClient;
+use crate::cataloging::catalog_client::CatalogClient;
 use crate::error::{Error, Result};
 
 /// Runs the jobs that are leased to this node.

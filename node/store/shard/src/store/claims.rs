@@ -180,7 +180,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::housekeeping::fixture::faults::FaultyStore;
+    use crate::fixture::faults::FaultyStore;
 
     const KEY: &str = "a/key.json";
 

@@ -18,10 +18,10 @@ use model::{BlockId, TraceId};
 use tokio::sync::Semaphore;
 use twox_hash::XxHash3_64;
 
-use super::inventory::{SizedBlock, TenantInventory};
-use crate::blocks::Blocks;
-use crate::cache::{Key, Kind, Stored};
+use crate::cataloging::inventory::{SizedBlock, TenantInventory};
 use crate::error::{Error, Result};
+use crate::read::blocks::Blocks;
+use crate::read::cache::{Key, Kind, Stored};
 
 /// Full row groups in a sample. They are fetched in one round, and dividing their million spans takes about 0.7 s of
 /// CPU time, on two threads.

@@ -4,7 +4,7 @@ use ::usage::History;
 use settings::Limits;
 
 use super::NANOS_PER_MILLI;
-use super::inventory::{SizedBlock, TenantInventory};
+use crate::cataloging::inventory::{SizedBlock, TenantInventory};
 
 const SECOND: u64 = 1_000_000_000;
 const MINUTE: u64 = 60 * SECOND;

@@ -14,10 +14,10 @@ use twox_hash::XxHash3_128;
 
 use super::breakdown::{STRATA, Sampler};
 use super::*;
-use crate::blocks::Blocks;
-use crate::circuit_breaker::CircuitBreakerReader;
+use crate::fixture::{DAY, Fixture, HOUR, START, tenant, trace};
 use crate::flush::record_of_section;
-use crate::housekeeping::fixture::{DAY, Fixture, HOUR, START, tenant, trace};
+use crate::read::blocks::Blocks;
+use crate::store::circuit_breaker::CircuitBreakerReader;
 
 /// The records of a block that has no object in the store.
 fn records(fixture: &Fixture, name: &str, (start, end): (u64, u64), bytes: u64) -> (ObjectRecord, Vec<BlockRecord>) {
@@ -188,7 +188,7 @@ async fn tenants_that_share_an_object_add_up_to_the_listing() {
     // The object stays, but the small tenant is not charged for the blocks that have left it.
     let (ids, reason) = (vec![ids[0], ids[2]], catalog::DeleteReason::Operator);
     let delete = catalog::Command::Delete { ids, reason };
-    crate::catalog_client::CatalogClient::change(&*fixture.catalog, delete)
+    crate::cataloging::catalog_client::CatalogClient::change(&*fixture.catalog, delete)
         .await
         .unwrap();
     let after = report_of(&fixture, "{}");
@@ -367,7 +367,7 @@ async fn ten_billion_spans_take_a_fixed_number_of_reads_and_a_flush_few_more() {
             fixture.store.clone(),
             reader,
             fixture.dir.path(),
-            crate::cache::Caches::with_pools_of(1 << 20),
+            crate::read::cache::Caches::with_pools_of(1 << 20),
         );
         (Sampler::new(Arc::new(blocks)), reads)
     };

@@ -6,7 +6,7 @@
 use anyhow::Context as _;
 use futures::FutureExt as _;
 use settings::Period;
-use shard::backup::Backup;
+use shard::recovery::backup::Backup;
 
 use super::orphans::STEP_MILLIS;
 use super::{Run, SETTLE_MILLIS};

@@ -13,7 +13,7 @@ use consensus::ring::RingView;
 use futures::FutureExt as _;
 use model::{Clock as _, TenantId};
 use settings::Period;
-use shard::catalog_checkpoint::read_newest;
+use shard::cataloging::catalog_checkpoint::read_newest;
 use shard::store::Store;
 use tokio::sync::oneshot;
 

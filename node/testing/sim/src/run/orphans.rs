@@ -4,7 +4,7 @@
 use catalog::{NAME_AGE_MAX_NANOS, ObjectId};
 use futures::{FutureExt as _, StreamExt as _};
 use object_store::ObjectStore as _;
-use shard::garbage_collector::NAME_MARGIN_NANOS;
+use shard::deletion::garbage_collector::NAME_MARGIN_NANOS;
 use shard::store::Store;
 use wal::sim_vfs::Crash;
 

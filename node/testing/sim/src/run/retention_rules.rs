@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use futures::{FutureExt as _, TryStreamExt as _};
 use object_store::{ObjectStore as _, ObjectStoreExt as _};
 use settings::Period;
-use shard::fsck::absence::SecretSearch;
+use shard::recovery::fsck::absence::SecretSearch;
 use wal::sim_vfs::Crash;
 
 use super::{FLUSH_MILLIS, RECOVER_MILLIS, Run, SETTLE_MILLIS};

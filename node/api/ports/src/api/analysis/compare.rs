@@ -98,7 +98,7 @@ impl Api {
             limits: budget_limits(&caller.limits),
             compared: question,
             thresholds,
-            requests_max: comparison::changes::REQUESTS_MAX,
+            requests_max: root_causes::REQUESTS_MAX,
         };
         Ok((asked, query))
     }

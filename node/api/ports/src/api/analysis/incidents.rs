@@ -1,8 +1,8 @@
 //! `/api/incidents`: the records of a tenant's incidents, or one of them with its reports.
 
 use ::http::HeaderMap;
-use comparison::changes::Chart;
 use incidents::{Listing, report};
+use root_causes::Chart;
 use serde_json::json;
 
 use crate::api::answer::EncodedAnswer;

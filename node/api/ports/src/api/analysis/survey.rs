@@ -1,9 +1,9 @@
 //! `/api/calltree`, `/api/instrumentation` and `/api/classification/try`.
 
 use ::http::HeaderMap;
-use comparison::survey::Subject;
 use serde_json::json;
 use settings::classification::Classification;
+use surveys::Subject;
 
 use crate::api::answer::{EncodedAnswer, partial};
 use crate::api::params::{Params, parse_survey, refuse};

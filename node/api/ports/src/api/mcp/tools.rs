@@ -1,10 +1,10 @@
 //! The MCP tools. Names and arguments match Tempo's MCP server, so that its clients work unchanged.
 
 use ::http::HeaderMap;
-use comparison::survey::{Answer, Subject};
 use query::ast::Body;
 use query::reason::Reason;
 use serde_json::{Map, Value, json};
+use surveys::{Answer, Subject};
 use wire::tempopb::to_json;
 
 use super::{page, size};

@@ -4,12 +4,11 @@
 use std::sync::Arc;
 
 use comparison::answer::{Split, Verdict};
-use comparison::changes;
-use comparison::plan::{Question, Selector};
-use comparison::rollout::Thresholds;
+use comparison::differences::Thresholds;
 use comparison::selection::Selection;
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
+use rollouts::plan::{Question, Selector};
 use serde::Deserialize;
 
 use super::time::instant;
@@ -83,12 +82,15 @@ pub(crate) fn parse_compare(
     })
 }
 
-pub(crate) fn parse_changes(params: &Params, rules: &Rules<'_>) -> Result<(changes::Question, Thresholds), ApiError> {
+pub(crate) fn parse_changes(
+    params: &Params,
+    rules: &Rules<'_>,
+) -> Result<(root_causes::Question, Thresholds), ApiError> {
     refuse_unknown(params, &CHANGES_PARAMS)?;
     let window = window(params, rules)?;
     let has_start = params.get("start").or(params.get("since")).is_some();
     let earliest_end = if has_start { window.start_unix_nanos + 1 } else { 0 };
-    let question = changes::Question {
+    let question = root_causes::Question {
         search: params.get("q").map(|text| search("q", text, rules)).transpose()?,
         start_unix_nanos: has_start.then_some(window.start_unix_nanos),
         // The future has no requests yet, which would look like an outage.

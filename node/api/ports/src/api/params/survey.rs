@@ -2,7 +2,7 @@
 
 use comparison::conditions::{all_of, operation_is, service_is};
 use comparison::scan::Stride;
-use comparison::survey::{Subject, Survey};
+use surveys::{Subject, Survey};
 
 use super::compare::{refuse_unknown, search, window};
 use super::{Params, Rules, refuse};

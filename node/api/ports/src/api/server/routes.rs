@@ -5,10 +5,10 @@
 #[cfg(test)]
 mod tests;
 
-use comparison::survey::Subject;
 use futures::TryFutureExt as _;
 use serde_json::json;
 use settings::Role;
+use surveys::Subject;
 
 use super::route::{Reply, Route, later, now};
 use crate::api::answer::plain::{json_page, text};

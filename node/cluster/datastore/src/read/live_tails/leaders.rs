@@ -9,7 +9,7 @@ use futures::FutureExt as _;
 use model::{LogIndex, NodeId};
 use parking_lot::Mutex;
 use seeded_bugs::SeededBug;
-use shard::shard_state::Shard;
+use shard::live::shard_state::Shard;
 use tokio::time::Instant;
 
 use super::quorum_loss::{QUORUM_WAIT, QuorumOf};

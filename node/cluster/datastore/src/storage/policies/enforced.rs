@@ -7,8 +7,8 @@ use context::NodeContext;
 use model::TenantId;
 use parking_lot::Mutex;
 use settings::LimitSettings;
-use shard::catalog_client::CatalogClient as _;
-use shard::retention::{Safeguard, Safeguards};
+use shard::cataloging::catalog_client::CatalogClient as _;
+use shard::deletion::retention::{Safeguard, Safeguards};
 
 use super::records::Records;
 use crate::membership::ring::RingClient;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use object_store::PutPayload;
 use object_store::memory::InMemory;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
-use shard::catalog_checkpoint::{Root, build_checkpoint};
+use shard::cataloging::catalog_checkpoint::{Root, build_checkpoint};
 
 use super::*;
 

@@ -19,7 +19,7 @@ use std::time::Duration;
 use catalog::GroupKey;
 use consensus::ring::{Body, RingCommandError};
 use consensus::{ConsensusError, GroupId, Kind};
-use shard::shard_state::Shard;
+use shard::live::shard_state::Shard;
 use tokio_util::sync::CancellationToken;
 
 use super::{REPLAY_BYTES, Shards};

@@ -22,9 +22,9 @@ use model::proto::{Fields, Malformed};
 use model::table::OwnerIds;
 use model::tree::substitute_id;
 use model::{BlockId, SpanTable, TenantId, TimeCoverage, TraceId, otlp};
-use shard::blocks::Blocks;
-use shard::blocks::shared_traces::{FoundShared, neighbours};
-use shard::spool::SectionTraces;
+use shard::live::spool::SectionTraces;
+use shard::read::blocks::Blocks;
+use shard::read::blocks::shared_traces::{FoundShared, neighbours};
 
 const BLOCKS_IN_FLIGHT: usize = 8;
 

@@ -13,7 +13,7 @@ use model::Scope;
 use model::column::nested::{self, ResourceField};
 use model::column::{Column, ColumnRef, Dict};
 use query::source::{Chunk as _, Resources};
-use shard::cache::Kind;
+use shard::read::cache::Kind;
 
 use super::{FEW_ROWS, RowGroupChunk};
 use crate::caches::row_groups::{Cached, Part, RowGroupKey};

@@ -8,7 +8,7 @@ use model::column::DictView;
 use model::{Scope, TraceId, Value, ValueType};
 use query::source::{ColumnRef, Distinct};
 use query::value::{Static, Status};
-use shard::blocks::OpenBlock;
+use shard::read::blocks::OpenBlock;
 
 use super::RowGroupChunk;
 

@@ -9,8 +9,8 @@ use hashbrown::HashSet;
 use model::times::JOINED_WITHIN_NANOS;
 use model::{BlockId, TimeCoverage, TraceId};
 use query::source::TimeRange;
-use shard::blocks::Probes;
-use shard::long_traces::LongTraces;
+use shard::indexes::long_traces::LongTraces;
+use shard::read::blocks::Probes;
 
 use crate::context::QueryContext;
 use crate::plan::opening::read_filters;

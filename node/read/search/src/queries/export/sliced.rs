@@ -13,8 +13,8 @@ use model::{SpanTable, TraceId};
 use query::budget::{Budget, Reservation};
 use query::flat::{Extent, flatten_part};
 use query::source::Chunk;
-use shard::blocks::OpenBlock;
-use shard::blocks::Probes;
+use shard::read::blocks::OpenBlock;
+use shard::read::blocks::Probes;
 
 use super::Export;
 use super::file::EncodedRowGroup;

@@ -10,8 +10,8 @@ use model::table::Prefix;
 use parking_lot::Mutex;
 use query::budget::Budget;
 use query::counting::{CountsPlan, count_into};
-use shard::cache::{Caches, Kind, Reservation};
-use shard::head::LiveTable;
+use shard::live::head::LiveTable;
+use shard::read::cache::{Caches, Kind, Reservation};
 
 use crate::chunk::expansion::Expansion;
 use crate::chunk::joined::InputChunk;

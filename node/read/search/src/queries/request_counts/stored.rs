@@ -21,7 +21,7 @@ use counts::{Breakdown, Counts, Plan, RulesId, Scanning, Table};
 use futures::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use query::counting::window;
-use shard::rollups::{Need, Source};
+use shard::indexes::rollups::{Need, Source};
 use summaries::CountSums;
 
 use super::sum_key::SumKey;

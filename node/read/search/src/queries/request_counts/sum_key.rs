@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use counts::{Plan, RulesId};
 use model::{BlockId, TenantId};
-use shard::cache::{Key, Kind, Stored};
+use shard::read::cache::{Key, Kind, Stored};
 
 use super::stored::StoredSum;
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use query::Find;
 use query::answer::Place;
-use shard::blocks::OpenBlock;
+use shard::read::blocks::OpenBlock;
 
 /// The deferred matches of one row group.
 pub(super) struct RowGroupFinds<B = OpenBlock> {

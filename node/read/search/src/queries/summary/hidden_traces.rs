@@ -6,7 +6,7 @@ use block::TraceHash;
 use catalog::BlockRecord;
 use futures::StreamExt as _;
 use model::BlockId;
-use shard::cache::{Key, Kind, Stored};
+use shard::read::cache::{Key, Kind, Stored};
 
 use crate::context::QueryContext;
 use crate::snapshot::Snapshot;

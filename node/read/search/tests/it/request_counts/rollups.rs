@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use catalog::{Command, DeleteReason};
 use counts::DAY_MINUTES;
 use object_store::ObjectStoreExt as _;
-use shard::catalog_client::CatalogClient as _;
+use shard::cataloging::catalog_client::CatalogClient as _;
 
 use super::*;
 use crate::stand_ins::count_reads;

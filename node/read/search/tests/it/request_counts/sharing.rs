@@ -9,7 +9,7 @@ use query::counting::CountsPlan;
 use query::view::View;
 use search::caches::Caches;
 use search::snapshot::Snapshot;
-use shard::cache::Kind;
+use shard::read::cache::Kind;
 
 use super::{Sent, VIEWS, any_spans, flushed, listed, plan, server};
 use crate::fixture::Fixture;

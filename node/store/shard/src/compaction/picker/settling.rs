@@ -20,7 +20,7 @@ use model::BlockId;
 use model::times::JOINED_WITHIN_NANOS;
 
 use super::{BLOCK_SPANS_MAX, CLOSING_NANOS, FAN_IN, Inputs, Rules, SMALL_SPANS, Sized};
-use crate::hash_cell::HashCell;
+use crate::compaction::hash_cell::HashCell;
 
 /// The most by which seams of one merge differ in age, and by which a trace may be older than the seam that takes it. A span
 /// ages with its block, so this bounds how much later it expires.

@@ -7,7 +7,7 @@ use model::TraceId;
 use proptest::prelude::*;
 
 use super::*;
-use crate::housekeeping::fixture::{DAY, HOUR, SECOND, START, tenant};
+use crate::fixture::{DAY, HOUR, SECOND, START, tenant};
 
 fn rules() -> Rules {
     Rules::new(&CompactionSettings::default())

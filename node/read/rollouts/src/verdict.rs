@@ -1,0 +1,160 @@
+//! The verdict on a rollout.
+//!
+//! Verdicts are made only at fixed [`MINUTES`], with significance levels that add up to 1 %. Polling more often
+//! therefore does not make more harmless rollouts fail.
+
+use comparison::MINUTE;
+use comparison::answer::{Answer, Finding, Kind, Outcome, Sides, Verdict, rounded};
+use comparison::differences::{OLD_MIN, Rules, Subject, TIMED_MIN, Thresholds, differences};
+use comparison::facts::{Request, Requests};
+use comparison::findings::{findings, short};
+use comparison::scan::NEW;
+use comparison::shapes;
+use comparison::table::{OPERATIONS_MAX, Period, Table, compared_share, request_counts, tables};
+
+/// The checkpoints, in minutes after the first request to the new pods.
+pub const MINUTES: [u64; 8] = [1, 2, 3, 5, 10, 20, 40, 60];
+/// A pass needs `PASS_MINUTES` minutes, and `PASS_REQUESTS` new requests in each of the operations that make up
+/// `PASS_SHARE` of the old traffic.
+const PASS_MINUTES: u64 = 3;
+const PASS_REQUESTS: usize = 50;
+const PASS_SHARE: f64 = 0.9;
+
+/// A verdict on a part of the chunks needs this many requests a side, so that it still sees errors in 1 % of them.
+const SAMPLED_MIN: usize = 3_000;
+
+/// Whether a verdict from scans with a stride needs more requests from before minute 0, and from the time since.
+pub fn needs_more(answer: &Answer, requests_max: usize) -> [bool; 2] {
+    let (Sides { old, new }, enough) = (answer.requests, SAMPLED_MIN.min(requests_max / 4));
+    let has_failed = answer.result.verdict == Verdict::Fail;
+    [old < enough, new < enough || answer.compared < PASS_SHARE].map(|is_few| is_few && !has_failed)
+}
+
+/// A moment at which a verdict is made.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Checkpoint {
+    /// Minute 0.
+    pub start_unix_nanos: u64,
+    /// One of [`MINUTES`].
+    pub minutes: u64,
+}
+
+impl Checkpoint {
+    pub(crate) fn end(self) -> u64 {
+        self.start_unix_nanos + self.minutes * MINUTE
+    }
+
+    fn period(self, request: &Request) -> Option<Period> {
+        let is_new = request.stratum == NEW;
+        let Some(age) = request.start_unix_nanos.checked_sub(self.start_unix_nanos) else {
+            return (!is_new).then_some(Period::Before);
+        };
+        match (is_new, age / (self.minutes * MINUTE / 2)) {
+            (false, 0) => Some(Period::OldEarly),
+            (false, 1) => Some(Period::OldLate),
+            (true, 0) => Some(Period::NewEarly),
+            (true, 1) => Some(Period::NewLate),
+            _ => None,
+        }
+    }
+}
+
+/// Completes `heading` with the verdict. Requests after the checkpoint are ignored.
+pub fn judge(heading: Answer, requests: &Requests, checkpoint: Checkpoint, thresholds: &Thresholds) -> Answer {
+    let (mut tables, left_out) = tables(requests, OPERATIONS_MAX, |request| checkpoint.period(request));
+    tables.sort_by(|a, b| b.share.total_cmp(&a.share));
+    let vanished = shapes::examine(&mut tables, OLD_MIN);
+    let number = MINUTES.partition_point(|minutes| *minutes <= checkpoint.minutes);
+    let rules = Rules {
+        thresholds,
+        level: 0.01 / (number * (number + 1)) as f64,
+        subject: Subject::Rollout,
+        together: tables
+            .iter()
+            .any(|table| !table.rows(Period::OldLate, Period::OldLate).is_empty()),
+        // Times are not compared in the first minute, which is a cold start.
+        timed_min: if number > 1 { TIMED_MIN } else { usize::MAX },
+    };
+    let (confirmed, unconfirmed) = differences(tables.iter().chain(&vanished), &rules)
+        .into_iter()
+        .partition(|one| one.is_confirmed);
+    let [mut findings, unconfirmed_findings] =
+        [confirmed, unconfirmed].map(|some| findings(some, &rules, &heading.service));
+    // Without old pods beside them, the new ones may be slow because everything is. That neither fails nor passes.
+    let mut slower = None;
+    for finding in &mut findings {
+        if !rules.together && finding.kind == Kind::Time && std::mem::take(&mut finding.fails) {
+            slower.get_or_insert_with(|| finding.message.clone());
+        }
+    }
+    findings.sort_by_key(|finding| !finding.fails);
+    let compared = compared_share(&tables, is_compared);
+    let counts = request_counts(&tables);
+
+    let (verdict, message) = if let Some(finding) = findings.iter().find(|finding| finding.fails) {
+        (Verdict::Fail, finding.message.clone())
+    } else if let Some(message) = slower {
+        let advice = "no old pod runs beside the new ones to show that the release is the reason; roll back, or name it in ignore";
+        (Verdict::Inconclusive, format!("{message}, but {advice}"))
+    } else if let Some(Finding { message, .. }) = unconfirmed_findings.iter().find(|finding| finding.fails) {
+        let message = format!("{message}, but the old pods may do the same now; wait for more of their requests");
+        (Verdict::Inconclusive, message)
+    } else if compared < PASS_SHARE {
+        (Verdict::Inconclusive, too_little_traffic(&tables, compared))
+    } else if checkpoint.minutes < PASS_MINUTES {
+        let message = format!("no regression so far; a rollout passes after {PASS_MINUTES} minutes at the earliest");
+        (Verdict::Inconclusive, message)
+    } else {
+        let Sides { old, new } = counts;
+        let mut message = format!("no regression in {new} requests, against {old} old ones");
+        if let Some(finding) = findings.first() {
+            message += &format!("; but note {}", finding.message);
+        }
+        (Verdict::Pass, message)
+    };
+    Answer {
+        result: Outcome { verdict, message },
+        minutes: checkpoint.minutes,
+        compared: rounded(compared),
+        together: rules.together,
+        requests: counts,
+        left_out,
+        findings,
+        operations: tables
+            .iter()
+            .map(|table| table.summary(&heading.service, is_compared(table)))
+            .collect(),
+        ..heading
+    }
+}
+
+fn is_compared(table: &Table<'_>) -> bool {
+    let late = table.rows(Period::NewLate, Period::NewLate);
+    table.old_rows().len() >= OLD_MIN && table.new_rows().len() >= PASS_REQUESTS && late.len() >= TIMED_MIN
+}
+
+fn too_little_traffic(tables: &[Table<'_>], compared: f64) -> String {
+    let shares = format!(
+        "operations with enough requests are {:.0} % of the old traffic, and {:.0} % are needed",
+        (compared * 100.0).floor(),
+        PASS_SHARE * 100.0
+    );
+    let listed: f64 = tables.iter().map(|table| table.share).sum();
+    if listed == 0.0 {
+        return "the old side has no requests (root, server or consumer spans) in this time; check old and ago"
+            .to_owned();
+    }
+    match tables
+        .iter()
+        .find(|table| !is_compared(table))
+        .filter(|_| listed >= PASS_SHARE)
+    {
+        None => format!("{shares}: there are more than {OPERATIONS_MAX} operations; keep ids out of span names"),
+        Some(table) => format!(
+            "too little traffic: {shares} ({} has {} new and {} old requests); wait, or send more traffic to the new pods",
+            short(&table.operation.name),
+            table.new_rows().len(),
+            table.old_rows().len()
+        ),
+    }
+}

@@ -1,0 +1,468 @@
+//! The counts of all operations by minute, and their reduction to *hits*: requests that fail, or that reach a limit of time.
+//!
+//! Shares follow the senders' sampling weights, but evidence follows the spans that were kept. All times are unix seconds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::LazyLock;
+
+use counts::definitions::CONSUMER;
+use counts::{Breakdown, Key, Plan, Series, Service, Sum, Table, Tally, bucket_nanos};
+use model::weight::ONE;
+use serde::{Deserialize, Serialize};
+
+use crate::disturbance::Disturbance;
+use crate::sampling::{SCANNED_SPANS, observe};
+use crate::unfinished::running_requests;
+use crate::{Question, search_for};
+use comparison::SECOND;
+use comparison::conditions::{SERVICE, all_of, any_of, equals, is_unnamed, may_be, operation_is, service_is};
+use comparison::facts::{Measure, Operation};
+use comparison::store::Store;
+
+/// Two earlier runs of an hourly job fit into this time.
+pub(crate) const RECENT: u64 = 135 * 60;
+/// Counts tell what is usual once this many minutes have requests.
+pub(crate) const KNOWN_MINUTES: usize = 15;
+/// Each environment needs a sample of its own, so lags are read for those with the most messages.
+const LAG_ENVIRONMENTS_MAX: usize = 3;
+
+/// Unreadable spans of these last minutes look like a drop in traffic.
+const LATEST_MINUTES: u64 = 5;
+
+/// Up to this many services are read one by one, each from its part of the summaries.
+const SERVICES_MAX: usize = 4;
+
+/// By bucket of a histogram, up to durations of years.
+static BUCKET_MILLIS: LazyLock<[f64; 1_024]> =
+    LazyLock::new(|| std::array::from_fn(|bucket| bucket_nanos(bucket as u16) / 1e6));
+
+/// An operation, or all incoming requests of a service.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Scope {
+    pub(crate) environment: String,
+    pub(crate) namespace: String,
+    pub(crate) service: String,
+    /// The span's kind and name.
+    pub(crate) operation: Option<(u8, String)>,
+}
+
+impl Scope {
+    pub(crate) fn of(key: &Key) -> Self {
+        Self {
+            environment: key.service.environment().to_owned(),
+            namespace: key.service.namespace().to_owned(),
+            service: key.service.name().to_owned(),
+            operation: Some((key.kind, key.name.to_string())),
+        }
+    }
+
+    pub(crate) fn whole_service(&self) -> Self {
+        Self {
+            operation: None,
+            ..self.clone()
+        }
+    }
+
+    pub(crate) fn has(&self, key: &Key) -> bool {
+        self.has_named(key, |own| *own == *key.name)
+    }
+
+    /// The same for a table of a short time, whose names with ids are too few to be folded.
+    pub(crate) fn has_unfolded(&self, key: &Key) -> bool {
+        self.has_named(key, |own| conventions::is_named_by(own, &key.name))
+    }
+
+    fn has_named(&self, key: &Key, is_own_name: impl Fn(&str) -> bool) -> bool {
+        let is_named = |(kind, name): &(u8, String)| *kind == key.kind && is_own_name(name);
+        key.service.name() == self.service
+            && key.service.environment() == self.environment
+            && key.service.namespace() == self.namespace
+            && self.operation.as_ref().map_or(key.is_incoming(), is_named)
+    }
+
+    pub(crate) fn has_sampled(&self, operation: &Operation) -> bool {
+        let is_named = |(_, name): &(u8, String)| conventions::is_named_by(name, &operation.name);
+        operation.service == self.service && self.operation.as_ref().is_none_or(is_named)
+    }
+
+    /// A TraceQL condition for its spans, in any environment.
+    pub(crate) fn filter(&self) -> String {
+        let operation = self.operation.as_ref().and_then(|(_, name)| operation_is(name));
+        all_of([service_is(&self.service), self.namespace_condition(), operation])
+    }
+
+    /// A cheaper [`Scope::filter`] that may select more spans, for a scan.
+    pub(crate) fn condition(&self) -> String {
+        let unless_empty = |field: &str, name: &str| (!name.is_empty()).then(|| may_be(field, name));
+        let operation = self.operation.as_ref().and_then(|(_, name)| unless_empty("name", name));
+        all_of([
+            unless_empty(SERVICE, &self.service),
+            self.namespace_condition(),
+            operation,
+        ])
+    }
+
+    fn namespace_condition(&self) -> Option<String> {
+        (!self.namespace.is_empty()).then(|| resource_condition(&counts::definitions::NAMESPACE, &self.namespace))
+    }
+}
+
+/// A TraceQL condition: one of these attributes has the value, or none has a name if the value is empty.
+fn resource_condition(keys: &[&str], value: &str) -> String {
+    let fields = keys.iter().map(|key| format!("resource.{key}"));
+    match value {
+        "" => all_of(fields.map(|field| Some(is_unnamed(&field)))),
+        _ => any_of(fields.map(|field| equals(&field, value))),
+    }
+}
+
+pub(crate) struct History {
+    /// A whole minute.
+    pub(crate) start: u64,
+    pub(crate) end: u64,
+    pub(crate) operations: Table,
+    /// With their attributes as they were sent.
+    pub(crate) services: BTreeSet<Service>,
+    /// The waits of messages as durations, by the minute in which they were taken. `None` if they were not read.
+    pub(crate) lags: Option<Table>,
+    /// By minute: whether the tenant has any request.
+    pub(crate) is_active: Vec<bool>,
+    /// By environment: the last minute with a request.
+    pub(crate) last_minutes: BTreeMap<String, usize>,
+    pub(crate) disturbances: Vec<Disturbance>,
+    /// The time from which no count is missing because it could not be read.
+    pub(crate) whole_from: u64,
+}
+
+impl History {
+    /// With the requests that are estimated to be still running.
+    pub(crate) async fn recent<S: Store>(store: &S, end: u64) -> Result<Self, S::Error> {
+        let partial_reads = store.partial_reads();
+        let mut history = Self::read(store, end.saturating_sub(RECENT)..end, &[], true).await?;
+        if store.partial_reads() > partial_reads {
+            let partial_reads = store.partial_reads();
+            let latest = (end / 60).saturating_sub(LATEST_MINUTES);
+            store.counts(plan(latest, LATEST_MINUTES + 1, 1)).await?;
+            history.whole_from = if store.partial_reads() > partial_reads {
+                end
+            } else {
+                latest * 60
+            };
+        }
+        let completing = store.compute(move || {
+            let running = Table::from_iter(running_requests(&history));
+            history.operations.add(running);
+            history
+        });
+        completing.await
+    }
+
+    pub(crate) fn lacks_latest_spans(&self) -> bool {
+        self.whole_from >= self.end
+    }
+
+    /// Whether none of the latest spans could be read, so that nothing is known of the present.
+    pub(crate) fn is_blind(&self) -> bool {
+        self.lacks_latest_spans()
+            && self.active(self.minute_of(self.end.saturating_sub(60 * LATEST_MINUTES))..self.minutes()) == 0
+    }
+
+    /// An earlier day can only excuse an anomaly, so the counts of other rules are better than none.
+    pub(crate) async fn earlier<S: Store>(store: &S, time: Range<u64>, services: &[String]) -> Result<Self, S::Error> {
+        Self::read(store, time, services, false).await
+    }
+
+    /// Reads at least these services, or all if none is named.
+    async fn read<S: Store>(
+        store: &S,
+        Range { start, end }: Range<u64>,
+        services: &[String],
+        needs_same_rules: bool,
+    ) -> Result<Self, S::Error> {
+        let minutes = (end.div_ceil(60) - start / 60).max(1) as usize;
+        let services = match services.len() {
+            1..=SERVICES_MAX => Vec::from_iter(services.iter().cloned().map(Some)),
+            _ => vec![None],
+        };
+        let mut tables = Vec::new();
+        for service in services {
+            tables.push(
+                store
+                    .counts(Plan {
+                        service,
+                        needs_same_rules,
+                        ..plan(start / 60, 1, minutes)
+                    })
+                    .await?,
+            );
+        }
+        let building = store.compute(move || {
+            // Each scope becomes one series, whatever its cluster.
+            let scope = |Key {
+                             service, kind, name, ..
+                         }: &Key| {
+                let service = Service::new(service.environment(), service.namespace(), service.name());
+                Some(Key {
+                    service,
+                    kind: *kind,
+                    name: name.clone(),
+                    ..Key::default()
+                })
+            };
+            let services = tables
+                .iter()
+                .flat_map(Table::keys)
+                .map(|key| key.service.clone())
+                .collect();
+            let mut sum = Sum::default();
+            tables.into_iter().for_each(|table| sum.add_mapped(&table, scope, Some));
+            let operations = sum.finish();
+            let mut is_active = vec![false; minutes];
+            let mut last_minutes = BTreeMap::<String, usize>::new();
+            for series in operations.series() {
+                let (first, last) = series.seen();
+                let of_environment = last_minutes
+                    .entry(series.key.service.environment().to_owned())
+                    .or_default();
+                *of_environment = (last as usize).max(*of_environment);
+                if is_active[first as usize..=last as usize].contains(&false) {
+                    series.points().for_each(|(at, _)| is_active[at as usize] = true);
+                }
+            }
+            Self {
+                start: start / 60 * 60,
+                end,
+                operations,
+                services,
+                lags: None,
+                is_active,
+                last_minutes,
+                disturbances: Vec::new(),
+                whole_from: 0,
+            }
+        });
+        building.await
+    }
+
+    /// A wait lies between two spans, so no summary has it. It is taken from a sample of the traces with consumers.
+    pub(crate) async fn add_lags<S: Store>(&mut self, store: &S) -> Result<(), S::Error> {
+        let mut environments: BTreeMap<&str, (u64, BTreeSet<&Service>)> = BTreeMap::new();
+        for series in self.operations.series().filter(|series| series.key.kind == CONSUMER) {
+            let (spans, services) = environments.entry(series.key.service.environment()).or_default();
+            *spans += series.total().spans;
+            services.insert(&series.key.service);
+        }
+        let (mut environments, mut cells) = (Vec::from_iter(environments), Vec::new());
+        environments.sort_by_key(|(_, (spans, _))| std::cmp::Reverse(*spans));
+        environments.truncate(LAG_ENVIRONMENTS_MAX);
+        for (environment, (_, services)) in environments {
+            let question = Question {
+                search: Some(search_for(&self.selecting(environment, "kind = consumer"))?),
+                start_unix_nanos: None,
+                end_unix_nanos: self.end * SECOND,
+                ago: None,
+            };
+            let scans = question.strided(store, SCANNED_SPANS / 4);
+            let all = &observe(store, store.sample(&scans).await?, &scans).await?.requests;
+            cells.extend(all.rows.iter().filter_map(|row| {
+                let (operation, nanos) = (all.operation_of(row), (all.value_of(row, Measure::Lag)? * 1e6) as i64);
+                let service: &Service = services.iter().find(|service| service.name() == operation.service)?;
+                let key = Key {
+                    service: service.clone(),
+                    kind: CONSUMER,
+                    name: operation.name.as_str().into(),
+                    ..Key::default()
+                };
+                let taken = row.start_unix_nanos.saturating_add_signed(nanos) / SECOND;
+                (self.start..self.end)
+                    .contains(&taken)
+                    .then(|| (key, self.minute_of(taken) as u32, Tally::of(nanos, false, ONE)))
+            }));
+        }
+        self.lags = Some(Table::from_iter(cells));
+        Ok(())
+    }
+
+    pub(crate) fn has_other_environments(&self, environment: &str) -> bool {
+        self.operations
+            .series()
+            .any(|series| series.key.service.environment() != environment)
+    }
+
+    /// A TraceQL condition for the spans of an environment; `None` if there is no other.
+    pub(crate) fn environment_is(&self, environment: &str) -> Option<String> {
+        self.has_other_environments(environment)
+            .then(|| resource_condition(&counts::definitions::ENVIRONMENT, environment))
+    }
+
+    /// A TraceQL condition that tells a service from its namesakes, and from all other services.
+    pub(crate) fn service_is(&self, scope: &Scope) -> String {
+        let is_namesake = |other: &Service| other.name() == scope.service && other.namespace() != scope.namespace;
+        let has_namesake = self.services.iter().any(is_namesake);
+        all_of([
+            service_is(&scope.service).or_else(|| Some(is_unnamed(SERVICE))),
+            has_namesake.then(|| resource_condition(&counts::definitions::NAMESPACE, &scope.namespace)),
+            self.environment_is(&scope.environment),
+        ])
+    }
+
+    /// A TraceQL search for the spans of an environment that meet a condition.
+    pub(crate) fn selecting(&self, environment: &str, condition: &str) -> String {
+        match self.environment_is(environment) {
+            Some(of_environment) => format!("{{ {of_environment} && ({condition}) }}"),
+            None => format!("{{ {condition} }}"),
+        }
+    }
+
+    pub(crate) fn minutes(&self) -> usize {
+        self.is_active.len()
+    }
+
+    pub(crate) fn minute_of(&self, time: u64) -> usize {
+        ((time.saturating_sub(self.start) / 60) as usize).min(self.minutes())
+    }
+
+    pub(crate) fn time_of(&self, minute: usize) -> u64 {
+        (self.start + minute as u64 * 60).min(self.end)
+    }
+
+    /// At least 1. The last minute is not over yet.
+    pub(crate) fn seconds(&self, minutes: Range<usize>) -> f64 {
+        self.time_of(minutes.end)
+            .saturating_sub(self.time_of(minutes.start))
+            .max(1) as f64
+    }
+
+    pub(crate) fn active(&self, minutes: Range<usize>) -> usize {
+        self.is_active[minutes].iter().filter(|is_active| **is_active).count()
+    }
+
+    /// The stored spans of requests, without sampling weights.
+    pub(crate) fn spans_per_active_minute(&self) -> u64 {
+        let spans: u64 = self.operations.series().map(|series| series.total().spans).sum();
+        spans / self.active(0..self.minutes()).max(1) as u64
+    }
+
+    /// Whether the half hour before this time tells what is usual.
+    pub(crate) fn knows_time_before(&self, time: u64) -> bool {
+        let minute = self.minute_of(time);
+        self.active(minute.saturating_sub(2 * KNOWN_MINUTES)..minute) >= KNOWN_MINUTES
+    }
+
+    /// By minute, the sum of the chosen series of one of its tables.
+    pub(crate) fn line(&self, table: &Table, is_chosen: impl Fn(&Key) -> bool, limit: Option<f64>) -> Vec<Cell> {
+        let mut line = vec![Cell::default(); self.minutes()];
+        for series in table.series_where(is_chosen) {
+            series
+                .points()
+                .for_each(|(at, tally)| line[at as usize].add(&Cell::of(&tally, limit)));
+        }
+        line
+    }
+
+    pub(crate) fn tallies(&self, series: &Series<'_>) -> Vec<Tally> {
+        let mut tallies = vec![Tally::default(); self.minutes()];
+        series.points().for_each(|(at, tally)| tallies[at as usize] = tally);
+        tallies
+    }
+}
+
+pub(crate) fn plan(start_minute: u64, step_minutes: u64, steps: usize) -> Plan {
+    Plan {
+        start_minute: start_minute as u32,
+        step_minutes: step_minutes as u32,
+        steps: steps as u32,
+        breakdowns: vec![Breakdown::Operations],
+        needs_same_rules: true,
+        ..Plan::everything()
+    }
+}
+
+/// The requests of one or more minutes.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Cell {
+    pub(crate) spans: f64,
+    /// With sampling weights.
+    pub(crate) requests: f64,
+    /// The weighted share of hits, times `spans`.
+    pub(crate) hits: f64,
+    /// The hits whose durations are known, and the sum of those. Counts have the durations of long failures only.
+    timed_hits: f64,
+    millis: f64,
+}
+
+impl Cell {
+    /// Hits take at least `limit` milliseconds; without one they are the failures.
+    pub(crate) fn of(tally: &Tally, limit: Option<f64>) -> Self {
+        let per_weight = tally.spans as f64 / tally.weight.max(1) as f64;
+        let mut cell = Self {
+            spans: tally.spans as f64,
+            requests: tally.weighted(),
+            ..Self::default()
+        };
+        let millis = &*BUCKET_MILLIS;
+        let timed = if limit.is_some() {
+            &tally.histogram
+        } else {
+            &tally.long_failures
+        };
+        let buckets = timed.iter().rev().map(|(bucket, weight)| {
+            (
+                millis[usize::from(*bucket).min(millis.len() - 1)],
+                *weight as f64 * per_weight,
+            )
+        });
+        for (millis, hits) in buckets.take_while(|(millis, _)| *millis >= limit.unwrap_or(0.0)) {
+            cell.timed_hits += hits;
+            cell.millis += hits * millis;
+        }
+        cell.hits = match limit {
+            Some(_) => cell.timed_hits,
+            None => tally.failed_weight as f64 * per_weight,
+        };
+        cell
+    }
+
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.spans += other.spans;
+        self.requests += other.requests;
+        self.hits += other.hits;
+        self.timed_hits += other.timed_hits;
+        self.millis += other.millis;
+    }
+
+    pub(crate) fn sum(cells: &[Self]) -> Self {
+        let mut sum = Self::default();
+        cells.iter().for_each(|cell| sum.add(cell));
+        sum
+    }
+
+    pub(crate) fn share(&self) -> f64 {
+        (self.hits / self.spans.max(1.0)).min(1.0)
+    }
+
+    /// The share as an estimate for other requests: never 0 or 1.
+    pub(crate) fn expected_share(&self) -> f64 {
+        (self.hits + 0.5) / (self.spans + 1.0)
+    }
+
+    /// The mean duration of the hits; 0 if few of them have a known one.
+    pub(crate) fn hit_millis(&self) -> f64 {
+        match 4.0 * self.timed_hits > self.hits {
+            true => self.millis / self.timed_hits,
+            false => 0.0,
+        }
+    }
+
+    /// The sum of the durations of the hits, with sampling weights.
+    pub(crate) fn total_hit_millis(&self) -> f64 {
+        self.requests * self.share() * self.hit_millis()
+    }
+
+    /// The natural logarithm of the likelihood of its hits at this share, but for a constant.
+    pub(crate) fn likelihood(&self, share: f64) -> f64 {
+        let share = share.clamp(1e-12, 1.0 - 1e-12);
+        self.hits * share.ln() + (self.spans - self.hits) * (1.0 - share).ln()
+    }
+}

@@ -1,0 +1,471 @@
+//! The incidents of one tenant, for alerts: one for each cause while it lasts, with labels that stay the same.
+//!
+//! ```text
+//! counts ─► new anomaly ─► pending ─► serious ─► not seasonal ─► cause in its traces ─► joins an incident, or opens one
+//!        └► anomalies of incidents ─► over for a while ─► closed ─► forgotten, or opened again by the same cause
+//! ```
+//! Traces are read once for each anomaly. From then on its counts alone tell whether it lasts, and how many requests it hits.
+//! All times are unix seconds.
+//!
+//! Invariant: detection does not wait for explanation. If traces cannot be read, an incident opens with what the counts show, and
+//! gives way to the causes once they are found.
+
+use std::sync::Arc;
+
+use query::SearchPlan;
+use serde::{Deserialize, Serialize};
+
+use crate::anomaly::{Anomaly, Harm};
+use crate::answer::{Cause, Findings, Note, NoteKind};
+use crate::attribution::BRIEF;
+use crate::detection::{ANOMALIES_MAX, BASELINE_MIN, detect};
+use crate::diagnosis::{Diagnoser, Diagnosis, TOGETHER};
+use crate::disturbance::Disturbance;
+use crate::history::{History, RECENT};
+use crate::incident::Incident;
+use crate::inquiry::may_concern;
+use crate::pending::pending_changes;
+use crate::ranking::NOTES_MAX;
+use crate::sampling::SCANNED_SPANS;
+use crate::{SEARCHED, seconds_between};
+use comparison::SECOND;
+use comparison::store::Store;
+
+/// The onset of a silence has to stay in place for this long. It moves on if spans are only always late.
+const CONFIRMED: u64 = 120;
+/// A silence is pending once its onset has stayed in place for this long.
+const NOTICED: u64 = 50;
+const ONSET_ERROR: u64 = 20;
+/// The traces of a dismissed anomaly are read again after a quarter of its age, or after this time.
+const DISMISSED_MAX: u64 = 300;
+/// A large store has its lags read in one half minute of this time. It is a prime, so that any interval of runs meets some.
+const LAGS_EVERY: u64 = 211;
+const SMALL_CELLS: usize = 5_000;
+/// Blocks alone do not tell a small store: a busy tenant may be new, or have most of its spans in memory.
+const SMALL_SPANS_PER_MINUTE: u64 = 6_000;
+/// A watch that was not advanced for this long says nothing about the present.
+const STALE: u64 = 600;
+const INCIDENTS_MAX: usize = 10;
+const DISTURBANCES_MAX: usize = 100;
+
+/// The state between two runs of detection. It equals the default while there is nothing to remember.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Watch {
+    advanced: u64,
+    incidents: Vec<Incident>,
+    dismissed: Vec<Anomaly>,
+    /// Absences as they were first seen.
+    silences: Vec<Anomaly>,
+    /// On the dismissed anomalies.
+    notes: Vec<Note>,
+    /// The changes that may open an incident. They are found anew in each run.
+    pending: Vec<Incident>,
+    disturbances: Vec<Disturbance>,
+}
+
+/// The result of a run of detection.
+#[derive(Debug, Default)]
+pub struct Run {
+    pub watch: Watch,
+    /// Whether the tenant has had requests for long enough that a change would be found.
+    pub has_baseline: bool,
+    /// Whether none of the latest spans could be read. The watch is then as it was.
+    pub is_blind: bool,
+}
+
+/// The text that is removed from an incident.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Removal {
+    /// All that was taken from single traces. The message stays, because it is a label of the alert.
+    Details,
+    /// All but the names of services.
+    All,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Alert,
+    /// Unless detection runs regularly, a silence counts at first sight.
+    Answer,
+    /// The same, with the anomalies that are over.
+    AnswerOfLargeStore,
+}
+
+impl Watch {
+    pub fn open_incidents(&self) -> Vec<Incident> {
+        Vec::from_iter(self.incidents.iter().filter(|incident| incident.is_open).cloned())
+    }
+
+    pub fn pending(&self) -> &[Incident] {
+        &self.pending
+    }
+
+    /// The state at this time. `store` has the recent counts, and `traces` is read for everything else: it may fail, or run out of time.
+    ///
+    /// Errors: those of `store`.
+    pub async fn advance<S: Store>(self, store: &S, traces: &S, now_unix_nanos: u64) -> Result<Run, S::Error> {
+        let now = now_unix_nanos / SECOND;
+        let mut history = History::recent(store, now).await?;
+        if history.is_blind() {
+            return Ok(Run {
+                watch: self,
+                has_baseline: false,
+                is_blind: true,
+            });
+        }
+        // Turns follow the clock, since a healthy tenant has no state.
+        let is_small = history.operations.cell_count() < SMALL_CELLS
+            && history.spans_per_active_minute() < SMALL_SPANS_PER_MINUTE
+            && store.step(seconds_between(history.start..now), SCANNED_SPANS) == 1;
+        if is_small || now % LAGS_EVERY < 30 {
+            history.add_lags(traces).await.ok();
+        }
+        let history = self.with_disturbances(history);
+        let was_open = Vec::from_iter(self.open_incidents().into_iter().map(|incident| incident.cause.since));
+        let mut watch = self.step(traces, &history, Purpose::Alert, None).await?;
+        for incident in &mut watch.incidents {
+            if incident.is_open || was_open.contains(&incident.cause.since) {
+                incident.measure(traces, &history).await;
+                incident.add_rollouts(traces, &history).await;
+            }
+        }
+        for change in &mut watch.pending {
+            change.measure(traces, &history).await;
+        }
+        watch.note_disturbances(now);
+        let is_quiet = [&watch.incidents, &watch.pending]
+            .iter()
+            .all(|incidents| incidents.is_empty())
+            && watch.dismissed.is_empty()
+            && watch.silences.is_empty();
+        watch.advanced = if is_quiet { 0 } else { now };
+        Ok(Run {
+            watch,
+            has_baseline: history.active(0..history.minutes()) > BASELINE_MIN,
+            is_blind: false,
+        })
+    }
+
+    pub(crate) fn with_disturbances(&self, mut history: History) -> Arc<History> {
+        history.disturbances.clone_from(&self.disturbances);
+        Arc::new(history)
+    }
+
+    fn note_disturbances(&mut self, now: u64) {
+        for new in self.incidents.iter().filter_map(Incident::disturbance) {
+            let is_earlier_form = |known: &Disturbance| {
+                let has_same_start = known.environment == new.environment && known.time.start == new.time.start;
+                has_same_start && known.services.is_subset(&new.services)
+            };
+            self.disturbances.retain(|known| !is_earlier_form(known));
+            self.disturbances.push(new);
+        }
+        self.disturbances.retain(|known| now < known.time.end + RECENT);
+        self.disturbances.sort_by_key(|known| std::cmp::Reverse(known.time.end));
+        self.disturbances.truncate(DISTURBANCES_MAX);
+    }
+
+    /// Whether it has findings, and was last advanced before this time.
+    pub fn is_older_than(&self, time: u64) -> bool {
+        (1..time).contains(&self.advanced)
+    }
+
+    /// The open incidents, and those that may still open again.
+    pub fn incidents(&self) -> &[Incident] {
+        &self.incidents
+    }
+
+    /// Forgets the pending changes if detection has not run for a while.
+    pub fn expire_pending(&mut self, now: u64) {
+        if self.advanced.abs_diff(now) >= STALE {
+            self.pending.clear();
+        }
+    }
+
+    /// Removes text that was taken from spans. `removal` gets the time of those spans. An open incident stays in any case.
+    pub fn scrub(&mut self, removal: impl Fn(std::ops::Range<u64>) -> Option<Removal>) {
+        let advanced = self.advanced;
+        self.notes.retain(|note| removal(note.since..advanced).is_none());
+        self.dismissed
+            .retain(|anomaly| removal(anomaly.since..anomaly.seen) != Some(Removal::All));
+        self.incidents.retain_mut(|incident| {
+            match removal(incident.cause.since..incident.seen) {
+                None => return true,
+                Some(Removal::Details) => incident.cause.remove_details(),
+                Some(Removal::All) => incident.scrub(),
+            }
+            incident.is_open
+        });
+    }
+
+    /// The part of it that tells of this time.
+    pub(crate) fn at(&self, time: u64) -> Self {
+        let mut watch = if self.advanced.abs_diff(time) < STALE {
+            self.clone()
+        } else {
+            Self::default()
+        };
+        watch.incidents.retain(|incident| incident.cause.since <= time);
+        watch.pending.retain(|change| change.cause.since <= time);
+        watch.notes.retain(|note| note.since <= time);
+        watch
+    }
+
+    /// Follows the incidents to the end of `history`, and explains the new anomalies that may concern the services of `search`.
+    pub(crate) async fn step<S: Store>(
+        mut self,
+        store: &S,
+        history: &Arc<History>,
+        purpose: Purpose,
+        search: Option<&SearchPlan>,
+    ) -> Result<Self, S::Error> {
+        let (shared, now) = (Arc::clone(history), history.end);
+        let detecting = store.compute(move || {
+            self.incidents.retain_mut(|incident| incident.follow(&shared));
+            // Traces of a large store take seconds to read, so an answer leaves that to the next run of detection.
+            if purpose == Purpose::AnswerOfLargeStore && self.is_current(now) {
+                return (self, None);
+            }
+            let mut anomalies = self.new_anomalies(&shared, purpose);
+            anomalies.retain(|new| !self.incidents.iter_mut().any(|incident| incident.adopts(new, now)));
+            (self, Some(anomalies))
+        });
+        let (mut watch, anomalies) = detecting.await?;
+        let Some(mut anomalies) = anomalies else {
+            return Ok(watch);
+        };
+        anomalies.retain(|one| may_concern::<S>(search, one, history));
+        let diagnoser = Diagnoser {
+            store,
+            history,
+            search: None,
+        };
+        let is_current = purpose == Purpose::Alert || watch.is_current(now);
+        watch.record(diagnoser.diagnose(anomalies.clone()).await?, now);
+        anomalies.retain(|one| watch.is_pending(one, now, is_current));
+        watch.set_pending(pending_changes(store, history, anomalies).await, now);
+        Ok(watch)
+    }
+
+    /// `is_current` is whether detection runs regularly, so that it can tell a silence from spans that are always late.
+    fn is_pending(&self, anomaly: &Anomaly, now: u64, is_current: bool) -> bool {
+        let open = self.incidents.iter().filter(|incident| incident.is_open);
+        let mut judged = open.flat_map(|incident| &incident.anomalies).chain(&self.dismissed);
+        let is_noticed = |first: &Anomaly| first.includes(anomaly) && first.seen + NOTICED <= now;
+        let may_be_late = anomaly.harm == Harm::Absence && is_current && !self.silences.iter().any(is_noticed);
+        anomaly.is_present(now) && !may_be_late && !judged.any(|one| one.includes(anomaly) && one.seen > anomaly.since)
+    }
+
+    fn set_pending(&mut self, causes: Vec<Cause>, now: u64) {
+        let mut former = std::mem::take(&mut self.pending);
+        for cause in causes.into_iter().take(INCIDENTS_MAX) {
+            let mut change = Incident::of(cause, now);
+            let is_same = |known: &&mut Incident| {
+                known.cause.since == change.cause.since && known.cause.filter == change.cause.filter
+            };
+            // The former result spares another scan of the first minute.
+            if let Some(known) = former.iter_mut().find(is_same) {
+                change.measured = std::mem::take(&mut known.measured);
+            }
+            self.pending.push(change);
+        }
+    }
+
+    fn is_current(&self, now: u64) -> bool {
+        self.advanced.abs_diff(now) < CONFIRMED
+    }
+
+    fn record(&mut self, found: Diagnosis, now: u64) {
+        let judged = Vec::from_iter(
+            found
+                .causes
+                .iter()
+                .flat_map(|cause| &cause.anomalies)
+                .chain(&found.dismissed),
+        );
+        self.incidents.retain_mut(|incident| {
+            !incident.is_unexplained || {
+                incident
+                    .anomalies
+                    .retain(|one| !judged.iter().any(|judged| judged.includes(one)));
+                incident.is_open
+                    && incident
+                        .anomalies
+                        .iter()
+                        .any(|one| one.scope.service == incident.cause.service)
+            }
+        });
+        found
+            .causes
+            .into_iter()
+            .for_each(|cause| self.add(Incident::of(cause, now)));
+        for cause in found.unexplained {
+            let mut new = Incident::of(cause, now);
+            new.is_unexplained = true;
+            self.dismissed.extend(new.anomalies.iter().cloned());
+            match self
+                .incidents
+                .iter_mut()
+                .find(|known| known.is_unexplained && known.cause.environment == new.cause.environment)
+            {
+                Some(known) => {
+                    new.anomalies
+                        .retain(|one| !known.anomalies.iter().any(|known| known.includes(one)));
+                    known.anomalies.extend(new.anomalies);
+                    known.anomalies.truncate(ANOMALIES_MAX);
+                }
+                None => self.add(new),
+            }
+        }
+        self.notes
+            .retain(|note| !self.dismissed.is_empty() && now < note.since + SEARCHED / SECOND);
+        // An anomaly that began late in its first minute seems brief for this long, and stays pending.
+        let may_seem_brief = |one: &Anomaly| one.lasts(now) && now < one.since + 60 + BRIEF;
+        let dismissed = found.dismissed.into_iter().filter(|one| !may_seem_brief(one));
+        self.dismissed.extend(dismissed.map(|anomaly| Anomaly {
+            diagnosed: now,
+            ..anomaly
+        }));
+        self.dismissed.truncate(ANOMALIES_MAX);
+        self.notes
+            .retain(|known| !found.notes.iter().any(|note| note.is_like(known)));
+        self.notes.splice(..0, found.notes);
+        self.notes.truncate(NOTES_MAX);
+    }
+
+    /// The nearest anomalies of the open incidents and all new ones, for an answer about some of the traces.
+    pub(crate) fn all_anomalies(mut self, history: &History, purpose: Purpose) -> Vec<Anomaly> {
+        self.incidents
+            .retain_mut(|incident| incident.follow(history) && incident.is_open && !incident.is_unexplained);
+        let mut all = self.new_anomalies(history, purpose);
+        let nearest = self.incidents.iter().flat_map(Incident::nearest);
+        all.extend(nearest.filter(|one| one.since < one.seen).cloned());
+        all
+    }
+
+    /// The causes of all incidents, and the notes on anomalies that are none.
+    pub(crate) fn findings(mut self, now: u64) -> Findings {
+        // Such a silence was already old when it was first seen, so its onset has moved.
+        if let Some(late) = self
+            .silences
+            .iter()
+            .find(|first| first.is_serious && now < first.seen + CONFIRMED && self.is_current(now))
+        {
+            let (service, minutes) = (late.scope.service.clone(), now.saturating_sub(late.since) / 60);
+            let message =
+                format!("the spans of {service} of the last {minutes} minutes are missing, and may only be late");
+            self.notes.push(Note {
+                kind: NoteKind::Spans,
+                service,
+                message,
+                since: late.since,
+            });
+        }
+        Findings {
+            causes: self
+                .incidents
+                .iter()
+                .map(|incident| incident.present_cause(now))
+                .collect(),
+            pending: self.pending.iter().map(|change| change.present_cause(now)).collect(),
+            notes: self.notes,
+        }
+    }
+
+    /// The anomalies whose traces have to be read.
+    fn new_anomalies(&mut self, history: &History, purpose: Purpose) -> Vec<Anomaly> {
+        let now = history.end;
+        let is_current = purpose == Purpose::Alert || self.is_current(now);
+        let explained = self.incidents.iter().filter(|incident| !incident.is_unexplained);
+        let (open, closed): (Vec<_>, Vec<_>) = explained.partition(|incident| incident.is_open);
+        let known = Vec::from_iter(open.iter().flat_map(|incident| &incident.anomalies));
+        let mut found = Vec::new();
+        for incident in &closed {
+            found.extend(
+                incident
+                    .anomalies
+                    .iter()
+                    .filter_map(|one| one.relapse(history, incident.seen + 60)),
+            );
+        }
+        for anomaly in detect(history) {
+            let past = closed.iter().flat_map(|incident| &incident.anomalies);
+            let mut past = past.filter(|one| one.includes(&anomaly));
+            // Harm that is found anew after its end is averaged with the healthy time since, and so seems to last.
+            let is_wanted = match anomaly.lasts(now) {
+                true => past.all(|one| one.seen <= anomaly.since),
+                false => purpose == Purpose::AnswerOfLargeStore && past.next().is_none(),
+            };
+            if is_wanted && !found.iter().any(|relapse| relapse.includes(&anomaly)) {
+                found.push(anomaly);
+            }
+        }
+        found.retain(|new| {
+            !known
+                .iter()
+                .any(|one| one.includes(new) && !(one.is_over && one.harm == Harm::Absence))
+        });
+        let latest = known
+            .iter()
+            .filter(|one| !known.iter().any(|other| other.includes(one) && other.since > one.since));
+        found.extend(latest.filter_map(|one| one.escalation(history)));
+
+        self.dismissed
+            .retain(|one| now < one.diagnosed + (one.diagnosed.saturating_sub(one.since) / 4).min(DISMISSED_MAX));
+        let is_same_silence = |one: &Anomaly, other: &Anomaly| {
+            one.includes(other) && other.since < one.since + ONSET_ERROR.max((10.0 / one.usual) as u64)
+        };
+        let silences = std::mem::take(&mut self.silences);
+        for new in &mut found {
+            if new.harm == Harm::Absence {
+                let first = silences
+                    .iter()
+                    .find(|first| is_same_silence(first, new))
+                    .unwrap_or(new)
+                    .clone();
+                new.is_serious &= !is_current || first.seen + CONFIRMED <= now;
+                self.silences.push(first);
+            }
+            // Harm that began with an incident's is mostly its effect on further callers, so other anomalies get the first rounds.
+            if known.iter().any(|one| {
+                one.harm == new.harm
+                    && one.scope.environment == new.scope.environment
+                    && one.since.abs_diff(new.since) <= TOGETHER
+            }) {
+                new.evidence = new.evidence.max(0.0).ln_1p();
+            }
+            // Against the time of an earlier incident of its service, only the new cause stands out.
+            let earlier = known.iter().filter(|one| {
+                one.scope.whole_service() == new.scope.whole_service()
+                    && !one.is_over
+                    && one.since + TOGETHER <= new.baseline.end
+            });
+            new.baseline.start = earlier.map(|one| one.since).fold(new.baseline.start, u64::max);
+        }
+        found.retain(|new| {
+            !self
+                .dismissed
+                .iter()
+                .any(|one| one.includes(new) && new.since + 60 <= one.diagnosed && new.hit_rate <= 3.0 * one.hit_rate)
+        });
+        found
+    }
+
+    fn add(&mut self, new: Incident) {
+        let has_room = self.incidents.iter().filter(|incident| incident.is_open).count() < INCIDENTS_MAX;
+        let same = self
+            .incidents
+            .iter_mut()
+            .filter(|known| !known.is_unexplained && !new.is_unexplained && known.is_continued_by(&new));
+        match same.max_by_key(|known| (known.is_open, known.cause.since)) {
+            Some(known) if known.is_open => known.join(new),
+            Some(known) if has_room => {
+                (known.is_open, known.has_relapsed, known.seen, known.anomalies) =
+                    (true, true, new.seen, new.anomalies);
+            }
+            None if has_room => self.incidents.push(new),
+            _ => self.dismissed.extend(new.anomalies),
+        }
+    }
+}

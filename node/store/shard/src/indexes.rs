@@ -1,0 +1,6 @@
+//! What jobs derive from many blocks: indexes of trace ids and words, rollups, and lists of long traces.
+
+pub mod long_traces;
+pub mod rollups;
+pub mod trace_index;
+pub mod word_index;
