@@ -55,7 +55,7 @@ pub fn message(view: &ClusterView<'_>, pod: &str) -> String {
     let remedy = match is_blocking(view) {
         true => format!(
             "It may hold the only copy of spans, so the operator does not stop that pod. To keep the volume, set its \
-             persistentVolumeReclaimPolicy to Retain now, and bind it again as docs/kubernetes/mistakes.md describes. To give it \
+             persistentVolumeReclaimPolicy to Retain now, and bind it again as docs/operate/runbook.md describes. To give it \
              up: kubectl delete pod {pod}"
         ),
         false => format!(
