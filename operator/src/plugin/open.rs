@@ -1,9 +1,11 @@
 //! `kubectl tracing open`: makes a cluster's web UI reachable locally through `kubectl port-forward`, and signs a browser
-//! in. The token is in the address's fragment, which a browser does not send and the page removes.
+//! in. The token is in the address's fragment, which a browser does not send and the page removes. Other users of the machine can
+//! read the browser's arguments, so those have an address that leads there once.
 
-use std::io::{BufRead, BufReader, IsTerminal as _};
+use std::io::{BufRead, BufReader, IsTerminal as _, Read as _, Write as _};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use crds::TracingCluster;
@@ -86,7 +88,7 @@ fn open(
         if let Some(port) = port_of(&line?).filter(|_| !is_printed) {
             println!("{scheme}://localhost:{port}/ shows {cluster} until Ctrl+C");
             let address = address(scheme, port, token);
-            if !(wants_browser && start_browser(&address)) && token.is_some() {
+            if !(wants_browser && start_browser(&redirect_once(address.clone())?)) && token.is_some() {
                 println!("this address signs a browser in, so keep it secret: {address}");
             }
             is_printed = true;
@@ -100,6 +102,34 @@ fn address(scheme: &str, port: u16, token: Option<&str>) -> String {
     const ESCAPED: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
     let fragment = token.map(|token| format!("#token={}", utf8_percent_encode(token, &ESCAPED)));
     format!("{scheme}://localhost:{port}/{}", fragment.unwrap_or_default())
+}
+
+/// A secret address on loopback, which redirects its first request to `target` and is then closed.
+fn redirect_once(target: String) -> anyhow::Result<String> {
+    let listener = TcpListener::bind("127.0.0.1:0").context("cannot listen for the browser")?;
+    let path = format!("/{:032x}", rand::random::<u128>());
+    let address = format!("http://{}{path}", listener.local_addr()?);
+    std::thread::spawn(move || {
+        while let Ok((mut stream, _)) = listener.accept() {
+            // A browser also opens connections that it does not use.
+            stream.set_read_timeout(Some(Duration::from_secs(2))).ok();
+            let lines = BufReader::new((&stream).take(64 << 10)).lines().map_while(Result::ok);
+            let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+            if head
+                .first()
+                .is_some_and(|line| line.starts_with(&format!("GET {path} ")))
+            {
+                drop(listener);
+                write!(
+                    stream,
+                    "HTTP/1.1 303 See Other\r\nlocation: {target}\r\ncontent-length: 0\r\n\r\n"
+                )
+                .ok();
+                return;
+            }
+        }
+    });
+    Ok(address)
 }
 
 /// Whether a browser was started: the program in `BROWSER`, or the desktop's.
@@ -164,6 +194,22 @@ mod tests {
             address("https", 1, Some("a+b&c")),
             "https://localhost:1/#token=a%2Bb%26c"
         );
+    }
+
+    #[test]
+    fn the_browsers_argument_leads_to_the_token_once() {
+        let target = address("http", 3200, Some("secret"));
+        let argument = redirect_once(target.clone()).unwrap();
+        let (host, path) = argument.strip_prefix("http://").unwrap().split_once('/').unwrap();
+        let get = |path: &str| {
+            let mut stream = std::net::TcpStream::connect(host)?;
+            write!(stream, "GET /{path} HTTP/1.1\r\nhost: {host}\r\n\r\n")?;
+            std::io::read_to_string(stream)
+        };
+        assert!(!argument.contains("secret"));
+        assert_eq!(get("guess").unwrap(), "");
+        assert!(get(path).unwrap().contains(&format!("location: {target}\r\n")));
+        assert!(get(path).is_err());
     }
 
     #[test]
