@@ -10,11 +10,11 @@ use hashbrown::{HashMap, HashSet};
 use model::{BlockId, NodeId, TenantId};
 use settings::CompactionSettings;
 use vivace_shard::cataloging::catalog_client::CatalogClient as _;
-use vivace_shard::compaction::{Job, Rules, due};
 use vivace_shard::compaction::hash_cell::HashCell;
+use vivace_shard::compaction::{Job, Rules, due};
+use vivace_shard::indexes::trace_index::{ExistingIndex, PlannedIndex, depth_of, entries, hashes_of, plan};
 use vivace_shard::jobs::{LEASE, Slots};
 use vivace_shard::store::Store;
-use vivace_shard::indexes::trace_index::{ExistingIndex, PlannedIndex, depth_of, entries, hashes_of, plan};
 
 use super::costs::{Cost, ENTRY_BYTES};
 use super::{Cluster, HOUR_SECONDS, SECOND, Storage};

@@ -27,10 +27,10 @@ use model::{BlockId, Generation, LogIndex, ManualClock, ShardId, TenantId, TimeC
 use object_store::memory::InMemory;
 use object_store::{ObjectStoreExt as _, PutPayload};
 use settings::RetentionSettings;
-use vivace_shard::read::blocks::shared_traces::neighbours;
 use vivace_shard::cataloging::catalog_client::{CatalogClient as _, LocalCatalog};
 use vivace_shard::deletion::garbage_collector::Collector;
 use vivace_shard::deletion::retention::{DELETES_IN_FLIGHT, Retention, Safeguards};
+use vivace_shard::read::blocks::shared_traces::neighbours;
 use vivace_shard::store::Store;
 
 use self::costs::{
